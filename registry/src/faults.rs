@@ -11,7 +11,7 @@ mod switches;
 #[path = "faults/no_switches.rs"]
 mod switches;
 
-use std::{io, thread, time::Duration};
+use std::{io, ops::Range, thread, time::Duration};
 
 pub use switches::is_on;
 pub(crate) use switches::lease_clock;
@@ -20,6 +20,8 @@ pub(crate) use switches::released;
 
 /// The time that a slow disk takes for a sync.
 const SLOW_SYNC: Duration = Duration::from_millis(500);
+/// The time by which a slow follower is late. It varies, so that any of several may be the last.
+const SLOW_APPLY: Range<Duration> = Duration::from_millis(50)..Duration::from_millis(150);
 /// The jump of the wall clock.
 const CLOCK_JUMP: Duration = Duration::from_secs(3_600);
 /// How often a blocked operation checks its failpoint.
@@ -45,6 +47,8 @@ pub enum Failpoint {
     ClockSlow,
     /// The node does not propose opens and closes of sessions.
     BatchesHeld,
+    /// The node applies what another node has committed 50 to 150 ms late.
+    AppliesSlow,
     /// Protection off: a forwarded call goes to the device's present session, also if that has
     /// another epoch.
     EpochUnchecked,
@@ -66,7 +70,7 @@ pub enum Failpoint {
 
 impl Failpoint {
     /// All of them.
-    pub const ALL: [Self; 16] = [
+    pub const ALL: [Self; 17] = [
         Self::SyncsSlow,
         Self::SyncsStuck,
         Self::SyncsFail,
@@ -75,6 +79,7 @@ impl Failpoint {
         Self::ClockAhead,
         Self::ClockSlow,
         Self::BatchesHeld,
+        Self::AppliesSlow,
         Self::EpochUnchecked,
         Self::ClosesUnconditional,
         Self::Repeats,
@@ -96,6 +101,7 @@ impl Failpoint {
             Self::ClockAhead => "clock-ahead",
             Self::ClockSlow => "clock-slow",
             Self::BatchesHeld => "batches-held",
+            Self::AppliesSlow => "applies-slow",
             Self::EpochUnchecked => "epoch-unchecked",
             Self::ClosesUnconditional => "closes-unconditional",
             Self::Repeats => "repeats",
@@ -117,7 +123,8 @@ impl Failpoint {
             | Self::LinksCut
             | Self::ClockAhead
             | Self::ClockSlow
-            | Self::BatchesHeld => false,
+            | Self::BatchesHeld
+            | Self::AppliesSlow => false,
             Self::EpochUnchecked
             | Self::ClosesUnconditional
             | Self::Repeats
@@ -138,6 +145,13 @@ pub const FILE_VARIABLE: &str = "FAULT_INJECTION_FILE";
 /// The time by which the wall clock is ahead.
 pub(crate) fn clock_ahead() -> Duration {
     if is_on(Failpoint::ClockAhead) { CLOCK_JUMP } else { Duration::ZERO }
+}
+
+/// Injects the delay of a slow follower; await it before entries of another node are applied.
+pub(crate) async fn before_apply() {
+    if is_on(Failpoint::AppliesSlow) {
+        tokio::time::sleep(rand::random_range(SLOW_APPLY)).await;
+    }
 }
 
 /// Injects the faults of a sync; call it before one. Blocks.

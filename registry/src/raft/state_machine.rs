@@ -15,6 +15,7 @@ use super::{
     type_config::{LogId, Snapshot, StoredMembership, TypeConfig},
 };
 use crate::{
+    faults,
     metrics::RAFT_APPLY_SECONDS,
     model::{event::Event, ids::LogIndex, response::Response, snapshot::SnapshotView, state::State},
     observers::Observers,
@@ -96,7 +97,11 @@ impl RaftStateMachine<TypeConfig> for StateMachine {
     where
         S: Stream<Item = Result<EntryResponder<TypeConfig>, io::Error>> + Unpin + Send,
     {
+        let mut is_first = true;
         while let Some((entry, responder)) = entries.try_next().await? {
+            if std::mem::take(&mut is_first) && responder.is_none() {
+                faults::before_apply().await;
+            }
             let response = self.apply_entry(entry.log_id, entry.payload);
             if let Some(responder) = responder {
                 responder.send(response);
