@@ -16,7 +16,7 @@ use tokio::task::spawn_blocking;
 use super::{
     Refusal,
     administration::{new_etag, read_etag},
-    consistency::cluster_id,
+    consistency::{catch_up, cluster_id},
     convert,
     status::kind,
 };
@@ -41,6 +41,9 @@ pub(super) async fn set(
 ) -> Result<SetAccessRulesResponse, Refusal> {
     let expect = read_etag(&request.etag)?;
     check(credential, &request.text).await?;
+    if expect.is_none() {
+        catch_up(cluster).await?;
+    }
     let (new_etag, is_stored) = (new_etag(), !request.text.is_empty());
     let expect = match (expect, cluster.view().access_rules()) {
         (Some(etag), _) => Expect::Etag(etag),

@@ -1,10 +1,11 @@
 //! Checks that a caller may do what it asks of the registry. Each refusal is recorded, and reads
 //! the same whether the object that was named exists or not.
 
-use rollcall_registry::{RegistryView, model::ids::DeviceKey};
+use rollcall_registry::{Registrar, Registry, model::ids::DeviceKey};
 use rollcall_transport::Peer;
 use tonic::{Extensions, Request, Status};
 
+use super::consistency::catch_up;
 use crate::{
     access::{
         AccessDenied, Identity, Verb,
@@ -44,16 +45,21 @@ pub(super) fn permit<T>(
 
 /// Checks that the caller may change a device: it administers the namespace, or each group that the
 /// device is in, will be in, or may be in by a key of its own, which outlives its record.
-#[allow(clippy::result_large_err)]
-pub(super) fn authorize_device<T>(
+pub(super) async fn authorize_device<T: Sync>(
     request: &Request<T>,
-    view: &RegistryView,
+    cluster: &Registry,
     namespace: &str,
     device_id: &str,
     groups: Groups<'_>,
 ) -> Result<(), Status> {
     let (who, device) = (Identity::of(request.extensions()), DeviceKey::new(namespace, device_id));
     audit::about(request.extensions(), || format!("device {device}"));
+    if who.may(Verb::Administer, &device.namespace, None) {
+        return Ok(());
+    }
+    // The device may have come into the caller's groups just now, or left them.
+    catch_up(cluster).await?;
+    let view = cluster.view();
     let mine = |group: &str| who.may(Verb::Administer, &device.namespace, Some(group));
     let is_mine = || {
         if view.enrolment(&device).is_some_and(|key| !key.groups.iter().all(|group| mine(group))) {
@@ -71,7 +77,7 @@ pub(super) fn authorize_device<T>(
             }
         }
     };
-    if who.may(Verb::Administer, &device.namespace, None) || is_mine() {
+    if is_mine() {
         return Ok(());
     }
     Err(refuse(request.extensions(), &who, &format!("change the device {device}")))

@@ -24,7 +24,7 @@ use super::{
     authorization::{self, permit},
     command_message, command_watch,
     connection_end::{DrainSignals, connection_end},
-    consistency::{cluster_id, fresh},
+    consistency::{catch_up, cluster_id, fresh},
     page::Page,
     status,
 };
@@ -69,6 +69,24 @@ impl CommandApi {
         let id = command_id.parse().map(DeviceCommandId).unwrap_or_default();
         let known = self.cluster.view().device_command(id).filter(|command| may(command));
         known.ok_or_else(|| Refusal::unknown_command(command_id))
+    }
+
+    /// Stores commands. A node that knows the one device that is meant does not catch up first: that would slow every command.
+    async fn store(&self, asked: &CommandRequest) -> Result<StoredCommands, Refusal> {
+        // Some commands may be stored: without their key, a repeat would store them again.
+        let with_key = |refusal: Refusal| refusal.with("key", asked.key.as_str());
+        let refusal = |error| match error {
+            StoreError::Change(_) => with_key(error.into()),
+            _ => error.into(),
+        };
+        if !asked.device_id.is_empty() {
+            match self.commands.send(asked).await {
+                Err(StoreError::UnknownDevice(_)) => {}
+                sent => return sent.map_err(refusal),
+            }
+        }
+        catch_up(&self.cluster).await.map_err(with_key)?;
+        self.commands.send(asked).await.map_err(refusal)
     }
 
     async fn page(&self, request: ListCommandsRequest) -> Result<ListCommandsResponse, Refusal> {
@@ -175,12 +193,7 @@ impl CommandService for CommandApi {
             return Err(authorization::refuse(&extensions, &who, &format!("invoke {action} of {group}")));
         }
         let asked = asked(request, &who)?;
-        let stored: StoredCommands = self.commands.send(&asked).await.map_err(|error| {
-            let is_open = matches!(error, StoreError::Change(_));
-            let refusal = Refusal::from(error);
-            // Some commands may be stored: without their key, a repeat would store them again.
-            if is_open { refusal.with("key", asked.key.as_str()) } else { refusal }
-        })?;
+        let stored = self.store(&asked).await?;
         Ok(Response::new(SendCommandResponse {
             command: stored.command.as_deref().map(command_message::command),
             key: stored.key.into(),
@@ -227,6 +240,7 @@ impl CommandService for CommandApi {
             let request = &command.request;
             who.may_invoke(&request.namespace, Some(&request.group), &request.action)
         };
+        catch_up(&self.cluster).await?;
         let known = self.find(command_id, may_cancel)?;
         let cancelled = self.commands.cancel(known.id).await;
         let index = cancelled.map_err(|error| Refusal::of_administration("", &error))?;

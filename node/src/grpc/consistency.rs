@@ -1,7 +1,8 @@
-//! Waits until this node's replica is as fresh as a read requires.
+//! Waits until this node's replica is as fresh as a read or a change requires.
 
 use rollcall_proto::api::Consistency;
-use rollcall_registry::{Registrar, Registry, model::ids::LogIndex};
+use rollcall_registry::{Registrar, Registry, limits::BATCH_RETRY_AFTER, model::ids::LogIndex};
+use rollcall_router::Outcome;
 
 use super::Refusal;
 use crate::{calls::InvalidField, limits::READ_TIMEOUT};
@@ -22,6 +23,18 @@ pub(super) async fn fresh(cluster: &Registry, consistency: i32, min_index: u64) 
         cluster.wait_applied(wanted, READ_TIMEOUT).await?;
     }
     Ok(cluster.view().applied_index())
+}
+
+/// Waits until this replica has all that any node has acknowledged. A change that is checked against the replica needs this first:
+/// its caller may have made the device, command or token a moment ago, through another node.
+///
+/// # Errors
+/// As [`fresh`], and the change is not made.
+pub(super) async fn catch_up(cluster: &Registry) -> Result<(), Refusal> {
+    let caught_up = fresh(cluster, Consistency::Linearizable as i32, 0).await;
+    caught_up.map(drop).map_err(|refusal| {
+        refusal.with("outcome", Outcome::NotExecuted.as_str()).retry_after(BATCH_RETRY_AFTER)
+    })
 }
 
 /// The cluster's id in messages; empty before the cluster is founded.

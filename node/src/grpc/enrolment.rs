@@ -30,7 +30,12 @@ use rollcall_router::{Outcome, Reason};
 use sha2::{Digest, Sha256};
 use tokio::time::{Instant, sleep};
 
-use super::{Refusal, consistency::cluster_id, page::Page, status::kind};
+use super::{
+    Refusal,
+    consistency::{catch_up, cluster_id},
+    page::Page,
+    status::kind,
+};
 use crate::{
     access::{
         audit::{self, Refused},
@@ -109,15 +114,16 @@ pub(super) fn list(
 ///
 /// # Errors
 /// The request names none or both, or a token that does not exist.
-pub(super) fn named(
-    view: &RegistryView,
+pub(super) async fn named(
+    cluster: &Registry,
     request: &RevokeEnrolmentRequest,
 ) -> Result<RevokeEnrolment, Refusal> {
     let namespace = validate::namespace(&request.namespace);
     match (request.device_id.as_str(), request.token_id.as_str()) {
         ("", "") => Err(InvalidField::new("device_id", "is required, or `token_id` is").into()),
         ("", token) => {
-            let found = view.token_named(namespace, token);
+            catch_up(cluster).await?;
+            let found = cluster.view().token_named(namespace, token);
             found.map(RevokeEnrolment::Token).ok_or_else(|| missing(token))
         }
         (device, "") => {

@@ -27,7 +27,7 @@ use rollcall_registry::{
 use super::{
     Refusal,
     administration::read_etag,
-    consistency::{cluster_id, fresh},
+    consistency::{catch_up, cluster_id, fresh},
     convert,
     page::Page,
     status::kind,
@@ -89,7 +89,7 @@ pub(super) async fn apply(
     let replaced = replaced_fields(request.update_mask)?;
     if !request.dry_run {
         // What was stored through another node just now is no news.
-        fresh(cluster, Consistency::Linearizable as i32, 0).await?;
+        catch_up(cluster).await?;
     }
     let (view, mut changes, mut groups) = (cluster.view(), Vec::new(), HashSet::new());
     for (at, policy) in request.policies.iter().enumerate() {

@@ -29,7 +29,7 @@ use super::{
     Refusal, administration,
     authorization::{self, Groups, authorize_device, permit},
     connection_end::{DrainSignals, connection_end},
-    consistency::{cluster_id, fresh},
+    consistency::{catch_up, cluster_id, fresh},
     convert, device_status, enrolment, group_policies, group_route,
     other_nodes::OtherNodes,
     page::Page,
@@ -190,6 +190,7 @@ impl RegistryApi {
     ) -> Result<DisconnectDeviceResponse, Refusal> {
         let device_id = &request.device_id;
         let key = device_key(&request.namespace, device_id)?;
+        catch_up(&self.cluster).await?;
         let device = self.cluster.view().device(&key).ok_or_else(|| Refusal::unknown_device(device_id))?;
         let held = device.session.ok_or_else(|| Refusal::not_connected(device_id))?;
         if request.epoch != 0 && request.epoch != held.epoch.0 {
@@ -202,17 +203,6 @@ impl RegistryApi {
             index: index.0,
             cluster_id: cluster_id(&self.cluster),
         })
-    }
-
-    #[allow(clippy::result_large_err)]
-    fn permit_change<T>(
-        &self,
-        request: &Request<T>,
-        namespace: &str,
-        device_id: &str,
-        groups: Groups<'_>,
-    ) -> Result<(), Status> {
-        authorize_device(request, self.cluster.view(), namespace, device_id, groups)
     }
 
     fn link(&self, node: rollcall_registry::model::ids::NodeId) -> Option<LinkView> {
@@ -289,7 +279,7 @@ impl RegistryService for RegistryApi {
         request: Request<DisconnectDeviceRequest>,
     ) -> Result<Response<DisconnectDeviceResponse>, Status> {
         let asked = request.get_ref();
-        self.permit_change(&request, &asked.namespace, &asked.device_id, Groups::Kept)?;
+        authorize_device(&request, &self.cluster, &asked.namespace, &asked.device_id, Groups::Kept).await?;
         Ok(Response::new(self.end_session(request.into_inner()).await?))
     }
 
@@ -322,7 +312,14 @@ impl RegistryService for RegistryApi {
         request: Request<CreateDeviceRequest>,
     ) -> Result<Response<CreateDeviceResponse>, Status> {
         let asked = request.get_ref();
-        self.permit_change(&request, &asked.namespace, &asked.device_id, Groups::Assigned(&asked.groups))?;
+        authorize_device(
+            &request,
+            &self.cluster,
+            &asked.namespace,
+            &asked.device_id,
+            Groups::Assigned(&asked.groups),
+        )
+        .await?;
         let (device, index) = administration::create(&self.cluster, request.into_inner()).await?;
         let cluster_id = cluster_id(&self.cluster);
         Ok(Response::new(CreateDeviceResponse { device: Some(device), index: index.0, cluster_id }))
@@ -334,7 +331,7 @@ impl RegistryService for RegistryApi {
     ) -> Result<Response<UpdateDeviceResponse>, Status> {
         let asked = request.get_ref();
         let groups = administration::groups_after(asked);
-        self.permit_change(&request, &asked.namespace, &asked.device_id, groups)?;
+        authorize_device(&request, &self.cluster, &asked.namespace, &asked.device_id, groups).await?;
         let (device, index) = administration::update(&self.cluster, request.into_inner()).await?;
         let cluster_id = cluster_id(&self.cluster);
         Ok(Response::new(UpdateDeviceResponse { device: Some(device), index: index.0, cluster_id }))
@@ -345,7 +342,7 @@ impl RegistryService for RegistryApi {
         request: Request<DeleteDeviceRequest>,
     ) -> Result<Response<DeleteDeviceResponse>, Status> {
         let asked = request.get_ref();
-        self.permit_change(&request, &asked.namespace, &asked.device_id, Groups::Kept)?;
+        authorize_device(&request, &self.cluster, &asked.namespace, &asked.device_id, Groups::Kept).await?;
         let (index, has_key) = administration::delete(&self.cluster, request.into_inner()).await?;
         let cluster_id = cluster_id(&self.cluster);
         Ok(Response::new(DeleteDeviceResponse { index: index.0, cluster_id, has_key }))
@@ -433,7 +430,14 @@ impl RegistryService for RegistryApi {
         if asked.device_id.ends_with('*') {
             permit(&request, Verb::Administer, &asked.namespace, "")?;
         }
-        self.permit_change(&request, &asked.namespace, &asked.device_id, Groups::Assigned(&asked.groups))?;
+        authorize_device(
+            &request,
+            &self.cluster,
+            &asked.namespace,
+            &asked.device_id,
+            Groups::Assigned(&asked.groups),
+        )
+        .await?;
         if request.extensions().get::<SessionCredential>().is_none() {
             return Err(Refusal::access_is_open().into());
         }
@@ -458,9 +462,10 @@ impl RegistryService for RegistryApi {
             audit::about(request.extensions(), || format!("one-time token {}", asked.token_id));
             permit(&request, Verb::Administer, &asked.namespace, "")?;
         } else {
-            self.permit_change(&request, &asked.namespace, &asked.device_id, Groups::Kept)?;
+            authorize_device(&request, &self.cluster, &asked.namespace, &asked.device_id, Groups::Kept)
+                .await?;
         }
-        let named = enrolment::named(self.cluster.view(), asked)?;
+        let named = enrolment::named(&self.cluster, asked).await?;
         Ok(Response::new(enrolment::revoke(&self.cluster, named).await?))
     }
 }

@@ -6,6 +6,7 @@ mod connection_age;
 mod consistency;
 mod dev_command;
 mod draining;
+mod late_follower;
 mod load;
 mod reading;
 mod recent;

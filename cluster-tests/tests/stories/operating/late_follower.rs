@@ -1,0 +1,103 @@
+//! A change through a node that is behind counts what another node has just acknowledged.
+
+use std::sync::Arc;
+
+use anyhow::{Context, ensure};
+use rollcall_cluster_tests::{
+    Api, Cluster, ClusterPlan, CommandClient, DeviceBuilder, ForgedCertificate, Node, command_to,
+};
+use rollcall_proto::api::{
+    CommandState, CreateDeviceRequest, DeleteDeviceRequest, DisconnectDeviceRequest, InviteDeviceRequest,
+    RevokeEnrolmentRequest, SetAccessRulesRequest, UpdateDeviceRequest,
+};
+use rollcall_registry::faults::Failpoint;
+use tonic::Code;
+
+/// Operators may do anything. The role `wardens` administers one group.
+const RULES: &str = r#"
+    [[roles]]
+    name = "operators"
+    members = ["certificate:harness"]
+    allow = [{ may = ["invoke", "read", "watch", "administer", "attach"], namespaces = ["*"], groups = ["*"], actions = ["*"], devices = ["*"] }]
+
+    [[roles]]
+    name = "wardens"
+    members = ["certificate:warden"]
+    allow = [{ may = ["administer"], namespaces = ["default"], groups = ["bank"] }]
+"#;
+
+/// The cluster, its leader, and a follower that applies late.
+async fn start(plan: ClusterPlan) -> anyhow::Result<(Cluster, Arc<Node>, Arc<Node>)> {
+    let cluster = plan.with_faults().start().await?;
+    let (leader, late, _) = cluster.leader_and_two_others().await?;
+    late.switch(&[Failpoint::AppliesSlow]).await?;
+    Ok((cluster, leader, late))
+}
+
+async fn create(node: &Node, device_id: &str, group: &str) -> anyhow::Result<()> {
+    let request =
+        CreateDeviceRequest { device_id: device_id.into(), groups: vec![group.into()], ..Default::default() };
+    node.api()?.registry.create_device(request).await?;
+    Ok(())
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn it_disconnects_new_sessions_and_sends_and_cancels_new_commands() -> anyhow::Result<()> {
+    let (cluster, leader, late) = start(ClusterPlan::of(3)).await?;
+    let (mut registry, commands) = (late.api()?.registry, CommandClient::of(&late)?);
+
+    let device = DeviceBuilder::new("phone", "phones").attach(&[leader.device_url()]).await?;
+    let request = DisconnectDeviceRequest { device_id: "phone".into(), ..Default::default() };
+    registry.disconnect_device(request).await.context("a new session")?;
+    device.shutdown().await;
+
+    create(&leader, "pad-1", "pads").await?;
+    commands.store(command_to("pad-1", "pads", "echo")).await.context("a new device")?;
+    create(&leader, "pad-2", "pads").await?;
+    let sent = commands.send(command_to("", "pads", "echo")).await?;
+    ensure!(sent.commands == 2, "a group with a new device: {sent:?}");
+
+    let command = CommandClient::of(&leader)?.store(command_to("pad-1", "pads", "echo")).await?;
+    let cancelled = commands.cancel(&command).await.context("a new command")?.context("no command")?;
+    ensure!(cancelled.state() == CommandState::Cancelled, "{cancelled:?}");
+    cluster.finish().await
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn it_revokes_new_tokens_replaces_new_rules_and_knows_whose_a_device_is() -> anyhow::Result<()> {
+    let (cluster, leader, late) = start(ClusterPlan::of(3).secured().access(RULES, &[])).await?;
+    let (mut first, mut second) = (leader.api()?, late.api()?);
+
+    let invite =
+        InviteDeviceRequest { device_id: "phone".into(), groups: vec!["bank".into()], ..Default::default() };
+    let invited = first.registry.invite_device(invite).await?.into_inner();
+    let token_id = invited.enrolment.context("no enrolment")?.token_id;
+    let revoke = RevokeEnrolmentRequest { token_id, ..Default::default() };
+    second.registry.revoke_enrolment(revoke).await.context("a new token")?;
+
+    let certificates = cluster.certificates()?;
+    certificates.forge("warden", &ForgedCertificate::client("warden"))?;
+    let warden = Api::at(&late.name, &late.api_url(), &certificates.access(Some("warden"))?)?.registry;
+    let delete = async |device_id: &str| {
+        let request = DeleteDeviceRequest { device_id: device_id.into(), ..Default::default() };
+        warden.clone().delete_device(request).await.map(drop)
+    };
+    create(&leader, "moves", "bank").await?;
+    create(&leader, "stays", "bank").await?;
+    delete("stays").await.context("a new device of the warden's group")?;
+    let update = UpdateDeviceRequest {
+        device_id: "moves".into(),
+        groups: vec!["shop".into()],
+        update_mask: Some(prost_types::FieldMask { paths: vec!["groups".into()] }),
+        ..Default::default()
+    };
+    first.registry.update_device(update).await?;
+    let deleted = delete("moves").await;
+    let is_denied = deleted.as_ref().is_err_and(|status| status.code() == Code::PermissionDenied);
+    ensure!(is_denied, "a device that has just left the warden's group: {deleted:?}");
+
+    let rules = || SetAccessRulesRequest { text: RULES.into(), ..Default::default() };
+    first.cluster.set_access_rules(rules()).await?;
+    second.cluster.set_access_rules(rules()).await.context("new rules")?;
+    cluster.finish().await
+}
