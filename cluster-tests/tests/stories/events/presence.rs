@@ -3,7 +3,9 @@
 use std::{sync::Arc, time::Duration};
 
 use anyhow::ensure;
-use rollcall_cluster_tests::{Cluster, DeviceBuilder, Node, SPREAD_TIMEOUT, Subscriber, TestDevice};
+use rollcall_cluster_tests::{
+    Cluster, DeviceBuilder, Node, SPREAD_TIMEOUT, Subscriber, TestDevice, wait_until,
+};
 use rollcall_proto::api::{DisconnectDeviceRequest, DisconnectReason, Event};
 use tokio::time::timeout;
 
@@ -40,6 +42,12 @@ async fn who_comes_and_goes_is_told_with_the_reason() -> anyhow::Result<()> {
     for subscriber in &mut subscribers {
         told.push(subscriber.take(3).await?);
     }
+    // Subscribers may hear of the new session before the agent does, and an agent leaves only a session that it has.
+    wait_until("the device is back", SPREAD_TIMEOUT, async || {
+        ensure!(device.attached(SPREAD_TIMEOUT).await?.1 > first, "it has its first session");
+        Ok(())
+    })
+    .await?;
     device.shutdown().await;
     for (events, subscriber) in told.iter_mut().zip(&mut subscribers) {
         events.push(subscriber.next().await?);
