@@ -43,8 +43,6 @@ enum What {
     /// Calls by plain HTTP, beside a bare hyper server.
     Http(http::Options),
     /// What a call costs each process, in instructions: a change of 5 % is seen, whatever else the machine does.
-    // Hidden until a node has run under valgrind: none has so far, and the figures are not there.
-    #[command(hide = true)]
     Instructions(instructions::Options),
     /// The load under which the ancestor collapsed: outcomes, processor time, memory.
     Hermes(hermes::Options),

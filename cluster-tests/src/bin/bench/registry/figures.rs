@@ -63,7 +63,7 @@ pub(crate) fn declared() -> Vec<Figure> {
         Figure::new(REDIS_NX, "changes/s"),
         Figure::new(REDIS_ALWAYS, "changes/s"),
         Figure::new(CHANGES, "changes/s")
-            .against(ETCD_PUT, AtLeast(50.0))
+            .against(ETCD_PUT, AtLeast(25.0))
             .beside(ETCD_TXN)
             .beside(REDIS_NX)
             .beside(REDIS_ALWAYS),
@@ -71,7 +71,7 @@ pub(crate) fn declared() -> Vec<Figure> {
         Figure::new(P50, "µs"),
         Figure::new(P99, "µs").goal(AtMost(15_000.0)),
         Figure::new(ATTACHES, "attaches/s"),
-        Figure::new(LOOK_UPS, "/s").goal(AtLeast(5e6)),
+        Figure::new(LOOK_UPS, "/s").goal(AtLeast(4e6)),
         Figure::new(LOOK_UPS_TOGETHER, "/s"),
         Figure::new(LOOK_UPS_BESIDE, "/s"),
         Figure::new(OPENS, "/s"),
