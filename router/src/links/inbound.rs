@@ -4,6 +4,8 @@
 mod answers;
 mod replays;
 mod state;
+#[cfg(test)]
+mod tests;
 
 use std::{
     sync::Arc,
@@ -33,7 +35,11 @@ use crate::{
     limits,
     outcome::{Failure, Outcome, Reason, Stage},
     placement::group_load::GroupLoad,
-    sessions::{failures::CancelReason, other_nodes::OtherNodes, ticket::Ticket},
+    sessions::{
+        failures::{CancelReason, given_up},
+        other_nodes::OtherNodes,
+        ticket::Ticket,
+    },
 };
 
 /// A call that a device has accepted.
@@ -199,27 +205,44 @@ impl Inbound {
     }
 
     fn cancel(&self, call_id: u64, why: CancelReason) {
-        let running = match self.state.lock().calls.get_mut(&call_id) {
-            None => return,
-            // `answer` gets its answer, now or soon.
-            Some(call @ Call::Running(..)) => std::mem::replace(call, Call::Starting),
-            Some(Call::Assembling(_) | Call::Starting | Call::Refused(_)) => Call::Starting,
-        };
-        if let Call::Running(ticket, ..) = running {
-            return ticket.cancel(why);
-        }
-        let failure = match why {
-            CancelReason::Deadline => Failure::deadline(Stage::Forward, Outcome::NotExecuted),
-            CancelReason::Cancelled | CancelReason::Lost => {
-                Failure::not_executed(Reason::Cancelled, "the caller cancelled")
+        let mut state = self.state.lock();
+        let Some(call) = state.calls.get_mut(&call_id) else { return };
+        let (stage, outcome) = match call {
+            Call::Running(..) => {
+                let running = std::mem::replace(call, Call::Starting);
+                drop(state);
+                // `answer` gets its answer, now or soon.
+                if let Call::Running(ticket, ..) = running {
+                    ticket.cancel(why);
+                }
+                return;
             }
+            // Another task gives it to a device just now. That one takes it back, in `started`.
+            Call::Starting => (Stage::Device, Outcome::Unknown),
+            Call::CatchingUp => {
+                // Under the lock, so that `resume` does not start it any more.
+                *call = Call::Refused(None);
+                (Stage::Forward, Outcome::NotExecuted)
+            }
+            Call::Assembling(_) | Call::Refused(_) => (Stage::Forward, Outcome::NotExecuted),
         };
-        self.answer(call_id, Err(failure));
+        drop(state);
+        self.answer(call_id, Err(given_up(why, stage, outcome)));
     }
 
-    /// True if a call that waits to be started is still wanted.
-    pub(crate) fn is_wanted(&self, call_id: u64) -> bool {
-        self.state.lock().calls.contains_key(&call_id)
+    /// A call waits until this replica has caught up with its route.
+    pub(crate) fn postpone(&self, call_id: u64) {
+        if let Some(call) = self.state.lock().calls.get_mut(&call_id) {
+            *call = Call::CatchingUp;
+        }
+    }
+
+    /// A call that was postponed is to be started. Returns false if it is not wanted any more.
+    pub(crate) fn resume(&self, call_id: u64) -> bool {
+        let mut state = self.state.lock();
+        let Some(call @ Call::CatchingUp) = state.calls.get_mut(&call_id) else { return false };
+        *call = Call::Starting;
+        true
     }
 
     /// No device took a call: its failure will say the load of the group.

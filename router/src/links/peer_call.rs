@@ -68,6 +68,7 @@ impl PeerCall<'_> {
             {
                 let (sessions, link, since) = (Arc::clone(sessions), Arc::clone(link), self.frame.since);
                 let (call_id, contents) = (self.call_id, self.frame.to_bytes());
+                link.postpone(call_id);
                 tokio::spawn(start_later(sessions, link, call_id, contents, self.payload, since));
             }
             delivered => self.settle(link, delivered, now),
@@ -150,7 +151,7 @@ async fn start_later<R: Registrar>(
     // It was read before.
     let Ok(call) = ForwardedCall::read(&contents) else { return };
     sessions.local_calls.catch_up(LogIndex(call.route_index), Epoch(call.epoch)).await;
-    if !link.is_wanted(call_id) {
+    if !link.resume(call_id) {
         return;
     }
     let frame = ArrivedFrame { packet: &contents, contents: &contents, since };

@@ -33,7 +33,7 @@ impl AnswerSink for Inbound {
                     state.end_payload(call_id);
                     None
                 }
-                Call::Starting => None,
+                Call::CatchingUp | Call::Starting => None,
             };
             self.push_answer(&mut state, call_id, group_calls, answer);
             state.waker.take()

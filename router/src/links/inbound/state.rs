@@ -19,7 +19,9 @@ use crate::{
 pub(super) enum Call {
     /// Its payload is still arriving.
     Assembling(Box<PartialCall>),
-    /// It is being given to a device.
+    /// It waits until this replica has caught up with its route.
+    CatchingUp,
+    /// It is being given to a device, or taken back from it: the device may have it.
     Starting,
     /// A device has it, running or queued; with the load of its group, if it is a group call.
     Running(Ticket, CallToken, Option<Arc<GroupLoad>>),

@@ -1,0 +1,54 @@
+use std::task::Waker;
+
+use prost::Message;
+use rollcall_proto::peer::LinkResponse;
+use rollcall_registry::model::ids::NodeId;
+
+use super::*;
+use crate::sessions::live_device::LiveDevice;
+
+const CALL: u64 = 7;
+
+struct NoOtherNodes;
+
+impl OtherNodes for NoOtherNodes {
+    fn pass_on(&self, _answer: LateAnswer) {}
+    fn ask(&self, _live: &LiveDevice, _calls: Vec<CallToken>) {}
+    fn check_session(&self, _node: NodeId, _device: &DeviceKey, _epoch: Epoch) {}
+    fn review(&self) {}
+}
+
+/// A link with a call that is ahead of the replica.
+fn link_with_postponed_call() -> Inbound {
+    let link = Inbound::new("n2".into(), 1_024, Arc::new(NoOtherNodes));
+    link.state.lock().calls.insert(CALL, Call::Starting);
+    link.postpone(CALL);
+    link
+}
+
+/// The outcome that the origin reads in the next packet.
+fn outcome(link: &Inbound) -> Outcome {
+    let Poll::Ready(Some(packet)) = link.poll_packet(&Context::from_waker(Waker::noop())) else {
+        panic!("no packet waits");
+    };
+    match LinkResponse::decode(packet.into_bytes()).expect("a packet").frames.remove(0).kind {
+        Some(reply_frame::Kind::Failure(failure)) => wire::failure_of_proto(*failure).outcome,
+        other => panic!("no failure: {other:?}"),
+    }
+}
+
+#[test]
+fn a_call_that_is_cancelled_while_it_waits_never_starts() {
+    let link = link_with_postponed_call();
+    link.cancel(CALL, CancelReason::Deadline);
+    assert!(!link.resume(CALL));
+    assert_eq!(outcome(&link), Outcome::NotExecuted);
+}
+
+#[test]
+fn a_call_that_is_cancelled_while_it_starts_may_have_run() {
+    let link = link_with_postponed_call();
+    assert!(link.resume(CALL));
+    link.cancel(CALL, CancelReason::Deadline);
+    assert_eq!(outcome(&link), Outcome::Unknown);
+}
