@@ -3,7 +3,6 @@
 
 use std::{
     convert::Infallible,
-    pin::pin,
     sync::{Arc, atomic::Ordering::Relaxed},
     time::Duration,
 };
@@ -158,8 +157,9 @@ where
         let budget = peer.budget.clone();
         let service = PeerService { service: Arc::clone(&self.service), peer, ending: ending.clone() };
         let serving = builder.serve_connection_with_upgrades(TokioIo::new(connection), service).into_owned();
+        // Pinned within the block below, the task would have room for it twice: 2 KB for each connection.
+        let mut serving = Box::pin(serving);
         async move {
-            let mut serving = pin!(serving);
             let served = tokio::select! {
                 served = &mut serving => served,
                 () = ending.begun() => {
