@@ -1,8 +1,10 @@
 //! Devices that change their ids: ids that were used once take no memory and no space in snapshots
-//! after they have expired.
+//! after they have expired. Until then, a snapshot has them in order.
 
-use std::{fs, sync::Arc};
+use std::{env, fs, process, sync::Arc};
 
+use prost::Message;
+use rollcall_proto::storage::{SnapshotRecord, snapshot_record::Kind};
 use rollcall_registry::{
     commands::{
         Batch, ChangeKind, Command, FoundCluster, FoundingMember, NodeUp, OpenSession, RemoveExpired,
@@ -21,6 +23,10 @@ use rollcall_registry::{
     },
 };
 
+use crate::child_process;
+
+/// The variable that tells the child process how many waves to play.
+const WAVES: &str = "ROLLCALL_TEST_WAVES";
 const PER_WAVE: u64 = 10_000;
 const PER_ENTRY: u64 = 500;
 
@@ -90,10 +96,10 @@ impl Churn {
         assert_eq!(self.state.view().counts().devices, 0);
     }
 
-    fn snapshot_bytes(&self) -> usize {
+    fn snapshot(&self) -> Vec<u8> {
         let mut bytes = Vec::new();
         self.state.snapshot().write(&mut bytes).unwrap();
-        bytes.len()
+        bytes
     }
 }
 
@@ -117,9 +123,21 @@ fn resident_bytes() -> usize {
     statm.split_whitespace().nth(1).unwrap().parse::<usize>().unwrap() * 4_096
 }
 
+/// In a process of its own: the memory that other tests take must not count.
 fn leave_nothing_behind(waves: u64) {
+    let mut child = process::Command::new(env::current_exe().unwrap());
+    child.args(child_process::arguments("model_many_ids::child_plays_waves")).env(WAVES, waves.to_string());
+    let output = child.output().unwrap();
+    let passed = String::from_utf8_lossy(&output.stdout).contains(" 1 passed");
+    assert!(output.status.success() && passed, "{}", String::from_utf8_lossy(&output.stderr));
+}
+
+#[test]
+fn child_plays_waves() {
+    let Ok(waves) = env::var(WAVES) else { return };
+    let waves: u64 = waves.parse().unwrap();
     let mut churn = Churn::new();
-    let empty = churn.snapshot_bytes();
+    let empty = churn.snapshot().len();
     churn.wave(1);
     let after_one = resident_bytes();
     for wave in 2..=waves {
@@ -127,7 +145,7 @@ fn leave_nothing_behind(waves: u64) {
     }
     let grown = resident_bytes().saturating_sub(after_one);
     invariants::check(&churn.state).unwrap();
-    assert!(churn.snapshot_bytes() <= empty + 16, "the snapshot has grown from {empty} bytes");
+    assert!(churn.snapshot().len() <= empty + 16, "the snapshot has grown from {empty} bytes");
     assert!(grown < 8 << 20, "{grown} bytes are still held after {waves} waves");
 }
 
@@ -140,4 +158,25 @@ fn ids_used_once_leave_nothing_behind() {
 #[ignore = "takes a minute in a debug build"]
 fn a_million_ids_used_once_leave_nothing_behind() {
     leave_nothing_behind(100);
+}
+
+#[test]
+fn a_snapshot_has_thousands_of_devices_by_namespace_and_id() {
+    let key = |number: u64| DeviceKey::new(["shops", "banks"][number as usize % 2], &format!("d{number}"));
+    let devices: Vec<DeviceKey> = (0..2_000).map(key).collect();
+    let mut churn = Churn::new();
+    for devices in devices.chunks(PER_ENTRY as usize) {
+        churn.batch(1, devices.iter().map(open).collect());
+    }
+    let (snapshot, mut written) = (churn.snapshot(), Vec::new());
+    let mut rest = snapshot.as_slice();
+    while !rest.is_empty() {
+        if let Some(Kind::Device(record)) = SnapshotRecord::decode_length_delimited(&mut rest).unwrap().kind {
+            written.push((record.namespace, record.device_id));
+        }
+    }
+    let mut expected: Vec<_> =
+        devices.iter().map(|key| (key.namespace.to_string(), key.device.to_string())).collect();
+    expected.sort_unstable();
+    assert_eq!(written, expected);
 }
