@@ -60,6 +60,9 @@ pub const MEMBERS_TRIES: usize = 4;
 /// a microsecond. With its reference counts a chunk has 8 KiB, which is a size class of allocators;
 /// with one more row jemalloc would take 10 KiB.
 pub const ROW_CHUNK: usize = 127;
+/// Chunks whose rows a snapshot sorts together, before it merges all of them: half a MiB, which stays
+/// in the processor's cache. One sort of ten million rows would fetch each from memory ten times.
+pub const SORTED_CHUNKS: usize = 64;
 /// Empty device classes that are kept, as devices that reconnect need them again. Each costs a
 /// look-up by its group a few nanoseconds.
 pub const EMPTY_CLASSES: usize = 256;

@@ -1,11 +1,13 @@
 //! Writing a snapshot's body.
 
 use std::{
+    cmp::Ordering,
     collections::{HashMap, HashSet},
     io::{self, Write},
     sync::Arc,
 };
 
+use itertools::Itertools;
 use prost::Message;
 use rollcall_proto::storage::{
     DeviceCommandRequestRecord, ProfileRecord, SnapshotRecord, snapshot_record::Kind,
@@ -14,6 +16,7 @@ use rollcall_proto::storage::{
 use super::SnapshotView;
 use crate::{
     codec::{cluster_to_proto, device_to_proto, node_to_proto, profile_to_proto},
+    limits::SORTED_CHUNKS,
     model::{
         device_command::DeviceCommandRequest,
         ids::{Incarnation, NodeId},
@@ -71,11 +74,18 @@ impl SnapshotView {
     }
 
     /// The rows by namespace and id: the same order on every replica.
-    fn sorted(&self) -> Vec<&Row> {
-        let mut rows: Vec<&Row> = self.rows().collect();
-        rows.sort_unstable_by(|a, b| (&a.class.namespace, &a.device).cmp(&(&b.class.namespace, &b.device)));
-        rows
+    fn sorted(&self) -> impl Iterator<Item = &Row> {
+        let runs = self.chunks.chunks(SORTED_CHUNKS).map(|chunks| {
+            let mut rows: Vec<&Row> = chunks.iter().flat_map(|chunk| chunk.iter().flatten()).collect();
+            rows.sort_unstable_by(|one, other| order(one, other));
+            rows
+        });
+        runs.kmerge_by(|one, other| order(one, other).is_lt())
     }
+}
+
+fn order(one: &Row, other: &Row) -> Ordering {
+    (&one.class.namespace, &one.device).cmp(&(&other.class.namespace, &other.device))
 }
 
 fn incarnation(node: &Node) -> (NodeId, Incarnation) {
