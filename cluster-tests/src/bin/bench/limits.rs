@@ -144,6 +144,8 @@ pub(crate) const SESSION_BYTES: u64 = 3 * 1024;
 pub(crate) const FREE_MEMORY_SHARE: u64 = 2;
 /// How long a cluster must have been at rest before it is asked: nodes remember for a second how hard they were pressed.
 pub(crate) const GROWTH_SETTLED: Duration = Duration::from_secs(3);
+/// How long nodes lead devices that came back to their full share. They visit each of them several times meanwhile.
+pub(crate) const GROWTH_SLOW_START: Duration = Duration::from_secs(10);
 /// The processors that all nodes of a cluster at rest take together. One that writes a snapshot takes more.
 pub(crate) const GROWTH_REST: f64 = 0.5;
 /// How long calls are measured: enough of them for a 99th percentile.

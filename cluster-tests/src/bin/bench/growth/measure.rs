@@ -21,8 +21,8 @@ use super::{
 };
 use crate::{
     limits::{
-        FOUNDERS, FREE_MEMORY_SHARE, GROWTH_CALLS, GROWTH_PAGE, GROWTH_REST, GROWTH_SETTLED, GROWTH_TIMEOUT,
-        MESSAGE_BYTES, SAMPLE, SESSION_BYTES, SMALL_RATE,
+        FOUNDERS, FREE_MEMORY_SHARE, GROWTH_CALLS, GROWTH_PAGE, GROWTH_REST, GROWTH_SETTLED,
+        GROWTH_SLOW_START, GROWTH_TIMEOUT, MESSAGE_BYTES, SAMPLE, SESSION_BYTES, SMALL_RATE,
     },
     load::{self, Caller},
     processor,
@@ -63,9 +63,11 @@ pub(super) async fn measure(size: Size, connected_percent: u64) -> anyhow::Resul
     let mut devices = Devices::start(&urls, size.groups)?;
     let created = devices.create(size.devices).await?;
     wait_for_devices(&cluster, size.devices).await?;
+    wait_until_idle(&cluster).await?;
     let connected = devices_to_connect(size, connected_percent, free_memory()?);
     let attached = devices.connect(connected).await?;
     cluster.caught_up(GROWTH_TIMEOUT).await?;
+    sleep(GROWTH_SLOW_START).await;
     wait_until_idle(&cluster).await?;
 
     let memory = max_memory_mib(&cluster, resident_bytes)?;
@@ -74,6 +76,8 @@ pub(super) async fn measure(size: Size, connected_percent: u64) -> anyhow::Resul
     let look_up = load::round_trips(look_up, SAMPLE).await?.percentile_us(0.5);
     let caller = UnaryCaller::new(channel.clone(), echo(&called::group(1)));
     let calls = load::at_rate(caller, SMALL_RATE, GROWTH_CALLS).await?;
+    let sessions = cluster.nodes[0].api()?.cluster().await?.sessions;
+    ensure!(sessions >= connected, "{sessions} of {connected} devices are still connected");
     let (first_page, all_pages) = list(channel, size.devices).await?;
     let last = cluster.nodes.last().context("no node")?;
     let (snapshot, bytes) = save_snapshot(last).await?;
