@@ -8,7 +8,13 @@
 //! - Unary calls beside the raw echo: half of such a call is the echo's own work at caller and server; the rest is two more
 //!   hops, whose batches are small while each caller waits for one reply. A writer that yields so that others add to its
 //!   packet gave less than two runs differ by.
-//! - Memory of an idle connection: what is half received, and replays, are boxed, which saves a size class.
+//! - Large replies: each node copies a payload once, to join what came in pieces, and the kernel twice. That is a third of
+//!   their processor time; in the rest no function stands out.
+//! - Attaches beside raw connections: an attach is also written to three disks before it is answered, and so is its end.
+//! - Memory of an idle connection: what is half received, and replays, are boxed, which saves a size class. h2 allocates
+//!   32 KB for each connection, most of it buffers whose size cannot be set, and all that is touched of them counts.
+//! - Memory of a device on a shared connection: its session and its row take about 1 KB. The rest are bounded buffers of
+//!   the log, of watches and of the allocator, which these few devices begin to fill.
 
 use std::pin::Pin;
 
