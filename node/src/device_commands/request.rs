@@ -49,7 +49,7 @@ impl CommandRequest {
     ///
     /// # Errors
     /// The first field that is not as it must be.
-    pub(super) fn check(&self, now: UnixMillis) -> Result<DeviceCommandRequest, InvalidField> {
+    pub(crate) fn check(&self, now: UnixMillis) -> Result<DeviceCommandRequest, InvalidField> {
         validate::required("group", &self.group)?;
         validate::required("action", &self.action)?;
         validate::name("namespace", &self.namespace)?;

@@ -13,6 +13,7 @@ use rollcall_proto::{
 };
 use rollcall_registry::{
     Registrar, Registry,
+    clock::unix_now,
     model::{device_command::DeviceCommand, ids::DeviceCommandId},
     view::DeviceCommandFilter,
 };
@@ -79,7 +80,10 @@ impl CommandApi {
             StoreError::Change(_) => with_key(error.into()),
             _ => error.into(),
         };
-        if !asked.device_id.is_empty() {
+        if asked.device_id.is_empty() {
+            // A wrong request waits for no leader.
+            asked.check(unix_now())?;
+        } else {
             match self.commands.send(asked).await {
                 Err(StoreError::UnknownDevice(_)) => {}
                 sent => return sent.map_err(refusal),

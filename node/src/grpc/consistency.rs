@@ -1,8 +1,13 @@
 //! Waits until this node's replica is as fresh as a read or a change requires.
 
 use rollcall_proto::api::Consistency;
-use rollcall_registry::{Registrar, Registry, limits::BATCH_RETRY_AFTER, model::ids::LogIndex};
+use rollcall_registry::{
+    Registrar, Registry,
+    limits::{BATCH_RETRY, BATCH_RETRY_AFTER, CHANGE_TIMEOUT},
+    model::ids::LogIndex,
+};
 use rollcall_router::Outcome;
+use tokio::time::{Instant, sleep};
 
 use super::Refusal;
 use crate::{calls::InvalidField, limits::READ_TIMEOUT};
@@ -26,14 +31,22 @@ pub(super) async fn fresh(cluster: &Registry, consistency: i32, min_index: u64) 
 }
 
 /// Waits until this replica has all that any node has acknowledged. A change that is checked against the replica needs this first:
-/// its caller may have made the device, command or token a moment ago, through another node.
+/// its caller may have made the device, command or token a moment ago, through another node. It waits for an election as long as
+/// the change itself would.
 ///
 /// # Errors
 /// As [`fresh`], and the change is not made.
 pub(super) async fn catch_up(cluster: &Registry) -> Result<(), Refusal> {
-    let caught_up = fresh(cluster, Consistency::Linearizable as i32, 0).await;
-    caught_up.map(drop).map_err(|refusal| {
-        refusal.with("outcome", Outcome::NotExecuted.as_str()).retry_after(BATCH_RETRY_AFTER)
+    let until = Instant::now() + CHANGE_TIMEOUT;
+    let caught_up = loop {
+        match cluster.read_index().await {
+            Ok(index) => break cluster.wait_applied(index, READ_TIMEOUT).await.map(drop),
+            Err(error) if Instant::now() >= until => break Err(error),
+            Err(_no_leader) => sleep(BATCH_RETRY).await,
+        }
+    };
+    caught_up.map_err(|error| {
+        Refusal::from(error).with("outcome", Outcome::NotExecuted.as_str()).retry_after(BATCH_RETRY_AFTER)
     })
 }
 

@@ -72,12 +72,15 @@ pub(super) async fn set(
 ) -> Result<SetGroupPolicyResponse, Refusal> {
     let policy = request.policy.ok_or_else(|| InvalidField::new("policy", "is required"))?;
     let replaced = replaced_fields(request.update_mask)?;
-    let wanted = WantedPolicy { policy: &policy, replaced: &replaced, webhooks, place: "policy".to_owned() };
-    let change = wanted.change(cluster.view())?;
-    let changes = [(wanted, change)];
-    check_counts(&changes, cluster.view())?;
-    let [(wanted, _)] = changes;
-    let (policy, index) = wanted.store(cluster).await?;
+    let wanted =
+        || WantedPolicy { policy: &policy, replaced: &replaced, webhooks, place: "policy".to_owned() };
+    let check = || check_counts(&[(wanted(), wanted().change(cluster.view())?)], cluster.view());
+    if let Err(refusal) = check() {
+        // The fields that stay may have changed just now, through another node.
+        fresh(cluster, Consistency::Linearizable as i32, 0).await.map_err(|_no_leader| refusal)?;
+        check()?;
+    }
+    let (policy, index) = wanted().store(cluster).await?;
     Ok(SetGroupPolicyResponse { policy: Some(policy), index: index.0, cluster_id: cluster_id(cluster) })
 }
 

@@ -1,14 +1,16 @@
 //! A change through a node that is behind counts what another node has just acknowledged.
 
-use std::sync::Arc;
+use std::{sync::Arc, time::Duration};
 
 use anyhow::{Context, ensure};
 use rollcall_cluster_tests::{
     Api, Cluster, ClusterPlan, CommandClient, DeviceBuilder, ForgedCertificate, Node, command_to,
+    in_few_tries,
 };
 use rollcall_proto::api::{
-    CommandState, CreateDeviceRequest, DeleteDeviceRequest, DisconnectDeviceRequest, InviteDeviceRequest,
-    RevokeEnrolmentRequest, SetAccessRulesRequest, UpdateDeviceRequest,
+    CommandState, CreateDeviceRequest, DeleteDeviceRequest, DisconnectDeviceRequest, GroupPolicy,
+    InviteDeviceRequest, RevokeEnrolmentRequest, SetAccessRulesRequest, SetGroupPolicyRequest,
+    UpdateDeviceRequest,
 };
 use rollcall_registry::faults::Failpoint;
 use tonic::Code;
@@ -100,4 +102,36 @@ async fn it_revokes_new_tokens_replaces_new_rules_and_knows_whose_a_device_is() 
     first.cluster.set_access_rules(rules()).await?;
     second.cluster.set_access_rules(rules()).await.context("new rules")?;
     cluster.finish().await
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn it_checks_a_field_of_a_policy_against_new_other_ones() -> anyhow::Result<()> {
+    let (cluster, leader, late) = start(ClusterPlan::of(3)).await?;
+    let seconds = |seconds| Duration::from_secs(seconds).try_into().ok();
+    let set = async |node: &Node, field: &str, policy: GroupPolicy| {
+        let request = SetGroupPolicyRequest {
+            policy: Some(GroupPolicy { group: "pads".into(), ..policy }),
+            update_mask: Some(prost_types::FieldMask { paths: vec![field.into()] }),
+        };
+        anyhow::Ok(node.api()?.registry.set_group_policy(request).await?.into_inner().policy)
+    };
+    set(&late, "max_timeout", GroupPolicy { max_timeout: seconds(5), ..Default::default() }).await?;
+    set(&leader, "max_timeout", GroupPolicy { max_timeout: seconds(20), ..Default::default() }).await?;
+    let longer = GroupPolicy { default_timeout: seconds(10), ..Default::default() };
+    let stored = set(&late, "default_timeout", longer).await?.context("no policy")?;
+    ensure!((stored.default_timeout, stored.max_timeout) == (seconds(10), seconds(20)), "{stored:?}");
+    cluster.finish().await
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn it_waits_for_an_election() -> anyhow::Result<()> {
+    in_few_tries(async || {
+        let (cluster, leader, late) = start(ClusterPlan::of(3)).await?;
+        create(&leader, "pad", "pads").await?;
+        leader.kill9()?;
+        let sent = CommandClient::of(&late)?.send(command_to("", "pads", "echo")).await?;
+        ensure!(sent.commands == 1, "{sent:?}");
+        cluster.finish().await
+    })
+    .await
 }
