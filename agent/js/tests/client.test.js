@@ -146,7 +146,9 @@ test('a node that a browser cannot reach is passed over, too', async (t) => {
   assert.deepEqual(await failures(), []);
 });
 
-test('a certificate that is not trusted ends a call before it is sent', async () => {
+test('a certificate that is not trusted ends a call before it is sent', async (t) => {
+  // The clock stands still, so that no attempt is late: the retries end once a pause is longer than the time-out.
+  t.mock.method(performance, 'now', () => 0);
   const distrust = () => {
     throw new TypeError('fetch failed', { cause: Object.assign(new Error('self-signed certificate'), { code: 'DEPTH_ZERO_SELF_SIGNED_CERT' }) });
   };

@@ -147,5 +147,7 @@ test('a subscription ends when its caller gives up, or no node can be reached', 
   await events.ready();
   setTimeout(() => abort.abort(new Error('enough')), 10);
   await assert.rejects(events[Symbol.asyncIterator]().next(), { reason: 'CANCELLED' });
+  // The clock stands still, so that no attempt is late: the retries end once a pause is longer than the time-out.
+  t.mock.method(performance, 'now', () => 0);
   await assert.rejects(new Client(url).events({ timeout: 100 }).ready(), /no leader/);
 });

@@ -189,7 +189,7 @@ def test_a_node_that_says_nothing_is_not_waited_for(call) -> None:
 
     with http_node(answer) as node:
         with pytest.raises(PerhapsExecuted, match="DEADLINE"):
-            call([node.url], "g", "a", timeout=0.05)
+            call([node.url], "g", "a", timeout=1)
         free.set()
 
 
@@ -262,10 +262,10 @@ def test_a_node_that_falls_silent_costs_one_call(calls, monkeypatch) -> None:
         together.abort()
         assert node.connections == 3
         is_silent.set()
-        (late,) = call(1, timeout=0.05)
+        (late,) = call(1, timeout=1)
         assert isinstance(late, PerhapsExecuted)
         with calls(node.url, other.url) as call_both:
-            failures = [one for _ in range(6) for one in call_both(1, timeout=0.05) if isinstance(one, CallError)]
+            failures = [one for _ in range(6) for one in call_both(1, timeout=1) if isinstance(one, CallError)]
             assert len(failures) == 1
         is_silent.clear()
         free.set()

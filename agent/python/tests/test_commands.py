@@ -215,9 +215,11 @@ def test_a_subscription_passes_over_nodes_that_hang_and_gives_up_in_time(do, mon
     with http_node(hangs_once) as node:
         assert len(do(node.url, lambda client: client.events(), 1)) == 1
         free.set()
-    with http_node(lambda _: UNAVAILABLE) as node, pytest.raises(NotExecuted, match="no leader"):
-        do(node.url, lambda client: client.events(timeout=0.5), 1)
-    assert len(node.requests) > 2
+    too_long = Answer(503, b'{"code": "unavailable", "message": "no leader", "retry_after": 60}', JSON)
+    answers = sequence(UNAVAILABLE, UNAVAILABLE, too_long)
+    with http_node(answers) as node, pytest.raises(NotExecuted, match="no leader"):
+        do(node.url, lambda client: client.events(timeout=20), 1)
+    assert len(node.requests) == 3
 
 
 def test_a_wait_that_is_cut_short_loses_nothing() -> None:
