@@ -4,9 +4,13 @@
 mod slow_proxy;
 
 use std::{
-    net::SocketAddr,
+    net::{Ipv4Addr, SocketAddr},
     path::{Path, PathBuf},
-    sync::{Arc, mpsc},
+    sync::{
+        Arc,
+        atomic::{AtomicU8, Ordering},
+        mpsc,
+    },
     time::Duration,
 };
 
@@ -41,7 +45,11 @@ pub(crate) struct NodeSetup {
 }
 
 pub(crate) fn setups(root: &Path, names: &[&str]) -> Vec<NodeSetup> {
-    let reserve = |_: &_| std::net::TcpListener::bind("127.0.0.1:0").unwrap();
+    // A loopback address of their own, so that nobody else takes the ports while they are free.
+    static NEXT: AtomicU8 = AtomicU8::new(2);
+    let [.., high, low] = std::process::id().to_be_bytes();
+    let own = Ipv4Addr::new(127, high.max(1), low, NEXT.fetch_add(1, Ordering::Relaxed));
+    let reserve = |_: &_| std::net::TcpListener::bind((own, 0)).unwrap();
     let listeners: Vec<_> = names.iter().map(reserve).collect();
     let addrs = listeners.iter().map(|listener| listener.local_addr().unwrap());
     let setup = |(name, addr): (&&str, _)| NodeSetup {
