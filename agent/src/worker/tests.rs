@@ -103,8 +103,10 @@ async fn a_handler_that_waits_goes_on_while_the_next_one_blocks_its_thread() {
     for (tag, action) in [(1, "compute"), (2, "wait"), (3, "block")] {
         connection.call(tag, action, Bytes::from(tag.to_string())).await;
     }
-    next_result(&mut connection, 1).await;
-    next_result(&mut connection, 2).await;
+    // The first one is overtaken if the machine holds its thread up.
+    let mut tags = [connection.result().await.tag, connection.result().await.tag];
+    tags.sort_unstable();
+    assert_eq!(tags, [1, 2]);
     release.send(()).expect("the handler waits");
     next_result(&mut connection, 3).await;
 }

@@ -380,6 +380,9 @@ async fn answers_that_are_not_read_are_given_up_and_say_that_they_were_executed(
     stream.device.holds(CALLS).await;
     stream.device.release(CALLS);
     stream.device.holds(0).await;
+    // Its answer follows all others: by then the node has them, and none was read.
+    let echo = InvokeRequest { group: "sign".into(), action: "echo".into(), ..InvokeRequest::default() };
+    InvokeServiceClient::new(stream.node.api().await).invoke(echo).await.expect("an answer");
     let mut answered = 0;
     for _ in 0..CALLS {
         match stream.answer().await.result {
