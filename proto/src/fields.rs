@@ -8,7 +8,7 @@ use std::time::Duration;
 
 use prost::{
     DecodeError,
-    encoding::{DecodeContext, WireType, decode_key, decode_varint, encode_key, encode_varint, skip_field},
+    encoding::{DecodeContext, WireType, decode_key, skip_field},
 };
 
 /// A field's value, as it stands in its message.
@@ -56,6 +56,22 @@ impl<'a> Value<'a> {
         text(self.bytes()?)
     }
 
+    /// Merges a `google.protobuf.Duration` into what former values of the field have said.
+    ///
+    /// # Errors
+    /// It is something else.
+    #[inline]
+    pub fn merge_duration(self, into: &mut prost_types::Duration) -> Result<(), Unusual> {
+        for field in Fields::of(self.bytes()?) {
+            match field? {
+                (1, part) => into.seconds = part.number()?.cast_signed(),
+                (2, part) => into.nanos = part.number()? as i32,
+                _ => {}
+            }
+        }
+        Ok(())
+    }
+
     /// The key and the value of an entry of a map of texts.
     ///
     /// # Errors
@@ -93,24 +109,74 @@ impl<'a> Fields<'a> {
         Self(message)
     }
 
+    /// Nearly all keys, and most numbers and lengths, have one byte.
     #[inline]
     fn field(&mut self) -> Result<(u32, Value<'a>), Unusual> {
-        let (field, kind) = decode_key(&mut self.0)?;
+        let (field, kind) = match *self.0 {
+            [key @ FIRST_KEY..=0x7f, ref rest @ ..] if key & KIND_BITS == VARINT => {
+                self.0 = rest;
+                (u32::from(key >> 3), WireType::Varint)
+            }
+            [key @ FIRST_KEY..=0x7f, ref rest @ ..] if key & KIND_BITS == DELIMITED => {
+                self.0 = rest;
+                (u32::from(key >> 3), WireType::LengthDelimited)
+            }
+            _ => self.long_key()?,
+        };
         let value = match kind {
-            WireType::Varint => Value::Number(decode_varint(&mut self.0)?),
+            WireType::Varint => Value::Number(self.varint()?),
             WireType::LengthDelimited => {
-                let length = usize::try_from(decode_varint(&mut self.0)?).map_err(|_| Unusual)?;
+                let length = usize::try_from(self.varint()?).map_err(|_| Unusual)?;
                 let (value, rest) = self.0.split_at_checked(length).ok_or(Unusual)?;
                 self.0 = rest;
                 Value::Bytes(value)
             }
             other => {
-                skip_field(other, field, &mut self.0, DecodeContext::default())?;
+                self.0 = skipped(other, field, self.0)?;
                 Value::Other
             }
         };
         Ok((field, value))
     }
+
+    #[inline]
+    fn long_key(&mut self) -> Result<(u32, WireType), Unusual> {
+        let mut rest = self.0;
+        let key = decode_key(&mut rest)?;
+        self.0 = rest;
+        Ok(key)
+    }
+
+    /// As prost's `decode_varint`, which is a call of its own and keeps its reader out of the registers.
+    #[inline]
+    fn varint(&mut self) -> Result<u64, Unusual> {
+        let mut number = 0;
+        for (at, &byte) in self.0.iter().take(VARINT_BYTES).enumerate() {
+            number |= u64::from(byte & 0x7f) << (7 * at);
+            if byte < 0x80 {
+                self.0 = &self.0[at + 1..];
+                // The last byte holds one bit.
+                return if at + 1 < VARINT_BYTES || byte < 2 { Ok(number) } else { Err(Unusual) };
+            }
+        }
+        Err(Unusual)
+    }
+}
+
+/// The lowest bits of a key: the kind of the value.
+const KIND_BITS: u8 = 7;
+const VARINT: u8 = WireType::Varint as u8;
+const DELIMITED: u8 = WireType::LengthDelimited as u8;
+/// No field has the number 0.
+const FIRST_KEY: u8 = 1 << 3;
+/// The bytes of the longest number.
+const VARINT_BYTES: usize = 10;
+
+/// What follows a value of a kind that is not read.
+#[cold]
+fn skipped(kind: WireType, field: u32, mut rest: &[u8]) -> Result<&[u8], Unusual> {
+    skip_field(kind, field, &mut rest, DecodeContext::default())?;
+    Ok(rest)
 }
 
 impl<'a> Iterator for Fields<'a> {
@@ -149,12 +215,27 @@ pub fn padded_varint<const WIDTH: usize>(number: u64) -> [u8; WIDTH] {
     std::array::from_fn(|at| (number >> (7 * at) & 0x7f) as u8 | more(at))
 }
 
+/// As prost's `encode_varint`, which copies each byte as a slice.
+#[inline]
+fn put_varint(mut number: u64, into: &mut Vec<u8>) {
+    while number >= 0x80 {
+        into.push(number as u8 | 0x80);
+        number >>= 7;
+    }
+    into.push(number as u8);
+}
+
+#[inline]
+fn put_key(field: u32, kind: WireType, into: &mut Vec<u8>) {
+    put_varint(u64::from(field) << 3 | kind as u64, into);
+}
+
 /// Writes a number, a flag or an enum. The default, 0, is left out.
 #[inline]
 pub fn put_number(field: u32, number: u64, into: &mut Vec<u8>) {
     if number != 0 {
-        encode_key(field, WireType::Varint, into);
-        encode_varint(number, into);
+        put_key(field, WireType::Varint, into);
+        put_varint(number, into);
     }
 }
 
@@ -170,8 +251,8 @@ pub fn put_bytes(field: u32, value: &[u8], into: &mut Vec<u8>) {
 #[inline]
 pub fn put_length(field: u32, length: usize, into: &mut Vec<u8>) -> bool {
     if length > 0 {
-        encode_key(field, WireType::LengthDelimited, into);
-        encode_varint(length as u64, into);
+        put_key(field, WireType::LengthDelimited, into);
+        put_varint(length as u64, into);
     }
     length > 0
 }
@@ -212,7 +293,7 @@ fn put_behind_length<const WIDTH: usize>(
     into: &mut Vec<u8>,
     write: impl FnOnce(&mut Vec<u8>),
 ) {
-    encode_key(field, WireType::LengthDelimited, into);
+    put_key(field, WireType::LengthDelimited, into);
     let length_at = into.len();
     into.extend_from_slice(&[0; WIDTH]);
     let start = into.len();

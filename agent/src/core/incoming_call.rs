@@ -3,7 +3,6 @@
 use std::{collections::HashMap, time::Duration};
 
 use bytes::Bytes;
-use prost::Message;
 use rollcall_proto::{
     device as wire,
     fields::{Fields, Unusual, Value, text},
@@ -78,8 +77,9 @@ impl IncomingCall {
                 (field::EPOCH, Value::Number(number)) => call.epoch = number,
                 (field::ACTION, Value::Bytes(value)) => call.action = text(value)?.to_owned(),
                 (field::REQUEST_ID, Value::Bytes(value)) => call.request_id = text(value)?.to_owned(),
-                (field::REMAINING, Value::Bytes(value)) if call.remaining.is_none() => {
-                    let remaining = prost_types::Duration::decode(value).map_err(|_| Unusual)?;
+                (field::REMAINING, value) if call.remaining.is_none() => {
+                    let mut remaining = prost_types::Duration::default();
+                    value.merge_duration(&mut remaining)?;
                     call.remaining = Some(duration(remaining));
                 }
                 // A slice keeps all that came with it, for as long as the handler runs.
@@ -141,6 +141,7 @@ impl From<wire::Call> for IncomingCall {
 #[cfg(test)]
 mod tests {
     use proptest::prelude::*;
+    use prost::Message;
     use rollcall_proto::device::{AttachResponse, attach_response::Frame};
 
     use super::*;

@@ -1,5 +1,5 @@
 use proptest::prelude::*;
-use prost::Message;
+use prost::{Message, encoding::decode_varint};
 
 use super::*;
 use crate::device::{AttachResponse, Call, attach_response::Frame};
@@ -96,6 +96,30 @@ proptest! {
         prop_assert_eq!(decode_varint(&mut &padded_varint::<10>(number)[..]), Ok(number));
         let length = number % (1 << (7 * LENGTH_WIDTH));
         prop_assert_eq!(decode_varint(&mut &padded_varint::<LENGTH_WIDTH>(length)[..]), Ok(length));
+    }
+
+    #[test]
+    fn a_number_is_written_and_read_as_prost_does(field in 1..1_u32 << 29, number in any::<u64>(), shift in 0..64_u32) {
+        let (field, number) = ((field >> (shift % 29)).max(1), (number >> shift).max(1));
+        let (mut ours, mut theirs) = (Vec::new(), Vec::new());
+        put_number(field, number, &mut ours);
+        prost::encoding::uint64::encode(field, &number, &mut theirs);
+        prop_assert_eq!(&ours, &theirs);
+        prop_assert_eq!(Fields::of(&ours).collect::<Vec<_>>(), [Ok((field, Value::Number(number)))]);
+    }
+
+    #[test]
+    fn a_long_number_is_refused_where_prost_refuses_it(last in prop::array::uniform2(0..4_u8), more in 0..2_u8) {
+        let number = [&[0xff; 9][..], &[last[0] | more << 7, last[1]]].concat();
+        let read = Fields::of(&[&[1 << 3], &number[..]].concat()).next().map(|field| field.is_ok());
+        prop_assert_eq!(read, Some(decode_varint(&mut &number[..]).is_ok()));
+    }
+
+    #[test]
+    fn a_duration_is_read_as_it_was(seconds: i64, nanos: i32) {
+        let (duration, mut read) = (prost_types::Duration { seconds, nanos }, prost_types::Duration::default());
+        prop_assert_eq!(Value::Bytes(&duration.encode_to_vec()).merge_duration(&mut read), Ok(()));
+        prop_assert_eq!(read, duration);
     }
 
     #[test]

@@ -158,7 +158,7 @@ impl<'a> ForwardedCall<'a> {
                 field::DEVICE_ID => call.device_id = value.text()?,
                 field::EPOCH => call.epoch = value.number()?,
                 field::ROUTE_INDEX => call.route_index = value.number()?,
-                field::REMAINING => call.remaining.merge(value.bytes()?)?,
+                field::REMAINING => value.merge_duration(&mut call.remaining)?,
                 field::PAYLOAD => call.payload = value.bytes()?,
                 field::PAYLOAD_BYTES => call.payload_bytes = value.number()?,
                 field::CONTENT_TYPE => call.content_type = value.text()?,

@@ -2,7 +2,6 @@
 //! late answer is awaited.
 
 use bytes::Bytes;
-use prost::Message;
 use rollcall_proto::fields::{Fields, put_bytes, put_duration, put_entry, put_message, put_number};
 use rollcall_registry::model::ids::{DeviceKey, Epoch};
 
@@ -102,9 +101,9 @@ pub(crate) fn read(packet: &Bytes, contents: &[u8]) -> Result<(DeviceReply, u64)
             field::METADATA => metadata.push(value.entry()?),
             field::DEVICE_ID => device_id = value.text()?,
             field::EPOCH => epoch = value.number()?,
-            field::QUEUE => queue.merge(value.bytes()?)?,
-            field::WRITE => write.merge(value.bytes()?)?,
-            field::DEVICE => device.merge(value.bytes()?)?,
+            field::QUEUE => value.merge_duration(&mut queue)?,
+            field::WRITE => value.merge_duration(&mut write)?,
+            field::DEVICE => value.merge_duration(&mut device)?,
             field::DETAILS => details = value.bytes()?,
             _ => {}
         }
@@ -130,6 +129,7 @@ mod tests {
     use std::time::Duration;
 
     use proptest::prelude::*;
+    use prost::Message;
     use rollcall_proto::peer::{
         CallFrame, ForwardReply, LinkRequest, LinkResponse, ReplayedAnswer, ReplyFrame, call_frame,
         replayed_answer, reply_frame,
