@@ -6,9 +6,16 @@ use std::{collections::VecDeque, fmt};
 use bytes::{Buf, Bytes, BytesMut};
 
 /// Before each message: a flag, and four bytes of length.
-const PREFIX_BYTES: usize = 5;
+pub const PREFIX_BYTES: usize = 5;
 /// Payloads below this size are copied: a piece of their own costs more.
 const COPIED_BYTES: usize = 4 * 1024;
+
+/// What stands before a message of so many bytes.
+pub fn prefix(length: usize) -> [u8; PREFIX_BYTES] {
+    let mut prefix = [0; PREFIX_BYTES];
+    prefix[1..].copy_from_slice(&u32::try_from(length).unwrap_or(u32::MAX).to_be_bytes());
+    prefix
+}
 
 /// Why a body cannot be read on.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
@@ -134,7 +141,7 @@ pub struct MessageWriter {
     piece: Vec<u8>,
     /// The bytes of all of them.
     len: usize,
-    /// The bytes of the last piece that was taken: the next one will be as long.
+    /// The bytes of the last piece that was taken: the next one will be about as long.
     expected: usize,
 }
 
@@ -142,14 +149,13 @@ impl MessageWriter {
     /// Adds a message: what `write` writes, and behind it the payload that `write` returns. A long payload is not copied.
     pub fn push(&mut self, write: impl FnOnce(&mut Vec<u8>) -> Bytes) {
         if self.piece.is_empty() {
-            self.piece.reserve(self.expected);
+            self.piece.reserve(self.expected.next_power_of_two());
         }
         let start = self.piece.len();
         self.piece.resize(start + PREFIX_BYTES, 0);
         let payload = write(&mut self.piece);
         let head = self.piece.len() - start;
-        let length = u32::try_from(head - PREFIX_BYTES + payload.len()).unwrap_or(u32::MAX);
-        self.piece[start + 1..start + PREFIX_BYTES].copy_from_slice(&length.to_be_bytes());
+        self.piece[start..start + PREFIX_BYTES].copy_from_slice(&prefix(head - PREFIX_BYTES + payload.len()));
         self.len += head + payload.len();
         if payload.len() < COPIED_BYTES {
             self.piece.extend_from_slice(&payload);

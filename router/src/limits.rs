@@ -202,8 +202,10 @@ pub const LINK_SHARED_FRAMES: usize = 64;
 pub const LINK_CALLS_A_FRAME: usize = 16;
 /// Frames of one packet: amortises HTTP/2's cost per message.
 pub const PACKET_FRAMES: usize = 512;
-/// Bytes after which a packet is closed. With one frame more it stays below tonic's 4 MiB.
+/// Bytes after which a packet is closed. With one frame more it stays below [`LINK_MESSAGE_BYTES`].
 pub const PACKET_BYTES: usize = 128 * 1024;
+/// The largest packet that a link takes: that of all released nodes.
+pub const LINK_MESSAGE_BYTES: usize = 4 * 1024 * 1024;
 /// Bytes of payloads above [`CHUNK_BYTES`] that may be half received on one link; payloads of
 /// further calls wait at their sender for credit, without delaying small frames. A larger payload
 /// arrives alone.
@@ -216,8 +218,8 @@ pub const LINK_HEAD_STARTS: usize = 256;
 /// A packet with fewer frames is short: its writer lets other tasks run once before it takes them,
 /// as each packet costs both nodes a wake-up and a system call.
 pub const SHORT_PACKET_FRAMES: usize = 16;
-/// Payloads of up to this size are copied into their frame; longer ones are copied once, by the
-/// transport.
+/// Payloads of up to this size are copied into their frame; longer ones go to the transport as they
+/// are.
 pub const LINK_COPIED_BYTES: usize = 4 * 1024;
 /// Memory that a link keeps for the frames that wait next: those of a few packets.
 pub const LINK_QUEUE_KEPT_BYTES: usize = 1024 * 1024;
@@ -324,7 +326,7 @@ pub const BROADCAST_LONGEST: Duration = Duration::from_secs(3_600);
 pub const BALANCE_TOLERANCE_PERCENT: u64 = 10;
 
 const _: () = assert!(CHUNK_BYTES <= PAYLOAD_BYTES);
-const _: () = assert!(PACKET_BYTES + CHUNK_BYTES + REPLY_HEADERS_BYTES < 4 * 1024 * 1024);
+const _: () = assert!(PACKET_BYTES + CHUNK_BYTES + REPLY_HEADERS_BYTES < LINK_MESSAGE_BYTES);
 const _: () = assert!(PACKET_BYTES + CHUNK_BYTES < LINK_FRAME_BYTES as usize);
 const _: () = assert!(LINK_HEAD_START_BYTES * 16 <= LINK_CREDIT_BYTES);
 const _: () = assert!(PROBE_PAUSE.as_millis() < PROBE_TIMEOUT.as_millis());

@@ -2,7 +2,10 @@
 //! and its payload are here already, and the message would copy each of them.
 
 use bytes::Bytes;
-use rollcall_proto::fields::{put_bytes, put_duration, put_entry, put_length, put_message, put_number};
+use rollcall_proto::{
+    fields::{put_bytes, put_duration, put_entry, put_length, put_message, put_number},
+    grpc_messages::{PREFIX_BYTES, prefix},
+};
 use rollcall_router::Timings;
 use rollcall_transport::limits::UNCOUNTED_BYTES;
 
@@ -59,7 +62,7 @@ pub(super) fn framed_reply(answer: CallReply) -> (Bytes, Bytes) {
     write(&answer, &mut head);
     let payload = answer.reply.payload;
     let length = head.len() - PREFIX_BYTES + payload.len();
-    head[1..PREFIX_BYTES].copy_from_slice(&u32::try_from(length).unwrap_or(u32::MAX).to_be_bytes());
+    head[..PREFIX_BYTES].copy_from_slice(&prefix(length));
     if is_copied {
         head.extend_from_slice(&payload);
         return (head.into(), Bytes::new());
@@ -67,8 +70,6 @@ pub(super) fn framed_reply(answer: CallReply) -> (Bytes, Bytes) {
     (head.into(), payload)
 }
 
-/// A flag and the length.
-const PREFIX_BYTES: usize = 5;
 /// Payloads below this size are copied: a frame of their own costs more. Larger ones count for their connection, and stay
 /// where they are until its transport has them.
 pub(super) const COPIED_BYTES: usize = UNCOUNTED_BYTES;

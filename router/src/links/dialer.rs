@@ -1,10 +1,8 @@
 //! Keeps one link open: dials, reads its answers, sends heartbeats, and dials again with back-off.
 
-use std::sync::Arc;
+use std::{future::poll_fn, sync::Arc};
 
-use bytes::Bytes;
 use compact_str::CompactString;
-use rollcall_proto::encoded_messages::EncodedMessages;
 use rollcall_registry::{
     Registrar,
     faults::{self, Failpoint},
@@ -16,10 +14,21 @@ use tokio::{
     time::{Instant, MissedTickBehavior},
 };
 use tonic::{
-    Request, Status, Streaming, client::Grpc, codegen::http::uri::PathAndQuery, metadata::MetadataValue,
+    Status,
+    body::Body,
+    codegen::{
+        Service, StdError,
+        http::{HeaderValue, Method, Request, StatusCode, Uri, Version, header},
+    },
+    metadata::GRPC_CONTENT_TYPE,
 };
 
-use super::{channel, outbound::OutboundLink, packets::CallPackets, wire};
+use super::{
+    channel,
+    outbound::OutboundLink,
+    packets::{CallPackets, IncomingPackets},
+    wire,
+};
 use crate::{context::RouterContext, limits};
 
 /// Why a link ended that a fault switch cuts.
@@ -66,35 +75,44 @@ impl<R: Registrar> Dialer<R> {
         }
     }
 
-    async fn dial(&self) -> Result<Streaming<Bytes>, DialError> {
+    async fn dial(&self) -> Result<IncomingPackets, DialError> {
         if faults::is_on(Failpoint::LinksCut) {
             return Err(DialError::CutOff);
         }
         let cluster = self.registry.view().cluster_id().ok_or(DialError::NoCluster)?;
-        let channel = channel::dial(&self.context.config.connector, &self.target.address).await?;
+        let mut channel = channel::dial(&self.context.config.connector, &self.target.address).await?;
         let session = self.link.next_session();
         let traffic = self.context.metrics.traffic(&self.target.name);
-        let mut request = Request::new(CallPackets { link: Arc::clone(&self.link), session, traffic });
-        let metadata = request.metadata_mut();
+        let mut request = Request::new(Body::new(CallPackets::new(Arc::clone(&self.link), session, traffic)));
+        *request.method_mut() = Method::POST;
+        *request.version_mut() = Version::HTTP_2;
+        *request.uri_mut() = Uri::from_static(wire::LINK_METHOD);
+        let headers = request.headers_mut();
+        headers.insert(header::TE, HeaderValue::from_static("trailers"));
+        headers.insert(header::CONTENT_TYPE, GRPC_CONTENT_TYPE);
         for (name, value) in [
             (wire::CLUSTER_ID, cluster.to_string()),
             (wire::SOURCE_ID, self.registry.node().to_string()),
             (wire::TARGET_ID, self.target.id.to_string()),
         ] {
-            metadata.insert(name, MetadataValue::try_from(value)?);
+            headers.insert(name, HeaderValue::try_from(value)?);
         }
-        let mut client = Grpc::new(channel);
-        client.ready().await.map_err(|error| Box::new(Status::unknown(error.to_string())))?;
-        let method = PathAndQuery::from_static(wire::LINK_METHOD);
-        let answers =
-            client.streaming(request, method, EncodedMessages).await.map_err(Box::new)?.into_inner();
+        poll_fn(|cx| channel.poll_ready(cx)).await.map_err(DialError::failed)?;
+        let response = channel.call(request).await.map_err(DialError::failed)?;
+        // A status among the headers ends the stream, whichever it is.
+        if let Some(status) = Status::from_header_map(response.headers()) {
+            return Err(DialError::Refused(Box::new(status)));
+        }
+        if response.status() != StatusCode::OK {
+            return Err(DialError::NoNode(response.status()));
+        }
         self.link.opened();
         tracing::debug!(peer = %self.target.name, "the link to a node is open");
-        Ok(answers)
+        Ok(IncomingPackets::new(response.into_body()))
     }
 
     /// Reads the answers until the link breaks; says why it did.
-    async fn attend(&self, mut answers: Streaming<Bytes>) -> &'static str {
+    async fn attend(&self, mut answers: IncomingPackets) -> &'static str {
         let traffic = self.context.metrics.traffic(&self.target.name);
         let mut ticks = tokio::time::interval(limits::LINK_HEARTBEAT / 2);
         ticks.set_missed_tick_behavior(MissedTickBehavior::Delay);
@@ -110,8 +128,8 @@ impl<R: Registrar> Dialer<R> {
                         return "nothing was heard";
                     }
                 }
-                packet = answers.message() => match packet {
-                    Ok(Some(packet)) => {
+                packet = answers.next() => match packet {
+                    Ok(packet) => {
                         traffic.received.increment(packet.len() as u64);
                         match self.link.received(&packet, Instant::now()) {
                             Ok(received) => {
@@ -121,8 +139,7 @@ impl<R: Registrar> Dialer<R> {
                             Err(broken) => return broken,
                         }
                     }
-                    Ok(None) => return "the peer closed it",
-                    Err(_status) => return "the transport failed",
+                    Err(ended) => return ended,
                 },
             }
         }
@@ -139,7 +156,17 @@ enum DialError {
     #[error(transparent)]
     Transport(#[from] tonic::transport::Error),
     #[error(transparent)]
-    Metadata(#[from] tonic::metadata::errors::InvalidMetadataValue),
+    Header(#[from] header::InvalidHeaderValue),
+    #[error("{0}")]
+    Failed(StdError),
     #[error("{}", .0.message())]
-    Refused(#[from] Box<tonic::Status>),
+    Refused(Box<Status>),
+    #[error("the answer has the HTTP status {0}: it is not from a node")]
+    NoNode(StatusCode),
+}
+
+impl DialError {
+    fn failed(error: impl Into<StdError>) -> Self {
+        Self::Failed(error.into())
+    }
 }

@@ -3,6 +3,7 @@
 
 use bytes::{BufMut, Bytes, BytesMut};
 use prost::{Message, encoding::uint64};
+use rollcall_proto::grpc_messages::{PREFIX_BYTES, prefix};
 use rollcall_session::{Flow, FrameScheduler, Next, Payload};
 use tokio::time::Instant;
 
@@ -143,33 +144,39 @@ impl Outbox {
         self.has_waited
     }
 
-    /// The next packet, if there is something to send. `made_at_ms` is 0 for a packet that does not say
-    /// when it was made.
+    /// The next packet with gRPC's prefix, if there is something to send. `made_at_ms` is 0 for a packet
+    /// that does not say when it was made.
     pub(super) fn take_packet(&mut self, made_at_ms: u64, end: &mut impl LinkEnd) -> Option<Payload> {
-        let (mut parts, mut frames) = (Payload::default(), 0);
-        self.packet.reserve(self.small.len().min(limits::PACKET_BYTES));
+        if self.is_idle() {
+            return None;
+        }
+        let (mut parts, mut frames) = (LongParts::default(), 0);
+        self.packet.reserve(self.small.len().min(limits::PACKET_BYTES) + AROUND_BYTES);
+        self.packet.put_bytes(0, PREFIX_BYTES);
         while frames < limits::PACKET_FRAMES
-            && parts.len() as usize + self.packet.len() < limits::PACKET_BYTES
+            && parts.bytes + self.packet.len() < limits::PACKET_BYTES
             && let Some(next) = self.order.pop()
         {
             frames += usize::from(self.put(next, &mut parts, end));
         }
         self.small.release();
         if frames == 0 {
+            self.packet.clear();
             return None;
         }
         if made_at_ms != 0 {
             uint64::encode(field::MADE_AT_MS, &made_at_ms, &mut self.packet);
         }
-        parts.push(self.packet.split().freeze());
-        Some(parts)
+        let length = self.packet.len() - PREFIX_BYTES + parts.bytes;
+        self.packet[..PREFIX_BYTES].copy_from_slice(&prefix(length));
+        Some(parts.within(self.packet.split().freeze()))
     }
 
     /// Puts a frame into the packet. Returns false if nobody wants it any more.
     fn put(
         &mut self,
         next: Next<Vec<u8>, WaitingFrame, u64>,
-        parts: &mut Payload,
+        parts: &mut LongParts,
         end: &mut impl LinkEnd,
     ) -> bool {
         match next {
@@ -200,7 +207,7 @@ impl Outbox {
         true
     }
 
-    fn put_long(&mut self, call_id: u64, long: LongPayload, parts: &mut Payload, is_wanted: bool) {
+    fn put_long(&mut self, call_id: u64, long: LongPayload, parts: &mut LongParts, is_wanted: bool) {
         let LongPayload { first, rest, flow } = long;
         self.queued_bytes -= first.len() as u64;
         if !is_wanted {
@@ -219,12 +226,37 @@ impl Outbox {
     }
 
     /// Puts a part of a payload behind what the packet has.
-    fn put_part(&mut self, part: Bytes, parts: &mut Payload) {
+    fn put_part(&mut self, part: Bytes, parts: &mut LongParts) {
         if part.len() <= limits::LINK_COPIED_BYTES {
             return self.packet.put_slice(&part);
         }
-        parts.push(self.packet.split().freeze());
-        parts.push(part);
+        parts.bytes += part.len();
+        parts.places.push((self.packet.len(), part));
+    }
+}
+
+/// What a packet has beside its frames, at most: the prefix and the time.
+const AROUND_BYTES: usize = 16;
+
+/// The parts of payloads that are not copied into a packet.
+#[derive(Default)]
+struct LongParts {
+    /// Each with the number of the packet's own bytes before it.
+    places: Vec<(usize, Bytes)>,
+    bytes: usize,
+}
+
+impl LongParts {
+    /// The whole packet.
+    fn within(self, mut own: Bytes) -> Payload {
+        let (mut packet, mut taken) = (Payload::default(), 0);
+        for (place, part) in self.places {
+            packet.push(own.split_to(place - taken));
+            packet.push(part);
+            taken = place;
+        }
+        packet.push(own);
+        packet
     }
 }
 

@@ -1,48 +1,91 @@
-//! The two streams of packets of a link: a message is the bytes of a packet, which is made when
-//! tonic asks for it.
+//! The two streams of packets of a link, as the bodies of its request and its response. A packet is a
+//! gRPC message. Tonic would copy each one at both ends.
 
 use std::{
+    convert::Infallible,
     pin::Pin,
     sync::Arc,
-    task::{Context, Poll},
+    task::{Context, Poll, ready},
 };
 
-use futures::Stream;
+use bytes::Bytes;
+use http_body::{Body as HttpBody, Frame};
+use http_body_util::BodyExt;
+use rollcall_proto::grpc_messages::{MessageReader, PREFIX_BYTES};
 use rollcall_session::Payload;
-use tonic::Status;
+use tonic::{
+    Code, Status,
+    body::Body,
+    codegen::http::{HeaderMap, HeaderValue},
+};
 
 use super::{inbound::Inbound, outbound::OutboundLink};
-use crate::metrics::Traffic;
+use crate::{limits, metrics::Traffic};
 
-/// Packets towards a holder, of one session of a link.
+type NextPart = Poll<Option<Result<Frame<Bytes>, Infallible>>>;
+
+/// Packets towards a holder, of one session of a link. Each is made when the transport asks for it.
 pub(crate) struct CallPackets {
-    pub(crate) link: Arc<OutboundLink>,
-    pub(crate) session: u64,
-    pub(crate) traffic: Traffic,
+    link: Arc<OutboundLink>,
+    session: u64,
+    traffic: Traffic,
+    /// The parts of a packet that the transport has not taken yet.
+    rest: Payload,
 }
 
-impl Stream for CallPackets {
-    type Item = Payload;
-
-    fn poll_next(self: Pin<&mut Self>, cx: &mut Context<'_>) -> Poll<Option<Payload>> {
-        let packet = self.link.poll_packet(self.session, cx);
-        if let Poll::Ready(Some(packet)) = &packet {
-            self.traffic.sent.increment(packet.len());
-        }
-        packet
+impl CallPackets {
+    pub(crate) fn new(link: Arc<OutboundLink>, session: u64, traffic: Traffic) -> Self {
+        Self { link, session, traffic, rest: Payload::default() }
     }
 }
 
-/// Packets towards an origin. Dropping it means that the link is gone.
-pub(crate) struct ReplyPackets {
-    pub(crate) link: Arc<Inbound>,
+impl HttpBody for CallPackets {
+    type Data = Bytes;
+    type Error = Infallible;
+
+    fn poll_frame(mut self: Pin<&mut Self>, cx: &mut Context<'_>) -> NextPart {
+        if self.rest.is_empty() {
+            let Some(packet) = ready!(self.link.poll_packet(self.session, cx)) else {
+                return Poll::Ready(None);
+            };
+            self.traffic.sent.increment(packet.len() - PREFIX_BYTES as u64);
+            self.rest = packet;
+        }
+        Poll::Ready(Some(Ok(Frame::data(self.rest.take(usize::MAX)))))
+    }
 }
 
-impl Stream for ReplyPackets {
-    type Item = Result<Payload, Status>;
+/// Packets towards an origin, then the status. Dropping it means that the link is gone.
+pub(crate) struct ReplyPackets {
+    link: Arc<Inbound>,
+    /// The parts of a packet that the transport has not taken yet.
+    rest: Payload,
+    has_ended: bool,
+}
 
-    fn poll_next(self: Pin<&mut Self>, cx: &mut Context<'_>) -> Poll<Option<Self::Item>> {
-        self.link.poll_packet(cx).map(|packet| packet.map(Ok))
+impl ReplyPackets {
+    pub(crate) fn new(link: Arc<Inbound>) -> Self {
+        Self { link, rest: Payload::default(), has_ended: false }
+    }
+}
+
+impl HttpBody for ReplyPackets {
+    type Data = Bytes;
+    type Error = Infallible;
+
+    fn poll_frame(mut self: Pin<&mut Self>, cx: &mut Context<'_>) -> NextPart {
+        if self.has_ended {
+            return Poll::Ready(None);
+        }
+        if self.rest.is_empty() {
+            let Some(packet) = ready!(self.link.poll_packet(cx)) else {
+                self.has_ended = true;
+                let status = HeaderMap::from_iter([(Status::GRPC_STATUS, HeaderValue::from_static("0"))]);
+                return Poll::Ready(Some(Ok(Frame::trailers(status))));
+            };
+            self.rest = packet;
+        }
+        Poll::Ready(Some(Ok(Frame::data(self.rest.take(usize::MAX)))))
     }
 }
 
@@ -52,60 +95,86 @@ impl Drop for ReplyPackets {
     }
 }
 
+/// The packets that the other end of a link sends.
+pub(crate) struct IncomingPackets {
+    body: Body,
+    messages: MessageReader,
+}
+
+impl IncomingPackets {
+    pub(crate) fn new(body: Body) -> Self {
+        Self { body, messages: MessageReader::new(limits::LINK_MESSAGE_BYTES) }
+    }
+
+    /// The next packet. One that came in a single HTTP/2 frame is a slice of it.
+    ///
+    /// # Errors
+    /// Why there will be no more.
+    ///
+    /// # Cancel safety
+    /// Nothing is lost by dropping the future.
+    pub(crate) async fn next(&mut self) -> Result<Bytes, &'static str> {
+        const CLOSED: &str = "the other node closed it";
+        const FAILED: &str = "the transport failed";
+        loop {
+            if let Some(packet) = self.messages.next_message().map_err(|_| "a message that cannot be read")? {
+                return Ok(packet);
+            }
+            match self.body.frame().await.ok_or(CLOSED)?.map_err(|_| FAILED)?.into_data() {
+                Ok(piece) => self.messages.push(piece),
+                Err(trailers) => {
+                    let status = trailers.trailers_ref().and_then(Status::from_header_map);
+                    return Err(if status.is_none_or(|it| it.code() == Code::Ok) { CLOSED } else { FAILED });
+                }
+            }
+        }
+    }
+}
+
+/// The encoded message of a packet that an outbox has made.
+#[cfg(test)]
+pub(super) fn message_of(packet: Payload) -> Bytes {
+    let mut messages = MessageReader::new(limits::LINK_MESSAGE_BYTES);
+    messages.push(packet.into_bytes());
+    let message = messages.next_message().expect("a prefix").expect("a whole message");
+    assert!(messages.is_empty(), "bytes follow the message");
+    message
+}
+
 #[cfg(test)]
 mod tests {
-    use bytes::Bytes;
-    use futures::{StreamExt, future::BoxFuture, stream};
-    use rollcall_proto::encoded_messages::EncodedMessages;
-    use tonic::{
-        Request, Response, Streaming,
-        body::Body,
-        client,
-        codegen::{Service, http},
-        server::{self, StreamingService},
-    };
+    use http_body_util::StreamBody;
 
     use super::*;
 
-    /// Sends back whatever comes.
-    #[derive(Clone)]
-    struct Echo;
-
-    impl StreamingService<Bytes> for Echo {
-        type Response = Payload;
-        type ResponseStream = stream::BoxStream<'static, Result<Payload, Status>>;
-        type Future = std::future::Ready<Result<Response<Self::ResponseStream>, Status>>;
-
-        fn call(&mut self, request: Request<Streaming<Bytes>>) -> Self::Future {
-            let packets = request.into_inner().map(|packet| packet.map(Payload::from));
-            std::future::ready(Ok(Response::new(packets.boxed())))
-        }
+    fn incoming(frames: Vec<Frame<Bytes>>) -> IncomingPackets {
+        let frames = futures::stream::iter(frames.into_iter().map(Ok::<_, Infallible>));
+        IncomingPackets::new(Body::new(StreamBody::new(frames)))
     }
 
-    impl Service<http::Request<Body>> for Echo {
-        type Response = http::Response<Body>;
-        type Error = std::convert::Infallible;
-        type Future = BoxFuture<'static, Result<Self::Response, Self::Error>>;
+    fn data(bytes: &'static [u8]) -> Frame<Bytes> {
+        Frame::data(Bytes::from_static(bytes))
+    }
 
-        fn poll_ready(&mut self, _cx: &mut Context<'_>) -> Poll<Result<(), Self::Error>> {
-            Poll::Ready(Ok(()))
-        }
-
-        fn call(&mut self, request: http::Request<Body>) -> Self::Future {
-            Box::pin(async move { Ok(server::Grpc::new(EncodedMessages).streaming(Echo, request).await) })
-        }
+    fn status(code: &'static str) -> Frame<Bytes> {
+        Frame::trailers(HeaderMap::from_iter([(Status::GRPC_STATUS, HeaderValue::from_static(code))]))
     }
 
     #[tokio::test]
-    async fn a_packet_in_several_parts_arrives_as_one_message() {
-        let mut packet = Payload::from(Bytes::from_static(b"one"));
-        packet.push(vec![2; 100_000].into());
-        let packets = [packet, Payload::default(), Bytes::from_static(b"three").into()];
-        let method = http::uri::PathAndQuery::from_static("/echo");
-        let request = Request::new(stream::iter(packets.clone()));
-        let answers = client::Grpc::new(Echo).streaming(request, method, EncodedMessages).await;
-        let answers: Vec<_> = answers.expect("an answer").into_inner().collect().await;
-        let answers: Vec<Bytes> = answers.into_iter().map(|answer| answer.expect("a packet")).collect();
-        assert_eq!(answers, packets.map(Payload::into_bytes));
+    async fn packets_are_read_wherever_their_pieces_end() {
+        let mut packets =
+            incoming(vec![data(b"\0\0\0\0\x03one\0\0"), data(b"\0\0\x03t"), data(b"wo"), status("0")]);
+        assert_eq!(packets.next().await, Ok(Bytes::from_static(b"one")));
+        assert_eq!(packets.next().await, Ok(Bytes::from_static(b"two")));
+        assert_eq!(packets.next().await, Err("the other node closed it"));
+    }
+
+    #[tokio::test]
+    async fn a_failure_and_a_message_above_the_limit_end_the_link() {
+        assert_eq!(incoming(vec![status("14")]).next().await, Err("the transport failed"));
+        assert_eq!(
+            incoming(vec![data(b"\0\0\x40\0\x01")]).next().await,
+            Err("a message that cannot be read")
+        );
     }
 }

@@ -12,13 +12,13 @@ use rollcall_registry::{
     model::ids::NodeId,
 };
 use tokio::time::Instant;
-use tonic::Streaming;
 
 use super::{
     dialer::CUT_OFF,
     frames::{self, RawFrame, call::ForwardedCall, field},
     inbound::{Inbound, PartialCall, ReceivedMessage},
     link_delay::LinkDelay,
+    packets::IncomingPackets,
     peer_call::{ArrivedFrame, PeerCall},
     service::LinkServer,
     wire,
@@ -36,24 +36,23 @@ pub(super) struct LinkReader<R> {
 impl<R: Registrar> LinkReader<R> {
     /// Reads until the link ends, and a resume window later ends the calls that are left of it. Never
     /// waits for a device.
-    pub(super) async fn run(self, mut packets: Streaming<Bytes>) {
+    pub(super) async fn run(self, mut packets: IncomingPackets) {
         let mut link_delay = LinkDelay::new(Instant::now());
         let broken = loop {
             let packet = tokio::select! {
                 // Of a link that is given up there are soon no more packets.
                 biased;
-                packet = tokio::time::timeout(limits::LINK_DEAD, packets.message()) => packet,
+                packet = tokio::time::timeout(limits::LINK_DEAD, packets.next()) => packet,
                 () = self.link.over.notified() => break "the transport is gone",
             };
             match packet {
-                Ok(Ok(Some(_))) if faults::is_on(Failpoint::LinksCut) => break CUT_OFF,
-                Ok(Ok(Some(packet))) => {
+                Ok(Ok(_)) if faults::is_on(Failpoint::LinksCut) => break CUT_OFF,
+                Ok(Ok(packet)) => {
                     if let Err(broken) = self.packet(&packet, &mut link_delay) {
                         break broken;
                     }
                 }
-                Ok(Ok(None)) => break "the origin closed it",
-                Ok(Err(_status)) => break "the transport failed",
+                Ok(Err(ended)) => break ended,
                 Err(_elapsed) => break "nothing was heard",
             }
         };

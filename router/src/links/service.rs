@@ -8,25 +8,31 @@ use std::{
     task::{Context, Poll},
 };
 
-use bytes::Bytes;
-use rollcall_proto::{encoded_messages::EncodedMessages, peer::link_service_server::SERVICE_NAME};
+use rollcall_proto::peer::link_service_server::SERVICE_NAME;
 use rollcall_registry::{
     Registrar,
     faults::{self, Failpoint},
     model::ids::NodeId,
 };
-use rollcall_session::Payload;
 use tonic::{
-    Request, Response, Status, Streaming,
+    Status,
     body::Body,
-    codegen::{BoxFuture, Service, http},
-    metadata::MetadataMap,
-    server::{Grpc, NamedService, StreamingService},
+    codegen::{
+        Service,
+        http::{HeaderMap, Request, Response, header::CONTENT_TYPE},
+    },
+    metadata::GRPC_CONTENT_TYPE,
+    server::NamedService,
 };
 
 use super::{
-    dialer::CUT_OFF, inbound::Inbound, late_answers::LateAnswers, packets::ReplyPackets, peers::Peers,
-    reader::LinkReader, wire,
+    dialer::CUT_OFF,
+    inbound::Inbound,
+    late_answers::LateAnswers,
+    packets::{IncomingPackets, ReplyPackets},
+    peers::Peers,
+    reader::LinkReader,
+    wire,
 };
 use crate::sessions::{device_sessions::DeviceSessions, other_nodes::OtherNodes};
 
@@ -51,58 +57,44 @@ impl<R> NamedService for LinkServer<R> {
     const NAME: &'static str = SERVICE_NAME;
 }
 
-impl<R: Registrar> Service<http::Request<Body>> for LinkServer<R> {
-    type Response = http::Response<Body>;
+impl<R: Registrar> Service<Request<Body>> for LinkServer<R> {
+    type Response = Response<Body>;
     type Error = Infallible;
-    type Future = BoxFuture<Self::Response, Infallible>;
+    type Future = Ready<Result<Self::Response, Infallible>>;
 
     fn poll_ready(&mut self, _cx: &mut Context<'_>) -> Poll<Result<(), Infallible>> {
         Poll::Ready(Ok(()))
     }
 
-    fn call(&mut self, request: http::Request<Body>) -> Self::Future {
-        let links = LinkMethod(self.clone());
-        Box::pin(async move {
-            if request.uri().path() != wire::LINK_METHOD {
-                return Ok(Status::unimplemented("there is no such method").into_http());
-            }
-            Ok(Grpc::new(EncodedMessages).streaming(links, request).await)
-        })
-    }
-}
-
-/// The method `Link`, as tonic calls it.
-struct LinkMethod<R>(LinkServer<R>);
-
-impl<R: Registrar> StreamingService<Bytes> for LinkMethod<R> {
-    type Response = Payload;
-    type ResponseStream = ReplyPackets;
-    type Future = Ready<Result<Response<ReplyPackets>, Status>>;
-
-    fn call(&mut self, request: Request<Streaming<Bytes>>) -> Self::Future {
-        ready(self.0.link(request))
+    fn call(&mut self, request: Request<Body>) -> Self::Future {
+        ready(Ok(self.link(request).unwrap_or_else(Status::into_http)))
     }
 }
 
 impl<R: Registrar> LinkServer<R> {
-    fn link(&self, request: Request<Streaming<Bytes>>) -> Result<Response<ReplyPackets>, Status> {
+    fn link(&self, request: Request<Body>) -> Result<Response<Body>, Status> {
+        if request.uri().path() != wire::LINK_METHOD {
+            return Err(Status::unimplemented("there is no such method"));
+        }
         if faults::is_on(Failpoint::LinksCut) {
             return Err(Status::unavailable(CUT_OFF));
         }
-        self.check(request.metadata())?;
+        self.check(request.headers())?;
         let config = &self.sessions.table.context.config;
         let late = Arc::clone(&self.late_answers) as Arc<dyn OtherNodes>;
         let link = Arc::new(Inbound::new(config.node_name.clone(), config.max_payload_bytes, late));
-        let source = source(request.metadata());
+        let source = source(request.headers());
         let reader = LinkReader { server: self.clone(), link: Arc::clone(&link), source };
-        tokio::spawn(reader.run(request.into_inner()));
-        Ok(Response::new(ReplyPackets { link }))
+        tokio::spawn(reader.run(IncomingPackets::new(request.into_body())));
+        let mut response = Response::new(Body::new(ReplyPackets::new(link)));
+        response.headers_mut().insert(CONTENT_TYPE, GRPC_CONTENT_TYPE);
+        Ok(response)
     }
 
     /// The link must come from this cluster and mean this node.
-    fn check(&self, metadata: &MetadataMap) -> Result<(), Status> {
+    fn check(&self, metadata: &HeaderMap) -> Result<(), Status> {
         let registry = &self.sessions.table.registry;
-        let given = |name| metadata.get(name).and_then(|value| value.to_str().ok()).unwrap_or_default();
+        let given = |name: &str| metadata.get(name).and_then(|value| value.to_str().ok()).unwrap_or_default();
         let cluster = registry.view().cluster_id().map(|id| id.to_string());
         if cluster.as_deref() != Some(given(wire::CLUSTER_ID)) {
             return Err(Status::failed_precondition("the link belongs to another cluster"));
@@ -118,7 +110,7 @@ impl<R: Registrar> LinkServer<R> {
 }
 
 /// The node that opens a link; 0: it does not say.
-fn source(metadata: &MetadataMap) -> NodeId {
+fn source(metadata: &HeaderMap) -> NodeId {
     let given = metadata.get(wire::SOURCE_ID).and_then(|value| value.to_str().ok());
     NodeId(given.and_then(|id| id.parse().ok()).unwrap_or_default())
 }

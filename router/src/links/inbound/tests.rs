@@ -5,7 +5,7 @@ use rollcall_proto::peer::LinkResponse;
 use rollcall_registry::model::ids::NodeId;
 
 use super::*;
-use crate::sessions::live_device::LiveDevice;
+use crate::{links::packets::message_of, sessions::live_device::LiveDevice};
 
 const CALL: u64 = 7;
 
@@ -31,7 +31,7 @@ fn outcome(link: &Inbound) -> Outcome {
     let Poll::Ready(Some(packet)) = link.poll_packet(&Context::from_waker(Waker::noop())) else {
         panic!("no packet waits");
     };
-    match LinkResponse::decode(packet.into_bytes()).expect("a packet").frames.remove(0).kind {
+    match LinkResponse::decode(message_of(packet)).expect("a packet").frames.remove(0).kind {
         Some(reply_frame::Kind::Failure(failure)) => wire::failure_of_proto(*failure).outcome,
         other => panic!("no failure: {other:?}"),
     }

@@ -43,7 +43,7 @@ fn call(payload_bytes: usize) -> Call {
 
 /// The frames of the next packet.
 fn sent(state: &mut State, now: Instant) -> Vec<CallFrame> {
-    let packet = state.take_packet(now).map(Payload::into_bytes).unwrap_or_default();
+    let packet = state.take_packet(now).map(crate::links::packets::message_of).unwrap_or_default();
     LinkRequest::decode(packet).expect("a packet").frames
 }
 

@@ -7,7 +7,7 @@ use rollcall_registry::model::ids::Epoch;
 use super::*;
 use crate::{
     delivery::{DeviceReply, DeviceTimings},
-    links::frames::reply,
+    links::{frames::reply, packets::message_of},
 };
 
 /// An end that wants everything.
@@ -39,7 +39,7 @@ fn push_reply(outbox: &mut Outbox, call_id: u64, payload: Bytes) {
 
 /// The frames of a packet: their calls, and the lengths of their payloads.
 fn frames(packet: Payload) -> Vec<(u64, usize)> {
-    let packet = LinkResponse::decode(packet.into_bytes()).expect("a packet");
+    let packet = LinkResponse::decode(message_of(packet)).expect("a packet");
     let frame = |frame: ReplyFrame| match frame.kind {
         Some(Kind::Reply(reply)) => (frame.call_id, reply.payload.len()),
         Some(Kind::Chunk(chunk)) => (frame.call_id, chunk.data.len()),
