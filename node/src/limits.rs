@@ -409,9 +409,16 @@ pub const PENDING_RESETS: usize = 200;
 /// Streams that the node may reset because of client errors; with more the connection is closed, against clients that provoke resets
 /// (CVE-2025-8671).
 pub const LOCAL_RESETS: usize = 1_024;
-/// The largest HTTP/2 frame: the least that RFC 9113 allows as a limit. Larger ones would be held whole before they are checked, and would
+/// The largest HTTP/2 frame of a caller: the least that RFC 9113 allows as a limit. Larger ones would be held whole before they are checked, and would
 /// delay the connection's other streams.
 pub const FRAME_BYTES: u32 = 16 * 1024;
+/// The same of a device, whose connection has one stream: a chunk of a payload. Each frame costs the agent a write and the node a read.
+pub const DEVICE_FRAME_BYTES: u32 = rollcall_router::limits::CHUNK_BYTES as u32;
+/// Bytes of an HTTP/2 connection that wait for the end of its task's turn: what the kernel takes as one packet. A write that does not fit
+/// goes out at once, without a copy.
+pub const BATCHED_WRITE_BYTES: usize = 64 * 1024;
+/// How often a connection and its streams take turns before other tasks run: requests, responses, and what came meanwhile.
+pub const TURN_ROUNDS: usize = 3;
 /// Bytes that one HTTP/2 stream may send before they are read: a payload of a megabyte in one round trip.
 pub const STREAM_WINDOW_BYTES: u32 = 1024 * 1024;
 /// Bytes that one HTTP/2 connection may send before they are read.

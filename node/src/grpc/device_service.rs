@@ -29,7 +29,8 @@ use super::{
 };
 use crate::{access::SessionCredential, devices::DeviceBridge, limits::UNAUTHENTICATED_MESSAGE_BYTES};
 
-const ATTACH: &str = "/rollcall.device.v1.DeviceService/Attach";
+/// The path of the method by which devices connect.
+pub const ATTACH: &str = "/rollcall.device.v1.DeviceService/Attach";
 const ENROL: &str = "/rollcall.device.v1.DeviceService/Enrol";
 
 /// Serves devices.

@@ -20,7 +20,8 @@ use tower::Service;
 
 use super::InvokeApi;
 
-pub(super) const INVOKE_STREAM: &str = "/rollcall.v1.InvokeService/InvokeStream";
+/// The path of the method.
+pub const INVOKE_STREAM: &str = "/rollcall.v1.InvokeService/InvokeStream";
 
 /// Serves `InvokeService`.
 #[derive(Clone)]

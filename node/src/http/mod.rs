@@ -2,11 +2,13 @@
 //! The readiness itself is decided in `lifecycle`.
 
 pub mod api;
+mod batched_writes;
 pub(crate) mod browsers;
 mod call_connection;
 mod call_fields;
 mod call_route;
 mod connect;
+mod connection_task;
 mod ending;
 mod failure;
 mod header_text;

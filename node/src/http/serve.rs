@@ -12,7 +12,7 @@ use http::{Request, Response, Version};
 use http_body::Body;
 use hyper::body::Incoming as HyperBody;
 use hyper_util::{
-    rt::{TokioExecutor, TokioIo, TokioTimer},
+    rt::{TokioIo, TokioTimer},
     server::conn::auto::Builder,
 };
 use rollcall_transport::{Connection, Incoming, Peer};
@@ -22,15 +22,17 @@ use tower::{BoxError, Service, ServiceExt, util::Oneshot};
 
 use super::{
     CallRoute,
+    batched_writes::BatchedWrites,
     call_connection::CallConnection,
+    connection_task::{ConnectionTask, StreamExecutor},
     ending::{Ending, LastResponse},
     header_timer::HeaderTimer,
 };
 use crate::{
     config::ConnectionLimits,
     limits::{
-        CONNECTION_WINDOW_BYTES, FRAME_BYTES, HTTP1_ENDING, KEEPALIVE_INTERVAL, KEEPALIVE_TIMEOUT,
-        LAST_OPENED, LOCAL_RESETS, PENDING_RESETS, RETIRED_GRACE, STREAM_WINDOW_BYTES,
+        CONNECTION_WINDOW_BYTES, HTTP1_ENDING, KEEPALIVE_INTERVAL, KEEPALIVE_TIMEOUT, LAST_OPENED,
+        LOCAL_RESETS, PENDING_RESETS, RETIRED_GRACE, STREAM_WINDOW_BYTES,
     },
 };
 
@@ -41,6 +43,10 @@ pub(crate) struct ServerOptions {
     pub(crate) limits: ConnectionLimits,
     /// Requests at once on an HTTP/2 connection; `None`: any number.
     pub(crate) streams: Option<u32>,
+    /// The largest HTTP/2 frame.
+    pub(crate) frame_bytes: u32,
+    /// The paths of the methods whose HTTP/2 streams run in the task of their connection.
+    pub(crate) inline: &'static [&'static str],
     /// How long an HTTP/1.1 connection may wait for its next request.
     pub(crate) idle: Duration,
     /// The age at which a connection is asked to end, a tenth more or less; `None`: it may last.
@@ -82,7 +88,6 @@ pub(crate) async fn serve_callers<S, B>(
 }
 
 struct Server<S> {
-    builder: Builder<TokioExecutor>,
     service: Arc<S>,
     calls: Option<Arc<CallRoute>>,
     options: ServerOptions,
@@ -99,8 +104,7 @@ where
     B::Error: Into<BoxError>,
 {
     fn new(service: S, calls: Option<Arc<CallRoute>>, options: ServerOptions) -> Arc<Self> {
-        let (builder, service) = (builder(&options), Arc::new(service));
-        Arc::new(Self { builder, service, calls, options, ending: CancellationToken::new() })
+        Arc::new(Self { service: Arc::new(service), calls, options, ending: CancellationToken::new() })
     }
 
     async fn run(self: Arc<Self>, mut incoming: Incoming, stop: CancellationToken) {
@@ -152,47 +156,47 @@ where
         let (peer, ending) = (connection.peer().clone(), self.ending_of(&connection));
         let timer = HeaderTimer::new(self.options.limits.request_timeout, peer.budget.clone());
         let is_http1 = timer.is_http1();
-        let mut builder = self.builder.clone();
-        builder.http1().timer(timer);
-        let budget = peer.budget.clone();
-        let service = PeerService { service: Arc::clone(&self.service), peer, ending: ending.clone() };
-        let serving = builder.serve_connection_with_upgrades(TokioIo::new(connection), service).into_owned();
-        // Pinned within the block below, the task would have room for it twice: 2 KB for each connection.
-        let mut serving = Box::pin(serving);
+        let (budget, executor) = (peer.budget.clone(), StreamExecutor::default());
+        let service = PeerService {
+            service: Arc::clone(&self.service),
+            peer,
+            ending: ending.clone(),
+            executor: executor.clone(),
+            inline: self.options.inline,
+        };
+        let io = BatchedWrites::new(connection, Arc::clone(&is_http1));
+        let builder = builder(&self.options, executor.clone(), timer);
+        let serving = builder.serve_connection_with_upgrades(TokioIo::new(io.clone()), service).into_owned();
+        let mut task = ConnectionTask::new(serving, io, executor);
         async move {
-            let served = tokio::select! {
-                served = &mut serving => served,
-                () = ending.begun() => {
-                    let pause = match is_http1.load(Relaxed) {
-                        // Clients that are busy hear of it by a response.
-                        true => HTTP1_ENDING,
-                        // It was opened a moment ago, and its first request is on its way.
-                        false if !budget.has_received() => LAST_OPENED,
-                        false => Duration::ZERO,
-                    };
-                    match timeout(pause, &mut serving).await {
-                        Ok(served) => served,
-                        Err(_elapsed) => {
-                            serving.as_mut().graceful_shutdown();
-                            serving.await
-                        }
-                    }
-                }
+            tokio::select! {
+                () = &mut task => return,
+                () = ending.begun() => {}
+            }
+            let pause = match is_http1.load(Relaxed) {
+                // Clients that are busy hear of it by a response.
+                true => HTTP1_ENDING,
+                // It was opened a moment ago, and its first request is on its way.
+                false if !budget.has_received() => LAST_OPENED,
+                false => Duration::ZERO,
             };
-            if let Err(error) = served {
-                tracing::debug!(%error, "a connection failed");
+            if timeout(pause, &mut task).await.is_err() {
+                if let Some(connection) = task.connection() {
+                    connection.graceful_shutdown();
+                }
+                (&mut task).await;
             }
         }
     }
 }
 
-fn builder(options: &ServerOptions) -> Builder<TokioExecutor> {
+fn builder(options: &ServerOptions, executor: StreamExecutor, timer: HeaderTimer) -> Builder<StreamExecutor> {
     let limits = &options.limits;
-    let mut builder = Builder::new(TokioExecutor::new());
-    // The timer of each connection cuts this short once a request has begun.
+    let mut builder = Builder::new(executor);
+    // The timer cuts this short once a request has begun.
     builder
         .http1()
-        .timer(TokioTimer::new())
+        .timer(timer)
         .header_read_timeout(options.idle)
         .max_buf_size(limits.headers_bytes as usize);
     builder
@@ -200,7 +204,7 @@ fn builder(options: &ServerOptions) -> Builder<TokioExecutor> {
         .timer(TokioTimer::new())
         .keep_alive_interval(KEEPALIVE_INTERVAL)
         .keep_alive_timeout(KEEPALIVE_TIMEOUT)
-        .max_frame_size(FRAME_BYTES)
+        .max_frame_size(options.frame_bytes)
         .max_header_list_size(limits.headers_bytes)
         .max_concurrent_streams(options.streams)
         .max_pending_accept_reset_streams(PENDING_RESETS)
@@ -215,6 +219,8 @@ struct PeerService<S> {
     service: Arc<S>,
     peer: Peer,
     ending: Ending,
+    executor: StreamExecutor,
+    inline: &'static [&'static str],
 }
 
 impl<S, B> hyper::service::Service<Request<HyperBody>> for PeerService<S>
@@ -228,6 +234,7 @@ where
     fn call(&self, mut request: Request<HyperBody>) -> Self::Future {
         request.extensions_mut().insert(self.peer.clone());
         let is_http1 = request.version() < Version::HTTP_2;
+        self.executor.set_next_inline(self.inline.contains(&request.uri().path()));
         let response = S::clone(&self.service).oneshot(request);
         LastResponse::new(response, is_http1.then(|| self.ending.clone()))
     }

@@ -15,7 +15,7 @@ use rollcall_proto::{
     },
 };
 use rollcall_registry::{Registrar, Registry};
-use rollcall_router::Router;
+use rollcall_router::{Router, limits::LINK_FRAME_BYTES};
 use rollcall_transport::{Incoming, critical_task};
 use tokio::{sync::watch, task::JoinHandle};
 use tokio_util::sync::CancellationToken;
@@ -31,14 +31,15 @@ use crate::{
     devices::{DeviceBridge, websocket::WebSocketDevices},
     events::EventHub,
     grpc::{
-        AccessLayer, ClusterApi, CommandApi, DeadlineLayer, DeviceApi, DrainSignals, EventApi, EventRelayApi,
-        HealthApi, INVOKE, InvokeApi, InvokeServer, OtherNodes, ReadTimeoutLayer, RegistryApi, SingleMethod,
-        StatusApi, UnaryCallLayer, UnaryCalls, UnreadResponsesLayer, UsageApi, reflection,
+        ATTACH, AccessLayer, ClusterApi, CommandApi, DeadlineLayer, DeviceApi, DrainSignals, EventApi,
+        EventRelayApi, HealthApi, INVOKE, INVOKE_STREAM, InvokeApi, InvokeServer, OtherNodes,
+        ReadTimeoutLayer, RegistryApi, SingleMethod, StatusApi, UnaryCallLayer, UnaryCalls,
+        UnreadResponsesLayer, UsageApi, reflection,
     },
     http::{self, CallRoute, Pages, Port, ServerOptions, api::ApiRoutes},
     limits::{
-        DEVICE_STREAMS, HTTP1_IDLE_TIMEOUT, MESSAGE_OVERHEAD_BYTES, PAGE_STREAMS, RELAY_LIST_BYTES,
-        UNAUTHENTICATED_MESSAGE_BYTES,
+        DEVICE_FRAME_BYTES, DEVICE_STREAMS, FRAME_BYTES, HTTP1_IDLE_TIMEOUT, MESSAGE_OVERHEAD_BYTES,
+        PAGE_STREAMS, RELAY_LIST_BYTES, UNAUTHENTICATED_MESSAGE_BYTES,
     },
     security::PeerNames,
     telemetry::{GrpcMetricsLayer, traces::Traces},
@@ -146,7 +147,14 @@ pub(super) fn serve_api(incoming: Incoming, api: Api) -> (Running, CallService) 
         origins: api.access.admission().origins().clone(),
         settings: api.settings,
     });
-    let options = ServerOptions { limits, streams: Some(limits.streams), idle: HTTP1_IDLE_TIMEOUT, max_age };
+    let options = ServerOptions {
+        limits,
+        streams: Some(limits.streams),
+        frame_bytes: FRAME_BYTES,
+        inline: &[INVOKE, INVOKE_STREAM],
+        idle: HTTP1_IDLE_TIMEOUT,
+        max_age,
+    };
     let port = Port::new(unary_calls.layer(grpc), routes).with_calls(Arc::clone(&by_http));
     let serving = http::serve_callers(incoming, port, by_http, options, api.closing.draining);
     (tokio::spawn(critical_task(serving)), calls)
@@ -171,6 +179,8 @@ pub(super) fn serve_devices(
     let options = ServerOptions {
         limits: *limits,
         streams: Some(DEVICE_STREAMS),
+        frame_bytes: DEVICE_FRAME_BYTES,
+        inline: &[ATTACH],
         idle: HTTP1_IDLE_TIMEOUT,
         max_age: None,
     };
@@ -200,7 +210,15 @@ pub(super) fn serve_peers(
     let names = PeerNames { view: cluster.view().clone() };
     let layers = (InterceptorLayer::new(names), ReadTimeoutLayer::new(limits.request_timeout));
     let grpc = layers.layer(routes.prepare());
-    let options = ServerOptions { limits: *limits, streams: None, idle: HTTP1_IDLE_TIMEOUT, max_age: None };
+    // A link is not inline: its writer yields to the tasks that fill its packet.
+    let options = ServerOptions {
+        limits: *limits,
+        streams: None,
+        frame_bytes: LINK_FRAME_BYTES,
+        inline: &[],
+        idle: HTTP1_IDLE_TIMEOUT,
+        max_age: None,
+    };
     let port = Port::new(grpc, Routes::new());
     tokio::spawn(critical_task(http::serve(incoming, port, options, stop)))
 }
@@ -209,6 +227,13 @@ pub(super) fn serve_peers(
 pub(super) fn serve_pages(incoming: Incoming, pages: Pages, limits: ConnectionLimits) -> Running {
     // Scrapers and probers that leave connections behind would fill their address's share.
     let idle = limits.request_timeout;
-    let options = ServerOptions { limits, streams: Some(PAGE_STREAMS), idle, max_age: None };
+    let options = ServerOptions {
+        limits,
+        streams: Some(PAGE_STREAMS),
+        frame_bytes: FRAME_BYTES,
+        inline: &[],
+        idle,
+        max_age: None,
+    };
     tokio::spawn(critical_task(http::serve(incoming, http::router(pages), options, CancellationToken::new())))
 }

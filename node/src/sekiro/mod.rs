@@ -45,7 +45,9 @@ use crate::{
     config::Settings,
     devices::DeviceBridge,
     http::{self, ServerOptions, browsers},
-    limits::{HTTP1_IDLE_TIMEOUT, MESSAGE_OVERHEAD_BYTES, SEKIRO_HEARTBEAT, WEBSOCKET_READ_BYTES},
+    limits::{
+        FRAME_BYTES, HTTP1_IDLE_TIMEOUT, MESSAGE_OVERHEAD_BYTES, SEKIRO_HEARTBEAT, WEBSOCKET_READ_BYTES,
+    },
 };
 
 /// The parts that the listener needs.
@@ -116,8 +118,14 @@ pub(crate) async fn serve(incoming: Incoming, sekiro: Sekiro) {
     let data_bytes = max_payload_bytes + MESSAGE_OVERHEAD_BYTES;
     let clients = PacketClients { halves, data_bytes, stop: stop.clone(), open };
     let incoming = incoming.sorted(move |connection| sort(connection, clients.clone()));
-    let options =
-        ServerOptions { limits, streams: Some(limits.streams), idle: HTTP1_IDLE_TIMEOUT, max_age: None };
+    let options = ServerOptions {
+        limits,
+        streams: Some(limits.streams),
+        frame_bytes: FRAME_BYTES,
+        inline: &[],
+        idle: HTTP1_IDLE_TIMEOUT,
+        max_age: None,
+    };
     http::serve(incoming, routes, options, stop).await;
     closed.recv().await;
 }

@@ -1,0 +1,172 @@
+//! hyper at both ends of a connection in memory. Time stands still, so a time-out means that all tasks wait.
+
+use std::{convert::Infallible, io, sync::atomic::AtomicUsize, time::Duration};
+
+use bytes::Bytes;
+use futures::future::join_all;
+use http::{Request, Response};
+use http_body_util::{BodyExt, Empty, Full};
+use hyper::{
+    body::Incoming, client::conn::http2 as client, server::conn::http2 as server, service::service_fn,
+};
+use hyper_util::rt::{TokioExecutor, TokioIo};
+use tokio::{
+    io::{AsyncRead, DuplexStream, ReadBuf},
+    sync::Semaphore,
+    task::{self, JoinHandle},
+    time::{sleep, timeout},
+};
+
+use super::*;
+
+const A_WHILE: Duration = Duration::from_secs(1);
+/// More than h2 joins with other frames.
+const REPLY_BYTES: usize = 1_000;
+
+/// Counts writes.
+struct Counted(DuplexStream, Arc<AtomicUsize>);
+
+impl AsyncRead for Counted {
+    fn poll_read(
+        mut self: Pin<&mut Self>,
+        cx: &mut Context<'_>,
+        buf: &mut ReadBuf<'_>,
+    ) -> Poll<io::Result<()>> {
+        Pin::new(&mut self.0).poll_read(cx, buf)
+    }
+}
+
+impl AsyncWrite for Counted {
+    fn poll_write(mut self: Pin<&mut Self>, cx: &mut Context<'_>, buf: &[u8]) -> Poll<io::Result<usize>> {
+        self.1.fetch_add(1, Ordering::Relaxed);
+        Pin::new(&mut self.0).poll_write(cx, buf)
+    }
+
+    fn poll_flush(mut self: Pin<&mut Self>, cx: &mut Context<'_>) -> Poll<io::Result<()>> {
+        Pin::new(&mut self.0).poll_flush(cx)
+    }
+
+    fn poll_shutdown(mut self: Pin<&mut Self>, cx: &mut Context<'_>) -> Poll<io::Result<()>> {
+        Pin::new(&mut self.0).poll_shutdown(cx)
+    }
+}
+
+struct Testbed {
+    requests: client::SendRequest<Empty<Bytes>>,
+    client: JoinHandle<hyper::Result<()>>,
+    server: JoinHandle<()>,
+    writes: Arc<AtomicUsize>,
+    /// A request for `/wait` takes a permit. Each request in progress has a clone.
+    permits: Arc<Semaphore>,
+}
+
+/// Answers with the id of the task that it runs in.
+async fn answer(path: String, permits: Arc<Semaphore>) -> Result<Response<Full<Bytes>>, Infallible> {
+    match path.as_str() {
+        "/wait" => permits.acquire().await.unwrap().forget(),
+        "/panic" => panic!("on purpose"),
+        "/spin" => {
+            poll_fn(|cx| {
+                cx.waker().wake_by_ref();
+                Poll::<()>::Pending
+            })
+            .await;
+        }
+        _ => {}
+    }
+    Ok(Response::new(format!("{:REPLY_BYTES$}", task::id().to_string()).into()))
+}
+
+impl Testbed {
+    /// All streams run inline, but those of `/apart`. The connection holds so many bytes that nobody has read.
+    async fn start(buffer: usize) -> Self {
+        let (near, far) = tokio::io::duplex(buffer);
+        let (writes, permits) = (Arc::<AtomicUsize>::default(), Arc::new(Semaphore::new(0)));
+        let io = BatchedWrites::new(Counted(far, Arc::clone(&writes)), Arc::default());
+        let executor = StreamExecutor::default();
+        let (told, weak) = (executor.clone(), Arc::downgrade(&permits));
+        let service = service_fn(move |request: Request<Incoming>| {
+            told.set_next_inline(request.uri().path() != "/apart");
+            answer(request.uri().path().to_owned(), weak.upgrade().unwrap())
+        });
+        let mut builder = server::Builder::new(executor.clone());
+        let serving =
+            builder.max_concurrent_streams(None).serve_connection(TokioIo::new(io.clone()), service);
+        let server = tokio::spawn(ConnectionTask::new(serving.map(|end| Ok(end?)), io, executor));
+        let (requests, connection) =
+            client::handshake(TokioExecutor::new(), TokioIo::new(near)).await.unwrap();
+        Self { requests, client: tokio::spawn(connection), server, writes, permits }
+    }
+
+    /// The id of the task that has answered.
+    fn get(&self, path: &str) -> JoinHandle<hyper::Result<String>> {
+        let request = Request::get(format!("http://node{path}")).body(Empty::new()).unwrap();
+        let response = self.requests.clone().send_request(request);
+        tokio::spawn(async move {
+            let body = response.await?.collect().await?.to_bytes();
+            Ok(String::from_utf8_lossy(&body).trim().to_owned())
+        })
+    }
+
+    /// So many requests wait, and are then answered at the same time. Returns how many writes that took.
+    async fn answer_together(&self, requests: usize) -> usize {
+        let replies: Vec<_> = (0..requests).map(|_| self.get("/wait")).collect();
+        sleep(A_WHILE).await;
+        let before = self.writes.load(Ordering::Relaxed);
+        self.permits.add_permits(requests);
+        for reply in timeout(A_WHILE, join_all(replies)).await.expect("a reply was not sent") {
+            assert_eq!(reply.unwrap().unwrap(), self.server.id().to_string());
+        }
+        self.writes.load(Ordering::Relaxed) - before
+    }
+}
+
+#[tokio::test(start_paused = true)]
+async fn replies_that_are_ready_together_take_one_write() {
+    assert_eq!(Testbed::start(1 << 20).await.answer_together(50).await, 1);
+}
+
+#[tokio::test(start_paused = true)]
+async fn more_replies_than_a_turn_or_the_socket_takes_all_arrive() {
+    assert!(Testbed::start(4_096).await.answer_together(1_000).await > 1);
+}
+
+#[tokio::test(start_paused = true)]
+async fn only_a_stream_that_is_named_runs_inline() {
+    let testbed = Testbed::start(1 << 20).await;
+    let (inline, apart) = (testbed.get("/"), testbed.get("/apart"));
+    assert_eq!(inline.await.unwrap().unwrap(), testbed.server.id().to_string());
+    assert_ne!(apart.await.unwrap().unwrap(), testbed.server.id().to_string());
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_panic_ends_its_stream_alone() {
+    let testbed = Testbed::start(1 << 20).await;
+    let waiting = testbed.get("/wait");
+    let panicked = timeout(A_WHILE, testbed.get("/panic")).await.expect("the stream is not reset");
+    assert!(panicked.unwrap().is_err());
+    testbed.permits.add_permits(1);
+    assert!(waiting.await.unwrap().is_ok());
+}
+
+#[tokio::test]
+async fn a_stream_that_is_always_ready_holds_up_no_other_stream_or_task() {
+    let testbed = Testbed::start(1 << 20).await;
+    let _spinning = testbed.get("/spin");
+    assert!(testbed.get("/").await.unwrap().is_ok());
+    assert!(testbed.get("/apart").await.unwrap().is_ok());
+}
+
+#[tokio::test(start_paused = true)]
+async fn the_task_and_its_streams_end_when_the_client_is_gone() {
+    let testbed = Testbed::start(1 << 20).await;
+    let waiting = testbed.get("/wait");
+    sleep(A_WHILE).await;
+    assert_eq!(Arc::strong_count(&testbed.permits), 2);
+    let Testbed { requests, client, server, permits, .. } = testbed;
+    drop(requests);
+    waiting.abort();
+    client.abort();
+    timeout(A_WHILE, server).await.expect("the task goes on").unwrap();
+    assert_eq!(Arc::strong_count(&permits), 1);
+}
