@@ -3,12 +3,12 @@
 
 use std::{
     net::SocketAddr,
-    pin::pin,
     sync::{Arc, OnceLock},
     time::Duration,
 };
 
 use compact_str::CompactString;
+use futures::{FutureExt, future::BoxFuture};
 use rollcall_registry::{Registry, RegistryView};
 use rollcall_router::{CallFacts, Failure, Reason, Reply, Router};
 use rollcall_transport::ConnectionBudget;
@@ -21,7 +21,7 @@ use super::{
     broadcast::BroadcastEnds,
     limiter::{CallLimiter, CallsInFlight},
     memory,
-    policy::{CopiedCall, GroupRules, Next, Policies, UnderWay},
+    policy::{CopiedCall, GroupRules, Next, Policies, RuledCall, UnderWay},
     validate,
 };
 use crate::{
@@ -123,32 +123,50 @@ impl CallService {
     ///
     /// # Cancel safety
     /// Dropping the future cancels the call at the device.
-    pub async fn invoke(
+    pub fn invoke(
         &self,
         request: CallRequest,
         context: CallContext<'_>,
-    ) -> Result<CallReply, CallError> {
+    ) -> impl Future<Output = Result<CallReply, CallError>> + Send {
+        // Before the future is made, which would keep room for the request as long as the call takes.
         let mut in_flight = CallsInFlight::default();
-        let AdmittedCall { call, trace, ruled } = match self.admit(request, context, &mut in_flight) {
-            Ok(admitted) => admitted,
-            Err(EarlyEnd::Answered(reply)) => return Ok(*reply),
-            Err(EarlyEnd::Refused(error)) => return Err(error),
-        };
-        let mut facts = CallFacts::of(&call);
-        let mut result = if ruled.as_ref().is_some_and(|ruled| ruled.is_elsewhere()) {
-            Box::pin(self.inner.router.invoke(call)).await
-        } else {
-            let routed = pin!(self.inner.router.invoke(call));
-            self.inner.policies.unless_denied(routed, UnderWay::new(context, &facts)).await
-        };
-        if let Some(mut ruled) = ruled {
-            while let Next::Call(call) = ruled.ended(&mut result, Instant::now()) {
-                result = Box::pin(self.inner.router.invoke(*call)).await;
-            }
-            ruled.name_group(&mut facts);
+        let admitted =
+            self.admit(request, context, &mut in_flight).map(|AdmittedCall { call, trace, ruled }| {
+                (CallFacts::of(&call), self.inner.router.invoke(call).boxed(), trace, ruled)
+            });
+        async move {
+            let _until_its_end = in_flight;
+            let (mut facts, routed, trace, ruled) = match admitted {
+                Ok(admitted) => admitted,
+                Err(EarlyEnd::Answered(reply)) => return Ok(*reply),
+                Err(EarlyEnd::Refused(error)) => return Err(error),
+            };
+            let result = match ruled {
+                None => self.inner.policies.unless_denied(routed, UnderWay::new(context, &facts)).await,
+                Some(ruled) => Box::pin(self.follow_rules(routed, ruled, &mut facts, context)).await,
+            };
+            Ok(self.finish(facts, result, trace.as_deref(), context.identity, context.connection)?)
         }
-        self.finish(facts, result, trace.as_deref(), context.identity, context.connection)
-            .map_err(CallError::from)
+    }
+
+    /// Waits for a call whose group has rules, and makes the further calls that they ask for.
+    async fn follow_rules(
+        &self,
+        routed: BoxFuture<'_, Result<Reply, Failure>>,
+        mut ruled: Box<RuledCall>,
+        facts: &mut CallFacts,
+        context: CallContext<'_>,
+    ) -> Result<Reply, Failure> {
+        let mut result = if ruled.is_elsewhere() {
+            routed.await
+        } else {
+            self.inner.policies.unless_denied(routed, UnderWay::new(context, facts)).await
+        };
+        while let Next::Call(call) = ruled.ended(&mut result, Instant::now()) {
+            result = Box::pin(self.inner.router.invoke(*call)).await;
+        }
+        ruled.name_group(facts);
+        result
     }
 
     /// Calls every device of a group.

@@ -29,7 +29,7 @@ use super::{
 };
 use crate::{
     access::{AccessDenied, Admission, Admitted, Decision},
-    calls::{Arrival, CallContext, CallService, Headers, memory::unread_response},
+    calls::{Arrival, CallContext, CallRequest, CallService, Headers, memory::unread_response},
     telemetry::{Meter, MethodMetrics, traces},
 };
 
@@ -110,7 +110,7 @@ where
             return EitherFuture::Right(self.others.call(request).map_ok(|answer| answer.map(Either::Right)));
         }
         let server = Arc::clone(&self.server);
-        EitherFuture::Left(Box::pin(server.serve(request)))
+        EitherFuture::Left(server.serve(request))
     }
 }
 
@@ -140,9 +140,10 @@ impl CallHead {
 }
 
 impl UnaryCalls {
-    async fn serve<B, A, E>(self: Arc<Self>, request: Request<B>) -> Result<Answer<A>, E>
+    /// The future is moved, and thousands of them wait: it gets no more than it needs.
+    fn serve<B, A, E>(self: Arc<Self>, request: Request<B>) -> CallFuture<A, E>
     where
-        B: HttpBody<Data = Bytes> + Send,
+        B: HttpBody<Data = Bytes> + Send + 'static,
         B::Error: Into<BoxError>,
     {
         let mut meter = self.metrics.start();
@@ -150,23 +151,25 @@ impl UnaryCalls {
         let arrival = Arrival::now(timeout);
         let decision = self.admission.decide(&request);
         let (head, body) = CallHead::take(request, arrival);
-        let response = match self.answer(head, decision, body, &meter).await {
-            Ok(parts) => {
-                let mut response = Response::new(CallResponse { parts, meter: Some(meter) });
-                response.headers_mut().insert(CONTENT_TYPE, GRPC);
-                response
-            }
-            Err(status) => {
-                meter.end_with(status.code());
-                status.into_http()
-            }
-        };
-        Ok(response.map(Either::Left))
+        Box::pin(async move {
+            let response = match self.answer(&head, decision, body, &meter).await {
+                Ok(parts) => {
+                    let mut response = Response::new(CallResponse { parts, meter: Some(meter) });
+                    response.headers_mut().insert(CONTENT_TYPE, GRPC);
+                    response
+                }
+                Err(status) => {
+                    meter.end_with(status.code());
+                    status.into_http()
+                }
+            };
+            Ok(response.map(Either::Left))
+        })
     }
 
     async fn answer<B>(
         &self,
-        head: CallHead,
+        head: &CallHead,
         decision: Decision,
         body: B,
         meter: &Meter,
@@ -182,22 +185,25 @@ impl UnaryCalls {
             // Calls are for those who may call.
             Decision::Anonymous(_) => return Err(AccessDenied::Unauthenticated.into()),
         };
-        let CallHead { arrival, connection, address, trace } = head;
+        let CallHead { arrival, ref connection, address, .. } = *head;
         let message = self.read(body, arrival, connection.clone()).await?;
         meter.received();
-        let request = call_message::read(&message, &message);
-        let request = request.map_err(|status| Refusal::of_transport(&status))?;
-        let mut request = request.map_err(|invalid| self.calls.refuse(arrival, invalid))?;
-        // Its payload keeps what is needed.
-        drop(message);
-        traces::adopt(|key| trace.get(key), &mut request.headers);
-        let context =
-            CallContext { identity: &identity, connection: &connection, address, arrival, method: &METHOD };
-        let (head, payload) = framed_reply(self.calls.invoke(request, context).await?);
+        let context = CallContext { identity: &identity, connection, address, arrival, method: &METHOD };
+        let call = self.calls.invoke(self.call_request(message, head)?, context);
+        let (head, payload) = framed_reply(call.await?);
         // The payload counts already. A device may send much metadata, too.
         let head = connection.hold_response(head);
         let head = head.map_err(|_over_limit| status::of_failure(&unread_response(Outcome::Executed)))?;
         Ok([head, payload])
+    }
+
+    /// The call that a message asks for. Its payload keeps what is needed of the message.
+    fn call_request(&self, message: Bytes, head: &CallHead) -> Result<CallRequest, Status> {
+        let request =
+            call_message::read(&message, &message).map_err(|status| Refusal::of_transport(&status))?;
+        let mut request = request.map_err(|invalid| self.calls.refuse(head.arrival, invalid))?;
+        traces::adopt(|key| head.trace.get(key), &mut request.headers);
+        Ok(request)
     }
 
     /// Reads the message, until the deadline at most.

@@ -12,6 +12,7 @@ use std::{
     task::{Context, Poll, Waker},
 };
 
+use futures::future::BoxFuture;
 use rollcall_router::{CallFacts, Failure};
 use tokio::sync::{Notify, futures::OwnedNotified};
 
@@ -73,14 +74,13 @@ impl Policies {
         }
     }
 
-    /// Waits for the end of a call, or until a deny ends it. The call is pinned by its owner: as an
-    /// argument it would be kept twice.
+    /// Waits for the end of a call, or until a deny ends it.
     ///
     /// A call that takes no longer than [`rollcall_router::limits::LONG_CALL`] is woken once, by its
     /// end. Only one that is woken and goes on is put on the list of those who wait for denies.
     pub(in crate::calls) async fn unless_denied<T>(
         &self,
-        mut routed: Pin<&mut impl Future<Output = Result<T, Failure>>>,
+        mut routed: BoxFuture<'_, Result<T, Failure>>,
         call: UnderWay<'_>,
     ) -> Result<T, Failure> {
         let mut was_woken = false;
@@ -95,7 +95,7 @@ impl Policies {
         tokio::select! {
             biased;
             result = routed => result,
-            failure = self.wait_denied(call) => Err(failure),
+            failure = Box::pin(self.wait_denied(call)) => Err(failure),
         }
     }
 
