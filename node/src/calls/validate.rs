@@ -196,7 +196,7 @@ pub fn request_id(given: impl Into<CompactString>) -> CompactString {
         return given;
     }
     let mut digits = [0; 24];
-    for (pair, byte) in digits.chunks_exact_mut(2).zip(rand::random::<[u8; 12]>()) {
+    for (pair, byte) in digits.chunks_exact_mut(2).zip(rand::random::<u128>().to_le_bytes()) {
         pair.copy_from_slice(&[DIGITS[usize::from(byte >> 4)], DIGITS[usize::from(byte & 15)]]);
     }
     std::str::from_utf8(&digits).unwrap_or_default().into()

@@ -109,7 +109,7 @@ impl DeviceReader {
         S: Stream<Item = Result<IncomingFrame, E>> + Unpin,
         E: Display,
     {
-        let mut frames = Vec::with_capacity(1);
+        let mut frames = Vec::new();
         let mut gone = pin!(self.gone.cancelled());
         loop {
             let reauth = self.access.as_mut().and_then(|access| access.reauth.as_mut());
@@ -144,12 +144,13 @@ impl DeviceReader {
                     Some(more) => next = more,
                     None => break None,
                 }
+                frames.reserve_exact(DEVICE_FRAMES - frames.len());
             };
             if let ControlFlow::Break(()) = self.connection.received(&mut frames).await {
                 return gone.await;
             }
             // Most devices are idle.
-            frames.shrink_to(1);
+            frames = Vec::new();
             match ended {
                 Some(End::Finished) => return self.connection.closed_by_agent(),
                 Some(End::Broken) => return,

@@ -51,7 +51,7 @@ pub(super) struct AnswerQueue {
     open: AnswerMessage,
     /// How many answers there are in all messages.
     len: usize,
-    /// How long the last message was: the next one will be as long.
+    /// How long the last message was: the next one will be about as long.
     expected: usize,
     /// The answer that is being written: its length comes before it.
     part: Vec<u8>,
@@ -107,7 +107,7 @@ impl AnswerQueue {
             self.complete_open();
         }
         if self.open.answers == 0 {
-            self.open.bytes.reserve(self.expected);
+            self.open.bytes.reserve(self.expected.next_power_of_two());
         }
         self.open.add(tag, field, &self.part, payload);
         self.len += 1;

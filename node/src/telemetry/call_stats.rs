@@ -3,11 +3,11 @@
 //! lines. Names that no device has take no place from groups that exist.
 
 use std::{
-    collections::HashMap,
     sync::{Arc, PoisonError, RwLock},
     time::Duration,
 };
 
+use hashbrown::HashMap;
 use metrics::{Counter, counter};
 use rollcall_router::{Failure, Fault};
 

@@ -37,14 +37,15 @@ impl Effects {
     }
 
     /// Hands the answers over and wakes the writer. Returns the work for the host.
-    pub(crate) fn run(self) -> Vec<Request> {
-        if let Some(waker) = self.waker {
+    pub(crate) fn run(&mut self) -> Vec<Request> {
+        if let Some(waker) = self.waker.take() {
             waker.wake();
         }
-        self.starts.iter().for_each(|start| start.report());
-        for (reply, answer) in self.first.into_iter().chain(self.more) {
+        self.starts.drain(..).for_each(|start| start.report());
+        if let Some((reply, answer)) = self.first.take() {
             reply.send(answer);
+            self.more.drain(..).for_each(|(reply, answer)| reply.send(answer));
         }
-        self.requests
+        std::mem::take(&mut self.requests)
     }
 }

@@ -14,7 +14,10 @@ use hashbrown::HashMap;
 use indexmap::IndexMap;
 use parking_lot::{Mutex, RwLock};
 use rollcall_registry::{
-    model::ids::{Epoch, GroupKey},
+    model::{
+        ids::{Epoch, GroupKey},
+        profile::Profile,
+    },
     rng::{RandomState, SeededMap},
 };
 
@@ -46,10 +49,16 @@ impl Members {
     fn pick(&self, query: GroupQuery<'_>, turn: usize) -> Option<(usize, Readiness)> {
         let len = self.devices.len();
         let start = turn % len.max(1);
+        // Equal devices share their profile.
+        let mut judged: Option<(&Arc<Profile>, bool)> = None;
         let matching = (start..len).chain(0..start).filter_map(|at| {
             let (_, live) = self.devices.get_index(at)?;
-            let fits =
-                live.profile.offers(query.action) && live.profile.carries(query.labels.iter().copied());
+            let profile = &live.profile;
+            let fits = match judged {
+                Some((last, fits)) if Arc::ptr_eq(last, profile) => fits,
+                _ => profile.offers(query.action) && profile.carries(query.labels.iter().copied()),
+            };
+            judged = Some((profile, fits));
             fits.then(|| (at, live.load()))
         });
         devices::least_loaded(matching, turn)
