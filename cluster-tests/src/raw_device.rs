@@ -100,19 +100,25 @@ impl RawProfile {
 impl RawDevice {
     /// Connects without sending a frame; by WebSocket if the URL begins with `ws:`.
     pub async fn connect(url: &str) -> anyhow::Result<Self> {
-        Self::connect_from(None, url).await
+        Self::connect_from(None, url, None).await
     }
 
-    async fn connect_from(address: Option<IpAddr>, url: &str) -> anyhow::Result<Self> {
+    /// By gRPC the `first` frame goes with the request, as agents send their Hello.
+    async fn connect_from(address: Option<IpAddr>, url: &str, first: Option<Up>) -> anyhow::Result<Self> {
+        let first = first.map(|frame| AttachRequest { slot: 0, frame: Some(frame) });
         if let Some(address) = url.strip_prefix("ws://") {
             let (up, down) = websocket::open(address).await?;
+            if let Some(first) = first {
+                up.send(first).await.context("the connection is over")?;
+            }
             return Ok(Self { up, down });
         }
         let channel = Endpoint::from_shared(url.to_owned())?.connect_timeout(limits::REQUEST_TIMEOUT);
         let client = DeviceServiceClient::new(channel.local_address(address).connect().await?);
         let mut client = client.max_encoding_message_size(limits::MESSAGE_BYTES);
         let (up, frames) = mpsc::channel(64);
-        let down = client.attach(ReceiverStream::new(frames)).await.context("the stream was refused")?;
+        let frames = futures::stream::iter(first).chain(ReceiverStream::new(frames));
+        let down = client.attach(frames).await.context("the stream was refused")?;
         Ok(Self { up, down: down.into_inner().boxed() })
     }
 
@@ -122,9 +128,8 @@ impl RawDevice {
     }
 
     async fn handshake_from(address: Option<IpAddr>, url: &str) -> anyhow::Result<Self> {
-        let mut device = Self::connect_from(address, url).await?;
         let hello = Hello { protocol_min: 1, protocol_max: 1, agent: "raw".into(), ..Default::default() };
-        device.send(0, Up::Hello(hello)).await?;
+        let mut device = Self::connect_from(address, url, Some(Up::Hello(hello))).await?;
         match device.recv().await? {
             Some((0, Down::Welcome(_))) => Ok(device),
             other => bail!("no welcome, but {other:?}"),
