@@ -39,6 +39,7 @@ const CHANGES_DEEP: &str = "durable session changes, 24,000 outstanding";
 const P50: &str = "one change at 1,000/s, p50";
 const P99: &str = "one change at 1,000/s, p99";
 const ATTACHES: &str = "attaches over 6 device connections";
+const READS: &str = "single reads in no order, of as much memory";
 const LOOK_UPS: &str = "route look-ups, one core, 1,000,000 sessions";
 const LOOK_UPS_TOGETHER: &str = "the same, sixteen at a time";
 const LOOK_UPS_BESIDE: &str = "route look-ups while batches are applied";
@@ -71,7 +72,8 @@ pub(crate) fn declared() -> Vec<Figure> {
         Figure::new(P50, "µs"),
         Figure::new(P99, "µs").goal(AtMost(15_000.0)),
         Figure::new(ATTACHES, "attaches/s"),
-        Figure::new(LOOK_UPS, "/s").goal(AtLeast(4e6)),
+        Figure::new(READS, "/s"),
+        Figure::new(LOOK_UPS, "/s").goal(AtLeast(4e6)).beside(READS),
         Figure::new(LOOK_UPS_TOGETHER, "/s"),
         Figure::new(LOOK_UPS_BESIDE, "/s"),
         Figure::new(OPENS, "/s"),
@@ -179,7 +181,9 @@ pub(crate) async fn tables(report: &mut Report) -> anyhow::Result<()> {
     let mut helper = Helper::start(&["tables".to_owned(), SESSIONS.to_string()])?;
     let said: Value = serde_json::from_str(&helper.recv().await?)?;
     let number = |value: &Value| value.as_f64().context("the tables say no number");
-    for (name, key) in [(LOOK_UPS, "look_ups_per_s"), (LOOK_UPS_TOGETHER, "look_ups_together_per_s")] {
+    for (name, key) in
+        [(READS, "reads_per_s"), (LOOK_UPS, "look_ups_per_s"), (LOOK_UPS_TOGETHER, "look_ups_together_per_s")]
+    {
         for look_ups in said[key].as_array().context("no look-ups")? {
             report.add(name, number(look_ups)?);
         }

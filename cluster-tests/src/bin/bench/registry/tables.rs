@@ -50,7 +50,11 @@ pub(crate) fn measure(sessions: u64) -> anyhow::Result<()> {
     log.open_all(&ids, &profiles);
     let opens_per_s = sessions as f64 / started.elapsed().as_secs_f64();
     let row_bytes = (resident_bytes() - before) as f64 / sessions as f64;
-    let look_ups = (0..5).map(|round| look_up(&log, &ids, round)).collect::<anyhow::Result<Vec<_>>>()?;
+    let (mut reads, mut look_ups) = (Vec::new(), Vec::new());
+    for round in 0..5 {
+        reads.push(read_memory(row_bytes as usize * ids.len()));
+        look_ups.push(look_up(&log, &ids, round)?);
+    }
     let together =
         (0..5).map(|round| look_up_together(&log, &ids, round)).collect::<anyhow::Result<Vec<_>>>()?;
     let snapshot = snapshot(&mut log, &ids, &profiles)?;
@@ -58,6 +62,7 @@ pub(crate) fn measure(sessions: u64) -> anyhow::Result<()> {
     send(json!({
         "opens_per_s": opens_per_s,
         "row_bytes": row_bytes,
+        "reads_per_s": reads,
         "look_ups_per_s": look_ups,
         "look_ups_together_per_s": together,
         "look_ups_beside_per_s": beside,
@@ -147,9 +152,21 @@ impl Log {
 fn walk(ids: &[String], seed: usize) -> impl Iterator<Item = &str> {
     let mut at = seed;
     std::iter::repeat_with(move || {
-        at = at.wrapping_mul(6_364_136_223_846_793_005).wrapping_add(1_442_695_040_888_963_407);
+        at = step(at);
         ids[(at >> 33) % ids.len()].as_str()
     })
+}
+
+fn step(at: usize) -> usize {
+    at.wrapping_mul(6_364_136_223_846_793_005).wrapping_add(1_442_695_040_888_963_407)
+}
+
+/// The floor of a look-up: reads a second out of so many bytes, in no order, of which each waits for the one before.
+fn read_memory(bytes: usize) -> f64 {
+    let words = black_box(vec![1_usize; (bytes / size_of::<usize>()).max(1)]);
+    let ran_before = on_core();
+    black_box((0..ASKED).fold(0, |at, _| step(at).wrapping_add(words[(at >> 33) % words.len()])));
+    ASKED as f64 / (on_core() - ran_before).as_secs_f64()
 }
 
 /// Look-ups a second of one core's time, by a walk in no order.

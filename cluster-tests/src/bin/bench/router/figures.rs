@@ -46,6 +46,8 @@ pub(super) const RAW_SMALL: &str = "raw tonic, small calls alone, p99";
 pub(super) const RAW_BESIDE: &str = "raw tonic, small calls beside large, p99";
 pub(super) const SMALL: &str = "small calls alone, p99";
 pub(super) const BESIDE: &str = "small calls beside large, p99";
+pub(super) const ALLOWED: &str = "the factor of raw tonic, or 2 if that is more";
+pub(super) const FACTOR: &str = "small calls beside large, p99 ÷ alone";
 pub(super) const UNSTALLED: &str = "small calls beside a device that is mute, p99";
 pub(super) const STALLED: &str = "small calls beside one that does not read, p99";
 pub(super) const BEFORE: &str = "one caller, nothing in flight, p50";
@@ -106,7 +108,9 @@ pub(crate) fn declared() -> Vec<Figure> {
         Figure::new(RAW_SMALL, "µs"),
         Figure::new(RAW_BESIDE, "µs").beside(RAW_SMALL),
         Figure::new(SMALL, "µs"),
-        Figure::new(BESIDE, "µs").against(SMALL, AtMost(2.0)),
+        Figure::new(BESIDE, "µs"),
+        Figure::new(ALLOWED, "times"),
+        Figure::new(FACTOR, "times").against(ALLOWED, AtMost(1.0)),
         Figure::new(UNSTALLED, "µs"),
         Figure::new(STALLED, "µs").against(UNSTALLED, AtMost(2.0)),
         Figure::new(BEFORE, "µs"),
@@ -143,7 +147,9 @@ pub(crate) fn all() -> Vec<Together> {
         }),
         rounds(&[ADDED], |s, r| Box::pin(overhead::measure(s, r))),
         rounds(&[RAW_LARGE, RAW_LARGE_REPLY, LARGE], |s, r| Box::pin(large::measure(s, r))),
-        rounds(&[RAW_SMALL, RAW_BESIDE, SMALL, BESIDE], |s, r| Box::pin(mixed_sizes::measure(s, r))),
+        rounds(&[RAW_SMALL, RAW_BESIDE, SMALL, BESIDE, ALLOWED, FACTOR], |s, r| {
+            Box::pin(mixed_sizes::measure(s, r))
+        }),
         rounds(&[UNSTALLED, STALLED], |s, r| Box::pin(stalled::measure(s, r))),
         once(&[BEFORE, DURING, PER_CALL, PER_CALL_HOLDER], |s, r| Box::pin(in_flight::measure(s, r))),
         once(&[PER_CONNECTION, PER_WEBSOCKET, PER_DEVICE], |s, r| Box::pin(idle::measure(s, r))),

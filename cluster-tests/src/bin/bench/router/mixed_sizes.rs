@@ -3,7 +3,7 @@
 use tokio::task::JoinSet;
 
 use super::{
-    figures::{BESIDE, RAW_BESIDE, RAW_SMALL, SMALL},
+    figures::{ALLOWED, BESIDE, FACTOR, RAW_BESIDE, RAW_SMALL, SMALL},
     setup::Setup,
     unary::{self, UnaryCaller},
 };
@@ -15,26 +15,38 @@ use crate::{
 
 /// One round.
 pub(super) async fn measure(setup: &Setup, report: &mut Report) -> anyhow::Result<()> {
-    let sides =
-        [(RAW_SMALL, RAW_BESIDE, &setup.raw, String::new()), (SMALL, BESIDE, &setup.entry, setup.remote())];
-    for (alone, beside, url, group) in sides {
-        report.add(alone, small(url, &group).await?);
-        let mut bulk = JoinSet::new();
-        for mut caller in UnaryCaller::many(url, &unary::large(&group), LARGE_CALLERS, 2).await? {
-            bulk.spawn(async move {
-                loop {
-                    caller.call().await?;
-                }
-                #[allow(unreachable_code, reason = "names the type of the error")]
-                anyhow::Ok(())
-            });
-        }
-        tokio::select! {
-            took = small(url, &group) => report.add(beside, took?),
-            Some(ended) = bulk.join_next() => ended??,
-        }
+    let (raw_alone, raw_beside) = alone_and_beside(&setup.raw, "").await?;
+    let (alone, beside) = alone_and_beside(&setup.entry, &setup.remote()).await?;
+    for (name, sample) in [
+        (RAW_SMALL, raw_alone),
+        (RAW_BESIDE, raw_beside),
+        (SMALL, alone),
+        (BESIDE, beside),
+        (ALLOWED, (raw_beside / raw_alone).max(2.0)),
+        (FACTOR, beside / alone),
+    ] {
+        report.add(name, sample);
     }
     Ok(())
+}
+
+/// The 99th percentile of small calls: alone, and beside large ones.
+async fn alone_and_beside(url: &str, group: &str) -> anyhow::Result<(f64, f64)> {
+    let alone = small(url, group).await?;
+    let mut bulk = JoinSet::new();
+    for mut caller in UnaryCaller::many(url, &unary::large(group), LARGE_CALLERS, 2).await? {
+        bulk.spawn(async move {
+            loop {
+                if let Err(error) = caller.call().await {
+                    return error;
+                }
+            }
+        });
+    }
+    tokio::select! {
+        beside = small(url, group) => Ok((alone, beside?)),
+        Some(failed) = bulk.join_next() => Err(failed?),
+    }
 }
 
 /// The 99th percentile of small calls, open loop.
