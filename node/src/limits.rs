@@ -409,8 +409,8 @@ pub const PENDING_RESETS: usize = 200;
 /// Streams that the node may reset because of client errors; with more the connection is closed, against clients that provoke resets
 /// (CVE-2025-8671).
 pub const LOCAL_RESETS: usize = 1_024;
-/// The largest HTTP/2 frame of a caller: the least that RFC 9113 allows as a limit. Larger ones would be held whole before they are checked, and would
-/// delay the connection's other streams.
+/// The largest HTTP/2 frame of a caller or a browser: the least that RFC 9113 allows as a limit. Larger ones would be held whole before
+/// they are checked, and would delay the connection's other streams.
 pub const FRAME_BYTES: u32 = 16 * 1024;
 /// The same of a device, whose connection has one stream: a chunk of a payload. Each frame costs the agent a write and the node a read.
 pub const DEVICE_FRAME_BYTES: u32 = rollcall_router::limits::CHUNK_BYTES as u32;

@@ -116,7 +116,7 @@ impl CallService {
         Self { inner: Arc::new(inner) }
     }
 
-    /// Calls a device and waits for its reply.
+    /// Admits a call at once. The future calls a device and waits for its reply.
     ///
     /// # Errors
     /// A field of the request is wrong, the caller may not, a limit is reached, or the call failed.

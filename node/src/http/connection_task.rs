@@ -16,7 +16,7 @@ use std::{
 
 use futures::{
     FutureExt, StreamExt,
-    future::{BoxFuture, CatchUnwind, poll_fn},
+    future::{BoxFuture, CatchUnwind, Fuse, poll_fn},
     stream::FuturesUnordered,
     task::AtomicWaker,
 };
@@ -27,8 +27,9 @@ use tower::BoxError;
 use super::batched_writes::BatchedWrites;
 use crate::limits::TURN_ROUNDS;
 
-/// A stream that runs inline. A panic ends this stream alone, as it would in a task of its own.
-type InlineStream = CatchUnwind<AssertUnwindSafe<BoxFuture<'static, ()>>>;
+/// A stream that runs inline. A panic ends this stream alone, as it would in a task of its own: also one while it is dropped at its end,
+/// which `Fuse` does within the last poll.
+type InlineStream = CatchUnwind<AssertUnwindSafe<Fuse<BoxFuture<'static, ()>>>>;
 
 /// hyper's future of the connection is to be polled.
 const CONNECTION: u8 = 1;
@@ -58,7 +59,8 @@ impl Shared {
 }
 
 impl StreamExecutor {
-    /// Says where the next stream runs. hyper calls its service with a request, and then its executor, which sees no request.
+    /// Says where the next stream runs. hyper calls its service with a request, and then its executor, which sees no request. A future
+    /// that comes between the two, the tunnel of a `CONNECT`, runs in either place.
     pub(super) fn set_next_inline(&self, is_inline: bool) {
         self.0.is_next_inline.store(is_inline, Ordering::Relaxed);
     }
@@ -71,7 +73,7 @@ impl StreamExecutor {
 impl<F: Future<Output = ()> + Send + 'static> hyper::rt::Executor<F> for StreamExecutor {
     fn execute(&self, stream: F) {
         if self.0.is_next_inline.swap(false, Ordering::Relaxed) {
-            self.0.begun.lock().push(AssertUnwindSafe(stream.boxed()).catch_unwind());
+            self.0.begun.lock().push(AssertUnwindSafe(stream.boxed().fuse()).catch_unwind());
         } else {
             tokio::spawn(stream);
         }
@@ -103,6 +105,9 @@ pub(super) struct ConnectionTask<C, T> {
     connection_waker: Waker,
     streams: FuturesUnordered<InlineStream>,
     streams_waker: Waker,
+    /// The last turn began with the connection, and used up tokio's budget. A client that sends faster than the node reads would
+    /// otherwise get no reply meanwhile.
+    are_streams_first: bool,
     shared: Arc<Shared>,
 }
 
@@ -119,6 +124,7 @@ where
             connection_waker: executor.waker(CONNECTION),
             streams: FuturesUnordered::new(),
             streams_waker: executor.waker(STREAMS),
+            are_streams_first: false,
             shared: executor.0,
         }
     }
@@ -145,9 +151,9 @@ where
         }
     }
 
-    /// Returns whether any stream was to be polled.
+    /// Returns whether any stream was polled.
     fn poll_streams(&mut self) -> bool {
-        if !self.shared.take(STREAMS) {
+        if !coop::has_budget_remaining() || !self.shared.take(STREAMS) {
             return false;
         }
         let mut cx = Context::from_waker(&self.streams_waker);
@@ -188,16 +194,15 @@ where
     fn poll(mut self: Pin<&mut Self>, cx: &mut Context<'_>) -> Poll<()> {
         self.shared.task.register(cx.waker());
         self.shared.bits.fetch_or(RUNNING, Ordering::AcqRel);
+        let were_streams_first = self.are_streams_first && self.poll_streams();
         self.poll_connection();
         for _ in 0..TURN_ROUNDS {
             if !self.poll_streams() {
                 break;
             }
             self.poll_connection();
-            if !coop::has_budget_remaining() {
-                break;
-            }
         }
+        self.are_streams_first = !were_streams_first && !coop::has_budget_remaining();
         self.send();
         if self.connection.is_none() && self.streams.is_empty() {
             return Poll::Ready(());

@@ -3,16 +3,17 @@
 use std::{convert::Infallible, io, sync::atomic::AtomicUsize, time::Duration};
 
 use bytes::Bytes;
-use futures::future::join_all;
+use futures::future::{join_all, pending};
 use http::{Request, Response};
 use http_body_util::{BodyExt, Empty, Full};
 use hyper::{
-    body::Incoming, client::conn::http2 as client, server::conn::http2 as server, service::service_fn,
+    body::Incoming, client::conn::http2 as client, rt::Executor, server::conn::http2 as server,
+    service::service_fn,
 };
 use hyper_util::rt::{TokioExecutor, TokioIo};
 use tokio::{
-    io::{AsyncRead, DuplexStream, ReadBuf},
-    sync::Semaphore,
+    io::{AsyncRead, DuplexStream, ReadBuf, sink},
+    sync::{Semaphore, oneshot},
     task::{self, JoinHandle},
     time::{sleep, timeout},
 };
@@ -169,4 +170,51 @@ async fn the_task_and_its_streams_end_when_the_client_is_gone() {
     client.abort();
     timeout(A_WHILE, server).await.expect("the task goes on").unwrap();
     assert_eq!(Arc::strong_count(&permits), 1);
+}
+
+#[tokio::test]
+async fn a_connection_that_always_has_more_to_read_leaves_its_streams_their_turn() {
+    let executor = StreamExecutor::default();
+    let (reply, replied) = oneshot::channel();
+    let (ending, ended) = oneshot::channel();
+    executor.set_next_inline(true);
+    executor.execute(async move {
+        replied.await.unwrap();
+        ending.send(()).unwrap();
+    });
+    reply.send(()).unwrap();
+    let reading = async {
+        for _ in 0..100_000 {
+            coop::consume_budget().await;
+        }
+        pending().await
+    };
+    let reads = Arc::<AtomicUsize>::default();
+    let (counted, mut reading) = (Arc::clone(&reads), Box::pin(reading));
+    let reading = poll_fn(move |cx| {
+        counted.fetch_add(1, Ordering::Relaxed);
+        reading.poll_unpin(cx)
+    });
+    tokio::spawn(ConnectionTask::new(reading, BatchedWrites::new(sink(), Arc::default()), executor));
+    ended.await.unwrap();
+    assert!(reads.load(Ordering::Relaxed) < 100, "the stream has waited for {reads:?} turns");
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_panic_while_a_stream_is_dropped_does_not_end_the_connection() {
+    struct Panics;
+    impl Drop for Panics {
+        fn drop(&mut self) {
+            panic!("on purpose");
+        }
+    }
+    let (executor, panics) = (StreamExecutor::default(), Panics);
+    executor.set_next_inline(true);
+    executor.execute(poll_fn(move |_| {
+        let _kept = &panics;
+        Poll::Ready(())
+    }));
+    let connection = sleep(A_WHILE).map(Ok);
+    let task = ConnectionTask::new(connection, BatchedWrites::new(sink(), Arc::default()), executor);
+    assert!(tokio::spawn(task).await.is_ok());
 }
