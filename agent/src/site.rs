@@ -16,7 +16,7 @@ use crate::{
     limits,
     state::{AgentState, StopReason},
     stats::ConnectionStats,
-    worker::{Command, Owner, Watchers, Worker, drive},
+    worker::{Command, Owner, PROGRAM, Watchers, Worker, drive},
 };
 
 /// Describes the devices of a [`Site`].
@@ -64,7 +64,7 @@ impl Site {
         SiteBuilder {
             servers: servers.into_iter().map(Into::into).collect(),
             devices: Vec::new(),
-            agent: concat!("rollcall-agent/", env!("CARGO_PKG_VERSION")).to_owned(),
+            agent: PROGRAM.to_owned(),
             order: Order::Shuffled,
             executor: None,
             access: Access::default(),

@@ -8,3 +8,4 @@ mod handlers;
 mod node;
 mod released_node;
 mod sessions;
+mod slow_links;

@@ -6,6 +6,7 @@ use std::time::Duration;
 pub use rollcall_session::limits::{
     ACTIONS, CAPACITY, CHUNK_BYTES, DURATION_MAX, ERROR_MESSAGE_BYTES, GROUPS, HEARTBEAT_INTERVAL,
     IDEMPOTENT_FOR, JOINED_CALLS, LABELS, NAME_BYTES, RECEIVE_CREDIT_BYTES, RESUME_WINDOW, RETIRE_GRACE,
+    UNSENT_BYTES,
 };
 
 /// Calls in flight on one node, counted where they enter it; more are `OVERLOADED`. At 2 KB each

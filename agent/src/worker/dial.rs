@@ -1,20 +1,18 @@
 //! Opens a connection: a call of `DeviceService/Attach` whose messages the agent reads and writes by itself.
 
-use std::{future::poll_fn, sync::Arc};
+use std::sync::Arc;
 
 use http::{
     HeaderValue, Method, Request, StatusCode, Uri, Version,
-    header::{AUTHORIZATION, CONTENT_TYPE, TE},
+    header::{AUTHORIZATION, CONTENT_TYPE, TE, USER_AGENT},
+    uri::PathAndQuery,
 };
+use hyper::client::conn::http2;
+use hyper_util::rt::{TokioExecutor, TokioIo, TokioTimer};
 use rollcall_proto::device::{AttachRequest, CloseCode, Credentials, Hello, attach_request::Frame};
 use rollcall_transport::{Access, KEY_REVOKED};
 use tokio::sync::mpsc;
-use tonic::{
-    Code, Status,
-    body::Body,
-    client::GrpcService,
-    transport::{Channel, Endpoint},
-};
+use tonic::{Code, Status, body::Body};
 
 use super::{frame_reader::FrameReader, shell::Dialled};
 use crate::{
@@ -25,6 +23,10 @@ use crate::{
 
 /// The method that devices call.
 const ATTACH: &str = "/rollcall.device.v1.DeviceService/Attach";
+/// This library and its version.
+pub(crate) const PROGRAM: &str = concat!("rollcall-agent/", env!("CARGO_PKG_VERSION"));
+
+type BoxError = Box<dyn std::error::Error + Send + Sync>;
 
 /// The first frame of a connection.
 pub(super) fn hello(agent: &str) -> AttachRequest {
@@ -57,36 +59,50 @@ pub(super) async fn run(
 }
 
 async fn open(server: &str, access: &Access, outbox: Arc<Outbox>) -> Result<FrameReader, Fault> {
-    let unreachable =
-        |error: tonic::transport::Error| Fault::transient(format!("{server}: {}", root(&error)));
-    let mut channel = Endpoint::from_shared(server.to_owned())
-        .map_err(unreachable)?
-        .http2_keep_alive_interval(limits::KEEPALIVE_INTERVAL)
-        .keep_alive_timeout(limits::KEEPALIVE_TIMEOUT)
-        .keep_alive_while_idle(true)
-        .max_frame_size(limits::HTTP2_FRAME_BYTES)
-        .connect_with_connector(access.connector())
-        .await
-        .map_err(unreachable)?;
-    let request = request(outbox, access.authorization().await);
-    poll_fn(|cx| <Channel as GrpcService<Body>>::poll_ready(&mut channel, cx)).await.map_err(unreachable)?;
-    let failed = |error: tonic::transport::Error| fault(server, &Status::from_error(error.into()));
-    let response = GrpcService::call(&mut channel, request).await.map_err(failed)?;
+    let unreachable = |error: BoxError| Fault::transient(format!("{server}: {}", root(&*error)));
+    let uri = attach_uri(server).map_err(unreachable)?;
+    let mut requests = connect(&uri, access).await.map_err(unreachable)?;
+    let response = requests.send_request(request(uri, outbox, access.authorization().await)).await;
+    let response = response.map_err(|error| fault(server, &Status::from_error(error.into())))?;
     let status = Status::from_header_map(response.headers()).or_else(|| http_status(response.status()));
     match status.filter(|status| status.code() != Code::Ok) {
         Some(status) => Err(refused(server, access, &status)),
-        None => Ok(FrameReader::new(response.into_body())),
+        None => Ok(FrameReader::new(Body::new(response.into_body()))),
     }
 }
 
-fn request(outbox: Arc<Outbox>, authorization: Option<HeaderValue>) -> Request<Body> {
-    let mut request = Request::new(Body::new(OutboxBody(outbox)));
+fn attach_uri(server: &str) -> Result<Uri, BoxError> {
+    let mut parts = server.parse::<Uri>()?.into_parts();
+    parts.path_and_query = Some(PathAndQuery::from_static(ATTACH));
+    Ok(Uri::from_parts(parts)?)
+}
+
+/// A connection that ends with its one request. By hyper itself: a channel of tonic takes a megabyte of chunks before it sends any.
+async fn connect(uri: &Uri, access: &Access) -> Result<http2::SendRequest<OutboxBody>, BoxError> {
+    let connection = access.connector().with_unsent_bytes(limits::UNSENT_BYTES).open(uri).await?;
+    let (requests, connection) = http2::Builder::new(TokioExecutor::new())
+        .timer(TokioTimer::new())
+        .keep_alive_interval(limits::KEEPALIVE_INTERVAL)
+        .keep_alive_timeout(limits::KEEPALIVE_TIMEOUT)
+        .keep_alive_while_idle(true)
+        .max_frame_size(limits::HTTP2_FRAME_BYTES)
+        .max_send_buf_size(limits::UNSENT_BYTES as usize)
+        .handshake(TokioIo::new(connection))
+        .await?;
+    // If it fails, so does the request.
+    tokio::spawn(connection);
+    Ok(requests)
+}
+
+fn request(uri: Uri, outbox: Arc<Outbox>, authorization: Option<HeaderValue>) -> Request<OutboxBody> {
+    let mut request = Request::new(OutboxBody(outbox));
     *request.method_mut() = Method::POST;
     *request.version_mut() = Version::HTTP_2;
-    *request.uri_mut() = Uri::from_static(ATTACH);
+    *request.uri_mut() = uri;
     let headers = request.headers_mut();
     headers.insert(TE, HeaderValue::from_static("trailers"));
     headers.insert(CONTENT_TYPE, HeaderValue::from_static("application/grpc"));
+    headers.insert(USER_AGENT, HeaderValue::from_static(PROGRAM));
     headers.extend(authorization.map(|value| (AUTHORIZATION, value)));
     request
 }

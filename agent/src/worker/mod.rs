@@ -15,6 +15,6 @@ mod tests;
 mod turn;
 mod watch;
 
-pub(crate) use dial::root;
+pub(crate) use dial::{PROGRAM, root};
 pub(crate) use driver::drive;
 pub(crate) use shell::{Command, Owner, Watchers, Worker};

@@ -45,6 +45,8 @@ pub(crate) struct ServerOptions {
     pub(crate) streams: Option<u32>,
     /// The largest HTTP/2 frame.
     pub(crate) frame_bytes: u32,
+    /// Bytes of an HTTP/2 stream that may wait to be sent before its body is asked for more; `None`: hyper's 400 KiB.
+    pub(crate) unsent_bytes: Option<u32>,
     /// The paths of the methods whose HTTP/2 streams run in the task of their connection.
     pub(crate) inline: &'static [&'static str],
     /// How long an HTTP/1.1 connection may wait for its next request.
@@ -211,6 +213,9 @@ fn builder(options: &ServerOptions, executor: StreamExecutor, timer: HeaderTimer
         .max_local_error_reset_streams(LOCAL_RESETS)
         .initial_stream_window_size(STREAM_WINDOW_BYTES)
         .initial_connection_window_size(CONNECTION_WINDOW_BYTES);
+    if let Some(bytes) = options.unsent_bytes {
+        builder.http2().max_send_buf_size(bytes as usize);
+    }
     builder
 }
 

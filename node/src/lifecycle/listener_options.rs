@@ -2,6 +2,7 @@
 
 use std::sync::Arc;
 
+use rollcall_router::limits::UNSENT_BYTES;
 use rollcall_transport::{AddressLimiter, ListenerOptions, ServerTls, TrustedProxies};
 
 use super::files::FileShares;
@@ -48,6 +49,7 @@ pub(super) fn for_callers_and_devices(settings: &Settings, certificates: &Certif
         connections_per_second: Some(settings.connect_rate),
         first_request_timeout: Some(connections.attach_timeout),
         files: files.devices,
+        unsent_bytes: Some(UNSENT_BYTES),
         ..behind(&security.proxies.device)
     };
     let sekiro = ListenerOptions {

@@ -15,7 +15,10 @@ use rollcall_proto::{
     },
 };
 use rollcall_registry::{Registrar, Registry};
-use rollcall_router::{Router, limits::LINK_FRAME_BYTES};
+use rollcall_router::{
+    Router,
+    limits::{LINK_FRAME_BYTES, UNSENT_BYTES},
+};
 use rollcall_transport::{Incoming, critical_task};
 use tokio::{sync::watch, task::JoinHandle};
 use tokio_util::sync::CancellationToken;
@@ -151,6 +154,7 @@ pub(super) fn serve_api(incoming: Incoming, api: Api) -> (Running, CallService) 
         limits,
         streams: Some(limits.streams),
         frame_bytes: FRAME_BYTES,
+        unsent_bytes: None,
         inline: &[INVOKE, INVOKE_STREAM],
         idle: HTTP1_IDLE_TIMEOUT,
         max_age,
@@ -180,6 +184,7 @@ pub(super) fn serve_devices(
         limits: *limits,
         streams: Some(DEVICE_STREAMS),
         frame_bytes: DEVICE_FRAME_BYTES,
+        unsent_bytes: Some(UNSENT_BYTES),
         inline: &[ATTACH],
         idle: HTTP1_IDLE_TIMEOUT,
         max_age: None,
@@ -215,6 +220,7 @@ pub(super) fn serve_peers(
         limits: *limits,
         streams: None,
         frame_bytes: LINK_FRAME_BYTES,
+        unsent_bytes: None,
         inline: &[],
         idle: HTTP1_IDLE_TIMEOUT,
         max_age: None,
@@ -231,6 +237,7 @@ pub(super) fn serve_pages(incoming: Incoming, pages: Pages, limits: ConnectionLi
         limits,
         streams: Some(PAGE_STREAMS),
         frame_bytes: FRAME_BYTES,
+        unsent_bytes: None,
         inline: &[],
         idle,
         max_age: None,

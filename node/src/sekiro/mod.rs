@@ -122,6 +122,7 @@ pub(crate) async fn serve(incoming: Incoming, sekiro: Sekiro) {
         limits,
         streams: Some(limits.streams),
         frame_bytes: FRAME_BYTES,
+        unsent_bytes: None,
         inline: &[],
         idle: HTTP1_IDLE_TIMEOUT,
         max_age: None,

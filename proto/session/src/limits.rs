@@ -24,6 +24,10 @@ pub const EVENT_TYPE_BYTES: usize = 512;
 pub const PAYLOAD_BYTES: u64 = 16 * 1024 * 1024;
 /// Longer payloads travel in chunks of this size: at 1 Gbit/s a chunk delays a small frame by half a millisecond.
 pub const CHUNK_BYTES: usize = 64 * 1024;
+/// Bytes that HTTP/2, and again the socket, of a device's connection may hold unsent before they take the next chunk. No small frame
+/// overtakes those: by default they are megabytes, or seconds of a phone's uplink. Bytes on the network do not count, so a fast link
+/// stays full.
+pub const UNSENT_BYTES: u32 = 32 * 1024;
 /// Small frames that go out between two chunks, so that large payloads are delayed but never starved.
 pub const SMALL_FRAMES_PER_CHUNK: u32 = 16;
 /// Bytes of half-received payloads for which a receiver gives credit at once. A larger payload has all of it alone.

@@ -26,7 +26,7 @@ use tower::Service;
 
 use crate::{
     ClientConnection, ClientFiles, ClientTls, Connection, Network, Protocols, Reloaded, TlsError,
-    addresses::Addresses, limits,
+    addresses::Addresses, limits, unsent::limit_unsent,
 };
 
 /// Opens connections: `http://` plain, `https://` by TLS.
@@ -39,6 +39,8 @@ pub struct Connector {
     scheme: &'static str,
     protocols: Protocols,
     timeout: Duration,
+    /// `None`: what the system allows.
+    unsent_bytes: Option<u32>,
     /// `None`: the real one alone.
     network: Option<Network>,
 }
@@ -60,6 +62,7 @@ impl Connector {
             scheme: "http",
             protocols: Protocols::Grpc,
             timeout: limits::CONNECT_TIMEOUT,
+            unsent_bytes: None,
             network: None,
         }
     }
@@ -96,6 +99,12 @@ impl Connector {
     #[must_use]
     pub fn within(self, timeout: Duration) -> Self {
         Self { timeout, ..self }
+    }
+
+    /// The same with sockets that hold at most so many bytes unsent.
+    #[must_use]
+    pub fn with_unsent_bytes(self, bytes: u32) -> Self {
+        Self { unsent_bytes: Some(bytes), ..self }
     }
 
     /// The same over a network that can be lost.
@@ -236,6 +245,9 @@ impl Connector {
     }
 
     async fn open_on(&self, uri: &Uri, host: &str, tcp: TcpStream) -> io::Result<ClientConnection> {
+        if let Some(bytes) = self.unsent_bytes {
+            limit_unsent(&tcp, bytes);
+        }
         let connection = match uri.scheme_str() {
             Some("https") => self.tls_handshake(uri, host, tcp).await?,
             _ => Connection::plain(tcp),

@@ -28,6 +28,7 @@ use crate::{
     handshakes::Handshakes,
     limits, metrics, next_refusal,
     proxy_protocol::{self, BadHeader},
+    unsent::limit_unsent,
 };
 
 /// The open connections of a listener, one after the other. Dropping this closes the listener.
@@ -110,6 +111,8 @@ pub struct ListenerOptions {
     pub bytes: Option<u64>,
     /// How many files the process may have open before new connections are closed at once; `None`: no limit.
     pub files: Option<u64>,
+    /// Bytes that the socket of a connection may hold unsent; `None`: what the system allows.
+    pub unsent_bytes: Option<u32>,
 }
 
 impl Default for ListenerOptions {
@@ -125,6 +128,7 @@ impl Default for ListenerOptions {
             first_request_timeout: None,
             bytes: None,
             files: None,
+            unsent_bytes: None,
         }
     }
 }
@@ -142,6 +146,9 @@ impl Default for ListenerOptions {
 /// The listener has no address.
 pub fn incoming(listener: TcpListener, name: &'static str, options: ListenerOptions) -> io::Result<Incoming> {
     let address = listener.local_addr()?;
+    if let Some(bytes) = options.unsent_bytes {
+        limit_unsent(&listener, bytes);
+    }
     let (accepted, connections) = mpsc::channel(limits::OPENED_AHEAD);
     let (listening, closed) = oneshot::channel();
     let listener =

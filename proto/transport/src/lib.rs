@@ -41,6 +41,7 @@ mod test_files;
 mod text;
 mod token;
 mod unauthenticated_limiter;
+mod unsent;
 
 pub use access::{Access, AccessFiles, AuthorizedChannel};
 pub use address_limiter::{AddressLimiter, AddressLimits};

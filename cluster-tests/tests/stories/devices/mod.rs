@@ -7,3 +7,4 @@ mod rebalancing;
 mod reconnects;
 mod records;
 mod sessions;
+mod slow_links;

@@ -1,0 +1,43 @@
+//! What waits behind a large call where the link to its device is slow.
+
+use std::time::Duration;
+
+use anyhow::{Context, ensure};
+use rollcall_cluster_tests::{
+    Cluster, ClusterPlan, Proxy, ProxyMode, RawDevice, RawProfile, SPREAD_TIMEOUT, call, metric, wait_until,
+};
+use rollcall_proto::{api::InvokeRequest, device::attach_response::Frame as Down};
+
+/// Enough for the node to fill all buffers. Where it is not, fewer chunks are ahead.
+const FILLING: Duration = Duration::from_millis(500);
+
+#[tokio::test(flavor = "multi_thread")]
+async fn a_small_call_waits_for_a_few_chunks_of_a_large_one() -> anyhow::Result<()> {
+    let cluster = Cluster::start(ClusterPlan::of(1)).await?;
+    let node = &cluster.nodes[0];
+    let proxy = Proxy::to_devices_of(node).await?;
+    let (mut device, _) =
+        RawDevice::attached(&proxy.url(), &RawProfile::new("far", "far").capacity(2)).await?;
+    proxy.set(ProxyMode::Stall);
+    for (calls, bytes) in [(1.0, 3 << 20), (2.0, 0)] {
+        let request = InvokeRequest { payload: vec![7; bytes].into(), ..call("far", "echo") };
+        let api = node.api()?;
+        tokio::spawn(async move { api.call(request).await });
+        wait_until("the device's session has the call", SPREAD_TIMEOUT, async || {
+            ensure!(metric(node, "rollcall_device_calls").await? >= calls, "not yet");
+            Ok(())
+        })
+        .await?;
+        tokio::time::sleep(FILLING).await;
+    }
+    proxy.set(ProxyMode::Forward);
+    let mut ahead = 0;
+    while !matches!(device.recv().await?.context("the stream ended")?.1, Down::Call(call) if call.payload.is_empty())
+    {
+        ahead += 1;
+    }
+    println!("AHEAD {ahead}");
+    // Three of them are with the proxy.
+    ensure!(ahead <= 10, "{ahead} chunks were ahead of the small call");
+    Ok(())
+}
