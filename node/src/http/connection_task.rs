@@ -105,9 +105,6 @@ pub(super) struct ConnectionTask<C, T> {
     connection_waker: Waker,
     streams: FuturesUnordered<InlineStream>,
     streams_waker: Waker,
-    /// The last turn began with the connection, and used up tokio's budget. A client that sends faster than the node reads would
-    /// otherwise get no reply meanwhile.
-    are_streams_first: bool,
     shared: Arc<Shared>,
 }
 
@@ -124,7 +121,6 @@ where
             connection_waker: executor.waker(CONNECTION),
             streams: FuturesUnordered::new(),
             streams_waker: executor.waker(STREAMS),
-            are_streams_first: false,
             shared: executor.0,
         }
     }
@@ -151,7 +147,8 @@ where
         }
     }
 
-    /// Returns whether any stream was polled.
+    /// Returns whether any stream was polled. If the connection has used up tokio's budget, they get the next turn: tokio wakes the
+    /// connection later than that. A client that sends faster than the node reads would otherwise get no reply meanwhile.
     fn poll_streams(&mut self) -> bool {
         if !coop::has_budget_remaining() || !self.shared.take(STREAMS) {
             return false;
@@ -194,7 +191,6 @@ where
     fn poll(mut self: Pin<&mut Self>, cx: &mut Context<'_>) -> Poll<()> {
         self.shared.task.register(cx.waker());
         self.shared.bits.fetch_or(RUNNING, Ordering::AcqRel);
-        let were_streams_first = self.are_streams_first && self.poll_streams();
         self.poll_connection();
         for _ in 0..TURN_ROUNDS {
             if !self.poll_streams() {
@@ -202,7 +198,6 @@ where
             }
             self.poll_connection();
         }
-        self.are_streams_first = !were_streams_first && !coop::has_budget_remaining();
         self.send();
         if self.connection.is_none() && self.streams.is_empty() {
             return Poll::Ready(());
