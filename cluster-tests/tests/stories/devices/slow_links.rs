@@ -4,7 +4,7 @@ use std::time::Duration;
 
 use anyhow::{Context, ensure};
 use rollcall_cluster_tests::{
-    Cluster, ClusterPlan, Proxy, ProxyMode, RawDevice, RawProfile, SPREAD_TIMEOUT, call, metric, wait_until,
+    Cluster, Proxy, ProxyMode, RawDevice, RawProfile, SPREAD_TIMEOUT, call, metric, wait_until,
 };
 use rollcall_proto::{api::InvokeRequest, device::attach_response::Frame as Down};
 
@@ -13,7 +13,7 @@ const FILLING: Duration = Duration::from_millis(500);
 
 #[tokio::test(flavor = "multi_thread")]
 async fn a_small_call_waits_for_a_few_chunks_of_a_large_one() -> anyhow::Result<()> {
-    let cluster = Cluster::start(ClusterPlan::of(1)).await?;
+    let cluster = Cluster::start(1).await?;
     let node = &cluster.nodes[0];
     let proxy = Proxy::to_devices_of(node).await?;
     let (mut device, _) =
@@ -36,7 +36,6 @@ async fn a_small_call_waits_for_a_few_chunks_of_a_large_one() -> anyhow::Result<
     {
         ahead += 1;
     }
-    println!("AHEAD {ahead}");
     // Three of them are with the proxy.
     ensure!(ahead <= 10, "{ahead} chunks were ahead of the small call");
     Ok(())
