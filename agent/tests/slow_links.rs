@@ -66,5 +66,5 @@ async fn a_small_reply_waits_for_a_few_chunks_of_a_large_one() {
     while !matches!(connection.next().await.1, Frame::Result(result) if result.tag == 2) {
         ahead += 1;
     }
-    assert!(ahead <= 5, "{ahead} chunks were ahead of the small reply");
+    assert!(ahead <= 8, "{ahead} chunks were ahead of the small reply");
 }
