@@ -2,17 +2,19 @@
 //!
 //! Where a goal is hard to reach, this has been tried:
 //! - Streamed calls beside NATS: calls are entries of their stream's table, without a future, timer or channel each. On each
-//!   of the ways several travel in one message, which both ends write and read as bytes. The processor time of a call is now
-//!   spread over very many functions of four processes; only copying memory stands out. One thread a process, and one device
-//!   a node instead of four, gave nothing.
+//!   of the ways several travel in one message, which both ends write and read as bytes. With 1,024 in flight, caller and
+//!   agent take three tenths of the processor time, and the kernel a fifth. Of the nodes' modules none has 4 %, and copying
+//!   memory 6 %. One thread a process, one device a node instead of four, and other sizes of a short packet gave nothing.
 //! - Unary calls beside the raw echo: half of such a call is the echo's own work at caller and server; the rest is two more
-//!   hops, whose batches are small while each caller waits for one reply. A writer that yields so that others add to its
-//!   packet gave less than two runs differ by.
-//! - Large replies: each node copies a payload once, to join what came in pieces, and the kernel twice. That is a third of
-//!   their processor time; in the rest no function stands out.
-//! - Attaches beside raw connections: an attach is also written to three disks before it is answered, and so is its end.
-//! - Memory of an idle connection: what is half received, and replays, are boxed, which saves a size class. h2 allocates
-//!   32 KB for each connection, most of it buffers whose size cannot be set, and all that is touched of them counts.
+//!   hops. Those are cheap only while calls stay together: with a task for each stream, a call costs a third more.
+//! - Large replies: links hand a payload on as it is; the entry node copies it once, to join what came in pieces (2 %).
+//!   Frames of 64 KiB from devices instead of 16 gave an eighth.
+//! - Small calls beside large ones: on two busy processors they wait for the scheduler, not behind bytes. Smaller windows and
+//!   send buffers change nothing here, though much on a slow link (`UNSENT_BYTES`).
+//! - Attaches beside raw connections: an attach is also written to three disks before it is answered, and so is its end. The
+//!   devices' own process takes a third of the time, and of their node's part the kernel half.
+//! - Memory of an idle connection: h2 allocates three buffers whose size cannot be set, and touches a page of each. Its
+//!   tables and hyper's futures are 9 KB more; the session, its tasks and its row 4 KB.
 //! - Memory of a device on a shared connection: its session and its row take about 1 KB. The rest are bounded buffers of
 //!   the log, of watches and of the allocator, which these few devices begin to fill.
 
