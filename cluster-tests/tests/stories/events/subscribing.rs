@@ -4,6 +4,7 @@ use std::sync::Arc;
 
 use anyhow::{Context, ensure};
 use bytes::Bytes;
+use futures::future::select_all;
 use rollcall_cluster_tests::{
     Cluster, ClusterPlan, DeviceBuilder, Node, RawDevice, RawProfile, SharedCluster, Subscriber, TestDevice,
 };
@@ -74,6 +75,8 @@ async fn subscribers_on_other_nodes_get_each_event_once_and_in_order() -> anyhow
 #[tokio::test(flavor = "multi_thread")]
 async fn a_queue_shares_the_events_among_its_subscribers_wherever_they_are() -> anyhow::Result<()> {
     const EVENTS: usize = 300;
+    /// Nearly a third: the turns begin anew whenever any subscription ends, as those of the story before do.
+    const SHARE: usize = 90;
     let cluster = CLUSTER.acquire().await?;
     let [n1, n2, n3] = three(&cluster)?;
     let device = DeviceBuilder::new("shares", "queue").attach(&[n1.device_url()]).await?;
@@ -88,7 +91,10 @@ async fn a_queue_shares_the_events_among_its_subscribers_wherever_they_are() -> 
     ensure!(numbers(&mut all, EVENTS).await? == Vec::from_iter(0..EVENTS), "who is in no queue gets all");
     let mut heard = Vec::new();
     for worker in &mut workers {
-        heard.extend(numbers(worker, EVENTS / 3).await?);
+        heard.extend(numbers(worker, SHARE).await?);
+    }
+    while heard.len() < EVENTS {
+        heard.extend(select_all(workers.iter_mut().map(|worker| Box::pin(numbers(worker, 1)))).await.0?);
     }
     heard.sort_unstable();
     ensure!(heard == Vec::from_iter(0..EVENTS), "each event goes to one of them: {heard:?}");
