@@ -1,7 +1,8 @@
 //! `bench instructions`: what a call costs each process that it passes, in instructions and system calls.
 //!
-//! Callgrind counts them, so that neither the machine nor other work on it moves the figures. Each is the difference between a
-//! long run and a short one in the same processes: their start and their connections do not count.
+//! Callgrind counts them. Each is the difference between a long run and a short one in the same processes: their start and their
+//! connections do not count. Compare only runs on a quiet machine: beside a compiler, counts of the same binary were up to
+//! three tenths lower with 256 calls in flight, and up to a fifth higher with one.
 
 pub(crate) mod caller;
 mod callgrind;
