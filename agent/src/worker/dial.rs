@@ -77,7 +77,7 @@ fn attach_uri(server: &str) -> Result<Uri, BoxError> {
     Ok(Uri::from_parts(parts)?)
 }
 
-/// A connection that ends with its one request. By hyper itself: a channel of tonic takes a megabyte of chunks before it sends any.
+/// A connection that ends with its one request. It is hyper's own: tonic's channel lets a megabyte of chunks wait unsent.
 async fn connect(uri: &Uri, access: &Access) -> Result<http2::SendRequest<OutboxBody>, BoxError> {
     let connection = access.connector().with_unsent_bytes(limits::UNSENT_BYTES).open(uri).await?;
     let (requests, connection) = http2::Builder::new(TokioExecutor::new())

@@ -5,8 +5,8 @@
 //!   of the processor time of a change. 200,000/s needs 24,000 outstanding changes.
 //! - The same beside etcd, with 3,072 outstanding: waiting a millisecond for those who were in the last large batch
 //!   (`BATCH_REGROUP`) raised the factor by half, because the first to come back had been a batch of their own. What is left is
-//!   rounds: the flush, wake-ups of sled's seven threads, and one hop there and back. 25 times etcd is also more than two
-//!   processors do with any number outstanding: applying takes a quarter of their time, the log a fifth.
+//!   rounds: the flush, wake-ups of sled's seven threads, and one hop there and back. With 24,000 outstanding the two
+//!   processors are the limit, at about 20 times etcd: applying takes a quarter of their time, the log a fifth.
 //! - The p99 of one change: sled's own batches cost a write, a wait and a wake-up for their manifest; the log is written without.
 //! - Look-ups: one by one each waits for its row, which is in no cache; its tags are fetched meanwhile. Huge pages make them
 //!   1.3 to 1.7 times as fast, and cost memory for each idle connection.
