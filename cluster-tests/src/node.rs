@@ -18,7 +18,9 @@ use rollcall_registry::faults::Failpoint;
 use rustix::process::Signal;
 use serde_json::Value;
 
-use crate::{Api, Binaries, PendingCall, Process, faults::FaultFile, http, limits, ports::PortBlock};
+use crate::{
+    Api, Binaries, PendingCall, Process, faults::FaultFile, http, limits, ports::PortBlock, wait_until,
+};
 
 /// Where a node listens: four ports of one address.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
@@ -274,7 +276,18 @@ impl Node {
         self.with_process(|process, _| Ok(process.pid()))
     }
 
-    /// All that the last process has printed.
+    /// Waits until the log has this text, and returns all of it. A thread of its own writes a node's log, so a line can come after the
+    /// answer that it is about.
+    pub async fn logged(&self, text: &str) -> anyhow::Result<String> {
+        wait_until(&format!("{} logs {text:?}", self.name), limits::SPREAD_TIMEOUT, async || {
+            let log = self.output()?;
+            ensure!(log.contains(text), "{log}");
+            Ok(log)
+        })
+        .await
+    }
+
+    /// All that the last process has printed so far. While it runs, [`logged`](Self::logged) waits for a line.
     pub fn output(&self) -> anyhow::Result<String> {
         self.with_process(|process, _| Ok(process.output()))
     }

@@ -1,6 +1,6 @@
 //! Nodes that stop one at a time, by an operator's drain or by `prestop`, so that the others stay a quorum.
 
-use std::{sync::Arc, time::Duration};
+use std::sync::Arc;
 
 use anyhow::{Context, ensure};
 use bytes::Bytes;
@@ -105,11 +105,7 @@ async fn a_drain_that_would_cost_the_quorum_waits_and_can_be_undone() -> anyhow:
     ensure!(health(&asked, "--ready").await?.code == Some(0));
     // The operator cancels the drain: the node serves again.
     waiting.kill();
-    wait_until("the node knows that it may stay", SPREAD_TIMEOUT, async || {
-        ensure!(asked.output()?.contains("an operator gave up waiting"));
-        Ok(())
-    })
-    .await?;
+    asked.logged("an operator gave up waiting").await?;
 
     let mut waiting = leader.start_cli("drain-again", &drain, cluster.scratch()).await?;
     says(&waiting, "waits").await?;
@@ -170,7 +166,7 @@ async fn who_waits_in_vain_gives_up_and_both_sides_say_so() -> anyhow::Result<()
     let status = waiting.wait(HEAL_TIMEOUT).await?;
     ensure!(status.code() == Some(1), "{status}");
     ensure!(waiting.output().contains("gave up after 3s: "), "{}", waiting.output());
-    ensure!(asked.output()?.contains("gave up waiting"), "the node's log says nothing");
+    asked.logged("`rollcall prestop` gave up waiting").await?;
     noted(&asked, &["administrative act", "of this machine", "prestop", "given up"]).await?;
     down.start()?;
     cluster.settled(HEAL_TIMEOUT).await?;
@@ -225,26 +221,18 @@ async fn what_is_logged_changes_while_nodes_run() -> anyhow::Result<()> {
     };
     ensure!(level(&[]).await? == "warn");
     ensure!(level(&["info,rollcall_router=debug", "--node", "n1"]).await? == "info,rollcall_router=debug");
-    ensure!(node.output()?.contains("an operator changed the log filter"), "at info it says so");
+    node.logged("an operator changed the log filter").await?;
     let wrong = node.cli(&["log", "level", "rollcall=loud"]).await?;
     ensure!(wrong.code == Some(1) && wrong.stderr.contains("INVALID_ARGUMENT"), "{wrong:?}");
 
     std::fs::write(&file, "log_level = \"info\"\ndrain_grace = \"7s\"\n")?;
     let pid = rustix::process::Pid::from_raw(i32::try_from(node.pid()?)?).context("a process id")?;
     rustix::process::kill_process(pid, rustix::process::Signal::HUP)?;
-    wait_until("the settings are read again", SPREAD_TIMEOUT, async || {
-        ensure!(node.output()?.contains("need_restart=\"drain_grace\""), "{}", node.output()?);
-        Ok(())
-    })
-    .await?;
+    node.logged("need_restart=\"drain_grace\"").await?;
     ensure!(level(&[]).await? == "info");
     std::fs::write(&file, "log_level = \"info\"\nno_such_setting = 1\n")?;
     rustix::process::kill_process(pid, rustix::process::Signal::HUP)?;
-    wait_until("wrong settings are refused", Duration::from_secs(10), async || {
-        ensure!(node.output()?.contains("the settings were not read again"));
-        Ok(())
-    })
-    .await?;
+    node.logged("the settings were not read again").await?;
     cluster.finish().await?;
     scratch.discard()
 }

@@ -344,7 +344,7 @@ async fn a_survivor_that_waits_for_its_quorum_is_told_to_go_on_alone() -> anyhow
         Ok(())
     })
     .await?;
-    ensure!(survivor.output()?.contains("an operator ordered a new cluster"), "its log does not say so");
+    survivor.logged("an operator ordered a new cluster").await?;
     for name in ["n1", "n3"] {
         let node = cluster.node(name)?;
         node.wipe()?;

@@ -107,8 +107,7 @@ async fn a_balancer_must_speak_the_protocol_and_nobody_else_may() -> anyhow::Res
     let stranger = TcpStream::connect(listener).await?;
     ensure!(!is_taken(stranger, &greeting).await?, "a stranger who claims another address");
     let device = DeviceBuilder::new("direct", "phones").attach(&[node.device_url()]).await?;
-    let said = node.output()?;
-    ensure!(said.contains("does not speak the PROXY protocol"), "nobody is told why: {said}");
+    node.logged("does not speak the PROXY protocol").await?;
     device.shutdown().await;
     cluster.finish().await
 }

@@ -193,7 +193,7 @@ async fn a_bad_certificate_leaves_the_old_one() -> anyhow::Result<()> {
         Ok(())
     })
     .await?;
-    ensure!(node.output()?.contains("n1.pem does not hold a certificate"), "the log says nothing of it");
+    node.logged("n1.pem does not hold a certificate").await?;
     // Each of these is a new connection.
     node.api()?.cluster().await?;
     cluster.settled(HEAL_TIMEOUT).await?;
@@ -225,7 +225,7 @@ async fn a_node_whose_certificate_file_is_broken_leaves_in_its_turn() -> anyhow:
         "{status}: {}",
         leaving.output()
     );
-    ensure!(node.output()?.contains("this node may be stopped now"), "it was not asked");
+    node.logged("this node may be stopped now").await?;
     fs::write(&shown, &good)?;
     ensure!(node.stop().await?.success());
     let gone = cli.run(&["prestop", "--config", &settings]).await?;

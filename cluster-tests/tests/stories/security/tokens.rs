@@ -101,8 +101,8 @@ async fn a_token_that_does_not_hold_is_refused_like_none() -> anyhow::Result<()>
             ensure!(said == words && refusal(answer)? == nothing, "{kind}, {what}: it is told more: {said}");
         }
     }
-    let log = secured.cluster.nodes[0].output()?;
-    ensure!(log.contains("audit") && !log.contains(SHOP), "the record is missing, or tells the secret");
+    let log = secured.cluster.nodes[0].logged("audit").await?;
+    ensure!(!log.contains(SHOP), "the log tells the secret");
     device.shutdown().await;
     secured.cluster.finish().await
 }
