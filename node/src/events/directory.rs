@@ -33,8 +33,9 @@ pub(super) struct Subscribers {
 }
 
 impl Subscribers {
-    pub(super) fn new(share: bool, mailboxes: Vec<Arc<Mailbox>>) -> Self {
-        Self { share, mailboxes, turn: AtomicUsize::new(0) }
+    /// Those who share begin with this turn.
+    pub(super) fn new(share: bool, mailboxes: Vec<Arc<Mailbox>>, turn: u32) -> Self {
+        Self { share, mailboxes, turn: AtomicUsize::new(turn as usize) }
     }
 
     /// Gives them an event. Returns how many of them have lost it.
@@ -89,7 +90,7 @@ mod tests {
     #[test]
     fn each_subscriber_gets_every_event_or_learns_of_its_loss() {
         let mailboxes = [(); 2].map(|()| Arc::new(Mailbox::new()));
-        let subscribers = Subscribers::new(false, mailboxes.to_vec());
+        let subscribers = Subscribers::new(false, mailboxes.to_vec(), 0);
         let event = Bytes::from_static(b"event");
         let mut lost = 0;
         for _ in 0..SUBSCRIBER_EVENTS + 10 {
@@ -105,7 +106,7 @@ mod tests {
     #[test]
     fn in_a_queue_a_slow_subscriber_leaves_its_events_to_the_others() {
         let mailboxes = [(); 3].map(|()| Arc::new(Mailbox::new()));
-        let subscribers = Subscribers::new(true, mailboxes.to_vec());
+        let subscribers = Subscribers::new(true, mailboxes.to_vec(), 0);
         let event = Bytes::from_static(b"event");
         for _ in 0..30 {
             assert_eq!(subscribers.deliver(&event), 0);

@@ -77,7 +77,8 @@ impl Registrations {
         })
     }
 
-    /// The directory as of now.
+    /// The directory as of now. Its turns begin by chance: each subscription makes a new one, and where that happens more often than
+    /// events come, the first subscriber of a queue would get them all.
     pub(super) fn directory(&self) -> Directory {
         let here: Vec<_> = self.claims().map(|claim| (Holder::Here, claim)).collect();
         let there = self
@@ -86,11 +87,11 @@ impl Registrations {
             .flat_map(|(node, (_, claims))| claims.iter().map(move |claim| (Holder::Node(*node), claim)));
         let all = here.iter().map(|(holder, claim)| (*holder, claim)).chain(there);
         let subscribers = self.here.iter().map(|(interest, (id, mailboxes))| {
-            (*id, Subscribers::new(!interest.queue.is_empty(), mailboxes.clone()))
+            (*id, Subscribers::new(!interest.queue.is_empty(), mailboxes.clone(), rand::random()))
         });
         Directory {
             wants_presence: all.clone().any(|(_, claim)| claim.interest.is_about_presence()),
-            routes: RoutingTable::new(all),
+            routes: RoutingTable::new(all, rand::random()),
             here: subscribers.collect(),
             nodes: self.nodes.iter().map(|(node, (outbox, _))| (*node, Arc::clone(outbox))).collect(),
         }
@@ -99,6 +100,11 @@ impl Registrations {
 
 #[cfg(test)]
 mod tests {
+    use std::task::{Context, Waker};
+
+    use bytes::Bytes;
+    use rollcall_registry::model::profile::Profile;
+
     use super::*;
 
     fn interest(topic: &str, queue: &str) -> Interest {
@@ -129,6 +135,30 @@ mod tests {
         registrations.remove(&interest("door", ""), &mailboxes[1]);
         assert!(registrations.add(interest("door", ""), Arc::clone(&mailboxes[1])));
         assert_eq!(wanted(&registrations)[0].0, 4, "an id is never used twice");
+    }
+
+    #[test]
+    fn each_subscriber_of_a_queue_gets_events_though_the_directory_is_new_for_each() {
+        let mut registrations = Registrations::default();
+        let mailboxes = [(); 2].map(|()| Arc::new(Mailbox::new()));
+        for mailbox in &mailboxes {
+            assert!(registrations.add(interest("door", "q"), Arc::clone(mailbox)));
+        }
+        let there = Claim { id: InterestId(7), interest: interest("door", "q"), subscribers: 1 };
+        registrations.set_node(NodeId(2), Arc::new(NodeOutbox::new()), vec![there]);
+        let mut elsewhere = 0;
+        // That one of three gets none of these by chance is less likely than 1 in 10^17.
+        for _ in 0..100 {
+            let directory = registrations.directory();
+            let listeners = directory.routes.listeners("", "door", &Profile::unknown());
+            elsewhere += listeners.nodes.len();
+            for id in listeners.here {
+                assert_eq!(directory.here[&id].deliver(&Bytes::from_static(b"event")), 0);
+            }
+        }
+        let context = Context::from_waker(Waker::noop());
+        assert_eq!(mailboxes.map(|mailbox| mailbox.poll_next(&context).is_ready()), [true; 2]);
+        assert!(elsewhere > 0);
     }
 
     #[test]

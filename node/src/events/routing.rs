@@ -79,8 +79,8 @@ struct Claimed {
 }
 
 impl RoutingTable {
-    /// A table of the claims of all nodes.
-    pub(super) fn new<'a>(claims: impl IntoIterator<Item = (Holder, &'a Claim)>) -> Self {
+    /// A table of the claims of all nodes. Its queues begin with this turn.
+    pub(super) fn new<'a>(claims: impl IntoIterator<Item = (Holder, &'a Claim)>, turn: u32) -> Self {
         let mut by_interest: BTreeMap<&Interest, Vec<Claimed>> = BTreeMap::new();
         for (holder, claim) in claims {
             let claimed = Claimed { holder, id: claim.id, subscribers: claim.subscribers.max(1).into() };
@@ -89,7 +89,7 @@ impl RoutingTable {
         let mut table = Self::default();
         for (interest, claimed) in by_interest {
             let groups = table.namespaces.entry(interest.namespace.clone()).or_default();
-            let route = Route { interest: interest.clone(), claimed, turn: AtomicU64::new(0) };
+            let route = Route { interest: interest.clone(), claimed, turn: AtomicU64::new(turn.into()) };
             groups.entry(interest.group.clone()).or_default().push(route);
         }
         table
@@ -162,7 +162,7 @@ mod tests {
             (Holder::Node(NodeId(5)), claim(7, labelled("hz2"), 1)),
             (Holder::Here, claim(9, interest("hz", "", ""), 1)),
         ];
-        let table = RoutingTable::new(claims.iter().map(|(holder, claim)| (*holder, claim)));
+        let table = RoutingTable::new(claims.iter().map(|(holder, claim)| (*holder, claim)), 0);
         let listeners = table.listeners("default", "door", &phone());
         assert_eq!(listeners.here, [InterestId(9)]);
         assert_eq!(listeners.nodes.len(), 2);
@@ -175,7 +175,7 @@ mod tests {
     fn a_queue_gives_each_event_to_one_node_by_the_number_of_its_subscribers() {
         let queue = || interest("phones", "door", "workers");
         let claims = [(Holder::Here, claim(1, queue(), 1)), (Holder::Node(NodeId(2)), claim(5, queue(), 3))];
-        let table = RoutingTable::new(claims.iter().map(|(holder, claim)| (*holder, claim)));
+        let table = RoutingTable::new(claims.iter().map(|(holder, claim)| (*holder, claim)), 0);
         let (mut here, mut there) = (0, 0);
         for _ in 0..400 {
             let listeners = table.listeners("default", "door", &phone());
