@@ -10,6 +10,8 @@ pub(crate) const SAMPLE: Duration = Duration::from_millis(1_500);
 pub(crate) const WARM_UP: Duration = Duration::from_millis(300);
 /// How long the number of connections is tried out, per number and side.
 pub(crate) const TUNING: Duration = Duration::from_millis(500);
+/// How often each number is tried, by turns with the others: one try differs from the next by more than the numbers do.
+pub(crate) const TUNING_PASSES: usize = 4;
 /// How long callers may take to end after a sample; longer, a call is lost.
 pub(crate) const END_TIMEOUT: Duration = Duration::from_secs(35);
 /// How long a child may take to say a line: a million sessions on a machine that others use too.

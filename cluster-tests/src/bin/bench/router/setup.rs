@@ -1,5 +1,7 @@
 //! Three nodes, their devices, the yardstick and the peers, all running.
 
+use std::collections::BTreeMap;
+
 use anyhow::ensure;
 use rollcall_cluster_tests::{Cluster, ClusterPlan};
 use tokio::sync::OnceCell;
@@ -124,25 +126,21 @@ impl Setup {
 
     /// Finds the best number of connections for all sides.
     async fn tune(&mut self, report: &mut Report) -> anyhow::Result<()> {
-        let (mut ours, mut streams, mut raw, mut nats) = (Best::new(), Best::new(), Best::new(), Best::new());
-        for connections in limits::CONNECTIONS {
-            ours.offer(connections, unary_rate(&self.entry, &self.remote(), connections).await?);
-            raw.offer(connections, unary_rate(&self.raw, "", connections).await?);
+        let [mut ours, mut streams, mut raw, mut nats] = <[Rates; 4]>::default();
+        for connections in [limits::CONNECTIONS; limits::TUNING_PASSES].concat() {
+            ours.add(connections, unary_rate(&self.entry, &self.remote(), connections).await?);
+            raw.add(connections, unary_rate(&self.raw, "", connections).await?);
             let (request, expected) = (unary::echo(&self.remote()), Expected::Answered);
             let (in_flight, window) = (limits::PIPELINED, limits::TUNING);
             let rate = stream::rate(&self.entry, &request, expected, connections, in_flight, window).await?;
-            streams.offer(connections, rate);
+            streams.add(connections, rate);
             if let Some(peer) = &self.nats {
                 let callers = peer.callers(limits::PIPELINED, connections).await?;
-                nats.offer(connections, load::rate(callers, limits::TUNING).await?);
+                nats.add(connections, load::rate(callers, limits::TUNING).await?);
             }
         }
-        self.connections = Connections {
-            ours: ours.connections,
-            streams: streams.connections,
-            raw: raw.connections,
-            nats: nats.connections,
-        };
+        self.connections =
+            Connections { ours: ours.best(), streams: streams.best(), raw: raw.best(), nats: nats.best() };
         let Connections { ours, streams, raw, nats } = self.connections;
         report.note(format!(
             "best number of connections: {ours} to Rollcall ({streams} for InvokeStream), {raw} to the raw echo, {nats} to NATS"
@@ -161,21 +159,17 @@ impl Setup {
     }
 }
 
-/// The number of connections with the highest rate so far.
-struct Best {
-    connections: usize,
-    rate: f64,
-}
+/// The sum of the rates that each number of connections has reached.
+#[derive(Default)]
+struct Rates(BTreeMap<usize, f64>);
 
-impl Best {
-    fn new() -> Self {
-        Self { connections: 1, rate: 0.0 }
+impl Rates {
+    fn add(&mut self, connections: usize, rate: f64) {
+        *self.0.entry(connections).or_default() += rate;
     }
 
-    fn offer(&mut self, connections: usize, rate: f64) {
-        if rate > self.rate {
-            *self = Self { connections, rate };
-        }
+    fn best(&self) -> usize {
+        self.0.iter().max_by(|one, other| one.1.total_cmp(other.1)).map_or(1, |(connections, _)| *connections)
     }
 }
 
