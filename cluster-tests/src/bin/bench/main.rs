@@ -42,7 +42,7 @@ enum What {
     Router(router::Options),
     /// Calls by plain HTTP, beside a bare hyper server.
     Http(http::Options),
-    /// What a call costs each process, in instructions: a change of 5 % is seen, whatever else the machine does.
+    /// What a call costs in instructions: a change of 5 % is seen, whatever else the machine does.
     Instructions(instructions::Options),
     /// The load under which the ancestor collapsed: outcomes, processor time, memory.
     Hermes(hermes::Options),
@@ -76,6 +76,9 @@ enum What {
     /// A child: services that call as often as they are told.
     #[command(hide = true)]
     Caller(instructions::caller::Options),
+    /// A child: nodes, devices and such services, all on one thread.
+    #[command(hide = true)]
+    OneThread(instructions::one_thread::Options),
     /// A child: phones on one site.
     #[command(hide = true)]
     Phones(hermes::devices::Options),
@@ -134,14 +137,21 @@ fn run(cli: Cli) -> anyhow::Result<ExitCode> {
         // An attacker has machines of its own. Before the threads are made: they inherit it.
         rustix::process::nice(19)?;
     }
-    // As the node does, so that everything that is compared has the same threads.
-    let runtime = tokio::runtime::Builder::new_multi_thread().enable_all().build()?;
+    let mut runtime = match cli.what {
+        What::OneThread(_) => tokio::runtime::Builder::new_current_thread(),
+        // As the node does, so that everything that is compared has the same threads.
+        _ => tokio::runtime::Builder::new_multi_thread(),
+    };
+    let runtime = runtime.enable_all().build()?;
     let code = runtime.block_on(async {
         match cli.what {
             What::Router(options) => router::run(options).await,
             What::Http(options) => http::run(options).await,
             What::Instructions(options) => instructions::run(options).await,
             What::Caller(options) => instructions::caller::serve(options).await.map(|()| ExitCode::SUCCESS),
+            What::OneThread(options) => {
+                instructions::one_thread::serve(options).await.map(|()| ExitCode::SUCCESS)
+            }
             What::Hermes(options) => hermes::run(options).await,
             What::Phones(options) => hermes::devices::serve(options).await.map(|()| ExitCode::SUCCESS),
             What::Storm(options) => storm::run(options).await,

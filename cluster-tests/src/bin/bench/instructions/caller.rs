@@ -38,20 +38,41 @@ impl Calls {
     }
 }
 
-/// The child: a line such as `unary on-n2 256 1024` names the way, the group, the callers, and all their calls together.
+/// A connection to a node, with a stream on it.
+pub(super) struct Caller {
+    client: Client,
+    stream: CallStream,
+}
+
+/// The child.
 pub(crate) async fn serve(options: Options) -> anyhow::Result<()> {
-    let client = Client::builder([options.server]).build()?;
-    let stream = client.stream(CALLERS).await?;
-    let mut commands = commands();
-    send("ready");
-    while let Some(line) = commands.next_line().await? {
-        let words: Vec<&str> = line.split(' ').collect();
-        let [way, group, callers, calls] = words[..] else { anyhow::bail!("no such command: {line:?}") };
-        let way = if way == UNARY { Calls::Unary(client.clone()) } else { Calls::Streamed(stream.clone()) };
-        call(&way, &echo(group), callers.parse()?, calls.parse()?).await?;
-        send("done");
+    Caller::connect(options.server).await?.serve().await
+}
+
+impl Caller {
+    /// Connects.
+    pub(super) async fn connect(server: String) -> anyhow::Result<Self> {
+        let client = Client::builder([server]).build()?;
+        Ok(Self { stream: client.stream(CALLERS).await?, client })
     }
-    Ok(())
+
+    /// Takes commands: a line such as `unary on-n2 256 1024` names the way, the group, the callers, and all their calls together.
+    pub(super) async fn serve(self) -> anyhow::Result<()> {
+        let mut commands = commands();
+        send("ready");
+        while let Some(line) = commands.next_line().await? {
+            let words: Vec<&str> = line.split(' ').collect();
+            let [way, group, callers, calls] = words[..] else { anyhow::bail!("no such command: {line:?}") };
+            let way = if way == UNARY {
+                Calls::Unary(self.client.clone())
+            } else {
+                Calls::Streamed(self.stream.clone())
+            };
+            call(&way, &echo(group), callers.parse()?, calls.parse()?).await?;
+            send("done");
+        }
+        Ok(())
+    }
 }
 
 /// So many calls, by so many callers who wait for each answer.

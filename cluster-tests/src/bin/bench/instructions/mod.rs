@@ -1,21 +1,26 @@
-//! `bench instructions`: what a call costs each process that it passes, in instructions and system calls.
+//! `bench instructions`: what a call costs, in instructions and system calls.
 //!
 //! Callgrind counts them. Each is the difference between a long run and a short one in the same processes: their start and their
-//! connections do not count. Compare only runs on a quiet machine: beside a compiler, counts of the same binary were up to
-//! three tenths lower with 256 calls in flight, and up to a fifth higher with one.
+//! connections do not count.
+//!
+//! The whole way of a call is counted [on one thread](one_thread). That count is the one to compare before and after a change.
+//!
+//! `--by-process` shows who has which share. Its counts depend on how the machine runs the processes: beside a compiler, those of the
+//! same binary were up to three tenths lower with 256 calls in flight, and up to a fifth higher with one.
 
 pub(crate) mod caller;
 mod callgrind;
+pub(crate) mod one_thread;
 mod scenario;
 mod setup;
 
 use std::{path::PathBuf, process::ExitCode};
 
-use anyhow::ensure;
+use anyhow::{Context, ensure};
 use clap::Args;
 
 use crate::report::{Figure, ReportOptions};
-use scenario::Scenario;
+use scenario::{Route, Scenario, Station};
 use setup::Setup;
 
 /// How instructions are counted.
@@ -29,33 +34,70 @@ pub(crate) struct Options {
     /// Only calls whose names contain this, such as `InvokeStream` or `other node, 256`.
     #[arg(long, default_value = "")]
     only: String,
+    /// Count the caller, each node and the agent in processes of their own. Needs a quiet machine.
+    #[arg(long)]
+    by_process: bool,
     /// Keep the profiles of the last round in this folder, for `callgrind_annotate`.
     #[arg(long, value_name = "FOLDER")]
     profile: Option<PathBuf>,
 }
 
+/// What is counted, and under which heading.
+struct Plan {
+    title: &'static str,
+    method: &'static str,
+    routes: &'static [Route],
+    stations: &'static [Station],
+}
+
+const WHOLE: Plan = Plan {
+    title: "Instructions per call",
+    method: "caller, nodes and agent together, on one thread with a clock that stands still; each round is a new process",
+    routes: &Route::ALL,
+    stations: &[Station::Whole],
+};
+
+const BY_PROCESS: Plan = Plan {
+    title: "Instructions per call, by process",
+    method: "each process has one worker thread; other work on the machine moves these counts",
+    routes: &[Route::Forwarded, Route::Local],
+    stations: &[Station::Caller, Station::Entry, Station::Holder, Station::Agent],
+};
+
 /// Counts instructions.
 pub(crate) async fn run(options: Options) -> anyhow::Result<ExitCode> {
     callgrind::check()?;
-    let scenarios: Vec<_> =
-        Scenario::all().into_iter().filter(|one| one.to_string().contains(&options.only)).collect();
+    let plan = if options.by_process { BY_PROCESS } else { WHOLE };
+    let mut scenarios = Scenario::all(plan.routes);
+    scenarios.retain(|one| one.to_string().contains(&options.only));
     ensure!(!scenarios.is_empty(), "no calls are named {:?}", options.only);
-    let figures = scenarios.iter().flat_map(Scenario::figures).flat_map(|[instructions, system_calls]| {
-        [Figure::new(instructions, "instructions"), Figure::new(system_calls, "system calls")]
-    });
-    let mut report = options.report.begin("Instructions per call", figures.collect()).await?;
-    report.note("counted by callgrind, without the kernel's part; each process has one worker thread");
-    let mut setup = Setup::start(options.profile).await?;
+    if let Some(folder) = &options.profile {
+        std::fs::create_dir_all(folder).with_context(|| format!("cannot make {}", folder.display()))?;
+    }
+    let mut figures = Vec::new();
+    for scenario in &scenarios {
+        for station in plan.stations.iter().filter(|station| scenario.passes(**station)) {
+            let [instructions, system_calls] = scenario.figures(*station);
+            figures.extend([
+                Figure::new(instructions, "instructions"),
+                Figure::new(system_calls, "system calls"),
+            ]);
+        }
+    }
+    let mut report = options.report.begin(plan.title, figures).await?;
+    report.note("counted by callgrind, without the kernel's part; the number in a name is that of the calls in flight");
+    report.note("under callgrind each reading of the clock is a system call");
+    report.note(plan.method);
     for _ in 0..options.rounds {
+        let mut setup = if options.by_process { Setup::apart().await? } else { Setup::one_thread().await? };
         for scenario in &scenarios {
-            let costs = setup.measure(scenario).await?;
-            for ([instructions, system_calls], cost) in scenario.figures().zip(costs) {
+            for (station, cost) in setup.measure(scenario, options.profile.as_deref()).await? {
+                let [instructions, system_calls] = scenario.figures(station);
                 report.add(&instructions, cost.instructions);
                 report.add(&system_calls, cost.system_calls);
             }
         }
+        setup.finish().await?;
     }
-    let code = report.finish()?;
-    setup.finish().await?;
-    Ok(code)
+    report.finish()
 }

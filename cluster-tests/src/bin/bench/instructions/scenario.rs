@@ -11,8 +11,7 @@ pub(super) const UNARY: &str = "unary";
 #[derive(Debug, Clone, Copy)]
 pub(super) struct Scenario {
     method: Method,
-    /// True if another node than the caller's holds the device.
-    is_forwarded: bool,
+    route: Route,
     /// How many are in flight at a time.
     pub(super) in_flight: usize,
 }
@@ -26,6 +25,17 @@ enum Method {
     Streamed,
 }
 
+/// Where a call goes.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub(super) enum Route {
+    /// To a device of the caller's node.
+    Local,
+    /// To a device of another node.
+    Forwarded,
+    /// The same, in a group whose policy has five rules.
+    Ruled,
+}
+
 /// A process that calls pass.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(super) enum Station {
@@ -35,17 +45,17 @@ pub(super) enum Station {
     /// The node that holds the device.
     Holder,
     Agent,
+    /// All of them on [one thread](super::one_thread).
+    Whole,
 }
 
 impl Scenario {
-    /// All of them.
-    pub(super) fn all() -> Vec<Self> {
+    /// All that take these routes.
+    pub(super) fn all(routes: &[Route]) -> Vec<Self> {
         let mut all = Vec::new();
         for method in [Method::Unary, Method::Streamed] {
-            for is_forwarded in [true, false] {
-                for in_flight in [1, CALLERS] {
-                    all.push(Self { method, is_forwarded, in_flight });
-                }
+            for &route in routes {
+                all.extend([1, CALLERS].map(|in_flight| Self { method, route, in_flight }));
             }
         }
         all
@@ -53,8 +63,7 @@ impl Scenario {
 
     /// The line by which the caller makes so many of them.
     pub(super) fn order(&self, calls: usize) -> String {
-        let group = devices::group(usize::from(self.is_forwarded));
-        format!("{} {group} {} {calls}", self.method.name(), self.in_flight)
+        format!("{} {} {} {calls}", self.method.name(), self.route.group(), self.in_flight)
     }
 
     /// The name of a profile: without spaces.
@@ -62,27 +71,43 @@ impl Scenario {
         format!("{self}.{}", station.name()).replace(", ", "-").replace(' ', "-")
     }
 
-    /// The processes that its calls pass, in their order.
-    pub(super) fn stations(&self) -> impl Iterator<Item = Station> {
-        let is_forwarded = self.is_forwarded;
-        Station::ALL.into_iter().filter(move |station| is_forwarded || *station != Station::Holder)
+    /// True if its calls pass this process.
+    pub(super) fn passes(&self, station: Station) -> bool {
+        self.route != Route::Local || station != Station::Holder
     }
 
-    /// The names of the figures of each process: instructions and system calls.
-    pub(super) fn figures(&self) -> impl Iterator<Item = [String; 2]> {
-        let name = self.to_string();
-        self.stations().map(move |station| {
-            let instructions = format!("{name}: {}", station.name());
-            let system_calls = format!("{instructions}, system calls");
-            [instructions, system_calls]
-        })
+    /// The names of the figures of a process: instructions and system calls.
+    pub(super) fn figures(&self, station: Station) -> [String; 2] {
+        let instructions = match station {
+            Station::Whole => self.to_string(),
+            _ => format!("{self}: {}", station.name()),
+        };
+        let system_calls = format!("{instructions}, system calls");
+        [instructions, system_calls]
     }
 }
 
 impl fmt::Display for Scenario {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        let node = if self.is_forwarded { "other node" } else { "same node" };
-        write!(f, "{}, {node}, {}", self.method.name(), self.in_flight)
+        write!(f, "{}, {}, {}", self.method.name(), self.route.name(), self.in_flight)
+    }
+}
+
+impl Route {
+    /// All of them.
+    pub(super) const ALL: [Self; 3] = [Self::Forwarded, Self::Local, Self::Ruled];
+
+    /// The group that is called. Each node holds the devices of one.
+    pub(super) fn group(self) -> String {
+        devices::group(self as usize)
+    }
+
+    fn name(self) -> &'static str {
+        match self {
+            Self::Local => "same node",
+            Self::Forwarded => "other node",
+            Self::Ruled => "other node with five rules",
+        }
     }
 }
 
@@ -96,9 +121,6 @@ impl Method {
 }
 
 impl Station {
-    /// In the order in which a call passes them.
-    pub(super) const ALL: [Self; 4] = [Self::Caller, Self::Entry, Self::Holder, Self::Agent];
-
     /// Its name in figures and files.
     pub(super) fn name(self) -> &'static str {
         match self {
@@ -106,6 +128,7 @@ impl Station {
             Self::Entry => "node",
             Self::Holder => "holder",
             Self::Agent => "agent",
+            Self::Whole => "whole",
         }
     }
 }

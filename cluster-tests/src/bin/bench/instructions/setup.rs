@@ -1,6 +1,6 @@
-//! Two nodes, an agent and a caller under callgrind, and a third node that leads.
+//! The processes under callgrind, and the runs of calls that are counted in them.
 
-use std::path::{Path, PathBuf};
+use std::path::Path;
 
 use anyhow::{Context, ensure};
 use rollcall_cluster_tests::{Cluster, ClusterPlan, Node, Process, binaries, wait_until};
@@ -16,27 +16,37 @@ use crate::{
 
 /// The processes, all of them running.
 pub(super) struct Setup {
-    counters: [Counter; 4],
+    /// In the order in which a call passes them.
+    counters: Vec<(Station, Counter)>,
     caller: Helper,
-    keep: Option<PathBuf>,
-    _devices: Helper,
-    _nodes: [Process; 2],
+    _devices: Option<Helper>,
+    _nodes: Vec<Process>,
     cluster: Cluster,
 }
 
 impl Setup {
-    /// Starts everything. The profiles that were counted last are kept in `keep`.
-    pub(super) async fn start(keep: Option<PathBuf>) -> anyhow::Result<Self> {
-        if let Some(folder) = &keep {
-            std::fs::create_dir_all(folder).with_context(|| format!("cannot make {}", folder.display()))?;
+    /// Starts everything [on one thread](super::one_thread).
+    pub(super) async fn one_thread() -> anyhow::Result<Self> {
+        let cluster = prepare().await?;
+        let profile = cluster.scratch().folder("profiles")?.join(Station::Whole.name());
+        let mut arguments = vec!["one-thread".to_owned()];
+        for node in &cluster.nodes {
+            arguments.push(serde_json::to_string(&node.arguments())?);
         }
-        let plan = ClusterPlan::of(3).beside_another();
-        // Under callgrind everything takes fifty times as long: a node that misses its lease goes on all the same.
-        let cluster = plan.flag("isolation", "serve_all").flag("heartbeat-interval", "60s").prepare().await?;
+        let mut caller = Helper::start_by(&launcher(&profile), &arguments)?;
+        caller.expect("ready").await?;
+        let counters =
+            vec![(Station::Whole, Counter::begin(caller.pid().context("it has ended")?, profile)?)];
+        Ok(Self { counters, caller, _devices: None, _nodes: Vec::new(), cluster })
+    }
+
+    /// Starts two nodes, an agent and a caller under callgrind, and a third node that leads.
+    pub(super) async fn apart() -> anyhow::Result<Self> {
+        let cluster = prepare().await?;
         let folder = cluster.scratch().folder("profiles")?;
         let profile = |station: Station| folder.join(station.name());
         cluster.nodes[2].start()?;
-        let nodes = [
+        let nodes = vec![
             start_node(&cluster.nodes[0], &profile(Station::Entry)).await?,
             start_node(&cluster.nodes[1], &profile(Station::Holder)).await?,
         ];
@@ -55,27 +65,34 @@ impl Setup {
         let mut caller =
             Helper::start_by(&launcher(&profile(Station::Caller)), &["caller", &cluster.nodes[0].api_url()])?;
         caller.expect("ready").await?;
-        let counter =
-            |pid: Option<u32>, station| Counter::begin(pid.context("it has ended")?, profile(station));
-        let counters = [
+        let counter = |pid: Option<u32>, station| {
+            anyhow::Ok((station, Counter::begin(pid.context("it has ended")?, profile(station))?))
+        };
+        let counters = vec![
             counter(caller.pid(), Station::Caller)?,
             counter(Some(nodes[0].pid()), Station::Entry)?,
             counter(Some(nodes[1].pid()), Station::Holder)?,
             counter(devices.pid(), Station::Agent)?,
         ];
-        Ok(Self { counters, caller, keep, _devices: devices, _nodes: nodes, cluster })
+        Ok(Self { counters, caller, _devices: Some(devices), _nodes: nodes, cluster })
     }
 
-    /// What one call costs each process that it passes.
-    pub(super) async fn measure(&mut self, scenario: &Scenario) -> anyhow::Result<Vec<Counts>> {
-        let short = COUNTED_CALLS.max(2 * scenario.in_flight);
+    /// What one call costs each process that it passes. The profiles of the long run are kept in `keep`.
+    pub(super) async fn measure(
+        &mut self,
+        scenario: &Scenario,
+        keep: Option<&Path>,
+    ) -> anyhow::Result<Vec<(Station, Counts)>> {
+        let short = COUNTED_CALLS.max(4 * scenario.in_flight);
         let long = 4 * short;
         // Tables and buffers have grown after it.
         self.run(scenario, short, None).await?;
         let before = self.run(scenario, short, None).await?;
-        let keep = self.keep.clone();
-        let after = self.run(scenario, long, keep.as_deref()).await?;
-        Ok(after.into_iter().zip(before).map(|(after, before)| (after - before).per(long - short)).collect())
+        let after = self.run(scenario, long, keep).await?;
+        let both = after.into_iter().zip(before);
+        Ok(both
+            .map(|((station, after), (_, before))| (station, (after - before).per(long - short)))
+            .collect())
     }
 
     /// Makes so many calls, and counts.
@@ -84,12 +101,13 @@ impl Setup {
         scenario: &Scenario,
         calls: usize,
         keep: Option<&Path>,
-    ) -> anyhow::Result<Vec<Counts>> {
+    ) -> anyhow::Result<Vec<(Station, Counts)>> {
         self.caller.send(&scenario.order(calls)).await?;
         self.caller.expect("done").await?;
-        let counts = scenario.stations().map(|station| {
-            let keep = keep.map(|folder| folder.join(scenario.file(station)));
-            self.counters[station as usize].take(keep.as_deref())
+        let passed = self.counters.iter().filter(|(station, _)| scenario.passes(*station));
+        let counts = passed.map(|(station, counter)| {
+            let keep = keep.map(|folder| folder.join(scenario.file(*station)));
+            Ok((*station, counter.take(keep.as_deref())?))
         });
         counts.collect()
     }
@@ -98,6 +116,12 @@ impl Setup {
     pub(super) async fn finish(self) -> anyhow::Result<()> {
         self.cluster.finish().await
     }
+}
+
+async fn prepare() -> anyhow::Result<Cluster> {
+    let plan = ClusterPlan::of(3).beside_another();
+    // Under callgrind everything takes fifty times as long: a node that misses its lease goes on all the same.
+    plan.flag("isolation", "serve_all").flag("heartbeat-interval", "60s").prepare().await
 }
 
 async fn start_node(node: &Node, profile: &Path) -> anyhow::Result<Process> {

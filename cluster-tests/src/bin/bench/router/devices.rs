@@ -51,22 +51,28 @@ pub(crate) async fn serve(options: Options) -> anyhow::Result<()> {
         Some(folder) => Certificates::at(folder).access(Some("harness"))?,
         None => Access::default(),
     };
+    let _devices = attach(&options.servers, &access).await?;
+    send("attached");
+    parent_gone().await;
+    Ok(())
+}
+
+/// The devices of all nodes, in this process.
+pub(crate) async fn attach(servers: &[String], access: &Access) -> anyhow::Result<Vec<AgentHandle>> {
     let large = Bytes::from(vec![b'x'; limits::LARGE_BYTES]);
     let mut devices = Vec::new();
-    for (node, server) in options.servers.iter().enumerate() {
+    for (node, server) in servers.iter().enumerate() {
         for number in 0..limits::DEVICES_PER_NODE {
-            devices.push(device(server, &access, (node, number), &large));
+            devices.push(device(server, access, (node, number), &large));
         }
     }
-    for (number, server) in options.servers.iter().skip(1).take(1).cycle().take(WIDE_DEVICES).enumerate() {
-        devices.push(wide(server, &access, number));
+    for (number, server) in servers.iter().skip(1).take(1).cycle().take(WIDE_DEVICES).enumerate() {
+        devices.push(wide(server, access, number));
     }
     for device in &devices {
         device.attached().await?;
     }
-    send("attached");
-    parent_gone().await;
-    Ok(())
+    Ok(devices)
 }
 
 fn device(server: &str, access: &Access, (node, number): (usize, usize), large: &Bytes) -> AgentHandle {

@@ -11,7 +11,7 @@ pub(crate) mod memory;
 mod mixed_sizes;
 pub(crate) mod nats;
 mod overhead;
-mod policy;
+pub(crate) mod policy;
 mod rates;
 pub(crate) mod raw_echo;
 mod redis_lock;

@@ -1,5 +1,6 @@
 //! What the rules of a group's policy cost its calls.
 
+use rollcall_cluster_tests::Api;
 use rollcall_proto::api::{
     CallMatch, DenyRule, FallbackRule, GroupPolicy, LimitRule, PolicyRule, SetGroupPolicyRequest, SteerRule,
     StoredAnswer, fallback_rule::Source, policy_rule::Kind,
@@ -20,10 +21,7 @@ use crate::{
 pub(super) async fn measure(setup: &Setup, report: &mut Report) -> anyhow::Result<()> {
     let group = setup.remote();
     for (name, rules) in [(FREE, Vec::new()), (RULED, five_rules())] {
-        let policy = GroupPolicy { group: group.clone(), rules, ..Default::default() };
-        let update_mask = Some(prost_types::FieldMask { paths: vec!["*".to_owned()] });
-        let request = SetGroupPolicyRequest { policy: Some(policy), update_mask };
-        setup.cluster.nodes[0].api()?.registry.set_group_policy(request).await?;
+        set(&setup.cluster.nodes[0].api()?, &group, rules).await?;
         let callers =
             UnaryCaller::many(&setup.entry, &unary::echo(&group), CALLERS, setup.connections.ours).await?;
         report.add(name, load::rate(callers, SAMPLE).await?);
@@ -31,8 +29,19 @@ pub(super) async fn measure(setup: &Setup, report: &mut Report) -> anyhow::Resul
     Ok(())
 }
 
+/// Gives a group these rules and no others.
+pub(crate) async fn set(api: &Api, group: &str, rules: Vec<PolicyRule>) -> anyhow::Result<()> {
+    let policy = GroupPolicy { group: group.to_owned(), rules, ..Default::default() };
+    let update_mask = Some(prost_types::FieldMask { paths: vec!["*".to_owned()] });
+    api.registry
+        .clone()
+        .set_group_policy(SetGroupPolicyRequest { policy: Some(policy), update_mask })
+        .await?;
+    Ok(())
+}
+
 /// Rules that all look at each call and let it pass.
-fn five_rules() -> Vec<PolicyRule> {
+pub(crate) fn five_rules() -> Vec<PolicyRule> {
     let rule = |name: &str, kind| PolicyRule { name: name.to_owned(), when: None, kind: Some(kind) };
     let limit = |each_caller| LimitRule {
         per_second: 10_000_000,
