@@ -109,8 +109,8 @@ impl<'a> Fields<'a> {
         Self(message)
     }
 
-    /// Nearly all keys, and most numbers and lengths, have one byte.
-    #[inline]
+    /// Most keys, numbers and lengths have one byte.
+    #[inline(always)]
     fn field(&mut self) -> Result<(u32, Value<'a>), Unusual> {
         let (field, kind) = match *self.0 {
             [key @ FIRST_KEY..=0x7f, ref rest @ ..] if key & KIND_BITS == VARINT => {
@@ -120,6 +120,15 @@ impl<'a> Fields<'a> {
             [key @ FIRST_KEY..=0x7f, ref rest @ ..] if key & KIND_BITS == DELIMITED => {
                 self.0 = rest;
                 (u32::from(key >> 3), WireType::LengthDelimited)
+            }
+            // The fields from 16 on.
+            [low @ 0x80..=0xff, high @ 1..=0x7f, ref rest @ ..]
+                if matches!(low & KIND_BITS, VARINT | DELIMITED) =>
+            {
+                self.0 = rest;
+                let kind =
+                    if low & KIND_BITS == VARINT { WireType::Varint } else { WireType::LengthDelimited };
+                (u32::from(high) << 4 | u32::from(low & 0x7f) >> 3, kind)
             }
             _ => self.long_key()?,
         };
@@ -148,8 +157,12 @@ impl<'a> Fields<'a> {
     }
 
     /// As prost's `decode_varint`, which is a call of its own and keeps its reader out of the registers.
-    #[inline]
+    #[inline(always)]
     fn varint(&mut self) -> Result<u64, Unusual> {
+        if let [byte @ 0..=0x7f, ref rest @ ..] = *self.0 {
+            self.0 = rest;
+            return Ok(byte.into());
+        }
         let mut number = 0;
         for (at, &byte) in self.0.iter().take(VARINT_BYTES).enumerate() {
             number |= u64::from(byte & 0x7f) << (7 * at);
@@ -182,7 +195,8 @@ fn skipped(kind: WireType, field: u32, mut rest: &[u8]) -> Result<&[u8], Unusual
 impl<'a> Iterator for Fields<'a> {
     type Item = Result<(u32, Value<'a>), Unusual>;
 
-    #[inline]
+    /// As a call of its own it returns each field through memory.
+    #[inline(always)]
     fn next(&mut self) -> Option<Self::Item> {
         if self.0.is_empty() {
             return None;
