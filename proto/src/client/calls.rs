@@ -1,6 +1,10 @@
 //! The client: one call at a time, sent again where that is safe.
 
-use std::{pin::pin, sync::Arc, time::Duration};
+use std::{
+    pin::{Pin, pin},
+    sync::Arc,
+    time::Duration,
+};
 
 use rollcall_session::Backoff;
 use rollcall_transport::SendTracker;
@@ -137,7 +141,10 @@ impl Client {
             // A node that takes no data gets its share of the time, and no more.
             let left = terms.deadline.saturating_duration_since(Instant::now());
             let share = (left / untried.max(1)).max(CONNECT_MIN).min(left);
-            let error = match answer(terms.deadline, share, &sending, attempt(node, sending.clone())).await {
+            // Pinned here: as an argument it would take its kilobytes twice. It is dropped before the pause.
+            let answered =
+                answer(terms.deadline, share, &sending, pin!(attempt(node, sending.clone()))).await;
+            let error = match answered {
                 Ok(answer) => {
                     self.nodes.reached(index);
                     self.budget.succeeded();
@@ -192,9 +199,8 @@ async fn answer<T>(
     deadline: Instant,
     share: Duration,
     sending: &SendTracker,
-    attempt: impl Future<Output = Result<T, Status>>,
+    mut attempt: Pin<&mut impl Future<Output = Result<T, Status>>>,
 ) -> Result<T, CallError> {
-    let mut attempt = pin!(attempt);
     let answered = match timeout(share, &mut attempt).await {
         Err(_elapsed) if !sending.give_up() => timeout_at(deadline + ANSWER_TIMEOUT, attempt).await,
         answered => answered,
