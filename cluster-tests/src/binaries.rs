@@ -37,6 +37,9 @@ const ALLOCATOR: (&[&str], &str) = if cfg!(feature = "jemalloc") {
 const QUICKER: &[(&str, &str)] =
     &[("CARGO_PROFILE_DIST_LTO", "off"), ("CARGO_PROFILE_DIST_CODEGEN_UNITS", "16")];
 
+/// Nobody lints or debugs a released commit.
+const OLD_CODE: &[(&str, &str)] = &[("RUSTC_WORKSPACE_WRAPPER", ""), ("CARGO_PROFILE_DEV_DEBUG", "0")];
+
 /// Builds the programs with the profile of this test, unless that has been done, and prints what was built.
 pub async fn binaries() -> anyhow::Result<&'static Binaries> {
     static BUILT: OnceCell<Binaries> = OnceCell::const_new();
@@ -58,6 +61,36 @@ pub fn shipped_node() -> anyhow::Result<PathBuf> {
     let what =
         ["--package", "rollcall-node", "--package", "rollcall-agent", "--features", "rollcall-node/jemalloc"];
     executable(&cargo_build(&what, &target)?, "rollcall")
+}
+
+/// Builds the programs of an earlier commit, which takes minutes, in a folder of their own below the target folder.
+pub fn binaries_of(commit: &str) -> anyhow::Result<Binaries> {
+    let folder = TargetDir::of_this_test()?.target_dir.join("released").join(commit);
+    let (archive, sources) = (folder.join("sources.tar"), folder.join("sources"));
+    std::fs::create_dir_all(&sources)?;
+    let mut git = Command::new("git");
+    git.current_dir(workspace_root()?).args(["archive", commit, "--output"]).arg(&archive);
+    ensure!(git.status().context("there is no git")?.success(), "this clone has no commit {commit}");
+    let unpacked = Command::new("tar").arg("-xf").arg(&archive).arg("-C").arg(&sources).status();
+    ensure!(unpacked.context("there is no tar")?.success(), "cannot unpack {}", archive.display());
+    let target =
+        TargetDir { target_dir: folder.join("target"), profile: "dev".to_owned(), variables: OLD_CODE };
+    let manifest = sources.join("Cargo.toml").display().to_string();
+    let what = [
+        "--locked",
+        "--manifest-path",
+        &manifest,
+        "--package",
+        "rollcall-node",
+        "--package",
+        "rollcall-agent",
+    ];
+    let messages = cargo_build(&what, &target)?;
+    Ok(Binaries {
+        rollcall: executable(&messages, "rollcall")?,
+        agent: executable(&messages, "rollcall-agent")?,
+        origin: format!("commit {commit} (dev)"),
+    })
 }
 
 /// True if a program contains a text.

@@ -60,7 +60,9 @@ mod websocket;
 pub use agents::{AgentProcess, DeviceBuilder, TestDevice};
 pub use api::{Api, PendingCall, call, sleep_for};
 pub use background_caller::BackgroundCaller;
-pub use binaries::{Binaries, binaries, binaries_with_faults, build_under_test, contains, shipped_node};
+pub use binaries::{
+    Binaries, binaries, binaries_of, binaries_with_faults, build_under_test, contains, shipped_node,
+};
 pub use browser::{Browser, Page};
 pub use certificates::{Certificates, ForgedCertificate};
 pub use cli::{Cli, CliOutput};

@@ -149,6 +149,11 @@ impl Node {
 
     /// Starts the process with these additional flags, for this start only.
     pub fn start_with(&self, more: &[&str]) -> anyhow::Result<()> {
+        self.start_program(&self.program, more)
+    }
+
+    /// The same with another program, such as that of an earlier release.
+    pub fn start_program(&self, program: &Path, more: &[&str]) -> anyhow::Result<()> {
         let mut running = self.running.lock();
         if let Some((process, _)) = running.as_mut() {
             ensure!(process.ended()?.is_some(), "{} runs already", self.name);
@@ -161,10 +166,10 @@ impl Node {
         let mut flags = self.arguments();
         flags.extend(more.iter().map(|flag| (*flag).to_owned()));
         let process = match &self.namespace {
-            None => Process::spawn_with(&self.name, &self.program, &flags, &log, &self.variables())?,
+            None => Process::spawn_with(&self.name, program, &flags, &log, &self.variables())?,
             Some(namespace) => {
                 // `ip netns exec` becomes the program: the process id stays.
-                let program = self.program.display().to_string();
+                let program = program.display().to_string();
                 let arguments = ["netns".to_owned(), "exec".to_owned(), namespace.clone(), program];
                 let arguments = [&arguments[..], &flags].concat();
                 Process::spawn_with(&self.name, Path::new("ip"), &arguments, &log, &self.variables())?

@@ -15,6 +15,7 @@ mod node_links;
 mod node_loss;
 mod other_clusters;
 mod planted;
+mod released;
 mod restarts;
 mod snapshot_transfer;
 mod soak;

@@ -1,0 +1,98 @@
+//! The programs of a released commit beside today's: nodes are upgraded one by one on their data, under old agents and new ones.
+
+use anyhow::{Context, ensure};
+use bytes::Bytes;
+use rollcall_cluster_tests::{
+    Binaries, Cluster, ClusterPlan, FORM_TIMEOUT, HEAL_TIMEOUT, Node, Process, binaries, binaries_of, call,
+    wait_until,
+};
+use rollcall_proto::{api::InvokeRequest, client::Client};
+use rollcall_registry::model::feature_level::FeatureLevel;
+
+/// The oldest commit that counts as released.
+const FIRST_RELEASE: &str = "e50a214";
+/// Names another one.
+const RELEASE_VARIABLE: &str = "CLUSTER_TESTS_RELEASE";
+const GROUP: &str = "mixed";
+/// A payload that fits a frame, and one that travels in chunks.
+const PAYLOAD_BYTES: [usize; 2] = [100, 3_000_000];
+
+/// An agent that knows this node alone.
+fn start_agent(cluster: &Cluster, node: &Node, programs: &Binaries, device: &str) -> anyhow::Result<Process> {
+    let certificates = cluster.certificates()?;
+    let file = |name: &str| certificates.file(name).display().to_string();
+    let flags = [
+        ("--server", node.device_url()),
+        ("--device-id", device.to_owned()),
+        ("--group", GROUP.to_owned()),
+        ("--action", "echo=echo".to_owned()),
+        ("--ca", file("ca.pem")),
+        ("--cert", file("harness.pem")),
+        ("--key", file("harness-key.pem")),
+    ];
+    let arguments: Vec<String> =
+        flags.into_iter().flat_map(|(flag, value)| [flag.to_owned(), value]).collect();
+    Process::spawn(device, &programs.agent, &arguments, &node.logs().join(format!("{device}.log")))
+}
+
+/// Calls each device through each node, singly and on a stream.
+async fn all_answer(cluster: &Cluster, devices: &[(String, Process)]) -> anyhow::Result<()> {
+    let access = cluster.certificates()?.access(Some("harness"))?;
+    for node in &cluster.nodes {
+        let api = node.api()?;
+        let client = Client::builder([node.api_url()]).access(access.clone()).attempts(1).build()?;
+        let stream = client.stream(1).await?;
+        for (device, _) in devices {
+            wait_until("the device is there", HEAL_TIMEOUT, async || api.echo(GROUP, device).await).await?;
+            for bytes in PAYLOAD_BYTES {
+                let payload: Bytes = (0..bytes).map(|at| (at % 251) as u8).collect();
+                let request = InvokeRequest { device_id: device.clone(), payload, ..call(GROUP, "echo") };
+                let answers = [client.invoke(request.clone()).await, stream.call(request.clone()).await];
+                for answer in answers {
+                    let way = format!("{bytes} bytes to {device} through {}", node.name);
+                    ensure!(answer.context(way.clone())?.payload == request.payload, "{way}: another echo");
+                }
+            }
+        }
+    }
+    Ok(())
+}
+
+#[tokio::test(flavor = "multi_thread")]
+#[ignore = "it builds a released commit"]
+async fn released_nodes_and_agents_work_with_these_at_each_step_of_an_upgrade() -> anyhow::Result<()> {
+    let old = binaries_of(&std::env::var(RELEASE_VARIABLE).unwrap_or_else(|_| FIRST_RELEASE.to_owned()))?;
+    let cluster = ClusterPlan::of(3).secured().prepare().await?;
+    for node in &cluster.nodes {
+        node.start_program(&old.rollcall, &[])?;
+    }
+    cluster.settled(FORM_TIMEOUT).await?;
+    let founded = cluster.nodes[0].api()?.cluster().await?;
+    let mut devices = Vec::new();
+    for node in &cluster.nodes {
+        for (age, programs) in [("old", &old), ("new", binaries().await?)] {
+            let device = format!("{age}-on-{}", node.name);
+            devices.push((device.clone(), start_agent(&cluster, node, programs, &device)?));
+        }
+    }
+    for node in &cluster.nodes {
+        all_answer(&cluster, &devices).await.with_context(|| format!("before {} is upgraded", node.name))?;
+        let level = node.api()?.cluster().await?.feature_level;
+        ensure!(level == founded.feature_level, "level {level} while {} is old", node.name);
+        ensure!(node.stop().await?.success(), "{} did not stop cleanly", node.name);
+        node.start()?;
+        cluster.settled(FORM_TIMEOUT).await?;
+    }
+    wait_until("the same cluster has the newest level", HEAL_TIMEOUT, async || {
+        let now = cluster.nodes[0].api()?.cluster().await?;
+        ensure!(
+            now.cluster_id == founded.cluster_id && now.feature_level == FeatureLevel::NEWEST.0,
+            "{now:?}"
+        );
+        Ok(())
+    })
+    .await?;
+    all_answer(&cluster, &devices).await.context("after the upgrade")?;
+    drop(devices);
+    cluster.finish().await
+}
