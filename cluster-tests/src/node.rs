@@ -292,6 +292,13 @@ impl Node {
         .await
     }
 
+    /// Stops the node, and returns its whole log: for what must not be in it.
+    pub async fn stop_for_log(&self) -> anyhow::Result<String> {
+        let status = self.stop().await?;
+        ensure!(status.success(), "{} ended with {status}", self.name);
+        self.output()
+    }
+
     /// All that the last process has printed so far. While it runs, [`logged`](Self::logged) waits for a line.
     pub fn output(&self) -> anyhow::Result<String> {
         self.with_process(|process, _| Ok(process.output()))

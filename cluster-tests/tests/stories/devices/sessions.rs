@@ -202,8 +202,12 @@ async fn two_devices_with_one_id_take_turns_that_grow_and_calls_go_on() -> anyho
     let told = |log: &str| {
         log.lines().any(|line| line.contains("take a device from each other") && line.contains("former_from"))
     };
-    let logs = cluster.nodes.iter().map(|node| node.output()).collect::<anyhow::Result<Vec<_>>>()?;
-    ensure!(logs.iter().any(|log| told(log)), "nobody is told");
+    wait_until("a node logs it", SPREAD_TIMEOUT, async || {
+        let logs = cluster.nodes.iter().map(|node| node.output()).collect::<anyhow::Result<Vec<_>>>()?;
+        ensure!(logs.iter().any(|log| told(log)), "nobody is told");
+        Ok(())
+    })
+    .await?;
     stop.store(true, SeqCst);
     for rival in rivals {
         rival.await?;

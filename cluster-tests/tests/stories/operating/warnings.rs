@@ -4,7 +4,7 @@ use std::{fs, os::unix::fs::PermissionsExt, path::Path};
 
 use anyhow::{Context, ensure};
 use rollcall_cluster_tests::{
-    ClusterPlan, DeviceBuilder, HEAL_TIMEOUT, Node, Process, SPREAD_TIMEOUT, binaries, call, wait_until,
+    ClusterPlan, DeviceBuilder, HEAL_TIMEOUT, Node, Process, binaries, call, wait_until,
 };
 use rollcall_registry::faults::Failpoint;
 
@@ -62,20 +62,6 @@ async fn failed_calls_are_logged_at_a_rate_and_counted_by_group() -> anyhow::Res
         ensure!(api.call(call("nowhere", "echo")).await.is_err());
     }
     api.call(call("there", "echo")).await?;
-    let logged = wait_until("the calls are logged", SPREAD_TIMEOUT, async || {
-        let output = node.output()?;
-        let logged = output.lines().filter(|line| line.contains("rollcall_access"));
-        let logged: Vec<String> = logged.map(str::to_owned).collect();
-        ensure!((2..20).contains(&logged.len()), "{} lines: {output}", logged.len());
-        Ok(logged)
-    })
-    .await?;
-    ensure!(
-        logged[0].contains("group=\"nowhere\"") && logged[0].contains("reason=\"NO_DEVICE\""),
-        "{}",
-        logged[0]
-    );
-    ensure!(logged[0].contains("fault=\"caller\""), "{}", logged[0]);
     let page = node.metrics().await?;
     for line in [
         "rollcall_group_calls_total{group=\"nowhere\",fault=\"caller\"} 20",
@@ -83,7 +69,16 @@ async fn failed_calls_are_logged_at_a_rate_and_counted_by_group() -> anyhow::Res
     ] {
         ensure!(page.contains(line), "{line} is missing in {page}");
     }
-    drop(device);
+    device.shutdown().await;
+    let output = node.stop_for_log().await?;
+    let logged: Vec<&str> = output.lines().filter(|line| line.contains("rollcall_access")).collect();
+    ensure!((2..20).contains(&logged.len()), "{} lines: {output}", logged.len());
+    ensure!(
+        logged[0].contains("group=\"nowhere\"") && logged[0].contains("reason=\"NO_DEVICE\""),
+        "{}",
+        logged[0]
+    );
+    ensure!(logged[0].contains("fault=\"caller\""), "{}", logged[0]);
     cluster.finish().await
 }
 

@@ -134,10 +134,10 @@ async fn a_one_time_token_gives_one_device_a_key_and_nobody_else_is_that_device(
     .await?;
     let revoked = node.cli(&["enrol", "revoke", "phone-1"]).await?;
     ensure!(revoked.code == Some(1) && revoked.stderr.contains("NOT_ENROLLED"), "{revoked:?}");
-    let log = secured.cluster.nodes[2].logged("audit").await?;
-    let secret = fs::read_to_string(&token)?;
-    ensure!(!log.contains(secret.trim()), "the log tells the secret");
     device.shutdown().await;
+    let log = secured.cluster.nodes[2].stop_for_log().await?;
+    let secret = fs::read_to_string(&token)?;
+    ensure!(log.contains("audit") && !log.contains(secret.trim()), "no record, or it tells the secret");
     secured.cluster.finish().await
 }
 

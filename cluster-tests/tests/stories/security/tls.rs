@@ -117,8 +117,12 @@ async fn who_is_no_node_of_this_cluster_is_refused_at_the_peer_port() -> anyhow:
     // And the other way round: a node does not talk to an unknown server at a peer's address.
     let doubting = describe(node, &theirs.file("ca.pem"), Some(theirs.identity("n1")), None).await;
     ensure!(doubting.is_err(), "a stranger's certificate was trusted: {doubting:?}");
-    let failed = metric(node, failed).await? - before;
-    ensure!(failed >= 4.0, "only {failed} refusals were counted");
+    wait_until("the refusals are counted", SPREAD_TIMEOUT, async || {
+        let failed = metric(node, failed).await? - before;
+        ensure!(failed >= 4.0, "only {failed} are");
+        Ok(())
+    })
+    .await?;
     noted(node, &["refused", "127.0.0.1", r#"what="peers""#, "certificate"]).await?;
     scratch.discard()?;
     cluster.finish().await

@@ -101,9 +101,9 @@ async fn a_token_that_does_not_hold_is_refused_like_none() -> anyhow::Result<()>
             ensure!(said == words && refusal(answer)? == nothing, "{kind}, {what}: it is told more: {said}");
         }
     }
-    let log = secured.cluster.nodes[0].logged("audit").await?;
-    ensure!(!log.contains(SHOP), "the log tells the secret");
     device.shutdown().await;
+    let log = secured.cluster.nodes[0].stop_for_log().await?;
+    ensure!(log.contains("audit") && !log.contains(SHOP), "the record is missing, or tells the secret");
     secured.cluster.finish().await
 }
 
@@ -174,7 +174,11 @@ async fn an_agent_reads_its_token_again_before_it_ends_and_when_it_comes_again()
     };
     wait_until("the agent answers", SPREAD_TIMEOUT, async || answers().await).await?;
     let attaches = || agent.process.output().matches(" attached namespace=").count();
-    ensure!(attaches() == 1, "it has attached {} times", attaches());
+    wait_until("the agent logs it", SPREAD_TIMEOUT, async || {
+        ensure!(attaches() == 1, "it has attached {} times", attaches());
+        Ok(())
+    })
+    .await?;
 
     let new = token("phone-1", seconds_from_now(600));
     fs::write(&file, &new)?;
