@@ -6,7 +6,8 @@
 //!   agent take three tenths of the processor time, and the kernel a fifth. Of the nodes' modules none has 4 %, and copying
 //!   memory 6 %. One thread a process, one device a node instead of four, and other sizes of a short packet gave nothing.
 //! - Unary calls beside the raw echo: half of such a call is the echo's own work at caller and server; the rest is two more
-//!   hops. Running calls in their connection's task saves the nodes processor time, but has not moved this ratio.
+//!   hops. Running calls in their connection's task saves the nodes processor time. A runtime for each core, with
+//!   connections pinned to it, gave nothing: a call still crosses threads between its caller's connection and its device's.
 //! - Large replies: links hand a payload on as it is; the entry node copies it once, to join what came in pieces (2 %).
 //!   Frames of 64 KiB from devices instead of 16 gave an eighth.
 //! - Small calls beside large ones: on two busy processors they wait for the scheduler, not behind bytes. Smaller windows and
