@@ -99,7 +99,11 @@ impl Route {
 
     /// The group that is called. Each node holds the devices of one.
     pub(super) fn group(self) -> String {
-        devices::group(self as usize)
+        devices::group(match self {
+            Self::Local => 0,
+            Self::Forwarded => 1,
+            Self::Ruled => 2,
+        })
     }
 
     fn name(self) -> &'static str {
