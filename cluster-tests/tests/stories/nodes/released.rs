@@ -1,4 +1,4 @@
-//! The programs of a released commit beside today's: nodes are upgraded one by one on their data, under old agents and new ones.
+//! The programs of a released commit beside today's: nodes are upgraded one by one on their data, or rolled back, under old agents and new ones.
 
 use anyhow::{Context, ensure};
 use bytes::Bytes;
@@ -6,14 +6,23 @@ use rollcall_cluster_tests::{
     Binaries, Cluster, ClusterPlan, FORM_TIMEOUT, HEAL_TIMEOUT, Node, Process, binaries, binaries_of, call,
     wait_until,
 };
-use rollcall_proto::{api::InvokeRequest, client::Client};
+use rollcall_proto::{
+    api::{
+        CreateDeviceRequest, Device, GetGroupPolicyRequest, GroupPolicy, InvokeRequest, SetGroupPolicyRequest,
+    },
+    client::Client,
+};
 use rollcall_registry::model::feature_level::FeatureLevel;
 
 /// The oldest commit that counts as released.
 const FIRST_RELEASE: &str = "e50a214";
+/// Its feature level.
+const FIRST_LEVEL: u32 = 3;
 /// Names another one.
 const RELEASE_VARIABLE: &str = "CLUSTER_TESTS_RELEASE";
 const GROUP: &str = "mixed";
+/// A device that is registered and never connects.
+const REGISTERED: &str = "in-stock";
 /// A payload that fits a frame, and one that travels in chunks.
 const PAYLOAD_BYTES: [usize; 2] = [100, 3_000_000];
 
@@ -33,6 +42,57 @@ fn start_agent(cluster: &Cluster, node: &Node, programs: &Binaries, device: &str
     let arguments: Vec<String> =
         flags.into_iter().flat_map(|(flag, value)| [flag.to_owned(), value]).collect();
     Process::spawn(device, &programs.agent, &arguments, &node.logs().join(format!("{device}.log")))
+}
+
+/// What an administrator has stored.
+#[derive(Debug, PartialEq)]
+struct Records {
+    device: Device,
+    policy: GroupPolicy,
+}
+
+impl Records {
+    /// The first release shows no etags of policies.
+    fn new(device: Device, policy: GroupPolicy) -> Self {
+        Self { device, policy: GroupPolicy { etag: String::new(), ..policy } }
+    }
+
+    async fn store(node: &Node) -> anyhow::Result<Self> {
+        let mut registry = node.api()?.registry;
+        let device = CreateDeviceRequest {
+            device_id: REGISTERED.to_owned(),
+            groups: vec!["stock".to_owned()],
+            labels: [("site".to_owned(), "hz1".to_owned())].into(),
+            disabled: true,
+            ..Default::default()
+        };
+        let device = registry.create_device(device).await?.into_inner().device.context("no device")?;
+        let max_timeout = Some(prost_types::Duration { seconds: 25, nanos: 0 });
+        let policy = SetGroupPolicyRequest {
+            policy: Some(GroupPolicy { group: GROUP.to_owned(), max_timeout, ..Default::default() }),
+            update_mask: Some(prost_types::FieldMask { paths: vec!["max_timeout".to_owned()] }),
+        };
+        let policy = registry.set_group_policy(policy).await?.into_inner().policy.context("no policy")?;
+        Ok(Self::new(device, policy))
+    }
+
+    async fn read(node: &Node) -> anyhow::Result<Self> {
+        let mut api = node.api()?;
+        let asked = GetGroupPolicyRequest { group: GROUP.to_owned(), ..Default::default() };
+        let policy = api.registry.get_group_policy(asked).await?.into_inner().policy.context("no policy")?;
+        Ok(Self::new(api.device(REGISTERED).await?, policy))
+    }
+
+    async fn are_on_all_nodes(&self, cluster: &Cluster) -> anyhow::Result<()> {
+        wait_until("each node has the records", HEAL_TIMEOUT, async || {
+            for node in &cluster.nodes {
+                let read = Self::read(node).await?;
+                ensure!(read == *self, "{} has {read:?}, not {self:?}", node.name);
+            }
+            Ok(())
+        })
+        .await
+    }
 }
 
 /// Calls each device through each node, singly and on a stream.
@@ -61,26 +121,36 @@ async fn all_answer(cluster: &Cluster, devices: &[(String, Process)]) -> anyhow:
 #[tokio::test(flavor = "multi_thread")]
 #[ignore = "it builds a released commit"]
 async fn released_nodes_and_agents_work_with_these_at_each_step_of_an_upgrade() -> anyhow::Result<()> {
-    let old = binaries_of(&std::env::var(RELEASE_VARIABLE).unwrap_or_else(|_| FIRST_RELEASE.to_owned()))?;
+    let release = std::env::var(RELEASE_VARIABLE).unwrap_or_else(|_| FIRST_RELEASE.to_owned());
+    let (old, new) = (&binaries_of(&release)?, binaries().await?);
     let cluster = ClusterPlan::of(3).secured().prepare().await?;
     for node in &cluster.nodes {
         node.start_program(&old.rollcall, &[])?;
     }
     cluster.settled(FORM_TIMEOUT).await?;
     let founded = cluster.nodes[0].api()?.cluster().await?;
+    let records = Records::store(&cluster.nodes[0]).await?;
     let mut devices = Vec::new();
     for node in &cluster.nodes {
-        for (age, programs) in [("old", &old), ("new", binaries().await?)] {
+        for (age, programs) in [("old", old), ("new", new)] {
             let device = format!("{age}-on-{}", node.name);
             devices.push((device.clone(), start_agent(&cluster, node, programs, &device)?));
         }
     }
-    for node in &cluster.nodes {
-        all_answer(&cluster, &devices).await.with_context(|| format!("before {} is upgraded", node.name))?;
-        let level = node.api()?.cluster().await?.feature_level;
-        ensure!(level == founded.feature_level, "level {level} while {} is old", node.name);
+    let level = founded.feature_level;
+    ensure!(
+        release != FIRST_RELEASE || level == FIRST_LEVEL,
+        "programs of level {level} are not the old ones"
+    );
+    for (step, (node, programs)) in [(0, new), (0, old), (0, new), (1, new), (2, new)].into_iter().enumerate()
+    {
+        let node = &cluster.nodes[node];
+        all_answer(&cluster, &devices).await.with_context(|| format!("before step {step}"))?;
+        records.are_on_all_nodes(&cluster).await.with_context(|| format!("before step {step}"))?;
+        let now = node.api()?.cluster().await?.feature_level;
+        ensure!(now == level, "level {now} before step {step}, while a node is old");
         ensure!(node.stop().await?.success(), "{} did not stop cleanly", node.name);
-        node.start()?;
+        node.start_program(&programs.rollcall, &[])?;
         cluster.settled(FORM_TIMEOUT).await?;
     }
     wait_until("the same cluster has the newest level", HEAL_TIMEOUT, async || {
@@ -93,6 +163,7 @@ async fn released_nodes_and_agents_work_with_these_at_each_step_of_an_upgrade() 
     })
     .await?;
     all_answer(&cluster, &devices).await.context("after the upgrade")?;
+    records.are_on_all_nodes(&cluster).await.context("after the upgrade")?;
     drop(devices);
     cluster.finish().await
 }
