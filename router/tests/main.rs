@@ -5,6 +5,7 @@
 
 mod affinity;
 mod broadcast;
+mod busy_devices;
 mod credits;
 mod details;
 mod draining;

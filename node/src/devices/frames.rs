@@ -53,6 +53,11 @@ impl DeviceFrames {
         }
     }
 
+    /// See [`OutgoingFrames::expects_more_calls`].
+    pub fn expects_more_calls(&self) -> bool {
+        self.frames.expects_more_calls()
+    }
+
     /// The next frame that is about credentials, of which the router knows nothing.
     fn poll_access(&mut self, cx: &mut Context<'_>) -> Poll<Result<Box<AttachResponse>, AccessDenied>> {
         if let Some(Poll::Ready(Some(answer))) = self.answers.as_mut().map(|answers| answers.poll_recv(cx)) {

@@ -4,7 +4,7 @@
 use std::{
     convert::Infallible,
     ops::ControlFlow,
-    pin::Pin,
+    pin::{Pin, pin},
     task::{Context, Poll, ready},
 };
 
@@ -14,6 +14,7 @@ use http::HeaderMap;
 use http_body::{Body as HttpBody, Frame};
 use rollcall_proto::grpc_messages::{MessageReader, MessageWriter};
 use rollcall_router::IncomingFrame;
+use tokio::task::yield_now;
 use tonic::{Code, Status, body::Body};
 
 use crate::devices::{DeviceFrames, DeviceReader};
@@ -76,12 +77,14 @@ pub(super) struct FramesToDevice {
     messages: MessageWriter,
     /// The status was written.
     has_ended: bool,
+    /// The call that is ready has waited for others.
+    has_yielded: bool,
 }
 
 impl FramesToDevice {
     /// With these frames.
     pub(super) fn new(frames: DeviceFrames) -> Self {
-        Self { frames, messages: MessageWriter::default(), has_ended: false }
+        Self { frames, messages: MessageWriter::default(), has_ended: false, has_yielded: false }
     }
 }
 
@@ -93,11 +96,17 @@ impl HttpBody for FramesToDevice {
         mut self: Pin<&mut Self>,
         cx: &mut Context<'_>,
     ) -> Poll<Option<Result<Frame<Bytes>, Infallible>>> {
-        let Self { frames, messages, has_ended } = &mut *self;
+        let Self { frames, messages, has_ended, has_yielded } = &mut *self;
         if *has_ended {
             return Poll::Ready(None);
         }
         if messages.is_empty() {
+            // Tokio runs a task right after the one that woke it, so callers with a connection each would get a write each. To yield
+            // every time would slow a lone caller down, and streams, whose calls come together anyway.
+            if !std::mem::take(has_yielded) && frames.expects_more_calls() {
+                *has_yielded = true;
+                ready!(pin!(yield_now()).poll(cx));
+            }
             let written = frames.poll_frames(cx, |frame| {
                 messages.push(|into| frame.write(into));
                 if messages.len() < PIECE_BYTES { ControlFlow::Continue(()) } else { ControlFlow::Break(()) }

@@ -87,6 +87,29 @@ impl Place {
 
 const GROUP: &str = "/v1/groups/a%20group%2F1/actions";
 
+#[tokio::test(flavor = "multi_thread", worker_threads = 1)]
+async fn calls_that_come_together_on_many_connections_reach_their_device_together() {
+    const CALLERS: usize = 32;
+    let place = Place::open().await;
+    let request = |action| format!("POST {GROUP}/{action} HTTP/1.1\r\nHost: localhost\r\n\r\n");
+    let mut callers = Vec::new();
+    for _ in 0..CALLERS {
+        callers.push(place.send(request("echo").as_bytes(), "200 OK").await.0);
+    }
+    let (before, request) = (place.device.pieces(), request("wait"));
+    // On the node's only thread: it reads none of them before all are written.
+    let written = tokio::spawn(async move {
+        for caller in &callers {
+            assert_eq!(caller.try_write(request.as_bytes()).expect("sent"), request.len());
+        }
+        callers
+    });
+    let _callers = written.await.expect("written");
+    place.device.holds(CALLERS).await;
+    let pieces = place.device.pieces() - before;
+    assert!(pieces < CALLERS / 2, "they came in {pieces} pieces");
+}
+
 #[tokio::test(flavor = "multi_thread")]
 async fn calls_are_plain_requests() {
     let place = Place::open().await;

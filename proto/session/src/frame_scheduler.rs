@@ -89,6 +89,13 @@ impl<C, S, K: Copy + Eq + Hash> FrameScheduler<C, S, K> {
         self.small.len()
     }
 
+    /// The small frame that waits, if nothing else can be sent now.
+    pub fn only_small(&self) -> Option<&S> {
+        self.small
+            .front()
+            .filter(|_| self.small.len() == 1 && self.control.is_empty() && self.large.is_empty())
+    }
+
     /// True if nothing can be sent now: there is nothing, or it has no credit.
     pub fn is_idle(&self) -> bool {
         self.control.is_empty() && self.small.is_empty() && self.large.is_empty()

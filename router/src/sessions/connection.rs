@@ -301,6 +301,11 @@ impl Connection {
         self.state.lock().silence(Instant::now())
     }
 
+    /// See [`State::expects_more_calls`].
+    pub(crate) fn expects_more_calls(&self) -> bool {
+        self.state.lock().expects_more_calls()
+    }
+
     /// Hands the frames that are ready to the transport's `write`, until that has enough. `None`:
     /// the connection has ended, and all its frames were written.
     pub(crate) fn poll_frames(

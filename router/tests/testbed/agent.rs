@@ -136,6 +136,11 @@ impl Agent {
         call
     }
 
+    /// See [`OutgoingFrames::expects_more_calls`].
+    pub(crate) fn expects_more_calls(&self) -> bool {
+        self.outgoing.expects_more_calls()
+    }
+
     /// Whether nothing comes for a while.
     pub(crate) async fn hears_nothing(&mut self) -> bool {
         tokio::time::timeout(Duration::from_millis(50), self.next_frame()).await.is_err()

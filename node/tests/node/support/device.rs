@@ -1,8 +1,16 @@
 //! A device at the wire: it speaks frames, answers `echo` at once, `slow` later, `wait` and `blob`
 //! when a test releases them, fails `fail`, and leaves `hang` unanswered.
 
-use std::{collections::VecDeque, sync::Arc, time::Duration};
+use std::{
+    collections::VecDeque,
+    sync::{
+        Arc,
+        atomic::{AtomicUsize, Ordering},
+    },
+    time::Duration,
+};
 
+use http_body_util::BodyExt;
 use rollcall_proto::device::{
     Attach, AttachRequest, AttachResponse, Call, Cancelled, Closed, GoAway, HandlerError, Hello, Pong,
     Profile, Result as CallResult, attach_request::Frame as Up, attach_response::Frame as Down,
@@ -10,7 +18,8 @@ use rollcall_proto::device::{
 };
 use tokio::sync::{Semaphore, mpsc, watch};
 use tokio_stream::wrappers::ReceiverStream;
-use tonic::{Streaming, transport::Channel};
+use tonic::{Streaming, body::Body, transport::Channel};
+use tower::ServiceExt;
 
 /// How long `slow` takes.
 pub const SLOW: Duration = Duration::from_millis(50);
@@ -27,6 +36,7 @@ pub struct WireDevice {
     pub ended: watch::Receiver<Option<Ending>>,
     /// Calls of `wait` and `blob` that have no answer yet.
     pub held: watch::Receiver<usize>,
+    pieces: Arc<AtomicUsize>,
     released: Arc<Semaphore>,
 }
 
@@ -34,6 +44,11 @@ impl WireDevice {
     /// Lets so many calls of `wait` and `blob` be answered, in their order.
     pub fn release(&self, calls: usize) {
         self.released.add_permits(calls);
+    }
+
+    /// In how many frames of HTTP/2 its messages have come.
+    pub fn pieces(&self) -> usize {
+        self.pieces.load(Ordering::Relaxed)
     }
 
     /// Waits until it holds so many of them, as long as their number still changes.
@@ -64,6 +79,14 @@ pub async fn attach(
     let (up, frames) = mpsc::channel(1_024);
     let hello = Hello { protocol_min: 1, protocol_max: 1, agent: "test".into(), ..Default::default() };
     up.send(AttachRequest { slot: 0, frame: Some(Up::Hello(hello)) }).await.expect("room");
+    let pieces = Arc::<AtomicUsize>::default();
+    let counted = Arc::clone(&pieces);
+    let count = move |piece| {
+        counted.fetch_add(1, Ordering::Relaxed);
+        piece
+    };
+    let channel =
+        channel.map_response(|response: http::Response<Body>| response.map(|body| body.map_frame(count)));
     let mut client = DeviceServiceClient::new(channel).max_decoding_message_size(64 << 20);
     let mut down = client.attach(ReceiverStream::new(frames)).await.expect("a stream").into_inner();
     let profile = Profile {
@@ -93,7 +116,7 @@ pub async fn attach(
     let answering =
         Answering { up, cancels, endings, holding, released: Arc::clone(&released), held: VecDeque::new() };
     tokio::spawn(answering.run(down));
-    WireDevice { epoch, cancelled, ended, held, released }
+    WireDevice { epoch, cancelled, ended, held, pieces, released }
 }
 
 async fn next(down: &mut Streaming<AttachResponse>) -> Option<AttachResponse> {

@@ -31,6 +31,12 @@ impl OutgoingFrames {
         self.connection.poll_frames(cx, write)
     }
 
+    /// True if a single call is ready, for a device that has others in flight. A transport that lets other tasks run first is likely to
+    /// find more calls for the same write.
+    pub fn expects_more_calls(&self) -> bool {
+        self.connection.expects_more_calls()
+    }
+
     /// The next frame; `None` after the last.
     ///
     /// # Cancel safety

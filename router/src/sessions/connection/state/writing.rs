@@ -38,6 +38,12 @@ impl State {
         effects.waker = self.waker.take();
     }
 
+    /// True if a single call waits to be written, and its device has others in flight.
+    pub(crate) fn expects_more_calls(&self) -> bool {
+        let slot = self.outbox.only_small().and_then(|(slot, _)| self.slots.get(slot));
+        matches!(slot, Some(Slot::Open(open)) if open.device.occupied() > 1)
+    }
+
     /// The next frame for the transport. `None`: the connection is ending and all frames were sent.
     pub(crate) fn poll_frame(
         &mut self,
