@@ -1,4 +1,7 @@
 //! `bench http`: calls by plain HTTP through three nodes, beside a bare hyper server that gives bodies back.
+//!
+//! Each caller has a connection, so calls reach a device's connection one by one. Where that yields before it writes a single one, calls
+//! to the same node are about a sixth faster. A task of its own for the device's stream gave half of that.
 
 mod caller;
 pub(crate) mod raw_echo;
