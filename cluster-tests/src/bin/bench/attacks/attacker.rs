@@ -93,11 +93,14 @@ async fn attack(
     let mut opening = Some(opening);
     loop {
         let Ok(mut connection) = AttackConnection::open(&access, &to).await else {
-            sleep(RETRY_DELAY).await;
+            if pattern.is_refused {
+                sent.fetch_add(1, Relaxed);
+                drop(opening.take());
+            }
+            sleep(if pattern.is_refused { pattern.every } else { RETRY_DELAY }).await;
             continue;
         };
         let mut accepted = connection.send(&pattern.begin).await;
-        sent.fetch_add(pattern.connection_counts.into(), Relaxed);
         drop(opening.take());
         // Not all at the same moment.
         let first = Instant::now() + pattern.every.mul_f64(rand::random());

@@ -35,8 +35,8 @@ pub(super) struct AttackPattern {
     pub(super) more: Box<dyn Fn(u32) -> Vec<u8> + Send + Sync>,
     /// As how much of the attack that counts.
     pub(super) counts: u32,
-    /// As how much of it each connection counts by itself.
-    pub(super) connection_counts: u32,
+    /// The attack is to be refused: no connection opens, and each attempt counts.
+    pub(super) is_refused: bool,
 }
 
 impl AttackPattern {
@@ -97,9 +97,9 @@ impl AttackPattern {
             // The node ends each connection once it has seen the certificate, and the next one begins.
             Kind::Strangers => Self {
                 connections: QUICK_CONNECTIONS,
-                every: 2 * QUICK,
+                every: QUICK,
                 counts: 0,
-                connection_counts: 1,
+                is_refused: true,
                 ..Self::slow(Vec::new(), Vec::new())
             },
             Kind::DeviceFrames => {
@@ -134,13 +134,13 @@ impl AttackPattern {
 
     fn quick(counts: u32, begin: Vec<u8>, more: impl Fn(u32) -> Vec<u8> + Send + Sync + 'static) -> Self {
         let more = Box::new(more);
-        Self { connections: QUICK_CONNECTIONS, begin, every: QUICK, more, counts, connection_counts: 0 }
+        Self { connections: QUICK_CONNECTIONS, begin, every: QUICK, more, counts, is_refused: false }
     }
 
     /// On many connections, little and seldom.
     fn slow(begin: Vec<u8>, more: Vec<u8>) -> Self {
         let more = Box::new(move |_time| more.clone());
-        Self { connections: SLOW_CONNECTIONS, begin, every: SLOW, more, counts: 1, connection_counts: 0 }
+        Self { connections: SLOW_CONNECTIONS, begin, every: SLOW, more, counts: 1, is_refused: false }
     }
 }
 
