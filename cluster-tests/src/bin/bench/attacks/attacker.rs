@@ -55,6 +55,7 @@ pub(crate) async fn serve(options: Options) -> anyhow::Result<()> {
         let open = half_open(&options).await?;
         send("begun");
         commands.next_line().await?;
+        // Only those count that are still open when the calls have been measured.
         open.iter().filter(|stream| is_open(stream)).count() as f64
     } else {
         let access = Certificates::at(&options.certificates).access(Some("harness"))?;
