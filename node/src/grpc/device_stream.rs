@@ -101,8 +101,8 @@ impl HttpBody for FramesToDevice {
             return Poll::Ready(None);
         }
         if messages.is_empty() {
-            // Tokio runs a task right after the one that woke it, so callers with a connection each would get a write each. To yield
-            // every time would slow a lone caller down, and streams, whose calls come together anyway.
+            // Tokio runs a task right after the one that woke it, so callers with a connection each would get a write each. A lone
+            // caller has nobody to wait for, and the calls of an `InvokeStream` come together anyway.
             if !std::mem::take(has_yielded) && frames.expects_more_calls() {
                 *has_yielded = true;
                 ready!(pin!(yield_now()).poll(cx));

@@ -18,7 +18,7 @@ use rollcall_registry::model::feature_level::FeatureLevel;
 const FIRST_RELEASE: &str = "e50a214";
 /// Its feature level.
 const FIRST_LEVEL: u32 = 3;
-/// Names another one.
+/// Names another released commit.
 const RELEASE_VARIABLE: &str = "CLUSTER_TESTS_RELEASE";
 const GROUP: &str = "mixed";
 /// A device that is registered and never connects.

@@ -1,7 +1,7 @@
 //! `bench http`: calls by plain HTTP through three nodes, beside a bare hyper server that gives bodies back.
 //!
-//! Each caller has a connection, so calls reach a device's connection one by one. Where that yields before it writes a single one, calls
-//! to the same node are about a sixth faster. A task of its own for the device's stream gave half of that.
+//! Each caller has its own connection, so calls reach a device's stream one by one. The stream therefore yields before it writes a single
+//! call (`node/src/grpc/device_stream.rs`). Running the stream in a task of its own gained less.
 
 mod caller;
 pub(crate) mod raw_echo;
