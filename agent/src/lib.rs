@@ -1,6 +1,6 @@
 //! The device side of Rollcall: holds a device's connection to a cluster and runs its handlers.
 //!
-//! `agent/docs/protocol.md` describes the protocol, `rollcall-session` has the rules that nodes share.
+//! `docs/devices/protocol.md` describes the protocol, `rollcall-session` has the rules that nodes share.
 //!
 //! ```no_run
 //! use rollcall_agent::{Agent, Call, Reply};

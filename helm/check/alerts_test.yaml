@@ -72,7 +72,7 @@ tests:
             exp_annotations:
               summary: Rollcall has no leader
               description: Devices cannot connect and records cannot change. Nodes that still run continue calls to connected devices.
-              runbook: node/docs/operating.md#rollcallnoleader
+              runbook: docs/operating/alerts.md#rollcallnoleader
 
   - name: three of five voters run, and are all that there shall be
     interval: 1m
@@ -182,7 +182,7 @@ tests:
             exp_annotations:
               summary: A voting node cannot be scraped
               description: The node is down, its pod does not start, or Prometheus cannot reach it.
-              runbook: node/docs/operating.md#rollcallnodedown
+              runbook: docs/operating/alerts.md#rollcallnodedown
 
   - name: nothing is scraped at all
     interval: 1m

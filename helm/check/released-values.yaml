@@ -182,7 +182,7 @@ monitoring:
     enabled: false
     labels: {}
     alertLabels: {}
-    runbookUrl: node/docs/operating.md#{alert}
+    runbookUrl: docs/operating/alerts.md#{alert}
     extraGroups: []
 alerts:
   RollcallNoLeader: {enabled: true, for: 1m, severity: critical}

@@ -81,7 +81,7 @@ def main():
     declared = declared_metrics()
     for rule in rules:
         name = rule["alert"]
-        report.demand(re.search(rf"^#+ {name}$", runbooks, re.MULTILINE), f"{name} has no runbook in node/docs/operating.md")
+        report.demand(re.search(rf"^#+ {name}$", runbooks, re.MULTILINE), f"{name} has no runbook in docs/operating/alerts.md")
         report.demand(f'alertname="{name}"' in tests, f"{name} has no test")
         report.demand("%" not in re.sub(r" % ", " ", rule["expr"]), f"{name}: a placeholder is left: {rule['expr']}")
         unknown = metrics_in(rule["expr"]) - declared

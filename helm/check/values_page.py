@@ -12,7 +12,7 @@ import yaml
 
 from rendering import CHART, Report
 
-PAGE = CHART / "VALUES.md"
+PAGE = CHART.parents[1] / "docs/reference/chart-values.md"
 HEAD = """# Values of the Rollcall chart
 
 `helm/check/run --write` makes this page from the comments in [values.yaml](values.yaml), which shows
@@ -76,7 +76,7 @@ def main():
     made = page((CHART / "values.yaml").read_text())
     if "--write" in sys.argv:
         PAGE.write_text(made)
-    report.demand(PAGE.exists() and PAGE.read_text() == made, "helm/rollcall/VALUES.md is old: helm/check/run --write")
+    report.demand(PAGE.exists() and PAGE.read_text() == made, "docs/reference/chart-values.md is old: helm/check/run --write")
     report.exit("values page")
 
 

@@ -42,7 +42,7 @@ image:
 ## @param bootstrap Found a new cluster once all replicas see each other with empty disks. `false`: only join an existing one
 ## @param extraJoin [array] Peer addresses (`host:7402`) of nodes outside this release; only with `bootstrap: false`
 ## @param scaleDown `ask`: before an upgrade with fewer replicas, a Job checks that no more nodes vote, and refuses the upgrade otherwise. `askAlways`: the same before every upgrade, for tools that render without the cluster, such as Argo CD; set it after their first sync. `allow`: no check; the terminating nodes release their votes
-## @param config [object] Settings of the node, except those that the chart sets itself; their names are in node/docs/settings.md
+## @param config [object] Settings of the node, except those that the chart sets itself; their names are in docs/reference/settings.md
 ## @param drainGraceSeconds How long calls in flight may still take when a pod stops (`drain_grace`)
 ## @param clusterDomain The DNS domain of the Kubernetes cluster
 ## @param listenAddress The address of the listeners: `0.0.0.0`, or `[::]` if pods only have IPv6
@@ -65,7 +65,7 @@ listenAddress: 0.0.0.0
 ## @param jobs.annotations [object] Annotations of these pods
 ## @param jobs.affinity [object] Their affinity, as in a pod's spec; templates in it are rendered. Empty: the nodes' node affinity
 ## @param jobs.priorityClassName Their priority class; empty: as `priorityClassName`
-## @param jobs.meshSidecar Let a [service mesh](OBJECTS.md#service-meshes) add its sidecar to the pods that call the nodes, as strict mTLS requires. It must be a native sidecar. `false`: the pods opt out
+## @param jobs.meshSidecar Let a [service mesh](../kubernetes/resources.md#service-meshes) add its sidecar to the pods that call the nodes, as strict mTLS requires. It must be a native sidecar. `false`: the pods opt out
 ##
 configCheck: true
 jobs:
@@ -156,7 +156,7 @@ learners:
 ## @param api.trustedProxies [array] Networks (CIDR) of the load balancers in front of the API port that speak PROXY protocol v2; all their connections must use it, and no others may. Pods within these networks can no longer call
 ## @param api.ingress.enabled Make an Ingress, for calls by gRPC and by HTTP
 ## @param api.ingress.className Ingress class
-## @param api.ingress.annotations [object] Annotations, beside those for ingress-nginx; [other controllers](OBJECTS.md#time-outs-on-the-way) need their own
+## @param api.ingress.annotations [object] Annotations, beside those for ingress-nginx; [other controllers](../kubernetes/resources.md#time-outs-on-the-way) need their own
 ## @param api.ingress.hosts [array] Host names; at least one
 ## @param api.ingress.tls [array] TLS of the Ingress, as in its spec
 ## @param api.httpRoute.enabled Make an HTTPRoute of the Gateway API, for calls by HTTP, and by gRPC if the nodes speak plain text; if they use TLS, it needs a BackendTLSPolicy that you make
@@ -210,7 +210,7 @@ api:
 ## @param device.trustedProxies [array] The same for the device port: limits and logs then use the devices' own addresses. Annotations of your load balancer switch the protocol on
 ## @param device.perPod.hostname With `perPod`: the host name that each node advertises to devices; `{pod}` stands for the pod's name, `{index}` for its number
 ## @param device.perPod.annotations [object] With `perPod`: annotations of each pod's Service; `{pod}`, `{index}` and `{hostname}` are replaced
-## @param device.ingress.enabled Make an Ingress, for devices by gRPC; its controller must [keep streams open](OBJECTS.md#time-outs-on-the-way) for hours
+## @param device.ingress.enabled Make an Ingress, for devices by gRPC; its controller must [keep streams open](../kubernetes/resources.md#time-outs-on-the-way) for hours
 ## @param device.ingress.className Ingress class
 ## @param device.ingress.annotations [object] Annotations, beside those for ingress-nginx
 ## @param device.ingress.hosts [array] Host names; at least one
@@ -271,7 +271,7 @@ device:
     serviceAnnotations: {}
 
 ## @section Sekiro's clients
-## Devices and callers of a fleet that moves here from Sekiro, without a change to their scripts: node/docs/sekiro.md.
+## Devices and callers of a fleet that moves here from Sekiro, without a change to their scripts: docs/operating/sekiro.md.
 ## @param sekiro.enabled Open the listener `sekiro_addr`, with a Service of its own
 ## @param sekiro.plainText With certificates: accept clients without TLS there, too (`sekiro_plain_text`). Sekiro's own clients have no TLS
 ## @param sekiro.service.type Type of the Service: `ClusterIP`, `NodePort` or `LoadBalancer`
@@ -436,7 +436,7 @@ networkPolicy:
     uploadRules: []
 
 ## @section Policies
-## Each install, upgrade and [rollback](UPGRADING.md#policies) applies them. An upgrade leaves groups alone that it does not name.
+## Each install, upgrade and [rollback](../kubernetes/operations.md#policies) applies them. An upgrade leaves groups alone that it does not name.
 ## @param policies [array] Policies of groups, as in a file of `rollcall groups policy apply`; or such a file itself: `--set-file policies=policies.toml`
 ##
 policies: []
@@ -459,7 +459,7 @@ policies: []
 ## @param monitoring.rules.enabled Make a PrometheusRule with the alerts below. They need one of the monitors above: without it all nodes are reported as down
 ## @param monitoring.rules.labels [object] Labels by which your Prometheus finds it
 ## @param monitoring.rules.alertLabels [object] Labels of every alert
-## @param monitoring.rules.runbookUrl The address of your copy of node/docs/operating.md, for the links in alerts; `{alert}` stands for the alert's name in lower case. The default is a path in this project, not a link
+## @param monitoring.rules.runbookUrl The address of your copy of docs/operating/alerts.md, for the links in alerts; `{alert}` stands for the alert's name in lower case. The default is a path in this project, not a link
 ## @param monitoring.rules.extraGroups [array] Further groups of rules
 ##
 monitoring:
@@ -484,11 +484,11 @@ monitoring:
     enabled: false
     labels: {}
     alertLabels: {}
-    runbookUrl: node/docs/operating.md#{alert}
+    runbookUrl: docs/operating/alerts.md#{alert}
     extraGroups: []
 
 ## @section Alerts
-## Each has `enabled`, `for` and `severity`. What they mean and what to do: node/docs/operating.md, "Alerts".
+## Each has `enabled`, `for` and `severity`. What they mean and what to do: docs/operating/alerts.md, "Alerts".
 ## @param alerts.RollcallNoLeader [object] No node has a leader, or all nodes are down
 ## @param alerts.RollcallFailureToleranceZero [object] If one more voting node is lost, devices cannot connect and records cannot change
 ## @param alerts.RollcallLeaderFlapping [object] The leader changed more than `changes` times within 15 minutes

@@ -115,7 +115,7 @@ test('a payload in parts ends exactly at its announced length', () => {
 });
 
 test('the device does what the table of close codes says', () => {
-  const document = readFileSync(new URL('agent/docs/protocol.md', project), 'utf8');
+  const document = readFileSync(new URL('docs/devices/protocol.md', project), 'utf8');
   const rows = document.slice(document.indexOf('\n| code | why | do | how |')).split('\n\n')[0].trim().split('\n').slice(2);
   const meaning = (what, how) => {
     if (what === '**do not**') return how.startsWith('not for a minute') ? 'minute' : how.startsWith('stop: ') && 'never';

@@ -199,7 +199,7 @@ def test_a_request_id_is_bound_to_action_and_payload() -> None:
 
 
 def test_close_codes_do_what_the_protocols_table_says() -> None:
-    lines = (ROOT / "agent/docs/protocol.md").read_text().splitlines()
+    lines = (ROOT / "docs/devices/protocol.md").read_text().splitlines()
     first = next(at for at, line in enumerate(lines) if line.startswith("| code |")) + 2
     said = {}
     for line in lines[first:]:

@@ -4,7 +4,7 @@ use std::path::PathBuf;
 
 use tokio::process::Command;
 
-/// Before 1.83 grpcio opens connections without end where they have an age, see `proto/docs/calling.md`.
+/// Before 1.83 grpcio opens connections without end where they have an age, see `docs/calling/calls.md`.
 const NEEDED: &str = "import grpc, grpc_reflection, grpc_status
 assert tuple(map(int, grpc.__version__.split('.')[:2])) >= (1, 83)";
 

@@ -18,7 +18,7 @@ use crate::{
 const LONG_CALL: Duration = Duration::from_millis(3_000);
 /// `drain_grace`, ten seconds on the test bed, is for calls in flight alone: by default it is as long as their deadline, and
 /// the remaining steps must not shorten it. They take four seconds at most: two to close connections, two to try to tell the
-/// cluster. Supervisors are told to leave 15 s for it (node/docs/membership.md).
+/// cluster. Supervisors are told to leave 15 s for it (docs/operating/membership.md).
 const GRACE: Duration = Duration::from_millis(14_000);
 
 /// The row.

@@ -4,6 +4,7 @@
 mod attacks;
 mod blocks;
 mod links;
+mod operating;
 mod play;
 
 use std::{
@@ -15,7 +16,7 @@ use anyhow::{Context, bail, ensure};
 use blocks::{Block, Fate, blocks};
 use play::{Meaning, run};
 use rollcall_cluster_tests::{
-    Cli, Cluster, ClusterPlan, DeviceBuilder, HEAL_TIMEOUT, SPREAD_TIMEOUT, Scratch, TestDevice,
+    Cluster, DeviceBuilder, SPREAD_TIMEOUT, Scratch, TestDevice,
     cluster::secured_cluster::{SHOP, SecuredCluster},
 };
 use tokio::process::Command;
@@ -23,24 +24,14 @@ use tokio::process::Command;
 const ROOT: &str = concat!(env!("CARGO_MANIFEST_DIR"), "/..");
 const README: &str = "README.md";
 /// Folders of pages.
-const CALLING: &str = "proto/docs";
-const DEVICES: &str = "agent/docs";
-const OPERATING: &str = "node/docs";
-const UPGRADING: &str = "helm/rollcall/UPGRADING.md";
+const CALLING: &str = "docs/calling";
+const DEVICES: &str = "docs/devices";
+const REFERENCE: &str = "docs/reference";
 
 /// With a cluster that runs, and the documents' devices.
 const WITH_A_CLUSTER: [&str; 4] = ["sh", "python", "grpcurl", "node"];
 /// With a node that speaks TLS and asks who comes, in a folder with credentials.
 const BY_TLS: [&str; 3] = ["sh by TLS", "python by TLS", "grpcurl by TLS"];
-/// Without any: it starts nodes itself.
-const OWN_NODES: &str = "own nodes";
-/// Where n3 is down and has lost its disk.
-const WITHOUT_N3: &str = "without n3";
-/// Where all nodes are gone: with a backup and an empty folder, or with the folder of one.
-const FROM_A_BACKUP: &str = "from a backup";
-const ON_A_SURVIVOR: &str = "on a survivor";
-/// All blocks of the document in one shell, where five pods run.
-const IN_KUBERNETES: &str = "in Kubernetes";
 
 /// The blocks of a document, or of all documents in a folder.
 fn read(document: &str) -> anyhow::Result<Vec<Block>> {
@@ -137,13 +128,8 @@ async fn the_commands_for_callers_work() -> anyhow::Result<()> {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn the_commands_for_operators_work() -> anyhow::Result<()> {
-    play(&[OPERATING]).await
-}
-
-#[tokio::test(flavor = "multi_thread")]
 async fn the_commands_for_device_authors_work() -> anyhow::Result<()> {
-    play(&[README, DEVICES]).await
+    play(&[README, DEVICES, REFERENCE]).await
 }
 
 #[tokio::test(flavor = "multi_thread")]
@@ -177,95 +163,6 @@ async fn the_service_in_rust_works() -> anyhow::Result<()> {
     cluster.finish().await
 }
 
-#[tokio::test(flavor = "multi_thread")]
-async fn nodes_that_are_started_by_hand_become_clusters() -> anyhow::Result<()> {
-    let scratch = Scratch::new("by-hand")?;
-    for (number, (block, how)) in to_run(OPERATING, &[OWN_NODES])?.into_iter().enumerate() {
-        // Ports of its own: those of the block before are free only once its nodes have died of their signal.
-        let cluster = ClusterPlan::of(3).prepare().await?;
-        let folder = scratch.folder(&format!("block-{number}"))?;
-        let mut meaning = addresses_of(&cluster);
-        meaning.insert("/tmp/rc".into(), folder.join("rc").display().to_string());
-        run(&block, &how, &meaning, &folder).await?;
-        cluster.finish().await?;
-    }
-    scratch.discard()
-}
-
-#[tokio::test(flavor = "multi_thread")]
-async fn a_node_without_its_disk_comes_back_as_the_runbooks_say() -> anyhow::Result<()> {
-    let cluster = Cluster::start(3).await?;
-    let (lost, scratch) = (cluster.node("n3")?, Scratch::new("runbooks")?);
-    let mut runbooks = to_run(OPERATING, &[WITHOUT_N3])?;
-    // Several disasters need the same command.
-    runbooks.dedup_by(|one, another| one.0.text == another.0.text);
-    for (number, (block, how)) in runbooks.into_iter().enumerate() {
-        lost.kill9()?;
-        lost.wipe()?;
-        run(&block, &how, &addresses_of(&cluster), &scratch.folder(&format!("block-{number}"))?).await?;
-        lost.start()?;
-        cluster.settled(HEAL_TIMEOUT).await?;
-    }
-    cluster.finish().await?;
-    scratch.discard()
-}
-
-#[tokio::test(flavor = "multi_thread")]
-async fn what_is_left_of_a_lost_cluster_makes_a_new_one() -> anyhow::Result<()> {
-    let cluster = Cluster::start(3).await?;
-    let scratch = Scratch::new("lost")?;
-    let (backup, survivor) = (scratch.path().join("saved.backup"), scratch.path().join("survivor"));
-    let save = ["snapshot", "save", &backup.display().to_string(), "--addr", &cluster.nodes[0].api_url()];
-    let saved = Cli::new().await?.run(&save).await?;
-    ensure!(saved.code == Some(0), "{saved:?}");
-    for node in &cluster.nodes {
-        node.kill9()?;
-    }
-    cluster.nodes[0].copy_disk(&survivor)?;
-    for (way, data) in [(FROM_A_BACKUP, scratch.path().join("empty")), (ON_A_SURVIVOR, survivor)] {
-        let meaning = Meaning::from([
-            ("rollcall-2026-01-31.backup".to_owned(), backup.display().to_string()),
-            ("/var/lib/rollcall".to_owned(), data.display().to_string()),
-        ]);
-        for (block, how) in to_run(OPERATING, &[way])? {
-            run(&block, &how, &meaning, &scratch.folder(way)?).await?;
-        }
-    }
-    cluster.finish().await?;
-    scratch.discard()
-}
-
-#[tokio::test(flavor = "multi_thread")]
-async fn the_commands_for_kubernetes_work_in_their_order() -> anyhow::Result<()> {
-    let cluster = ClusterPlan::of(5).flag("voters", "5").start().await?;
-    let mut meaning = addresses_of(&cluster);
-    meaning
-        .extend((0..).zip(&cluster.nodes).map(|(pod, node)| (format!("rollcall-{pod}"), node.name.clone())));
-    meaning.insert("/var/lib/rollcall".to_owned(), cluster.nodes[0].data_dir.display().to_string());
-    let session = to_run(UPGRADING, &[IN_KUBERNETES])?;
-    let text = session.iter().map(|(block, _)| block.text.as_str()).collect();
-    let (first, how) = session.first().context("no block")?;
-    let scratch = Scratch::new("kubernetes")?;
-    run(&Block { text, ..first.clone() }, how, &meaning, scratch.path()).await?;
-    for removed in ["n3", "n4", "n5"] {
-        cluster.node(removed)?.ended(HEAL_TIMEOUT).await?;
-    }
-
-    // A backup waits beside what the first pod has. Kubernetes starts them all anew, the others with empty volumes.
-    let (founder, other) = (cluster.node("n1")?, cluster.node("n2")?);
-    let former = founder.api()?.cluster().await?.cluster_id;
-    founder.kill9()?;
-    other.kill9()?;
-    other.wipe()?;
-    other.start()?;
-    founder.start()?;
-    cluster.settled(HEAL_TIMEOUT).await?;
-    let (restored, nodes) = (other.api()?.cluster().await?, other.api()?.nodes().await?);
-    ensure!(restored.cluster_id != former && nodes.len() == 2, "{former} became {restored:?} of {nodes:?}");
-    cluster.finish().await?;
-    scratch.discard()
-}
-
 /// All documents of the project, by their paths in it.
 fn documents(folder: &Path) -> anyhow::Result<Vec<PathBuf>> {
     let mut found = Vec::new();
@@ -284,17 +181,15 @@ fn documents(folder: &Path) -> anyhow::Result<Vec<PathBuf>> {
 #[test]
 fn every_command_is_run_or_says_why_not() -> anyhow::Result<()> {
     let for_clients = [&WITH_A_CLUSTER[..], &BY_TLS].concat();
-    let played: [(&str, &[&str]); 5] = [
-        (README, &["node"]),
-        (CALLING, &for_clients),
-        (DEVICES, &for_clients),
-        (OPERATING, &["sh", OWN_NODES, WITHOUT_N3, FROM_A_BACKUP, ON_A_SURVIVOR]),
-        (UPGRADING, &[IN_KUBERNETES]),
-    ];
+    let played: [(&str, &[&str]); 4] =
+        [(README, &["node"]), (CALLING, &for_clients), (DEVICES, &for_clients), (REFERENCE, &["sh"])];
     for path in documents(Path::new(ROOT))? {
         let document = path.strip_prefix(ROOT)?.display().to_string();
-        let ways =
-            played.iter().find(|(name, _)| document.starts_with(name)).map_or(&[][..], |(_, ways)| *ways);
+        let ways = played
+            .iter()
+            .chain(operating::RUNNERS)
+            .find(|(name, _)| document.starts_with(name))
+            .map_or(&[][..], |(_, ways)| *ways);
         for block in read(&document)?.into_iter().filter(|block| block.language == "sh") {
             match &block.fate {
                 Fate::Left(_) => {}

@@ -101,7 +101,7 @@ class Release:
 
     def follow_guide(self, containing: str) -> Result:
         """Runs the block of UPGRADING.md that contains a string. Its `helm upgrade …` uses `self.values`."""
-        guide = CHART / "UPGRADING.md"
+        guide = CHART.parents[1] / "docs/kubernetes/operations.md"
         upgrade = shlex.join(["helm", "upgrade", self.name, str(CHART), f"--values={self.values_file()}"])
         script = code_block(guide, "rc() {") + code_block(guide, containing).replace("helm upgrade …", upgrade)
         return self.namespace.shell(script)

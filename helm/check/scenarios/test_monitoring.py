@@ -111,7 +111,7 @@ def check_catalog(release, pod):
     """The node's metrics pass promtool's lint and are documented with the right type."""
     page = release.metrics_page(pod)
     assert not release.namespace.run(PROGRAMS / "promtool", "check", "metrics", stdin=page).output.strip()
-    catalog = (ROOT / "node/docs/metrics.md").read_text()
+    catalog = (ROOT / "docs/reference/metrics.md").read_text()
     documented = set(re.findall(r"^\| `(\w+)` \| (\w+) \|", catalog, re.MULTILINE))
     exported = set(re.findall(r"^# TYPE (\w+) (\w+)$", page, re.MULTILINE))
     assert len(exported) > 40

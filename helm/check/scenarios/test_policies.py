@@ -46,7 +46,7 @@ def test_rollback_restores_policies_and_removes_newer_ones(namespace, release):
     release.rollback(1, "--wait")
     wait_until(lambda: rules(release) == {"sign": ["fair"], "manual": []}, "revision 1's policies are in force")
     assert rules(release, "shop") == {}
-    log = namespace.shell(code_block(CHART / "UPGRADING.md", "rollcall/task=policies")).stdout
+    log = namespace.shell(code_block(CHART.parents[1] / "docs/kubernetes/operations.md", "rollcall/task=policies")).stdout
     assert "shut" in log
 
 

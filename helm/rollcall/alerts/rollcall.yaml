@@ -5,7 +5,7 @@
 #   %quorum%    how many of them are a quorum
 #   %backup%    the labels of the backup CronJob in kube-state-metrics; %backupJobs%: those of its Jobs
 #   %seconds%   and so on: the alert's own values
-# Each has its section in node/docs/operating.md, and its test in helm/check/*alerts_test.yaml.
+# Each has its section in docs/operating/alerts.md, and its test in helm/check/*alerts_test.yaml.
 # `defaults` repeats values.yaml for alerts that older charts lack, because `--reuse-values` brings no new defaults.
 - alert: RollcallNoLeader
   # A single node that is cut off is degraded while others have a leader; if all nodes are gone, there are no series.

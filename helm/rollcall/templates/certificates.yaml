@@ -45,7 +45,7 @@ spec:
   secretName: {{ $name }}-peer-ca
   isCA: true
   commonName: {{ printf "%s peers" $name | trunc 64 }}
-  # Before you change it, the nodes need both authorities, see "Certificates" in node/docs/access.md.
+  # Before you change it, the nodes need both authorities, see "Certificates" in docs/operating/access.md.
   duration: 87600h
   privateKey: {algorithm: ECDSA, size: 256, rotationPolicy: Never}
   issuerRef: {name: {{ $name }}-self-signed, kind: Issuer}

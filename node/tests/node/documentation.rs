@@ -15,8 +15,8 @@ use rollcall_server::{api::error::status, config::table};
 
 use super::support::node::TestNode;
 
-const METRICS: &str = include_str!("../../docs/metrics.md");
-const CALLING: &str = include_str!("../../../proto/docs/calling.md");
+const METRICS: &str = include_str!("../../../docs/reference/metrics.md");
+const CALLING: &str = include_str!("../../../docs/calling/calls.md");
 const DECLARED: [&str; 4] = [
     include_str!("../../../proto/transport/src/metrics.rs"),
     include_str!("../../server/src/telemetry/metric_names.rs"),
@@ -69,7 +69,7 @@ fn the_settings_table_is_the_programs() {
     let (usual, advanced) = (table(table::Audience::Usual), table(table::Audience::Advanced));
     let expected = format!("{usual}\n### Advanced settings\nFew clusters need them.\n\n{advanced}");
     assert_generated(
-        "node/docs/settings.md",
+        "docs/reference/settings.md",
         "<!-- settings: begin -->\n",
         "<!-- settings: end -->",
         &expected,
@@ -118,7 +118,7 @@ fn the_reasons_table_is_the_programs() {
     }
     assert!(
         written == expected,
-        "proto/docs/calling.md should have between its markers, with an explanation in a fourth column:\n{expected}"
+        "docs/calling/calls.md should have between its markers, with an explanation in a fourth column:\n{expected}"
     );
 }
 
@@ -146,7 +146,7 @@ fn the_list_of_commands_is_the_programs() {
     let mut expected = String::from("| command | what it does |\n|---|---|\n");
     commands_below(&Cli::command(), "", &mut expected);
     assert_generated(
-        "node/docs/commands.md",
+        "docs/reference/cli.md",
         "<!-- commands: begin -->\n",
         "<!-- commands: end -->",
         &expected,
@@ -187,7 +187,7 @@ fn every_declared_metric_is_documented_and_no_other() {
     let written: Vec<String> = documented().into_keys().collect();
     assert_eq!(
         written, declared,
-        "node/docs/metrics.md has the left ones, the crates declare the right ones"
+        "docs/reference/metrics.md has the left ones, the crates declare the right ones"
     );
 }
 
@@ -217,7 +217,7 @@ async fn what_a_node_shows_is_in_the_catalogue() {
         if let Some(help) = line.strip_prefix("# HELP ") {
             let (name, help) = help.split_once(' ').expect("a help text");
             let known =
-                catalogue.get(name).unwrap_or_else(|| panic!("{name} is not in node/docs/metrics.md"));
+                catalogue.get(name).unwrap_or_else(|| panic!("{name} is not in docs/reference/metrics.md"));
             assert_eq!(known.help, help, "{name}");
         } else if let Some(kind) = line.strip_prefix("# TYPE ") {
             let (name, kind) = kind.split_once(' ').expect("a kind");

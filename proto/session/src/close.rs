@@ -1,4 +1,4 @@
-//! The table of close codes: what each end does when a session or a connection ends with one. `agent/docs/protocol.md` has the same
+//! The table of close codes: what each end does when a session or a connection ends with one. `docs/devices/protocol.md` has the same
 //! table for people.
 
 use crate::messages::CloseCode;
@@ -69,7 +69,7 @@ impl From<CloseCode> for CallsAfterClose {
 mod tests {
     use super::*;
 
-    const PROTOCOL: &str = include_str!("../../../agent/docs/protocol.md");
+    const PROTOCOL: &str = include_str!("../../../docs/devices/protocol.md");
 
     /// What the document's words mean for a device.
     fn reconnect(what: &str, how: &str) -> Reconnect {

@@ -2,7 +2,7 @@
 //!
 //! Nothing in here does I/O, reads a clock or knows a transport. Time is an argument, and a frame is a value of [`messages`]: a
 //! transport encodes and decodes those, and passes them on in order. What an agent or a node decides by itself (which server to
-//! dial, which device to call) is in their crates; `agent/docs/protocol.md` describes the whole protocol.
+//! dial, which device to call) is in their crates; `docs/devices/protocol.md` describes the whole protocol.
 //!
 //! | to send | to receive | after a failure |
 //! |---|---|---|

@@ -1,7 +1,7 @@
 //! Calls devices from a service in Rust: over several nodes, with deadlines, and with retries where they are safe.
 //!
 //! The meaning of the failures, and an example of each call, are in
-//! `proto/docs/calling.md`.
+//! `docs/calling/calls.md`.
 
 mod broadcast;
 mod builder;
@@ -29,5 +29,5 @@ pub use stream::CallStream;
 
 /// The guide's examples compile.
 #[cfg(doctest)]
-#[doc = include_str!("../../docs/clients.md")]
+#[doc = include_str!("../../../docs/calling/grpc.md")]
 struct Guide;

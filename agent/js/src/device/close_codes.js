@@ -1,4 +1,4 @@
-// What a device does after a refusal or an end, by the code of the node. agent/docs/protocol.md has the same table for people.
+// What a device does after a refusal or an end, by the code of the node. docs/devices/protocol.md has the same table for people.
 
 /**
  * - `retry`: with back-off, the last good node first

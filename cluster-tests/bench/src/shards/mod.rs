@@ -1,5 +1,5 @@
 //! `bench shards`: a model of clusters beyond one Raft group. It measures nothing: it counts with what others have measured.
-//! registry/docs/sharding.md says what follows from it.
+//! docs/internals/sharding.md says what follows from it.
 
 mod measured;
 mod model;
@@ -89,8 +89,8 @@ mod tests {
 
     #[test]
     fn the_page_has_the_table_of_the_model() {
-        let page = include_str!("../../../../registry/docs/sharding.md");
+        let page = include_str!("../../../../docs/internals/sharding.md");
         let table = table(&Command::parse_from(["shards"]).options);
-        assert!(page.contains(&table), "registry/docs/sharding.md lacks this table:\n{table}");
+        assert!(page.contains(&table), "docs/internals/sharding.md lacks this table:\n{table}");
     }
 }

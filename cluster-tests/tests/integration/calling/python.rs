@@ -1,4 +1,4 @@
-//! A service in another language: plain grpcio with server reflection, as `proto/docs/calling.md` says.
+//! A service in another language: plain grpcio with server reflection, as `docs/calling/calls.md` says.
 //!
 //! Without a Python that has grpcio the test says NOT RUN, see [`python_with_grpc`].
 

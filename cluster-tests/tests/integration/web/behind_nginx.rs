@@ -22,7 +22,7 @@ use tokio::{
 
 use super::{CLUSTER, PACKAGE, curl};
 
-const INSTALL: &str = include_str!("../../../../node/docs/install.md");
+const INSTALL: &str = include_str!("../../../../docs/operating/install.md");
 /// More than nginx lets a request carry unless it is told otherwise.
 const LENGTH: usize = 3_000_000;
 

@@ -1,6 +1,6 @@
 //! The console in a browser: what an operator finds and does there.
 //!
-//! With `UPDATE=1` the story writes the pictures of `node/docs/console.md`.
+//! With `UPDATE=1` the story writes the pictures of `docs/operating/console.md`.
 
 use std::{fs, path::Path};
 
@@ -12,7 +12,7 @@ use rollcall_cluster_tests::{
 use serde_json::json;
 use tokio::process::Command;
 
-const PICTURES: &str = concat!(env!("CARGO_MANIFEST_DIR"), "/../node/docs/console");
+const PICTURES: &str = concat!(env!("CARGO_MANIFEST_DIR"), "/../docs/operating/console");
 const OPERATOR: &str = "the-token-of-an-operator";
 /// A shell and a page could each take a part of it for their own.
 const PAYLOAD: &str = r#"{"it's": ["$HOME", "<b>", null]}"#;

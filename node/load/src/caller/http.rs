@@ -1,4 +1,4 @@
-//! Calls by HTTP/1.1, as `proto/docs/http.md` describes them.
+//! Calls by HTTP/1.1, as `docs/calling/http.md` describes them.
 
 use std::{fmt::Write, time::Duration};
 

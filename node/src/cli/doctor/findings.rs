@@ -155,7 +155,7 @@ fn about_node(report: &NodeReport<'_>) -> Vec<Finding> {
         );
     }
     for warning in &answer.start_warnings {
-        add(Severity::Warning, warning.clone(), "renew it, or see node/docs/access.md");
+        add(Severity::Warning, warning.clone(), "renew it, or see docs/operating/access.md");
     }
     for name in &answer.names {
         if !name.error.is_empty() {

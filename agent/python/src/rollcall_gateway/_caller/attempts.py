@@ -1,6 +1,6 @@
 """Which node a call goes through, and whether it is sent again: a generator that its driver feeds with what happened.
 
-The rules are those of the client in Rust, which `proto/docs/clients.md` describes.
+The rules are those of the client in Rust, which `docs/calling/grpc.md` describes.
 """
 
 from __future__ import annotations

@@ -1,4 +1,4 @@
-"""What a device does after each close code, as the table of `agent/docs/protocol.md` says."""
+"""What a device does after each close code, as the table of `docs/devices/protocol.md` says."""
 
 from __future__ import annotations
 

@@ -1,4 +1,4 @@
-//! The listener `sekiro_addr`, for fleets that move here from Sekiro without a change to their scripts. `node/docs/sekiro.md` tells how.
+//! The listener `sekiro_addr`, for fleets that move here from Sekiro without a change to their scripts. `docs/operating/sekiro.md` tells how.
 //!
 //! It has two halves that do not know of each other: `callers` makes calls of requests, `devices` makes sessions of connections. So old
 //! callers reach new devices, and new callers old devices, through any node. Where both are old, `marks` let answers pass as they were

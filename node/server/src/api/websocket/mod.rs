@@ -1,5 +1,5 @@
 //! Devices by WebSocket, on the port of those by gRPC: `GET /v1/attach`, one frame in each binary
-//! message. `agent/docs/protocol.md` describes it.
+//! message. `docs/devices/protocol.md` describes it.
 //!
 //! A page cannot see why a handshake failed. So each one that is well-formed is accepted, and a
 //! device that is refused hears the reason in its first frame.
