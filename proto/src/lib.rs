@@ -2,6 +2,8 @@
 //!
 //! The server's logic is not here.
 
+#![warn(missing_docs)]
+
 #[cfg(feature = "client")]
 pub mod client;
 pub mod control;

@@ -5,8 +5,6 @@
 //! `devices` simulates who answers them, `machines` and `team` find others that measure at the same time. No node uses any of
 //! this; the project's own benchmarks keep time by it.
 
-#![allow(missing_docs, reason = "only the CLI and the benchmarks use this crate")]
-
 pub mod call_mix;
 pub mod caller;
 mod chart;
