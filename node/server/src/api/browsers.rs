@@ -1,6 +1,7 @@
-//! What browsers need to know of a response: who may read it, and that it is no page.
+//! CORS and browser security headers for API responses.
 //!
-//! A device may answer with HTML. Shown as a page of this origin, its scripts could call whatever the user may call.
+//! A device can reply with HTML. If a browser rendered that reply as a page of this origin, its
+//! scripts could call the API with the user's credentials, so responses are sandboxed by default.
 
 use axum::{
     body::Body,
@@ -16,7 +17,7 @@ use crate::{
     limits::PREFLIGHT_KEPT,
 };
 
-/// Answers preflights, and adds headers to all responses.
+/// Middleware that handles CORS preflight requests and applies [`add_headers`] to every response.
 pub(crate) async fn inform(State(origins): State<Origins>, request: Request, next: Next) -> Response {
     let page = allowed_page(&origins, request.headers());
     let is_preflight = request.method() == Method::OPTIONS
@@ -29,13 +30,13 @@ pub(crate) async fn inform(State(origins): State<Origins>, request: Request, nex
     response
 }
 
-/// The origin of the page that sends a request, if its pages may read the response.
+/// Returns the request's `Origin` header if `origins` allows it.
 pub(super) fn allowed_page(origins: &Origins, request: &HeaderMap) -> Option<HeaderValue> {
     let origin = request.get(header::ORIGIN)?;
     origin.to_str().is_ok_and(|origin| origins.allows(origin)).then(|| origin.clone())
 }
 
-/// Adds what a browser needs to know to the headers of a response. The fetch standard has them:
+/// Adds security headers to a response, and CORS headers if `page` holds an allowed origin. See
 /// <https://fetch.spec.whatwg.org/#http-cors-protocol>.
 pub(super) fn add_headers(headers: &mut HeaderMap, page: Option<HeaderValue>) {
     headers.append(header::VARY, HeaderValue::from_static("origin"));
@@ -44,7 +45,7 @@ pub(super) fn add_headers(headers: &mut HeaderMap, page: Option<HeaderValue>) {
             headers.insert(header::ACCESS_CONTROL_EXPOSE_HEADERS, names);
         }
         headers.insert(header::ACCESS_CONTROL_ALLOW_ORIGIN, origin);
-        // Its user's certificate counts. Nodes have no cookies.
+        // Lets the browser present the user's client certificate. Nodes do not use cookies.
         headers.insert(header::ACCESS_CONTROL_ALLOW_CREDENTIALS, HeaderValue::from_static("true"));
     }
     for (name, value) in [
@@ -56,7 +57,7 @@ pub(super) fn add_headers(headers: &mut HeaderMap, page: Option<HeaderValue>) {
     }
 }
 
-/// Tells a browser whether a page may send what it is about to.
+/// Builds the response to a CORS preflight request.
 fn preflight(request: &HeaderMap, is_allowed: bool) -> Response {
     if !is_allowed {
         let refused = Failure::from(Refusal::from(AccessDenied::ForeignPage));
@@ -67,14 +68,15 @@ fn preflight(request: &HeaderMap, is_allowed: bool) -> Response {
     let headers = response.headers_mut();
     headers.insert(header::ACCESS_CONTROL_ALLOW_METHODS, HeaderValue::from_static("POST"));
     headers.insert(header::ACCESS_CONTROL_MAX_AGE, HeaderValue::from(PREFLIGHT_KEPT.as_secs()));
-    // Metadata has any names.
+    // Metadata headers can have arbitrary names, so allow every requested header.
     if let Some(names) = request.get(header::ACCESS_CONTROL_REQUEST_HEADERS) {
         headers.insert(header::ACCESS_CONTROL_ALLOW_HEADERS, names.clone());
     }
     response
 }
 
-/// The headers that a page could not read otherwise, by name: `*` stands for nothing where credentials are sent.
+/// Returns the value of `Access-Control-Expose-Headers`. Headers are listed by name because `*` is
+/// not a wildcard in requests with credentials.
 fn readable(headers: &HeaderMap) -> Option<HeaderValue> {
     let is_readable = |name: &&HeaderName| {
         **name == header::RETRY_AFTER || name.as_str().starts_with("rollcall-") || *name == "server-timing"

@@ -2,7 +2,8 @@
 
 use http::{Request, header::CONTENT_TYPE};
 
-/// True for `application/grpc` with any encoding of messages, and false for gRPC-Web.
+/// Returns whether the content type is `application/grpc`, with any message encoding. gRPC-Web does
+/// not match.
 pub(super) fn is_grpc<B>(request: &Request<B>) -> bool {
     const GRPC: &[u8] = b"application/grpc";
     let kind = request.headers().get(CONTENT_TYPE).map(|kind| kind.as_bytes());

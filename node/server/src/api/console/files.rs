@@ -1,6 +1,6 @@
-//! The files of the console, as they are served: written by hand, without a build.
+//! The console's static files, embedded in the binary. They have no build step.
 
-/// Names and contents.
+/// File names and contents.
 pub(super) const FILES: &[(&str, &str)] = &[
     ("index.html", include_str!("../../../../console/index.html")),
     ("console.css", include_str!("../../../../console/console.css")),

@@ -1,7 +1,7 @@
-//! The console: pages for operators, at `/console/` on the API port.
+//! Serves the web console at `/console/` on the API port.
 //!
-//! The pages are the same for everybody and hold no data, so that anybody may load them. Their scripts use the API as any other caller
-//! does, with the credentials of their user.
+//! The files are static and contain no data, so they are served without authentication. Their
+//! scripts call the API like any other client, with the user's credentials.
 
 mod files;
 
@@ -18,26 +18,26 @@ use sha2::{Digest, Sha256};
 
 use self::files::FILES;
 
-/// Nothing runs in the pages but the console's own scripts, and nothing is fetched from elsewhere. Images that devices answer are shown from
-/// memory.
+/// Allows only the console's own scripts and resources. `blob:` is needed to display images from
+/// device replies.
 const CONTENT_SECURITY_POLICY: &str = "default-src 'none'; script-src 'self'; style-src 'self'; img-src 'self' blob:; connect-src 'self'; \
                                        base-uri 'none'; form-action 'none'; frame-ancestors 'none'";
 
-/// The headers of every file.
+/// Headers sent with every file.
 const HEADERS: [(HeaderName, &str); 5] = [
     (header::CONTENT_SECURITY_POLICY, CONTENT_SECURITY_POLICY),
     (header::X_CONTENT_TYPE_OPTIONS, "nosniff"),
     (header::REFERRER_POLICY, "no-referrer"),
     (HeaderName::from_static("cross-origin-opener-policy"), "same-origin"),
-    // Browsers ask each time if a file has changed: after an upgrade none shows an older one.
+    // Make browsers revalidate on every load, so that they never use stale files after an upgrade.
     (header::CACHE_CONTROL, "no-cache"),
 ];
 
-/// A file, ready to be sent.
+/// A static file with its content type and `ETag`.
 struct Page {
     text: &'static str,
     kind: &'static str,
-    /// Of its content.
+    /// A hash of `text`.
     etag: HeaderValue,
 }
 
@@ -50,7 +50,7 @@ static PAGES: LazyLock<HashMap<&str, Page>> = LazyLock::new(|| {
     FILES.iter().map(page).collect()
 });
 
-/// The routes of the console. `/` leads there.
+/// Returns the console's routes, including a redirect from `/`.
 pub(crate) fn routes() -> Router {
     Router::new()
         .route("/", get(to_the_console))
@@ -62,8 +62,8 @@ pub(crate) fn routes() -> Router {
         )
 }
 
-/// The address is relative, for proxies that serve the port below a path of theirs. Browsers must not remember it: the console may be turned
-/// off.
+/// Redirects to the console. The location is relative, to support proxies that serve the API under
+/// a path prefix. The redirect is temporary because the console can be disabled.
 async fn to_the_console() -> Response {
     let headers = [(header::LOCATION, "console/"), (header::CACHE_CONTROL, "no-cache")];
     (StatusCode::TEMPORARY_REDIRECT, headers).into_response()
@@ -82,7 +82,8 @@ fn file(name: &str, request: &HeaderMap) -> Response {
     response
 }
 
-/// True if a list of etags has this one. Proxies that compress a file mark its etag as weak.
+/// Returns whether the list `etags` contains `etag`. Weak tags match too, because proxies that
+/// compress a file mark its tag as weak.
 fn names(etags: &HeaderValue, etag: &HeaderValue) -> bool {
     let listed = etags.to_str().unwrap_or_default().split(',');
     listed.map(str::trim).any(|listed| listed.trim_start_matches("W/") == etag)
@@ -122,7 +123,7 @@ mod tests {
         let folder = Path::new(env!("CARGO_MANIFEST_DIR")).join("../console");
         let names =
             fs::read_dir(folder).unwrap().map(|entry| entry.unwrap().file_name().into_string().unwrap());
-        // Beside them are the settings of their checks.
+        // The directory also holds the configuration of the console's linters.
         let is_served =
             |name: &String| [".html", ".css", ".js", ".svg"].iter().any(|end| name.ends_with(end));
         let there: BTreeSet<_> = names.filter(is_served).collect();

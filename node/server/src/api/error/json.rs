@@ -1,6 +1,7 @@
-//! Failures by HTTP: one JSON object, the same on every route.
+//! The JSON error body shared by all HTTP routes.
 //!
-//! The members are for people and plain clients. Clients of the Connect protocol read `details`.
+//! The top-level fields are meant for people and plain HTTP clients. Connect clients read
+//! `details`.
 
 use std::{collections::BTreeMap, time::Duration};
 
@@ -16,10 +17,10 @@ use tonic_types::{StatusExt, pb};
 use super::Refusal;
 use crate::api::header_text;
 
-/// What is known about the execution of a call that failed.
+/// The response header that reports whether a failed call was executed.
 pub(crate) const OUTCOME: HeaderName = HeaderName::from_static("rollcall-outcome");
 
-/// The object.
+/// The body of an HTTP error response.
 #[derive(Debug, Serialize)]
 pub(crate) struct Failure {
     code: &'static str,
@@ -28,17 +29,17 @@ pub(crate) struct Failure {
     reason: String,
     #[serde(skip_serializing_if = "Option::is_none")]
     outcome: Option<String>,
-    /// What else is known: `device_id`, `node`, `stage`, `field` and so on.
+    /// The remaining `ErrorInfo` metadata, such as `device_id`, `node`, `stage` and `field`.
     #[serde(flatten)]
     facts: BTreeMap<String, String>,
-    /// Seconds.
+    /// The suggested retry delay, in seconds.
     #[serde(skip_serializing_if = "Option::is_none")]
     retry_after: Option<f64>,
     #[serde(skip_serializing_if = "Vec::is_empty")]
     details: Vec<Detail>,
 }
 
-/// A message of `google.rpc`, as Connect has it.
+/// A `google.rpc` error detail in the Connect protocol's encoding.
 #[derive(Debug, Serialize)]
 struct Detail {
     #[serde(rename = "type")]
@@ -47,7 +48,8 @@ struct Detail {
 }
 
 impl From<Refusal> for Failure {
-    /// Has the same `google.rpc` details and the same limit on the message as the gRPC status.
+    /// Converts through [`Status`], so that HTTP and gRPC errors have the same details and the same
+    /// message size limit.
     fn from(refusal: Refusal) -> Self {
         Self::from(&Status::from(refusal))
     }
@@ -78,12 +80,12 @@ impl From<&Status> for Failure {
 }
 
 impl Failure {
-    /// False if the request surely did not run, or is no call.
+    /// Returns `false` if the request was definitely not executed, or was not a call.
     pub(crate) fn may_have_run(&self) -> bool {
         self.outcome.as_deref().is_some_and(|outcome| outcome != Outcome::NotExecuted.as_str())
     }
 
-    /// The object as a response with this status.
+    /// Builds an HTTP response with the given `status` and this error as its body.
     pub(crate) fn response(&self, status: StatusCode) -> Response<Bytes> {
         let mut response = Response::new(Bytes::from(serde_json::to_vec(self).unwrap_or_default()));
         *response.status_mut() = status;
@@ -92,7 +94,8 @@ impl Failure {
         if let Some(outcome) = &self.outcome {
             headers.insert(OUTCOME, header_text::value(outcome));
         }
-        // Whole seconds. Clients that wait for a time of their own may come back too soon.
+        // `Retry-After` is in whole seconds. Always send it with 429 and 503, because a client's
+        // default backoff may be too short.
         let is_temporary = matches!(status, StatusCode::TOO_MANY_REQUESTS | StatusCode::SERVICE_UNAVAILABLE);
         if is_temporary || self.retry_after.is_some() {
             let seconds = self.retry_after.unwrap_or_default().ceil().max(1.0) as u64;
@@ -101,7 +104,7 @@ impl Failure {
         response
     }
 
-    /// The same, with the status of a failed call.
+    /// Builds the HTTP response for a failed call, deriving the status from its reason and outcome.
     pub(crate) fn of_call(&self) -> Response<Bytes> {
         let reason = Reason::ALL.into_iter().find(|reason| reason.as_str() == self.reason);
         let outcome = Outcome::ALL.into_iter().find(|known| Some(known.as_str()) == self.outcome.as_deref());
@@ -109,10 +112,11 @@ impl Failure {
     }
 }
 
-/// The HTTP status of a failed call.
+/// Returns the HTTP status of a failed call.
 ///
-/// 429 and 503 stand only with [`Outcome::NotExecuted`], because stock clients, meshes and load balancers retry them by themselves. What went
-/// wrong at a device is no fault of the server: a load balancer would take a node out of service that answers 5xx.
+/// 429 and 503 are used only with [`Outcome::NotExecuted`], because HTTP clients, service meshes
+/// and load balancers retry them automatically. Device failures return 424 rather than 5xx, so that
+/// load balancers do not mark the node unhealthy.
 fn status_of_call(reason: Reason, outcome: Outcome) -> StatusCode {
     if reason == Reason::Internal {
         return StatusCode::INTERNAL_SERVER_ERROR;
@@ -149,7 +153,7 @@ fn status_of_call(reason: Reason, outcome: Outcome) -> StatusCode {
     }
 }
 
-/// A code as Connect spells it: <https://connectrpc.com/docs/protocol/#error-codes>.
+/// Returns the Connect name of a gRPC code: <https://connectrpc.com/docs/protocol/#error-codes>.
 fn code_name(code: Code) -> &'static str {
     match code {
         Code::Ok => "ok",

@@ -1,5 +1,5 @@
-//! The error vocabulary of the API. Typed errors become a [`Refusal`] by the table in [`status`],
-//! and a refusal becomes a gRPC status or a JSON object.
+//! API errors. The [`status`] module maps typed errors to a [`Refusal`], which is then sent as
+//! either a gRPC status or a JSON object.
 
 pub(super) mod json;
 pub(super) mod refusal;

@@ -1,5 +1,6 @@
-//! A refusal on its way to a gRPC status: the only maker of statuses with details. Each carries
-//! exactly one `google.rpc.ErrorInfo`.
+//! [`Refusal`], the transport-independent API error.
+//!
+//! All gRPC statuses with details are built here. Each carries exactly one `google.rpc.ErrorInfo`.
 
 use std::{collections::HashMap, time::Duration};
 
@@ -12,19 +13,19 @@ use crate::{calls::InvalidField, limits::TRAILERS_BYTES};
 /// The domain of every `ErrorInfo`.
 pub const DOMAIN: &str = "rollcall";
 
-/// The trailer by which stock gRPC clients learn when to retry (gRFC A6).
+/// The trailer that tells standard gRPC clients when to retry (gRFC A6).
 const PUSHBACK: &str = "grpc-retry-pushback-ms";
 
-/// A kind of error, as the table in [`status`](super::status) has it.
+/// A gRPC code paired with a reason. The kinds are defined in [`status`](super::status).
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub struct ErrorKind {
-    /// The gRPC code.
+    /// The gRPC status code.
     pub code: Code,
-    /// The reason of its `ErrorInfo`, for programs.
+    /// The machine-readable `ErrorInfo.reason`.
     pub reason: &'static str,
 }
 
-/// Why a request was refused.
+/// An API error: its kind, a message and structured details.
 #[derive(Debug, Clone)]
 pub struct Refusal(Box<Parts>);
 
@@ -38,7 +39,7 @@ struct Parts {
 }
 
 impl Refusal {
-    /// A refusal of this kind, with a message for people.
+    /// Creates an error with a human-readable `message`.
     pub fn new(kind: ErrorKind, message: impl Into<String>) -> Self {
         Self(Box::new(Parts {
             kind,
@@ -49,19 +50,19 @@ impl Refusal {
         }))
     }
 
-    /// The same, with one more fact for programs.
+    /// Adds an entry to the `ErrorInfo` metadata.
     pub fn with(mut self, key: &str, value: impl Into<String>) -> Self {
         self.0.metadata.insert(key.to_owned(), value.into());
         self
     }
 
-    /// The same, with advice on when to ask again.
+    /// Sets how long the client should wait before it retries.
     pub fn retry_after(mut self, pause: impl Into<Option<Duration>>) -> Self {
         self.0.retry_after = pause.into();
         self
     }
 
-    /// The same, as the fault of a field.
+    /// Attributes the error to a request field, which is reported as a `BadRequest` violation.
     pub(crate) fn of_field(mut self, invalid: InvalidField) -> Self {
         self.0.invalid = Some(invalid);
         self
@@ -87,8 +88,8 @@ impl Refusal {
 }
 
 impl From<Refusal> for Status {
-    /// A message that is too long for the trailers loses its beginning: a device says at the end
-    /// why it failed.
+    /// Truncates the start of a message that does not fit in the trailers, because device errors
+    /// usually end with their cause.
     fn from(refusal: Refusal) -> Self {
         let message = refusal.0.message.as_str();
         if message.len() <= TRAILERS_BYTES {
@@ -97,7 +98,7 @@ impl From<Refusal> for Status {
                 return whole;
             }
         }
-        // A message may quote megabytes of a request, and only its end can fit.
+        // Search only the last `TRAILERS_BYTES`: the message may quote megabytes of a request.
         let first = message.len().saturating_sub(TRAILERS_BYTES).max(1);
         let starts: Vec<usize> = (first..message.len()).filter(|at| message.is_char_boundary(*at)).collect();
         let end = |start: usize| refusal.encode(&format!("…{}", &message[start..]));
@@ -106,10 +107,10 @@ impl From<Refusal> for Status {
     }
 }
 
-/// How many bytes a status takes in the trailers, as HTTP/2 counts them: RFC 9113, section 6.5.2.
+/// Returns the size of `status` in HTTP/2 trailers, as defined by RFC 9113, section 6.5.2.
 fn trailers_bytes(status: &Status) -> usize {
     let mut trailers = HeaderMap::new();
-    // The server leaves out a status that cannot be a header, too.
+    // The server also omits a status that cannot be encoded as a header.
     let _ = status.add_header(&mut trailers);
     trailers.iter().map(|(name, value)| name.as_str().len() + value.len() + 32).sum()
 }

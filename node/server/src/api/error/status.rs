@@ -1,4 +1,4 @@
-//! The one table from typed errors to gRPC statuses.
+//! Maps typed errors to gRPC codes and reasons. All such mappings live in this module.
 
 use rollcall_registry::{
     AdminError, ChangeError, MembershipError, ReadError, Refusal as MembershipRefusal, WatchError,
@@ -21,7 +21,7 @@ use crate::{
     messages,
 };
 
-/// Kinds of errors of requests that are no calls; a caller of `Invoke` never sees them.
+/// Error kinds of requests other than calls. `Invoke` never returns them.
 pub mod kind {
     use tonic::Code;
 
@@ -31,130 +31,130 @@ pub mod kind {
         ErrorKind { code, reason }
     }
 
-    /// A watch cannot resume: list again.
+    /// A watch cannot resume from its cursor. The client must list again.
     pub const CURSOR_TOO_OLD: ErrorKind = kind(Code::OutOfRange, "CURSOR_TOO_OLD");
-    /// This node has not applied the index that was asked for.
+    /// This node has not yet applied the requested log index.
     pub const REPLICA_BEHIND: ErrorKind = kind(Code::Unavailable, "REPLICA_BEHIND");
-    /// The same after a change was made.
+    /// The change was committed, but this node has not yet applied it.
     pub const CHANGE_NOT_APPLIED: ErrorKind = kind(Code::Aborted, "REPLICA_BEHIND");
-    /// Another node has to be asked; the metadata `node` and `api_addr` name it.
+    /// The request must be sent to the node given in the `node` and `api_addr` metadata.
     pub const OTHER_NODE: ErrorKind = kind(Code::FailedPrecondition, "OTHER_NODE");
-    /// Another node would have to be asked, and there is none of its name.
+    /// The request is addressed to another node, which does not exist.
     pub const NO_SUCH_OTHER_NODE: ErrorKind = kind(Code::NotFound, "OTHER_NODE");
-    /// The session is at another epoch; the metadata `epoch` has it.
+    /// The session's epoch differs from the requested one. The `epoch` metadata has the current
+    /// value.
     pub const EPOCH_MISMATCH: ErrorKind = kind(Code::FailedPrecondition, "EPOCH_MISMATCH");
-    /// No node has the name.
+    /// No node has the given name.
     pub const UNKNOWN_NODE: ErrorKind = kind(Code::NotFound, "UNKNOWN_NODE");
-    /// The node is the last voter.
+    /// The change would remove the last voter.
     pub const LAST_VOTER: ErrorKind = kind(Code::FailedPrecondition, "LAST_VOTER");
-    /// The voters that would be left and are reachable are no quorum.
+    /// The remaining reachable voters would not form a quorum.
     pub const QUORUM_AT_RISK: ErrorKind = kind(Code::FailedPrecondition, "QUORUM_AT_RISK");
-    /// Another change of the membership runs.
+    /// Another membership change is in progress.
     pub const CHANGE_IN_PROGRESS: ErrorKind = kind(Code::Aborted, "CHANGE_IN_PROGRESS");
-    /// There are as many voters as wanted.
+    /// The cluster already has the configured number of voters.
     pub const VOTERS_COMPLETE: ErrorKind = kind(Code::FailedPrecondition, "VOTERS_COMPLETE");
-    /// The learner lags behind.
+    /// The learner has not caught up with the leader's log.
     pub const NOT_CAUGHT_UP: ErrorKind = kind(Code::FailedPrecondition, "NOT_CAUGHT_UP");
-    /// The node does not vote.
+    /// The node is not a voter.
     pub const NOT_A_VOTER: ErrorKind = kind(Code::FailedPrecondition, "NOT_A_VOTER");
-    /// The leader does not hear from the node.
+    /// The leader cannot reach the node.
     pub const NOT_REACHABLE: ErrorKind = kind(Code::FailedPrecondition, "NOT_REACHABLE");
-    /// No other voter can lead.
+    /// No other voter can take over leadership.
     pub const NO_OTHER_VOTER: ErrorKind = kind(Code::FailedPrecondition, "NO_OTHER_VOTER");
-    /// The change may have been made; asking again completes it.
+    /// The change may or may not have been applied. Retrying completes it.
     pub const OUTCOME_UNKNOWN: ErrorKind = kind(Code::Aborted, "OUTCOME_UNKNOWN");
-    /// The registry does not know the device.
+    /// The device is not in the registry.
     pub const UNKNOWN_DEVICE: ErrorKind = kind(Code::NotFound, "NO_DEVICE");
-    /// The device has a record already; the metadata `etag` names its version.
+    /// The device already has a record. The `etag` metadata has its version.
     pub const DEVICE_EXISTS: ErrorKind = kind(Code::AlreadyExists, "DEVICE_EXISTS");
-    /// The record has another etag than the request names; the metadata `etag` has it.
+    /// The record's etag differs from the requested one. The `etag` metadata has the current value.
     ///
-    /// ABORTED, as AIP-154 has it: the caller is to read again and decide again, which no retry of
-    /// the same request does.
+    /// The code is `ABORTED`, following AIP-154: the client must repeat its read-modify-write
+    /// cycle, since retrying the same request cannot succeed.
     pub const ETAG_MISMATCH: ErrorKind = kind(Code::Aborted, "ETAG_MISMATCH");
     /// The device moved to another group between authorization and the change.
     pub const GROUPS_CHANGED: ErrorKind = kind(Code::Aborted, "GROUPS_CHANGED");
-    /// As many groups have a policy as may have one.
+    /// The limit on the number of group policies has been reached.
     pub const TOO_MANY_GROUP_POLICIES: ErrorKind = kind(Code::ResourceExhausted, "TOO_MANY_GROUP_POLICIES");
-    /// The cluster is at a lower feature level than the change needs; the metadata `needed` and
-    /// `feature_level` have both.
+    /// The change requires a higher feature level than the cluster's. The `needed` and
+    /// `feature_level` metadata have the two levels.
     pub const FEATURE_LEVEL_TOO_LOW: ErrorKind = kind(Code::FailedPrecondition, "FEATURE_LEVEL_TOO_LOW");
-    /// The node that was asked lets anybody do anything: permissions that were stored there would
-    /// mean nothing.
+    /// The node runs without access control, so stored access rules would have no effect on it.
     pub const ACCESS_IS_OPEN: ErrorKind = kind(Code::FailedPrecondition, "ACCESS_IS_OPEN");
-    /// As many devices have keys of their own, or one-time tokens wait for theirs, as may.
+    /// The limit on device keys or on unused enrolment tokens has been reached.
     pub const TOO_MANY_ENROLMENTS: ErrorKind = kind(Code::ResourceExhausted, "TOO_MANY_ENROLMENTS");
-    /// The device has no key of its own, or nobody waits for the one-time token.
+    /// The device has no key, or the enrolment token is not pending.
     pub const NOT_ENROLLED: ErrorKind = kind(Code::NotFound, "NOT_ENROLLED");
-    /// There is no such device command, or no longer.
+    /// The device command does not exist or has been deleted.
     pub const UNKNOWN_COMMAND: ErrorKind = kind(Code::NotFound, "UNKNOWN_COMMAND");
-    /// As many device commands wait as may: for the device, or in the cluster.
+    /// The limit on pending device commands has been reached, for the device or for the cluster.
     pub const TOO_MANY_COMMANDS: ErrorKind = kind(Code::ResourceExhausted, "TOO_MANY_COMMANDS");
-    /// The data folder cannot be written to.
+    /// The data directory is not writable.
     pub const DATA_DIR: ErrorKind = kind(Code::FailedPrecondition, "DATA_DIR");
-    /// No service has the name whose health was asked for.
+    /// A health check named an unknown service.
     pub const UNKNOWN_SERVICE: ErrorKind = kind(Code::NotFound, "UNKNOWN_SERVICE");
-    /// A stream of calls ends with the node; calls without an answer may have been executed.
+    /// Node shutdown ended a call stream. Calls without a result may have been executed.
     pub const STREAM_CUT: ErrorKind = kind(Code::Unavailable, "SHUTTING_DOWN");
-    /// A device's credential has ended; it attaches again by another.
+    /// A device's credential is no longer valid. The device must attach again with a new one.
     pub const DEVICE_CREDENTIAL_ENDED: ErrorKind = kind(Code::Unavailable, "UNAUTHENTICATED");
 }
 
-/// The status of a failed call.
+/// Converts the failure of a call to a gRPC status.
 pub fn of_failure(failure: &Failure) -> Status {
     Refusal::from(failure).into()
 }
 
 impl Refusal {
-    /// For the reason of a call; a caller of `Invoke` may see it.
+    /// Creates an error from one of the reasons that `Invoke` can return.
     pub fn of_reason(reason: Reason, outcome: Outcome, message: impl Into<String>) -> Self {
         Self::new(ErrorKind { code: code(reason, outcome), reason: reason.as_str() }, message)
     }
 
-    /// The same of a request that surely was not executed, which its caller is told.
+    /// Creates an error whose `outcome` metadata reports that the request was not executed.
     pub fn not_executed(reason: Reason, message: impl Into<String>) -> Self {
         let outcome = Outcome::NotExecuted;
         Self::of_reason(reason, outcome, message).with("outcome", outcome.as_str())
     }
 
-    /// The request needs a method or a compression that this node does not implement.
+    /// Creates the error for a method or compression that this node does not implement.
     pub fn unimplemented(message: impl Into<String>) -> Self {
         let kind = ErrorKind { code: Code::Unimplemented, reason: Reason::InvalidArgument.as_str() };
         Self::new(kind, message).with("outcome", Outcome::NotExecuted.as_str())
     }
 
-    /// The registry does not know the device.
+    /// Creates the error for a device that is not in the registry.
     pub fn unknown_device(device_id: &str) -> Self {
         let message = format!("the registry does not know the device {device_id}");
         Self::new(kind::UNKNOWN_DEVICE, message).with("device_id", device_id)
     }
 
-    /// There is no such device command.
+    /// Creates the error for a device command that does not exist.
     pub fn unknown_command(command_id: &str) -> Self {
         let message = format!("there is no command {command_id}, or no longer");
         Self::new(kind::UNKNOWN_COMMAND, message).with("command_id", command_id)
     }
 
-    /// The node lets anybody do anything.
+    /// Creates the error for storing access rules through a node without access control.
     pub fn access_is_open() -> Self {
         let message = "this node has no file of `access`: anybody may do anything on it, whatever is stored";
         Self::new(kind::ACCESS_IS_OPEN, message)
     }
 
-    /// The device is not connected.
+    /// Creates the error for a device that has no session.
     pub fn not_connected(device_id: &str) -> Self {
         let message = format!("the device {device_id} is not connected");
         Self::of_reason(Reason::NotConnected, Outcome::NotExecuted, message).with("device_id", device_id)
     }
 
-    /// The device's session is at another epoch than the request names.
+    /// Creates the error for a request whose epoch differs from the session's current `epoch`.
     pub fn epoch_mismatch(device_id: &str, epoch: u64) -> Self {
         Self::new(kind::EPOCH_MISMATCH, format!("the session of {device_id} is at epoch {epoch}"))
             .with("device_id", device_id)
             .with("epoch", epoch.to_string())
     }
 
-    /// A change by an administrator was not made, or perhaps not.
+    /// Converts the error of an administrative change, which may still have been applied.
     pub fn of_administration(device_id: &str, error: &AdminError) -> Self {
         let message = error.to_string();
         match error {
@@ -189,11 +189,12 @@ impl Refusal {
         self.with("device_id", device_id).with("etag", messages::etag(etag))
     }
 
-    /// tonic refused a message before any service saw it; its status has no `ErrorInfo`.
+    /// Converts a status without `ErrorInfo`, which tonic returns when it rejects a message before
+    /// it reaches a service.
     pub fn of_transport(status: &Status) -> Self {
         let reason = match status.code() {
             Code::OutOfRange => Reason::PayloadTooLarge,
-            // tonic's code for a message that it cannot decode.
+            // tonic reports decoding errors as `Internal`.
             Code::Internal => Reason::InvalidArgument,
             Code::Cancelled => Reason::Cancelled,
             Code::DeadlineExceeded => Reason::Deadline,
@@ -209,7 +210,7 @@ impl Refusal {
         Self::not_executed(reason, status.message())
     }
 
-    /// A change of a session did not happen.
+    /// Converts the error of a session change.
     pub fn of_change(device_id: &str, error: &ChangeError) -> Self {
         let refusal = |reason| Self::of_reason(reason, Outcome::NotExecuted, error.to_string());
         match error {
@@ -226,7 +227,7 @@ impl Refusal {
                 ChangeRefusal::EpochMismatch { current: epoch } | ChangeRefusal::OlderAttach { newer: epoch },
             ) => Self::epoch_mismatch(device_id, epoch.0),
             ChangeError::Refused(ChangeRefusal::Disabled) => refusal(Reason::DeviceDisabled),
-            // Only an attach is refused so.
+            // Only an attach can fail this way.
             ChangeError::Refused(ChangeRefusal::NotRegistered) => Self::unknown_device(device_id),
             ChangeError::TooLarge { .. } => refusal(Reason::InvalidArgument),
             ChangeError::Lapsed => refusal(Reason::HolderFenced),
@@ -288,7 +289,7 @@ impl From<AccessDenied> for Refusal {
             AccessDenied::TooFast(pause) => {
                 Self::not_executed(Reason::RateLimited, message).retry_after(pause)
             }
-            // What the response was about may well have been executed.
+            // The request may have been executed before the credential expired.
             AccessDenied::CredentialEnded => {
                 Self::of_reason(Reason::Unauthenticated, Outcome::Unknown, message)
             }
@@ -308,7 +309,7 @@ impl From<MembershipError> for Refusal {
     }
 }
 
-/// The leader's refusal of a change of the membership.
+/// Returns the error kind for a membership change that the leader rejected.
 fn of_membership(refusal: MembershipRefusal) -> ErrorKind {
     match refusal {
         MembershipRefusal::UnknownNode => kind::UNKNOWN_NODE,

@@ -1,5 +1,7 @@
-//! Checks that a caller may do what it asks of the registry. Each refusal is recorded, and reads
-//! the same whether the object that was named exists or not.
+//! Authorization of registry requests.
+//!
+//! Every denial is written to the audit log. The error is identical whether or not the named object
+//! exists, so that it reveals nothing about the registry.
 
 use compact_str::CompactString;
 use rollcall_registry::{
@@ -22,12 +24,12 @@ use crate::{
     calls::validate,
 };
 
-/// The groups that a device is in after a change.
+/// The groups that a device belongs to after a change.
 #[derive(Debug, Clone, Copy)]
 pub(super) enum Groups<'a> {
-    /// The same as before.
+    /// The groups are unchanged.
     Kept,
-    /// These. If there are none, the device chooses its groups itself.
+    /// The device is assigned these groups. If the list is empty, the device chooses its own.
     Assigned(&'a [String]),
 }
 
@@ -42,7 +44,7 @@ pub(super) enum Scope {
 }
 
 impl Scope {
-    /// Commits a change, which the registry refuses if the device has left this scope by then.
+    /// Commits `change`. The registry rejects it if the device has left this scope in the meantime.
     pub(super) async fn commit(
         self,
         cluster: &Registry,
@@ -66,8 +68,8 @@ impl Scope {
     }
 }
 
-/// Checks that the caller may do this with a group; an empty group means all groups of the
-/// namespace.
+/// Checks that the caller has the permission `verb` on `group`. An empty `group` stands for all
+/// groups of the namespace.
 #[allow(clippy::result_large_err)]
 pub(super) fn permit<T>(
     request: &Request<T>,
@@ -86,8 +88,11 @@ pub(super) fn permit<T>(
     Err(refuse(request.extensions(), &who, &format!("{verb:?} {namespace}/{}", group.unwrap_or("*"))))
 }
 
-/// Checks that the caller may change a device: it administers the namespace, or each group that the
-/// device is in, will be in, or may be in by a key of its own, which outlives its record.
+/// Checks that the caller may change a device.
+///
+/// The caller must administer either the whole namespace or every affected group: the device's
+/// current groups, its new groups, and the groups allowed by its device key, which outlives its
+/// record.
 pub(super) async fn authorize_device<T: Sync>(
     request: &Request<T>,
     cluster: &Registry,
@@ -100,7 +105,7 @@ pub(super) async fn authorize_device<T: Sync>(
     if who.may(Verb::Administer, &device.namespace, None) {
         return Ok(Scope::Namespace);
     }
-    // The device may have come into the caller's groups just now, or left them.
+    // The device may have just joined or left the caller's groups through another node.
     catch_up(cluster).await?;
     let view = cluster.view();
     let may_administer = |group: &CompactString| who.may(Verb::Administer, &device.namespace, Some(group));
@@ -113,10 +118,10 @@ pub(super) async fn authorize_device<T: Sync>(
     Ok(if is_enforceable { Scope::Groups(device, affected) } else { Scope::Namespace })
 }
 
-/// The groups that a change of a device concerns; `None` if it may concern any group.
+/// Returns the groups that a change of `device` affects, or `None` if it can affect any group.
 fn affected_groups(view: &RegistryView, device: &DeviceKey, after: Groups<'_>) -> Option<Vec<CompactString>> {
     let before = view.device(device).map(|known| known.profile.groups.to_vec());
-    // A device without groups may choose any.
+    // A device without groups can join any group.
     let mut affected = match (before, after) {
         (Some(before), _) if before.is_empty() => return None,
         (None, Groups::Kept) | (_, Groups::Assigned([])) => return None,
@@ -131,7 +136,7 @@ fn affected_groups(view: &RegistryView, device: &DeviceKey, after: Groups<'_>) -
     Some(affected)
 }
 
-/// Records a refusal.
+/// Writes a denial to the audit log and returns the status for it.
 pub(super) fn refuse(request: &Extensions, who: &Identity, what: &str) -> Status {
     let from = request.get::<Peer>().and_then(|peer| peer.address);
     audit::refused(&Refused { who: &who.name, from, what, why: "not permitted" });

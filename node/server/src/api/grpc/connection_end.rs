@@ -1,5 +1,4 @@
-//! Ends endless streams when their connection is about to end: by its age, or because the node
-//! drains.
+//! Ends long-lived streams when their connection reaches its maximum age or the node drains.
 
 use std::future::{Future, pending};
 
@@ -11,26 +10,27 @@ use tonic::Request;
 
 use crate::{api::error::Refusal, limits::RETIRED_AFTER};
 
-/// The two steps in which the API of a node ends. Cheap to clone.
+/// Signals for the two phases of API shutdown. Cheap to clone.
 #[derive(Debug, Clone, Default)]
 pub struct DrainSignals {
-    /// The node drains: connections are told to end, and endless streams end once their clients
-    /// know. Other requests go on.
+    /// Cancelled when the drain starts. Connections are sent `GOAWAY`, and long-lived streams end
+    /// shortly afterwards. Other requests continue.
     pub draining: CancellationToken,
-    /// The node has drained: all that is still open ends.
+    /// Cancelled when the drain is complete. All remaining requests end.
     pub drained: CancellationToken,
 }
 
 /// Why a connection is about to end.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(super) enum ConnectionEnd {
-    /// It has reached its age.
+    /// The connection has reached `max_connection_age`.
     Age,
-    /// The node drains.
+    /// The node is draining.
     Drain,
 }
 
-/// Resolves once the connection of a request is about to end, and its client has been told.
+/// Resolves once the connection of `request` is about to close and the client has had time to
+/// receive its `GOAWAY`.
 pub(super) fn connection_end<T>(
     request: &Request<T>,
     closing: &DrainSignals,
@@ -54,12 +54,12 @@ pub(super) fn connection_end<T>(
 }
 
 impl ConnectionEnd {
-    /// The status of such a stream: requests on it without an answer were not executed.
+    /// Returns the error that ends the stream. Requests that have no result by then were not
+    /// executed.
     pub(super) fn refusal(self) -> Refusal {
         Refusal::not_executed(Reason::ShuttingDown, self.message())
     }
 
-    /// The same for people.
     pub(super) fn message(self) -> &'static str {
         match self {
             Self::Age => {

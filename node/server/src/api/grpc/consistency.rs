@@ -11,10 +11,11 @@ use tokio::time::{Instant, sleep};
 
 use crate::{api::error::Refusal, calls::InvalidField, limits::READ_TIMEOUT};
 
-/// Waits until this replica is as fresh as required. Returns an index that it has applied by then.
+/// Waits until the local replica satisfies `consistency` and has applied `min_index`. Returns the
+/// applied index.
 ///
 /// # Errors
-/// No leader confirmed a linearizable read, or this node did not get there in time.
+/// Fails if no leader confirms a linearizable read, or if the replica does not catch up in time.
 pub(super) async fn fresh(cluster: &Registry, consistency: i32, min_index: u64) -> Result<LogIndex, Refusal> {
     let consistency = Consistency::try_from(consistency)
         .map_err(|_| InvalidField::new("consistency", "not a consistency that this node knows"))?;
@@ -29,12 +30,14 @@ pub(super) async fn fresh(cluster: &Registry, consistency: i32, min_index: u64) 
     Ok(cluster.view().applied_index())
 }
 
-/// Waits until this replica has all that any node has acknowledged. A change that is checked against the replica needs this first:
-/// its caller may have made the device, command or token a moment ago, through another node. It waits for an election as long as
-/// the change itself would.
+/// Waits until the local replica has applied every change that any node has acknowledged.
+///
+/// Call this before validating a change against the replica: the caller may have just created the
+/// device, command or token through another node. During an election, this waits as long as the
+/// change itself would.
 ///
 /// # Errors
-/// As [`fresh`], and the change is not made.
+/// Fails like [`fresh`], with the outcome `NOT_EXECUTED`.
 pub(super) async fn catch_up(cluster: &Registry) -> Result<(), Refusal> {
     let until = Instant::now() + CHANGE_TIMEOUT;
     let caught_up = loop {
@@ -49,7 +52,8 @@ pub(super) async fn catch_up(cluster: &Registry) -> Result<(), Refusal> {
     })
 }
 
-/// The cluster's id in messages; empty before the cluster is founded.
+/// Returns the cluster ID for responses, or an empty string if the cluster has not been founded
+/// yet.
 pub(super) fn cluster_id(cluster: &Registry) -> String {
     cluster.view().cluster_id().map(|id| id.to_string()).unwrap_or_default()
 }

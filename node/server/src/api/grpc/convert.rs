@@ -1,4 +1,4 @@
-//! Devices and sessions as messages.
+//! Converts devices and sessions to their protobuf messages.
 
 use std::time::Duration;
 
@@ -17,7 +17,7 @@ use rollcall_registry::{
 
 pub(super) use crate::messages::etag;
 
-/// A device with its record and session.
+/// Converts a device, including its record and session.
 pub(super) fn device(known: &DeviceView, view: &RegistryView) -> api::Device {
     let bare = bare(&known.key, &known.profile, known.enabled);
     let session = known.session.as_ref().map(|held| session(held, &known.profile, view));
@@ -28,7 +28,7 @@ pub(super) fn device(known: &DeviceView, view: &RegistryView) -> api::Device {
     }
 }
 
-/// The same with the facts of its record.
+/// Fills in the fields of `device` that come from its record.
 pub(super) fn on_record(device: api::Device, owner: &RecordOwner, policy: RegistrationPolicy) -> api::Device {
     let (assigned, away_since) = match owner {
         RecordOwner::Device { away_since } => (None, *away_since),
@@ -56,14 +56,14 @@ fn expire_time(away_since: UnixMillis, policy: RegistrationPolicy) -> Option<pro
     timestamp(Duration::from_millis(away_since.0).checked_add(policy.record_ttl).filter(|_| expires)?)
 }
 
-/// A time since 1970; `None` for zero, which stands for a time that is not known.
+/// Converts a duration since the Unix epoch to a timestamp. Zero means unknown and yields `None`.
 pub(super) fn timestamp(since_1970: Duration) -> Option<prost_types::Timestamp> {
     let nanos = i32::try_from(since_1970.subsec_nanos()).ok()?;
     let seconds = i64::try_from(since_1970.as_secs()).ok().filter(|_| !since_1970.is_zero())?;
     Some(prost_types::Timestamp { seconds, nanos })
 }
 
-/// A device without its session.
+/// Converts a device without its record or session.
 pub(super) fn bare(
     key: &rollcall_registry::model::ids::DeviceKey,
     profile: &Profile,
@@ -84,7 +84,6 @@ fn session(held: &SessionView, profile: &Profile, view: &RegistryView) -> api::S
     session_of(&held.reference(), profile, view)
 }
 
-/// A session.
 pub(super) fn session_of(held: &SessionRef, profile: &Profile, view: &RegistryView) -> api::Session {
     api::Session {
         node: node_name(held.node, view),
@@ -97,7 +96,7 @@ pub(super) fn session_of(held: &SessionRef, profile: &Profile, view: &RegistryVi
     }
 }
 
-/// A node's name; its id in words while its name is not known here.
+/// Returns a node's name, or `node <id>` if the local replica does not contain the node yet.
 pub(super) fn node_name(id: NodeId, view: &RegistryView) -> String {
     view.node(id).map_or_else(|| format!("node {id}"), |node| node.name.to_string())
 }

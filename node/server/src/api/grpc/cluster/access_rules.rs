@@ -1,5 +1,5 @@
-//! The stored access rules, as the API reads and sets them. They are checked here, before they are
-//! proposed.
+//! `GetAccessRules` and `SetAccessRules`. Rules are validated here before they are proposed to
+//! Raft.
 
 use std::sync::Arc;
 
@@ -37,7 +37,8 @@ pub(super) fn get(cluster: &Registry) -> GetAccessRulesResponse {
     }
 }
 
-/// Stores a text. `credential` is the caller's; `None`: this node has no access rules.
+/// Validates and stores access rules. `credential` is the caller's credential, or `None` if this
+/// node runs without access control.
 pub(super) async fn set(
     cluster: &Registry,
     credential: Option<SessionCredential>,
@@ -61,8 +62,7 @@ pub(super) async fn set(
     Ok(SetAccessRulesResponse { etag, index, cluster_id: cluster_id(cluster) })
 }
 
-/// Checks that the text is valid, and that the caller may still change the rules after it is
-/// stored.
+/// Checks that `text` is valid and would not lock the caller out of changing the rules again.
 async fn check(credential: Option<SessionCredential>, text: &str) -> Result<(), Refusal> {
     if text.len() > ACCESS_RULES_BYTES {
         return Err(InvalidField::new("text", format!("is longer than {ACCESS_RULES_BYTES} bytes")).into());
@@ -72,7 +72,7 @@ async fn check(credential: Option<SessionCredential>, text: &str) -> Result<(), 
         return Ok(());
     }
     let text: Arc<str> = text.into();
-    // This reads the files that the text names.
+    // Validation reads the files that the rules refer to, so it can block.
     let checked = spawn_blocking(move || credential.would_administer(&text)).await;
     match checked {
         Ok(Ok(true)) => Ok(()),

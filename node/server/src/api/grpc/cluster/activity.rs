@@ -1,4 +1,4 @@
-//! `GetActivity`: what each node did in the last minutes.
+//! `GetActivity`: recent call and device statistics of each node.
 
 use rollcall_proto::{
     api::{GetActivityResponse, NodeActivity},
@@ -9,7 +9,8 @@ use rollcall_router::{Router, limits::ACTIVITY_INTERVAL};
 
 use crate::api::grpc::{consistency::cluster_id, peer::other_nodes::OtherNodes};
 
-/// The activity of all nodes, in the newest intervals; 0: in all that are known.
+/// Collects the last `intervals` intervals of activity from all nodes (0 means all that are
+/// retained).
 pub(crate) async fn gather(
     cluster: &Registry,
     router: &Router<Registry>,
@@ -36,7 +37,7 @@ pub(crate) async fn gather(
     }
 }
 
-/// The activity of this node.
+/// Returns this node's activity.
 pub(crate) fn describe(cluster: &Registry, router: &Router<Registry>, intervals: u32) -> NodeActivity {
     let wanted = if intervals == 0 { usize::MAX } else { intervals as usize };
     let known = router.activity(wanted);

@@ -1,5 +1,7 @@
-//! `DrainNode`: the node drains once the other voters can do without it, or at once, and reports
-//! its progress until it stops.
+//! `DrainNode`: drains this node and streams the progress until it stops.
+//!
+//! Unless the request sets `now`, the drain waits until the other voters can keep quorum without
+//! this node.
 
 use rollcall_proto::api::{DrainNodeResponse, DrainPhase};
 use rollcall_registry::Registry;
@@ -11,10 +13,10 @@ use tonic::Status;
 
 use crate::{health::DrainControl, limits::DRAIN_SHOWN};
 
-/// Progress of a drain.
+/// The stream of progress reports.
 pub(super) type Steps = ReceiverStream<Result<DrainNodeResponse, Status>>;
 
-/// A drain of this node.
+/// The state needed to drain this node and report its progress.
 pub(super) struct Drain {
     pub(super) cluster: Registry,
     pub(super) router: Router<Registry>,
@@ -23,18 +25,19 @@ pub(super) struct Drain {
     pub(super) drained: CancellationToken,
 }
 
-/// When a voter drains.
+/// When the drain of a voter starts.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(super) enum When {
     /// Once the other voters are ready and caught up.
     InTurn,
-    /// At once.
+    /// Immediately.
     Now,
 }
 
-/// Begins a drain. Dropping the steps while it waits for the other voters cancels it.
+/// Starts a drain. Dropping the returned stream cancels a drain that is still waiting for the other
+/// voters.
 pub(super) fn begin(drain: Drain, when: When) -> Steps {
-    // A slow reader misses steps, not the end.
+    // A slow client misses intermediate reports, but always receives the final one.
     let (steps, receiver) = mpsc::channel(1);
     tokio::spawn(drain.run(when, steps));
     ReceiverStream::new(receiver)

@@ -1,4 +1,4 @@
-//! `ExamineNode`: a node measures its disk, files, names and clock, and checks its settings.
+//! `ExamineNode`: checks this node's disk, open files, DNS resolution, clock and configuration.
 
 use std::collections::BTreeSet;
 
@@ -14,10 +14,10 @@ use crate::{
     health::{NextStart, Readiness, examine, without_effect},
 };
 
-/// Measures and answers.
+/// Runs the checks and returns their results.
 ///
 /// # Errors
-/// `DATA_DIR`: the data folder cannot be written to.
+/// Fails with `DATA_DIR` if the data directory is not writable.
 pub(super) async fn examine(
     cluster: &Registry,
     router: &Router<Registry>,
@@ -63,7 +63,7 @@ pub(super) async fn examine(
     })
 }
 
-/// The problems that this node would have if it started now.
+/// Returns the problems that this node would have if it restarted now.
 async fn next_start(running: Settings) -> NextStart {
     let look = move || {
         let settings = match config::reload() {
@@ -74,14 +74,14 @@ async fn next_start(running: Settings) -> NextStart {
             }
             None => running,
         };
-        // The warnings of a start would be misleading now.
+        // Suppress startup warnings, which would be misleading in the log of a running node.
         with_default(NoSubscriber::default(), || NextStart::look(&settings, wall_clock()))
     };
-    // It reads files. A check that panics finds nothing.
+    // The check reads files, so it can block. If it panics, no problems are reported.
     spawn_blocking(look).await.unwrap_or_default()
 }
 
-/// The names in the join list and in the addresses of other nodes.
+/// Returns the addresses to resolve: the join list and the addresses that nodes advertise.
 fn names(cluster: &Registry, settings: &Settings) -> BTreeSet<String> {
     let joined = settings.join.iter().map(ToString::to_string);
     let nodes = cluster.view().nodes();

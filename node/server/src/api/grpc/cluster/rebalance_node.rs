@@ -1,10 +1,10 @@
-//! `RebalanceNode`: asks this node's surplus of devices to move.
+//! `RebalanceNode`: asks the devices above this node's fair share to move to other nodes.
 
 use rollcall_proto::api::{RebalanceNodeRequest, RebalanceNodeResponse};
 use rollcall_registry::Registry;
 use rollcall_router::{DeviceMoves, Router};
 
-/// Asks devices to move, or only counts them.
+/// Asks surplus devices to move. A dry run only counts them.
 pub(super) fn rebalance(
     cluster: &Registry,
     router: &Router<Registry>,

@@ -1,4 +1,4 @@
-//! `SaveSnapshot`: a backup, from its manifest to its last byte.
+//! `SaveSnapshot`: streams a backup, starting with its manifest.
 
 use std::io::{self, Read};
 
@@ -17,13 +17,13 @@ use crate::{
     limits::{BACKUP_PART_BYTES, BACKUP_PARTS_AHEAD},
 };
 
-/// The parts of a backup.
+/// The response stream: the manifest, followed by chunks of the backup file.
 pub(super) type Parts = ReceiverStream<Result<SaveSnapshotResponse, Status>>;
 
-/// Makes a backup, and reads it as fast as it is taken.
+/// Creates a backup and streams it at the pace of the client.
 ///
 /// # Errors
-/// See [`SaveError`].
+/// Fails if the backup cannot be created; see [`SaveError`].
 pub(super) async fn open(cluster: &Registry, request: &SaveSnapshotRequest) -> Result<Parts, Refusal> {
     let freshness = if request.stale { Freshness::Stale } else { Freshness::Linearizable };
     let backup = cluster.save(freshness).await?;
@@ -36,7 +36,7 @@ fn send(backup: Backup, parts: &mpsc::Sender<Result<SaveSnapshotResponse, Status
     let manifest = Some(manifest(backup.manifest(), backup.file_bytes()));
     let mut next = Ok(SaveSnapshotResponse { manifest, data: Bytes::new() });
     let mut file = backup.into_reader();
-    // A client that no longer reads needs nothing more.
+    // Stop when the client disconnects.
     while parts.blocking_send(next).is_ok() {
         next = match read(&mut file) {
             Ok(data) if data.is_empty() => return,

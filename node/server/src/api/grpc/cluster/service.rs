@@ -1,4 +1,4 @@
-//! `rollcall.v1.ClusterService`: the cluster and its nodes.
+//! The request handlers of `rollcall.v1.ClusterService`.
 
 use std::sync::Arc;
 
@@ -40,27 +40,22 @@ use crate::{
     logging,
 };
 
-/// Serves the cluster.
+/// Implements `rollcall.v1.ClusterService`.
 #[derive(Clone)]
 pub struct ClusterApi {
-    /// The registry.
     pub cluster: Registry,
-    /// Calls and devices of this node.
     pub router: Router<Registry>,
-    /// This node's readiness.
     pub readiness: watch::Receiver<Readiness>,
-    /// Drains this node.
     pub drain_control: DrainControl,
     /// Cancelled once this node has drained.
     pub drained: CancellationToken,
-    /// This node's settings.
     pub settings: Arc<Settings>,
-    /// Answer for themselves.
+    /// Queries the other nodes for data that is not replicated.
     pub others: OtherNodes,
 }
 
 impl ClusterApi {
-    /// Makes a change. Returns the node's id, and the log index of the change.
+    /// Changes the membership, and returns the node's ID and the log index of the change.
     async fn change(&self, change: MembershipChange) -> Result<(u64, u64), Refusal> {
         let changed = self.cluster.change_membership(&change).await?;
         Ok((changed.node.0, changed.index.0))
@@ -293,7 +288,7 @@ impl ClusterService for ClusterApi {
     }
 }
 
-/// Names the node in the record of administrative acts.
+/// Records the node `name` as the target of the request in the audit log.
 fn about_node<T>(request: &Request<T>, name: &str) {
     audit::about(request.extensions(), || format!("node {name}"));
 }

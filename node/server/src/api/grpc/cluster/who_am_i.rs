@@ -1,4 +1,4 @@
-//! `WhoAmI`: the caller, and what it may do.
+//! `WhoAmI`: reports the caller's identity and permissions.
 
 use http::Extensions;
 use rollcall_proto::api::{Permission, WhoAmIResponse};
@@ -9,7 +9,7 @@ use crate::{
     api::grpc::consistency::cluster_id,
 };
 
-/// The answer to the sender of a request.
+/// Describes the identity that admission control stored in the request's `extensions`.
 pub(super) fn answer(cluster: &Registry, extensions: &Extensions) -> WhoAmIResponse {
     let caller = WhoAmI::of(extensions);
     WhoAmIResponse {

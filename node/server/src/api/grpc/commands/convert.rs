@@ -1,4 +1,4 @@
-//! Device commands as messages.
+//! Conversions between device commands and their protobuf messages.
 
 use std::time::Duration;
 
@@ -15,10 +15,10 @@ use crate::{
     calls::policy::CommandRules,
 };
 
-/// A command with its result, without its payload.
+/// Converts a command to its API message, which includes the result but not the payload.
 pub(super) fn command(known: &DeviceCommand, rules: &CommandRules) -> api::Command {
     let request = &known.request;
-    // An attempt that did not count has not reached the device.
+    // An attempt that was not counted never reached the device.
     let sent = known.last_attempt.as_ref().filter(|_| known.attempts > 0);
     api::Command {
         command_id: known.id.to_string(),
@@ -45,7 +45,7 @@ fn time(at: UnixMillis) -> Option<prost_types::Timestamp> {
 }
 
 fn result(known: &DeviceCommand) -> Option<KeptResult> {
-    // What this node cannot read, a newer version has written.
+    // A result that cannot be decoded was written by a newer version, and is omitted.
     match known.result.as_deref() {
         Some(DeviceCommandResult::Response(message)) => {
             api::InvokeResponse::decode(message.clone()).ok().map(KeptResult::Response)
@@ -62,7 +62,7 @@ fn result(known: &DeviceCommand) -> Option<KeptResult> {
     }
 }
 
-/// A state in messages.
+/// Converts a stored state to its API value.
 pub(super) fn state(state: DeviceCommandState) -> api::CommandState {
     match state {
         DeviceCommandState::Queued => api::CommandState::Queued,
@@ -75,7 +75,7 @@ pub(super) fn state(state: DeviceCommandState) -> api::CommandState {
     }
 }
 
-/// The states that a message means by this one; none if it says nothing.
+/// Returns the stored states that an API state covers (none for `Unspecified`).
 pub(super) fn states(state: api::CommandState) -> &'static [DeviceCommandState] {
     match state {
         api::CommandState::Unspecified => &[],

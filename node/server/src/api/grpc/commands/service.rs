@@ -1,4 +1,4 @@
-//! `rollcall.v1.CommandService`: device commands as messages.
+//! The request handlers of `rollcall.v1.CommandService`.
 
 use std::{net::IpAddr, pin::Pin, sync::Arc};
 
@@ -39,7 +39,7 @@ use crate::{
     limits::IN_FLIGHT_RETRY_AFTER,
 };
 
-/// Serves device commands.
+/// Implements `rollcall.v1.CommandService`.
 #[derive(Clone)]
 pub struct CommandApi {
     cluster: Registry,
@@ -49,7 +49,7 @@ pub struct CommandApi {
 }
 
 impl CommandApi {
-    /// Serves these commands, until the node is `closing`.
+    /// Creates the service. `closing` ends its watch streams when the node drains.
     pub fn new(
         cluster: Registry,
         router: Router<Registry>,
@@ -59,12 +59,13 @@ impl CommandApi {
         Self { cluster, router, commands, closing }
     }
 
-    /// Lists and watches are the first that a node under pressure refuses.
+    /// Fails if the node is overloaded. Lists and watches are the first requests to be shed.
     fn has_time(&self) -> Result<(), Status> {
         self.router.admit_listing().map_err(|failure| status::of_failure(&failure))
     }
 
-    /// A command that the caller may see or cancel. One that it may not is answered as one that is not there.
+    /// Looks up a command. A command for which `may` returns `false` is reported as not found, to
+    /// hide its existence.
     fn find(
         &self,
         command_id: &str,
@@ -75,16 +76,20 @@ impl CommandApi {
         known.ok_or_else(|| Refusal::unknown_command(command_id))
     }
 
-    /// Stores commands. A node that knows the one device that is meant does not catch up first: that would slow every command.
+    /// Stores the commands of a request.
+    ///
+    /// To keep latency low, a command for a single device that the local replica already contains
+    /// is stored without catching up with the leader first.
     async fn store(&self, asked: &CommandRequest) -> Result<StoredCommands, Refusal> {
-        // Some commands may be stored: without their key, a repeat would store them again.
+        // Some commands may have been stored. Return the key, so that a retry does not duplicate
+        // them.
         let with_key = |refusal: Refusal| refusal.with("key", asked.key.as_str());
         let refusal = |error| match error {
             StoreError::Change(_) => with_key(error.into()),
             _ => error.into(),
         };
         if asked.device_id.is_empty() {
-            // A wrong request waits for no leader.
+            // Reject an invalid request without waiting for the leader.
             asked.check(unix_now())?;
         } else {
             match self.commands.send(asked).await {
@@ -127,10 +132,10 @@ impl CommandApi {
     }
 }
 
-/// Selects commands in any state by these fields of a request.
+/// Builds a filter from request fields. It matches commands in any state.
 ///
 /// # Errors
-/// A field is too long.
+/// Fails if a field is too long.
 fn filter<'a>(
     namespace: &'a str,
     group: &'a str,
@@ -151,18 +156,18 @@ fn filter<'a>(
     })
 }
 
-/// A filter, unless it is empty.
+/// Returns `name`, or `None` if it is empty.
 pub(crate) fn given(name: &str) -> Option<&str> {
     Some(name).filter(|name| !name.is_empty())
 }
 
-/// True if the caller may see a command: as it may see the devices of its group.
+/// Returns whether `who` may read a command, which requires read access to its group.
 fn may_read(who: &Identity, command: &DeviceCommand) -> bool {
     let request = &command.request;
     who.may(Verb::Read, &request.namespace, Some(&request.group))
 }
 
-/// True if the caller may cancel a command: if it might have sent it.
+/// Returns whether `who` may cancel a command, which requires permission to send it.
 fn may_cancel(who: &Identity, command: &DeviceCommand) -> bool {
     let request = &command.request;
     who.may_invoke(&request.namespace, Some(&request.group), &request.action)
@@ -291,7 +296,8 @@ impl CommandService for CommandApi {
         &self,
         request: Request<CountCommandsRequest>,
     ) -> Result<Response<CountCommandsResponse>, Status> {
-        // The counts of a key stop a bad rollout, which may be the very cause of the pressure.
+        // Counting by key is never shed: it is how clients stop a bad rollout, which may be the
+        // cause of the overload.
         if request.get_ref().key.is_empty() {
             self.has_time()?;
         }

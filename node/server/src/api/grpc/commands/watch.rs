@@ -1,4 +1,4 @@
-//! `WatchCommands`: device commands as they are, then as they change.
+//! `WatchCommands`: streams the current device commands, followed by their changes.
 
 use std::future::Future;
 
@@ -20,11 +20,13 @@ use crate::{
 
 type Sender = mpsc::Sender<Result<WatchCommandsResponse, Status>>;
 
-/// Opens a watch: all commands, a message without one, then changes until the caller leaves, its connection is about to end, or the node has
-/// `drained`.
+/// Opens a watch.
+///
+/// The stream yields all matching commands, then an empty message as a marker, then changes. It
+/// ends when the client disconnects, `connection_end` resolves or the node has `drained`.
 ///
 /// # Errors
-/// A field is wrong.
+/// Fails if a request field is invalid.
 pub(super) fn open(
     view: RegistryView,
     commands: DeviceCommands,
@@ -39,7 +41,7 @@ pub(super) fn open(
     let (sender, stream) = mpsc::channel(WATCH_CHANNEL);
     tokio::spawn(async move {
         let why = tokio::select! {
-            // The caller has gone.
+            // The client disconnected.
             None = follow(&view, &commands, &request, &sender) => return,
             () = sender.closed() => return,
             () = drained.cancelled() => "the node stops",
@@ -51,7 +53,7 @@ pub(super) fn open(
     Ok(ReceiverStream::new(stream))
 }
 
-/// Ends when nobody listens any more.
+/// Sends the listing and then the changes. Returns only once the client has disconnected.
 async fn follow(
     view: &RegistryView,
     commands: &DeviceCommands,
@@ -65,7 +67,7 @@ async fn follow(
         key: given(&request.key),
         states: &[],
     };
-    // Before the listing, so that no change is missed.
+    // Subscribe before listing, so that no change is missed.
     let mut changes = commands.changes();
     send_all(view, commands, &filter, sender).await?;
     sender.send(Ok(WatchCommandsResponse { command: None })).await.ok()?;
@@ -78,14 +80,14 @@ async fn follow(
                     sender.send(Ok(WatchCommandsResponse { command })).await.ok()?;
                 }
             }
-            // Some changes were missed.
+            // Changes were missed, so send the full listing again.
             Ok(_) | Err(RecvError::Lagged(_)) => send_all(view, commands, &filter, sender).await?,
             Err(RecvError::Closed) => return None,
         }
     }
 }
 
-/// Sends all commands as they are now. `None`: nobody listens any more.
+/// Sends the current state of all matching commands. Returns `None` if the client has disconnected.
 async fn send_all(
     view: &RegistryView,
     commands: &DeviceCommands,

@@ -12,10 +12,10 @@ use crate::{
     limits::JSON_AT_ONCE_BYTES,
 };
 
-/// A message in JSON as protobuf. No text at all is an empty message.
+/// Converts a JSON message to protobuf. Empty input is treated as an empty message.
 ///
 /// # Errors
-/// The problem: no JSON, an unknown field, a value that its field cannot have.
+/// Fails if the input is not JSON, or has too many fields, an unknown field or an invalid value.
 pub(super) async fn to_proto(message: MessageDescriptor, json: Bytes) -> Result<Vec<u8>, String> {
     if json.is_empty() {
         return Ok(Vec::new());
@@ -34,15 +34,16 @@ pub(super) async fn to_proto(message: MessageDescriptor, json: Bytes) -> Result<
     .await
 }
 
-/// A message in protobuf as JSON.
+/// Converts a protobuf message to JSON.
 ///
 /// # Errors
-/// It is none.
+/// Fails if `proto` is not a valid encoding of `message`.
 pub(super) async fn to_json(message: MessageDescriptor, proto: Bytes) -> Result<Vec<u8>, String> {
     aside(proto.len(), move || descriptors::to_json(message, proto)).await
 }
 
-/// Runs long work where no other request waits for it.
+/// Runs `work` inline for small inputs, and otherwise on the blocking pool, so that it does not
+/// delay other requests.
 async fn aside<T: Send + 'static>(
     bytes: usize,
     work: impl FnOnce() -> Result<T, String> + Send + 'static,

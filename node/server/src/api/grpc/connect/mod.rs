@@ -1,7 +1,12 @@
-//! Every method of the API by plain HTTP, in JSON or protobuf, by the Connect protocol: <https://connectrpc.com/docs/protocol>.
+//! Serves every API method over plain HTTP, in JSON or protobuf, using the Connect protocol:
+//! <https://connectrpc.com/docs/protocol>.
 //!
-//! A request becomes one of gRPC, and its response is translated back. All that is done for gRPC is done for it: access rules, limits,
-//! time-outs, metrics. A stream of responses to a plain JSON request is one JSON object a line, for `curl -N`.
+//! Each request is translated to a gRPC request and passed to the gRPC services, and the response
+//! is translated back. Access rules, limits, timeouts and metrics therefore apply exactly as they
+//! do to gRPC.
+//!
+//! As an extension to the protocol, a server-streaming method accepts a plain `application/json`
+//! request and responds with one JSON object per line, which suits `curl -N`.
 
 mod codec;
 mod request;
@@ -42,20 +47,20 @@ const TIMEOUT: HeaderName = HeaderName::from_static("connect-timeout-ms");
 const STREAM_ENCODING: HeaderName = HeaderName::from_static("connect-content-encoding");
 const STREAM_ACCEPT_ENCODING: HeaderName = HeaderName::from_static("connect-accept-encoding");
 
-/// Serves the API by the Connect protocol.
+/// The state of the Connect handler.
 #[derive(Clone)]
 pub(crate) struct Connect {
     pub(crate) grpc: GrpcServices,
     pub(crate) max_payload_bytes: usize,
-    /// How long a message may take to arrive, beside the time for its bytes.
+    /// The base timeout for receiving a message. Large messages get additional time.
     pub(crate) request_timeout: Duration,
 }
 
-/// Why a request is none of this protocol.
+/// The HTTP status and message for a request that violates the Connect protocol.
 struct Refused(StatusCode, String);
 
 impl Connect {
-    /// Answers a request.
+    /// Handles a Connect request.
     pub(crate) async fn serve(State(connect): State<Self>, request: Request) -> Response {
         match connect.exchange(request).await {
             Ok(response) => response,
@@ -106,7 +111,8 @@ impl Connect {
             return Err(Refused(StatusCode::UNSUPPORTED_MEDIA_TYPE, problem));
         }
         to_grpc(&mut head.headers)?;
-        // It is translated as a whole: the services' own clock would see nothing of it for long.
+        // The services see a message only after it has been received and translated in full, so
+        // their read timeout would misfire. `RequestBody` enforces the timeout instead.
         head.extensions.insert(TimedAlready);
         if matches!(form, Form::Lines(_) | Form::JsonStream(_)) {
             head.extensions.insert(JsonMessages);
@@ -120,7 +126,8 @@ impl Connect {
         Ok(response::translate(response.unwrap_or_else(|never| match never {}), form, connection).await)
     }
 
-    /// How long a message may be. Only calls carry payloads, which base64 makes longer by a third.
+    /// Returns the size limit of a request message. Only calls carry large payloads, which base64
+    /// inflates by a third.
     fn most_bytes(&self, method: &MethodDescriptor, encoding: &Encoding) -> usize {
         if method.parent_service().name() != "InvokeService" {
             return JSON_REQUEST_BYTES;
@@ -133,7 +140,7 @@ impl Connect {
     }
 }
 
-/// The method of a path.
+/// Resolves a request path to an API method.
 fn method(path: &str) -> Result<MethodDescriptor, Refused> {
     let find = || {
         let (service, method) = path.strip_prefix('/')?.split_once('/')?;
@@ -146,7 +153,7 @@ fn method(path: &str) -> Result<MethodDescriptor, Refused> {
     })
 }
 
-/// How a request is written, and how its response will be.
+/// Selects the request encoding and the response format from the content type.
 fn forms(method: &MethodDescriptor, headers: &HeaderMap) -> Result<(Encoding, Form), Refused> {
     let kind = headers.get(header::CONTENT_TYPE).and_then(|kind| kind.to_str().ok()).unwrap_or_default();
     let (input, output) = (method.input(), method.output());
@@ -173,7 +180,7 @@ fn forms(method: &MethodDescriptor, headers: &HeaderMap) -> Result<(Encoding, Fo
     }
 }
 
-/// Makes the headers of a request those of gRPC.
+/// Rewrites Connect request headers to their gRPC equivalents.
 fn to_grpc(headers: &mut HeaderMap) -> Result<(), Refused> {
     for name in [header::CONTENT_ENCODING, STREAM_ENCODING, GRPC_ENCODING] {
         headers.remove(name);
@@ -191,7 +198,7 @@ fn to_grpc(headers: &mut HeaderMap) -> Result<(), Refused> {
     Ok(())
 }
 
-/// Milliseconds as gRPC writes them: with up to eight digits.
+/// Converts a `connect-timeout-ms` value to a `grpc-timeout` value, which has at most eight digits.
 fn grpc_timeout(milliseconds: &str) -> Option<HeaderValue> {
     let is_number =
         (1..=10).contains(&milliseconds.len()) && milliseconds.bytes().all(|byte| byte.is_ascii_digit());

@@ -1,6 +1,8 @@
-//! Bodies of requests as gRPC has them.
+//! Translates Connect request bodies to gRPC bodies.
 //!
-//! Nothing is read before the service asks for it. So access rules and limits have judged the headers first, and its time-outs hold.
+//! The translation is lazy: nothing is read until the service polls the body. Access rules and
+//! limits are therefore checked before any of the body is buffered, and the service's timeouts
+//! apply.
 
 use bytes::Bytes;
 use futures::stream;
@@ -18,12 +20,11 @@ use crate::{
     listener::request_body::{BodyError, RequestBody},
 };
 
-/// How the messages of a request are written.
+/// The encoding of a request's messages.
 #[derive(Debug, Clone)]
 pub(super) enum Encoding {
-    /// As JSON of this message.
+    /// JSON, for the given message type.
     Json(MessageDescriptor),
-    /// As protobuf.
     Proto,
 }
 
@@ -57,7 +58,7 @@ impl MessageReader {
     }
 }
 
-/// A body that is one message.
+/// Translates a body that consists of a single, unframed message.
 pub(super) fn of_message(mut body: RequestBody, reader: MessageReader) -> Body {
     let message = async move {
         let mut message = body.read(reader.max_bytes).await.map_err(refused)?;
@@ -65,14 +66,15 @@ pub(super) fn of_message(mut body: RequestBody, reader: MessageReader) -> Body {
             message = reader.decompress(&message, &mut body).await?;
         }
         let frame = reader.frame(message).await;
-        // Until now it counts as half sent: translating takes memory, and may have to wait.
+        // Keep the body charged to the connection until here: translation uses memory and may have
+        // to wait for the blocking pool.
         drop(body);
         frame
     };
     Body::new(StreamBody::new(stream::once(message)))
 }
 
-/// A body that is a stream of messages.
+/// Translates a body that is a stream of framed messages.
 pub(super) fn of_messages(body: RequestBody, reader: MessageReader) -> Body {
     let messages =
         stream::try_unfold((body, Frames::default(), reader), |(mut body, mut frames, reader)| async move {

@@ -1,4 +1,4 @@
-//! Responses of gRPC as clients of HTTP read them.
+//! Translates gRPC responses to Connect responses.
 
 use axum::{body::Body, response::Response};
 use bytes::Bytes;
@@ -20,18 +20,18 @@ use crate::{
     calls::memory::unread_response,
 };
 
-/// How the messages of a response are written.
+/// The format of a response body.
 #[derive(Debug, Clone)]
 pub(super) enum Form {
-    /// One message in protobuf.
+    /// A single protobuf message.
     Proto,
-    /// One message as a JSON object.
+    /// A single JSON object.
     Json(MessageDescriptor),
-    /// A JSON object a line.
+    /// Newline-delimited JSON.
     Lines(MessageDescriptor),
-    /// Connect's stream of JSON objects.
+    /// A Connect stream of JSON messages.
     JsonStream(MessageDescriptor),
-    /// Connect's stream of messages in protobuf.
+    /// A Connect stream of protobuf messages.
     ProtoStream,
 }
 
@@ -46,7 +46,7 @@ impl Form {
         }
     }
 
-    /// A message of a stream.
+    /// Encodes one message of a stream.
     async fn write(&self, message: Bytes) -> Result<Bytes, String> {
         match self {
             Self::Lines(known) => {
@@ -60,7 +60,8 @@ impl Form {
     }
 }
 
-/// The response in this form. What is made of it counts for its connection until the client has read it, as gRPC's responses do.
+/// Translates a gRPC response to `form`. As with gRPC, the output is charged to `connection` until
+/// the client has read it.
 pub(super) async fn translate(
     response: http::Response<GrpcBody>,
     form: Form,
@@ -95,13 +96,14 @@ pub(super) async fn translate(
     let mut response = Response::new(body);
     response.headers_mut().insert(header::CONTENT_TYPE, HeaderValue::from_static(kind));
     if is_stream {
-        // nginx would hold messages back until its buffer is full.
+        // Without this header, nginx delays messages until its buffer is full.
         response.headers_mut().insert("x-accel-buffering", HeaderValue::from_static("no"));
     }
     response
 }
 
-/// A failure with the status that Connect has for its code: <https://connectrpc.com/docs/protocol/#error-codes>.
+/// Builds an error response with the HTTP status that Connect assigns to the gRPC code:
+/// <https://connectrpc.com/docs/protocol/#error-codes>.
 fn failed(status: &Status) -> Response {
     let http = match status.code() {
         Code::Ok => 200,
@@ -118,7 +120,8 @@ fn failed(status: &Status) -> Response {
         Code::DeadlineExceeded => 504,
     };
     let failure = Failure::from(status);
-    // Stock clients, meshes and load balancers repeat these by themselves. Clients of Connect read the code in the body.
+    // HTTP clients, service meshes and load balancers retry 429 and 503 automatically, which could
+    // run a call twice. Connect clients read the code from the body.
     let http = if matches!(http, 429 | 503) && failure.may_have_run() { 424 } else { http };
     let http = StatusCode::from_u16(http).unwrap_or(StatusCode::INTERNAL_SERVER_ERROR);
     failure.response(http).map(Body::from)
@@ -144,30 +147,31 @@ async fn one_message(body: GrpcBody, form: Form, connection: &ConnectionBudget) 
     }
 }
 
-/// Counts a part of a response until the client has read it.
+/// Charges `part` to the connection's budget until the client has read it.
 fn hold(connection: &ConnectionBudget, part: Bytes) -> Result<Bytes, Status> {
     connection
         .hold_response(part)
         .map_err(|_over_limit| status::of_failure(&unread_response(Outcome::Unknown)))
 }
 
-/// A stream of responses.
+/// The state of a streaming response that is being translated.
 struct Messages {
     body: GrpcBody,
-    /// The service has written its messages in JSON; see [`JsonMessages`].
+    /// Whether the service already encoded its messages as JSON; see [`JsonMessages`].
     is_json: bool,
     frames: Frames,
     form: Form,
     connection: ConnectionBudget,
-    /// The status that ended it.
+    /// The final status, once the stream has ended.
     end: Option<Status>,
 }
 
 impl Messages {
-    /// The next message, or all that have arrived if they need no conversion; `None` at the end.
+    /// Returns the next message, or all buffered messages if they need no conversion. Returns
+    /// `None` at the end of the stream.
     async fn next(&mut self) -> Option<Bytes> {
         loop {
-            // They are our own.
+            // No size limit is needed, because this node produced the messages.
             if let Ok(Some((_, message))) = self.frames.next(usize::MAX) {
                 let written = if self.is_json {
                     Ok(self.join_json(message))
@@ -193,7 +197,7 @@ impl Messages {
         }
     }
 
-    /// Joins `first` and the other complete messages, which are in JSON, into one part of the body.
+    /// Joins `first` and all other complete JSON messages into one body chunk.
     fn join_json(&mut self, first: Bytes) -> Bytes {
         let mut part = Vec::with_capacity(HEAD_BYTES + first.len() + self.frames.len());
         let mut next = Some(first);
@@ -209,7 +213,7 @@ impl Messages {
         part.into()
     }
 
-    /// What follows the last message.
+    /// Returns the end-of-stream message, if the format needs one.
     fn end(self) -> Option<Bytes> {
         let status = self.end.unwrap_or_else(|| Status::unknown("the response broke off"));
         let failure = (status.code() != Code::Ok).then(|| json!({ "error": Failure::from(&status) }));

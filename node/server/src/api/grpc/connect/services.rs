@@ -1,4 +1,4 @@
-//! The gRPC services as one type, to which Connect requests are handed.
+//! Type erasure for the gRPC services that Connect requests are forwarded to.
 
 use std::convert::Infallible;
 
@@ -8,10 +8,10 @@ use http_body::Body as HttpBody;
 use tonic::body::Body;
 use tower::{BoxError, Service, ServiceExt, util::BoxCloneSyncService};
 
-/// All gRPC services of the port, behind all their layers.
+/// All gRPC services of a port, including their middleware.
 pub(crate) type GrpcServices = BoxCloneSyncService<Request<Body>, Response<Body>, Infallible>;
 
-/// The same services as one type, whatever their layers are.
+/// Boxes a stack of gRPC services as [`GrpcServices`].
 pub(crate) fn grpc_services<S, A>(grpc: S) -> GrpcServices
 where
     S: Service<Request<Body>, Response = Response<A>, Error = Infallible> + Clone + Send + Sync + 'static,

@@ -1,4 +1,4 @@
-//! Against a service that says what a test tells it to. `node/tests/node/http_callers.rs` asks a whole node.
+//! Tests against a stub gRPC service. `node/tests/node/http_callers.rs` tests a complete node.
 
 use std::{
     convert::Infallible,
@@ -22,10 +22,10 @@ use super::{codec::frame, *};
 const LIST: &str = "/rollcall.v1.RegistryService/ListDevices";
 const WATCH: &str = "/rollcall.v1.RegistryService/WatchDevices";
 
-/// What the service got: its headers, and its body unless it refuses.
+/// The headers that the stub received, and the body unless it rejected the request.
 type Seen = Arc<Mutex<Option<(HeaderMap, Bytes)>>>;
 
-/// A service that answers with these messages, and then with this status.
+/// Returns a stub service that responds with `messages`, followed by the status `end`.
 fn service(messages: Vec<Vec<u8>>, end: Status, seen: Seen) -> Router {
     let answer = move |request: http::Request<GrpcBody>| {
         let (messages, end, seen) = (messages.clone(), end.clone(), Arc::clone(&seen));

@@ -1,4 +1,4 @@
-//! `rollcall.device.v1.DeviceService`: devices by gRPC.
+//! `rollcall.device.v1.DeviceService`: the gRPC transport for devices.
 
 pub(super) mod service;
 mod stream;

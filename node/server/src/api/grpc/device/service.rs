@@ -1,4 +1,4 @@
-//! `rollcall.device.v1.DeviceService`: devices by gRPC.
+//! Routes the `Attach` and `Enrol` methods of `rollcall.device.v1.DeviceService`.
 
 use std::{
     convert::Infallible,
@@ -29,11 +29,11 @@ use crate::{
     limits::UNAUTHENTICATED_MESSAGE_BYTES,
 };
 
-/// The path of the method by which devices connect.
+/// The path of the method that devices call to connect.
 pub const ATTACH: &str = "/rollcall.device.v1.DeviceService/Attach";
 const ENROL: &str = "/rollcall.device.v1.DeviceService/Enrol";
 
-/// Serves devices.
+/// Implements `rollcall.device.v1.DeviceService`.
 #[derive(Clone)]
 pub struct DeviceApi {
     devices: DeviceBridge,
@@ -42,14 +42,13 @@ pub struct DeviceApi {
 }
 
 impl DeviceApi {
-    /// Hands connections to this bridge, and devices' keys to this cluster. Frames have at most so
-    /// many bytes.
+    /// Creates the service. Connections are passed to `devices`, enrolments are stored in
+    /// `cluster`, and frames are limited to `message_bytes`.
     pub fn new(devices: DeviceBridge, cluster: Registry, message_bytes: usize) -> Self {
         Self { devices, cluster, message_bytes }
     }
 
-    /// A device's connection. Its messages are read and written by this program itself, see
-    /// [`super::stream`].
+    /// Accepts a device connection. [`super::stream`] frames its messages, bypassing tonic's codec.
     fn attach(&self, request: Request<Body>) -> Response<Body> {
         if is_compressed(request.headers()) {
             return Status::unimplemented("frames are not compressed").into_http();
@@ -89,7 +88,7 @@ impl Service<Request<Body>> for DeviceApi {
             ENROL => {
                 let enrolment = Enrolment(self.cluster.clone());
                 Either::Right(Box::pin(async move {
-                    // A device that enrols has no credentials yet, and may send only a small message.
+                    // An enrolling device has no credentials yet, so limit it to a small message.
                     let server = Grpc::new(DeviceCodec::default());
                     let mut server = server.max_decoding_message_size(UNAUTHENTICATED_MESSAGE_BYTES);
                     Ok(server.unary(enrolment, request).await)
@@ -100,7 +99,7 @@ impl Service<Request<Body>> for DeviceApi {
     }
 }
 
-/// The method `Enrol`, as tonic calls it.
+/// Adapts the `Enrol` method to tonic's unary service interface.
 struct Enrolment(Registry);
 
 impl UnaryService<EnrolRequest> for Enrolment {

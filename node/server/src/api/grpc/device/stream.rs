@@ -1,5 +1,7 @@
-//! The two directions of a device's gRPC stream. Tonic would have a cost for each message; here many
-//! of them are taken out of one piece of a body, or put into one.
+//! Message framing for both directions of a device's gRPC stream.
+//!
+//! tonic's codec has a fixed cost per message. This module avoids it by decoding many messages from
+//! one body chunk, and by encoding many into one.
 
 use std::{
     convert::Infallible,
@@ -19,26 +21,27 @@ use tonic::{Code, Status, body::Body};
 
 use crate::devices::{DeviceFrames, DeviceReader, decode_frame};
 
-/// Frames that are ready go out together until they have so many bytes.
+/// Ready frames are batched into one body chunk until it reaches this size.
 const PIECE_BYTES: usize = 32 * 1024;
 
-// Each device has both, the first within its task, and most devices are idle.
+// Every device has one of each, and most devices are idle, so these sizes add to the memory cost of
+// an idle device.
 const _: () = assert!(future_bytes(DeviceReader::read::<FramesFromDevice, Status>) <= 656);
 const _: () = assert!(size_of::<FramesToDevice>() <= 128);
 
-/// The size of the future that a method with one argument returns.
+/// Returns the size of the future that `_method` returns.
 const fn future_bytes<T, S, F>(_method: fn(T, S) -> F) -> usize {
     size_of::<F>()
 }
 
-/// The frames of a request's body.
+/// Decodes a request body into a stream of device frames.
 pub(super) struct FramesFromDevice {
     body: Body,
     messages: MessageReader,
 }
 
 impl FramesFromDevice {
-    /// Of frames with at most so many bytes.
+    /// Creates a decoder that rejects frames larger than `message_bytes`.
     pub(super) fn new(body: Body, message_bytes: usize) -> Self {
         Self { body, messages: MessageReader::new(message_bytes) }
     }
@@ -61,7 +64,7 @@ impl Stream for FramesFromDevice {
                     // Trailers end the body.
                     Err(_) => return Poll::Ready(None),
                 },
-                // An agent that gives its stream up ends it in good order.
+                // An agent that cancels its stream has closed it cleanly.
                 Some(Err(status)) if status.code() == Code::Cancelled => return Poll::Ready(None),
                 Some(Err(status)) => return Poll::Ready(Some(Err(status))),
                 None if self.messages.is_empty() => return Poll::Ready(None),
@@ -71,18 +74,17 @@ impl Stream for FramesFromDevice {
     }
 }
 
-/// The body of a response: frames for the device, then the status.
+/// A response body that carries frames to the device, followed by the gRPC status.
 pub(super) struct FramesToDevice {
     frames: DeviceFrames,
     messages: MessageWriter,
-    /// The status was written.
+    /// Whether the trailers have been sent.
     has_ended: bool,
-    /// The call that is ready has waited for others.
+    /// Whether the task has already yielded to collect more calls for the current batch.
     has_yielded: bool,
 }
 
 impl FramesToDevice {
-    /// With these frames.
     pub(super) fn new(frames: DeviceFrames) -> Self {
         Self { frames, messages: MessageWriter::default(), has_ended: false, has_yielded: false }
     }
@@ -101,8 +103,10 @@ impl HttpBody for FramesToDevice {
             return Poll::Ready(None);
         }
         if messages.is_empty() {
-            // Tokio runs a task right after the one that woke it, so callers with a connection each would get a write each. A lone
-            // caller has nobody to wait for, and the calls of an `InvokeStream` come together anyway.
+            // Yield once to batch calls. Tokio runs a task right after the task that woke it, so
+            // callers on separate connections would otherwise cause one write each. Yielding does
+            // not help a single caller, and the calls of an `InvokeStream` already arrive in
+            // batches.
             if !std::mem::take(has_yielded) && frames.expects_more_calls() {
                 *has_yielded = true;
                 ready!(pin!(yield_now()).poll(cx));
@@ -119,7 +123,7 @@ impl HttpBody for FramesToDevice {
             if let Some(status) = status {
                 *has_ended = true;
                 let mut trailers = HeaderMap::new();
-                // Without a message that no header can have, the code is still there.
+                // If the message is not a valid header value, the code is still sent.
                 let _ = status.add_header(&mut trailers);
                 return Poll::Ready(Some(Ok(Frame::trailers(trailers))));
             }
@@ -141,7 +145,7 @@ mod tests {
         AttachRequest { slot: 0, frame: Some(attach_request::Frame::Pong(Pong { number: 7 })) }
     }
 
-    /// What comes of a body that has this frame but for its last bytes, and ends so.
+    /// Decodes a body that holds one frame without its last `cut` bytes and ends with `end`.
     async fn read(cut: usize, end: Option<Status>) -> Vec<Result<IncomingFrame, Code>> {
         let mut messages = MessageWriter::default();
         messages.push(|into| {

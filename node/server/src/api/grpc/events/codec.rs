@@ -1,5 +1,6 @@
-//! The codec of `SubscribeEvents`: an event was encoded once for all subscribers, and is written as it is into each
-//! [`SubscribeEventsResponse`](rollcall_proto::api::SubscribeEventsResponse), in protobuf or in JSON.
+//! The codec of `SubscribeEvents`. Each event is encoded once for all subscribers, and its bytes
+//! are copied into each [`SubscribeEventsResponse`](rollcall_proto::api::SubscribeEventsResponse),
+//! as protobuf or JSON.
 
 use bytes::BufMut;
 use prost::encoding::{WireType, encode_key, encode_varint};
@@ -19,12 +20,12 @@ mod field {
     pub(crate) const ENDING: u32 = 3;
 }
 
-/// In the extensions of a request: the client reads the messages of the response stream as JSON. In those of a response: the service has
-/// written them as JSON already, in gRPC's frames.
+/// A marker extension. On a request, it means that the client expects the response messages as
+/// JSON. On a response, it means that the gRPC frames already contain JSON.
 #[derive(Debug, Clone, Copy)]
 pub struct JsonMessages;
 
-/// A message of the stream.
+/// A message of the response stream.
 #[derive(Debug, Clone)]
 pub(crate) enum EventMessage {
     Delivery(Delivery),
@@ -32,7 +33,7 @@ pub(crate) enum EventMessage {
     Ending,
 }
 
-/// The codec, by the format of its responses. Requests are always in protobuf.
+/// Selects the response encoding. Requests are always protobuf.
 #[derive(Debug, Clone, Copy)]
 pub(crate) enum EventCodec {
     Proto,

@@ -1,4 +1,8 @@
-//! `rollcall.peer.v1.EventRelayService`: events of this node's devices for subscribers of other nodes.
+//! `rollcall.peer.v1.EventRelayService`: relays events of this node's devices to subscribers on
+//! other nodes.
+//!
+//! A subscribing node streams versioned lists of its interests. Each list replaces the previous one
+//! and is acknowledged with its version. Matching events flow back on the same stream.
 
 use std::{future::poll_fn, pin::Pin, sync::Arc};
 
@@ -19,16 +23,14 @@ use crate::{
     security::{SOURCE_ID, check_cluster},
 };
 
-/// Serves other nodes.
+/// Implements `rollcall.peer.v1.EventRelayService`.
 pub struct EventRelayApi {
-    /// The registry.
     pub cluster: Registry,
-    /// The events of this node.
     pub hub: EventHub,
 }
 
 impl EventRelayApi {
-    /// The node that asks.
+    /// Returns the ID of the calling node, after checking that it belongs to this cluster.
     #[allow(clippy::result_large_err)]
     fn sender(&self, metadata: &MetadataMap) -> Result<NodeId, Status> {
         check_cluster(&self.cluster, metadata)?;
@@ -37,11 +39,11 @@ impl EventRelayApi {
     }
 }
 
-/// The stream of a node, and the events that wait for it. Dropping it ends what the node wanted.
+/// The relay stream of one subscribing node. Dropping it removes the node's interests.
 struct Follower {
     node: NodeId,
     hub: EventHub,
-    /// `None` once the node has ended its side.
+    /// The incoming interest lists, or `None` once the node has closed its side of the stream.
     lists: Option<Streaming<RelayRequest>>,
     outbox: Arc<NodeOutbox>,
 }
@@ -72,7 +74,8 @@ impl EventRelayService for EventRelayApi {
 }
 
 impl Follower {
-    /// The next message; `None`: the node has ended its stream, and everything that waited for it has been sent.
+    /// Returns the next response, or `None` once the node has closed its side and its outbox is
+    /// empty.
     async fn next(&mut self) -> Result<Option<RelayResponse>, Status> {
         let mut relayed = poll_fn(|cx| self.outbox.poll_next(cx)).map(response);
         if let Some(lists) = &mut self.lists {
