@@ -71,7 +71,7 @@ async fn to_the_console() -> Response {
 
 fn file(name: &str, request: &HeaderMap) -> Response {
     let Some(page) = PAGES.get(name) else {
-        return (StatusCode::NOT_FOUND, HEADERS, "the console has no such file\n").into_response();
+        return (StatusCode::NOT_FOUND, HEADERS, "console file not found\n").into_response();
     };
     let is_known = request.get_all(header::IF_NONE_MATCH).iter().any(|etags| names(etags, &page.etag));
     let mut response = match is_known {

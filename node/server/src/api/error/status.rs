@@ -125,33 +125,38 @@ impl Refusal {
 
     /// Creates the error for a device that is not in the registry.
     pub fn unknown_device(device_id: &str) -> Self {
-        let message = format!("the registry does not know the device {device_id}");
+        let message = format!("device {device_id} not found in the registry");
         Self::new(kind::UNKNOWN_DEVICE, message).with("device_id", device_id)
     }
 
     /// Creates the error for a device command that does not exist.
     pub fn unknown_command(command_id: &str) -> Self {
-        let message = format!("there is no command {command_id}, or no longer");
+        let message =
+            format!("command {command_id} not found: it does not exist, or has finished and been deleted");
         Self::new(kind::UNKNOWN_COMMAND, message).with("command_id", command_id)
     }
 
     /// Creates the error for storing access rules through a node without access control.
     pub fn access_is_open() -> Self {
-        let message = "this node has no file of `access`: anybody may do anything on it, whatever is stored";
+        let message = "access control is disabled on this node, so stored access rules would have \
+            no effect: set `access` in its configuration";
         Self::new(kind::ACCESS_IS_OPEN, message)
     }
 
     /// Creates the error for a device that has no session.
     pub fn not_connected(device_id: &str) -> Self {
-        let message = format!("the device {device_id} is not connected");
+        let message = format!("device {device_id} is not connected");
         Self::of_reason(Reason::NotConnected, Outcome::NotExecuted, message).with("device_id", device_id)
     }
 
     /// Creates the error for a request whose epoch differs from the session's current `epoch`.
     pub fn epoch_mismatch(device_id: &str, epoch: u64) -> Self {
-        Self::new(kind::EPOCH_MISMATCH, format!("the session of {device_id} is at epoch {epoch}"))
-            .with("device_id", device_id)
-            .with("epoch", epoch.to_string())
+        Self::new(
+            kind::EPOCH_MISMATCH,
+            format!("epoch mismatch: the session of device {device_id} is at epoch {epoch}"),
+        )
+        .with("device_id", device_id)
+        .with("epoch", epoch.to_string())
     }
 
     /// Converts the error of an administrative change, which may still have been applied.

@@ -60,7 +60,7 @@ impl Scope {
             (Self::Namespace, DeviceChange::Revoke(revoke)) => revoke.into(),
             (Self::Namespace, DeviceChange::Disconnect { .. }) => {
                 return Err(AdminError::Refused(
-                    "an unconditional disconnect goes through the batcher".to_owned(),
+                    "an unconditional disconnect must be submitted through the batcher".to_owned(),
                 ));
             }
         };

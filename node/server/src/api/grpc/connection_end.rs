@@ -63,9 +63,9 @@ impl ConnectionEnd {
     pub(super) fn message(self) -> &'static str {
         match self {
             Self::Age => {
-                "this connection has reached its age (`max_connection_age`); open the stream again, on another"
+                "this connection has reached `max_connection_age`; reopen the stream on a new connection"
             }
-            Self::Drain => "this node is about to stop; open the stream again, on another node",
+            Self::Drain => "this node is shutting down; reopen the stream on another node",
         }
     }
 }

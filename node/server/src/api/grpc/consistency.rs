@@ -18,7 +18,7 @@ use crate::{api::error::Refusal, calls::InvalidField, limits::READ_TIMEOUT};
 /// Fails if no leader confirms a linearizable read, or if the replica does not catch up in time.
 pub(super) async fn fresh(cluster: &Registry, consistency: i32, min_index: u64) -> Result<LogIndex, Refusal> {
     let consistency = Consistency::try_from(consistency)
-        .map_err(|_| InvalidField::new("consistency", "not a consistency that this node knows"))?;
+        .map_err(|_| InvalidField::new("consistency", "is not a known consistency level"))?;
     let mut wanted = LogIndex(min_index);
     match consistency {
         Consistency::Unspecified | Consistency::Local => {}

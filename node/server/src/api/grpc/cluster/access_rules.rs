@@ -77,7 +77,7 @@ async fn check(credential: Option<SessionCredential>, text: &str) -> Result<(), 
     match checked {
         Ok(Ok(true)) => Ok(()),
         Ok(Ok(false)) => {
-            let problem = "would not let you administer the whole cluster, so that you could not change the rules again";
+            let problem = "would lock you out: the new rules must allow you to administer the whole cluster";
             Err(InvalidField::new("text", problem).into())
         }
         Ok(Err(error)) => Err(InvalidField::new("text", error.to_string()).into()),
@@ -91,7 +91,7 @@ fn refusal(error: &AdminError) -> Refusal {
     let other = |etag: Option<Etag>| {
         let refusal = Refusal::new(
             kind::ETAG_MISMATCH,
-            "the stored rules have changed since: read them, then try again",
+            "the stored access rules were changed by another request: read them again and retry",
         );
         refusal.with("etag", etag.map(convert::etag).unwrap_or_default())
     };

@@ -53,12 +53,12 @@ impl Drain {
             tokio::select! {
                 () = turn => {}
                 () = steps.closed() => {
-                    tracing::info!("an operator gave up waiting for the other voters; this node does not drain");
+                    tracing::info!("drain cancelled by the operator while waiting for the other voters");
                     return;
                 }
             }
         }
-        tracing::info!("an operator drains this node");
+        tracing::info!("draining this node at an operator's request");
         self.drain_control.stop_node();
         let mut shown = interval(DRAIN_SHOWN);
         loop {

@@ -25,7 +25,7 @@ pub(super) async fn examine(
     readiness: Readiness,
 ) -> Result<ExamineNodeResponse, Refusal> {
     let disk = examine::disk(settings.data_dir.clone()).await.map_err(|error| {
-        let message = format!("{} cannot be written to: {error}", settings.data_dir.display());
+        let message = format!("data directory {} is not writable: {error}", settings.data_dir.display());
         Refusal::new(kind::DATA_DIR, message)
     })?;
     let files = examine::open_files();

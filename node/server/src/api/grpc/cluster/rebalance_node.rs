@@ -19,7 +19,7 @@ pub(super) fn rebalance(
             share = balance.share,
             asked = asked.devices,
             over_s = asked.over.as_secs_f64(),
-            "an operator asked devices to move to other nodes"
+            "rebalancing devices to other nodes at an operator's request"
         );
     }
     RebalanceNodeResponse {

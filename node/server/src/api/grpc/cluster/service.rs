@@ -263,7 +263,11 @@ impl ClusterService for ClusterApi {
         if !request.filter.is_empty() {
             logging::set_filter(&request.filter)
                 .map_err(|error| InvalidField::new("filter", error.to_string()))?;
-            tracing::info!(former, filter = request.filter, "an operator changed the log filter");
+            tracing::info!(
+                former,
+                filter = request.filter,
+                "changed the log filter at an operator's request"
+            );
         }
         let filter = logging::filter();
         Ok(Response::new(SetLogFilterResponse { node: self.cluster.status().name, former, filter }))

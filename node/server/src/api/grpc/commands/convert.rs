@@ -54,7 +54,7 @@ fn result(known: &DeviceCommand) -> Option<KeptResult> {
             api::Failure::decode(message.clone()).ok().map(KeptResult::Failure)
         }
         None if known.state == DeviceCommandState::Unanswered => {
-            let message = "the node that had sent the command was lost";
+            let message = "the node that sent the command to the device was lost before it stored a result";
             let failure = Failure::new(Reason::HolderUnreachable, Outcome::Unknown, message);
             Some(KeptResult::Failure(status::to_proto(failure.on_device(known.device.clone()))))
         }

@@ -108,7 +108,7 @@ impl CommandApi {
         for state in &request.states {
             let named = CommandState::try_from(*state).map(convert::states).unwrap_or_default();
             if named.is_empty() {
-                return Err(InvalidField::new("states", "not a state that this node knows").into());
+                return Err(InvalidField::new("states", "contains an unknown command state").into());
             }
             states.extend_from_slice(named);
         }
@@ -118,7 +118,9 @@ impl CommandApi {
         let filters = ["commands", namespace, &request.group, &request.device_id, &request.key, &sorted];
         let page = Page::read(request.page_size, &request.page_token, &filters)?;
         let after = page.after.as_deref().map_or(Ok(0), str::parse);
-        let after = after.map_err(|_| InvalidField::new("page_token", "not a token of this list"))?;
+        let after = after.map_err(|_| {
+            InvalidField::new("page_token", "is not valid for this list: start again without a page token")
+        })?;
         let index = fresh(&self.cluster, 0, request.min_index).await?;
         let filter = DeviceCommandFilter { states: &states, ..filter };
         let rules = self.commands.rules();

@@ -44,7 +44,7 @@ pub(super) fn open(
             // The client disconnected.
             None = follow(&view, &commands, &request, &sender) => return,
             () = sender.closed() => return,
-            () = drained.cancelled() => "the node stops",
+            () = drained.cancelled() => "this node is shutting down; reopen the watch on another node",
             why = connection_end => why.message(),
         };
         let ended = Refusal::not_executed(Reason::ShuttingDown, why);

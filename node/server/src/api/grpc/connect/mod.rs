@@ -82,7 +82,7 @@ impl Connect {
     async fn exchange(&self, request: Request) -> Result<Response, Refused> {
         let method = method(request.uri().path())?;
         if request.method() != Method::POST {
-            let problem = format!("this takes POST, not {}", request.method());
+            let problem = format!("method {} is not allowed: use POST", request.method());
             return Err(Refused(StatusCode::METHOD_NOT_ALLOWED, problem));
         }
         let (mut head, body) = request.into_parts();
@@ -106,7 +106,7 @@ impl Connect {
             && !matches!(Coding::parse(head.headers.get(header::CONTENT_ENCODING)), Ok(Coding::Identity))
         {
             let problem = format!(
-                "a stream is compressed message by message: use `{STREAM_ENCODING}`, not `content-encoding`"
+                "streams are compressed per message: use `{STREAM_ENCODING}` instead of `content-encoding`"
             );
             return Err(Refused(StatusCode::UNSUPPORTED_MEDIA_TYPE, problem));
         }
@@ -147,8 +147,8 @@ fn method(path: &str) -> Result<MethodDescriptor, Refused> {
         API.get_service_by_name(service)?.methods().find(|known| known.name() == method)
     };
     find().ok_or_else(|| {
-        let problem = "there is nothing here: calls are POST /v1/groups/GROUP/actions/ACTION, everything else is POST /SERVICE/METHOD, \
-                       such as /rollcall.v1.RegistryService/ListDevices";
+        let problem = "unknown path: use POST /v1/groups/GROUP/actions/ACTION for calls, or POST \
+            /SERVICE/METHOD for other methods, such as /rollcall.v1.RegistryService/ListDevices";
         Refused(StatusCode::NOT_FOUND, problem.to_owned())
     })
 }
@@ -174,7 +174,7 @@ fn forms(method: &MethodDescriptor, headers: &HeaderMap) -> Result<(Encoding, Fo
                 }
                 (_, true) => "application/connect+json or application/connect+proto",
             };
-            let problem = format!("the `content-type` of this is {wanted}, not `{kind}`");
+            let problem = format!("unsupported `content-type` `{kind}`: this method requires {wanted}");
             Err(Refused(StatusCode::UNSUPPORTED_MEDIA_TYPE, problem))
         }
     }

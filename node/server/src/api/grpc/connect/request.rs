@@ -92,7 +92,7 @@ pub(super) fn of_messages(body: RequestBody, reader: MessageReader) -> Body {
                 match body.next(usize::MAX).await.map_err(refused)? {
                     Some(data) => frames.push(&data),
                     None if frames.len() == 0 => return Ok(None),
-                    None => return Err(invalid("the request ends within a message")),
+                    None => return Err(invalid("the request body ended in the middle of a message")),
                 }
             }
         });

@@ -135,7 +135,7 @@ async fn one_message(body: GrpcBody, form: Form, connection: &ConnectionBudget) 
     }
     let mut message = body.to_bytes();
     if message.len() < HEAD_BYTES {
-        return Err(Status::internal("the service has not answered"));
+        return Err(Status::internal("the service returned no response message"));
     }
     let message = message.split_off(HEAD_BYTES);
     match form {
@@ -215,7 +215,8 @@ impl Messages {
 
     /// Returns the end-of-stream message, if the format needs one.
     fn end(self) -> Option<Bytes> {
-        let status = self.end.unwrap_or_else(|| Status::unknown("the response broke off"));
+        let status =
+            self.end.unwrap_or_else(|| Status::unknown("the response stream ended without a status"));
         let failure = (status.code() != Code::Ok).then(|| json!({ "error": Failure::from(&status) }));
         match self.form {
             Form::Lines(_) => failure.map(|failure| format!("{failure}\n").into()),

@@ -51,7 +51,7 @@ impl DeviceApi {
     /// Accepts a device connection. [`super::stream`] frames its messages, bypassing tonic's codec.
     fn attach(&self, request: Request<Body>) -> Response<Body> {
         if is_compressed(request.headers()) {
-            return Status::unimplemented("frames are not compressed").into_http();
+            return Status::unimplemented("compression is not supported on device streams").into_http();
         }
         let credential = request.extensions().get::<SessionCredential>().cloned();
         let (reader, frames) = self.devices.connect(request.extensions().get::<Peer>(), credential);
@@ -94,7 +94,9 @@ impl Service<Request<Body>> for DeviceApi {
                     Ok(server.unary(enrolment, request).await)
                 }))
             }
-            _ => Either::Left(ready(Ok(Status::unimplemented("there is no such method").into_http()))),
+            _ => Either::Left(ready(Ok(
+                Status::unimplemented("unknown method of the device service").into_http()
+            ))),
         }
     }
 }

@@ -68,7 +68,11 @@ impl Stream for FramesFromDevice {
                 Some(Err(status)) if status.code() == Code::Cancelled => return Poll::Ready(None),
                 Some(Err(status)) => return Poll::Ready(Some(Err(status))),
                 None if self.messages.is_empty() => return Poll::Ready(None),
-                None => return Poll::Ready(Some(Err(Status::internal("the last frame was cut off")))),
+                None => {
+                    return Poll::Ready(Some(Err(Status::internal(
+                        "the stream ended in the middle of a frame",
+                    ))));
+                }
             }
         }
     }

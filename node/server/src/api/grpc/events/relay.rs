@@ -35,7 +35,7 @@ impl EventRelayApi {
     fn sender(&self, metadata: &MetadataMap) -> Result<NodeId, Status> {
         check_cluster(&self.cluster, metadata)?;
         let id = metadata.get(SOURCE_ID).and_then(|id| id.to_str().ok()?.parse().ok());
-        id.map(NodeId).ok_or_else(|| Status::invalid_argument("the sender does not say which node it is"))
+        id.map(NodeId).ok_or_else(|| Status::invalid_argument("the request has no valid source node ID"))
     }
 }
 
