@@ -1,4 +1,4 @@
-//! The router's settings.
+//! Router configuration.
 
 use std::{sync::Arc, time::Duration};
 
@@ -6,49 +6,53 @@ use rollcall_transport::Connector;
 
 use crate::{limits, model::device_event::EventSink};
 
-/// The router's settings.
+/// Settings for a [`crate::Router`].
 #[derive(Debug, Clone)]
 pub struct RouterConfig {
-    /// This node's name, for devices and replies.
+    /// This node's name, as reported to devices and in replies.
     pub node_name: String,
-    /// How often devices are pinged, unless their transport has an interval of its own; two
-    /// intervals of silence drop a connection.
+    /// Interval between pings to a device, unless its transport sets a different one. A connection
+    /// that is silent for two intervals is dropped.
     pub heartbeat_interval: Duration,
-    /// How long calls wait for a device whose connection was lost, and how long it may come back to
-    /// its session; longer on connections with rarer heartbeats. See
+    /// How long a detached session can be resumed, and how long its calls wait for the device. It
+    /// is extended for connections with a longer heartbeat interval. See
     /// [`RouterConfig::min_resume_window`].
     pub resume_window: Duration,
-    /// The largest payload of a call or reply, in bytes.
+    /// Maximum payload size of a call or reply, in bytes.
     pub max_payload_bytes: usize,
-    /// Calls that may wait for room on one device.
+    /// Maximum number of calls queued for a device that is at capacity.
     pub device_queue: usize,
-    /// Calls in flight that enter through this node.
+    /// Maximum number of calls in flight with this node as their origin.
     pub calls_in_flight: usize,
-    /// Attaches that are admitted per second; other devices are refused with a time to retry at.
+    /// Maximum rate of attaches. Excess devices are refused with a retry delay.
     pub connects_per_second: u32,
-    /// Devices that one connection may carry.
+    /// Maximum number of devices multiplexed over one connection.
     pub devices_per_connection: u32,
-    /// Connections to each peer.
+    /// Number of links to open to each peer.
     pub links_per_peer: usize,
-    /// Which callers the node serves while it has lost touch with its cluster.
+    /// Which calls the node serves after losing its lease.
     pub isolation: Isolation,
-    /// How peers are dialled.
+    /// Opens connections to peers.
     pub connector: Connector,
-    /// Takes the events of devices. `None`: devices are told that events go nowhere.
+    /// Destination for device events. If `None`, devices are informed that their events are not
+    /// accepted.
     pub events: Option<Arc<dyn EventSink>>,
 }
 
-/// Which callers a node serves while it has lost touch with its cluster: without its lease, its
-/// devices may be elsewhere by now. It takes no new device in any case.
+/// Which calls a node serves after losing contact with its cluster.
+///
+/// Without a lease, the node cannot rule out that its devices have moved to other nodes. It refuses
+/// new devices in every mode.
 #[derive(Debug, Clone, Copy, Default, PartialEq, Eq)]
 pub enum Isolation {
-    /// None.
+    /// Serve no calls.
     Fence,
-    /// Callers of its own, of devices that it has just heard.
+    /// Serve calls that originate on this node, for devices that were active within
+    /// [`RouterConfig::heard_within`].
     #[default]
     ServeLocal,
-    /// Callers of other nodes as well. That no device answers for a session that it has left is
-    /// then up to the device.
+    /// Also serve forwarded calls. The device is then responsible for refusing calls to a session
+    /// that it has left.
     ServeAll,
 }
 
@@ -72,25 +76,25 @@ impl Default for RouterConfig {
 }
 
 impl RouterConfig {
-    /// A device was just heard if it was silent for no longer: a heartbeat, and half of one for its
-    /// way.
+    /// Returns the longest silence after which a device still counts as recently active: one
+    /// heartbeat interval, plus half an interval for network delay.
     pub fn heard_within(&self) -> Duration {
         self.heartbeat_interval * 3 / 2
     }
 
-    /// The shortest window that a device can use: it may take two heartbeats to notice its loss,
-    /// draws its first pause at random, and needs a moment for its connection.
+    /// Returns the shortest useful resume window. A device may need two heartbeat intervals to
+    /// detect the connection loss, followed by its initial backoff and the time to reconnect.
     pub fn min_resume_window(heartbeat_interval: Duration) -> Duration {
         heartbeat_interval * 2 + limits::RECONNECT_JITTER + limits::RECONNECT_TIMEOUT
     }
 
-    /// The window of a connection with this heartbeat: its device may take two of them to notice the
-    /// loss.
+    /// Returns the resume window for a connection with the given heartbeat interval, allowing for
+    /// the two intervals that its device may need to detect a connection loss.
     pub fn resume_window_at(&self, heartbeat_interval: Duration) -> Duration {
         self.resume_window + heartbeat_interval.saturating_sub(self.heartbeat_interval) * 2
     }
 
-    /// The window by default.
+    /// Returns the default resume window for `heartbeat_interval`.
     pub fn default_resume_window(heartbeat_interval: Duration) -> Duration {
         limits::RESUME_WINDOW.max(Self::min_resume_window(heartbeat_interval))
     }

@@ -1,4 +1,4 @@
-//! The state that all parts of a router share: settings, metrics, and the load of the node.
+//! State shared by all components of a router: configuration, metrics, load and history.
 
 use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
 
@@ -12,27 +12,24 @@ use crate::{
     metrics::Metrics,
 };
 
-/// The state that all parts of a router share.
 pub(crate) struct RouterContext {
-    /// The settings.
     pub(crate) config: RouterConfig,
-    /// The metrics.
     pub(crate) metrics: Metrics,
-    /// Calls that entered through this node and have not ended.
+    /// Calls in flight with this node as their origin.
     pub(crate) calls: CallCount,
-    /// Calls on this node's devices, in any phase.
+    /// Number of calls to local devices, in any phase.
     pub(crate) device_calls: AtomicU64,
-    /// How hard the node is pressed.
     pub(crate) load_monitor: LoadMonitor,
-    /// The last minutes in figures.
+    /// Call statistics for the last few minutes.
     pub(crate) activity: Mutex<ActivityLog>,
-    /// What happened to devices lately.
+    /// Recent session ends and failed calls, by device.
     pub(crate) device_log: DeviceLog,
     draining: AtomicBool,
 }
 
 impl RouterContext {
-    /// Declares the metrics: their recorder must be installed before.
+    /// Creates the context and registers the metrics. The metrics recorder must already be
+    /// installed.
     pub(crate) fn new(config: RouterConfig) -> Self {
         Self {
             config,
@@ -46,17 +43,17 @@ impl RouterContext {
         }
     }
 
-    /// True once devices are sent to other nodes, because this one is about to stop.
+    /// Returns `true` if the node is moving its devices to other nodes before it stops.
     pub(crate) fn is_draining(&self) -> bool {
         self.draining.load(Ordering::Relaxed)
     }
 
-    /// The node takes no more devices from now on.
+    /// Marks the node as draining, after which it refuses new devices.
     pub(crate) fn start_draining(&self) {
         self.draining.store(true, Ordering::Relaxed);
     }
 
-    /// Ends the present interval of the activity if it is over.
+    /// Closes the current interval of the activity log if it has elapsed.
     pub(crate) fn sample_activity(&self, now: Instant, devices: usize) {
         let mut activity = self.activity.lock();
         if activity.is_due(now) {

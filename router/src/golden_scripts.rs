@@ -1,9 +1,13 @@
-//! Runs golden scripts: blocks of inputs, `---`, and the effects of these inputs. `UPDATE_GOLDEN=1`
-//! writes the effects anew.
+//! Runner for golden script tests.
+//!
+//! A script consists of blocks separated by blank lines. Each block has input lines, a `---` line,
+//! and the expected effects. Set `UPDATE_GOLDEN=1` to overwrite the expected effects with the
+//! actual ones.
 
 use std::{fs, path::Path};
 
-/// Runs a script below `src`; `run` takes the inputs of a block, and returns their effects.
+/// Checks the script at the path `script`, relative to `src`. `run` receives the input lines of one
+/// block and returns their effects.
 pub(crate) fn check(script: &str, mut run: impl FnMut(&[&str]) -> String) {
     let path = Path::new(env!("CARGO_MANIFEST_DIR")).join("src").join(script);
     let text = fs::read_to_string(&path).expect("a script");

@@ -1,17 +1,17 @@
-//! Compares the modules' imports with the table in `lib.rs`.
+//! Checks that imports between modules follow the layer table in `lib.rs`.
 
 use std::{fs, path::Path};
 
-/// The layers that are not shared by all, top first.
+/// The layers from top to bottom. Modules not listed here are shared.
 const LAYERS: [&[&str]; 6] =
     [&["router"], &["observer", "load_sampler"], &["calls"], &["links"], &["sessions"], &["placement"]];
 
-/// How far down a module stands; what all share is lowest.
+/// Returns the index of the layer that contains `module`. Shared modules form the bottom layer.
 fn layer(module: &str) -> usize {
     LAYERS.iter().position(|layer| layer.contains(&module)).unwrap_or(LAYERS.len())
 }
 
-/// The modules that a file imports from the root of the crate.
+/// Returns the top-level modules that the source `text` imports through `use crate::`.
 fn imported(text: &str) -> Vec<String> {
     let mut modules = Vec::new();
     for tree in text.split("use crate::").skip(1).filter_map(|rest| rest.split(';').next()) {

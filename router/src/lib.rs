@@ -1,23 +1,30 @@
-//! Calls: which device gets each of them, how it reaches its device on whichever node, and what is
-//! known when it fails.
+//! Routes calls to devices, on this node or on any other node of the cluster.
 //!
-//! [`Router`] is the way in. Consensus and listeners do not live here.
+//! The router holds the sessions of the devices connected to this node and delivers calls to them.
+//! To route a call, it reads the local replica of the registry, so it never has to ask another node
+//! where a device is. If another node holds the device, the call is forwarded there in a single hop
+//! over a link. Every failure carries a [`Reason`] and an [`Outcome`], which tells the caller
+//! whether the device may have executed the call.
 //!
-//! # Import directions
-//! A module imports its own folder and what stands below it in this table; a test in `layers.rs`
-//! compares this with the code.
+//! [`Router`] is the entry point. Consensus lives in `rollcall-registry`, and listeners,
+//! authentication and the public APIs live in `rollcall-server`. All limits and timeouts of this
+//! crate are defined in [`limits`].
 //!
-//! | modules | what they do |
+//! # Layers
+//! A module may import only from itself and from the layers below it in this table. A test in
+//! `layers.rs` enforces the rule.
+//!
+//! | modules | responsibility |
 //! |---|---|
-//! | `router` | puts the parts together |
-//! | `observer`, `load_sampler` | follow the registry's log, and measure the node's load |
-//! | `calls` | one engine for single, streamed and broadcast calls |
-//! | `links` | other nodes |
-//! | `sessions` | devices of this node: attach, resume, detached sessions, duplicate ids, drain |
-//! | `placement` | which node, which device: load, health, slow start, affinity |
-//! | all others | types that all of them share |
+//! | `router` | the public facade, which wires the components together |
+//! | `observer`, `load_sampler` | react to registry changes, and measure the node's load |
+//! | `calls` | the engine for unary, streamed and broadcast calls |
+//! | `links` | forwarding calls to and from other nodes |
+//! | `sessions` | local devices: attach, resume, detached sessions, duplicate IDs, draining |
+//! | `placement` | choosing a node and a device: load, health, slow start, affinity |
+//! | all others | shared types and state |
 //!
-//! `sessions` reaches other nodes by the trait `OtherNodes` alone, which `links` implements.
+//! `sessions` reaches other nodes only through the `OtherNodes` trait, which `links` implements.
 
 mod calls;
 pub mod config;

@@ -1,4 +1,4 @@
-//! A call in the engine.
+//! The engine's state for one call in flight.
 
 use compact_str::CompactString;
 use rollcall_registry::model::ids::{DEFAULT_NAMESPACE, Epoch, LogIndex};
@@ -7,33 +7,34 @@ use tokio::time::Instant;
 use super::choose::{Search, Target};
 use crate::{load::call_count::Generation, metrics::Path, model::call::Call};
 
-/// A call in the engine. It is large, so that its stations borrow it where it is: in the table of a
-/// [`super::pipeline::Pipeline`], or in a box of its own.
+/// A call in flight, with its routing state.
+/// The struct is large, so the engine's stages borrow it in place, either from the table of a
+/// [`super::pipeline::Pipeline`] or from a `Box`.
 pub(super) struct ActiveCall {
     pub(super) call: Call,
     pub(super) route: RouteState,
     pub(super) search: Search,
 }
 
-/// The present attempt of a call.
+/// Routing state of a call's current attempt.
 #[derive(Debug, Clone, Copy)]
 pub(super) struct RouteState {
-    /// Among which calls this one is counted, once it has entered.
+    /// The `CallCount` generation that the call was counted in on admission.
     pub(super) generation: Generation,
-    /// How many attempts there were, this one included.
+    /// Number of attempts so far, including this one.
     pub(super) attempts: u32,
-    /// When it began.
+    /// Start time of this attempt.
     pub(super) began: Instant,
-    /// The registry index by which the target was chosen.
+    /// The applied index of the local registry replica when the target was chosen.
     pub(super) index: LogIndex,
-    /// The device's session; 0: its holder picks the device.
+    /// Epoch of the target session, or 0 if the holder picks the device.
     pub(super) epoch: Epoch,
-    /// By which way it goes.
+    /// Whether the attempt is delivered locally or forwarded to a peer.
     pub(super) path: Path,
 }
 
 impl ActiveCall {
-    /// A call that has not entered yet.
+    /// Wraps a call that has not been admitted yet. An empty namespace becomes the default one.
     pub(super) fn new(mut call: Call) -> Self {
         if call.namespace.is_empty() {
             call.namespace = CompactString::const_new(DEFAULT_NAMESPACE);
@@ -49,14 +50,14 @@ impl ActiveCall {
         Self { call, route, search: Search::default() }
     }
 
-    /// Begins an attempt.
+    /// Records the start of a new attempt at `target`.
     pub(super) fn attempt(&mut self, target: Target, path: Path, index: LogIndex, now: Instant) {
         let epoch = target.session.map_or(Epoch(0), |(epoch, _)| epoch);
         let RouteState { generation, attempts, .. } = self.route;
         self.route = RouteState { generation, attempts: attempts + 1, began: now, index, epoch, path };
     }
 
-    /// The device of the present target; `None`: its holder picks the device.
+    /// Returns the ID of the target device, or `None` if the holder picks the device.
     pub(super) fn device(&self) -> Option<&str> {
         self.call.device_id.as_deref().or_else(|| self.search.device())
     }

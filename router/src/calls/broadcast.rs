@@ -1,10 +1,13 @@
-//! A broadcast: finds the devices, calls them as its schedule says, hands out their results.
+//! Broadcasts: one call to every connected device that matches a group and labels.
 //!
-//! Each device's call is an ordinary one, with its epoch check, its deadline and its account. All
-//! run in one task, which ends with its reader.
+//! [`Sender::prepare`] lists the matching devices at a single registry index. [`Sender::run`] then
+//! calls them as the [`Schedule`] directs and streams each result to the reader, followed by a
+//! summary. Each device gets an ordinary call, with its own epoch check, deadline and accounting.
+//! All calls run in one task, which stops when the reader is dropped.
 //!
-//! One forward for each node would save copies of the payload on the links. But the holder would
-//! have to keep state, and a lost link or caller would need a second protocol to clean up.
+//! Forwarding the broadcast once per node would send fewer copies of the payload over the links.
+//! However, the holder would have to keep per-broadcast state, and cleaning up after a lost link or
+//! caller would need a second protocol.
 
 mod schedule;
 mod targets;
@@ -44,29 +47,31 @@ use crate::{
     },
 };
 
-/// How often calls in flight are checked against the gate. A new `deny` must end them within a second.
+/// Interval between checks of in-flight calls against the gate. A new `deny` rule must cancel them
+/// within a second.
 const GATE_INTERVAL: Duration = Duration::from_millis(500);
 
-/// A broadcast that has its devices.
+/// Drives a broadcast whose target devices have been determined.
 pub(crate) struct Sender {
-    /// The call of each device, but for its id.
+    /// Template for the per-device calls, without a device ID.
     call: Call,
     device_timeout: Duration,
     deadline: Instant,
     targets: Targets,
     index: LogIndex,
     schedule: Schedule,
-    /// Results that the reader has not taken, with the bytes that the schedule counts for each.
+    /// Results that the reader has not consumed yet, each with the size charged to the schedule.
     results: VecDeque<(BroadcastEvent, u64)>,
     gate: Option<Arc<dyn DeviceGate>>,
-    /// The results of calls that the gate has cancelled, by tag, until the pipeline reports their end.
+    /// Failures of calls that the gate cancelled, by tag, kept until the pipeline reports the end
+    /// of the call.
     cancelled: HashMap<u64, Failure>,
     node: CompactString,
     _permit: Permit,
 }
 
 impl Sender {
-    /// Takes the devices at one index of the registry.
+    /// Validates `broadcast` and lists its target devices at a single registry index.
     ///
     /// # Errors
     /// See [`crate::Router::broadcast`].
@@ -97,17 +102,17 @@ impl Sender {
         })
     }
 
-    /// How many devices there are.
+    /// Returns the number of target devices.
     pub(crate) fn targets(&self) -> u32 {
         self.targets.len()
     }
 
-    /// The index at which they were taken.
+    /// Returns the registry index at which the targets were listed.
     pub(crate) fn index(&self) -> LogIndex {
         self.index
     }
 
-    /// Calls the devices until each has its result, or until the reader of the events has gone.
+    /// Calls the devices until each has a result or the receiver of `events` is dropped.
     pub(crate) async fn run<R: Registrar>(
         mut self,
         engine: Arc<Engine<R>>,
@@ -127,7 +132,7 @@ impl Sender {
                 }
                 Step::Wait(wake) => wake,
                 Step::Over => {
-                    // A reader that has gone needs no summary.
+                    // Sending fails only if the reader is gone, and then the summary is not needed.
                     let _ = events.send(BroadcastEvent::Summary(self.summary())).await;
                     return;
                 }
@@ -174,7 +179,7 @@ impl Sender {
         }
     }
 
-    /// Adds the device and this node to a failure that no call has produced.
+    /// Adds the device ID and this node's name to a failure that did not come from the engine.
     fn attribute(&self, failure: Failure, target: Target) -> Failure {
         failure.on_device(self.targets.id(target)).on_node(self.node.clone())
     }
@@ -226,18 +231,18 @@ impl Sender {
     }
 }
 
-/// Names an attempt among the calls of the broadcast: the number of the attempt above that of the
-/// device.
+/// Packs an attempt into a pipeline tag: the attempt number in the high 32 bits, the target index
+/// in the low 32 bits.
 fn tag_of(attempt: Attempt) -> u64 {
     u64::from(attempt.number) << 32 | u64::from(attempt.target)
 }
 
-/// The reverse of [`tag_of`].
+/// The inverse of [`tag_of`].
 fn attempt_of(tag: u64) -> Attempt {
     Attempt { target: (tag & u64::from(u32::MAX)) as u32, number: (tag >> 32) as u32 }
 }
 
-/// Counts one of the broadcasts that run.
+/// Counts a running broadcast against `limits::BROADCASTS` until dropped.
 struct Permit {
     running: Arc<AtomicUsize>,
     gauge: metrics::Gauge,
@@ -249,7 +254,7 @@ impl Permit {
         let gauge = engine.context.metrics.broadcasts.clone();
         gauge.increment(1.0);
         let before = running.fetch_add(1, Ordering::Relaxed);
-        // Dropped at once if there are too many, which takes this one off the count again.
+        // If the limit is exceeded, dropping the permit undoes the increments above.
         let permit = Self { running, gauge };
         if before < limits::BROADCASTS {
             return Ok(permit);
@@ -266,7 +271,8 @@ impl Drop for Permit {
     }
 }
 
-/// Finds the devices, off the threads of calls: it reads every row.
+/// Lists the target devices. This scans every device record, so it runs on the blocking thread
+/// pool.
 async fn find<R: Registrar>(
     engine: &Engine<R>,
     broadcast: &Broadcast,

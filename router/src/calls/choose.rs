@@ -1,4 +1,18 @@
-//! The station that picks a target for a call's next attempt, and the rules for a failed one.
+//! The choose stage: picks the target of a call's next attempt and decides how to proceed when an
+//! attempt fails.
+//!
+//! There are three ways to pick a target:
+//!
+//! - A call that names a device goes to that device's session (`device`).
+//! - A call with an affinity key tries the group's devices in an order derived from the key
+//!   (`affinity`).
+//! - Any other call goes to a node chosen by load, and that node picks the device (`group`).
+//!
+//! After a retryable failure, a group call moves on to another node or device, up to
+//! `limits::PLACEMENT_ATTEMPTS` in total and subject to the node's reroute budget. `STALE_ROUTE`
+//! means that the device has a newer session than the local registry replica shows. In that case
+//! the call waits briefly for the replica to catch up and then follows the device to its new
+//! session.
 
 mod affinity;
 mod device;
@@ -24,22 +38,20 @@ use crate::{
     },
 };
 
-/// Where an attempt goes.
+/// The destination of an attempt.
 #[derive(Debug, Clone, Copy)]
 pub(super) struct Target {
-    /// The node that holds the device.
+    /// The holder of the device.
     pub(super) node: NodeId,
-    /// The device's session, and its agent process. `None`: that node picks one of the group's
-    /// devices.
+    /// The session's epoch and agent instance, or `None` to let `node` pick a device of the group.
     pub(super) session: Option<(Epoch, InstanceId)>,
-    /// May the call wait there for room?
+    /// Whether the call may be queued if the device has no spare capacity.
     pub(super) queueing: Queueing,
-    /// True if no other node or device is left that could take the call.
+    /// Whether this is the last node or device that the call can try.
     pub(super) last: bool,
 }
 
 impl Target {
-    /// A device's session.
     fn session(session: SessionView, queueing: Queueing, last: bool) -> Self {
         Self { node: session.node, session: Some((session.epoch, session.instance)), queueing, last }
     }
@@ -47,45 +59,47 @@ impl Target {
 
 /// The next step of a call.
 pub(super) enum Next {
-    /// An attempt.
+    /// Choose a target and make an attempt.
     Attempt,
-    /// The device of this target has refused the call because it has a newer session: an attempt,
-    /// once this replica of the registry knows of it.
+    /// The target refused the call because the device has a newer session. Wait for that session to
+    /// appear in the local registry replica, then make another attempt.
     Follow(Target, Box<Failure>),
-    /// The end.
+    /// Fail the call.
     End(Box<Failure>),
 }
 
-/// What the attempts of a call have shown so far.
+/// State of the search for a target, carried from one attempt to the next.
 #[derive(Default)]
 pub(super) struct Search {
-    /// How many nodes or devices may be tried; 0 before the first attempt.
+    /// Maximum number of nodes or devices to try, or 0 before the first attempt.
     allowed: u32,
-    /// Nodes that could not take the call.
+    /// Nodes on which an attempt has already failed.
     tried: Vec<NodeId>,
-    /// How often a device of the group had just moved when the call reached it.
+    /// Number of attempts that failed because the device picked by the holder had just moved.
     moves: u32,
     affinity: Option<Box<AffinityOrder>>,
-    /// The newer session of a device that refused the call.
+    /// A predetermined target for the next attempt, such as the newer session of a device that
+    /// refused the call.
     newer: Option<Box<Target>>,
-    /// True once the present device's newer session was looked for.
+    /// Whether a stale route has already been followed for the current device.
     followed: bool,
-    /// Of the last attempt: the caller's answer if no target is left.
+    /// The failure of the previous attempt, which is returned to the caller if no target is left.
     failure: Option<Box<Failure>>,
 }
 
 impl Search {
-    /// The device that the call's affinity key leads to.
+    /// Returns the device currently selected by the call's affinity key, if it has one.
     pub(super) fn device(&self) -> Option<&str> {
         self.affinity.as_ref().map(|order| order.device())
     }
 }
 
 impl<R: Registrar> Engine<R> {
-    /// Picks the target of the next attempt.
+    /// Picks the target of the next attempt and records the attempt in `active`.
     ///
     /// # Errors
-    /// The call's failure: no target is left.
+    /// If no target is left, returns the previous attempt's failure or, on the first attempt, the
+    /// reason why no device matches.
     pub(super) fn choose(
         &self,
         active: &mut ActiveCall,
@@ -97,7 +111,8 @@ impl<R: Registrar> Engine<R> {
             Some(newer) => *newer,
             None => {
                 if search.failure.is_some() {
-                    // A call that was admitted with the last token goes on without one.
+                    // The budget was checked before the first attempt, so the call proceeds even if
+                    // other calls have used up the tokens since.
                     let _ = self.reroutes.take();
                 }
                 let found = match (&call.device_id, &call.affinity_key) {
@@ -115,7 +130,8 @@ impl<R: Registrar> Engine<R> {
         Ok(target)
     }
 
-    /// Makes a session of this node the only target of a call that names its device.
+    /// Pins a call that names its device to the local session with `epoch`. The call fails with
+    /// `STALE_ROUTE` if the device's current session is a different one.
     pub(super) fn aim_at(&self, active: &mut ActiveCall, epoch: Epoch) -> Next {
         let device = active.call.device_id.as_deref().unwrap_or_default();
         let failure = match self.session_of(&active.call, device) {
@@ -130,14 +146,16 @@ impl<R: Registrar> Engine<R> {
         Next::End(Box::new(failure))
     }
 
-    /// How many nodes or devices a call for a group may try: one while too many calls are on their
-    /// second, which then may wait there for room.
+    /// Returns how many nodes or devices a group call may try, and credits the reroute budget.
+    ///
+    /// While the budget is exhausted, the call gets a single attempt, which may queue at its
+    /// target.
     fn allowed_attempts(&self) -> u32 {
         self.reroutes.earn();
         if self.reroutes.has_token() { limits::PLACEMENT_ATTEMPTS } else { 1 }
     }
 
-    /// Decides what follows when an attempt at a target has failed.
+    /// Decides how to proceed after an attempt at `target` failed with `failure`.
     pub(super) fn next(&self, active: &mut ActiveCall, target: Target, failure: Failure) -> Next {
         let search = &mut active.search;
         if is_stale(&failure) {
@@ -161,11 +179,12 @@ impl<R: Registrar> Engine<R> {
         Next::Attempt
     }
 
-    /// Waits a moment until this replica of the registry knows of the newer session for which a
-    /// device refused a call.
+    /// Handles [`Next::Follow`]: waits up to `limits::ROUTE_TIMEOUT` for the local registry replica
+    /// to show the device's newer session.
     pub(super) async fn follow(&self, active: &mut ActiveCall, target: Target, refused: Failure) -> Next {
         let Some((stale, _)) = target.session else {
-            // The node has other devices, or has given them away as well: its records will tell.
+            // The holder picked the device. Once the replica has caught up, it shows whether that
+            // node still holds other devices of the group.
             self.await_move(&active.call, &refused, target.node).await;
             active.search.failure = Some(Box::new(refused));
             return Next::Attempt;
@@ -182,13 +201,13 @@ impl<R: Registrar> Engine<R> {
     }
 }
 
-/// True if a device refused a call because it has a newer session.
+/// Returns `true` if the call was refused because the device has a newer session.
 fn is_stale(failure: &Failure) -> bool {
     failure.reason == Reason::StaleRoute && failure.outcome == Outcome::NotExecuted
 }
 
-/// True if the device that failed a call may be on another node by now, though none was left when
-/// the target was chosen.
+/// Returns `true` if `failure` suggests that the device moved to another node. In that case a new
+/// target may exist even though the failed one was the last candidate.
 pub(super) fn may_have_moved(failure: &Failure) -> bool {
     matches!(
         failure.reason,
@@ -201,7 +220,7 @@ pub(super) fn may_have_moved(failure: &Failure) -> bool {
     )
 }
 
-/// True if a call failed because no device is connected that could take it.
+/// Returns `true` if the call failed because no matching device is connected.
 pub(super) fn is_nobody_there(failure: &Failure) -> bool {
     failure.outcome == Outcome::NotExecuted
         && matches!(failure.reason, Reason::NoDevice | Reason::NotConnected)

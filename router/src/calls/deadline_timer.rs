@@ -1,5 +1,5 @@
-//! One timer for the deadlines of many calls: a timer for each would cost more than the rest of a
-//! short call.
+//! A single timer shared by the deadlines of many calls. A timer per call would cost more than all
+//! the other work of a short call.
 
 use std::{
     future::Future,
@@ -9,25 +9,26 @@ use std::{
 
 use tokio::time::{Instant, Sleep, sleep_until};
 
-/// Fires when the earliest of many deadlines has passed. It remembers no other one: its owner looks
-/// at all calls then, and adds the deadlines that are left.
+/// Fires when the earliest of the added deadlines has passed.
+///
+/// Only the earliest deadline is stored. When the timer fires, its owner must scan all calls and
+/// add the remaining deadlines again.
 #[derive(Default)]
 pub(super) struct DeadlineTimer {
-    /// No deadline is earlier than this. It may be that of a call which has ended since.
+    /// A lower bound on all deadlines. It may belong to a call that has already ended.
     earliest: Option<Instant>,
-    /// Made when it is needed first.
+    /// Allocated on first use.
     sleep: Option<Pin<Box<Sleep>>>,
 }
 
 impl DeadlineTimer {
-    /// Adds a deadline.
     pub(super) fn add(&mut self, deadline: Instant) {
         if self.earliest.is_none_or(|earliest| deadline < earliest) {
             self.earliest = Some(deadline);
         }
     }
 
-    /// Ready once the earliest deadline has passed. All are forgotten then.
+    /// Returns `Ready` once the earliest deadline has passed, and clears the timer.
     pub(super) fn poll_passed(&mut self, cx: &mut Context<'_>) -> Poll<()> {
         let Some(earliest) = self.earliest else { return Poll::Pending };
         let sleep = self.sleep.get_or_insert_with(|| Box::pin(sleep_until(earliest)));
@@ -55,7 +56,7 @@ mod tests {
         assert!(poll_fn(|cx| timer.poll_passed(cx)).now_or_never().is_none());
         for seconds in [7, 3, 5] {
             timer.add(at(seconds));
-            // It is asked in between, as a task does.
+            // Poll between additions, as a real task would.
             assert!(poll_fn(|cx| timer.poll_passed(cx)).now_or_never().is_none());
         }
         poll_fn(|cx| timer.poll_passed(cx)).await;

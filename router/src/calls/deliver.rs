@@ -1,4 +1,5 @@
-//! The station that gives a call to a device of this node or to a link, and takes its answer.
+//! The deliver stage: hands a call to a local device or a link, and converts the result for the
+//! caller.
 
 use std::sync::{Arc, atomic::Ordering};
 
@@ -27,11 +28,11 @@ use crate::{
     sessions::{connection::slot::Terms, failures::CancelReason, ticket::Ticket},
 };
 
-/// An attempt that a device or a link has accepted. Dropped before its answer, it is cancelled
-/// there.
+/// An attempt that a local device or a link has accepted. Dropping it before the result arrives
+/// cancels the call.
 pub(super) struct SentAttempt {
     pub(super) target: Target,
-    /// `None` once the answer has come.
+    /// `None` once the result has arrived.
     carrier: Option<Carrier>,
 }
 
@@ -41,8 +42,8 @@ enum Carrier {
 }
 
 impl SentAttempt {
-    /// The caller gave up. After [`CancelReason::Deadline`] a link may still say where the time ran
-    /// out.
+    /// Cancels the attempt. After [`CancelReason::Deadline`], a remote holder may still report the
+    /// stage in which the deadline expired.
     pub(super) fn cancel(&self, why: CancelReason) {
         match &self.carrier {
             Some(Carrier::Device(ticket)) => ticket.cancel(why),
@@ -51,7 +52,7 @@ impl SentAttempt {
         }
     }
 
-    /// No answer has come in time, and none is waited for any more. Returns the call's failure.
+    /// Stops waiting for an overdue result and returns the call's `DEADLINE` failure.
     pub(super) fn give_up(&self) -> Failure {
         let stage = if let Some(Carrier::Link(_, ticket)) = &self.carrier {
             ticket.forget();
@@ -62,8 +63,10 @@ impl SentAttempt {
         Failure::deadline(stage, Outcome::Unknown)
     }
 
-    /// Waits for the answer until the deadline, and then a moment for the holder to say where the
-    /// time ran out. Wakes its task once when the call is a long one.
+    /// Waits for the result until `deadline`, then cancels the attempt and gives the holder
+    /// `limits::STAGE_REPORT_TIMEOUT` to report the stage in which the deadline expired.
+    ///
+    /// Wakes the task once after `limits::LONG_CALL`; see [`crate::Router::invoke`].
     pub(super) async fn answer(
         &self,
         mut answer: oneshot::Receiver<DeliveryResult>,
@@ -95,10 +98,10 @@ impl Drop for SentAttempt {
 }
 
 impl<R: Registrar> Engine<R> {
-    /// Gives a call to its target. Never waits.
+    /// Hands the call to `target` without waiting. The result will be sent to `reply`.
     ///
     /// # Errors
-    /// The failure of the attempt: the call was not executed.
+    /// Fails if the device or link refuses the call, in which case it was not executed.
     pub(super) fn deliver(
         &self,
         active: &ActiveCall,
@@ -158,7 +161,7 @@ impl<R: Registrar> Engine<R> {
                 device: DeviceKey { namespace: call.namespace.clone(), device: device.into() },
                 session: target.session,
             },
-            // A call that may run twice is sent again at once.
+            // An idempotent call is retried immediately instead of waiting for a late result.
             on_loss: if call.idempotent { OnLoss::End } else { OnLoss::Wait },
             hint: target.session.is_none().then(|| peer.hints.sent(&call.namespace, &call.group)),
         };
@@ -178,15 +181,15 @@ impl<R: Registrar> Engine<R> {
         CallToken {
             origin: self.registry.node(),
             incarnation: self.registry.incarnation(),
-            // 2^64 divided by the golden ratio, an odd number: the steps visit all 64-bit numbers
-            // in an order that looks random, and their upper halves do not repeat for a thousand
-            // million steps.
+            // The increment is 2^64 divided by the golden ratio. It is odd, so the sequence visits
+            // every 64-bit value in a pseudo-random order, and the upper 32 bits do not repeat for
+            // a billion steps.
             call: self.next_token.fetch_add(0x9e37_79b9_7f4a_7c15, Ordering::Relaxed),
         }
     }
 
-    /// The answer of an attempt as its caller gets it: the device's reply with the account of its
-    /// time, or the failure. It came at `now`.
+    /// Converts the result of an attempt, received at `now`, into the caller's result. A reply gets
+    /// its timing breakdown, and a remote failure gets the holder's name.
     pub(super) fn reply(
         &self,
         active: &ActiveCall,
@@ -204,7 +207,7 @@ impl<R: Registrar> Engine<R> {
         };
         let reply = match answer {
             Ok(reply) => reply,
-            // This node's own name is added at the end of the call.
+            // `Engine::end` adds the local node's name.
             Err(failure) if to_node_and_back.is_none() => return Err(failure),
             Err(failure) => return Err(failure.on_node(node)),
         };

@@ -1,4 +1,6 @@
-//! Leads a call from station to station, and decides what follows when an attempt has failed.
+//! The call engine, which drives a call through its stages and from one attempt to the next.
+//!
+//! The methods of [`Engine`] are split across the sibling modules, one module per stage.
 
 use std::{
     ops::Deref,
@@ -35,19 +37,19 @@ use crate::{
     sessions::device_sessions::DeviceSessions,
 };
 
-/// Calls from their entry to their end.
+/// State shared by all calls that enter through this node.
 pub(crate) struct Engine<R> {
     pub(super) registry: Arc<R>,
     pub(super) context: Arc<RouterContext>,
     pub(super) sessions: Arc<DeviceSessions<R>>,
     pub(super) peers: Arc<Peers<R>>,
-    /// Of idempotent calls that may have run.
+    /// Budget for retrying idempotent calls that may have executed.
     pub(super) retries: RetryBudget,
-    /// Of further nodes and devices for calls that surely did not run.
+    /// Budget for trying another node or device after an attempt that was not executed.
     pub(super) reroutes: RetryBudget,
     pub(super) draws: WeylSequence,
     pub(super) next_token: AtomicU64,
-    /// Calls that wait for a device to connect.
+    /// Number of calls waiting for a device to connect.
     pub(super) waiting: AtomicUsize,
     pub(super) broadcasts: Arc<AtomicUsize>,
     pub(super) stopped: AtomicBool,
@@ -61,8 +63,8 @@ impl<R> Drop for Engine<R> {
 }
 
 impl<R: Registrar> Engine<R> {
-    /// An engine without calls. `tasks` are those that the router needs while there are calls; they
-    /// end with the engine.
+    /// Creates an engine. `tasks` are the router's background tasks, which must outlive all calls.
+    /// They are aborted when the engine is dropped.
     pub(crate) fn new(
         sessions: Arc<DeviceSessions<R>>,
         peers: Arc<Peers<R>>,
@@ -86,8 +88,8 @@ impl<R: Registrar> Engine<R> {
 
     /// See [`crate::Router::invoke`].
     pub(crate) fn invoke(&self, call: Call) -> impl Future<Output = Result<Reply, Failure>> + Send {
-        // Boxed before the future is made: that would copy the call, and a caller with many in flight
-        // moves its futures.
+        // Box the call outside the async block. Otherwise the future would hold a copy of it, and
+        // callers with many calls in flight move their futures around.
         let mut active = Box::new(ActiveCall::new(call));
         async move {
             self.enter(&mut active)?;
@@ -111,7 +113,8 @@ impl<R: Registrar> Engine<R> {
         self.end(&guard.active, result, Instant::now())
     }
 
-    /// As [`Self::attempts`], but ends when the caller calls [`crate::HandlerStart::time_out`].
+    /// Like [`Self::attempts`], but fails with `DEADLINE` when the caller invokes
+    /// [`crate::HandlerStart::time_out`].
     async fn attempts_until_timed_out(&self, active: &mut ActiveCall, next: Next) -> Result<Reply, Failure> {
         let Some(start) = active.call.handler_start.clone() else { return self.attempts(active, next).await };
         tokio::select! {
@@ -119,7 +122,7 @@ impl<R: Registrar> Engine<R> {
             result = self.attempts(active, next) => return result,
             () = start.timed_out.wait() => {}
         }
-        // The attempt was dropped, which has cancelled it, so `sent` cannot change any more.
+        // Dropping the attempt cancelled it, so `sent` can no longer change.
         let failure = if start.sent.is_set() {
             Failure::deadline(Stage::Device, Outcome::Unknown)
         } else {
@@ -128,16 +131,16 @@ impl<R: Registrar> Engine<R> {
         Err(failure.on_device(active.device().unwrap_or_default()))
     }
 
-    /// Takes no more calls.
+    /// Makes new calls fail with `SHUTTING_DOWN`.
     pub(crate) fn stop(&self) {
         self.stopped.store(true, Ordering::Relaxed);
     }
 
-    /// Starts a call that has entered, without waiting. Its answer will go to `reply`. Calls that come
-    /// together share a `cache`.
+    /// Starts the first attempt of an admitted call without waiting. The result will be sent to
+    /// `reply`. Calls that arrive together should share `cache`.
     ///
     /// # Errors
-    /// The call has to wait before it can go on, or ends here.
+    /// Returns the call's next step if it has to wait first or the attempt failed immediately.
     pub(super) fn start(
         &self,
         active: &mut ActiveCall,
@@ -151,10 +154,11 @@ impl<R: Registrar> Engine<R> {
         self.send(active, reply, cache, now)
     }
 
-    /// Leads a call that has entered to its end, however long it has to wait.
+    /// Drives an admitted call to completion, starting with `next` and including all waits and
+    /// retries.
     ///
     /// # Cancel safety
-    /// Dropping the future cancels the call at its device, and ends its accounting even if the
+    /// Dropping the future cancels the call on the device and completes its accounting, even if the
     /// future was never polled.
     pub(super) fn run<E>(
         engine: E,
@@ -172,7 +176,7 @@ impl<R: Registrar> Engine<R> {
         }
     }
 
-    /// Tries one node or device after the other.
+    /// Makes attempts, starting with `next`, until one succeeds or the call fails for good.
     pub(super) async fn attempts(&self, active: &mut ActiveCall, mut next: Next) -> Result<Reply, Failure> {
         loop {
             next = match next {
@@ -194,7 +198,7 @@ impl<R: Registrar> Engine<R> {
         self.receive(active, &mut sent, answer, Instant::now())
     }
 
-    /// One attempt without waiting: the stations choose and deliver.
+    /// Runs the choose and deliver stages for one attempt, without waiting.
     fn send(
         &self,
         active: &mut ActiveCall,
@@ -209,7 +213,8 @@ impl<R: Registrar> Engine<R> {
         self.deliver(active, target, reply).map_err(|failure| self.after_failure(active, target, failure))
     }
 
-    /// The way back: a reply for the caller, or what follows from a failure.
+    /// Processes the result of an attempt. Returns the caller's reply, or the next step after a
+    /// failure.
     pub(super) fn receive(
         &self,
         active: &mut ActiveCall,
@@ -221,7 +226,7 @@ impl<R: Registrar> Engine<R> {
         reply.map_err(|failure| self.after_failure(active, sent.target, failure))
     }
 
-    /// An attempt has failed: notes it, and decides what follows.
+    /// Records a failed attempt and returns the call's next step.
     fn after_failure(&self, active: &mut ActiveCall, target: Target, failure: Failure) -> Next {
         let failure = match active.device() {
             Some(device) if target.session.is_some() && failure.device_id.is_none() => {
@@ -233,16 +238,16 @@ impl<R: Registrar> Engine<R> {
         self.next(active, target, failure)
     }
 
-    /// The end of a call that no further attempt can help.
+    /// Ends a call for which no further attempt is possible.
     pub(super) fn give_up(&self, call: &Call, failure: Failure) -> Next {
-        // A site that was lost is the reason why no device is there.
+        // If the device is missing because its whole site was lost, report the site loss instead.
         let failure =
             if is_nobody_there(&failure) { self.sessions.table.sum_up_site(call, failure) } else { failure };
         Next::End(Box::new(failure))
     }
 }
 
-/// Ends the accounting of a call whose future is dropped early.
+/// Completes the accounting of a call whose future is dropped before it finishes.
 struct CallGuard<E: Deref<Target: Accounting>> {
     engine: E,
     active: Box<ActiveCall>,
@@ -257,7 +262,7 @@ impl<E: Deref<Target: Accounting>> Drop for CallGuard<E> {
     }
 }
 
-/// An engine of any registrar, as a [`CallGuard`] needs it.
+/// Lets [`CallGuard`] use an engine without naming its registrar type.
 trait Accounting {
     fn end_cancelled(&self, active: &ActiveCall);
 }

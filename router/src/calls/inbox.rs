@@ -1,5 +1,5 @@
-//! Answers to the calls of one [`super::pipeline::Pipeline`], until its task takes them: one
-//! wake-up for many of them.
+//! Collects the results for a [`super::pipeline::Pipeline`] so that its task can process many of
+//! them per wakeup.
 
 use std::{
     collections::VecDeque,
@@ -10,7 +10,8 @@ use parking_lot::Mutex;
 
 use crate::model::delivery::{DeliveryResult, ResultSink};
 
-/// Answers by the id of their call. Never more than calls in flight.
+/// A queue of results, tagged with call IDs. Its length is bounded by the number of calls in
+/// flight.
 #[derive(Default)]
 pub(crate) struct Inbox {
     state: Mutex<State>,
@@ -23,8 +24,8 @@ struct State {
 }
 
 impl Inbox {
-    /// Moves all answers into `into`, which is empty. If there are none, the next one wakes the
-    /// task.
+    /// Moves all queued results to `into`, which must be empty. If there are none, registers the
+    /// task to be woken by the next result.
     pub(crate) fn take(&self, into: &mut VecDeque<(u64, DeliveryResult)>, cx: &Context<'_>) {
         let mut state = self.state.lock();
         if state.answers.is_empty() {

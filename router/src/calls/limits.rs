@@ -1,5 +1,4 @@
-//! The station that refuses calls which the node cannot take, and counts the others from their
-//! entry to their end.
+//! The limits stage: admission control, and accounting for admitted calls until they end.
 
 use std::{sync::atomic::Ordering, time::Duration};
 
@@ -21,11 +20,11 @@ use crate::{
 };
 
 impl<R: Registrar> Engine<R> {
-    /// Admits and counts a call, unless the load of the node is too high or it has too many calls
-    /// already.
+    /// Admits a call and counts it as in flight.
     ///
     /// # Errors
-    /// `OVERLOADED`, with advice on when to call again.
+    /// Returns `OVERLOADED` with a retry delay if the node has too many calls in flight or is
+    /// shedding load.
     pub(super) fn enter(&self, active: &mut ActiveCall) -> Result<(), Failure> {
         let context = &*self.context;
         let (generation, before) = context.calls.enter();
@@ -43,7 +42,7 @@ impl<R: Registrar> Engine<R> {
         })
     }
 
-    /// Ends the accounting of a call, and turns its result into the caller's.
+    /// Completes the accounting of a call and returns the result for the caller.
     pub(super) fn end(
         &self,
         active: &ActiveCall,
@@ -72,7 +71,7 @@ impl<R: Registrar> Engine<R> {
         }
         let Some(device) = failure.device_id.as_deref().or_else(|| active.device()) else { return };
         let (call, device) = (&active.call, DeviceKey::new(&active.call.namespace, device));
-        // Callers may name any device: only those that exist are remembered.
+        // Callers can name arbitrary devices, so log failures only for devices that exist.
         if self.registry.view().device(&device).is_some() {
             let failed = FailedCall {
                 at: Instant::now(),
@@ -86,14 +85,14 @@ impl<R: Registrar> Engine<R> {
         }
     }
 
-    /// Ends the accounting of a call whose caller has gone away.
+    /// Completes the accounting of a call that its caller abandoned.
     pub(super) fn cancelled(&self, active: &ActiveCall) {
         let took = self.leave(active, Instant::now());
         let failure = Failure::new(Reason::Cancelled, Outcome::Unknown, "the caller went away");
         self.failed(active, &failure, took);
     }
 
-    /// Returns how long the call took.
+    /// Removes the call from the in-flight count and returns its duration.
     fn leave(&self, active: &ActiveCall, now: Instant) -> Duration {
         let took = now.saturating_duration_since(active.call.arrived);
         self.context.calls.leave(active.route.generation);
@@ -101,14 +100,15 @@ impl<R: Registrar> Engine<R> {
         took
     }
 
-    /// Spreads the failure's retry time, so that callers do not retry all at once.
+    /// Adds jitter to the failure's retry delay so that callers do not retry in lockstep, and fills
+    /// in this node's name.
     fn with_jitter(&self, failure: Failure) -> Failure {
         let retry_after = failure.retry_after.map(|wait| jittered(wait, rng::random()));
         Failure { retry_after, ..failure }.on_node(self.context.config.node_name.as_str())
     }
 
-    /// True if a call needs something that takes time before its first attempt, or may do so after
-    /// a failed one.
+    /// Returns `true` if the call cannot take the fast path of [`Self::start`], because it may have
+    /// to wait before or between attempts or fails a precondition.
     pub(super) fn has_to_wait(&self, call: &Call, now: Instant) -> bool {
         call.idempotent
             || call.affinity_key.is_some()
@@ -118,10 +118,10 @@ impl<R: Registrar> Engine<R> {
             || self.check(&call.payload).is_err()
     }
 
-    /// Checks what is true of all calls with this payload.
+    /// Checks the preconditions common to single calls and broadcasts.
     ///
     /// # Errors
-    /// The node shuts down, or the payload is too large.
+    /// Fails if the node is shutting down or `payload` exceeds the size limit.
     pub(super) fn check(&self, payload: &[u8]) -> Result<(), Failure> {
         if self.stopped.load(Ordering::Relaxed) {
             return Err(Failure::not_executed(Reason::ShuttingDown, "the node shuts down"));
@@ -134,10 +134,10 @@ impl<R: Registrar> Engine<R> {
         Ok(())
     }
 
-    /// Waits until this replica of the registry has reached an index.
+    /// Waits until the local registry replica has applied `index`.
     ///
     /// # Errors
-    /// It does not by the deadline.
+    /// Returns `DEADLINE` if that does not happen by `deadline`.
     pub(super) async fn reach(&self, index: LogIndex, deadline: Instant) -> Result<(), Failure> {
         if self.registry.view().applied_index() < index {
             let timeout = deadline.saturating_duration_since(Instant::now());
@@ -148,7 +148,7 @@ impl<R: Registrar> Engine<R> {
     }
 }
 
-/// The failure of a call whose deadline passed before its first attempt.
+/// Returns the failure for a call whose deadline passed before it could be sent.
 pub(super) fn too_late() -> Failure {
     Failure::deadline(Stage::Queue, Outcome::NotExecuted)
 }

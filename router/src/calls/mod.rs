@@ -1,19 +1,27 @@
-//! One engine for single, streamed and broadcast calls. A call passes six stations:
+//! The call engine, shared by unary, streamed and broadcast calls.
 //!
-//! | station | code | what it does |
+//! A call passes through six stages:
+//!
+//! | stage | module | responsibility |
 //! |---|---|---|
-//! | front | the node's API | makes a [`crate::Call`] of a request |
-//! | limits | `limits` | refuses calls that the node cannot take; counts the others until they end |
-//! | choose | `choose` | picks the node, and the device if that is this node's to decide |
-//! | deliver | `deliver` | gives the call to a device of this node or to a link |
-//! | session | `sessions::local_calls` | the device's session accepts the call |
-//! | frame | `sessions::connection` | the device's transport takes the call |
+//! | front | the node's API | converts a request into a [`crate::Call`] |
+//! | limits | `limits` | admits or refuses the call, and counts it until it ends |
+//! | choose | `choose` | picks the node and, unless the holder does so, the device |
+//! | deliver | `deliver` | hands the call to a local device or to a link |
+//! | session | `sessions::local_calls` | checks the session's epoch and capacity, or queues the call |
+//! | frame | `sessions::connection` | writes the call to the device's transport |
 //!
-//! No station waits. [`engine`] leads a call from one to the next, and decides what follows when an
-//! attempt has failed; it waits only for answers and, in `retry`, for devices. A single call is a
-//! future ([`engine::Engine::invoke`]); calls of a stream or a broadcast share one table
-//! ([`pipeline`]), and become futures only if they have to wait before or after their first
-//! attempt.
+//! The stages are synchronous. [`engine`] runs them in order and decides how to proceed when an
+//! attempt fails. It waits only for results, for the local registry replica to catch up and, in
+//! `retry`, for devices to connect.
+//!
+//! A call can be repeated at two levels, each limited by its own budget. `choose` reroutes a call
+//! that was certainly not executed to another node or device. `retry` repeats an idempotent call
+//! that may have been executed.
+//!
+//! A unary call is a future ([`engine::Engine::invoke`]). The calls of a stream or broadcast are
+//! entries in a shared table ([`pipeline`]) and become futures only if they cannot complete in a
+//! single, immediate attempt.
 
 mod active_call;
 pub(crate) mod broadcast;

@@ -1,5 +1,9 @@
-//! Many calls of one caller in one task: each is an entry of a table, without a future, a timer or a
-//! channel of its own, unless it has to wait before its first attempt or after a failed one.
+//! Runs many calls of one caller in a single task.
+//!
+//! On the fast path, a call is only an entry in a slab and needs no future, timer or channel:
+//! results arrive through a shared [`Inbox`], and all deadlines share one [`DeadlineTimer`]. A call
+//! that has to wait before its first attempt, or needs another attempt, moves into a boxed future
+//! that the pipeline polls.
 
 use std::{
     collections::VecDeque,
@@ -37,29 +41,24 @@ use crate::{
     sessions::failures::CancelReason,
 };
 
-/// A call of a [`Pipeline`] that has ended.
+/// A completed call, as returned by [`Pipeline::poll_ended`].
 #[derive(Debug)]
 pub struct FinishedCall {
-    /// The caller's name for it.
+    /// The tag passed to [`Pipeline::start`].
     pub tag: u64,
-    /// The call.
     pub call: CallFacts,
-    /// Its reply or its failure.
     pub result: Result<Reply, Failure>,
 }
 
-/// The facts of a call that its caller needs after its end: for logs, traces and accounts.
+/// The metadata of a call that is still needed after it ends, for logging, tracing and accounting.
 #[derive(Debug, Clone)]
 pub struct CallFacts {
-    /// Its own name.
     pub request_id: CompactString,
-    /// The namespace of the group.
     pub namespace: CompactString,
-    /// The group that it named; may be empty for a device that is named.
+    /// May be empty if the call names a device.
     pub group: CompactString,
-    /// The action.
     pub action: CompactString,
-    /// When it came.
+    /// When the call arrived at this node.
     pub arrived: Instant,
 }
 
@@ -71,7 +70,7 @@ impl From<Call> for CallFacts {
 }
 
 impl CallFacts {
-    /// The facts of this call.
+    /// Copies the metadata of `call`.
     pub fn of(call: &Call) -> Self {
         let Call { request_id, namespace, group, action, arrived, .. } = call;
         Self {
@@ -83,7 +82,7 @@ impl CallFacts {
         }
     }
 
-    /// The facts of this broadcast.
+    /// Copies the metadata of `broadcast`.
     pub fn of_broadcast(broadcast: &Broadcast) -> Self {
         let Broadcast { request_id, namespace, group, action, arrived, .. } = broadcast;
         Self {
@@ -96,36 +95,38 @@ impl CallFacts {
     }
 }
 
-/// A call that a device or a link has.
+/// A call on the fast path, accepted by a local device or a link.
 struct Entry {
-    /// Its name among all calls of the table: a place is used again, a name is not.
+    /// The ID from `Pipeline::next_id`. Slab keys are reused, so the ID is needed to recognise a
+    /// stale result.
     id: u64,
     tag: u64,
-    /// When to cancel the call, and then, when to wait no longer for the holder's word about it.
+    /// Initially the call's deadline. Once `is_late` is set, the time at which to stop waiting for
+    /// the holder's report.
     due: Instant,
     is_late: bool,
     active: ActiveCall,
     sent: SentAttempt,
 }
 
-/// A call in a future of its own.
+/// A call on the slow path, driven by a dedicated future.
 struct WaitingCall {
     future: AbortHandle,
     call: CallFacts,
 }
 
-/// Gives the tag of a call with its result.
+/// Resolves to a call's tag and result.
 type WaitingFuture = Abortable<BoxFuture<'static, (u64, Result<Reply, Failure>)>>;
 
-/// Many calls of one caller. Dropping it cancels them.
+/// A set of concurrent calls driven by one task. Dropping the pipeline cancels all of them.
 pub struct Pipeline<R: Registrar> {
     engine: Arc<Engine<R>>,
     inbox: Arc<Inbox>,
-    /// Answers that were taken out of the inbox together, at this time.
+    /// The batch of results that was taken from the inbox at `received_at`.
     received: VecDeque<(u64, DeliveryResult)>,
     received_at: Instant,
     entries: Slab<Entry>,
-    /// The places of the entries.
+    /// Maps tags to keys in `entries`.
     by_tag: HashMap<u64, usize>,
     deadlines: DeadlineTimer,
     group_cache: GroupCache,
@@ -153,22 +154,22 @@ impl<R: Registrar> Pipeline<R> {
         }
     }
 
-    /// True if a call with this tag is in flight.
+    /// Returns `true` if a call with this tag is in flight.
     pub fn contains(&self, tag: u64) -> bool {
         self.by_tag.contains_key(&tag) || self.waiting.contains_key(&tag)
     }
 
-    /// Calls that have not been given back by [`Self::poll_ended`].
+    /// Returns the number of calls that [`Self::poll_ended`] has not returned yet.
     pub fn len(&self) -> usize {
         self.entries.len() + self.waiting.len() + self.finished.len()
     }
 
-    /// True if there are none.
+    /// Returns `true` if [`Self::poll_ended`] has returned every call.
     pub fn is_empty(&self) -> bool {
         self.len() == 0
     }
 
-    /// The tags of the calls in flight, with the namespace, the group and the action of each.
+    /// Returns the tag and the `[namespace, group, action]` of each call in flight.
     pub fn in_flight(&self) -> impl Iterator<Item = (u64, [&str; 3])> {
         let sent = self.entries.iter().map(|(_, entry)| {
             let Call { namespace, group, action, .. } = &entry.active.call;
@@ -181,13 +182,14 @@ impl<R: Registrar> Pipeline<R> {
         sent.chain(waiting)
     }
 
-    /// Starts a call under a tag that no other call in flight has. Its end comes through
+    /// Starts a call. `tag` must be unique among the calls in flight. The result is returned by
     /// [`Self::poll_ended`].
     pub fn start(&mut self, tag: u64, call: Call) {
         self.start_at(Instant::now(), tag, call);
     }
 
-    /// The same for a caller who starts many calls at this time.
+    /// Like [`Self::start`], but takes the current time so that a batch of calls can share one
+    /// clock read.
     pub fn start_at(&mut self, now: Instant, tag: u64, call: Call) {
         let mut active = ActiveCall::new(call);
         if let Err(failure) = self.engine.enter(&mut active) {
@@ -210,7 +212,8 @@ impl<R: Registrar> Pipeline<R> {
         }
     }
 
-    /// Cancels a call, at its device too. Its end still comes. Nothing happens if it has ended.
+    /// Cancels a call, also on its device. [`Self::poll_ended`] still returns the call, with the
+    /// reason `CANCELLED`. Does nothing if the call has already ended.
     pub fn cancel(&mut self, tag: u64) {
         let call = if let Some(Entry { active, sent, .. }) = self.take(tag) {
             drop(sent);
@@ -226,14 +229,14 @@ impl<R: Registrar> Pipeline<R> {
         self.finished.push_back(FinishedCall { tag, call, result });
     }
 
-    /// The next call that has ended, in any order; pending while none has, also if none is in
-    /// flight.
+    /// Polls for the next completed call, in no particular order. Returns `Pending` if there is
+    /// none, even when the pipeline is empty.
     pub fn poll_ended(&mut self, cx: &mut Context<'_>) -> Poll<FinishedCall> {
         loop {
             if let Some(finished) = self.finished.pop_front() {
                 return Poll::Ready(finished);
             }
-            // Each call is led to its end before the next one is looked at.
+            // Return each completed call before processing the next result of the batch.
             while let Some((id, answer)) = self.received.pop_front() {
                 if let Some(finished) = self.answered(id, answer, self.received_at) {
                     return Poll::Ready(finished);
@@ -246,7 +249,7 @@ impl<R: Registrar> Pipeline<R> {
         }
     }
 
-    /// Takes in the answers of devices and links. Returns whether there were any.
+    /// Takes the next batch of results from the inbox. Returns `true` if there are any.
     fn take_answers(&mut self, cx: &Context<'_>) -> bool {
         self.inbox.take(&mut self.received, cx);
         if self.received.is_empty() {
@@ -256,7 +259,8 @@ impl<R: Registrar> Pipeline<R> {
         true
     }
 
-    /// The answer of a call has come. `None`: the call goes on, or was cancelled before.
+    /// Processes the result for call `id`. Returns `None` if the call continues with another
+    /// attempt or was already cancelled.
     fn answered(&mut self, id: u64, answer: DeliveryResult, now: Instant) -> Option<FinishedCall> {
         let entry = self.entries.get_mut(place_of(id)).filter(|entry| entry.id == id)?;
         let result = match self.engine.receive(&mut entry.active, &mut entry.sent, answer, now) {
@@ -271,7 +275,7 @@ impl<R: Registrar> Pipeline<R> {
         }
     }
 
-    /// A call without an attempt under way ends, or waits in a future of its own.
+    /// Completes a call if `next` ends it, and otherwise moves it to the slow path.
     fn go_on(&mut self, tag: u64, active: ActiveCall, next: Next, now: Instant) -> Option<FinishedCall> {
         if let Next::End(failure) = next {
             let result = self.engine.end(&active, Err(*failure), now);
@@ -291,7 +295,7 @@ impl<R: Registrar> Pipeline<R> {
             return false;
         }
         match self.futures.poll_next_unpin(cx) {
-            // A call that was aborted has its end already.
+            // `cancel` has already reported the result of an aborted call.
             Poll::Ready(Some(Err(_aborted))) => true,
             Poll::Ready(Some(Ok((tag, result)))) => {
                 let ended = self.waiting.remove(&tag).map(|WaitingCall { call, .. }| FinishedCall {
@@ -306,9 +310,10 @@ impl<R: Registrar> Pipeline<R> {
         }
     }
 
-    /// Gives up calls whose time has run out: first they are cancelled, a moment later they end
-    /// without an answer. Looks through the whole table, once a millisecond at most: the timer knows
-    /// no shorter time.
+    /// Expires overdue calls in two steps: it first cancels them, and fails them if there is still
+    /// no result after `limits::STAGE_REPORT_TIMEOUT`. Returns `true` if the timer fired.
+    ///
+    /// This scans the whole table, but the timer's resolution limits it to once per millisecond.
     fn end_late(&mut self, cx: &mut Context<'_>) -> bool {
         if self.deadlines.poll_passed(cx).is_pending() {
             return false;
@@ -325,7 +330,7 @@ impl<R: Registrar> Pipeline<R> {
             }
             self.deadlines.add(entry.due);
         }
-        // An answer that has come meanwhile counts: it is taken next.
+        // Prefer a result that has arrived in the meantime, which `poll_ended` processes next.
         if !silent.is_empty() && !self.received.is_empty() {
             let answered: HashSet<u64> = self.received.iter().map(|(id, _)| *id).collect();
             silent.retain(|id| !answered.contains(id));
@@ -339,20 +344,21 @@ impl<R: Registrar> Pipeline<R> {
         true
     }
 
-    /// The name of the call that is put into the table next.
+    /// Returns the ID for the next entry: a sequence number in the high 32 bits and the slab key in
+    /// the low 32 bits.
     fn next_id(&mut self) -> u64 {
         self.sequence = self.sequence.wrapping_add(1);
         u64::from(self.sequence) << 32 | self.entries.vacant_key() as u64
     }
 
-    /// Takes a call out of the table; `None`: it is not there.
+    /// Removes and returns the fast-path entry for `tag`, if there is one.
     fn take(&mut self, tag: u64) -> Option<Entry> {
         let place = self.by_tag.remove(&tag)?;
         self.entries.try_remove(place)
     }
 }
 
-/// Where the call with this name is in the table.
+/// Extracts the slab key from a call ID.
 fn place_of(id: u64) -> usize {
     (id & u64::from(u32::MAX)) as usize
 }

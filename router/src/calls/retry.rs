@@ -1,4 +1,9 @@
-//! Calls that wait: for a device to connect, or for one that takes over a call that may have run.
+//! The slow path of a call: waiting for a device to connect, and retrying idempotent calls.
+//!
+//! Two loops wrap [`Engine::attempts`]. The outer loop implements `connect_wait` and starts over
+//! whenever a matching device may have connected. The inner loop repeats an idempotent call whose
+//! outcome is unknown, as soon as a session is available to take it over. `retry_rules` decides
+//! which failures qualify.
 
 use std::sync::atomic::{AtomicUsize, Ordering};
 
@@ -24,7 +29,7 @@ use crate::{
 };
 
 impl<R: Registrar> Engine<R> {
-    /// Retries a call until it has an answer or may not be retried any more.
+    /// Checks the call's preconditions, then runs it until it succeeds or may no longer be retried.
     pub(super) async fn wait_and_retry(&self, active: &mut ActiveCall, next: Next) -> Result<Reply, Failure> {
         self.check(&active.call.payload)?;
         self.reach(active.call.min_index, active.call.deadline).await?;
@@ -34,20 +39,21 @@ impl<R: Registrar> Engine<R> {
         if active.call.connect_wait.is_zero() {
             self.retry(active, next).await
         } else {
-            // Boxed, like other futures that few calls need: all would have room for it.
+            // Box this rarely used future, which would otherwise increase the size of every call's
+            // future.
             Box::pin(self.retry_when_connected(active)).await
         }
     }
 
-    /// Tries a call again whenever a device may have connected, within `connect_wait` and the
-    /// deadline.
+    /// Retries the call whenever a device may have connected, until `connect_wait` or the deadline
+    /// expires.
     async fn retry_when_connected(&self, active: &mut ActiveCall) -> Result<Reply, Failure> {
         let until = active.call.deadline.min(active.call.arrived + active.call.connect_wait);
         let mut arrivals = self.sessions.table.arrivals.watch();
         loop {
             arrivals.mark_seen();
             let failure = match self.retry(active, Next::Attempt).await {
-                // A holder that has just died is still named by its devices' records.
+                // Right after a holder dies, the records of its devices still point to it.
                 Err(failure)
                     if is_nobody_there(&failure) || failure.retryable() && may_have_moved(&failure) =>
                 {
@@ -62,20 +68,19 @@ impl<R: Registrar> Engine<R> {
                     "too many calls wait for devices to connect",
                 ));
             };
-            // A device that resumes its session on another node changes nothing that this node
-            // would hear of.
+            // Also poll: a device that resumes its session on another node causes no registry
+            // change, so this node is not notified.
             let look = until.min(Instant::now() + limits::AWAY_RECHECK);
             drop(tokio::time::timeout_at(look, arrivals.next()).await);
             if Instant::now() >= until {
                 return Err(if until == active.call.deadline { too_late() } else { failure });
             }
-            // Thousands of devices may connect at once: check once for many of them.
+            // Coalesce wakeups, because thousands of devices may connect at the same time.
             tokio::time::sleep_until(until.min(Instant::now() + limits::CONNECT_RECHECK)).await;
         }
     }
 
-    /// Leads a call to its end; an idempotent one is tried again while it is unknown whether it
-    /// ran.
+    /// Runs the call to completion, retrying an idempotent call while its outcome is unknown.
     async fn retry(&self, active: &mut ActiveCall, mut next: Next) -> Result<Reply, Failure> {
         let repeatable = if active.call.idempotent || faults::is_on(Failpoint::UnknownRetried) {
             Repeatable::Yes
@@ -113,7 +118,7 @@ impl<R: Registrar> Engine<R> {
         }
     }
 
-    /// Waits until another attempt makes sense. Returns false if none does in time.
+    /// Waits until a retry could succeed. Returns `false` if that does not happen by `until`.
     async fn may_try_again(
         &self,
         active: &ActiveCall,
@@ -123,7 +128,7 @@ impl<R: Registrar> Engine<R> {
     ) -> bool {
         let session_lost = uncertain.is_some_and(|failure| failure.reason == Reason::DeviceLost);
         let mut arrivals = self.sessions.table.arrivals.watch();
-        // An attempt that was refused just now would be refused again.
+        // After a refusal, wait at least once, because an immediate retry would be refused too.
         let mut looks = decision == RetryDecision::Again;
         loop {
             arrivals.mark_seen();
@@ -134,18 +139,18 @@ impl<R: Registrar> Engine<R> {
             if Instant::now() >= until {
                 return false;
             }
-            // Recovered links cause no event, so this polls.
+            // Also poll, because there is no notification when a link recovers.
             let look = until.min(Instant::now() + limits::RETRY_RECHECK);
             drop(tokio::time::timeout_at(look, arrivals.next()).await);
-            // Thousands of devices may connect at once: check once for many of them.
+            // Coalesce wakeups, because thousands of devices may connect at the same time.
             tokio::time::sleep_until(until.min(Instant::now() + limits::CONNECT_RECHECK)).await;
         }
     }
 
-    /// True if the device that a call names can be reached, by a newer session if the former one
-    /// was lost with the call.
+    /// Returns `true` if the call's device is reachable. If `session_lost` is set, the device must
+    /// have a newer session than the one last tried.
     fn has_taken_over(&self, active: &ActiveCall, session_lost: bool) -> bool {
-        // The devices of a group are looked at when the next target is chosen.
+        // For a group call, the choose stage checks which devices are available.
         let Some(device) = &active.call.device_id else { return true };
         let Ok(session) = self.session_of(&active.call, device) else { return false };
         if session.epoch <= active.route.epoch && session_lost {
@@ -159,7 +164,7 @@ impl<R: Registrar> Engine<R> {
     }
 }
 
-/// One of the calls that wait for a device to connect.
+/// Counts a call against `limits::CONNECT_WAITERS` until dropped.
 struct WaitingGuard<'a>(&'a AtomicUsize);
 
 impl<'a> WaitingGuard<'a> {

@@ -1,34 +1,37 @@
-//! Which calls are tried again, and how many: a budget keeps retries from multiplying a failing
-//! load.
+//! Pure rules for retrying idempotent calls: which failures are retried, and which failure the
+//! caller sees in the end.
 
 use crate::model::outcome::{Failure, Outcome, Reason};
 
-/// How often a call may be executed.
+/// Whether a call may be executed more than once.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(crate) enum Repeatable {
-    /// Under its request id.
+    /// The call is idempotent and may be repeated under the same request ID.
     Yes,
-    /// At most once.
+    /// The call must be executed at most once.
     No,
 }
 
 /// What to do after a failed attempt.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(crate) enum RetryDecision {
-    /// It is the call's failure.
+    /// Do not retry.
     Final,
-    /// Surely nothing ran this time: it is sent again at no cost of the budget.
+    /// This retry was not executed, so the call is still as uncertain as before. Retry without
+    /// charging the budget.
     AsBefore,
-    /// Perhaps the call ran: it is sent again, to the session that took over.
+    /// The call may have been executed. Charge the budget and retry on the session that takes over.
     Again,
 }
 
-/// Judges a failed attempt. `uncertain`: an earlier attempt may have run.
+/// Decides whether to retry after `failure`. `uncertain` is the failure of an earlier attempt that
+/// may have been executed.
 pub(crate) fn judge(failure: &Failure, repeatable: Repeatable, uncertain: Option<&Failure>) -> RetryDecision {
     match (repeatable, failure.outcome) {
         (Repeatable::No, _) | (Repeatable::Yes, Outcome::Executed) => RetryDecision::Final,
         (Repeatable::Yes, Outcome::Unknown) => match failure.reason {
-            // A deadline that is not the caller's own was that of a call whose execution it shared.
+            // If the caller's own deadline has not passed, `Deadline` refers to another call whose
+            // execution this one had joined.
             Reason::DeviceLost | Reason::HolderUnreachable | Reason::Deadline => RetryDecision::Again,
             _ => RetryDecision::Final,
         },
@@ -40,8 +43,8 @@ pub(crate) fn judge(failure: &Failure, repeatable: Repeatable, uncertain: Option
     }
 }
 
-/// The failure of a call after its last attempt: an earlier attempt that may have run is not
-/// forgotten.
+/// Returns the failure to report after the last attempt. If an earlier attempt may have been
+/// executed (`uncertain`), the result never has the outcome `NotExecuted`.
 pub(crate) fn sum_up(last: Failure, uncertain: Option<Failure>) -> Failure {
     match uncertain {
         Some(_) if last.reason == Reason::Deadline => Failure { outcome: Outcome::Unknown, ..last },
@@ -62,8 +65,8 @@ mod tests {
             .prop_map(|(reason, outcome)| Failure::new(reason, outcome, ""))
     }
 
-    /// What the gateway does after each failure: it tries another device if the call did not run,
-    /// and repeats an idempotent call that may have run.
+    /// Returns whether, for `reason`, the gateway reroutes a call that was not executed, and
+    /// whether it retries an idempotent call that may have been.
     fn tried_again(reason: Reason) -> (bool, bool) {
         match reason {
             Reason::StaleRoute

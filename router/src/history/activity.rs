@@ -1,5 +1,7 @@
-//! The node's last minutes in figures, for operators without a monitoring system: a small ring,
-//! filled from counters that calls increment anyway.
+//! Call statistics for the last few minutes, for operators without a monitoring system.
+//!
+//! A small ring buffer is filled by sampling counters that calls already maintain, so it adds no
+//! per-call cost.
 
 use std::collections::VecDeque;
 
@@ -8,55 +10,56 @@ use tokio::time::Instant;
 use super::durations::Durations;
 use crate::limits;
 
-/// The figures of one interval, which lasted [`limits::ACTIVITY_INTERVAL`].
+/// Statistics for one interval of length [`limits::ACTIVITY_INTERVAL`].
 #[derive(Debug, Clone, Copy, Default, PartialEq, Eq)]
 pub struct Activity {
-    /// Calls that entered through this node and ended, or were refused.
+    /// Calls with this node as their origin that ended or were refused.
     pub calls: u32,
-    /// How many of them failed or were refused.
+    /// The subset of `calls` that failed or were refused.
     pub failures: u32,
-    /// The microseconds that 99 % of those that ended did not exceed; 0: none ended.
+    /// 99th percentile duration of the calls that ended, in microseconds, or 0 if there were none.
     pub p99_us: u32,
-    /// Devices that were connected to this node at the end.
+    /// Devices connected to this node at the end of the interval.
     pub devices: u32,
 }
 
-/// The counters of calls at one moment.
+/// A snapshot of the cumulative call counters.
 #[derive(Debug, Clone, Default)]
 pub(crate) struct CallTotals {
-    /// Calls that ended, by duration.
+    /// Histogram of the durations of completed calls.
     pub(crate) ended: Durations,
-    /// How many of them failed.
+    /// Completed calls that failed.
     pub(crate) failed: u64,
-    /// Calls that were refused at once.
+    /// Calls refused by admission control.
     pub(crate) refused: u64,
 }
 
-/// The ring.
+/// A ring buffer of the most recent intervals.
 #[derive(Debug)]
 pub(crate) struct ActivityLog {
-    /// The newest last.
+    /// Ordered from oldest to newest.
     intervals: VecDeque<Activity>,
-    /// At the end of the last interval.
+    /// The counters at the end of the previous interval.
     totals: CallTotals,
-    /// When the present interval ends.
+    /// End of the current interval.
     due: Instant,
 }
 
 impl ActivityLog {
-    /// The first interval begins now.
+    /// Creates an empty log whose first interval starts at `now`.
     pub(crate) fn new(now: Instant) -> Self {
         let due = now + limits::ACTIVITY_INTERVAL;
         Self { intervals: VecDeque::new(), totals: CallTotals::default(), due }
     }
 
-    /// True if the present interval is over.
+    /// Returns `true` if the current interval has elapsed.
     pub(crate) fn is_due(&self, now: Instant) -> bool {
         self.due <= now
     }
 
-    /// Ends the present interval with these counters. Intervals in which the process was paused had
-    /// no calls.
+    /// Closes the current interval, using the difference between `totals` and the previous
+    /// snapshot. Intervals that were missed while the process was paused are recorded with zero
+    /// calls.
     pub(crate) fn end_interval(&mut self, now: Instant, totals: CallTotals, devices: usize) {
         let devices = u32::try_from(devices).unwrap_or(u32::MAX);
         while self.due + limits::ACTIVITY_INTERVAL <= now {
@@ -83,7 +86,7 @@ impl ActivityLog {
         self.intervals.push_back(interval);
     }
 
-    /// The newest intervals, the oldest of them first.
+    /// Returns the last `count` intervals, oldest first.
     pub(crate) fn newest(&self, count: usize) -> Vec<Activity> {
         let skipped = self.intervals.len().saturating_sub(count);
         self.intervals.iter().skip(skipped).copied().collect()

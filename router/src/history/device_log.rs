@@ -1,5 +1,7 @@
-//! The node's memory of its devices, for operators: why their last sessions ended, and their last
-//! failed calls. It is bounded, is not replicated, and ends with the process.
+//! Per-device diagnostics for operators: why the last session ended, and the most recent failed
+//! calls.
+//!
+//! The log is bounded, local to this node, and held only in memory.
 
 use std::{collections::VecDeque, time::Duration};
 
@@ -15,50 +17,48 @@ use crate::{
     model::outcome::{Failure, Message},
 };
 
-/// The end of a session.
+/// When, where and why a session ended.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct SessionEnd {
-    /// When.
     pub at: Instant,
-    /// Why.
     pub reason: EndReason,
-    /// The node that held it.
+    /// The session's holder.
     pub node: NodeId,
-    /// Its epoch.
     pub epoch: Epoch,
-    /// The address that its connection came from; empty: another node held it.
+    /// The device's remote address, or empty if the holder was another node.
     pub remote_addr: CompactString,
 }
 
 /// Why a session ended.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub enum EndReason {
-    /// Another node closed it, which knows why.
+    /// Another node closed the session, and only that node has the specific reason.
     Closed,
-    /// The agent ended it.
+    /// The agent ended the session.
     Left,
-    /// The connection was lost, and the device did not come back in time.
+    /// The connection was lost, and the device did not resume in time.
     ConnectionLost,
-    /// Nothing was heard for two heartbeats, and the device did not come back in time.
+    /// The connection was silent for two heartbeat intervals, and the device did not resume in
+    /// time.
     Silent,
-    /// A newer session took over.
+    /// A newer session replaced this one.
     Superseded,
-    /// An operator ended it.
+    /// An operator disconnected the device.
     Operator,
-    /// The device was disabled, or its credentials or rights ended.
+    /// The device was disabled, or its credentials or permissions are no longer valid.
     Forbidden,
     /// The device's record was deleted.
     Deleted,
-    /// The node that held it shut down.
+    /// The holder shut down.
     NodeStopped,
-    /// The agent broke the protocol.
+    /// The agent violated the device protocol.
     ProtocolError,
-    /// The agent did not read what it was sent.
+    /// The agent did not read its frames fast enough.
     TooSlow,
 }
 
 impl EndReason {
-    /// The proto value.
+    /// Converts the reason to its protobuf representation.
     pub fn to_proto(self) -> api::DisconnectReason {
         match self {
             Self::Closed => api::DisconnectReason::Closed,
@@ -79,25 +79,20 @@ impl EndReason {
 /// A failed call to a device.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct FailedCall {
-    /// When it ended.
+    /// When the call ended.
     pub at: Instant,
-    /// The group that the caller named.
+    /// The group specified by the caller.
     pub group: CompactString,
-    /// The action.
     pub action: CompactString,
-    /// The name of the call.
     pub request_id: CompactString,
-    /// How long it took.
     pub took: Duration,
-    /// Why it failed.
     pub failure: Failure,
 }
 
-/// What the node remembers.
 #[derive(Debug)]
 pub(crate) struct DeviceLog {
     ends: Mutex<RecentMap<DeviceKey, Option<SessionEnd>>>,
-    /// The newest last.
+    /// Each device's calls are ordered from oldest to newest.
     failed_calls: Mutex<RecentMap<DeviceKey, VecDeque<FailedCall>>>,
 }
 
@@ -111,8 +106,10 @@ impl Default for DeviceLog {
 }
 
 impl DeviceLog {
-    /// A session has ended. Of a session that it held, the node hears once more from the log, which
-    /// knows less.
+    /// Records the end of a session, unless the log already has a newer or more specific entry.
+    ///
+    /// The end of a local session is reported a second time when its Raft entry is applied, with a
+    /// less specific reason.
     pub(crate) fn ended(&self, device: &DeviceKey, end: SessionEnd) {
         let mut ends = self.ends.lock();
         let last = ends.write(device.clone());
@@ -124,22 +121,23 @@ impl DeviceLog {
         }
     }
 
-    /// A session has ended, and this node does not know when and why: what it knows is out of date.
+    /// Removes the outdated entry for a device whose session ended at an unknown time and for an
+    /// unknown reason.
     pub(crate) fn ended_unseen(&self, device: &DeviceKey) {
         self.ends.lock().remove(device);
     }
 
-    /// Any session may have ended so.
+    /// Removes all session ends, because the node may have missed newer ones for any device.
     pub(crate) fn missed_ends(&self) {
         self.ends.lock().clear();
     }
 
-    /// The last end of a device's sessions.
+    /// Returns the most recent session end recorded for `device`.
     pub(crate) fn last_end(&self, device: &DeviceKey) -> Option<SessionEnd> {
         self.ends.lock().get(device).cloned().flatten()
     }
 
-    /// A call to a device has failed.
+    /// Records a failed call, keeping only the tail of a long failure message.
     pub(crate) fn failed(&self, device: DeviceKey, mut call: FailedCall) {
         if call.failure.message.len() > limits::FAILED_CALL_MESSAGE_BYTES {
             let end = tail(&call.failure.message, limits::FAILED_CALL_MESSAGE_BYTES).to_owned();
@@ -153,7 +151,7 @@ impl DeviceLog {
         calls.push_back(call);
     }
 
-    /// The last failed calls to a device, the newest first.
+    /// Returns the most recent failed calls to `device`, newest first.
     pub(crate) fn failed_calls(&self, device: &DeviceKey) -> Vec<FailedCall> {
         self.failed_calls.lock().get(device).into_iter().flatten().rev().cloned().collect()
     }

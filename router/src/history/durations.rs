@@ -1,17 +1,16 @@
-//! Counts calls by their duration, at the price of a plain count.
+//! A log-linear histogram of call durations. Recording a call costs one atomic increment.
 
 use std::{
     sync::atomic::{AtomicU64, Ordering},
     time::Duration,
 };
 
-/// Buckets for each doubling of the duration: the upper end of one is at most an eighth above its
-/// lower end.
+/// Buckets per power of two. A bucket's upper bound is at most 12.5% above its lower bound.
 const PER_DOUBLING: u32 = 8;
-/// Enough for `u32::MAX` microseconds, which is more than an hour.
+/// Enough buckets for `u32::MAX` microseconds (about 71 minutes).
 const BUCKETS: usize = (u32::BITS - 2) as usize * PER_DOUBLING as usize;
 
-/// How many calls took how long.
+/// A histogram that can be updated concurrently.
 #[derive(Debug)]
 pub(crate) struct DurationCounts([AtomicU64; BUCKETS]);
 
@@ -22,7 +21,7 @@ impl Default for DurationCounts {
 }
 
 impl DurationCounts {
-    /// Counts a call.
+    /// Records a call with the duration `took`.
     pub(crate) fn count(&self, took: Duration) {
         let micros = u32::try_from(took.as_micros()).unwrap_or(u32::MAX);
         if let Some(bucket) = self.0.get(bucket_of(micros)) {
@@ -30,35 +29,35 @@ impl DurationCounts {
         }
     }
 
-    /// How many there were.
+    /// Returns the number of calls recorded.
     pub(crate) fn total(&self) -> u64 {
         self.0.iter().map(|bucket| bucket.load(Ordering::Relaxed)).sum()
     }
 
-    /// The counts of now.
+    /// Returns a snapshot of the buckets.
     pub(crate) fn read(&self) -> Durations {
         Durations(self.0.iter().map(|bucket| bucket.load(Ordering::Relaxed)).collect())
     }
 }
 
-/// Counts that were read.
+/// A snapshot of [`DurationCounts`].
 #[derive(Debug, Clone, Default, PartialEq, Eq)]
 pub(crate) struct Durations(Vec<u64>);
 
 impl Durations {
-    /// The calls since an earlier reading.
+    /// Returns the calls recorded since the snapshot `earlier`.
     pub(crate) fn since(&self, earlier: &Self) -> Self {
         let before = earlier.0.iter().copied().chain(std::iter::repeat(0));
         Self(self.0.iter().zip(before).map(|(now, before)| now.saturating_sub(before)).collect())
     }
 
-    /// How many there are.
+    /// Returns the number of calls in the snapshot.
     pub(crate) fn total(&self) -> u64 {
         self.0.iter().sum()
     }
 
-    /// The microseconds that 99 % of them did not exceed, an eighth too many at most; 0: there are
-    /// no calls.
+    /// Returns the 99th percentile in microseconds, overestimated by at most 12.5%, or 0 if the
+    /// snapshot is empty.
     pub(crate) fn p99_us(&self) -> u32 {
         let mut left = self.total() * 99 / 100 + 1;
         for (bucket, count) in self.0.iter().enumerate() {
@@ -71,8 +70,8 @@ impl Durations {
     }
 }
 
-/// The bucket of a duration: below [`PER_DOUBLING`] one for each microsecond, then by the leading
-/// four bits.
+/// Returns the bucket index for a duration. Values below [`PER_DOUBLING`] get one bucket each, and
+/// larger values are bucketed by their four most significant bits.
 fn bucket_of(micros: u32) -> usize {
     if micros < PER_DOUBLING {
         return micros as usize;
@@ -81,14 +80,14 @@ fn bucket_of(micros: u32) -> usize {
     (shift * PER_DOUBLING + (micros >> shift)) as usize
 }
 
-/// The longest duration of a bucket, in microseconds.
+/// Returns the inclusive upper bound of `bucket`, in microseconds.
 fn upper_end(bucket: usize) -> u32 {
     let bucket = bucket as u32;
     if bucket < PER_DOUBLING {
         return bucket;
     }
     let (shift, leading) = (bucket / PER_DOUBLING - 1, bucket % PER_DOUBLING + PER_DOUBLING);
-    // Of the last bucket this is the largest number itself.
+    // For the last bucket, this is exactly `u32::MAX`.
     (((u64::from(leading) + 1) << shift) - 1) as u32
 }
 

@@ -1,26 +1,26 @@
-//! A map of bounded size that forgets the entries that were not written for longest.
+//! A bounded map that evicts the least recently written entries.
 
 use std::{borrow::Borrow, hash::Hash};
 
 use hashbrown::HashMap;
 
-/// The entries, in two generations: once the younger one is full it becomes the older one, whose
-/// entries are forgotten.
+/// Approximates LRU eviction with two generations. Writes go to the younger generation. When it is
+/// full, it replaces the older generation, whose entries are dropped.
 #[derive(Debug)]
 pub(crate) struct RecentMap<K, V> {
     younger: HashMap<K, V>,
     older: HashMap<K, V>,
-    /// The most entries of a generation.
+    /// Maximum number of entries per generation.
     generation: usize,
 }
 
 impl<K: Eq + Hash, V: Default> RecentMap<K, V> {
-    /// An empty map of at most `entries`.
+    /// Creates an empty map that holds at most `entries` entries.
     pub(crate) fn new(entries: usize) -> Self {
         Self { younger: HashMap::new(), older: HashMap::new(), generation: entries / 2 }
     }
 
-    /// The value of a key.
+    /// Returns the value for `key` without refreshing it.
     pub(crate) fn get<Q: Eq + Hash + ?Sized>(&self, key: &Q) -> Option<&V>
     where
         K: Borrow<Q>,
@@ -28,7 +28,8 @@ impl<K: Eq + Hash, V: Default> RecentMap<K, V> {
         self.younger.get(key).or_else(|| self.older.get(key))
     }
 
-    /// The value of a key, to be written.
+    /// Returns a mutable reference to the value for `key`, inserting a default if necessary, and
+    /// moves the entry to the younger generation.
     pub(crate) fn write(&mut self, key: K) -> &mut V {
         let former = self.older.remove(&key);
         if self.younger.len() >= self.generation && !self.younger.contains_key(&key) {
@@ -37,7 +38,6 @@ impl<K: Eq + Hash, V: Default> RecentMap<K, V> {
         self.younger.entry(key).or_insert_with(|| former.unwrap_or_default())
     }
 
-    /// Forgets a key.
     pub(crate) fn remove<Q: Eq + Hash + ?Sized>(&mut self, key: &Q)
     where
         K: Borrow<Q>,
@@ -46,7 +46,6 @@ impl<K: Eq + Hash, V: Default> RecentMap<K, V> {
         self.older.remove(key);
     }
 
-    /// Forgets all keys.
     pub(crate) fn clear(&mut self) {
         (self.younger, self.older) = Default::default();
     }

@@ -1,8 +1,16 @@
-//! When which device of a broadcast is called, and how the end of its call counts. Devices are
-//! known by their number alone.
+//! The state machine that decides when each device of a broadcast is called.
 //!
-//! `out` calls and `held` results together never exceed the window: a reader that does not read
-//! stops the sending.
+//! [`Schedule`] performs no I/O and identifies devices only by index. Its driver polls
+//! [`Schedule::step`] for the next action and reports back when a call ends or the reader consumes
+//! a result. Every device gets exactly one result:
+//!
+//! - Devices are called in index order, at the rate that the [`Pacer`] allows.
+//! - A retryable failure is retried after a fixed delay, a limited number of times. Retries that
+//!   are due take priority over first attempts.
+//! - Devices that have not been called by the deadline fail with `DEADLINE` and `NOT_EXECUTED`.
+//!
+//! Calls in flight (`out`) plus unconsumed results (`held`) never exceed the window, so a slow
+//! reader applies backpressure.
 
 pub(crate) mod pacer;
 #[cfg(test)]
@@ -18,81 +26,80 @@ use tokio::time::Instant;
 use self::{pacer::Pacer, result_counts::ResultCounts};
 use crate::model::outcome::{Failure, Outcome, Reason};
 
-/// The limits of a broadcast.
 #[derive(Debug, Clone, Copy)]
 pub(crate) struct Bounds {
-    /// Calls in flight and results that the reader has not taken, together; at least 1.
+    /// Maximum number of calls in flight plus unconsumed results. At least 1.
     pub(crate) window: u32,
-    /// Bytes of results that the reader has not taken, beyond which nothing is sent.
+    /// Sending pauses while the unconsumed results exceed this many bytes.
     pub(crate) held_bytes: u64,
-    /// Devices that wait to be called again.
+    /// Maximum number of devices waiting for a retry.
     pub(crate) again: usize,
-    /// How often a device is called.
+    /// Maximum number of attempts per device.
     pub(crate) attempts: u32,
-    /// How long one waits before it is called again.
+    /// Delay before a retry.
     pub(crate) pause: Duration,
 }
 
-/// One of the devices, by its number.
+/// Index of a device in the broadcast's target list.
 pub(crate) type Target = u32;
 
-/// A call of a device.
+/// One attempt to call a device.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(crate) struct Attempt {
-    /// The device.
     pub(crate) target: Target,
-    /// Which of the device's attempts it is, from 1.
+    /// Attempt number for this device, starting at 1.
     pub(crate) number: u32,
 }
 
-/// What to do next.
+/// The next action for the driver of a [`Schedule`].
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(crate) enum Step {
-    /// Call a device.
+    /// Start this attempt.
     Send(Attempt),
-    /// The time is over before the device was called: its result is a passed deadline, not
-    /// executed.
+    /// The deadline passed before the device could be called. Report `DEADLINE` with the outcome
+    /// `NOT_EXECUTED`.
     GiveUp(Target),
-    /// Nothing before this time, unless a call ends or a result is taken.
+    /// Wait until a call ends, a result is consumed, or the given time (if any) is reached.
     Wait(Option<Instant>),
-    /// Every device has its result, and all are taken.
+    /// Every device has a result, and the reader has consumed all of them.
     Over,
 }
 
-/// What follows from the end of a device's call.
+/// How the schedule treats a failed attempt.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(crate) enum CallEnd {
-    /// It is the device's result.
+    /// The failure is the device's final result.
     Result,
-    /// Surely nothing ran, and the device may be elsewhere in a moment: it is called again.
+    /// The call was not executed and the device may be about to reconnect, so a retry was
+    /// scheduled.
     Again,
 }
 
-/// The state of one broadcast.
 #[derive(Debug)]
 pub(crate) struct Schedule {
     bounds: Bounds,
     deadline: Instant,
     targets: u32,
-    /// The first device that was never called.
+    /// The first device that has not been called yet.
     next: Target,
     out: u32,
     held: u32,
     held_bytes: u64,
-    /// In the order of their times, as all wait equally long.
+    /// Pending retries with their due times. The delay is constant, so the queue is sorted.
     again: VecDeque<(Instant, Attempt)>,
     pacer: Pacer,
     counts: ResultCounts,
 }
 
 impl Schedule {
-    /// A broadcast to this many devices, of which none has been called.
+    /// Creates a schedule for `targets` devices.
     pub(crate) fn new(targets: u32, deadline: Instant, pacer: Pacer, bounds: Bounds) -> Self {
         let (again, counts) = (VecDeque::new(), ResultCounts::default());
         Self { bounds, deadline, targets, next: 0, out: 0, held: 0, held_bytes: 0, again, pacer, counts }
     }
 
-    /// What to do now: to be asked again until [`Step::Wait`] or [`Step::Over`].
+    /// Returns the next action. Call this repeatedly until it returns [`Step::Wait`] or
+    /// [`Step::Over`].
     pub(crate) fn step(&mut self, now: Instant) -> Step {
         let unsent = self.next < self.targets || !self.again.is_empty();
         if !unsent {
@@ -109,7 +116,7 @@ impl Schedule {
         Step::Wait(Some(due.min(self.deadline)))
     }
 
-    /// When the next call may be made; `None`: now.
+    /// Returns the earliest time for the next call, or `None` if it may be sent immediately.
     fn next_due(&self, now: Instant) -> Option<Instant> {
         let by_pace = self.pacer.ready_at(now);
         let fresh = self.next < self.targets;
@@ -146,7 +153,7 @@ impl Schedule {
         Step::GiveUp(target)
     }
 
-    /// A call was answered with this many bytes.
+    /// Records a reply with a payload of `bytes` bytes.
     pub(crate) fn answered(&mut self, bytes: u64) {
         self.out -= 1;
         self.counts.answered();
@@ -154,7 +161,7 @@ impl Schedule {
         self.held_bytes += bytes;
     }
 
-    /// A call failed.
+    /// Records a failed attempt and schedules a retry if the failure and the bounds allow one.
     pub(crate) fn failed(&mut self, attempt: Attempt, failure: &Failure, now: Instant) -> CallEnd {
         self.out -= 1;
         let due = now + self.bounds.pause;
@@ -171,13 +178,13 @@ impl Schedule {
         CallEnd::Result
     }
 
-    /// The reader has taken a result with this many bytes.
+    /// Records that the reader consumed a result of `bytes` bytes.
     pub(crate) fn taken(&mut self, bytes: u64) {
         self.held -= 1;
         self.held_bytes -= bytes;
     }
 
-    /// How the results add up so far; once it is over, to the number of devices.
+    /// Returns the result counts so far. After [`Step::Over`], they sum to the number of devices.
     pub(crate) fn counts(&self) -> &ResultCounts {
         &self.counts
     }

@@ -1,11 +1,11 @@
-//! The devices of one broadcast: their ids end to end, with four bytes each to find them by.
+//! Compact storage for the device IDs of a broadcast.
 
 use std::ops::ControlFlow;
 
 use super::schedule::Target;
 use crate::limits;
 
-/// The devices of one broadcast.
+/// A list of device IDs, concatenated into one string and indexed by 4-byte end offsets.
 #[derive(Debug, Default)]
 pub(crate) struct Targets {
     ids: String,
@@ -14,7 +14,8 @@ pub(crate) struct Targets {
 }
 
 impl Targets {
-    /// Adds a device, unless there are as many as are allowed.
+    /// Appends a device. If that would exceed the count or size limit, sets the overflow flag and
+    /// returns `Break` instead.
     pub(crate) fn add(&mut self, device: &str) -> ControlFlow<()> {
         let fits = self.ends.len() < limits::BROADCAST_TARGETS
             && self.ids.len() + device.len() <= limits::BROADCAST_ID_BYTES;
@@ -23,28 +24,27 @@ impl Targets {
             return ControlFlow::Break(());
         }
         self.ids.push_str(device);
-        // The bound of their bytes is below that of the number.
+        // The cast is lossless because `BROADCAST_ID_BYTES` fits in a `u32`.
         self.ends.push(self.ids.len() as u32);
         ControlFlow::Continue(())
     }
 
-    /// True if there were more devices than are allowed.
+    /// Returns `true` if a device was rejected because a limit was reached.
     pub(crate) fn overflowed(&self) -> bool {
         self.overflowed
     }
 
-    /// How many they are.
     pub(crate) fn len(&self) -> u32 {
         self.ends.len() as u32
     }
 
-    /// Gives back the room that growing left over.
+    /// Releases unused capacity.
     pub(crate) fn shrink(&mut self) {
         self.ids.shrink_to_fit();
         self.ends.shrink_to_fit();
     }
 
-    /// A device's id; empty: there is no such device.
+    /// Returns the ID of the device at index `target`, or an empty string if there is none.
     pub(crate) fn id(&self, target: Target) -> &str {
         let at = target as usize;
         let begin = at.checked_sub(1).map_or(0, |before| self.ends[before] as usize);

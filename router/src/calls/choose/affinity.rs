@@ -1,8 +1,8 @@
-//! Calls with an affinity key: the key's own device of the group, or the next in its order while
-//! that has no room.
+//! Target selection for calls with an affinity key.
 //!
-//! Every node chooses the same device, without asking another. Takes time by the number of the
-//! group's devices.
+//! The key defines an order over the group's devices. The call goes to the first device, or to a
+//! later one if that device has no spare capacity. Every node computes the same order without
+//! coordination. The cost is linear in the size of the group.
 
 use rollcall_registry::{Registrar, view::Member};
 
@@ -17,23 +17,24 @@ use crate::{
     placement::affinity::{AffinitySearch, Availability},
 };
 
-/// The devices of a group in the order of one key.
+/// A group's devices and a call's position in their affinity order.
 pub(super) struct AffinityOrder {
     members: Vec<Member>,
     walk: AffinitySearch,
-    /// The present one of them.
+    /// Index of the current device in `members`.
     at: usize,
 }
 
 impl AffinityOrder {
-    /// The present device.
+    /// Returns the ID of the current device.
     pub(super) fn device(&self) -> &str {
         self.members.get(self.at).map_or("", |member| member.device.as_str())
     }
 }
 
 impl<R: Registrar> Engine<R> {
-    /// The next device in the order of the key.
+    /// Returns the next device in the affinity order of `key`. The first attempt takes a snapshot
+    /// of the group's members.
     pub(super) fn by_affinity(&self, call: &Call, key: &str, search: &mut Search) -> Result<Target, Failure> {
         let order = match &mut search.affinity {
             Some(order) => order,
@@ -58,7 +59,7 @@ impl<R: Registrar> Engine<R> {
         if members.is_empty() {
             let mut holders = Vec::new();
             check(view.group_holders(&call.namespace, &call.group, &call.action, &labels, &mut holders))?;
-            // The devices changed between the two reads.
+            // The group changed between the two registry reads.
             return Err(no_device());
         }
         Ok(members)
@@ -71,8 +72,8 @@ impl<R: Registrar> Engine<R> {
         }
         match self.sessions.table.live.get(member.session.epoch) {
             Some(live) if !live.load().has_room() => Availability::Busy,
-            // A session that is not in the table yet, or no more, refuses the call as stale: that
-            // is followed.
+            // If the session is not in the table (yet, or any more), the attempt fails with
+            // `STALE_ROUTE` and the call follows the device.
             Some(_) | None => Availability::Open,
         }
     }

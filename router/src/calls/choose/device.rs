@@ -1,5 +1,7 @@
-//! Calls to a named device: its record says where it is. A stale route is followed once, to a
-//! higher epoch only.
+//! Target selection for calls that name a device.
+//!
+//! The device's registry record identifies its session and holder. A stale route is followed at
+//! most once, and never to an older epoch.
 
 use rollcall_registry::{
     Registrar,
@@ -18,18 +20,21 @@ use crate::{
 };
 
 impl<R: Registrar> Engine<R> {
-    /// The session of the device that a call names.
+    /// Looks up the current session of `device` for `call`.
     ///
     /// # Errors
-    /// Why the call may not have it.
+    /// Fails if the device is not connected, is disabled, or does not match the call's group,
+    /// labels or action.
     pub(in crate::calls) fn session_of(&self, call: &Call, device: &str) -> Result<SessionView, Failure> {
         check(call, self.registry.view().route(&call.namespace, device))
             .map_err(|(reason, message)| Failure::not_executed(reason, message).on_device(device))
     }
 
-    /// Waits a moment for this replica to learn of the session that made a route stale. Sessions of
-    /// this node may also turn up under the same epoch: their commit was applied just before they
-    /// were ready.
+    /// Waits up to `limits::ROUTE_TIMEOUT` for a session newer than `stale` to appear in the local
+    /// registry replica. Returns `None` on timeout.
+    ///
+    /// A local session with the epoch `stale` also qualifies once it is in the live table, because
+    /// a session's Raft entry is applied shortly before the session can accept calls.
     pub(super) async fn newer_session_of(
         &self,
         call: &Call,
@@ -52,12 +57,12 @@ impl<R: Registrar> Engine<R> {
     }
 }
 
-/// The session that a route leads to, or why the call may not have it.
+/// Checks that `call` may use the device behind `route` and returns its session.
 ///
-/// The error is the same for every device outside of the call's group, connected or not, so that a
-/// caller cannot find out whether there is such a device.
+/// All devices outside the call's group produce the same error, whether connected or not, so that
+/// callers cannot probe for their existence.
 fn check(call: &Call, route: Route) -> Result<SessionView, (Reason, &'static str)> {
-    // A broadcast by labels names no group.
+    // The group is empty for a broadcast that selects by labels only.
     let in_group = |profile: &Profile| call.group.is_empty() || profile.belongs_to(&call.group);
     let (session, profile) = match route {
         Route::Held { session, profile } if in_group(&profile) => (session, profile),

@@ -1,5 +1,8 @@
-//! Calls to any device of a group: this node while it has room, then other nodes, a few of them at
-//! most.
+//! Target selection for calls to any device of a group.
+//!
+//! This module collects the candidate nodes and limits the number of attempts. `placement::nodes`
+//! chooses among the candidates, and the chosen node picks the device. Only the last attempt may
+//! queue.
 
 use rollcall_registry::{
     Registrar,
@@ -27,7 +30,7 @@ use crate::{
 };
 
 impl<R: Registrar> Engine<R> {
-    /// The node whose device is to have a call.
+    /// Picks the node for the next attempt of a group call.
     pub(super) fn by_load(
         &self,
         call: &Call,
@@ -38,7 +41,7 @@ impl<R: Registrar> Engine<R> {
         if search.allowed == 0 {
             search.allowed = self.allowed_attempts();
         }
-        // As for a named device, the first stale route is followed for nothing.
+        // As with a named device, the first stale route does not count as an attempt.
         let made = search.tried.len() as u32 + search.moves.saturating_sub(1);
         if made >= search.allowed {
             return Err(no_device());
@@ -50,7 +53,8 @@ impl<R: Registrar> Engine<R> {
         Ok(Target { node, session: None, queueing, last })
     }
 
-    /// Picks one of the nodes that were not tried; true if no other one is left after it.
+    /// Picks a node that is not in `tried`. The returned flag is `true` if it is the only
+    /// candidate.
     fn choose_node(
         &self,
         query: GroupQuery<'_>,
@@ -83,10 +87,11 @@ impl<R: Registrar> Engine<R> {
         }
     }
 
-    /// Looks up the nodes that hold matching devices, but for those that were tried.
+    /// Looks up the nodes that hold matching devices, excluding those in `tried`.
     fn find(&self, query: GroupQuery<'_>, tried: &[NodeId]) -> Result<GroupNodes, Failure> {
         let (view, me, peers_up) = (self.registry.view(), self.registry.node(), self.peers.up());
-        // The records of this node's own devices are as good as the table that is made from them.
+        // With no peers up, the local live table is as accurate as the registry, so skip the
+        // lookup.
         if peers_up == 0 && !tried.contains(&me) && self.sessions.table.live.has_room(query) {
             return Ok(GroupNodes { own: Some(1), others: Vec::new(), peers_up });
         }
@@ -99,11 +104,11 @@ impl<R: Registrar> Engine<R> {
         Ok(GroupNodes { own, others, peers_up })
     }
 
-    /// Leaves out nodes that are about to stop while another one can be reached: their devices are
-    /// moving to other nodes.
+    /// Removes draining nodes, whose devices are about to move, unless no other candidate is
+    /// reachable.
     fn pass_over_draining(&self, candidates: &mut Vec<GroupHolder>) {
         let view = self.registry.view();
-        // Hardly ever does one: then the peers are not looked up.
+        // Draining is rare, so avoid the peer lookups in the common case.
         if !candidates.iter().any(|it| view.is_draining(it.node)) {
             return;
         }
@@ -114,7 +119,8 @@ impl<R: Registrar> Engine<R> {
         }
     }
 
-    /// A candidate as placement sees it; `None` for this node and for nodes that cannot be reached.
+    /// Converts a candidate into placement input. Returns `None` for this node and for unreachable
+    /// peers.
     fn holder(&self, query: GroupQuery<'_>, candidate: &GroupHolder) -> Option<Holder> {
         let peer = self.peers.get(candidate.node).filter(|peer| peer.is_up())?;
         let load = peer.hints.load(query.namespace, query.group);
@@ -123,8 +129,8 @@ impl<R: Registrar> Engine<R> {
         Some(Holder { node: candidate.node, capacity, load, pressed, is_near })
     }
 
-    /// Waits a moment until this replica knows, too, that the device which refused a call has left
-    /// a node.
+    /// Waits up to `limits::ROUTE_TIMEOUT` until the local registry replica no longer shows the
+    /// session on `node` of the device that refused the call.
     pub(super) async fn await_move(&self, call: &Call, refused: &Failure, node: NodeId) {
         let Some(device) = &refused.device_id else { return };
         let session = || self.session_of(call, device).ok().filter(|session| session.node == node);
@@ -139,7 +145,7 @@ impl<R: Registrar> Engine<R> {
     }
 }
 
-/// The failure of a group that cannot take a call.
+/// Converts an unsuccessful group lookup into a call failure.
 pub(super) fn check(found: GroupMatch) -> Result<(), Failure> {
     match found {
         GroupMatch::Found => Ok(()),
@@ -151,7 +157,7 @@ pub(super) fn check(found: GroupMatch) -> Result<(), Failure> {
     }
 }
 
-/// The failure of a call for whose group no device is connected.
+/// Returns the failure for a call that no connected device matches.
 pub(in crate::calls) fn no_device() -> Failure {
     Failure::not_executed(Reason::NoDevice, "no connected device of the group matches")
 }

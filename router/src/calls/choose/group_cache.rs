@@ -1,4 +1,4 @@
-//! Which nodes hold the devices of a group: looked up once for calls that come together.
+//! Caches a group's candidate nodes so that a burst of calls needs only one registry lookup.
 
 use compact_str::CompactString;
 use rollcall_registry::model::ids::{LogIndex, NodeId};
@@ -13,16 +13,16 @@ use crate::{
 /// The nodes that hold matching devices of a group.
 #[derive(Debug)]
 pub(super) struct GroupNodes {
-    /// The calls that this node's own devices take at once; `None`: it has none.
+    /// Total capacity of the matching local devices, or `None` if there are none.
     pub(super) own: Option<u64>,
-    /// The other nodes, as far as they can be reached.
+    /// Reachable peers that hold matching devices.
     pub(super) others: Vec<Holder>,
-    /// How many other nodes take calls, with devices of the group or without.
+    /// Number of reachable peers, whether or not they hold matching devices.
     pub(super) peers_up: usize,
 }
 
 impl GroupNodes {
-    /// A call goes to another node.
+    /// Adds a call sent to `node` to that node's cached load.
     pub(super) fn sent(&mut self, node: NodeId) {
         if let Some(holder) = self.others.iter_mut().find(|holder| holder.node == node) {
             holder.load += 1;
@@ -30,26 +30,28 @@ impl GroupNodes {
     }
 }
 
-/// The nodes of the group that was looked up last. For the first attempts of calls: a further one
-/// leaves nodes out.
+/// A single-entry cache of the most recent group lookup.
+///
+/// Share it only between first attempts, because later attempts exclude the nodes already tried.
 #[derive(Debug, Default)]
 pub(in crate::calls) struct GroupCache(Option<Entry>);
 
 #[derive(Debug)]
 struct Entry {
     nodes: GroupNodes,
-    /// The registry's index before the look-up. Of a newer registry it may be wrong.
+    /// The applied index before the lookup. The entry is invalid at any other index.
     index: LogIndex,
     at: Instant,
-    /// Namespace, group and action. Calls with labels are not remembered.
+    /// The cache key: namespace, group and action. Empty for a query with labels, which is never
+    /// served from the cache.
     names: [CompactString; 3],
 }
 
 impl GroupCache {
-    /// The nodes for a call, looked up by `find` unless they are known.
+    /// Returns the cached nodes for `query`, calling `find` on a cache miss.
     ///
     /// # Errors
-    /// That of `find`.
+    /// Propagates the error from `find`.
     pub(super) fn get_or_find(
         &mut self,
         query: GroupQuery<'_>,
@@ -90,7 +92,7 @@ mod tests {
         let (mut cache, now, mut lookups) = (GroupCache::default(), Instant::now(), 0);
         let query = GroupQuery { namespace: "default", group: "g", action: "a", labels: &[] };
         let labelled = GroupQuery { labels: &[("site", "hz1")], ..query };
-        // Each call is sent to the only node there is. Returns how many were before it.
+        // Sends a call to the only node and returns that node's load before the call.
         let mut call = |query, index, after| {
             let nodes = cache.get_or_find(query, LogIndex(index), now + after, || {
                 lookups += 1;

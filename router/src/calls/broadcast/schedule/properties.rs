@@ -1,11 +1,10 @@
-//! Properties of a broadcast over any world: one result per device, counts that add up, bounds that
-//! hold.
+//! Property tests for the broadcast schedule: for any sequence of inputs, each device gets exactly
+//! one result, the counts add up, and the bounds hold.
 
 use proptest::prelude::*;
 
 use super::{script::BOUNDS, *};
 
-/// What happens next to a schedule.
 #[derive(Debug, Clone, Copy)]
 enum Input {
     Answered(usize, u64),
@@ -25,7 +24,7 @@ fn input() -> impl Strategy<Value = Input> {
     ]
 }
 
-/// What the test knows of the world.
+/// The schedule under test, with an independent model of its calls and results.
 struct World {
     schedule: Schedule,
     window: u32,
@@ -33,7 +32,8 @@ struct World {
     begun: Instant,
     out: Vec<Attempt>,
     held: VecDeque<u64>,
-    /// By device: results, and attempts that may have run.
+    /// Per device: the number of results, and (below) the number of attempts that may have
+    /// executed.
     results: Vec<u32>,
     may_have_run: Vec<u32>,
     sent: u64,
@@ -121,8 +121,8 @@ proptest! {
             let passed = world.now - world.begun + slack;
             prop_assert!(world.sent <= 1 + (passed.as_secs_f64() * f64::from(rate)).ceil() as u64, "too fast");
         }
-        // From now on everything is answered and taken: the broadcast must end without further
-        // inputs.
+        // From here on, every call succeeds and every result is consumed, so the broadcast must
+        // terminate.
         for _ in 0..10 * (targets as usize + 1) {
             world.step();
             while !world.out.is_empty() {

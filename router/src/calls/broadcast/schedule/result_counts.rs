@@ -1,8 +1,8 @@
-//! How the results of a broadcast add up.
+//! Counts a broadcast's results for its summary.
 
 use crate::model::outcome::{Outcome, Reason};
 
-/// How the results of a broadcast add up.
+/// Number of replies, and number of failures by outcome and by reason.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub(crate) struct ResultCounts {
     answered: u64,
@@ -17,28 +17,26 @@ impl Default for ResultCounts {
 }
 
 impl ResultCounts {
-    /// A device answered.
     pub(crate) fn answered(&mut self) {
         self.answered += 1;
     }
 
-    /// A device's call failed.
     pub(crate) fn failed(&mut self, reason: Reason, outcome: Outcome) {
         self.outcomes[outcome as usize] += 1;
         self.reasons[reason as usize] += 1;
     }
 
-    /// Devices that answered.
+    /// Returns the number of devices that replied.
     pub(crate) fn answers(&self) -> u64 {
         self.answered
     }
 
-    /// Devices whose call failed with this outcome.
+    /// Returns the number of devices whose call failed with `outcome`.
     pub(crate) fn failures(&self, outcome: Outcome) -> u64 {
         self.outcomes[outcome as usize]
     }
 
-    /// The reasons of failures that there were.
+    /// Returns each failure reason that occurred, with its count.
     pub(crate) fn reasons(&self) -> impl Iterator<Item = (Reason, u64)> + '_ {
         Reason::ALL
             .into_iter()
@@ -46,7 +44,7 @@ impl ResultCounts {
             .filter(|(_, count)| *count > 0)
     }
 
-    /// All results.
+    /// Returns the total number of replies and failures.
     #[cfg(test)]
     pub(crate) fn results(&self) -> u64 {
         self.answered + self.outcomes.iter().sum::<u64>()

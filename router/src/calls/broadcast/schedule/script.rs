@@ -1,8 +1,13 @@
-//! Golden script of a broadcast: blocks of inputs, `---`, the effects.
+//! Golden script test for the broadcast schedule. The inputs are:
 //!
-//! `broadcast DEVICES WINDOW RATE DEADLINE` begins a new one; `TIME step`;
-//! `TIME answered DEVICE BYTES`; `TIME failed DEVICE REASON OUTCOME`; `taken BYTES`. Times are
-//! milliseconds. Three attempts, a second apart; 100 bytes may be held.
+//! - `broadcast DEVICES WINDOW RATE DEADLINE`, which starts a new schedule
+//! - `TIME step`
+//! - `TIME answered DEVICE BYTES`
+//! - `TIME failed DEVICE REASON OUTCOME`
+//! - `taken BYTES`
+//!
+//! Times are in milliseconds. Each device gets three attempts, one second apart, and sending pauses
+//! above 100 bytes of unconsumed results.
 
 use std::{collections::HashMap, fmt::Write as _};
 
