@@ -1,4 +1,5 @@
-//! Any text as a header's value or name. What a header cannot carry is percent-encoded, and so is `%` itself.
+//! Encodes arbitrary strings as HTTP header names and values. Characters that a header cannot carry
+//! are percent-encoded, as is `%` itself.
 
 use std::borrow::Cow;
 
@@ -29,7 +30,7 @@ const ENCODED_IN_NAME: &AsciiSet = &NON_ALPHANUMERIC
     .remove(b'|')
     .remove(b'~');
 
-/// Percent-encodes a text for a header's value.
+/// Percent-encodes `text` for use in a header value.
 pub(super) fn escape(text: &str) -> PercentEncode<'_> {
     utf8_percent_encode(text, if is_padded(text) { ENCODED_IN_PADDED_VALUE } else { ENCODED_IN_VALUE })
 }
@@ -46,25 +47,26 @@ fn is_padded(text: &str) -> bool {
     text.starts_with(' ') || text.ends_with(' ')
 }
 
-/// A header's value with this text.
+/// Encodes `text` as a header value.
 pub(super) fn value(text: &str) -> HeaderValue {
     let encoded: Cow<'_, str> = escape(text).into();
-    // What is left is visible ASCII and spaces.
+    // Cannot fail: the encoded string has only visible ASCII and spaces.
     HeaderValue::from_str(&encoded).unwrap_or(HeaderValue::from_static(""))
 }
 
-/// A text as a name behind a prefix; `None`: it is too long. Names of headers are in lower case.
+/// Encodes `text` as a lowercase header name that starts with `prefix`. Returns `None` if the name
+/// is too long.
 pub(super) fn name(prefix: &str, text: &str) -> Option<HeaderName> {
     format!("{prefix}{}", utf8_percent_encode(text, ENCODED_IN_NAME)).parse().ok()
 }
 
-/// How many bytes a name and a value take, without a prefix.
+/// Returns the combined size of an encoded name and value, excluding the name's prefix.
 pub(super) fn encoded_len(name: &str, text: &str) -> usize {
     let len = |encoded: PercentEncode<'_>| encoded.map(str::len).sum::<usize>();
     len(utf8_percent_encode(name, ENCODED_IN_NAME)) + len(escape(text))
 }
 
-/// The text of a value or a name; `None`: it is no UTF-8.
+/// Decodes a header name or value. Returns `None` if the result is not UTF-8.
 pub(super) fn decode(bytes: &[u8]) -> Option<String> {
     percent_decode(bytes).decode_utf8().ok().map(Cow::into_owned)
 }

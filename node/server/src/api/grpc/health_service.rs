@@ -1,7 +1,7 @@
-//! `grpc.health.v1.Health`, by the node's readiness.
+//! `grpc.health.v1.Health`, backed by the node's readiness.
 //!
-//! tonic-health's own service answers a watch of an unknown service with an error; the protocol
-//! wants SERVICE_UNKNOWN.
+//! tonic-health's implementation is not used because it fails a watch of an unknown service,
+//! whereas the protocol requires the status `SERVICE_UNKNOWN`.
 
 use std::pin::Pin;
 
@@ -18,7 +18,7 @@ use crate::{
     health::Readiness,
 };
 
-/// Serves health.
+/// Implements `grpc.health.v1.Health`.
 #[derive(Debug, Clone)]
 pub struct HealthApi {
     readiness: watch::Receiver<Readiness>,
@@ -33,11 +33,11 @@ const BY_READINESS: &[&str] = &[
     "rollcall.v1.CommandService",
     "rollcall.v1.ClusterService",
 ];
-/// The service that is healthy as long as it answers.
+/// The service name that reports `SERVING` whenever the process responds.
 const LIVENESS: &str = "liveness";
 
 impl HealthApi {
-    /// Healthy while the node is ready.
+    /// Creates the service, which reports `SERVING` while the node is ready.
     pub fn new(readiness: watch::Receiver<Readiness>) -> Self {
         Self { readiness }
     }

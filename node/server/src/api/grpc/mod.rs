@@ -1,8 +1,8 @@
-//! The gRPC services: thin layers that turn messages into calls, changes and reads, and what comes
-//! of them into messages and statuses.
+//! The gRPC services. They convert request messages to calls, registry changes and reads, and
+//! convert the results to response messages and statuses.
 //!
-//! Limits and accounts of calls live in `calls`, identities and rules in `access`. No decision
-//! about a call is made here.
+//! The services contain no call policy: limits and accounting are in `calls`, and identities and
+//! access rules are in `access`.
 
 mod authorization;
 mod cluster;

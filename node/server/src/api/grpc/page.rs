@@ -1,7 +1,7 @@
-//! Pages of lists: sizes, and tokens that say where the next page begins.
+//! Pagination for list methods.
 //!
-//! A token holds the last name of its page and a checksum of the filters, so that any node can go
-//! on from it.
+//! A page token holds a checksum of the filters and the name of the last item on its page. It
+//! refers to no server state, so any node can serve the next page.
 
 use base64::{Engine, engine::general_purpose::URL_SAFE_NO_PAD};
 
@@ -12,26 +12,26 @@ use crate::{
     limits::{MAX_PAGE_SIZE, PAGE_BYTES, PAGE_DEFAULT, PAGE_TOKEN_BYTES},
 };
 
-/// A checked request for a page.
+/// A validated page request.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub(super) struct Page {
-    /// The last name of the former page.
+    /// The name of the last item on the previous page.
     pub(super) after: Option<String>,
-    /// At most so many items.
+    /// The maximum number of items.
     pub(super) size: usize,
     filters: u64,
 }
 
 impl Page {
-    /// Reads a page's size and token; `filters` must stay the same from page to page.
+    /// Validates a page size and token. `filters` must be identical for all pages of a listing.
     ///
     /// # Errors
-    /// A size or a token that cannot be right, or a token of other filters.
+    /// Fails if `size` is negative, or if `token` is malformed or was issued for other filters.
     pub(super) fn read(size: i32, token: &str, filters: &[&str]) -> Result<Self, InvalidField> {
         let size =
             usize::try_from(size).map_err(|_| InvalidField::new("page_size", "must not be negative"))?;
         let filters = checksum(filters);
-        // More than a page may have is no error: <https://google.aip.dev/158>.
+        // An oversized `page_size` is clamped rather than rejected: <https://google.aip.dev/158>.
         let size = if size == 0 { PAGE_DEFAULT } else { size.min(MAX_PAGE_SIZE) };
         if token.is_empty() {
             return Ok(Self { after: None, size, filters });
@@ -52,14 +52,13 @@ impl Page {
         Ok(Self { after: Some(after), size, filters })
     }
 
-    /// How many items to look for: one more than the page holds, which tells if there is a next
-    /// page.
+    /// Returns the number of items to fetch. The extra item shows whether there is a next page.
     pub(super) fn limit(&self) -> usize {
         self.size + 1
     }
 
-    /// Shows as many of the items as the page holds, by number and by size, and at least one; with
-    /// the token of the next page, empty if this is the last.
+    /// Converts as many `items` as fit within the page's count and byte limits, but at least one.
+    /// Also returns the next page's token, which is empty on the last page.
     pub(super) fn fill<T, M: Message>(
         &self,
         items: &[T],
@@ -85,10 +84,10 @@ impl Page {
     }
 }
 
-/// What comes before an item in its list: the field's number, and a length.
+/// The encoding overhead of a list item: its field tag and length prefix.
 const ITEM_HEAD_BYTES: usize = 6;
 
-/// FNV-1a, because the same filters must give the same sum on every node and in every version.
+/// Hashes the filters with FNV-1a, which gives the same result on every node and in every version.
 fn checksum(parts: &[&str]) -> u64 {
     const OFFSET: u64 = 0xcbf2_9ce4_8422_2325;
     const PRIME: u64 = 0x0100_0000_01b3;
@@ -102,7 +101,7 @@ mod tests {
 
     use super::*;
 
-    /// Pages through sorted names as the services do.
+    /// Paginates sorted `names` the way the services do.
     fn pages(names: &[String], size: i32) -> Vec<Vec<String>> {
         let mut pages = Vec::new();
         let mut token = String::new();

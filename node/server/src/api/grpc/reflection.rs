@@ -1,6 +1,7 @@
-//! Server reflection, so that grpcurl and the like need no proto files. Only the services of the
-//! API listener are shown. The layers before the services know their methods from the same
-//! descriptors.
+//! gRPC server reflection, so that tools such as grpcurl need no proto files.
+//!
+//! Only the services of the API listener are advertised. The middleware uses the same descriptors
+//! to identify client-streaming methods.
 
 use prost::Message;
 use prost_types::{FileDescriptorProto, FileDescriptorSet};
@@ -18,7 +19,7 @@ pub fn add_to(routes: &mut RoutesBuilder) {
             .register_file_descriptor_set(descriptors.clone())
             .register_encoded_file_descriptor_set(tonic_health::pb::FILE_DESCRIPTOR_SET)
     };
-    // The descriptors are compiled in; that they build is tested.
+    // The descriptors are compiled in, and a test checks that they build.
     if let Ok(service) = builder().build_v1() {
         routes.add_service(service);
     }
@@ -27,7 +28,7 @@ pub fn add_to(routes: &mut RoutesBuilder) {
     }
 }
 
-/// The paths of those methods, of whichever listener, whose callers send a stream of messages.
+/// Returns the paths of the client-streaming methods of all listeners.
 pub(super) fn request_streams() -> Vec<String> {
     let own = FileDescriptorSet::decode(FILE_DESCRIPTOR_SET).unwrap_or_default().file;
     let encoded = [

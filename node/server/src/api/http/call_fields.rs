@@ -1,4 +1,5 @@
-//! The fields of a call that plain HTTP has in its query and headers: each query parameter is called like its field of `InvokeRequest`.
+//! Parses the fields of an HTTP call from its query string and headers. Query parameters are named
+//! after the fields of `InvokeRequest`.
 
 use std::{borrow::Cow, time::Duration};
 
@@ -14,10 +15,10 @@ use crate::{
 /// The prefix of parameters that carry labels.
 const LABELS: &str = "labels.";
 
-/// Reads a query into a call.
+/// Parses `query` into the fields of `call`.
 ///
 /// # Errors
-/// A parameter is unknown, is there twice, or has a value that its field cannot have.
+/// Fails if a parameter is unknown, repeated or invalid, or if there are too many.
 pub(super) fn read_query(query: &str, call: &mut CallRequest) -> Result<(), InvalidField> {
     let mut known: Vec<Cow<'_, str>> = Vec::new();
     for parameter in query.split('&').filter(|parameter| !parameter.is_empty()) {
@@ -79,7 +80,7 @@ fn decode(text: &str) -> Result<Cow<'_, str>, InvalidField> {
     if !text.contains('+') {
         return percent_decode_str(text).decode_utf8().map_err(not_text);
     }
-    // As forms and `URLSearchParams` write a space.
+    // HTML forms and `URLSearchParams` encode a space as `+`.
     let spaced = text.replace('+', " ");
     let decoded = percent_decode_str(&spaced).decode_utf8().map_err(not_text)?;
     Ok(Cow::Owned(decoded.into_owned()))
@@ -91,10 +92,11 @@ fn duration(field: &'static str, text: &str) -> Result<Duration, InvalidField> {
     })
 }
 
-/// The media type and the metadata of a request.
+/// Returns the content type and metadata of a request.
 ///
 /// # Errors
-/// A name or a value is no text, or a name is there twice.
+/// Fails if a name or value is not UTF-8, a metadata name is repeated, or the body has a
+/// `content-encoding`.
 pub(super) fn read_headers(headers: &HeaderMap) -> Result<Headers, InvalidField> {
     let text = |field, bytes: &[u8]| {
         std::str::from_utf8(bytes).map(str::to_owned).map_err(|_| InvalidField::new(field, "is not UTF-8"))

@@ -1,7 +1,7 @@
-//! Calls by plain HTTP: the body of the request is the payload, and that of the response is the reply.
+//! Calls over plain HTTP. The request body is the payload, and the response body is the reply.
 //!
-//! Small ones by HTTP/1.1 come from [`call_connection`](super::call_connection), all others through hyper from the API port. axum
-//! routes none of them.
+//! Small HTTP/1.1 calls arrive through [`call_connection`](super::call_connection). All others
+//! arrive through hyper on the API port. Both paths bypass the axum router.
 
 use std::{pin::pin, sync::Arc, time::Duration};
 
@@ -40,30 +40,30 @@ use crate::{
     },
 };
 
-/// The path of the route.
+/// The route pattern, in axum's syntax.
 pub(crate) const PATH: &str = "/v1/groups/{group}/actions/{action}";
 
-/// The method of the API that a request stands for: the same access rules hold.
+/// The gRPC method whose access rules apply to HTTP calls.
 const INVOKE: &str = "/rollcall.v1.InvokeService/Invoke";
 
 static POST: Method =
     Method { system: "http", name: "POST /v1/groups/{group}/actions/{action}", status: status::name_of_end };
 
-/// Serves calls.
+/// The handler for HTTP calls.
 pub(crate) struct CallRoute {
     calls: CallService,
     admission: Admission,
     max_payload_bytes: usize,
-    /// How long a request may take to arrive, beside the time for its bytes.
+    /// The base timeout for receiving a request. Large requests get additional time.
     request_timeout: Duration,
-    /// Counts those that were answered.
+    /// Counts successful calls.
     answered: Counter,
 }
 
-/// Why a request has no reply.
+/// The error of a failed request.
 struct Refused {
     refusal: Refusal,
-    /// `None`: it follows from reason and outcome.
+    /// Overrides the HTTP status, which is otherwise derived from the reason and outcome.
     status: Option<StatusCode>,
 }
 
@@ -74,7 +74,6 @@ impl<E: Into<Refusal>> From<E> for Refused {
 }
 
 impl CallRoute {
-    /// Makes calls by this service for those who may come in.
     pub(crate) fn new(calls: CallService, admission: Admission, settings: &Settings) -> Self {
         Self {
             calls,
@@ -85,12 +84,12 @@ impl CallRoute {
         }
     }
 
-    /// True for a request that is a call.
+    /// Returns whether `request` is an HTTP call.
     pub(crate) fn takes<B>(request: &Request<B>) -> bool {
         request.method() == HttpMethod::POST && target(request.uri().path()).is_some()
     }
 
-    /// Answers a request whose body is still to be read.
+    /// Serves a call that arrived through hyper.
     pub(crate) async fn serve(&self, request: Request<Body>) -> Response {
         let page = browsers::allowed_page(self.admission.origins(), request.headers());
         let mut response = match self.end(self.read_and_call(request).await) {
@@ -130,7 +129,7 @@ impl CallRoute {
         pin!(self.invoke(call, head.headers(), &caller, head.extensions().get(), arrival)).await
     }
 
-    /// The call that a request asks for, without its payload.
+    /// Parses a call, except for its payload.
     fn call_request(&self, uri: &Uri, headers: &HeaderMap, arrival: Arrival) -> Result<CallRequest, Refused> {
         let read = call_request(uri, headers);
         read.map_err(|invalid| self.calls.refuse(arrival, invalid).into())
@@ -159,7 +158,7 @@ impl CallRoute {
         Ok(HttpReply { call: reply, metadata })
     }
 
-    /// Counts a call that has ended.
+    /// Records a completed call in the metrics, and converts a failure to its HTTP response.
     fn end(&self, result: Result<HttpReply, Refused>) -> CallResult {
         let Refused { refusal, status } = match result {
             Ok(reply) => {
@@ -192,7 +191,8 @@ impl Calls for CallRoute {
     }
 }
 
-/// Answers requests with other methods. Links, previews and caches would make calls by GET.
+/// Rejects methods other than POST. If GET were allowed, links, previews and caches could trigger
+/// calls.
 pub(crate) async fn only_post(method: HttpMethod) -> Response {
     let message = format!("calls are made by POST, not {method}");
     let refusal = Refusal::not_executed(Reason::InvalidArgument, message);
@@ -201,18 +201,18 @@ pub(crate) async fn only_post(method: HttpMethod) -> Response {
     response.map(Body::from)
 }
 
-/// Who calls.
+/// Resolves an admission decision to the caller's identity.
 async fn caller(decision: Decision) -> Result<Arc<Identity>, AccessDenied> {
     match decision {
         Decision::Admitted(admitted) => Ok(admitted.identity),
         Decision::Pending(decided) => decided.await.map(|admitted| admitted.identity),
         Decision::Denied(denied) => Err(denied),
-        // Calls are made by somebody.
+        // Calls always require an identity.
         Decision::Anonymous(_) => Err(AccessDenied::Unauthenticated),
     }
 }
 
-/// Group and action in the path of a call, as they are written there.
+/// Extracts the group and action, still percent-encoded, from the path of a call.
 pub(super) fn target(path: &str) -> Option<(&str, &str)> {
     let (group, rest) = path.strip_prefix("/v1/groups/")?.split_once('/')?;
     let action = rest.strip_prefix("actions/")?;

@@ -1,4 +1,4 @@
-//! `rollcall.v1.EventService`: events of devices, for whoever subscribes.
+//! `rollcall.v1.EventService`: streams device events to subscribers.
 
 use std::{
     convert::Infallible,
@@ -37,7 +37,7 @@ use crate::{
 
 const SUBSCRIBE_EVENTS: &str = "/rollcall.v1.EventService/SubscribeEvents";
 
-/// Serves `EventService`.
+/// Implements `rollcall.v1.EventService`.
 #[derive(Clone)]
 pub struct EventApi {
     hub: EventHub,
@@ -49,12 +49,12 @@ pub struct EventApi {
 type ResponseFuture<T, E> = Pin<Box<dyn Future<Output = Result<T, E>> + Send>>;
 
 impl EventApi {
-    /// Serves the events of this hub, until the node is `closing`.
+    /// Creates the service. `closing` ends its streams when the node drains.
     pub fn new(hub: EventHub, cluster: Registry, router: Router<Registry>, closing: DrainSignals) -> Self {
         Self { hub, cluster, router, closing }
     }
 
-    /// Subscribes, and waits until the subscription is in force on the nodes that can be reached.
+    /// Subscribes, and waits until every reachable node has acknowledged the subscription.
     async fn subscribe(self, request: tonic::Request<SubscribeEventsRequest>) -> Result<EventStream, Status> {
         self.router.admit_listing().map_err(|failure| status::of_failure(&failure))?;
         let asked = request.get_ref();
@@ -77,7 +77,8 @@ impl EventApi {
         let end = async move {
             let why = connection_end.await;
             if why == ConnectionEnd::Drain && !another_node_serves(cluster.view(), cluster.node()) {
-                // The subscriber has nowhere to go, so it gets this node's events to the last one.
+                // There is no other node to move to, so keep delivering events until the drain is
+                // complete.
                 pending::<()>().await;
             }
             why
@@ -130,7 +131,7 @@ impl Service<Request<Body>> for EventApi {
     }
 }
 
-/// The method, as tonic calls it.
+/// Adapts `SubscribeEvents` to tonic's server-streaming interface.
 struct Subscribe(EventApi);
 
 impl ServerStreamingService<SubscribeEventsRequest> for Subscribe {

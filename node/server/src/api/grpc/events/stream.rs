@@ -1,7 +1,8 @@
-//! The response stream of `SubscribeEvents`, and how it ends without losing events.
+//! The response stream of `SubscribeEvents`, which ends without losing events.
 //!
-//! When its connection is about to end, the stream first stays subscribed for a moment, so that other nodes stop sending a queue's events
-//! here and the client can subscribe again. Then it unsubscribes, sends everything that waits, and ends with a status.
+//! When its connection is about to close, the stream stays subscribed for a short handover period.
+//! During that time, other nodes stop routing queue events to it, and the client can open a new
+//! subscription. The stream then unsubscribes, flushes its buffered events and ends with a status.
 
 use std::{
     pin::Pin,
@@ -20,24 +21,25 @@ use crate::{
     events::{Delivery, Subscription},
 };
 
-/// How many events are sent before the stream checks whether it has to end.
+/// The number of events sent between checks for the end of the current phase.
 const EVENTS_A_CHECK: u32 = 64;
-/// The time from `ending` to the end: enough for a TLS handshake and a new subscription.
+/// The time between the `ending` message and the end of the stream. It allows for a TLS handshake
+/// and a new subscription.
 const HANDOVER: Duration = Duration::from_secs(2);
-/// How long other nodes take to stop sending a queue's events to a member that leaves.
+/// The time that other nodes need to stop routing a queue's events to a departing member.
 const QUEUE_HANDOVER: Duration = Duration::from_millis(250);
 
-/// Who needs time before a stream ends.
+/// Who must be notified before a stream ends, which determines the handover period.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(super) enum EndNotice {
     None,
-    /// The other nodes, because the subscriber is in a queue.
+    /// The other nodes, because the subscriber is a queue member.
     ToQueue,
-    /// The client, which has asked for a message with `ending`.
+    /// The client, which set `announce_end` to receive an `ending` message.
     Announced,
 }
 
-/// An empty message that says that the subscription has begun, then events until the stream has to end.
+/// Yields an empty message that confirms the subscription, followed by events.
 pub(super) struct EventStream {
     subscription: Subscription,
     notice: EndNotice,
@@ -52,15 +54,16 @@ pub(super) struct EventStream {
 enum Phase {
     New,
     Open,
-    /// Still subscribed.
+    /// The handover period: the stream has left its queue but is still subscribed.
     Leaving,
-    /// Unsubscribed.
+    /// The stream has unsubscribed and is sending its buffered events.
     Flushing(ConnectionEnd),
     Ended,
 }
 
 impl EventStream {
-    /// A stream that begins to end when `end` resolves, and ends without further delay once the node has `drained`.
+    /// Creates a stream that starts its handover when `end` resolves. The handover is cut short
+    /// once the node has `drained`.
     pub(super) fn new(
         subscription: Subscription,
         end: impl Future<Output = ConnectionEnd> + Send + 'static,

@@ -1,5 +1,7 @@
-//! Reads a call out of the bytes of an [`InvokeRequest`], without making one: its texts would be copied twice, and its payload
-//! is a part of the received bytes.
+//! Decodes the bytes of an [`InvokeRequest`] directly into a [`CallRequest`].
+//!
+//! Going through the generated type would copy each string twice. The payload remains a slice of
+//! the received buffer. Messages with an unusual encoding fall back to the generated decoder.
 
 use std::collections::HashMap;
 
@@ -35,13 +37,15 @@ mod field {
     pub(super) const FURTHER: std::ops::Range<u32> = MIN_INDEX + 1..1 << 29;
 }
 
-/// A message of more bytes is not kept for a payload that is less than half of it. Full packets of our own client are shorter.
+/// A payload is copied out of a buffer larger than this if it fills less than half of the buffer.
+/// Full packets from Rollcall's own client are smaller.
 const SHARED_BYTES: usize = 64 * 1024;
 
-/// Reads an encoded request, which is a part of `buffer`. The inner error is the caller's answer.
+/// Decodes `message`, which must be a slice of `buffer`. The inner error reports an invalid field,
+/// and fails only this call.
 ///
 /// # Errors
-/// The message is malformed.
+/// Fails if the message is malformed.
 pub(super) fn read(message: &[u8], buffer: &Bytes) -> Result<Result<CallRequest, InvalidField>, Status> {
     read_usual(message, buffer).or_else(|Unusual| {
         let request = InvokeRequest::decode(buffer.slice_ref(message));
@@ -59,7 +63,7 @@ fn read_usual(message: &[u8], buffer: &Bytes) -> Result<Result<CallRequest, Inva
             (field::GROUP, Value::Bytes(value)) => request.group = text(value)?.into(),
             (field::ACTION, Value::Bytes(value)) => request.action = text(value)?.into(),
             (field::DEVICE_ID, Value::Bytes(value)) => request.device_id = text(value)?.into(),
-            // A part keeps the whole buffer in memory, for as long as the call takes.
+            // A slice would keep the whole buffer in memory for the duration of the call.
             (field::PAYLOAD, Value::Bytes(value))
                 if buffer.len() > SHARED_BYTES && value.len() < buffer.len() / 2 =>
             {
@@ -135,7 +139,7 @@ mod tests {
         fn it_reads_what_the_message_would(requests in prop::collection::vec(request(), 1..3), further in 15..99_u32) {
             let mut bytes = Vec::new();
             for request in requests {
-                // Messages behind each other are one whose fields come twice.
+                // Concatenated messages decode as one message with repeated fields.
                 request.encode(&mut bytes).expect("there is room");
                 put_number(further, 300, &mut bytes);
                 put_bytes(further, b"of a newer caller", &mut bytes);

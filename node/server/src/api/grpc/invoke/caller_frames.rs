@@ -1,4 +1,5 @@
-//! Takes the frames out of the messages of an `InvokeStream`'s caller, one by one: each is handled before the next one is read.
+//! Decodes the frames in the request messages of an `InvokeStream`. Each frame is handled before
+//! the next one is decoded.
 
 use bytes::Bytes;
 use prost::Message;
@@ -22,29 +23,31 @@ mod field {
     pub(super) const FRAMES: u32 = 1;
 }
 
-/// A frame: the tag of a call, and what to do.
+/// A frame from the caller: a call's tag and the requested operation.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(super) struct CallerFrame<'a> {
     pub(super) tag: u64,
-    /// `None`: it does not say.
+    /// `None` if the frame sets no known kind.
     pub(super) kind: Option<FrameKind<'a>>,
 }
 
-/// What a frame asks for.
+/// The operation that a frame requests.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(super) enum FrameKind<'a> {
-    /// To start the call of this encoded `InvokeRequest`.
+    /// Start a call from this encoded `InvokeRequest`.
     Call(&'a [u8]),
-    /// To cancel the call.
+    /// Cancel the call.
     Cancel,
-    /// To handle the frames of this encoded `FramePacket`, which are so many.
+    /// An encoded `FramePacket` and the number of frames in it.
     Packet(&'a [u8], usize),
 }
 
-/// Hands over the frames of a message, each with the buffer that it is a part of. Returns how many there were.
+/// Calls `handle` with each frame of `message` and the buffer that contains the frame. Returns the
+/// number of frames.
 ///
 /// # Errors
-/// The message is malformed, or is a packet with too many frames; or `handle` says so. Frames before the wrong one were handed over.
+/// Fails if the message is malformed, a packet has too many frames, or `handle` fails. Earlier
+/// frames have already been handled by then.
 pub(super) fn each(
     message: &Bytes,
     mut handle: impl FnMut(CallerFrame<'_>, &Bytes) -> Result<(), Status>,
@@ -59,7 +62,7 @@ pub(super) fn each(
         if count > STREAM_CALLS {
             return Err(Status::internal(format!("a packet has at most {STREAM_CALLS} frames")));
         }
-        // They were counted, so that none is malformed.
+        // Counting the frames has already validated their framing, so `flatten` drops nothing.
         for frame in frames(packet).flatten() {
             read(frame, buffer, &mut handle)?;
         }
@@ -67,7 +70,8 @@ pub(super) fn each(
     })
 }
 
-/// Reads a frame, which is a part of `buffer`. An unusual one is written anew by its generated type before.
+/// Decodes `frame`, a slice of `buffer`, and passes it to `then`. A frame with an unusual encoding
+/// is first normalised by a round trip through the generated type.
 fn read<T>(
     frame: &[u8],
     buffer: &Bytes,
@@ -100,7 +104,7 @@ fn read_usual(frame: &[u8]) -> Result<CallerFrame<'_>, Unusual> {
             (field, _) if field::FURTHER.contains(&field) => continue,
             _ => return Err(Unusual),
         };
-        // Of two, the generated type makes one.
+        // Leave the merging of repeated `oneof` fields to the generated type.
         if kind.replace(asked).is_some() {
             return Err(Unusual);
         }
@@ -108,7 +112,7 @@ fn read_usual(frame: &[u8]) -> Result<CallerFrame<'_>, Unusual> {
     Ok(CallerFrame { tag, kind })
 }
 
-/// The encoded frames of a packet.
+/// Iterates over the encoded frames of a packet.
 fn frames(packet: &[u8]) -> impl Iterator<Item = Result<&[u8], Unusual>> {
     Fields::of(packet).map(|field| match field? {
         (field::FRAMES, Value::Bytes(frame)) => Ok(frame),
@@ -140,7 +144,7 @@ mod tests {
         prop_oneof![frame(), packet.prop_map(|packet| InvokeStreamRequest { tag: 0, kind: Some(packet) })]
     }
 
-    /// The frames as their generated types.
+    /// Decodes all frames and converts them to their generated types.
     fn read_all(bytes: Vec<u8>) -> Option<Vec<InvokeStreamRequest>> {
         let mut read = Vec::new();
         let count = each(&bytes.into(), |CallerFrame { tag, kind }, _| {
@@ -176,7 +180,7 @@ mod tests {
         ) {
             let mut bytes = Vec::new();
             for message in messages {
-                // Messages behind each other are one whose fields come twice.
+                // Concatenated messages decode as one message with repeated fields.
                 message.encode(&mut bytes).expect("there is room");
                 put_number(further, 300, &mut bytes);
             }
@@ -216,7 +220,7 @@ mod tests {
 
     #[test]
     fn a_message_with_too_many_fields_is_refused_before_it_is_decoded() {
-        // The second packet makes the message one that only the generated type can read.
+        // The second packet forces the fallback to the generated decoder.
         let mut message = Vec::new();
         rollcall_proto::fields::put_bytes(
             field::PACKET,

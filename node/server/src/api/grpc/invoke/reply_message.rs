@@ -1,5 +1,5 @@
-//! Writes a reply as the bytes of an [`InvokeResponse`](rollcall_proto::api::InvokeResponse), without making one: its texts
-//! and its payload are here already, and the message would copy each of them.
+//! Encodes a reply directly as an [`InvokeResponse`](rollcall_proto::api::InvokeResponse). Building
+//! the generated type would copy every string and the payload.
 
 use bytes::Bytes;
 use rollcall_proto::{
@@ -26,10 +26,12 @@ mod field {
     pub(super) const TIMINGS: u32 = 11;
 }
 
-/// All that a reply needs beside its payload and metadata, nearly always: it is reserved at once.
+/// The space reserved for a reply's fields other than the payload and metadata. It is almost always
+/// enough.
 const REST_BYTES: usize = 192;
 
-/// Writes all of a reply's message but the bytes of its payload, which follow as they are.
+/// Encodes a reply up to and including the length of its payload. The caller must append the
+/// payload bytes.
 pub(super) fn write(answer: &CallReply, into: &mut Vec<u8>) {
     let reply = &answer.reply;
     into.reserve(REST_BYTES);
@@ -53,7 +55,8 @@ pub(super) fn write(answer: &CallReply, into: &mut Vec<u8>) {
     put_length(field::PAYLOAD, reply.payload.len(), into);
 }
 
-/// The parts of a gRPC message with a reply: a small payload is copied, a large one stays where it is.
+/// Returns a reply as a framed gRPC message in two parts. A small payload is copied into the first
+/// part, and a large one is returned as the second.
 pub(super) fn framed_reply(answer: CallReply) -> (Bytes, Bytes) {
     let is_copied = answer.reply.payload.len() < COPIED_BYTES;
     let copied = if is_copied { answer.reply.payload.len() } else { 0 };
@@ -70,8 +73,8 @@ pub(super) fn framed_reply(answer: CallReply) -> (Bytes, Bytes) {
     (head.into(), payload)
 }
 
-/// Payloads below this size are copied: a frame of their own costs more. Larger ones count for their connection, and stay
-/// where they are until its transport has them.
+/// Payloads below this size are copied, which is cheaper than a separate body frame. Larger
+/// payloads are not copied, and stay charged to their connection until the transport has sent them.
 pub(super) const COPIED_BYTES: usize = UNCOUNTED_BYTES;
 
 #[cfg(test)]
@@ -84,7 +87,7 @@ pub(super) mod testing {
     use super::*;
     use crate::calls::Headers;
 
-    /// A reply with a payload of so many bytes.
+    /// Returns a reply whose payload has `payload` bytes.
     pub(in crate::api::grpc) fn reply(payload: usize) -> CallReply {
         let headers = [("key".to_owned(), "value".to_owned()), ("other".to_owned(), String::new())].into();
         CallReply {

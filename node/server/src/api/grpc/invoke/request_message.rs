@@ -1,4 +1,5 @@
-//! Reads the one message of a unary request. Nearly always it has come in one piece, and then nothing is copied.
+//! Reads the single message of a unary request. The message usually arrives in one chunk, and is
+//! then not copied.
 
 use std::pin::Pin;
 
@@ -8,13 +9,14 @@ use http_body_util::BodyExt;
 use tonic::Status;
 use tower::BoxError;
 
-/// A flag and the length.
+/// The size of the gRPC message prefix: a flag byte and a four-byte length.
 const PREFIX_BYTES: usize = 5;
 
-/// Reads a message of at most so many bytes.
+/// Reads a message of at most `most` bytes.
 ///
 /// # Errors
-/// There is none, more than one, or a part of one; it is too long or compressed; or the body fails.
+/// Fails unless the body contains exactly one complete, uncompressed message within the limit, or
+/// if the body itself fails.
 pub(super) async fn read<B>(mut body: Pin<&mut B>, most: usize) -> Result<Bytes, Status>
 where
     B: Body<Data = Bytes, Error = BoxError>,
@@ -44,7 +46,7 @@ where
     }
 }
 
-/// The next data that are not empty. Trailers say nothing.
+/// Returns the next non-empty data chunk, ignoring trailers.
 async fn next<B>(body: &mut Pin<&mut B>) -> Result<Option<Bytes>, Status>
 where
     B: Body<Data = Bytes, Error = BoxError>,
@@ -58,13 +60,13 @@ where
     Ok(None)
 }
 
-/// How long the message is with its prefix, once that has come.
+/// Returns the length of the message including its prefix, or `None` if the prefix is incomplete.
 fn needed(received: &[u8]) -> Option<usize> {
     let length = received.get(1..PREFIX_BYTES)?.try_into().ok()?;
     Some(PREFIX_BYTES + u32::from_be_bytes(length) as usize)
 }
 
-/// Refuses a message by its prefix, before the rest has come.
+/// Rejects a compressed or oversized message as soon as its prefix has arrived.
 #[allow(clippy::result_large_err)]
 fn check(received: &[u8], most: usize) -> Result<(), Status> {
     if received.first().is_some_and(|flag| *flag != 0) {

@@ -1,5 +1,8 @@
-//! The answers of an `InvokeStream` on their way to its transport. Each is written at once as the bytes of an
-//! [`InvokeStreamResponse`](rollcall_proto::api::InvokeStreamResponse), behind others in one message for callers that take that.
+//! Queues the results of an `InvokeStream` until the transport takes them.
+//!
+//! Each result is immediately encoded as an
+//! [`InvokeStreamResponse`](rollcall_proto::api::InvokeStreamResponse). If the caller supports
+//! packed frames, several results share one message.
 
 use std::collections::VecDeque;
 
@@ -24,39 +27,41 @@ mod field {
     pub(super) const MORE: u32 = 4;
 }
 
-/// An encoded message with answers.
+/// An encoded message with one or more results.
 #[derive(Debug, Default)]
 struct ResultMessage {
     bytes: Vec<u8>,
-    /// The end of the last answer, if its payload is large: that counts for the caller's connection until it is dropped.
+    /// The payload of the last result, if it is too large to copy. It is charged to the caller's
+    /// connection until it is dropped.
     payload: Bytes,
     answers: usize,
 }
 
-/// What a message has beside the head and the payload of its only answer, at most.
+/// An upper bound on the tags and length prefixes that surround a result.
 const AROUND_BYTES: usize = 32;
 
-/// Answers that the transport has not taken yet.
+/// Encoded results that the transport has not taken yet.
 #[derive(Debug)]
 pub(super) struct ResultQueue {
-    /// The most answers of one message.
+    /// The maximum number of results per message.
     most: usize,
-    /// The most bytes of one message.
+    /// The maximum size of a message.
     message_bytes: usize,
-    /// Messages that are complete.
+    /// Messages that accept no further results.
     complete: VecDeque<ResultMessage>,
-    /// The message that takes further answers.
+    /// The message that new results are appended to.
     open: ResultMessage,
-    /// How many answers there are in all messages.
+    /// The number of results in all messages.
     len: usize,
-    /// How long the last message was: the next one will be about as long.
+    /// The size of the previous message, used to preallocate the next one.
     expected: usize,
-    /// The answer that is being written: its length comes before it.
+    /// Scratch space for encoding a result, whose length must be known before it is appended.
     part: Vec<u8>,
 }
 
 impl ResultQueue {
-    /// For a caller that takes several answers in one message, or does not; and for messages of at most so many bytes.
+    /// Creates a queue for messages of at most `message_bytes`. `is_packed` is whether the caller
+    /// accepts several results per message.
     pub(super) fn new(is_packed: bool, message_bytes: usize) -> Self {
         Self {
             message_bytes,
@@ -69,17 +74,16 @@ impl ResultQueue {
         }
     }
 
-    /// How many answers wait.
+    /// Returns the number of queued results.
     pub(super) fn len(&self) -> usize {
         self.len
     }
 
-    /// True if none waits.
     pub(super) fn is_empty(&self) -> bool {
         self.len == 0
     }
 
-    /// Adds the answer to the call with this tag.
+    /// Queues the result of the call `tag`.
     pub(super) fn push(&mut self, tag: u64, result: Result<CallReply, Failure>) {
         self.part.clear();
         let (field, payload) = match result {
@@ -87,19 +91,20 @@ impl ResultQueue {
                 reply_message::write(&answer, &mut self.part);
                 let bytes = self.part.len() + answer.reply.payload.len();
                 if bytes + AROUND_BYTES > self.message_bytes {
-                    // It would end the stream, and with it all calls.
+                    // Fail only this call. An oversized message would end the stream and all its
+                    // calls.
                     return self.push(tag, Err(too_large(bytes, self.message_bytes)));
                 }
                 (field::RESPONSE, answer.reply.payload)
             }
             Err(failure) => {
-                // A buffer that grows has room for everything.
+                // Encoding into a `Vec` cannot fail.
                 let _ = status::to_proto(failure).encode(&mut self.part);
                 (field::FAILURE, Bytes::new())
             }
         };
         let bytes = self.open.bytes.len() + self.part.len() + payload.len();
-        // One that is too large for a message with others goes alone.
+        // A result that exceeds the packet size is sent in a message of its own.
         let fits = bytes + AROUND_BYTES <= STREAM_PACKET_BYTES.min(self.message_bytes);
         if self.open.answers == self.most || self.open.answers > 0 && !fits {
             self.complete_open();
@@ -114,7 +119,7 @@ impl ResultQueue {
         }
     }
 
-    /// Takes the next message.
+    /// Removes and returns the oldest message.
     pub(super) fn take(&mut self) -> Option<Payload> {
         let ResultMessage { bytes, payload, answers } =
             self.complete.pop_front().or_else(|| self.take_open())?;
@@ -144,7 +149,8 @@ fn too_large(bytes: usize, most: usize) -> Failure {
 }
 
 impl ResultMessage {
-    /// Adds an answer: the first one is the message itself, the others are in it.
+    /// Appends a result. The first result is the top-level message, and later ones go in its `more`
+    /// field.
     fn add(&mut self, tag: u64, field: u32, head: &[u8], payload: Bytes) {
         let into = &mut self.bytes;
         let length = head.len() + payload.len();
@@ -174,7 +180,7 @@ mod tests {
 
     const MESSAGE_BYTES: usize = 1024 * 1024;
 
-    /// Messages with these answers, as their caller reads them: with the tags 0, 300, 600 and so on.
+    /// Queues `results` with the tags 0, 300, 600 and so on, and decodes the resulting messages.
     fn messages(is_packed: bool, results: Vec<Result<CallReply, Failure>>) -> Vec<InvokeStreamResponse> {
         let (mut queue, count) = (ResultQueue::new(is_packed, MESSAGE_BYTES), results.len());
         results.into_iter().zip(0..).for_each(|(result, number)| queue.push(number * 300, result));

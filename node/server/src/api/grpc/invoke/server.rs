@@ -1,4 +1,5 @@
-//! The server of `InvokeService`: tonic's own, but for streams, which have a codec of their own.
+//! The server of `InvokeService`. `InvokeStream` uses a custom codec, and the other methods use
+//! tonic's generated server.
 
 use std::{
     convert::Infallible,
@@ -20,10 +21,10 @@ use tower::Service;
 
 use crate::api::grpc::InvokeApi;
 
-/// The path of the method.
+/// The request path of `InvokeStream`.
 pub const INVOKE_STREAM: &str = "/rollcall.v1.InvokeService/InvokeStream";
 
-/// Serves `InvokeService`.
+/// Routes the requests of `InvokeService` to an [`InvokeApi`].
 #[derive(Clone)]
 pub struct InvokeServer {
     api: InvokeApi,
@@ -32,7 +33,7 @@ pub struct InvokeServer {
 }
 
 impl InvokeServer {
-    /// Messages have at most so many bytes.
+    /// Creates a server that limits messages to `message_bytes` in both directions.
     pub fn new(api: InvokeApi, message_bytes: usize) -> Self {
         let others = InvokeServiceServer::new(api.clone())
             .max_decoding_message_size(message_bytes)
@@ -68,7 +69,8 @@ impl Service<Request<Body>> for InvokeServer {
     }
 }
 
-/// The method of streams, as tonic calls it, and the most bytes of a message.
+/// Adapts `InvokeStream` to tonic's streaming interface. The second field is the message size
+/// limit.
 struct Streams(InvokeApi, usize);
 
 impl StreamingService<Bytes> for Streams {

@@ -1,4 +1,5 @@
-//! `rollcall.v1.InvokeService`: its messages to calls, and replies to its messages.
+//! The handlers of `rollcall.v1.InvokeService`, which convert requests to calls and results to
+//! responses.
 
 use std::{net::SocketAddr, pin::Pin, sync::Arc};
 
@@ -44,12 +45,12 @@ use crate::{
 static INVOKE: Method = method("rollcall.v1.InvokeService/Invoke");
 static BROADCAST: Method = method("rollcall.v1.InvokeService/Broadcast");
 
-/// A method of this service, for the spans of its calls.
+/// Describes a method of this service for tracing spans.
 pub(crate) const fn method(name: &'static str) -> Method {
     Method { system: "grpc", name, status: status::name_of_end }
 }
 
-/// Serves calls.
+/// Implements `rollcall.v1.InvokeService`.
 #[derive(Clone)]
 pub struct InvokeApi {
     calls: CallService,
@@ -57,12 +58,12 @@ pub struct InvokeApi {
 }
 
 impl InvokeApi {
-    /// Calls through `calls`. Streams end by these signals.
+    /// Creates the service. `drain` ends its streams when the node drains.
     pub fn new(calls: CallService, drain: DrainSignals) -> Self {
         Self { calls, drain }
     }
 
-    /// Opens a stream of calls. Its messages have at most so many bytes.
+    /// Starts an `InvokeStream` whose messages are limited to `message_bytes`.
     pub(crate) fn stream(
         &self,
         request: Request<Streaming<Bytes>>,
@@ -83,7 +84,7 @@ impl InvokeApi {
     }
 }
 
-/// The sender of a request, as the layers before the service noted it.
+/// The caller of a request, as recorded in its extensions by the middleware.
 pub(crate) struct Sender {
     identity: Arc<Identity>,
     pub(crate) connection: ConnectionBudget,
@@ -145,7 +146,7 @@ impl InvokeService for InvokeApi {
     }
 }
 
-/// Takes the trace that gRPC's headers name, unless the call itself names one.
+/// Copies the trace context from the gRPC metadata, unless the call's own metadata has one.
 fn adopt_trace(metadata: &MetadataMap, headers: &mut Headers) {
     traces::adopt(|key| metadata.get(key)?.to_str().ok(), headers);
 }
@@ -199,7 +200,7 @@ pub(crate) fn invoke_response(reply: CallReply) -> InvokeResponse {
     response(reply, request_id.into(), String::from(&*cluster_id))
 }
 
-/// The start, a result for each device, the summary.
+/// Streams a start message, one result per device, and a summary.
 fn broadcast_responses(
     replies: BroadcastReplies,
 ) -> impl Stream<Item = Result<BroadcastResponse, Status>> + Send {

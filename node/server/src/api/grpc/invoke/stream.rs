@@ -1,7 +1,9 @@
-//! One `InvokeStream`: many calls in flight in one task, answered in any order.
+//! The task behind one `InvokeStream`. It runs many calls concurrently and sends their results in
+//! completion order.
 //!
-//! The task never stops reading: a call beyond the bound is answered OVERLOADED under its tag. A
-//! stream ends early only if its caller sends and does not read.
+//! The task applies no backpressure to the caller. A call beyond the in-flight limit fails
+//! individually with `OVERLOADED`. Overload ends the whole stream only if the caller keeps sending
+//! calls without reading their results.
 
 use std::{
     future::{Future, poll_fn},
@@ -36,7 +38,7 @@ use crate::{
 
 static METHOD: Method = method("rollcall.v1.InvokeService/InvokeStream");
 
-/// Messages with the answers to one stream's calls.
+/// The channel that carries encoded results to the transport.
 pub(super) type Responses = mpsc::Sender<Result<Payload, Status>>;
 
 /// The state of one stream.
@@ -46,15 +48,14 @@ pub(super) struct InvokeStream {
     caller: StreamCaller,
     sender: Sender,
     responses: Responses,
-    /// Answers that the transport has not taken yet.
+    /// Results that the transport has not taken yet.
     answers: ResultQueue,
-    /// Why its connection is about to end, if it is: the stream takes no more calls then, and ends
-    /// once all are answered.
+    /// Set once the connection is about to close. The stream then rejects new calls, and ends when
+    /// all results have been sent.
     connection_end: Option<ConnectionEnd>,
 }
 
 impl InvokeStream {
-    /// A stream whose answers go into this queue.
     pub(super) fn new(
         service: CallService,
         caller: StreamCaller,
@@ -66,8 +67,11 @@ impl InvokeStream {
         Self { service, calls, caller, sender, responses, answers, connection_end: None }
     }
 
-    /// Runs until the caller has closed its side, or the connection is about to end, and everything
-    /// is answered; or until the caller is gone, or the node has `drained`.
+    /// Runs the stream to completion.
+    ///
+    /// If the caller closes its side or `connection_end` resolves, the stream ends after all
+    /// results have been sent. It ends immediately if the caller disconnects or the node has
+    /// `drained`.
     pub(super) async fn run(
         mut self,
         messages: Streaming<Bytes>,
@@ -119,8 +123,8 @@ impl InvokeStream {
         }
     }
 
-    /// Handles what the caller has sent, and the results that have come. Ready if there was anything:
-    /// calls that came together start together, and their results share messages.
+    /// Handles incoming messages and completed calls, and returns `Ready` if there were any. Calls
+    /// that arrive together start together, so that their results can share messages.
     fn poll_work(
         &mut self,
         cx: &mut Context<'_>,
@@ -131,7 +135,8 @@ impl InvokeStream {
         if has_read || has_results { Poll::Ready(Ok(())) } else { Poll::Pending }
     }
 
-    /// Reads messages until there is none, or results should go out. Returns whether there was any.
+    /// Reads the available messages, stopping after `STREAM_BURST` frames so that results are not
+    /// starved. Returns whether anything was read.
     fn read(
         &mut self,
         cx: &mut Context<'_>,
@@ -151,7 +156,7 @@ impl InvokeStream {
         Ok(has_read)
     }
 
-    /// Takes the results that have come. Returns whether there was any.
+    /// Moves completed calls to the result queue, and returns whether there were any.
     fn take_results(&mut self, cx: &mut Context<'_>) -> bool {
         let mut has_results = false;
         while let Poll::Ready((tag, result)) =
@@ -163,9 +168,10 @@ impl InvokeStream {
         has_results
     }
 
-    /// Handles a message from the caller. Returns how many frames it had.
+    /// Handles a message from the caller, and returns the number of frames in it.
     fn received(&mut self, message: &Bytes) -> Result<usize, Status> {
-        // All frames have this time: that of a call includes the microseconds which those before it took.
+        // All frames share one arrival time, so a call's latency includes the few microseconds
+        // spent on earlier frames.
         let arrival = Arrival { at: Instant::now(), ..self.sender.arrival };
         caller_frames::each(message, |frame, buffer| self.handle(frame, buffer, arrival))
     }
@@ -194,7 +200,8 @@ impl InvokeStream {
         arrival: Arrival,
     ) -> Result<(), CallError> {
         if let Some(why) = self.connection_end {
-            // The caller sends it again elsewhere, and it counts there.
+            // Not counted in metrics: the caller resends the call elsewhere, and it is counted
+            // there.
             return Err(Failure::not_executed(Reason::ShuttingDown, why.message()).into());
         }
         if self.calls.len() + self.answers.len() >= STREAM_CALLS {
@@ -212,7 +219,7 @@ impl InvokeStream {
         self.calls.start(tag, request, context)
     }
 
-    /// Gives the transport as many answers as it has room for, without waiting.
+    /// Sends as many queued results as the transport can accept without waiting.
     fn hand_over(&mut self) {
         while !self.answers.is_empty()
             && let Ok(permit) = self.responses.try_reserve()
@@ -222,7 +229,7 @@ impl InvokeStream {
         }
     }
 
-    /// The node has drained: a call without an answer may have run.
+    /// Returns the error that ends the stream after the drain. Calls without a result may have run.
     fn cut_short(&self) -> Refusal {
         if self.calls.is_empty() && self.answers.is_empty() {
             return ConnectionEnd::Drain.refusal();
@@ -230,7 +237,7 @@ impl InvokeStream {
         Refusal::new(kind::STREAM_CUT, "the node stops; calls without an answer may have been executed")
     }
 
-    /// A message could not be read: a call without an answer may have run.
+    /// Returns the error for an unreadable message. Calls without a result may have run.
     fn unreadable(&self, status: &Status) -> Refusal {
         let refusal = Refusal::of_transport(status);
         if self.calls.is_empty() && self.answers.is_empty() {
@@ -241,9 +248,10 @@ impl InvokeStream {
 
     async fn end(self, refusal: Refusal) {
         let responses = self.responses.clone();
-        // A caller who does not read may never take the status: nothing else is kept for it.
+        // Free the stream's state first, because a caller that does not read may never take the
+        // status.
         drop(self);
-        // A caller who has gone needs none.
+        // Sending fails only if the caller has disconnected.
         let _ = responses.send(Err(refusal.into())).await;
     }
 }

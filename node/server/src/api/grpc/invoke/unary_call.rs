@@ -1,5 +1,7 @@
-//! Serves `Invoke` by itself: one future does what layers, routes and a generated server do for every other method, because
-//! nearly all requests are calls. What it leaves out is what they do not need.
+//! A fast path for unary `Invoke`, which accounts for nearly all requests.
+//!
+//! A single future does the work that the middleware, the router and the generated server do for
+//! other methods, and skips whatever a call does not need.
 
 use std::{
     net::SocketAddr,
@@ -38,7 +40,7 @@ use crate::{
     telemetry::{Meter, MethodMetrics, traces},
 };
 
-/// The path of the method.
+/// The request path of `Invoke`.
 pub const INVOKE: &str = "/rollcall.v1.InvokeService/Invoke";
 
 static METHOD: traces::Method = method("rollcall.v1.InvokeService/Invoke");
@@ -47,28 +49,26 @@ const GRPC: HeaderValue = HeaderValue::from_static("application/grpc");
 const GRPC_STATUS: HeaderName = HeaderName::from_static("grpc-status");
 const GRPC_TIMEOUT: HeaderName = HeaderName::from_static("grpc-timeout");
 
-/// Serves calls, and leaves all other requests to the service behind it.
+/// A layer that serves `Invoke` itself and passes all other requests to the inner service.
 #[derive(Clone)]
 pub struct UnaryCallLayer {
     server: Arc<UnaryCalls>,
 }
 
-/// What calls need.
+/// The dependencies and limits of the fast path.
 pub struct UnaryCalls {
-    /// Makes them.
     pub calls: CallService,
-    /// Decides who may.
     pub admission: Admission,
-    /// Of the method.
+    /// The request metrics of `Invoke`.
     pub metrics: MethodMetrics,
-    /// How long a request may take to arrive, beside what its size allows.
+    /// The base timeout for receiving a request. Large requests get additional time.
     pub request_timeout: Duration,
-    /// The largest request.
+    /// The size limit of a request message.
     pub message_bytes: usize,
 }
 
 impl UnaryCallLayer {
-    /// A layer in front of all others.
+    /// Creates the layer, which must be the outermost one.
     pub fn new(server: UnaryCalls) -> Self {
         Self { server: Arc::new(server) }
     }
@@ -82,14 +82,14 @@ impl<S> Layer<S> for UnaryCallLayer {
     }
 }
 
-/// A service behind a [`UnaryCallLayer`].
+/// The service produced by [`UnaryCallLayer`].
 #[derive(Clone)]
 pub struct UnaryCallService<S> {
     others: S,
     server: Arc<UnaryCalls>,
 }
 
-/// The response to a call, or to another request.
+/// A response from either the fast path or the inner service.
 type EitherResponse<A> = Response<Either<CallResponse, A>>;
 
 impl<S, B, A> Service<Request<B>> for UnaryCallService<S>
@@ -121,17 +121,18 @@ where
 
 type CallFuture<A, E> = Pin<Box<dyn Future<Output = Result<EitherResponse<A>, E>> + Send>>;
 
-/// What a call needs of its request's head: all of it would stay in memory as long as the call.
+/// The parts of a request head that a call needs. The rest is dropped, so that it does not stay in
+/// memory for the duration of the call.
 struct CallHead {
     arrival: Arrival,
     connection: ConnectionBudget,
     address: Option<SocketAddr>,
-    /// The trace that it belongs to.
+    /// The trace context from the request headers.
     trace: Headers,
 }
 
 impl CallHead {
-    /// Takes it out of a request that has come now. Returns the body, too.
+    /// Splits `request` into its `CallHead` and its body.
     fn take<B>(request: Request<B>, arrival: Arrival) -> (Self, B) {
         let (mut parts, body) = request.into_parts();
         let (connection, address) = match parts.extensions.remove::<Peer>() {
@@ -145,7 +146,8 @@ impl CallHead {
 }
 
 impl UnaryCalls {
-    /// The future is moved, and thousands of them wait: it gets no more than it needs.
+    /// Serves one call. The future captures as little as possible, because it is moved and
+    /// thousands can be pending.
     fn serve<B, A, E>(self: Arc<Self>, request: Request<B>) -> CallFuture<A, E>
     where
         B: HttpBody<Data = Bytes> + Send + 'static,
@@ -187,7 +189,7 @@ impl UnaryCalls {
             Decision::Admitted(admitted) => admitted,
             Decision::Denied(denied) => return Err(denied.into()),
             Decision::Pending(decided) => decided.await?,
-            // Calls are for those who may call.
+            // Calls always require an identity.
             Decision::Anonymous(_) => return Err(AccessDenied::Unauthenticated.into()),
         };
         let CallHead { arrival, ref connection, address, .. } = *head;
@@ -196,13 +198,14 @@ impl UnaryCalls {
         let context = CallContext { identity: &identity, connection, address, arrival, method: &METHOD };
         let call = self.calls.invoke(self.call_request(message, head)?, context);
         let (head, payload) = framed_reply(call.await?);
-        // The payload counts already. A device may send much metadata, too.
+        // The payload is already charged to the connection. Charge the rest too, since device
+        // metadata can be large.
         let head = connection.hold_response(head);
         let head = head.map_err(|_over_limit| status::of_failure(&unread_response(Outcome::Executed)))?;
         Ok([head, payload])
     }
 
-    /// The call that a message asks for. Its payload keeps what is needed of the message.
+    /// Decodes the call in `message`. Its payload may remain a slice of the message.
     fn call_request(&self, message: Bytes, head: &CallHead) -> Result<CallRequest, Status> {
         field_limit::check("rollcall.v1.InvokeRequest", &message)
             .map_err(|error| Refusal::not_executed(Reason::InvalidArgument, error.to_string()))?;
@@ -213,7 +216,7 @@ impl UnaryCalls {
         Ok(request)
     }
 
-    /// Reads the message, until the deadline at most.
+    /// Reads the request message, subject to the read timeout and the call's deadline.
     async fn read<B>(&self, body: B, arrival: Arrival, connection: ConnectionBudget) -> Result<Bytes, Status>
     where
         B: HttpBody<Data = Bytes>,
@@ -229,7 +232,7 @@ impl UnaryCalls {
             None => read.await,
         };
         read.map_err(|status| match status.code() {
-            // A message that is no request: the status has no details yet.
+            // Framing errors have no `ErrorInfo` yet, so add one.
             Code::OutOfRange | Code::Internal if status.details().is_empty() => {
                 Refusal::of_transport(&status).into()
             }
@@ -238,12 +241,12 @@ impl UnaryCalls {
     }
 }
 
-/// The body of a response: a message and the status, or nothing.
+/// The response body of a successful call: one message, followed by the trailers.
 #[derive(Default)]
 pub struct CallResponse {
-    /// The message in one or two pieces.
+    /// The framed message, in one or two parts.
     parts: [Bytes; 2],
-    /// `None`: the status was handed over.
+    /// `None` once the trailers have been sent.
     meter: Option<Meter>,
 }
 

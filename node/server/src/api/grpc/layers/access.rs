@@ -1,5 +1,5 @@
-//! Has [`Admission`] decide about each request before any service sees it, and ends responses whose
-//! credential ends.
+//! Access control middleware. It passes each request through [`Admission`], audits administrative
+//! requests, and ends a streaming response when its credential becomes invalid.
 
 use std::{
     pin::Pin,
@@ -19,20 +19,20 @@ use crate::access::{
     audit::{AdminAct, Outcome},
 };
 
-/// Lets in the requests that may come in.
+/// A layer that authenticates and authorizes requests.
 #[derive(Debug, Clone)]
 pub struct AccessLayer {
     admission: Admission,
 }
 
 impl AccessLayer {
-    /// By these rules. Connections count as those of their owners, and so do requests that are no
-    /// calls.
+    /// Creates a layer that enforces the rules in `control`. `owners` limits the connections of
+    /// each identity, and `limiter` its rate of requests other than calls.
     pub fn new(control: AccessControl, owners: IdentityLimiter, limiter: RequestRateLimiter) -> Self {
         Self { admission: Admission::new(control, owners, limiter) }
     }
 
-    /// The same decisions, for requests that are not gRPC.
+    /// Returns the admission control, for use by handlers outside gRPC.
     pub fn admission(&self) -> &Admission {
         &self.admission
     }
@@ -46,7 +46,7 @@ impl<S> Layer<S> for AccessLayer {
     }
 }
 
-/// A service behind an [`AccessLayer`].
+/// The service produced by [`AccessLayer`].
 #[derive(Debug, Clone)]
 pub struct AccessService<S> {
     inner: S,
@@ -87,7 +87,8 @@ where
             }
             Decision::Pending(decided) => {
                 let inner = self.inner.clone();
-                // The service that was found ready is the one that answers.
+                // Call the instance that `poll_ready` was called on, and leave the clone in its
+                // place.
                 let mut inner = std::mem::replace(&mut self.inner, inner);
                 Either::Right(Box::pin(async move {
                     match decided.await {
@@ -104,7 +105,7 @@ fn denied_response(denied: AccessDenied) -> Response<Body> {
     Status::from(denied).into_http()
 }
 
-/// Has the service answer a sender who was let in.
+/// Passes an admitted request to `inner`.
 fn serve<S, B>(
     inner: &mut S,
     mut request: Request<B>,
@@ -126,7 +127,8 @@ where
         request.extensions_mut().insert(credential.clone());
     }
     let response = inner.call(request);
-    // A device hears of the end before it comes: its service sees to that.
+    // The device service tracks credentials itself, because it warns a device before closing its
+    // stream.
     let credential = credential.filter(|_| !is_device);
     if credential.is_none() && act.is_none() {
         return Either::Left(response);

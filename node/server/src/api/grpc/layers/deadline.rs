@@ -1,5 +1,7 @@
-//! Notes when a request came and keeps its gRPC deadline: DEADLINE_EXCEEDED, where tonic's own server
-//! would answer CANCELLED.
+//! Records each request's arrival time and enforces its gRPC deadline.
+//!
+//! An expired request fails with `DEADLINE_EXCEEDED`, whereas tonic's server would return
+//! `CANCELLED`.
 
 use std::{
     pin::Pin,
@@ -19,7 +21,7 @@ use crate::{
     calls::Arrival,
 };
 
-/// Gives each request an [`Arrival`], and ends it at its deadline.
+/// A layer that adds an [`Arrival`] to each request and fails the request at its deadline.
 #[derive(Debug, Clone, Copy, Default)]
 pub struct DeadlineLayer;
 
@@ -31,7 +33,7 @@ impl<S> Layer<S> for DeadlineLayer {
     }
 }
 
-/// A service behind a [`DeadlineLayer`].
+/// The service produced by [`DeadlineLayer`].
 #[derive(Debug, Clone)]
 pub struct DeadlineService<S> {
     inner: S,
@@ -59,7 +61,7 @@ where
 }
 
 pin_project! {
-    /// The response to a request, or DEADLINE_EXCEEDED.
+    /// Resolves to the inner response, or to `DEADLINE_EXCEEDED` if the deadline passes first.
     pub struct DeadlineFuture<F> {
         #[pin]
         inner: F,
@@ -89,8 +91,8 @@ where
     }
 }
 
-/// A better answer where tonic refused a request by itself: an unknown method, or a message that is too
-/// large or malformed.
+/// Adds error details to a rejection from tonic itself: an unknown method, or an oversized or
+/// malformed message.
 fn refused_by_transport(response: &Response<Body>) -> Option<Response<Body>> {
     let headers = response.headers();
     if !headers.contains_key("grpc-status") || headers.contains_key("grpc-status-details-bin") {
@@ -105,8 +107,8 @@ fn refused_by_transport(response: &Response<Body>) -> Option<Response<Body>> {
     }
 }
 
-/// The time of a `grpc-timeout` header: up to eight digits and a unit. `None` for anything else, as
-/// if it were absent.
+/// Parses a `grpc-timeout` header, which is up to eight digits and a unit. An invalid value yields
+/// `None`, like an absent header.
 ///
 /// See <https://github.com/grpc/grpc/blob/master/doc/PROTOCOL-HTTP2.md>.
 pub(crate) fn grpc_timeout(header: &[u8]) -> Option<Duration> {

@@ -1,4 +1,5 @@
-//! Tower layers around the gRPC services: access, deadlines, and bounds on time and memory.
+//! Tower middleware for the gRPC services: access control, deadlines, read timeouts and memory
+//! limits.
 
 pub(super) mod access;
 pub(super) mod deadline;

@@ -1,5 +1,7 @@
-//! Ends requests that arrive too slowly, and bounds the memory that a connection's partial messages
-//! need. A stream may be silent between its messages for as long as it likes.
+//! Fails requests that arrive too slowly, and limits the memory that a connection's partially
+//! received messages use.
+//!
+//! The timeout applies per message, so a stream may be idle between messages indefinitely.
 
 use std::{
     pin::Pin,
@@ -25,14 +27,15 @@ use crate::{
     telemetry::metric_names::{REQUESTS_TOO_SLOW, TOO_HEAVY},
 };
 
-/// Ends requests that do not arrive in time.
+/// A layer that enforces the read timeout on request bodies.
 #[derive(Debug, Clone, Copy)]
 pub struct ReadTimeoutLayer {
     timeout: Duration,
 }
 
 impl ReadTimeoutLayer {
-    /// Each may take this time, and more by its size: see [`REQUEST_BYTES_PER_SECOND`].
+    /// Allows each message `timeout`, plus additional time for its size; see
+    /// [`REQUEST_BYTES_PER_SECOND`].
     pub fn new(timeout: Duration) -> Self {
         Self { timeout }
     }
@@ -46,11 +49,11 @@ impl<S> Layer<S> for ReadTimeoutLayer {
     }
 }
 
-/// The extension of a request whose body has the same limits already.
+/// A request extension that marks a body on which these limits are already enforced.
 #[derive(Debug, Clone, Copy)]
 pub struct TimedAlready;
 
-/// A service behind a [`ReadTimeoutLayer`].
+/// The service produced by [`ReadTimeoutLayer`].
 #[derive(Debug, Clone)]
 pub struct ReadTimeout<S> {
     inner: S,
@@ -87,19 +90,20 @@ where
     }
 }
 
-/// Streams between nodes whose services have time-outs of their own.
+/// Node-to-node streams whose services enforce their own timeouts.
 const OWN_TIMEOUTS: [&str; 2] =
     ["/rollcall.peer.v1.LinkService/Link", "/rollcall.peer.v1.RaftService/InstallSnapshot"];
 
-/// True if the method's callers send a stream of messages.
+/// Returns whether the method at `path` is client-streaming.
 fn streams_requests(path: &str) -> bool {
-    // A few: to compare them takes less than to hash the path.
+    // The list is short, so a linear search is faster than hashing the path.
     static PATHS: LazyLock<Vec<String>> = LazyLock::new(reflection::request_streams);
     PATHS.iter().any(|known| known == path)
 }
 
 pin_project! {
-    /// The body of a request that has to arrive in time.
+    /// A request body that fails if a message arrives too slowly or exceeds the connection's memory
+    /// budget.
     pub struct TimedBody<B> {
         #[pin]
         inner: B,
@@ -111,7 +115,7 @@ pin_project! {
 }
 
 impl<B> TimedBody<B> {
-    /// The body of a request that has one message, and that arrived then.
+    /// Wraps the body of a unary request that arrived at `begun`.
     pub(crate) fn of_one(inner: B, begun: Instant, timeout: Duration, connection: ConnectionBudget) -> Self {
         let arriving = PartialRequest::new(connection);
         Self { inner, progress: Progress::of_one(begun), timeout, arriving, timer: None }
@@ -142,7 +146,7 @@ where
             }
             return Poll::Ready(frame.map(|frame| frame.map_err(Into::into)));
         }
-        // Only a request that is incomplete costs a timer.
+        // Allocate a timer only while a message is incomplete.
         let Some(until) = this.progress.due(*this.timeout) else {
             *this.timer = None;
             return Poll::Pending;
@@ -171,38 +175,38 @@ fn too_slow() -> Status {
     Refusal::not_executed(Reason::Deadline, "the request came too slowly to be waited for").into()
 }
 
-/// There is no room for the rest of the request.
+/// Counts and returns the error for a request that exceeds the connection's memory budget.
 fn too_large() -> Status {
     counter!(TOO_HEAVY, "what" => "request").increment(1);
     let message = "the half sent requests of this connection need more room than `connection_bytes` allows";
     Refusal::not_executed(Reason::RateLimited, message).retry_after(IN_FLIGHT_RETRY_AFTER).into()
 }
 
-/// How much of the present message has arrived.
+/// Tracks how much of the current message has arrived.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 struct Progress {
     messages: Messages,
-    /// `None`: no message is incomplete.
+    /// When the incomplete message started to arrive, or `None` if there is none.
     begun: Option<Instant>,
     bytes: u64,
-    /// How many there will be, by the message's prefix.
+    /// The message's total size according to its prefix.
     whole: u64,
     left: Remaining,
 }
 
-/// The messages of a request.
+/// How the messages of a request are timed.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 enum Messages {
-    /// One, and it counts until the request ends.
+    /// A single message, which is timed and charged until the request ends.
     One,
-    /// One after the other.
+    /// A stream of messages, each timed separately.
     Many,
-    /// Any; they are not looked at here.
+    /// The body is not inspected, because it is timed elsewhere.
     Unseen,
 }
 
-/// The part of a message that is missing: its prefix (a flag and four bytes of length), then the
-/// rest.
+/// The part of a message that is still missing: first its prefix (a flag byte and a four-byte
+/// length), then its content.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 enum Remaining {
     Head { have: usize, length: u32 },
@@ -225,7 +229,7 @@ impl Progress {
         Self { messages: Messages::Unseen, ..Self::of_messages() }
     }
 
-    /// Some bytes have arrived. The clock is read only if they leave a new message incomplete.
+    /// Records the arrival of `data`. Calls `now` only if the data leaves a new message incomplete.
     fn received(&mut self, mut data: &[u8], now: impl FnOnce() -> Instant) {
         if self.messages == Messages::Unseen {
             return;
@@ -249,12 +253,13 @@ impl Progress {
         }
     }
 
-    /// How many bytes the present message needs: its reader allocates them at once.
+    /// Returns the memory that the current message needs. The decoder allocates its full size up
+    /// front.
     fn room(&self) -> u64 {
         self.bytes.max(self.whole)
     }
 
-    /// When the present message must be complete; `None`: none is incomplete.
+    /// Returns the deadline of the incomplete message, if there is one.
     fn due(&self, timeout: Duration) -> Option<Instant> {
         let long = Duration::from_millis(self.bytes * 1_000 / REQUEST_BYTES_PER_SECOND);
         Some(self.begun? + timeout + long)
@@ -262,8 +267,8 @@ impl Progress {
 }
 
 impl Remaining {
-    /// Takes the bytes that belong to the message, of at least one. Returns how many, and whether
-    /// the message is complete.
+    /// Consumes the bytes of `data` (which must not be empty) that belong to the missing part.
+    /// Returns their number, and whether the message is complete.
     fn take(&mut self, data: &[u8]) -> (usize, bool) {
         let (taken, next) = match *self {
             Self::Head { mut have, mut length } => {
@@ -300,7 +305,7 @@ mod tests {
 
     const TIMEOUT: Duration = Duration::from_secs(10);
 
-    /// Parts that come with these pauses, and then nothing more.
+    /// A body that yields each chunk after a delay, and then stalls.
     struct Parts {
         left: VecDeque<(Duration, Bytes)>,
         pause: Option<Pin<Box<Sleep>>>,
@@ -323,7 +328,7 @@ mod tests {
         }
     }
 
-    /// How many parts were taken until the body was cut off, and after how long.
+    /// Returns the number of chunks that were read before the timeout, and the elapsed time.
     async fn taken(progress: Progress, parts: &[(u64, usize)]) -> (usize, Duration) {
         let left =
             parts.iter().map(|(pause, bytes)| (Duration::from_secs(*pause), Bytes::from(vec![9; *bytes])));
@@ -384,7 +389,7 @@ mod tests {
     }
 
     proptest! {
-        /// However they are cut into parts.
+        /// The property holds however the messages are split into chunks.
         #[test]
         fn a_message_has_a_timeout_exactly_while_it_is_incomplete(
             lengths in prop::collection::vec(0..40_usize, 1..8), cut in 1..50_usize,

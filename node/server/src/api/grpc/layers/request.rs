@@ -82,7 +82,7 @@ impl<S> Layer<S> for RequestLayer {
     }
 }
 
-/// A service behind a [`RequestLayer`].
+/// The service produced by [`RequestLayer`].
 #[derive(Debug, Clone)]
 pub struct RequestService<S> {
     inner: S,

@@ -1,4 +1,4 @@
-//! One method of a service, for a listener whose callers may not have the others.
+//! Exposes a single method of a service, for listeners that must not offer the others.
 
 use std::{
     convert::Infallible,
@@ -11,7 +11,7 @@ use http::{Request, Response};
 use tonic::{Status, body::Body, server::NamedService};
 use tower::Service;
 
-/// One method of a service. The others answer UNIMPLEMENTED.
+/// Wraps a service so that all methods but one return `UNIMPLEMENTED`.
 #[derive(Debug, Clone)]
 pub struct SingleMethod<S> {
     service: S,
@@ -19,7 +19,7 @@ pub struct SingleMethod<S> {
 }
 
 impl<S> SingleMethod<S> {
-    /// The method of this path.
+    /// Exposes only the method at `path`.
     pub fn new(service: S, path: &'static str) -> Self {
         Self { service, path }
     }

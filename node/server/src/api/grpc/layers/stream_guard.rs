@@ -1,5 +1,4 @@
-//! Ends a response that lasts when its caller's credential ends, or when what it permits has
-//! changed.
+//! Ends a streaming response when the caller's credential expires or its permissions change.
 
 use std::{
     future::Future,
@@ -14,15 +13,14 @@ use tonic::{Status, body::Body};
 
 use crate::access::{AccessDenied, SessionCredential};
 
-/// The body of such a response.
+/// A response body that is tied to a credential.
 pub(super) struct StreamGuard {
     inner: Body,
-    /// `None`: the response has ended.
+    /// `None` once the guard has ended the response.
     credential_ended: Option<Pin<Box<dyn Future<Output = ()> + Send>>>,
 }
 
 impl StreamGuard {
-    /// A response that rests on this credential.
     pub(super) fn new(inner: Body, credential: SessionCredential) -> Self {
         Self { inner, credential_ended: Some(Box::pin(credential.ended())) }
     }
@@ -39,7 +37,7 @@ impl HttpBody for StreamGuard {
         let Some(ended) = &mut self.credential_ended else { return Poll::Ready(None) };
         if ended.as_mut().poll(cx).is_ready() {
             self.credential_ended = None;
-            // What the service still does for the caller ends with its body.
+            // Dropping the inner body cancels the service's remaining work for this caller.
             self.inner = Body::empty();
             let mut trailers = HeaderMap::new();
             Status::from(AccessDenied::CredentialEnded).add_header(&mut trailers)?;

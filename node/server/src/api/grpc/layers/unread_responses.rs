@@ -1,8 +1,8 @@
-//! Responses count as held by their connection until the client has read them. A client that reads
-//! too little loses further ones.
+//! Charges response data to its connection's memory budget until the client has read it. Once the
+//! budget is exhausted, further responses fail.
 //!
-//! On an `InvokeStream` it loses single answers, before they get here. To refuse a message here would
-//! end all calls of the stream.
+//! `InvokeStream` enforces the limit on individual results before they reach this layer, because
+//! rejecting a message here would end all calls of the stream.
 
 use std::{
     future::Future,
@@ -24,7 +24,7 @@ use crate::{
     calls::memory::unread_response,
 };
 
-/// Counts responses that the client has not read.
+/// A layer that limits the unread response data of each connection.
 #[derive(Debug, Clone, Copy, Default)]
 pub struct UnreadResponsesLayer;
 
@@ -36,7 +36,7 @@ impl<S> Layer<S> for UnreadResponsesLayer {
     }
 }
 
-/// A service behind an [`UnreadResponsesLayer`].
+/// The service produced by [`UnreadResponsesLayer`].
 #[derive(Debug, Clone)]
 pub struct UnreadResponses<S> {
     inner: S,
@@ -62,7 +62,7 @@ where
 }
 
 pin_project! {
-    /// A response that the service still works on.
+    /// The response future of [`UnreadResponses`].
     pub struct ResponseFuture<F> {
         #[pin]
         inner: F,
@@ -87,13 +87,13 @@ where
 }
 
 pin_project! {
-    /// A response's body. The transport takes each part before there is room for it on the way, and
-    /// keeps it until the client has read it.
+    /// A response body whose chunks are charged to the connection. The transport takes a chunk
+    /// before flow control allows sending it, and buffers it until the client reads.
     pub struct CountedBody<A> {
         #[pin]
         inner: A,
         budget: ConnectionBudget,
-        // The limit was applied to the answers in it.
+        // Whether the limit was already applied to the individual results in this body.
         is_admitted: bool,
         is_lost: bool,
     }
@@ -124,7 +124,7 @@ impl<A: HttpBody<Data = Bytes>> HttpBody for CountedBody<A> {
             Ok(Err(_over_limit)) => {
                 *this.is_lost = true;
                 let mut trailers = HeaderMap::new();
-                // Without a status the client takes the response for broken, which is as good.
+                // If the status cannot be encoded, the client still sees the response as failed.
                 let _ = status::of_failure(&unread_response(Outcome::Unknown)).add_header(&mut trailers);
                 Frame::trailers(trailers)
             }

@@ -1,4 +1,5 @@
-//! Asks all other nodes one question at once: for what nodes know by themselves, and no replica has.
+//! Sends a request to all other nodes concurrently, to collect node-local state that is not
+//! replicated.
 
 use std::{collections::HashMap, sync::Arc};
 
@@ -16,28 +17,27 @@ use tonic::{
 
 use crate::{limits::PEER_QUESTION, security::request_to_peer};
 
-/// The other nodes of the cluster. Cheap to clone.
+/// A client for the `StatusService` of all other nodes. Cheap to clone.
 #[derive(Clone)]
 pub struct OtherNodes {
     cluster: Registry,
     connector: Connector,
-    /// Each with the address that it leads to.
+    /// The cached channel to each node, with the address that it was created for.
     channels: Arc<Mutex<HashMap<NodeId, (String, Channel)>>>,
 }
 
-/// A node's answer, or why there is none, for people.
+/// One node's response, or a human-readable reason why there is none.
 pub(crate) struct NodeResponse<T> {
     pub(crate) node: CompactString,
     pub(crate) answer: Result<T, String>,
 }
 
 impl OtherNodes {
-    /// The nodes that this registry knows.
     pub fn new(cluster: Registry, connector: Connector) -> Self {
         Self { cluster, connector, channels: Arc::default() }
     }
 
-    /// The answers of all other nodes, after [`PEER_QUESTION`] at the latest.
+    /// Sends `question` to every other node, and waits at most [`PEER_QUESTION`] for the responses.
     pub(crate) async fn ask<Q, A, F>(
         &self,
         question: &Q,
@@ -81,14 +81,15 @@ impl OtherNodes {
                 Err(silent)
             }
             Err(_elapsed) => {
-                // Its host may be gone, and the connection would never end.
+                // Discard the channel: if the host is gone, the connection might never close by
+                // itself.
                 self.channels.lock().remove(&node.id);
                 Err(silent)
             }
         }
     }
 
-    /// Connects with its first request.
+    /// Returns the channel to `node`, which connects lazily.
     fn channel(&self, node: &NodeView) -> Result<Channel, Error> {
         let (address, mut channels) = (&node.addresses.peer, self.channels.lock());
         if let Some((known, channel)) = channels.get(&node.id)

@@ -1,4 +1,5 @@
-//! `rollcall.peer.v1.StatusService`: what this node knows by itself, for the API of other nodes.
+//! `rollcall.peer.v1.StatusService`: reports node-local state to other nodes, which merge it into
+//! their API responses.
 
 use rollcall_proto::peer::{
     DescribeActivityRequest, DescribeActivityResponse, DescribeDeviceRequest, DescribeDeviceResponse,
@@ -14,12 +15,10 @@ use crate::{
     security::check_cluster,
 };
 
-/// Serves other nodes.
+/// Implements `rollcall.peer.v1.StatusService`.
 #[derive(Clone)]
 pub struct StatusApi {
-    /// The registry.
     pub cluster: Registry,
-    /// Calls and devices of this node.
     pub router: Router<Registry>,
 }
 

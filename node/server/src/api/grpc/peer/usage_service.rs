@@ -1,4 +1,4 @@
-//! `rollcall.peer.v1.UsageService`: what calls of other nodes have used of limits.
+//! `rollcall.peer.v1.UsageService`: receives other nodes' usage of cluster-wide limits.
 
 use rollcall_proto::peer::{ReportUsageRequest, ReportUsageResponse, usage_service_server::UsageService};
 use rollcall_registry::Registry;
@@ -6,11 +6,10 @@ use tonic::{Request, Response, Status};
 
 use crate::{calls::policy::Policies, security::check_cluster};
 
-/// Takes the reports of other nodes.
+/// Implements `rollcall.peer.v1.UsageService`.
 pub struct UsageApi {
-    /// The registry.
     pub cluster: Registry,
-    /// Counts them.
+    /// Charges the reported usage against the limits.
     pub policies: Policies,
 }
 

@@ -1,4 +1,4 @@
-//! Changes of devices' records and of the registry's policy: checked, then made.
+//! Validates and commits changes to device records and to the registry policy.
 
 use std::{collections::HashMap, time::Duration};
 
@@ -56,7 +56,7 @@ pub(crate) async fn create(
     put_device(cluster, put, scope).await
 }
 
-/// Changes a device's record.
+/// Updates the fields of a device's record that the request's mask selects.
 pub(crate) async fn update(
     cluster: &Registry,
     request: UpdateDeviceRequest,
@@ -81,16 +81,17 @@ pub(crate) async fn update(
     put_device(cluster, put, scope).await
 }
 
-/// The groups that the device is in after an update.
+/// Returns the groups that the device will belong to after the update.
 pub(crate) fn groups_after(request: &UpdateDeviceRequest) -> Groups<'_> {
     let paths = request.update_mask.iter().flat_map(|mask| &mask.paths);
     let changes = paths.into_iter().any(|path| path == "groups" || path == "*");
     if changes { Groups::Assigned(&request.groups) } else { Groups::Kept }
 }
 
-/// Deletes a device's record. The result is true if the device keeps a key of its own. The key has
-/// to be revoked by a request of its own: without it, any caller whose role permits every device
-/// could be this one, and the device would need a new enrolment token.
+/// Deletes a device's record. Returns the log index, and whether the device still has a key.
+///
+/// The key is kept until it is revoked explicitly. Without it, any caller whose role permits every
+/// device could impersonate this one, and the device would need a new enrolment token.
 pub(crate) async fn delete(
     cluster: &Registry,
     request: DeleteDeviceRequest,
@@ -104,7 +105,7 @@ pub(crate) async fn delete(
     Ok((index, cluster.view().enrolment(&device).is_some()))
 }
 
-/// Changes the registry's policy.
+/// Updates the fields of the registry policy that `policy` sets.
 pub(crate) async fn set_policy(cluster: &Registry, policy: RegistryPolicy) -> Result<LogIndex, Refusal> {
     let registration = match ApiMode::try_from(policy.registration) {
         Ok(ApiMode::Unspecified) => None,
@@ -120,7 +121,7 @@ pub(crate) async fn set_policy(cluster: &Registry, policy: RegistryPolicy) -> Re
     done.map_err(|error| Refusal::of_administration("", &error))
 }
 
-/// The registry's policy as a message.
+/// Converts the registry policy to its API message.
 pub(crate) fn show_policy(policy: RegistrationPolicy) -> RegistryPolicy {
     let registration = match policy.registration {
         RegistrationMode::Open => ApiMode::Open,
@@ -134,12 +135,12 @@ async fn put_device(cluster: &Registry, put: PutDevice, scope: Scope) -> Result<
     let done = scope.commit(cluster, DeviceChange::Put(put)).await;
     let index = done.map_err(|error| Refusal::of_administration(&key.device, &error))?;
     let view = cluster.view();
-    // It may have been deleted since.
+    // The device may have been deleted since the commit.
     let device = view.device(&key).ok_or_else(|| Refusal::unknown_device(&key.device))?;
     Ok((convert::device(&device, view), index))
 }
 
-/// Which fields an update changes.
+/// The fields that an update changes.
 #[derive(Debug, Default, PartialEq, Eq)]
 struct Mask {
     groups: bool,
@@ -148,7 +149,8 @@ struct Mask {
 }
 
 impl Mask {
-    /// A mask is required: without one, `enabled: false` could be meant or left out.
+    /// Parses an update mask. The mask is required, because `enabled: false` is indistinguishable
+    /// from an omitted field.
     fn read(paths: Vec<String>) -> Result<Self, InvalidField> {
         let mut mask = Self::default();
         for path in &paths {
@@ -172,7 +174,8 @@ impl Mask {
     }
 }
 
-/// Checks the groups and labels that are assigned to a device. `known`: its profile so far.
+/// Validates the groups and labels assigned to a device. `known` is the device's current profile,
+/// if it has one.
 fn judge_assigned(
     groups: &[String],
     labels: &HashMap<String, String>,
@@ -195,7 +198,7 @@ fn judge_assigned(
     Ok(())
 }
 
-/// `None`: any etag.
+/// Parses an etag. An empty string matches any version and yields `None`.
 pub(crate) fn read_etag(text: &str) -> Result<Option<Etag>, InvalidField> {
     if text.is_empty() {
         return Ok(None);
@@ -205,14 +208,15 @@ pub(crate) fn read_etag(text: &str) -> Result<Option<Etag>, InvalidField> {
     etag.map(|etag| Some(Etag(etag))).ok_or_else(|| InvalidField::new("etag", "not an etag of a device"))
 }
 
-/// Random, so that a repeated change is recognised, and no two changes share an etag.
+/// Generates an etag. It is random, so that a retried change can be recognised and no two changes
+/// share an etag.
 pub(crate) fn new_etag() -> Etag {
     Etag(rand::random_range(1..=u64::MAX))
 }
 
 fn record_ttl(given: prost_types::Duration) -> Result<Duration, InvalidField> {
     let ttl = from_proto(given).filter(|ttl| (MIN_RECORD_TTL..=MAX_RECORD_TTL).contains(ttl));
-    // Whole milliseconds, as they are stored.
+    // Truncate to whole milliseconds, the precision in storage.
     let millis = ttl.and_then(|ttl| u64::try_from(ttl.as_millis()).ok());
     millis
         .map(Duration::from_millis)

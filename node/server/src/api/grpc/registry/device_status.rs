@@ -1,4 +1,5 @@
-//! `GetDeviceStatus`: what the nodes know of a device now, and of what happened to it lately.
+//! `GetDeviceStatus`: merges all nodes' reports of a device's session, its last disconnect and its
+//! recent failed calls.
 
 use std::time::SystemTime;
 
@@ -22,7 +23,7 @@ use crate::{
     },
 };
 
-/// The status of a device, for a caller who may see it.
+/// Collects the status of `device`, which `caller` must already be authorized to read.
 pub(crate) async fn gather(
     cluster: &Registry,
     router: &Router<Registry>,
@@ -64,7 +65,7 @@ pub(crate) async fn gather(
     }
 }
 
-/// The session that ended with its node, which cannot tell.
+/// Synthesises the end of a session that was lost with its node, since that node cannot report it.
 fn lost_with_node(view: &RegistryView, key: &DeviceKey, device: &Device) -> Option<SessionEnd> {
     let node = convert::node_name(view.device(key)?.lost_with?, view);
     Some(SessionEnd {
@@ -76,12 +77,12 @@ fn lost_with_node(view: &RegistryView, key: &DeviceKey, device: &Device) -> Opti
     })
 }
 
-/// True if an end comes from the node that held the session.
+/// Returns whether `end` was reported by the session's holder, which has the exact reason.
 fn knows_why(end: &SessionEnd) -> bool {
     !end.remote_addr.is_empty()
 }
 
-/// What a device or a caller wrote is for those who may call the same action.
+/// Redacts the request ID and error message unless `caller` may invoke the same action.
 fn hide_from(caller: &Identity, namespace: &str, call: &mut FailedCall) {
     let group = Some(call.group.as_str()).filter(|group| !group.is_empty());
     if !caller.may_invoke(namespace, group, &call.action) {
@@ -92,7 +93,7 @@ fn hide_from(caller: &Identity, namespace: &str, call: &mut FailedCall) {
     }
 }
 
-/// What this node knows of a device.
+/// Returns this node's local state for `device`.
 pub(crate) fn describe(
     cluster: &Registry,
     router: &Router<Registry>,
@@ -144,7 +145,8 @@ fn session_status(session: SessionReport, node: &str, clock: SystemTime) -> Sess
     }
 }
 
-/// The answer of another node, with its times by this clock.
+/// Translates the timestamps in another node's response to the local clock, which removes clock
+/// skew.
 fn by_clock(mut answer: DescribeDeviceResponse, ours: SystemTime) -> DescribeDeviceResponse {
     let Some(theirs) = answer.clock.and_then(|clock| SystemTime::try_from(clock).ok()) else { return answer };
     let moved = |time: &mut Option<Timestamp>| {
@@ -163,7 +165,7 @@ fn by_clock(mut answer: DescribeDeviceResponse, ours: SystemTime) -> DescribeDev
     answer
 }
 
-/// Why a session ended, for people.
+/// Returns a human-readable description of `reason`.
 fn in_words(reason: DisconnectReason) -> &'static str {
     match reason {
         DisconnectReason::Unspecified => "",

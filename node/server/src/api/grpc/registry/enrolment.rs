@@ -1,5 +1,5 @@
-//! Devices' own keys: administrators make enrolment tokens, list enrolments and revoke keys; a
-//! device enrols its key by such a token.
+//! Device enrolment. Administrators issue one-time enrolment tokens, list enrolments and revoke
+//! keys. A device redeems a token to register its public key.
 
 use std::{
     net::SocketAddr,
@@ -50,10 +50,10 @@ use crate::{
     },
 };
 
-/// Tells what a token is, should one be found in the wrong place.
+/// Makes a leaked token recognisable.
 const PREFIX: &str = "rollcall_enrol_";
 
-/// Makes an enrolment token.
+/// Issues an enrolment token. Only its digest is stored.
 pub(crate) async fn invite(
     cluster: &Registry,
     request: InviteDeviceRequest,
@@ -98,7 +98,7 @@ fn judge(request: InviteDeviceRequest) -> Result<(EnrolmentToken, UnixMillis), I
     Ok((EnrolmentToken { namespace: namespace.into(), device: device.into(), groups, until, since: at }, at))
 }
 
-/// Lists devices with keys of their own, and tokens that are not used yet.
+/// Lists enrolled devices and unused tokens.
 pub(crate) fn list(
     cluster: &Registry,
     request: &ListEnrolmentsRequest,
@@ -113,10 +113,10 @@ pub(crate) fn list(
     Ok(ListEnrolmentsResponse { enrolments, next_page_token, index, cluster_id: cluster_id(cluster) })
 }
 
-/// The key or token that a request revokes.
+/// Resolves the key or token that `request` revokes.
 ///
 /// # Errors
-/// The request names none or both, or a token that does not exist.
+/// Fails if the request names neither or both, or names a token that does not exist.
 pub(crate) async fn named(
     cluster: &Registry,
     request: &RevokeEnrolmentRequest,
@@ -154,7 +154,8 @@ pub(crate) async fn revoke(
     }
 }
 
-/// Of enrolments, the registry refuses only further ones when there are too many.
+/// Converts a registry error. For enrolments, `AdminError::Refused` always means that a limit was
+/// reached.
 fn refusal(name: &str, error: &AdminError) -> Refusal {
     match error {
         AdminError::Refused(words) => Refusal::new(kind::TOO_MANY_ENROLMENTS, words),
@@ -166,10 +167,10 @@ fn missing(name: &str) -> Refusal {
     Refusal::new(kind::NOT_ENROLLED, format!("{name} has no key, or is no token"))
 }
 
-/// Enrols a device's key.
+/// Redeems an enrolment token and registers the device's key.
 ///
 /// # Errors
-/// The token is not valid for the device; the message is always the same.
+/// Fails if the token is not valid for the device. The message does not reveal why.
 pub(crate) async fn redeem(
     cluster: &Registry,
     from: Option<SocketAddr>,
@@ -203,8 +204,8 @@ pub(crate) async fn redeem(
     Ok(EnrolResponse { cluster_id: cluster_id(cluster), groups })
 }
 
-/// True if the token is valid, as far as this replica knows; waits a moment for a token that it
-/// does not know. So guessing writes nothing to the log.
+/// Checks the token against the local replica, so that guessed tokens never reach the Raft log.
+/// Waits briefly for an unknown token, in case the replica is behind.
 async fn is_good(view: &RegistryView, enrol: &EnrolDevice) -> bool {
     let until = Instant::now() + ENROLMENT_TOKEN_WAIT;
     loop {

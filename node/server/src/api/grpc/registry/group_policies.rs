@@ -1,5 +1,7 @@
-//! The policies of groups, as the API reads and sets them. Their time-outs are checked in
-//! `rollcall_registry::model::policy`, their rules in `calls::policy`, where calls follow them.
+//! Reads and updates group policies.
+//!
+//! Timeouts are validated in `rollcall_registry::model::policy`. Rules are validated in
+//! `calls::policy`, which also applies them to calls.
 
 mod quotas;
 
@@ -94,7 +96,8 @@ pub(crate) async fn set(
     };
     let check = || check_counts(&[(wanted(), wanted().change(cluster.view())?)], cluster.view());
     if let Err(refusal) = check() {
-        // The fields that stay may have changed just now, through another node.
+        // The replica may be stale: another node may have just changed the fields that this request
+        // keeps.
         fresh(cluster, Consistency::Linearizable as i32, 0).await.map_err(|_no_leader| refusal)?;
         check()?;
     }
@@ -133,11 +136,12 @@ pub(crate) async fn apply(
     check_counts(&changes, view)?;
     let mut index = view.applied_index();
     if !request.dry_run {
-        // Namespaces and removals come first, because the other policies may need the room that they make.
+        // Store namespace policies and removals first, because the others may depend on the quota
+        // that they provide.
         let (first, others): (Vec<_>, Vec<_>) =
             changes.iter().partition(|(_, change)| change.group.group.is_empty() || change.is_removal());
         for policies in [first, others] {
-            // The log takes many at once, with one write to the disk.
+            // Store concurrently, so that the Raft log batches the entries into one disk write.
             let stores: Vec<_> = policies.iter().map(|(wanted, _)| wanted.store(cluster)).collect();
             let mut stores = stream::iter(stores).buffered(POLICY_CHANGES_AT_ONCE);
             while let Some((_, stored)) = stores.try_next().await? {
@@ -171,7 +175,7 @@ fn invalid(invalid: InvalidPolicy) -> InvalidField {
     InvalidField::new(invalid.field, invalid.problem)
 }
 
-/// Which fields of the stored policies a request replaces.
+/// Returns the fields of the stored policies that a request with this `mask` replaces.
 fn replaced_fields(mask: Option<FieldMask>) -> Result<ReplacedFields, InvalidField> {
     let paths = mask.unwrap_or_default().paths;
     if paths.is_empty() {
@@ -186,13 +190,14 @@ fn replaced_fields(mask: Option<FieldMask>) -> Result<ReplacedFields, InvalidFie
     Ok(ReplacedFields::Numbered(known.iter().filter(is_named).map(FieldDescriptor::number).collect()))
 }
 
-/// A policy as the API shows it.
+/// Converts a stored policy to its API message, including its etag.
 fn show(policy: &GroupPolicy, namespace: &str, group: &str) -> api::GroupPolicy {
     let etag = Some(policy.etag()).filter(|etag| *etag != Etag(0)).map(convert::etag);
     api::GroupPolicy { etag: etag.unwrap_or_default(), ..policy.to_api(namespace, group) }
 }
 
-/// Refuses changes after which too many groups would have a policy, or a webhook: all of them, before the first is stored.
+/// Checks the limits on the number of policies and webhooks for all `changes` together, before any
+/// is stored.
 fn check_counts(changes: &[(WantedPolicy<'_>, Change)], view: &RegistryView) -> Result<(), Refusal> {
     let new = changes.iter().filter(|(_, change)| change.is_new()).count();
     if new > 0 && view.group_policies() + new > GROUP_POLICIES {
@@ -213,19 +218,19 @@ fn check_counts(changes: &[(WantedPolicy<'_>, Change)], view: &RegistryView) -> 
     Ok(webhook::check_count(|| webhook::usage(view), quota, webhooks)?)
 }
 
-/// A policy as a request has it.
+/// A policy from a request, with the context needed to validate it.
 struct WantedPolicy<'a> {
     policy: &'a api::GroupPolicy,
     replaced: &'a ReplacedFields,
-    /// Where it may have events posted.
+    /// The allowed webhook destinations.
     webhooks: &'a WebhookTargets,
     author: &'a Identity,
-    /// Where it is in the request.
+    /// The policy's field path in the request, for error messages.
     place: String,
 }
 
 impl WantedPolicy<'_> {
-    /// What it changes, as far as this node knows.
+    /// Computes and validates the change relative to the local replica.
     fn change(&self, view: &RegistryView) -> Result<Change, Refusal> {
         let within = |invalid: InvalidField| invalid.within(&self.place);
         let replaced = quotas::replaceable_by(self.author, self.replaced, self.policy);
@@ -235,8 +240,10 @@ impl WantedPolicy<'_> {
         Ok(change)
     }
 
-    /// Stores it, and returns what is stored then. The fields that stay must be those that are stored
-    /// now: if somebody else has changed them meanwhile, the change is made anew.
+    /// Stores the policy and returns the stored result.
+    ///
+    /// This is a compare-and-swap, because fields outside the mask are carried over from the
+    /// current policy. After a concurrent update, the change is recomputed and retried.
     async fn store(&self, cluster: &Registry) -> Result<(api::GroupPolicy, LogIndex), Refusal> {
         let mut attempts = 1;
         loop {
@@ -255,12 +262,13 @@ impl WantedPolicy<'_> {
     }
 }
 
-/// A change of a stored policy.
+/// A change to a stored policy.
 struct Change {
     group: GroupKey,
     before: GroupPolicy,
     policy: GroupPolicy,
-    /// `None`: any. Clusters below the level of rules compare no etags.
+    /// The etag that the stored policy must have. `None` matches any, which is needed below
+    /// `FeatureLevel::OPEN_GROUP_POLICIES`, where etags are not compared.
     expect: Option<Etag>,
 }
 
@@ -287,8 +295,8 @@ impl Change {
         Ok(change)
     }
 
-    /// Refuses a policy that would be stored and then not act. What is stored already can be kept
-    /// or removed.
+    /// Rejects a policy that would have no effect. An existing policy can always be kept or
+    /// removed.
     fn check_effect(&self, view: &RegistryView) -> Result<(), InvalidField> {
         if self.policy == self.before || self.policy == GroupPolicy::default() {
             return Ok(());
@@ -320,7 +328,8 @@ impl Change {
         [&self.before, &self.policy].map(|policy| policy.to_api("", "").webhook)
     }
 
-    /// Checks a new webhook. One that is stored already may stay: an older version, or another node, has taken it.
+    /// Validates a new or changed webhook. An unchanged one is exempt, because an older version or
+    /// another node already accepted it.
     fn check_webhook(&self, targets: &WebhookTargets) -> Result<(), InvalidField> {
         match self.webhooks() {
             [before, Some(webhook)] if before.as_ref() != Some(&webhook) => {
@@ -343,8 +352,8 @@ impl Change {
         Command::from(SetGroupPolicy { namespace, group, policy: self.policy.clone(), expect: self.expect })
     }
 
-    /// Checks that the policy is the expected one, unless it is the wanted one already: a repeated
-    /// request is no conflict.
+    /// Checks the expected etag. A mismatch is ignored if the policy already has the requested
+    /// content, so that retries succeed.
     fn check_etag(&self) -> Result<(), AdminError> {
         let current = self.before.etag();
         if self.before != self.policy && self.expect.is_some_and(|expected| expected != current) {
@@ -353,7 +362,7 @@ impl Change {
         Ok(())
     }
 
-    /// Checks what would refuse the change when it is made.
+    /// Checks the etag and the feature level in advance, without storing anything.
     fn check(&self, view: &RegistryView) -> Result<(), Refusal> {
         self.check_etag().map_err(|error| self.refusal(&error))?;
         let cluster = view.feature_level();
@@ -365,7 +374,7 @@ impl Change {
     }
 
     async fn make(&self, cluster: &Registry) -> Result<LogIndex, AdminError> {
-        // The fields that stay are those of the policy that this node knows.
+        // The retained fields come from the local replica, so its policy must be the expected one.
         self.check_etag()?;
         Box::pin(cluster.administer(self.command())).await
     }

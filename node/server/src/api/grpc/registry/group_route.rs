@@ -1,4 +1,5 @@
-//! `ExplainRoute` for a group: the nodes whose devices could take a call, and how one of them is chosen.
+//! `ExplainRoute` for a group: lists the nodes whose devices could take a call, and describes how
+//! one is chosen.
 
 use rollcall_proto::api::{ExplainRouteRequest, ExplainRouteResponse, RouteStep};
 use rollcall_registry::{
@@ -11,11 +12,11 @@ use rollcall_router::LinkView;
 use super::route_explanation::{link_step, step};
 use crate::api::grpc::{consistency::cluster_id, convert};
 
-/// How the device is chosen, as in `rollcall_router`'s placement.
+/// Describes the placement algorithm of `rollcall_router`, and must be kept in sync with it.
 const CHOICE: &str = "to the least loaded device that has room: on this node up to its share of the group's calls, \
                       else on the less loaded of two nodes";
 
-/// The routes from this node to the devices of a group.
+/// Explains the routes from this node to the matching devices of a group.
 pub(super) fn explain(
     cluster: &Registry,
     request: &ExplainRouteRequest,

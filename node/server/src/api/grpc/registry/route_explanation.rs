@@ -1,4 +1,5 @@
-//! `ExplainRoute`: the steps of a call from this node to a device, up to the one that fails.
+//! `ExplainRoute` for a device: traces the path of a call from this node, up to the first step that
+//! fails.
 
 use rollcall_proto::api::{ExplainRouteResponse, RouteStep};
 use rollcall_registry::{
@@ -13,10 +14,11 @@ use crate::api::{
     grpc::{consistency::cluster_id, convert},
 };
 
-/// Checks that this node is the one that a request is about.
+/// Checks that a request addressed to the node `from` has reached that node. An empty name matches
+/// any node.
 ///
 /// # Errors
-/// It is not; the refusal names the other node and its API address.
+/// Fails if `from` names another node. If that node exists, the error includes its API address.
 pub(crate) fn asked_here(cluster: &Registry, from: &str) -> Result<(), Refusal> {
     if from.is_empty() || from == cluster.status().name {
         return Ok(());
@@ -32,7 +34,7 @@ pub(crate) fn asked_here(cluster: &Registry, from: &str) -> Result<(), Refusal> 
         .with("api_addr", node.addresses.api.clone()))
 }
 
-/// The route from this node to a device, up to the first step that fails.
+/// Explains the route from this node to a device, up to the first step that fails.
 pub(crate) fn explain(
     cluster: &Registry,
     key: &DeviceKey,

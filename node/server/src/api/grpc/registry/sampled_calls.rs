@@ -1,4 +1,4 @@
-//! Calls that rules of groups' policies have kept, as messages.
+//! `ListSampledCalls`: returns the calls that group policy rules have sampled on this node.
 
 use prost::Message;
 use rollcall_proto::api::{
@@ -60,7 +60,7 @@ fn show(sample: &Sample) -> SampledCall {
     }
 }
 
-/// The request that makes the same call.
+/// Reconstructs a request that would repeat `call`.
 fn request_of(call: &Call) -> InvokeRequest {
     let (content_type, metadata) = call.headers.clone().into_parts();
     InvokeRequest {

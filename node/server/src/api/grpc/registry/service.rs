@@ -1,4 +1,4 @@
-//! `rollcall.v1.RegistryService`: who exists, and who is connected where.
+//! The request handlers of `rollcall.v1.RegistryService`.
 
 mod devices;
 
@@ -43,7 +43,7 @@ use crate::{
     webhook::{self, WebhookTargets},
 };
 
-/// Serves the registry.
+/// Implements `rollcall.v1.RegistryService`.
 #[derive(Clone)]
 pub struct RegistryApi {
     cluster: Registry,
@@ -56,7 +56,8 @@ pub struct RegistryApi {
 }
 
 impl RegistryApi {
-    /// Serves this registry, until it is `closing`. Policies may have webhooks at the allowed addresses.
+    /// Creates the service. `webhooks` restricts the webhook destinations in policies, and
+    /// `closing` ends watch streams when the node drains.
     pub fn new(
         cluster: Registry,
         router: Router<Registry>,
@@ -68,7 +69,7 @@ impl RegistryApi {
         Self { cluster, router, others, policies: usage.policies.clone(), webhooks, usage, closing }
     }
 
-    /// Lists and watches are the first that a node under pressure refuses.
+    /// Fails if the node is overloaded. Lists and watches are the first requests to be shed.
     fn has_time(&self) -> Result<(), Status> {
         self.router.admit_listing().map_err(|failure| status::of_failure(&failure))
     }
@@ -300,7 +301,8 @@ impl RegistryService for RegistryApi {
         request: Request<ListSampledCallsRequest>,
     ) -> Result<Response<ListSampledCallsResponse>, Status> {
         let asked = request.get_ref();
-        // A caller who may set the rule may see what it keeps.
+        // Samples contain payloads, so reading them requires the same permission as setting the
+        // sampling rule.
         permit(&request, Verb::Administer, &asked.namespace, &asked.group)?;
         Ok(Response::new(sampled_calls::list(&self.cluster, &self.policies, asked)?))
     }

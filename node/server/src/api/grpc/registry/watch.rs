@@ -1,4 +1,4 @@
-//! `WatchDevices`: the log's events as changes of devices.
+//! `WatchDevices`: streams registry events as device changes.
 
 use std::future::Future;
 
@@ -30,18 +30,20 @@ use crate::{
 
 type Changes = mpsc::Sender<Result<WatchDevicesResponse, Status>>;
 
-/// The changes that a watcher wants.
+/// Selects the devices to watch. An empty `group` or `device_id` matches all.
 struct Filter {
     namespace: String,
     group: String,
     device_id: String,
 }
 
-/// Opens a watch: first the cursor at which it begins, then changes until the caller leaves, its
-/// connection is about to end, or the node has `drained`.
+/// Opens a watch.
+///
+/// The stream yields its starting cursor, followed by changes. It ends when the client disconnects,
+/// `connection_end` resolves or the node has `drained`.
 ///
 /// # Errors
-/// A field is wrong, or the watch cannot resume at the cursor.
+/// Fails if a request field is invalid or the watch cannot resume from the given cursor.
 pub(super) fn open(
     cluster: &Registry,
     request: WatchDevicesRequest,
@@ -52,7 +54,8 @@ pub(super) fn open(
     patterns::check_scope(cluster.view(), &request.namespace, &group)?;
     validate::name("device_id", &request.device_id)?;
     let after = request.after.map(read_cursor).transpose()?;
-    // Read before the watch opens: resuming from here may repeat a change, and misses none.
+    // Read the index before opening the watch. Resuming from it may repeat a change, but never
+    // misses one.
     let now = LogIndex(cluster.view().applied_index().0);
     let changes = cluster.watch(after)?;
     let start = after.or_else(|| {
@@ -78,18 +81,18 @@ pub(super) fn open(
     Ok(ReceiverStream::new(stream))
 }
 
-/// An open watch.
 struct Watcher {
     cluster: Registry,
     changes: Watch,
     filter: Filter,
     sender: Changes,
-    /// The latest change, if the filter excluded it.
+    /// The cursor of the latest event, if the filter excluded that event.
     skipped: Option<Cursor>,
 }
 
 impl Watcher {
-    /// Sends changes until the watch fails. `None`: the caller has gone.
+    /// Sends changes until the watch fails, and returns the error. Returns `None` if the client has
+    /// disconnected.
     async fn follow(&mut self, start: Option<Cursor>) -> Option<Refusal> {
         self.sender.send(Ok(cursor_only(start))).await.ok()?;
         loop {
@@ -109,11 +112,12 @@ impl Watcher {
         }
     }
 
-    /// Ends the stream. The caller first gets the latest cursor: with a narrow filter, that of its last change may have left the history.
+    /// Ends the stream with `end`. The latest cursor is sent first, because with a narrow filter
+    /// the client's last cursor may already be too old to resume from.
     async fn finish(self, end: Refusal) {
         let cursor = self.skipped.map(|cursor| Ok(cursor_only(Some(cursor))));
         for message in cursor.into_iter().chain([Err(end.into())]) {
-            // A caller who has gone needs no status.
+            // Sending fails only if the client has disconnected.
             let _ = self.sender.send(message).await;
         }
     }
@@ -123,7 +127,7 @@ fn cursor_only(cursor: Option<Cursor>) -> WatchDevicesResponse {
     WatchDevicesResponse { cursor: cursor.map(write_cursor), ..WatchDevicesResponse::default() }
 }
 
-/// The change that an event is to this watcher.
+/// Converts a registry event to a response, or returns `None` if `filter` excludes it.
 fn change(cluster: &Registry, filter: &Filter, item: WatchItem) -> Option<WatchDevicesResponse> {
     let view = cluster.view();
     let known = |device: &DeviceKey| view.device(device);

@@ -1,6 +1,7 @@
-//! Finds small calls in what an HTTP/1.1 client has sent.
+//! Parses small calls from the bytes of an HTTP/1.1 connection.
 //!
-//! Only plain ones count: whatever two readers might understand differently is left to hyper.
+//! To rule out request smuggling, the parser accepts only unambiguous requests. Anything that two
+//! parsers might interpret differently is left to hyper.
 
 use bytes::{Buf, Bytes, BytesMut};
 use http::{HeaderName, HeaderValue, Method, Request, Uri, header};
@@ -12,33 +13,33 @@ use crate::{
     limits::SMALL_CALL_BYTES,
 };
 
-/// The beginning of every call.
+/// The prefix of every call's request line.
 const CALL: &[u8] = b"POST /v1/groups/";
-/// The most headers of a small call: clients send about ten.
+/// The maximum number of headers in a small call. Clients typically send about ten.
 const MAX_HEADERS: usize = 32;
 
-/// The head of a call. Most clients send the same one again and again: then it is not read anew.
+/// The most recent request head. Most clients repeat the same head, so it is cached and parsed
+/// again only when it changes.
 pub(super) struct Head {
-    /// The bytes that it was read from; empty before the first one.
+    /// The raw bytes of the head, or empty if none is cached.
     text: Vec<u8>,
-    /// The length of the body.
+    /// The value of `content-length`.
     body: usize,
     pub(super) request: Request<()>,
 }
 
-/// What a client has sent next.
+/// The next item in the receive buffer.
 #[derive(Debug, PartialEq, Eq)]
 pub(super) enum Next {
-    /// A call with this payload.
+    /// A complete call, with its payload.
     Call(Bytes),
-    /// Nothing, or a part of what may be a small call.
+    /// More data is needed. The buffer is empty or holds the start of what may be a small call.
     Part,
-    /// A request for hyper.
+    /// A request that hyper must handle.
     Other,
 }
 
 impl Head {
-    /// For the requests of this client.
     pub(super) fn new(peer: Peer) -> Self {
         let mut request = Request::new(());
         *request.method_mut() = Method::POST;
@@ -46,7 +47,8 @@ impl Head {
         Self { text: Vec::new(), body: 0, request }
     }
 
-    /// Takes the next call out of what was received. Anything else stays there.
+    /// Removes the next call from `received`. Anything other than a complete call is left in the
+    /// buffer.
     pub(super) fn next(&mut self, received: &mut BytesMut) -> Next {
         if received.is_empty() {
             return Next::Part;
@@ -69,7 +71,7 @@ impl Head {
         Next::Call(if self.body == 0 { Bytes::new() } else { received.split_to(self.body).freeze() })
     }
 
-    /// Reads a head; `None`: hyper has to.
+    /// Parses a request head. Returns `None` if hyper must handle the request.
     fn read(&mut self, received: &[u8]) -> Option<Status<()>> {
         let begun = received.len().min(CALL.len());
         if received[..begun] != CALL[..begun] {
@@ -105,11 +107,12 @@ impl Head {
     }
 }
 
-/// Headers that change how a request is read or answered. Browsers name the origin of a page.
+/// Headers that exclude a request from the fast path, because they change its framing or, like
+/// `origin`, its response.
 const NOT_PLAIN: [HeaderName; 4] =
     [header::TRANSFER_ENCODING, header::UPGRADE, header::EXPECT, header::ORIGIN];
 
-/// Digits alone: `parse` would take a sign.
+/// Parses a number that consists only of digits. `parse` alone would accept a sign.
 fn number(text: &[u8]) -> Option<usize> {
     let text = std::str::from_utf8(text).ok()?;
     text.parse().ok().filter(|_| text.bytes().all(|byte| byte.is_ascii_digit()))
@@ -147,7 +150,7 @@ mod tests {
         )
     }
 
-    /// Lines that programs have read in different ways.
+    /// Header lines that HTTP implementations are known to interpret differently.
     const ODD_LINES: &[&str] = &[
         "Content-Length: 3",
         "content-length:\t3 ",
@@ -178,7 +181,7 @@ mod tests {
         })
     }
 
-    /// The requests that hyper finds in these bytes.
+    /// Returns the requests that hyper parses from `bytes`.
     fn read_by_hyper(bytes: &[u8]) -> Vec<(Uri, HeaderMap, Bytes)> {
         let requests = Arc::new(Mutex::new(Vec::new()));
         let found = Arc::clone(&requests);
@@ -195,7 +198,8 @@ mod tests {
         client.write_all(bytes).now_or_never().expect("there is room").expect("it is open");
         let builder = Builder::new(TokioExecutor::new()).http1_only();
         let mut serving = pin!(builder.serve_connection(TokioIo::new(server), service));
-        // It gives way to others now and then, and waits for more in the end.
+        // hyper yields periodically and finally waits for more input, so poll it a bounded number
+        // of times.
         let _ended = (0..100).any(|_| serving.as_mut().now_or_never().is_some());
         std::mem::take(&mut *requests.lock())
     }
@@ -242,7 +246,8 @@ mod tests {
     }
 
     proptest! {
-        /// Where two readers disagree, a part of one client's request may pass for a request of another client.
+        /// If two parsers disagree, part of one client's request can be mistaken for another
+        /// client's request.
         #[test]
         fn hyper_finds_the_same_calls(odd in odd_request()) {
             let wire = [call(1, "", "abc"), odd, call(2, "", "")].concat();
@@ -255,7 +260,7 @@ mod tests {
             prop_assert_eq!(found, read_by_hyper(wire.as_bytes()));
         }
 
-        /// What is in a body is never taken for a call, however the bytes are cut.
+        /// Body bytes are never parsed as a call, however the input is split.
         #[test]
         fn calls_are_found_one_after_the_other(sizes in prop::collection::vec(0..3_usize, 1..8), cut in 1..400_usize) {
             let inner = call(99, "", "");

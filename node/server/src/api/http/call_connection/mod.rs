@@ -1,7 +1,11 @@
-//! A connection by HTTP/1.1 that makes small calls, as nearly all callers by HTTP do. They need little of what hyper does for a request,
-//! which would take longer than the call itself.
+//! A fast path for HTTP/1.1 connections that make small calls, as nearly all HTTP callers do.
 //!
-//! hyper serves everything else: the connection is handed over before the first request that is no small call, and stays there.
+//! hyper's per-request processing would take longer than such a call itself, so this module parses
+//! the requests and writes the responses directly. Pipelined calls run concurrently, and their
+//! responses are written in order.
+//!
+//! At the first request that is not a small call, the connection and its unread bytes are handed to
+//! hyper, which serves it from then on.
 
 mod head;
 mod response;
@@ -33,47 +37,48 @@ use crate::{
     listener::ending::Ending,
 };
 
-/// What a call gets: a reply, or the response that tells its failure.
+/// A reply, or the HTTP error response for a failed call.
 pub(super) type CallResult = Result<HttpReply, Box<Response<Bytes>>>;
 
-/// Makes the calls.
+/// Executes the calls that a connection receives.
 pub(super) trait Calls: Send + Sync + 'static {
-    /// Makes the call of a request, whose client is among its extensions. Dropping the future cancels the call.
+    /// Executes the call of one request. The extensions of `head` identify the peer. Dropping the
+    /// future cancels the call.
     fn answer(&self, head: &Request<()>, payload: Bytes) -> impl Future<Output = CallResult> + Send;
 }
 
-/// A connection while it makes small calls.
+/// A connection on the fast path.
 pub(super) struct CallConnection<C> {
     connection: Connection,
     calls: Arc<C>,
     ending: Ending,
     idle: Duration,
-    /// In a set, which polls a timer only once it has fired: the connection wakes up for each request and each reply.
+    /// The timers. `FuturesUnordered` polls one only after it has fired, rather than on each wakeup
+    /// for a request or reply.
     alarms: FuturesUnordered<BoxFuture<'static, Alarm>>,
-    /// True if a call has ended since the last [`Alarm::Idle`].
+    /// Whether a call has completed since the last [`Alarm::Idle`].
     is_used: bool,
-    /// What has been received and not served.
+    /// Bytes that have been received but not yet processed.
     received: BytesMut,
-    /// The head of the last request.
     head: Head,
     responses: ResponseWriter,
 }
 
-/// Wakes up a connection on which nothing comes.
+/// A timer event that wakes an idle connection.
 enum Alarm {
-    /// It may have been idle for too long.
+    /// The idle timer fired.
     Idle,
-    /// It was to end, and had time for a last request.
+    /// The connection is closing, and the grace period for a final request has passed.
     Ended,
 }
 
-/// Why no further call is served here.
+/// Why a connection leaves the fast path.
 enum End {
-    /// What comes next is for hyper.
+    /// hyper must handle the next request.
     Other,
-    /// The connection ends in good order.
+    /// The connection should be closed gracefully.
     Over,
-    /// The client is gone.
+    /// The client has disconnected.
     Broken,
 }
 
@@ -84,7 +89,7 @@ impl From<io::Error> for End {
 }
 
 impl<C: Calls> CallConnection<C> {
-    /// A new connection, which may be idle for this time at least.
+    /// Wraps a new connection, which is closed after it has been idle for at least `idle`.
     pub(super) fn new(connection: Connection, calls: Arc<C>, ending: Ending, idle: Duration) -> Self {
         let (alarms, end) = (FuturesUnordered::new(), ending.clone());
         alarms.push(alarm_after(idle));
@@ -108,17 +113,18 @@ impl<C: Calls> CallConnection<C> {
         }
     }
 
-    /// Serves calls. Returns the connection if something else comes, with all of it unread; `None` if the connection has ended.
+    /// Serves calls. Returns the connection, with its unprocessed bytes restored, if hyper must
+    /// take over, or `None` if it has closed.
     pub(super) async fn serve(mut self) -> Option<Connection> {
         let end = loop {
-            // Pinned where it is made: a future that is moved is copied as a whole.
+            // Pin the future in place, because moving it would copy its whole state.
             if let Err(end) = pin!(self.serve_next()).await {
                 break end;
             }
         };
         match end {
             End::Other => return Some(self.connection.unread(self.received.freeze())),
-            // The client may be gone before it has said so.
+            // Ignore errors: the client may already be gone.
             End::Over => drop(self.connection.shutdown().await),
             End::Broken => {}
         }
@@ -137,11 +143,12 @@ impl<C: Calls> CallConnection<C> {
         self.respond(answer, true).await
     }
 
-    /// Starts the calls at once that a client has sent in one packet, and answers them in order.
+    /// Runs pipelined calls concurrently, and writes their responses in request order.
     async fn serve_pipelined(&mut self, first: Bytes) -> Result<(), End> {
         let mut calls = FuturesOrdered::new();
         calls.push_back(self.start(first));
-        // Clients take requests behind a `connection: close` for not executed: RFC 9112, section 9.6.
+        // Start no more calls once the connection is closing. Clients assume that requests after a
+        // `connection: close` response were not executed (RFC 9112, section 9.6).
         while calls.len() <= PIPELINED_AHEAD && !self.ending.has_begun() {
             let Next::Call(payload) = self.head.next(&mut self.received) else { break };
             calls.push_back(self.start(payload));
@@ -153,7 +160,7 @@ impl<C: Calls> CallConnection<C> {
             }
             let Some(answer) = answers.pop_front() else { return Ok(()) };
             let mut response = pin!(self.respond(answer, answers.is_empty() && calls.is_empty()));
-            // The other calls go on, however slowly the client reads.
+            // Keep driving the other calls while a slow client reads this response.
             loop {
                 tokio::select! {
                     biased;
@@ -164,7 +171,7 @@ impl<C: Calls> CallConnection<C> {
         }
     }
 
-    /// The call whose head was read last.
+    /// Returns a future that executes the call whose head was parsed last.
     fn start(&mut self, payload: Bytes) -> impl Future<Output = CallResult> + Send + use<C> {
         let next = Head::new(self.connection.peer().clone());
         let (calls, head) = (Arc::clone(&self.calls), mem::replace(&mut self.head, next));
@@ -181,18 +188,18 @@ impl<C: Calls> CallConnection<C> {
                 Next::Part => {}
             }
             let is_idle = self.received.is_empty();
-            // Nearly always the last request is dropped by now, and its memory is used again.
+            // The previous payload has usually been dropped by now, so this reuses its allocation.
             self.received.reserve(SMALL_CALL_BYTES.saturating_sub(self.received.len()));
             let read = if is_idle {
                 self.read_while_idle().await?
             } else {
                 let due = *due.get_or_insert_with(|| Instant::now() + SMALL_CALL_TIMEOUT);
                 let read = timeout_at(due, self.connection.read_buf(&mut self.received)).await;
-                // hyper has the time-outs for slow requests.
+                // Leave slow requests to hyper, which enforces their timeouts.
                 read.map_err(|_elapsed| End::Other)??
             };
             if read == 0 {
-                // hyper tells a client that its request broke off.
+                // Leave a truncated request to hyper, which reports it to the client.
                 return Err(if self.received.is_empty() { End::Over } else { End::Other });
             }
         }
@@ -212,7 +219,8 @@ impl<C: Calls> CallConnection<C> {
         }
     }
 
-    /// Writes a response. With the last one that is owed the connection may end.
+    /// Writes a response. `is_last` means that no other response is pending, so a closing
+    /// connection can end with this one.
     async fn respond(&mut self, answer: CallResult, is_last: bool) -> Result<(), End> {
         let is_last = is_last && self.ending.has_begun();
         let mut response = self.responses.write(answer, is_last);
@@ -227,7 +235,7 @@ fn alarm_after(idle: Duration) -> BoxFuture<'static, Alarm> {
     sleep(idle).map(|()| Alarm::Idle).boxed()
 }
 
-/// The result of a call, unless its client hangs up.
+/// Awaits `call`, but cancels it if the client disconnects.
 async fn unless_gone<F: Future>(
     call: F,
     connection: &mut Connection,
@@ -240,7 +248,8 @@ async fn unless_gone<F: Future>(
     }
 }
 
-/// Resolves once the client has hung up. While it has requests behind the call, nothing more is read, and so nobody can know.
+/// Resolves when the client disconnects. A disconnect is not detected while further requests are
+/// buffered, because reading pauses then.
 async fn gone(connection: &mut Connection, received: &mut BytesMut) {
     while received.is_empty() {
         if !matches!(connection.read_buf(received).await, Ok(1..)) {

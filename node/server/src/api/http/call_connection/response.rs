@@ -1,4 +1,4 @@
-//! Writes responses to calls as HTTP/1.1 has them.
+//! Serialises the results of calls as HTTP/1.1 responses.
 
 use std::{
     fmt::Arguments,
@@ -11,23 +11,23 @@ use bytes::Buf;
 use super::CallResult;
 use crate::api::{browsers, http::reply_headers};
 
-/// The headers that all responses to programs have: see [`browsers::add_headers`].
+/// The precomputed output of [`browsers::add_headers`] for a request without `origin`.
 const FOR_PROGRAMS: &[u8] = b"vary: origin\r\ncache-control: no-store\r\nx-content-type-options: nosniff\r\n\
     content-security-policy: sandbox; default-src 'none'\r\n";
 
 /// Writes the responses of one connection.
 #[derive(Default)]
 pub(super) struct ResponseWriter {
-    /// The head of the last response.
+    /// The buffer for the response head, reused between responses.
     head: Vec<u8>,
-    /// The time as headers have it, which is written anew once a second.
+    /// The cached value of the `date` header, refreshed once per second.
     date: String,
-    /// Its second since 1970.
+    /// The Unix time of `date`, in seconds.
     second: u64,
 }
 
 impl ResponseWriter {
-    /// The bytes of a response. The last one of a connection says that it is.
+    /// Serialises a response. If `is_last` is set, it includes `connection: close`.
     pub(super) fn write(&mut self, answer: CallResult, is_last: bool) -> impl Buf {
         self.head.clear();
         let body = match answer {

@@ -1,4 +1,4 @@
-//! Connections of clients that call, and do other things.
+//! Tests of the HTTP/1.1 fast path and of the handover to hyper.
 
 use rollcall_transport::{ListenerOptions, incoming};
 use tokio::{
@@ -13,10 +13,11 @@ use super::*;
 
 const IDLE: Duration = Duration::from_secs(600);
 
-/// Gives payloads back: `together` once there are three of them, `never` not at all, and a long one for `long`.
+/// Echoes payloads. The action `together` waits for three concurrent calls, `never` does not reply,
+/// and `long` returns a large payload.
 struct Echo {
     together: Barrier,
-    /// Cancelled with `never`, and at the end of `later`.
+    /// Cancelled when a `never` call is dropped or a `later` call ends.
     cancelled: CancellationToken,
 }
 
@@ -41,7 +42,7 @@ impl Calls for Echo {
     }
 }
 
-/// A client, and the end of its connection that serves it.
+/// A client socket, and the server side of its connection.
 struct TestClient {
     stream: TcpStream,
     serving: JoinHandle<Option<Connection>>,
@@ -62,7 +63,7 @@ impl TestClient {
         Self { stream, serving: tokio::spawn(calls.serve()), stop, cancelled }
     }
 
-    /// Sends these bytes, and reads until a response ends like this.
+    /// Sends `bytes`, and reads until the response ends with `until`.
     async fn send(&mut self, bytes: &str, until: &str) -> String {
         self.stream.write_all(bytes.as_bytes()).await.unwrap();
         let mut read = Vec::new();

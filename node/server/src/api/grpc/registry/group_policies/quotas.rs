@@ -1,7 +1,8 @@
-//! Who may change the quotas in a namespace's policy, and each namespace's share of all policies.
+//! Authorizes quota changes, and limits each namespace to its share of the group policies.
 //!
-//! Only administrators of the whole cluster may change quotas. Requests of other administrators leave
-//! the stored quotas in place, so that they can still replace or remove the rest of the policy.
+//! Only administrators of the whole cluster may change quotas. Requests from other administrators
+//! leave the stored quotas in place, so that they can still replace or remove the rest of the
+//! policy.
 
 use std::collections::BTreeMap;
 

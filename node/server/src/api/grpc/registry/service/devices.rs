@@ -31,7 +31,8 @@ use crate::{
 };
 
 impl RegistryApi {
-    /// A device as callers see it, with what this node remembers of its last session.
+    /// Converts a device to its API message, adding this node's record of how its last session
+    /// ended.
     fn show(&self, known: &DeviceView) -> Device {
         let device = convert::device(known, self.cluster.view());
         let end = if device.session.is_none() { self.router.last_end(&known.key) } else { None };
@@ -48,7 +49,8 @@ impl RegistryApi {
         }
     }
 
-    /// A device that the caller may see. One that it may not is answered as one that is not there.
+    /// Looks up a device. One that `caller` may not read is reported as not found, to hide its
+    /// existence.
     pub(super) fn visible_device(
         &self,
         caller: &Identity,
@@ -99,7 +101,7 @@ impl RegistryApi {
         let view = self.cluster.view();
         let node = (!request.node.is_empty()).then(|| view.node_by_name(&request.node).map(|node| node.id));
         let devices = match node {
-            // A name that no node has holds no device.
+            // The request filters by a node that does not exist.
             Some(None) => Vec::new(),
             _ => {
                 let filter = DeviceFilter {
