@@ -1,5 +1,6 @@
-//! Changes by administrators: records, keys, policies and access rules. They go straight to the
-//! leader; the batcher is for changes of sessions.
+//! Administrative changes: device records, keys, policies and access rules.
+//!
+//! Unlike session changes, these bypass the batcher and are proposed directly to the leader.
 
 use std::{sync::Arc, time::Duration};
 
@@ -15,45 +16,46 @@ use crate::{
     registry::Registry,
 };
 
-/// Why a change by an administrator failed, or may have failed.
+/// Error returned by [`Registry::administer`].
 #[derive(Debug, Clone, PartialEq, Eq, Error)]
 pub enum AdminError {
-    /// No leader took the change in time: it was not made.
+    /// No leader accepted the change before the timeout. The change was not applied.
     #[error("no leader can commit the change")]
     NoLeader {
-        /// When to try again.
+        /// Suggested delay before retrying.
         retry_after: Duration,
     },
-    /// The change was proposed, and no answer came in time. It may have been made.
+    /// The change was proposed, but its outcome was still unknown at the timeout. It may have been
+    /// committed.
     #[error("it is not known whether the change was made: read it again")]
     Unknown,
-    /// The change was made, but this node has not applied it yet.
+    /// The change was committed at this index, but the local node has not applied it yet.
     #[error("the change was made at index {0}, which this node has not applied yet")]
     Behind(LogIndex),
-    /// The stored record is not as the change expects it.
+    /// The stored record does not meet the change's precondition.
     #[error(transparent)]
     Record(#[from] RecordRefusal),
     /// The cluster's feature level is too low for the change.
     #[error("some nodes run a version that does not know this change: upgrade every node, then try again")]
     AboveLevel {
-        /// The level that the change needs.
+        /// The level that the change requires.
         command: FeatureLevel,
-        /// The cluster's level.
+        /// The cluster's current level.
         cluster: FeatureLevel,
     },
-    /// The change was refused; the text is for people.
+    /// The change was rejected. The string is a human-readable reason.
     #[error("{0}")]
     Refused(String),
-    /// The node is stopping.
+    /// The node is shutting down.
     #[error("the node is stopping")]
     Stopping,
 }
 
 impl Registry {
-    /// Commits a change by an administrator, and waits until this node has applied it.
+    /// Commits an administrative change and waits until this node has applied it.
     ///
-    /// The command is proposed again when the leader is lost, so a repeat of it must change
-    /// nothing. Commands of records recognise a repeat by the new etag.
+    /// `change` must be idempotent, because it is proposed again if the leader is lost. Commands
+    /// that modify a record detect a duplicate by its new etag.
     ///
     /// # Errors
     /// See [`AdminError`].
@@ -87,29 +89,29 @@ async fn propose(raft_node: &RaftNode, command: &Arc<Command>) -> Result<LogInde
     }
 }
 
-/// The result of the attempts to propose a change so far.
+/// What the proposal attempts so far imply about the change.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 enum Attempts {
-    /// No leader has taken the change.
+    /// No leader has accepted the change.
     NotTaken,
-    /// A leader may have taken the change, and the outcome is not known.
+    /// A leader may have accepted the change.
     Unknown,
 }
 
-/// What to do after an attempt.
+/// The next step after a proposal attempt.
 #[derive(Debug, PartialEq, Eq)]
 enum Next {
-    /// Return this result.
     Return(Result<LogIndex, AdminError>),
-    /// Propose the change again.
     Retry,
-    /// An earlier attempt has deleted the record, at an index that is not known.
+    /// An earlier attempt deleted the record, at an unknown index.
     WasDeleted,
 }
 
 impl Attempts {
-    /// Once a leader may have taken the change, only its commit makes the outcome known: a later
-    /// attempt may be refused because an earlier one was committed.
+    /// Records the result of an attempt and decides the next step.
+    ///
+    /// Once a leader may have accepted the change, only a commit resolves the outcome. A rejection
+    /// proves nothing, because it may be caused by an earlier attempt that was committed.
     fn after(
         &mut self,
         proposed: Result<ProposalResult, LeaderError>,
@@ -136,7 +138,7 @@ impl Attempts {
         };
         let is_temporary = matches!(
             error,
-            // The level of a new cluster rises soon after its founding.
+            // A new cluster raises its feature level shortly after bootstrap.
             AdminError::Unknown | AdminError::NoLeader { .. } | AdminError::AboveLevel { .. }
         );
         match self {
@@ -172,7 +174,7 @@ mod tests {
         Command::SetPolicy(SetPolicy { registration: None, record_ttl: None })
     }
 
-    /// What follows from these attempts, if the last one ends after the deadline.
+    /// Runs a sequence of attempts, the last of which ends after the deadline.
     fn after_all(command: &Command, proposed: &[Result<ProposalResult, LeaderError>]) -> Next {
         let mut attempts = Attempts::NotTaken;
         let (last, before) = proposed.split_last().unwrap();

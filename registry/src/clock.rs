@@ -1,4 +1,4 @@
-//! Two clocks: a monotonic one for leases, which goes on while the machine sleeps, and the wall
+//! Time sources: a monotonic clock for leases that keeps running during suspend, and the wall
 //! clock.
 
 use std::{
@@ -10,7 +10,7 @@ use rustix::time::{ClockId, clock_gettime};
 
 use crate::{faults, model::ids::UnixMillis};
 
-/// The wall clock, for the times in log entries. It decides nothing but expiry.
+/// Returns the wall-clock time for timestamps in log entries. These timestamps only affect expiry.
 pub fn unix_now() -> UnixMillis {
     #[cfg(feature = "simulation")]
     if let Some(now) = crate::simulation::now() {
@@ -20,21 +20,19 @@ pub fn unix_now() -> UnixMillis {
     UnixMillis(u64::try_from(since.as_millis()).unwrap_or(u64::MAX))
 }
 
-/// [`unix_now`] as a [`SystemTime`].
+/// Returns [`unix_now`] as a [`SystemTime`].
 pub fn wall_clock() -> SystemTime {
     UNIX_EPOCH + Duration::from_millis(unix_now().0)
 }
 
-/// A time on `CLOCK_BOOTTIME`, which counts from the machine's start and includes the time that it
-/// was suspended.
+/// An instant on `CLOCK_BOOTTIME`, which counts from boot and includes time spent suspended.
 ///
-/// [`std::time::Instant`] stands still while a laptop or a virtual machine is suspended; a lease
-/// must not.
+/// Leases cannot use [`std::time::Instant`], because it stops while a laptop or virtual machine is
+/// suspended.
 #[derive(Debug, Clone, Copy, Default, PartialEq, Eq, PartialOrd, Ord, Hash)]
 pub struct BootInstant(Duration);
 
 impl BootInstant {
-    /// The present.
     pub fn now() -> Self {
         #[cfg(feature = "simulation")]
         if let Some(now) = crate::simulation::now() {
@@ -45,17 +43,17 @@ impl BootInstant {
         Self(faults::lease_clock(time))
     }
 
-    /// Milliseconds since the machine's start, for scripts and atomics.
+    /// Creates an instant from milliseconds since boot, for test scripts and atomics.
     pub const fn from_millis(millis: u64) -> Self {
         Self(Duration::from_millis(millis))
     }
 
-    /// Milliseconds since the machine's start.
+    /// Returns the milliseconds since boot.
     pub fn as_millis(self) -> u64 {
         u64::try_from(self.0.as_millis()).unwrap_or(u64::MAX)
     }
 
-    /// The time since `earlier`; zero if that is later.
+    /// Returns the time elapsed since `earlier`, saturating at zero.
     pub fn since(self, earlier: Self) -> Duration {
         self.0.saturating_sub(earlier.0)
     }

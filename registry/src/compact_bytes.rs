@@ -1,12 +1,12 @@
-//! Bytes that outlive the message in which they arrived.
+//! Detaches long-lived byte slices from the buffer in which they were received.
 
 use bytes::Bytes;
 
-/// Longer slices are not copied: they fill most of their buffer. Transports read into buffers of 8
-/// to 64 KiB, and a slice keeps its whole buffer in memory.
+/// Slices longer than this are not copied, because they occupy much of their buffer anyway.
+/// Transports read into buffers of 8 to 64 KiB, and a slice keeps its whole buffer alive.
 const COPY_LIMIT: usize = 16 * 1024;
 
-/// Copies a short slice, so that a few stored bytes do not keep a whole read buffer in memory.
+/// Copies a short slice, so that a few stored bytes do not keep a whole read buffer alive.
 pub fn compact_bytes(bytes: Bytes) -> Bytes {
     if bytes.len() > COPY_LIMIT { bytes } else { Bytes::copy_from_slice(&bytes) }
 }

@@ -1,36 +1,34 @@
-//! The reason for which a node must stop.
+//! Fatal errors, after which a node must stop.
 
 use std::sync::Arc;
 
 use thiserror::Error;
 use tokio::sync::SetOnce;
 
-/// The reason for which this node must stop.
+/// The reason why this node must stop.
 #[derive(Debug, Clone, PartialEq, Eq, Error)]
 pub enum FatalReason {
-    /// The storage failed: nothing more can be acknowledged.
+    /// The storage failed, so the node cannot acknowledge further writes.
     #[error("the storage failed: {0}")]
     Storage(String),
-    /// Raft stopped.
     #[error("consensus stopped: {0}")]
     Consensus(String),
-    /// An operator removed this node.
+    /// An operator removed this node from the cluster.
     #[error(
         "{name} (node {node}) was removed from its cluster. Its data folder is marked: the next start puts the old data \
          aside and joins as a new node"
     )]
     Removed {
-        /// The node's name.
         name: String,
-        /// The id that it had.
+        /// The node's id before it was removed.
         node: u64,
     },
-    /// The cluster refuses this node.
+    /// The cluster rejected this node.
     #[error("the cluster refuses this node: {0}")]
     Refused(String),
 }
 
-/// Stops the node. Cheap to clone.
+/// Signals a fatal error to the rest of the node. Cheap to clone.
 #[derive(Debug, Clone)]
 pub(crate) struct FatalSender(Arc<SetOnce<FatalReason>>);
 
@@ -39,12 +37,12 @@ impl FatalSender {
         Self(Arc::new(SetOnce::new()))
     }
 
-    /// Stops the node for this reason. Only the first reason counts.
+    /// Signals that the node must stop. Only the first reason is kept.
     pub(crate) fn stop(&self, reason: FatalReason) {
         let _ = self.0.set(reason);
     }
 
-    /// Resolves when the node must stop.
+    /// Waits until a fatal error is signalled.
     pub(crate) async fn stopped(&self) -> FatalReason {
         self.0.wait().await.clone()
     }

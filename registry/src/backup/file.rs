@@ -1,4 +1,5 @@
-//! The file of a backup: magic (8 bytes), the manifest as a sealed record, then the body.
+//! The backup file format: 8 magic bytes, the manifest as a sealed record, then the body, which is
+//! a sequence of length-delimited snapshot records.
 
 use std::{
     fs::File,
@@ -25,12 +26,12 @@ use crate::{
 const MAGIC: &[u8; 8] = b"RCLLBKUP";
 const SEAL_BYTES: usize = 12;
 
-/// The part of the file before the body.
+/// Encodes the file header: the magic bytes and the sealed manifest.
 pub(super) fn head(manifest: &Manifest) -> Bytes {
     [MAGIC.as_slice(), &seal(FORMAT, &manifest.to_proto().encode_to_vec())].concat().into()
 }
 
-/// A backup file that was checked completely.
+/// A backup file that has been fully verified.
 #[derive(Debug)]
 pub struct BackupFile {
     path: PathBuf,
@@ -41,21 +42,23 @@ pub struct BackupFile {
 }
 
 impl BackupFile {
-    /// Opens a backup and checks all of it: its length, SHA-256, every record, and the number of
-    /// records. Blocks.
+    /// Opens a backup and verifies its length, its SHA-256, every record and the record counts.
+    /// Performs blocking I/O.
     ///
     /// # Errors
-    /// [`BackupError::Damaged`], or [`BackupError::Storage`] if the file cannot be read or was
-    /// saved by a newer version.
+    /// Returns [`BackupError::Damaged`] if verification fails, or [`BackupError::Storage`] if the
+    /// file cannot be read or was written by a newer version.
     pub fn open(path: &Path) -> Result<Self, BackupError> {
         Self::read(File::open(path).map_err(StorageError::io("open", path))?, path)
     }
 
-    /// As [`Self::open`], for an open file that is at its beginning. It may be a pipe, but then the
-    /// backup cannot be restored. The path is only for errors. Blocks.
+    /// Like [`Self::open`], but reads from an open file positioned at its start. `path` is only
+    /// used in error messages.
+    ///
+    /// `file` may be a pipe, in which case the backup can be verified but not restored.
     ///
     /// # Errors
-    /// As [`Self::open`].
+    /// See [`Self::open`].
     pub fn read(file: File, path: &Path) -> Result<Self, BackupError> {
         let damaged = |corruption| BackupError::Damaged { path: path.to_owned(), corruption };
         let mut input = BufReader::new(&file);
@@ -72,31 +75,28 @@ impl BackupFile {
         Ok(Self { path: path.to_owned(), file, manifest, scan, file_bytes })
     }
 
-    /// The same backup after its file was renamed.
+    /// Updates the path after the file has been renamed.
     #[must_use]
     pub fn moved_to(self, path: &Path) -> Self {
         Self { path: path.to_owned(), ..self }
     }
 
-    /// The manifest.
     pub fn manifest(&self) -> &Manifest {
         &self.manifest
     }
 
-    /// The path of the file.
     pub fn path(&self) -> &Path {
         &self.path
     }
 
-    /// The length of the file.
     pub fn file_bytes(&self) -> u64 {
         self.file_bytes
     }
 
-    /// Reads the replicated state in the backup. Blocks.
+    /// Loads the replicated state from the backup. Performs blocking I/O.
     ///
     /// # Errors
-    /// The file cannot be read any more, or has changed since it was opened.
+    /// Fails if the file is no longer readable or has changed since it was opened.
     pub fn state(&self) -> Result<State, BackupError> {
         let damaged = |corruption| BackupError::Damaged { path: self.path.clone(), corruption };
         let mut state =
@@ -109,7 +109,8 @@ impl BackupFile {
         &self.scan
     }
 
-    /// Reads the body again. Only one reader may be in use at a time.
+    /// Returns a reader positioned at the start of the body. Readers share the file offset, so only
+    /// one may be in use at a time.
     pub(super) fn body(&self) -> Result<BufReader<&File>, BackupError> {
         let mut file = BufReader::new(&self.file);
         file.rewind().map_err(StorageError::io("read", &self.path))?;
@@ -138,8 +139,8 @@ impl From<Corruption> for HeadError {
     }
 }
 
-/// Reads the manifest. Returns it with the number of bytes before the body, where the reader then
-/// is.
+/// Reads the header, leaving `file` at the start of the body. Returns the manifest and the header
+/// length in bytes.
 fn read_head(file: &mut impl Read) -> io::Result<Result<(Manifest, u64), HeadError>> {
     let mut start = [0; MAGIC.len() + SEAL_BYTES];
     if !read_full(file, &mut start)? || !start.starts_with(MAGIC) {
@@ -164,7 +165,7 @@ fn read_head(file: &mut impl Read) -> io::Result<Result<(Manifest, u64), HeadErr
     })
 }
 
-/// Fills the buffer. Returns false if the file ends earlier.
+/// Fills `buffer`. Returns `false` if the file ends first.
 fn read_full(file: &mut impl Read, buffer: &mut [u8]) -> io::Result<bool> {
     match file.read_exact(buffer) {
         Ok(()) => Ok(true),
@@ -176,7 +177,8 @@ fn read_full(file: &mut impl Read, buffer: &mut [u8]) -> io::Result<bool> {
 fn check_body(file: &mut impl Read, head_bytes: u64, manifest: &Manifest) -> Result<RecordScan, Corruption> {
     let mut body = BufReader::new(HashingReader::new(file));
     let scanned = RecordScan::of(&mut body);
-    // Reads on after a bad record, because a wrong checksum is the better explanation.
+    // Hash the rest of the body even after a bad record: a length or checksum mismatch is the more
+    // useful error.
     let mut body = body.into_inner();
     io::copy(&mut body, &mut io::sink()).map_err(RestoreError::Io)?;
     let (bytes, sha256) = body.finish();

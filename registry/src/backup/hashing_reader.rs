@@ -1,10 +1,10 @@
-//! A reader that hashes the bytes that it reads.
+//! A reader adapter that computes a SHA-256 digest.
 
 use std::io::{self, Read};
 
 use sha2::{Digest, Sha256};
 
-/// Counts and hashes the bytes that are read from `input`.
+/// Counts and hashes the bytes read from `input`.
 pub(super) struct HashingReader<R> {
     input: R,
     hash: Sha256,
@@ -16,7 +16,7 @@ impl<R: Read> HashingReader<R> {
         Self { input, hash: Sha256::new(), bytes: 0 }
     }
 
-    /// The number of bytes that were read, and their SHA-256.
+    /// Returns the number of bytes read and their SHA-256.
     pub(super) fn finish(self) -> (u64, [u8; 32]) {
         (self.bytes, self.hash.finalize().into())
     }

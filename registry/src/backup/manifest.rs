@@ -1,4 +1,4 @@
-//! The manifest of a backup.
+//! The backup manifest, which describes and checksums the body of a backup file.
 
 use std::time::SystemTime;
 
@@ -10,10 +10,10 @@ use crate::{
     model::ids::{ClusterId, LogIndex},
 };
 
-/// The format of the file that this version writes.
+/// The backup format version that this build writes.
 pub(super) const FORMAT: u32 = 1;
 
-/// The manifest of a backup, with all required fields.
+/// A validated backup manifest.
 #[derive(Debug, Clone, PartialEq)]
 pub struct Manifest {
     record: BackupManifest,
@@ -22,10 +22,10 @@ pub struct Manifest {
 }
 
 impl Manifest {
-    /// Checks a stored manifest.
+    /// Validates a decoded manifest.
     ///
     /// # Errors
-    /// A field is missing or has the wrong length.
+    /// Fails if a required field is missing or has the wrong length.
     pub fn from_proto(record: BackupManifest) -> Result<Self, CodecError> {
         let length = |field, bytes: &[u8]| CodecError::BadLength { field, length: bytes.len() };
         let cluster = ClusterId::from_bytes(&record.cluster_id);
@@ -41,96 +41,94 @@ impl Manifest {
         Ok(Self { record, cluster, sha256 })
     }
 
-    /// The stored form.
     pub fn to_proto(&self) -> &BackupManifest {
         &self.record
     }
 
-    /// The reverse of [`prost::Message::encode_to_vec`] on [`Self::to_proto`].
+    /// Decodes and validates a protobuf-encoded manifest.
     ///
     /// # Errors
-    /// As [`Self::from_proto`], or the bytes are not a manifest.
+    /// Fails if `bytes` is not a valid message, or if [`Self::from_proto`] rejects it.
     pub fn decode(bytes: &[u8]) -> Result<Self, CodecError> {
         Self::from_proto(BackupManifest::decode(bytes)?)
     }
 
-    /// The format of the file.
+    /// Returns the format version of the file.
     pub fn format(&self) -> u32 {
         self.record.format
     }
 
-    /// The saved cluster.
+    /// Returns the id of the cluster that was backed up.
     pub fn cluster(&self) -> ClusterId {
         self.cluster
     }
 
-    /// The index of the last log entry in the backup.
+    /// Returns the index of the last log entry included in the backup.
     pub fn index(&self) -> LogIndex {
         LogIndex(self.record.last_log_id.as_ref().map_or(0, |at| at.index))
     }
 
-    /// The term of that entry.
+    /// Returns the term of the last log entry included in the backup.
     pub fn term(&self) -> u64 {
         self.record.last_log_id.as_ref().map_or(0, |at| at.term)
     }
 
-    /// The names of the voters, in the order of their ids.
+    /// Returns the names of the voters, ordered by node id.
     pub fn voters(&self) -> Vec<String> {
         self.members().filter(|(_, _, votes)| *votes).map(|(_, name, _)| name).collect()
     }
 
-    /// The names of the learners, in the order of their ids.
+    /// Returns the names of the learners, ordered by node id.
     pub fn learners(&self) -> Vec<String> {
         self.members().filter(|(_, _, votes)| !*votes).map(|(_, name, _)| name).collect()
     }
 
-    /// The members: id, name, and whether they vote.
+    /// Returns `(id, name, is_voter)` for each member.
     fn members(&self) -> impl Iterator<Item = (u64, String, bool)> {
         self.record.membership.iter().flat_map(members)
     }
 
-    /// The number of nodes.
+    /// Returns the number of node records.
     pub fn nodes(&self) -> u64 {
         self.record.nodes
     }
 
-    /// The number of devices.
+    /// Returns the number of device records.
     pub fn devices(&self) -> u64 {
         self.record.devices
     }
 
-    /// The number of connected devices.
+    /// Returns the number of devices that were connected.
     pub fn sessions(&self) -> u64 {
         self.record.sessions
     }
 
-    /// The time of the backup, by the clock of the node that saved it.
+    /// Returns the creation time, according to the clock of the node that saved the backup.
     pub fn created_at(&self) -> Option<SystemTime> {
         self.record.created_at.and_then(|at| at.try_into().ok())
     }
 
-    /// The version of Rollcall that saved it.
+    /// Returns the Rollcall version that saved the backup.
     pub fn version(&self) -> &str {
         &self.record.version
     }
 
-    /// The node that saved it.
+    /// Returns the name of the node that saved the backup.
     pub fn saved_by(&self) -> &str {
         &self.record.saved_by
     }
 
-    /// The length of the body in bytes.
     pub fn body_bytes(&self) -> u64 {
         self.record.body_bytes
     }
 
-    /// The SHA-256 of the body.
+    /// Returns the SHA-256 of the body.
     pub fn sha256(&self) -> [u8; 32] {
         self.sha256
     }
 }
 
-/// The members of a membership in the order of their ids: id, name, and whether they vote.
+/// Returns `(id, name, is_voter)` for each member, ordered by id.
 pub(super) fn members(membership: &storage::Membership) -> Vec<(u64, String, bool)> {
     let votes = |id| membership.configs.iter().any(|voters| voters.ids.contains(&id));
     let mut members: Vec<_> =

@@ -1,7 +1,16 @@
-//! Saves the registry to a file, restores a new cluster from one, and recovers from a lost quorum.
+//! Backup, restore and recovery from quorum loss.
 //!
-//! All of it works on records of `rollcall.storage.v1`. A restored or recovered data folder is that
-//! of a cluster with a single voter, and nodes treat it like any other.
+//! A backup is a Raft snapshot (a sequence of `rollcall.storage.v1` records) preceded by a
+//! [`Manifest`]. Restoring a backup and recovering from a surviving node's data directory share one
+//! procedure:
+//!
+//! 1. Scan the records to validate them and find the highest node id and epoch.
+//! 2. Rewrite them for a new cluster, with a new cluster id and token key, a single voter and no
+//!    sessions. Log indexes, epochs and node ids continue above those of the old cluster.
+//! 3. Build a data directory from the result in a staging area, then move it into place.
+//!
+//! The result is an ordinary data directory of a single-voter cluster, which needs no special
+//! handling at startup. Other nodes join it with empty data directories.
 
 mod error;
 mod file;

@@ -1,4 +1,4 @@
-//! Creates the data folder of a new cluster with one voter from the records of another cluster.
+//! Builds the data directory of a new single-voter cluster from the records of another cluster.
 
 use std::{
     io::{self, BufRead},
@@ -23,47 +23,47 @@ use crate::{
     },
 };
 
-/// A new cluster in the data folder of its only node.
+/// Describes the cluster created by a restore or recovery.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct NewCluster {
-    /// Its id.
     pub cluster: ClusterId,
-    /// The name of its only node.
+    /// The name of the only node.
     pub name: String,
-    /// The id of its only node, which no node of the former cluster had.
+    /// The id of the only node. No node of the previous cluster had this id.
     pub node: NodeId,
-    /// The index before the first of its log, higher than any of the former cluster.
+    /// The index just before the first log entry. Higher than any index of the previous cluster.
     pub index: LogIndex,
-    /// The lowest of its epochs, higher than any of the former cluster.
+    /// The lowest possible epoch. Higher than any epoch of the previous cluster.
     pub epoch_base: Epoch,
-    /// The number of its devices.
+    /// The number of device records.
     pub devices: u64,
-    /// The folder with the former content of the data folder, if there was any.
+    /// Where the previous contents of the data directory were moved, if there were any.
     pub archive: Option<PathBuf>,
 }
 
-/// The former cluster, apart from its records.
+/// The inputs for creating a new cluster, other than the records themselves.
 #[derive(Debug)]
 pub(super) struct Origin<'a> {
-    /// The result of a scan of its records.
     pub(super) scan: &'a RecordScan,
-    /// The last log entry in the records.
+    /// The last log entry reflected in the records.
     pub(super) last_log_id: StoredLogId,
     /// The name of the new cluster's only node.
     pub(super) name: &'a str,
-    /// The node's addresses until it registers.
+    /// The addresses to store for the node until it registers.
     pub(super) addresses: Addresses,
 }
 
 impl Origin<'_> {
-    /// Creates the new cluster in an empty folder. Blocks.
+    /// Writes the log, snapshot and identity of the new cluster into the empty directory `folder`.
+    /// Performs blocking I/O.
     ///
     /// # Errors
-    /// A record is damaged, or the storage failed. The folder is then of no use.
+    /// Fails on a corrupt record or a storage error. The directory must then be discarded.
     pub(super) fn found(&self, folder: &DataDir, body: &mut impl BufRead) -> Result<NewCluster, BackupError> {
         let (new, epoch_base) = self.plan()?;
         let storage = StorageId(rand::random());
-        // Higher than every term of the old log, so that no old entry can be taken for a new one.
+        // Use a term above every term in the old log, so that an old entry cannot be mistaken for a
+        // new one.
         let term = self.last_log_id.term.saturating_add(1);
         let at = StoredLogId { term, leader: new.node.0, index: new.index.0 };
         write_log(folder, at)?;
@@ -102,20 +102,22 @@ impl Origin<'_> {
         Ok(new)
     }
 
-    /// Chooses the new cluster's ids, each higher than all former ones, and the base of its epochs.
+    /// Chooses a node id, log index and epoch range above those of the previous cluster. Also
+    /// returns the `epoch_base` to store in the cluster record.
     fn plan(&self) -> Result<(NewCluster, u64), BackupError> {
         let scan = self.scan;
         let former = scan.cluster.as_ref();
         let next = former.map_or(0, |cluster| cluster.next_node.0);
         let node = next.max(scan.highest_node.saturating_add(1)).max(1);
-        // The old cluster may have given epochs in one more entry than the records have.
+        // The old cluster may have assigned epochs in the entry after the last one in the records.
         let base = former.map_or(0, |cluster| cluster.epoch_base);
         let given = Epoch::new(base, LogIndex(self.last_log_id.index.saturating_add(1)), 0);
         let highest = given.0.max(scan.highest_epoch);
         let epochs = highest.checked_add(EPOCH_LEAP).ok_or(BackupError::Exhausted("epochs"))?;
         let index =
             self.last_log_id.index.checked_add(INDEX_LEAP).ok_or(BackupError::Exhausted("indexes"))?;
-        // An epoch contains its entry's index, which is higher by the same distance already.
+        // An epoch embeds the index of its entry, so the index leap already covers part of the
+        // epoch leap.
         let epoch_base = base.max(epochs.saturating_sub(Epoch::new(0, LogIndex(index), 0).0));
         let new = NewCluster {
             cluster: ClusterId(rand::random()),
@@ -130,8 +132,8 @@ impl Origin<'_> {
     }
 }
 
-/// Writes a log that ends at the snapshot, and a vote with which the only voter campaigns in the
-/// next term.
+/// Writes an empty log that ends at the snapshot, and a vote from which the only voter campaigns in
+/// the next term.
 fn write_log(folder: &DataDir, at: StoredLogId) -> Result<(), StorageError> {
     let log = SledLog::open(folder)?;
     futures::executor::block_on(async {
@@ -159,7 +161,7 @@ fn header(at: StoredLogId, new: &NewCluster, addresses: &Addresses) -> SnapshotH
     }
 }
 
-/// Reads the new snapshot as the node will do.
+/// Verifies the new snapshot by loading it the way the node will.
 fn check(written: &SnapshotFile, new: &NewCluster) -> io::Result<()> {
     let (_, mut records) = raft::snapshot::open_records(written)?;
     let state = State::restore(&mut records).map_err(io::Error::other)?;

@@ -1,4 +1,4 @@
-//! Reads, checks and counts the records of a backup.
+//! Validates and counts the records of a backup without loading them into memory.
 
 use std::{collections::HashMap, io::BufRead};
 
@@ -13,35 +13,29 @@ use crate::{
     },
 };
 
-/// The numbers of records, and the highest ids in them.
+/// Record counts and the highest ids found in a backup body.
 #[derive(Debug, Default)]
 pub(super) struct RecordScan {
-    /// All records.
     pub(super) records: u64,
-    /// Nodes.
     pub(super) nodes: u64,
-    /// Devices.
     pub(super) devices: u64,
-    /// Devices with a session on a node that is up.
+    /// The number of devices with a session on a node that is up.
     pub(super) sessions: u64,
-    /// The cluster's record.
     pub(super) cluster: Option<Cluster>,
-    /// The highest node id.
     pub(super) highest_node: u64,
-    /// The highest epoch.
     pub(super) highest_epoch: u64,
     profiles: u32,
-    /// What device commands ask for.
+    /// The number of device command requests seen so far.
     command_requests: u32,
-    /// The incarnations of the nodes that are up.
+    /// Maps the id of each node that is up to its incarnation.
     up: HashMap<u64, u64>,
 }
 
 impl RecordScan {
-    /// Scans all records of a body.
+    /// Scans all records in `input`.
     ///
     /// # Errors
-    /// A record cannot be read, or contradicts earlier ones.
+    /// Fails if a record cannot be decoded or is inconsistent with earlier records.
     pub(super) fn of(input: &mut impl BufRead) -> Result<Self, RestoreError> {
         let (mut scan, mut buffer) = (Self::default(), Vec::new());
         while let Some(record) = next_record(input, &mut buffer, scan.records)? {

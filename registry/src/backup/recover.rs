@@ -1,4 +1,4 @@
-//! Recovery from a lost quorum: makes a new cluster from the data of one surviving node.
+//! Recovery from quorum loss: creates a new cluster from the data of one surviving node.
 
 use std::{
     fs::{self, File},
@@ -24,31 +24,30 @@ use crate::{
     },
 };
 
-/// The data of a survivor, and what a recovery from it may lose.
+/// Describes a surviving node's data, so that an operator can judge what a recovery would lose.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct SurvivorReport {
     /// The cluster that lost its quorum.
     pub cluster: ClusterId,
-    /// The survivor's name.
     pub name: String,
-    /// The survivor's id.
     pub node: NodeId,
-    /// The last entry of its log. Changes that others acknowledged later without it are lost.
+    /// The index of the survivor's last log entry. Later changes that were acknowledged without the
+    /// survivor are lost.
     pub last_log: LogIndex,
-    /// The term of that entry.
+    /// The term of the entry at `last_log`.
     pub last_term: u64,
-    /// The last entry that it saved as committed. Later entries of its log are kept as well,
+    /// The last index that the survivor recorded as committed. Recovery keeps later entries too,
     /// because they may have been acknowledged.
     pub committed: Option<LogIndex>,
-    /// The last entry in its newest snapshot.
+    /// The last index included in the newest snapshot.
     pub snapshot: Option<LogIndex>,
-    /// All voters, in the order of their ids.
+    /// The names of all voters, ordered by node id.
     pub voters: Vec<String>,
-    /// All voters except the survivor.
+    /// The names of all voters except the survivor.
     pub lost_voters: Vec<String>,
-    /// The number of devices.
+    /// The number of device records.
     pub devices: u64,
-    /// The number of sessions, all of which end.
+    /// The number of sessions. Recovery ends all of them.
     pub sessions: u64,
 }
 
@@ -62,17 +61,19 @@ pub struct Survivor {
 }
 
 impl Survivor {
-    /// Opens the folder of a stopped node and reads its snapshot and all of its log. Changes
-    /// nothing. Blocks; call it on a thread of a Tokio runtime.
+    /// Opens the data directory of a stopped node and replays its snapshot and entire log in
+    /// memory, without changing the stored data.
+    ///
+    /// Performs blocking I/O, and must be called on a thread that belongs to a Tokio runtime.
     ///
     /// # Errors
-    /// The folder is in use, damaged, or does not belong to a member.
+    /// Fails if the directory is in use, is corrupt, or does not belong to a cluster member.
     pub fn examine(folder: &Path) -> Result<Self, BackupError> {
         let none = || BackupError::NoMember { folder: folder.to_owned() };
         if !folder.is_dir() {
             return Err(none());
         }
-        // The folder is opened again with the node's name, which errors need.
+        // Error messages include the node name, so read it first and then reopen the directory.
         let identity = identity::load(&DataDir::open(folder, "of this folder")?)?.ok_or_else(none)?;
         let dir = DataDir::open(folder, &identity.name)?;
         let replica = Replica::read(&dir)?;
@@ -81,16 +82,15 @@ impl Survivor {
         Ok(Self { dir, state: replica.state, last: replica.last, report })
     }
 
-    /// What the survivor has, and what may be lost.
     pub fn report(&self) -> &SurvivorReport {
         &self.report
     }
 
-    /// Replaces the folder's content by a new cluster, with the devices, but without the sessions
-    /// and the other nodes. Keeps the former content in an archive. Blocks.
+    /// Replaces the directory's contents with a new cluster that keeps the devices but drops the
+    /// sessions and the other nodes. The previous contents are archived. Performs blocking I/O.
     ///
     /// # Errors
-    /// The storage failed. The folder is then unchanged.
+    /// Fails on a storage error, leaving the directory unchanged.
     pub fn recover(self) -> Result<NewCluster, BackupError> {
         let folder = incoming::begin(self.dir.path(), &self.report.name)?;
         let spool = folder.path().join("records");
@@ -130,7 +130,7 @@ fn survivor_report(identity: &NodeIdentity, cluster: ClusterId, replica: &Replic
         node: NodeId(identity.node_id),
         last_log: LogIndex(replica.last.index),
         last_term: replica.last.term,
-        // Everything in a snapshot was committed.
+        // A snapshot contains only committed entries.
         committed: replica.committed.max(replica.snapshot),
         snapshot: replica.snapshot,
         lost_voters: voters.iter().filter(|name| **name != identity.name).cloned().collect(),
@@ -140,7 +140,7 @@ fn survivor_report(identity: &NodeIdentity, cluster: ClusterId, replica: &Replic
     }
 }
 
-/// The replicated state in a data folder.
+/// The replicated state, rebuilt from a data directory.
 struct Replica {
     state: State,
     last: StoredLogId,
@@ -187,8 +187,8 @@ impl Replica {
         Ok(replica)
     }
 
-    /// Applies all entries of the log, also uncommitted ones, because any of them may have been
-    /// acknowledged.
+    /// Applies every log entry after the snapshot. This includes entries not known to be committed,
+    /// because the leader may have acknowledged any of them.
     async fn replay(&mut self, dir: &DataDir, log: &SledLog) -> Result<(), BackupError> {
         let fail = |problem| BackupError::Log { folder: dir.path().to_owned(), problem };
         let state = log.state();

@@ -1,4 +1,4 @@
-//! Restores a new cluster from a backup.
+//! Creates a new cluster from a backup.
 
 use std::path::PathBuf;
 
@@ -8,25 +8,24 @@ use crate::{
     storage::{DataDir, StoredLogId, incoming},
 };
 
-/// The node that a backup is restored for.
+/// The node that becomes the first member of the restored cluster.
 #[derive(Debug, Clone)]
 pub struct RestoreTarget {
-    /// Its data folder, which may be missing.
+    /// Created if it does not exist.
     pub data_dir: PathBuf,
-    /// Its name.
     pub name: String,
-    /// Its peer address. May be empty, because the node registers it when it starts.
+    /// May be empty, because the node registers its address when it starts.
     pub peer_addr: String,
 }
 
-/// Restores a new cluster with one voter into an empty folder. It has the backup's devices, but not
-/// its sessions and nodes. Blocks.
+/// Restores `backup` into an empty data directory as a new single-voter cluster. Devices are kept;
+/// sessions and nodes are dropped. Performs blocking I/O.
 ///
-/// Other nodes join the cluster with empty folders. If the process is killed meanwhile, the folder
-/// is either empty or complete.
+/// Other nodes join the new cluster with empty data directories. The operation is atomic: after a
+/// crash the directory is either empty or complete.
 ///
 /// # Errors
-/// The folder is not empty or in use, or the storage failed.
+/// Fails if the directory is in use or not empty, or on a storage error.
 pub fn restore(backup: &BackupFile, target: &RestoreTarget) -> Result<NewCluster, BackupError> {
     let dir = DataDir::open(&target.data_dir, &target.name)?;
     if let Some(found) = incoming::first_content(&dir)? {
@@ -37,11 +36,11 @@ pub fn restore(backup: &BackupFile, target: &RestoreTarget) -> Result<NewCluster
     Ok(new)
 }
 
-/// As [`restore`], for a folder that a node may be using. The restored cluster takes effect when a
-/// node starts with the folder next. The former content is then kept in an archive. Blocks.
+/// Like [`restore`], but for a data directory that may be in use. The restored cluster is staged
+/// and takes effect the next time a node opens the directory, which archives the previous contents.
 ///
 /// # Errors
-/// Another restored cluster already waits there, or the storage failed.
+/// Fails if another restore is already staged, or on a storage error.
 pub fn restore_at_next_start(backup: &BackupFile, target: &RestoreTarget) -> Result<NewCluster, BackupError> {
     if let Some(found) = incoming::pending(&target.data_dir)? {
         return Err(BackupError::Waiting { found });
@@ -51,7 +50,7 @@ pub fn restore_at_next_start(backup: &BackupFile, target: &RestoreTarget) -> Res
     Ok(new)
 }
 
-/// Creates the new cluster in a folder inside of the target folder.
+/// Builds the new cluster in a staging directory inside the target directory.
 fn build(backup: &BackupFile, target: &RestoreTarget) -> Result<(DataDir, NewCluster), BackupError> {
     let at = backup.manifest().to_proto().last_log_id.unwrap_or_default();
     let origin = Origin {

@@ -1,7 +1,7 @@
-//! Rewrites the records of a cluster for a new one. Pure.
+//! Rewrites the snapshot records of one cluster for use by a new cluster.
 //!
-//! Indexes, epochs and node ids begin far above all that the old cluster gave, so that what
-//! services and devices remember is never newer.
+//! Indexes, epochs and node ids start above anything that the old cluster assigned, so a value
+//! remembered by a caller or device never appears newer than the new cluster's state.
 
 use std::io::{BufRead, Write};
 
@@ -18,21 +18,21 @@ use crate::{
     },
 };
 
-/// Replaces the cluster's ids and its nodes.
+/// Replaces the cluster's identity and nodes, and removes all sessions.
 #[derive(Debug, Clone)]
 pub(super) struct RecordRewriter {
     pub(super) cluster_id: [u8; 16],
     pub(super) token_key: [u8; 32],
     pub(super) epoch_base: u64,
     pub(super) next_node_id: u64,
-    /// The time of the new cluster's creation.
+    /// The creation time of the new cluster.
     pub(super) at: UnixMillis,
     /// The only node of the new cluster.
     pub(super) founder: NodeRecord,
 }
 
 impl RecordRewriter {
-    /// The records that replace a record. Fields that are not named here stay as they are.
+    /// Returns the records that replace `kind`. Fields not mentioned here are preserved.
     fn records(&self, kind: Kind) -> Vec<Kind> {
         match kind {
             Kind::Cluster(cluster) => {
@@ -46,27 +46,27 @@ impl RecordRewriter {
                 vec![Kind::Cluster(cluster), Kind::Node(self.founder.clone())]
             }
             Kind::Node(_) => Vec::new(),
-            // The record keeps its epoch, instance and attach number, so that older attaches are
-            // still refused.
+            // The record keeps its epoch, instance and attach number, so that stale attaches are
+            // still rejected.
             Kind::Device(device) => vec![Kind::Device(self.without_session(device))],
-            // Nobody knows what became of a command that was sent: its node is never up again, so it
-            // is sent once more.
+            // Device commands are copied unchanged. An attempt in flight has an unknown outcome,
+            // and because its node never comes up again, the command is redelivered.
             other => vec![other],
         }
     }
 
-    /// Removes the session of a device. The device counts as away from now on; without a time it
-    /// would expire at once.
+    /// Removes the device's session and starts its expiry period at `self.at`. Without a timestamp
+    /// the record would expire immediately.
     fn without_session(&self, device: DeviceRecord) -> DeviceRecord {
         let timed = device.assignment.is_none() && device.away_since_unix_ms == 0;
         let away_since_unix_ms = if timed { self.at.0 } else { device.away_since_unix_ms };
         DeviceRecord { node_id: 0, incarnation: 0, away_since_unix_ms, ..device }
     }
 
-    /// Rewrites all records of a body.
+    /// Rewrites all records from `input` to `output`.
     ///
     /// # Errors
-    /// A record is damaged, or I/O failed.
+    /// Fails on a corrupt record or an I/O error.
     pub(super) fn rewrite(
         &self,
         input: &mut impl BufRead,

@@ -1,4 +1,4 @@
-//! Makes a backup of a running registry, or of any sequence of records.
+//! Creates backups, from a running registry or from any sequence of snapshot records.
 
 use std::{
     io::{self, BufReader, Cursor, Read},
@@ -22,31 +22,30 @@ use crate::{
     storage::{SnapshotFile, StoredLogId},
 };
 
-/// The changes that a backup must contain.
+/// The consistency required of a backup.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub enum Freshness {
-    /// All changes that were acknowledged before the request.
+    /// Includes every change acknowledged before the request. Requires a leader.
     Linearizable,
-    /// The changes that the node has.
+    /// Includes the changes that the local node has applied.
     Stale,
 }
 
-/// The part of the manifest that does not follow from the records.
+/// The manifest fields that cannot be derived from the records.
 #[derive(Debug, Clone)]
 pub struct BackupInfo {
-    /// The last log entry in the backup.
+    /// The last log entry included in the backup.
     pub last_log_id: StoredLogId,
-    /// The membership at that entry.
+    /// The membership as of `last_log_id`.
     pub membership: storage::Membership,
-    /// The time of the backup.
     pub created_at: SystemTime,
-    /// The version of Rollcall.
+    /// The Rollcall version.
     pub version: String,
-    /// The name of the node.
+    /// The name of the node that saves the backup.
     pub saved_by: String,
 }
 
-/// A backup that can be read as a file.
+/// A backup that is ready to be streamed in the backup file format.
 pub struct Backup {
     manifest: Manifest,
     head: Bytes,
@@ -61,11 +60,13 @@ impl std::fmt::Debug for Backup {
 }
 
 impl Backup {
-    /// Makes a backup of records. `body` is called twice and must return a reader of the same
-    /// records each time. Blocks, and reads the records once.
+    /// Creates a backup from snapshot records. Performs blocking I/O.
+    ///
+    /// `body` is called twice and must return a reader over the same records each time. The first
+    /// reader is consumed here to compute the manifest; the second backs [`Self::into_reader`].
     ///
     /// # Errors
-    /// The records cannot be read, or there is no cluster among them.
+    /// Fails if the records cannot be read or contain no cluster record.
     pub fn of_records<R: Read + Send + 'static>(
         about: BackupInfo,
         mut body: impl FnMut() -> io::Result<R>,
@@ -95,10 +96,10 @@ impl Backup {
         Ok(Self { manifest, head, body: Box::new(body()?), permit: None })
     }
 
-    /// Makes a backup of a state in memory. Blocks.
+    /// Creates a backup from an in-memory state. Blocks while the state is serialized.
     ///
     /// # Errors
-    /// As [`Self::of_records`].
+    /// See [`Self::of_records`].
     pub fn of_view(about: BackupInfo, view: &SnapshotView) -> Result<Self, RestoreError> {
         let mut body = Vec::new();
         view.write(&mut body)?;
@@ -106,23 +107,22 @@ impl Backup {
         Self::of_records(about, move || Ok(Cursor::new(body.clone())))
     }
 
-    /// The manifest.
     pub fn manifest(&self) -> &Manifest {
         &self.manifest
     }
 
-    /// The length of the file.
+    /// Returns the total length of the backup file.
     pub fn file_bytes(&self) -> u64 {
         self.head.len() as u64 + self.manifest.body_bytes()
     }
 
-    /// Reads the file. Reading blocks.
+    /// Returns a blocking reader over the contents of the backup file.
     pub fn into_reader(self) -> impl Read + Send {
         PermitReader { file: Cursor::new(self.head).chain(self.body), _permit: self.permit }
     }
 }
 
-/// Keeps the permit for a backup until the backup was read.
+/// Holds the concurrent-backup permit until the reader is dropped.
 struct PermitReader<R> {
     file: R,
     _permit: Option<OwnedSemaphorePermit>,
@@ -135,13 +135,14 @@ impl<R: Read> Read for PermitReader<R> {
 }
 
 impl Registry {
-    /// Makes a backup. The registry builds a snapshot for it while it works on.
+    /// Creates a backup from a Raft snapshot. The registry keeps serving while the snapshot is
+    /// built.
     ///
     /// # Errors
     /// See [`SaveError`].
     ///
     /// # Cancel safety
-    /// Safe. The snapshot is built all the same.
+    /// Cancel safe. A snapshot build that has started runs to completion.
     pub async fn save(&self, freshness: Freshness) -> Result<Backup, SaveError> {
         let permit = self.inner.backups.clone().try_acquire_owned().map_err(|_taken| SaveError::Busy)?;
         let raft_node = self.inner.raft_node.get().ok_or(SaveError::NoCluster)?;
@@ -165,7 +166,7 @@ impl Registry {
     }
 }
 
-/// Opens the file at once, so that it stays readable when a newer snapshot replaces it.
+/// Opens both readers up front, so that the file stays readable if a newer snapshot replaces it.
 fn of_snapshot(file: &SnapshotFile, version: String, saved_by: String) -> Result<Backup, RestoreError> {
     let (header, first) = raft::snapshot::open_records(file)?;
     let mut readers = vec![raft::snapshot::open_records(file)?.1, first];

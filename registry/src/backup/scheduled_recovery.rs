@@ -1,5 +1,6 @@
-//! A recovery that takes place when the surviving node starts next. It is for pods, whose process
-//! uses the data folder all the time.
+//! Recovery deferred to the surviving node's next start.
+//!
+//! This is needed in Kubernetes pods, where the node process always has the data directory open.
 
 use std::{
     fs::{self, File},
@@ -11,17 +12,18 @@ use std::{
 use super::{BackupError, Survivor};
 use crate::storage::StorageError;
 
-/// A scheduled recovery expires after this time, because the reason for it may be over.
+/// A scheduled recovery expires after this long, because quorum may have been regained since.
 const EXPIRES_AFTER: Duration = Duration::from_secs(3_600);
-/// The file that schedules the recovery.
+/// The name of the marker file.
 const FILE: &str = "recover-at-next-start";
 
-/// Schedules a recovery, as by [`Survivor::recover`], for the next start of the folder's node
-/// within an hour. Returns the path of the file that schedules it; removing that file cancels the
-/// recovery. Blocks.
+/// Schedules [`Survivor::recover`] to run if the node starts within the next hour. Performs
+/// blocking I/O.
+///
+/// Returns the path of the marker file. Deleting that file cancels the recovery.
 ///
 /// # Errors
-/// The folder does not belong to a member, or the storage failed.
+/// Fails if the directory does not belong to a cluster member, or on a storage error.
 pub fn schedule_recovery(folder: &Path) -> Result<PathBuf, BackupError> {
     if !folder.join("identity").is_file() {
         return Err(BackupError::NoMember { folder: folder.to_owned() });
@@ -32,7 +34,8 @@ pub fn schedule_recovery(folder: &Path) -> Result<PathBuf, BackupError> {
     Ok(file)
 }
 
-/// Recovers the cluster if that was scheduled. Blocks; call it on a thread of a Tokio runtime.
+/// Runs a scheduled recovery, if there is one. Performs blocking I/O, and must be called on a
+/// thread that belongs to a Tokio runtime.
 pub(crate) fn recover_if_scheduled(folder: &Path) -> Result<(), BackupError> {
     let file = folder.join(FILE);
     let Ok(scheduled) = fs::metadata(&file).and_then(|file| file.modified()) else {
@@ -51,7 +54,7 @@ pub(crate) fn recover_if_scheduled(folder: &Path) -> Result<(), BackupError> {
         former = %report.cluster, cluster = %new.cluster, last_log = %report.last_log, given_up = report.lost_voters.join(", "),
         devices = new.devices, "an operator ordered a new cluster; made it from this node's data"
     );
-    // If the process is killed before this, the next one recovers again, from the new cluster.
+    // After a crash before this point, the next start repeats the recovery on the new cluster.
     Ok(remove()?)
 }
 

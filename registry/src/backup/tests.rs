@@ -1,4 +1,5 @@
-//! Backups are restored completely or refused, and a restored cluster is a new one.
+//! Tests that a backup is either restored completely or rejected, and that the restored cluster has
+//! a new identity.
 
 mod device_commands;
 mod recovery;
@@ -59,8 +60,8 @@ fn open(number: u8, attach_number: u64) -> SessionChange {
     SessionChange { device: device(number), kind: ChangeKind::Open(open) }
 }
 
-/// The log of a cluster with three nodes, two of them up. Each list of devices is opened by a batch
-/// of the first node.
+/// Builds the log of a three-node cluster with two nodes up. Each element of `batches` lists the
+/// devices that attach in one batch of the first node.
 fn commands(batches: &[Vec<u8>]) -> Vec<Command> {
     let member = |id: u64| FoundingMember {
         node: NodeId(id),
@@ -88,7 +89,7 @@ fn commands(batches: &[Vec<u8>]) -> Vec<Command> {
     let mut commands = vec![Command::FoundCluster(founding), Command::NodeUp(up(1)), Command::NodeUp(up(2))];
     for (number, devices) in (1..).zip(batches) {
         let changes = devices.iter().map(|device| open(*device, number)).collect();
-        // The second command, which has index 2, is the incarnation of the first node.
+        // The first node's incarnation is the index of its `NodeUp` entry, which is 2.
         let (node, incarnation) = (NodeId(1), Incarnation(2));
         commands.push(Command::Batch(Batch {
             node,
@@ -147,7 +148,7 @@ fn target(folder: &Path) -> RestoreTarget {
     RestoreTarget { data_dir: folder.join("data"), name: "n9".to_owned(), peer_addr: "h9:7402".to_owned() }
 }
 
-/// The state and the membership with which a restored node starts.
+/// Loads the state and membership that a restored node starts with.
 fn restored_state(folder: &Path) -> (State, storage::SnapshotHeader) {
     let dir = DataDir::open(folder, "n9").unwrap();
     let file = SnapshotStore::open(&dir).unwrap().newest().unwrap();
@@ -272,7 +273,7 @@ proptest! {
         prop_assert_eq!(records(&state), records(&old));
         for view in views(&state) {
             prop_assert!(view.session.is_none(), "{} has a session", view.key);
-            // The device has the full time to connect to the new cluster.
+            // The device gets a full expiry period to connect to the new cluster.
             let is_timed = matches!(view.owner, RecordOwner::Device { away_since } if away_since > UnixMillis(1));
             prop_assert!(is_timed, "{:?}", view.owner);
         }
@@ -302,7 +303,7 @@ proptest! {
         let batch = Batch { node: new.node, incarnation: Incarnation(index.0), number: BatchNumber(1), at: UnixMillis(1), changes };
         state.apply(LogIndex(index.0 + 1), &Command::Batch(batch));
         prop_assert_eq!(state.view().counts().sessions, 20);
-        // Also higher than the epochs of the old cluster, should it go on running for a long time.
+        // Epochs must stay ahead even if the old cluster keeps running for a long time.
         let long_after = LogIndex(old.applied_index().0 + 1_000_000_000);
         prop_assert!(new.index > long_after, "{} is not higher", new.index);
         let long_after = Epoch::new(500, long_after, 0);

@@ -1,9 +1,9 @@
-//! The batcher's decisions: the content of batches, when they are proposed again, and the result of
-//! each change. Pure.
+//! The batcher's state machine, free of I/O. It decides what goes into each batch, when a batch is
+//! proposed again, and the result of each change.
 //!
-//! A batch is proposed until this node has *applied* it. The leader's answer decides nothing, so a
-//! lost answer, a change of leader and a delayed duplicate all end the same way. The batch's number
-//! makes a repeat harmless.
+//! A batch is proposed repeatedly until this node has *applied* it. The leader's response only
+//! affects retry timing, so lost responses, leader changes and delayed duplicates need no special
+//! handling. The batch number makes duplicates idempotent.
 
 use std::{collections::VecDeque, sync::Arc, time::Duration};
 
@@ -19,47 +19,47 @@ use crate::{
     },
 };
 
-/// Identifies a caller that waits for a change.
+/// Identifies a submitter that is waiting for the result of a change.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Hash)]
 pub struct Ticket(pub u64);
 
 /// The result of a change.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub enum Completion {
-    /// The change was made. For an open, the epoch is the new session's; otherwise it is the one in
-    /// the change.
+    /// The change was applied. For an open, the epoch is that of the new session; otherwise it is
+    /// the epoch given in the change.
     Done(Opened),
-    /// The change was not made, or its outcome is unknown.
+    /// The change was not applied, or its outcome is unknown.
     Failed(ChangeError),
 }
 
-/// An action for the worker.
+/// An action that the worker must perform.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub enum Effect {
     /// Propose this batch to the leader, then call [`Batcher::proposal_ended`].
     Propose(Arc<Command>),
-    /// Answer the caller that waits.
+    /// Send the result to the waiting submitter.
     Complete(Ticket, Completion),
 }
 
-/// The batcher's state.
+/// Collects session changes into batches and tracks the one batch in flight.
 #[derive(Debug)]
 pub struct Batcher {
     node: NodeId,
     incarnation: Option<Incarnation>,
     last_number: BatchNumber,
-    /// The wall clock, for the time in batches.
+    /// The wall-clock time recorded in new batches.
     at: UnixMillis,
     queue: VecDeque<(SessionChange, Waiting)>,
     in_flight: Option<InFlight>,
-    /// Set after a large batch: its callers may soon submit their next changes, which then go into
-    /// one batch again.
+    /// Set after a large batch. Its submitters are likely to send further changes soon, and a short
+    /// delay keeps those in a single batch.
     regroup: Option<Regroup>,
-    /// No caller has an earlier deadline. It saves a look at thousands of callers in each poll.
+    /// A lower bound on all submitters' deadlines. Avoids scanning thousands of them on every poll.
     first_deadline: Option<BootInstant>,
 }
 
-/// A short wait until there are as many changes as in the last batch.
+/// A short delay that ends early once the queue holds as many changes as the previous batch.
 #[derive(Debug)]
 struct Regroup {
     changes: usize,
@@ -67,7 +67,7 @@ struct Regroup {
     until: Option<BootInstant>,
 }
 
-/// The caller of a change, and its deadline.
+/// The submitter of a change, if one is still waiting, and its deadline.
 #[derive(Debug, Clone, Copy)]
 struct Waiting {
     ticket: Option<Ticket>,
@@ -78,7 +78,7 @@ struct Waiting {
 struct InFlight {
     number: BatchNumber,
     command: Arc<Command>,
-    /// One for each change of the command's batch.
+    /// One element per change in the batch, in the same order.
     waiting: Vec<Waiting>,
     proposal: Proposal,
 }
@@ -96,14 +96,14 @@ impl InFlight {
 enum Proposal {
     /// A proposal is in flight.
     Running,
-    /// The leader has committed the batch; this node has not applied it yet.
+    /// The leader has committed the batch, but this node has not applied it yet.
     Committed { ask_again: BootInstant },
     /// The proposal failed, or its outcome is unknown.
     Failed { propose_again: BootInstant },
 }
 
 impl Batcher {
-    /// A batcher that waits for its node's registration.
+    /// Creates a batcher. It proposes nothing until [`Self::registered`] is called.
     pub fn new(node: NodeId) -> Self {
         Self {
             node,
@@ -117,17 +117,17 @@ impl Batcher {
         }
     }
 
-    /// Sets the time for the next batches.
+    /// Sets the timestamp for subsequent batches.
     pub fn set_wall_clock(&mut self, at: UnixMillis) {
         self.at = at;
     }
 
-    /// The number of changes that wait or are in flight.
+    /// Returns the number of changes that are queued or in flight.
     pub fn pending(&self) -> usize {
         self.queue.len() + self.in_flight.as_ref().map_or(0, |batch| batch.waiting.len())
     }
 
-    /// Adds a change. Without a ticket it has neither a caller nor a deadline.
+    /// Queues a change. If `ticket` is `None`, no result is reported and `deadline` is ignored.
     pub fn submit(&mut self, change: SessionChange, ticket: Option<Ticket>, deadline: BootInstant) {
         if ticket.is_some() && self.first_deadline.is_none_or(|first| deadline < first) {
             self.first_deadline = Some(deadline);
@@ -135,18 +135,19 @@ impl Batcher {
         self.queue.push_back((change, Waiting { ticket, deadline }));
     }
 
-    /// The node is registered as `incarnation`: batches count from 1 again.
+    /// Records that the node has registered as `incarnation`. Batch numbers restart at 1.
     pub fn registered(&mut self, incarnation: Incarnation, effects: &mut Vec<Effect>) {
         if self.incarnation == Some(incarnation) {
             return;
         }
-        // Apply refuses every batch of the former incarnation from now on.
+        // From now on the state machine rejects every batch of the previous incarnation.
         self.fail_in_flight(effects);
         self.incarnation = Some(incarnation);
         self.last_number = BatchNumber(0);
     }
 
-    /// The incarnation is over, and with it its sessions, so all waiting changes fail.
+    /// Records that the incarnation has ended. Its sessions ended with it, so all pending changes
+    /// fail.
     pub fn lapsed(&mut self, effects: &mut Vec<Effect>) {
         self.incarnation = None;
         self.fail_in_flight(effects);
@@ -155,8 +156,8 @@ impl Batcher {
         self.first_deadline = None;
     }
 
-    /// A proposal has ended. `committed` only decides when to propose again: the batch is complete
-    /// when this node has applied it.
+    /// Records the end of a proposal. `committed` only determines the retry delay: the batch stays
+    /// in flight until this node has applied it.
     pub fn proposal_ended(&mut self, number: BatchNumber, committed: bool, now: BootInstant) {
         if let Some(batch) = self.in_flight.as_mut().filter(|batch| batch.number == number) {
             let again = now + BATCH_RETRY;
@@ -168,7 +169,8 @@ impl Batcher {
         }
     }
 
-    /// This node has applied a batch of `node`; `epoch_of` gives the epoch of a position in it.
+    /// Completes the batch in flight if `outcome` belongs to it. `epoch_of` maps a log index and a
+    /// position within the batch to an epoch.
     pub fn applied(
         &mut self,
         outcome: &BatchOutcome,
@@ -219,8 +221,7 @@ impl Batcher {
         }
     }
 
-    /// The time until [`Self::poll`] has something to do if no other event comes first; `None` if
-    /// it has nothing to do.
+    /// Returns the time until [`Self::poll`] next has work to do, or `None` if no timer is pending.
     pub fn next_poll(&self, now: BootInstant) -> Option<Duration> {
         let retry = self.in_flight.as_ref().and_then(|batch| match batch.proposal {
             Proposal::Running => None,
@@ -230,7 +231,7 @@ impl Batcher {
         retry.into_iter().chain(regrouped).chain(self.first_deadline).min().map(|at| at.since(now))
     }
 
-    /// True if the next batch waits for more changes.
+    /// Returns whether the next batch should wait for more changes.
     fn is_regrouping(&mut self, now: BootInstant) -> bool {
         let waits = self.regroup.as_mut().is_some_and(|regroup| {
             let until = *regroup.until.get_or_insert(now + BATCH_REGROUP);
@@ -243,7 +244,7 @@ impl Batcher {
     }
 
     fn gather(&mut self, incarnation: Incarnation) -> InFlight {
-        // The log keeps the changes in memory for a while, so they take no more than they need.
+        // The log caches recent entries in memory, so avoid excess capacity.
         let most = self.queue.len().min(BATCH_CHANGES);
         let (mut changes, mut waiting) = (Vec::with_capacity(most), Vec::with_capacity(most));
         let mut bytes = 0;
@@ -268,9 +269,10 @@ impl Batcher {
         }
     }
 
-    /// Answers callers whose deadline has passed. Changes in the queue are dropped, so they were
-    /// certainly not made. A batch in flight is proposed until it is applied, so the outcome of its
-    /// changes is unknown.
+    /// Fails the changes whose deadline has passed.
+    ///
+    /// Queued changes are dropped, so they are known not to have been applied. The batch in flight
+    /// keeps being proposed, so the outcome of its changes is reported as unknown.
     fn expire(&mut self, now: BootInstant, effects: &mut Vec<Effect>) {
         if self.first_deadline.is_none_or(|first| now < first) {
             return;
@@ -311,7 +313,7 @@ impl Batcher {
         match (ticket, rejection) {
             (Some(ticket), None) => effects.push(Effect::Complete(ticket, Completion::Done(done))),
             (Some(ticket), Some(rejection)) => effects.push(fail(ticket, rejection.into())),
-            // The caller of this open has given up, so its session must not stay.
+            // The submitter timed out, so close the session that was opened for it.
             (None, None) if matches!(change.kind, ChangeKind::Open(_)) => {
                 let kind = ChangeKind::Close(done.epoch);
                 self.submit(

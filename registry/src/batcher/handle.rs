@@ -1,4 +1,4 @@
-//! The handle of the batcher.
+//! The interface for submitting changes to the batcher's task.
 
 use tokio::sync::{mpsc, oneshot};
 
@@ -13,7 +13,7 @@ use crate::{
     limits::{BATCH_RETRY_AFTER, CHANGE_TIMEOUT},
 };
 
-/// Submits changes of sessions to this node's batcher. Cheap to clone.
+/// Submits session changes to this node's batcher. Cheap to clone.
 #[derive(Clone)]
 pub struct BatcherHandle {
     pub(super) submissions: mpsc::Sender<Submission>,
@@ -25,10 +25,10 @@ impl BatcherHandle {
     /// Submits a change and waits until this node has applied it.
     ///
     /// # Errors
-    /// See [`ChangeError`]; [`ChangeError::QueueFull`] comes at once.
+    /// See [`ChangeError`]. [`ChangeError::QueueFull`] is returned immediately.
     ///
     /// # Cancel safety
-    /// The change is not undone.
+    /// Dropping the future does not withdraw the change.
     pub async fn submit(&self, change: SessionChange) -> Result<Opened, ChangeError> {
         let (answer, answered) = oneshot::channel();
         let deadline = BootInstant::now() + CHANGE_TIMEOUT;
@@ -36,8 +36,8 @@ impl BatcherHandle {
             mpsc::error::TrySendError::Full(_) => ChangeError::QueueFull { retry_after: BATCH_RETRY_AFTER },
             mpsc::error::TrySendError::Closed(_) => ChangeError::Stopping,
         })?;
-        // The worker answers at the deadline. If the worker ends earlier, the change may be on its
-        // way to the leader.
+        // The worker enforces the deadline. If the worker exits first, the change may already have
+        // been sent to the leader.
         match answered.await {
             Ok(Completion::Done(opened)) => Ok(opened),
             Ok(Completion::Failed(error)) => Err(error),
@@ -45,15 +45,15 @@ impl BatcherHandle {
         }
     }
 
-    /// Submits a close without waiting for the result. Returns false if the queue is full.
+    /// Submits a close without waiting for the result. Returns `false` if the queue is full.
     pub fn close(&self, change: SessionChange) -> bool {
         self.closes.try_send(change).is_ok()
     }
 
-    /// Tells the worker what this node has applied. Never blocks apply. The queue stays short,
-    /// because only one batch is in flight.
+    /// Passes an applied log event to the worker without blocking the apply loop. The channel is
+    /// unbounded but stays short, because only one batch is in flight.
     pub(crate) fn notify(&self, event: LogEvent) {
-        // Fails only if the worker has ended.
+        // Sending fails only if the worker has exited.
         let _ = self.log_events.send(event);
     }
 }

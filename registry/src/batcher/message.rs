@@ -9,20 +9,20 @@ use crate::{
     model::{event::BatchOutcome, ids::Incarnation},
 };
 
-/// A change whose caller waits for the result.
+/// A change whose submitter waits for the result.
 pub(super) struct Submission {
     pub(super) change: SessionChange,
     pub(super) deadline: BootInstant,
     pub(super) answer: oneshot::Sender<Completion>,
 }
 
-/// Events of this node's own log, in their order.
+/// Applied log entries that concern this node, delivered in log order.
 #[derive(Debug)]
 pub(crate) enum LogEvent {
-    /// This node is registered as this incarnation.
+    /// This node has registered with the given incarnation.
     Registered(Incarnation),
-    /// This node's incarnation is over.
+    /// This node's incarnation has ended.
     Lapsed,
-    /// A batch of this node was applied.
+    /// A batch proposed by this node was applied.
     Applied(BatchOutcome),
 }

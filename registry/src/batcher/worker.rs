@@ -1,4 +1,4 @@
-//! The batcher's task, which owns its state and the proposal in flight.
+//! The task that drives the batcher's state machine and owns the proposal in flight.
 
 use std::{future::Future, pin::Pin, sync::Arc};
 
@@ -21,14 +21,14 @@ use crate::{
     model::ids::{BatchNumber, DeviceKey, Epoch, LogIndex, NodeId},
 };
 
-/// Commits a command through the leader. Returns true if it is known to be committed.
+/// Proposes a command to the leader. The future yields `true` if the command is known to be
+/// committed.
 pub(crate) type Propose = Arc<dyn Fn(Arc<Command>) -> Proposal + Send + Sync>;
-/// A proposal in flight.
 pub(crate) type Proposal = Pin<Box<dyn Future<Output = bool> + Send>>;
-/// Returns the epoch of a position in a log entry.
+/// Maps a log index and a position within that entry to an epoch.
 pub(crate) type EpochOf = Arc<dyn Fn(LogIndex, u32) -> Epoch + Send + Sync>;
 
-/// Starts the worker for `node`. It ends when every handle is dropped.
+/// Spawns the worker for `node`. It exits when all handles have been dropped.
 pub(crate) fn spawn(node: NodeId, propose: Propose, epoch_of: EpochOf) -> (BatcherHandle, AbortHandle) {
     let (submissions, submitted) = mpsc::channel(BATCH_QUEUE);
     let (closes, closed) = mpsc::channel(CLOSE_QUEUE);
@@ -58,7 +58,7 @@ struct Worker {
 
 struct Waiter {
     answer: oneshot::Sender<Completion>,
-    /// The device of an open, whose session is closed if the caller has stopped waiting.
+    /// For an open, the device whose session must be closed if the submitter stops waiting.
     opens: Option<DeviceKey>,
 }
 
@@ -74,7 +74,7 @@ impl Worker {
         loop {
             let now = BootInstant::now();
             let pause = self.core.next_poll(now).unwrap_or(std::time::Duration::from_secs(3_600));
-            // Further changes stay in the channels, which limit their number.
+            // Apply backpressure by leaving further changes in the bounded channels.
             let has_room = self.core.pending() < 2 * BATCH_CHANGES;
             tokio::select! {
                 biased;
@@ -85,7 +85,7 @@ impl Worker {
                         return;
                     }
                     self.submit(&mut submissions);
-                    // Closes are taken here as well, or a storm of opens would starve them.
+                    // Also take closes here, or a burst of opens would starve them.
                     self.close_some(&mut closed);
                 }
                 count = closed.recv_many(&mut closes, BATCH_CHANGES), if has_room => {
@@ -133,7 +133,7 @@ impl Worker {
         }
     }
 
-    /// Resolves when the proposal in flight ends; never if there is none.
+    /// Waits for the proposal in flight to end. Stays pending if there is none.
     async fn ended(proposal: &mut Option<(BatchNumber, Proposal)>) -> bool {
         match proposal {
             Some((_, running)) => running.await,
@@ -169,7 +169,7 @@ impl Worker {
         let Err(completion) = waiter.answer.send(completion) else {
             return;
         };
-        // The device left during the open, so its session must not stay.
+        // The device disconnected while its session was being opened, so close the session.
         if let (Completion::Done(opened), Some(device)) = (completion, waiter.opens) {
             let close = SessionChange { device, kind: ChangeKind::Close(opened.epoch) };
             self.core.submit(close, None, BootInstant::default());

@@ -1,4 +1,4 @@
-//! The records of devices in a snapshot.
+//! Encoding of device records in snapshots.
 
 use std::sync::Arc;
 
@@ -15,8 +15,8 @@ use crate::{
     view::row::Row,
 };
 
-/// The record of a device. `unused_since` is of the snapshot's time: the row's holder may have gone
-/// down since.
+/// Encodes a device row. `unused_since` must be the value as of the snapshot, because the row's
+/// holder may have gone down since the snapshot was taken.
 pub(crate) fn device_to_proto(row: &Row, profile: u32, unused_since: UnixMillis) -> proto::DeviceRecord {
     let holder = row.class.holder.as_deref();
     let assignment = row.class.assigned.as_ref().map(|assigned| proto::Assignment {
@@ -39,7 +39,7 @@ pub(crate) fn device_to_proto(row: &Row, profile: u32, unused_since: UnixMillis)
     }
 }
 
-/// The record of a device, which names its profile and its holder by numbers.
+/// A decoded device record whose profile number and holder have not been resolved yet.
 pub(crate) struct DeviceRow {
     pub(crate) namespace: CompactString,
     pub(crate) device: CompactString,
@@ -49,14 +49,14 @@ pub(crate) struct DeviceRow {
     pub(crate) instance: InstanceId,
     pub(crate) attach_number: AttachNumber,
     pub(crate) holder: Option<(NodeId, Incarnation)>,
-    /// Since when the holder is down, if it is.
+    /// When the holder went down, if it is down.
     pub(crate) away_since: UnixMillis,
 }
 
 pub(crate) fn device_from_proto(record: proto::DeviceRecord) -> DeviceRow {
     let holder = (NodeId(record.node_id), Incarnation(record.incarnation));
     let away_since = UnixMillis(record.away_since_unix_ms);
-    // Records of versions without assignments may be disabled, too.
+    // Versions that predate assignments could also write disabled records.
     let registered = record.assignment.is_some() || record.disabled;
     let owner = if registered {
         let assignment = record.assignment.unwrap_or_default();

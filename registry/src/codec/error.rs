@@ -1,35 +1,27 @@
-//! Why a message cannot be read.
+//! The decoding error type.
 
 use thiserror::Error;
 
 use crate::model::feature_level::FeatureLevel;
 
-/// Why a message cannot be read. It is damaged, or a newer version wrote it: the node must stop.
+/// Error returned when a stored message is corrupt or was written by a newer version. A node cannot
+/// continue after such an error.
 #[derive(Debug, Clone, PartialEq, Eq, Error)]
 pub enum CodecError {
-    /// This version does not know the kind of the message.
+    /// The message has a variant that this version does not support.
     #[error("{0} of a kind that this version does not know")]
     UnknownKind(&'static str),
-    /// A field is missing that is always written.
+    /// A field that every version writes is missing.
     #[error("{0} is missing")]
     Missing(&'static str),
-    /// A field of fixed length has another length.
+    /// A fixed-length field has the wrong length.
     #[error("{field} has {length} bytes")]
-    BadLength {
-        /// The field.
-        field: &'static str,
-        /// Its length.
-        length: usize,
-    },
-    /// No version writes this value.
+    BadLength { field: &'static str, length: usize },
+    /// A field has a value that no version writes.
     #[error("{field} cannot be {value}")]
-    BadValue {
-        /// The field.
-        field: &'static str,
-        /// The value.
-        value: u64,
-    },
-    /// The cluster has a level that this version does not support: it would drop some records.
+    BadValue { field: &'static str, value: u64 },
+    /// The cluster's feature level is newer than this version supports. Continuing would silently
+    /// drop records.
     #[error(
         "the cluster is at feature level {level}, but this version supports levels up to {newest}: start a newer one"
     )]
@@ -39,7 +31,7 @@ pub enum CodecError {
         /// The newest level that this version supports.
         newest: FeatureLevel,
     },
-    /// The bytes are no message of this type.
+    /// The bytes are not a valid protobuf message of the expected type.
     #[error("not a record: {0}")]
     NotProtobuf(#[from] prost::DecodeError),
 }

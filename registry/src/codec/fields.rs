@@ -1,4 +1,4 @@
-//! Fields that several messages have.
+//! Conversions for fields shared by several messages.
 
 use std::time::Duration;
 
@@ -39,7 +39,7 @@ pub(crate) fn addresses_to_proto(addresses: &Addresses) -> proto::Addresses {
     }
 }
 
-/// A missing message stands for empty addresses.
+/// A missing message decodes as empty addresses.
 pub(crate) fn addresses_from_proto(addresses: Option<proto::Addresses>) -> Addresses {
     let proto::Addresses { peer, api, device, http } = addresses.unwrap_or_default();
     Addresses { peer, api, device, http }
@@ -77,7 +77,7 @@ pub(crate) fn registration_to_proto(mode: RegistrationMode) -> proto::Registrati
     }
 }
 
-/// `None`: the field is not set.
+/// Returns `None` if the field is unset.
 pub(crate) fn registration_from_proto(mode: i32) -> Result<Option<RegistrationMode>, CodecError> {
     match proto::RegistrationMode::try_from(mode) {
         Ok(proto::RegistrationMode::Unspecified) => Ok(None),
@@ -87,7 +87,7 @@ pub(crate) fn registration_from_proto(mode: i32) -> Result<Option<RegistrationMo
     }
 }
 
-/// Whole milliseconds, at least one: 0 stands for a field that is not set.
+/// Encodes `ttl` in whole milliseconds. The minimum is 1, because 0 means unset.
 pub(crate) fn record_ttl_to_proto(ttl: Duration) -> u64 {
     u64::try_from(ttl.as_millis()).unwrap_or(u64::MAX).max(1)
 }

@@ -1,8 +1,9 @@
-//! Encodings of the state's types as they are written to disk (`rollcall.storage.v1`): what several
-//! commands share, and the records of a snapshot. The encoding of a command is in the command's own
-//! file.
+//! Conversions between model types and their on-disk messages (`rollcall.storage.v1`).
 //!
-//! Reading checks what the types cannot say, and never panics, on any bytes.
+//! This module covers snapshot records and fields shared by several commands. Each command's own
+//! encoding is defined next to the command.
+//!
+//! Decoding validates the constraints that protobuf cannot express, and never panics on any input.
 
 mod device_rows;
 mod error;

@@ -1,11 +1,10 @@
-//! Profiles and labels.
+//! Encoding of device profiles and labels.
 
 use compact_str::CompactString;
 use rollcall_proto::storage as proto;
 
 use crate::model::profile::Profile;
 
-/// The message that stands for a profile.
 pub fn profile_to_proto(profile: &Profile) -> proto::DeviceProfile {
     proto::DeviceProfile {
         groups: profile.groups.iter().map(CompactString::to_string).collect(),
@@ -15,7 +14,7 @@ pub fn profile_to_proto(profile: &Profile) -> proto::DeviceProfile {
     }
 }
 
-/// The profile, in its canonical form.
+/// Decodes a profile and puts it in canonical form.
 pub fn profile_from_proto(profile: proto::DeviceProfile) -> Profile {
     let compact = |items: Vec<String>| items.into_iter().map(CompactString::from).collect::<Vec<_>>();
     let (groups, actions) = (compact(profile.groups), compact(profile.actions));

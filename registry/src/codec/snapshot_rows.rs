@@ -1,4 +1,4 @@
-//! The records of the cluster and its nodes in a snapshot.
+//! Encoding of the cluster and node records in snapshots.
 
 use std::sync::Arc;
 
@@ -19,7 +19,7 @@ use crate::{
     view::NodeView,
 };
 
-/// An empty record stands for a cluster that is not founded yet.
+/// Encodes the cluster record. A cluster that has not been founded yet is an empty record.
 pub(crate) fn cluster_to_proto(cluster: Option<&Cluster>) -> proto::ClusterRecord {
     cluster.map_or_else(proto::ClusterRecord::default, |cluster| proto::ClusterRecord {
         cluster_id: bytes_to_proto(&cluster.id.to_bytes()),
@@ -34,7 +34,7 @@ pub(crate) fn cluster_to_proto(cluster: Option<&Cluster>) -> proto::ClusterRecor
     })
 }
 
-/// The cluster without those settings that have records of their own.
+/// Decodes the cluster record. Settings that are stored in separate records are left empty.
 pub(crate) fn cluster_from_proto(record: &proto::ClusterRecord) -> Result<Option<Cluster>, CodecError> {
     if *record == proto::ClusterRecord::default() {
         return Ok(None);
@@ -59,7 +59,7 @@ pub(crate) fn cluster_from_proto(record: &proto::ClusterRecord) -> Result<Option
     }))
 }
 
-/// Fields that are not set have their defaults.
+/// Unset fields take their default values.
 fn policy_from_proto(record: &proto::ClusterRecord) -> Result<RegistrationPolicy, CodecError> {
     let policy = RegistrationPolicy::default();
     Ok(RegistrationPolicy {
@@ -94,7 +94,8 @@ pub(crate) fn node_to_proto(node: &Node) -> proto::NodeRecord {
     }
 }
 
-/// The node without its holder, which belongs to the tables.
+/// Decodes a node record. `holder` is left as `None`, because it is shared with the device tables
+/// and is linked by the caller.
 pub(crate) fn node_from_proto(record: proto::NodeRecord) -> Result<Node, CodecError> {
     let id = NodeId(record.node_id);
     let incarnation = Incarnation(record.incarnation);

@@ -1,6 +1,7 @@
-//! `AdmitNode`: gives a node its id.
+//! The `AdmitNode` command.
 //!
-//! Ids come from a counter rather than from the entry's index: as unique, and readable.
+//! Node ids come from a counter rather than the entry's index. Both are unique, but small ids are
+//! easier to read.
 
 use std::fmt;
 
@@ -9,9 +10,7 @@ use rollcall_proto::storage as proto;
 
 use super::LogCommand;
 use crate::{
-    codec::{
-        CodecError, addresses_from_proto, addresses_to_proto, bytes_to_proto, storage_id_from_proto,
-    },
+    codec::{CodecError, addresses_from_proto, addresses_to_proto, bytes_to_proto, storage_id_from_proto},
     model::{
         feature_level::FeatureLevel,
         ids::{LogIndex, NodeId, StorageId},
@@ -22,17 +21,16 @@ use crate::{
     },
 };
 
-/// Gives a node its id. A name that is known keeps its id, as long as it comes with the same data
-/// folder.
+/// Assigns an id to a joining node. A known name keeps its id, provided that the storage id
+/// matches.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct AdmitNode {
-    /// Its stable name.
+    /// The node's name, which is stable across restarts.
     pub name: CompactString,
-    /// The id of its data folder.
+    /// The id of the node's data directory.
     pub storage: StorageId,
-    /// Where it is reached.
     pub addresses: Addresses,
-    /// The newest feature level that it supports.
+    /// The newest feature level that the node supports.
     pub feature_level: FeatureLevel,
 }
 

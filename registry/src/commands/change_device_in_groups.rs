@@ -1,4 +1,5 @@
-//! `ChangeDeviceInGroups`: a change by an administrator whose permission depends on a device's groups.
+//! The `ChangeDeviceInGroups` command, for administrators whose permissions are limited to certain
+//! groups.
 
 use std::fmt;
 
@@ -16,39 +17,38 @@ use crate::{
     },
 };
 
-/// Applies a change only while a device has no group outside of `groups`.
+/// Applies `change` only if the device belongs to no group outside `groups`.
 ///
 /// A node authorizes a request against its own replica, and the device may move to another group
 /// before the entry is applied. This entry repeats the condition at apply time, which makes the
 /// check and the change atomic.
 ///
-/// A repeat passes the condition, because `groups` includes the groups that the change assigns.
+/// A duplicate entry passes the check, because `groups` includes the groups that the change
+/// assigns.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct ChangeDeviceInGroups {
     /// The device whose record and key are checked.
     pub device: DeviceKey,
     /// The groups for which the administrator was authorized.
     pub groups: Vec<CompactString>,
-    /// The change.
     pub change: DeviceChange,
 }
 
-/// A change of one device by an administrator.
+/// An administrative change to one device.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub enum DeviceChange {
-    /// Creates or updates its record.
+    /// Creates or updates the record.
     Put(PutDevice),
-    /// Deletes its record.
+    /// Deletes the record.
     Delete(DeleteDevice),
-    /// Stores an enrolment token for it.
+    /// Stores an enrolment token.
     Invite(InviteDevice),
-    /// Revokes its key.
+    /// Revokes the device's key.
     Revoke(RevokeEnrolment),
-    /// Ends its session, unless that has ended already.
+    /// Ends the session with the given epoch, if it is still open.
     Disconnect {
-        /// The epoch of the session.
         epoch: Epoch,
-        /// The proposer's clock.
+        /// The proposer's wall-clock time.
         at: UnixMillis,
     },
 }
@@ -105,10 +105,11 @@ impl LogCommand for ChangeDeviceInGroups {
         let is_covered = |groups: &[CompactString]| groups.iter().all(|group| self.groups.contains(group));
         let key = state.founded()?.settings.enrolments.devices.get(&self.device);
         let key_is_covered = key.is_none_or(|key| is_covered(&key.groups));
-        // A device without groups may choose any.
-        let record_is_covered = state.writer.find(&self.device).row().is_none_or(|row| {
-            !row.class.profile.groups.is_empty() && is_covered(&row.class.profile.groups)
-        });
+        // A device without groups can join any group, so it is never covered.
+        let record_is_covered =
+            state.writer.find(&self.device).row().is_none_or(|row| {
+                !row.class.profile.groups.is_empty() && is_covered(&row.class.profile.groups)
+            });
         if !(key_is_covered && record_is_covered) {
             return Err(RecordRefusal::GroupsChanged.into());
         }

@@ -1,4 +1,4 @@
-//! `DeleteDevice`: an administrator deletes a device's record.
+//! The `DeleteDevice` command.
 
 use std::fmt;
 
@@ -16,12 +16,11 @@ use crate::{
     },
 };
 
-/// Deletes a device's record, with all that is known of the device, and ends its session.
+/// Deletes a device's record and ends its session.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct DeleteDevice {
-    /// The device.
     pub device: DeviceKey,
-    /// The etag that the record must have. `None`: any.
+    /// If set, the record must have this etag.
     pub etag: Option<Etag>,
 }
 

@@ -1,4 +1,4 @@
-//! `EnrolDevice`: binds a device to its own key.
+//! The `EnrolDevice` command.
 
 use std::{fmt, sync::Arc};
 
@@ -17,18 +17,15 @@ use crate::{
     },
 };
 
-/// Binds a device to its own key, and uses an enrolment token up.
+/// Consumes an enrolment token and binds the device to its public key.
 ///
-/// A repeat changes nothing: the device has the key by that token already.
+/// Idempotent: the entry has no effect if the device already has this key from this token.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct EnrolDevice {
-    /// The token's hash.
     pub token: TokenDigest,
-    /// The device.
     pub device: DeviceKey,
-    /// The device's key.
     pub key: PublicKey,
-    /// The proposer's clock.
+    /// The proposer's wall-clock time.
     pub at: UnixMillis,
 }
 
@@ -60,8 +57,8 @@ impl LogCommand for EnrolDevice {
         })
     }
 
-    /// Any token that does not allow this is refused as missing: a caller learns nothing about
-    /// other tokens.
+    /// A token that does not permit this enrolment is reported as missing, so that the error
+    /// reveals nothing about other tokens.
     fn apply(&self, state: &mut State, _index: LogIndex) -> Result<Applied, CommandRefusal> {
         let enrolments = &mut state.founded()?.settings.enrolments;
         let bound = enrolments.devices.get(&self.device).map(AsRef::as_ref);

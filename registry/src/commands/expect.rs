@@ -1,23 +1,23 @@
-//! What must be stored for a command to take effect: optimistic locking by etag.
+//! Preconditions for optimistic locking with etags.
 
 use crate::model::{ids::Etag, refusal::RecordRefusal};
 
-/// What must be stored for a command to take effect.
+/// A precondition on the stored record.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub enum Expect {
-    /// Nothing.
+    /// The record must not exist.
     NoRecord,
-    /// Any version.
+    /// The record must exist, with any etag.
     AnyRecord,
-    /// The version with this etag.
+    /// The record must exist with this etag.
     Etag(Etag),
 }
 
 impl Expect {
-    /// Compares with the etag of what is stored; `None`: nothing is.
+    /// Checks the precondition against the `stored` etag, which is `None` if there is no record.
     ///
     /// # Errors
-    /// Something else is stored than was expected.
+    /// Fails if the precondition does not hold.
     pub(super) fn check(self, stored: Option<Etag>) -> Result<(), RecordRefusal> {
         match (stored, self) {
             (None, Self::NoRecord) | (Some(_), Self::AnyRecord) => Ok(()),

@@ -1,4 +1,4 @@
-//! `FoundCluster`: the first command of a cluster, once.
+//! The `FoundCluster` command.
 
 use std::fmt;
 
@@ -21,31 +21,28 @@ use crate::{
     },
 };
 
-/// Founds the cluster.
+/// Initializes the state of a new cluster. This is the first command in every log.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct FoundCluster {
-    /// The cluster's id.
     pub cluster_id: ClusterId,
-    /// The founding members, in the order of their names; node ids rise from 1.
+    /// The initial members, sorted by name, with node ids counting up from 1.
     pub members: Vec<FoundingMember>,
-    /// Signs resume tokens.
+    /// The key that signs resume tokens.
     pub token_key: [u8; 32],
-    /// Added to every epoch.
+    /// An offset added to every epoch.
     pub epoch_base: u64,
-    /// Which devices may attach at first.
+    /// The initial registration mode.
     pub registration: RegistrationMode,
 }
 
-/// A founding member.
+/// An initial member of a new cluster.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct FoundingMember {
-    /// Its id.
     pub node: NodeId,
-    /// Its stable name.
+    /// The node's name, which is stable across restarts.
     pub name: CompactString,
-    /// The id of its data folder.
+    /// The id of the node's data directory.
     pub storage: StorageId,
-    /// Where it is reached.
     pub addresses: Addresses,
 }
 
@@ -93,7 +90,7 @@ impl LogCommand for FoundCluster {
         })
     }
 
-    /// A repeat with the same id changes nothing.
+    /// A duplicate with the same cluster id has no effect.
     fn apply(&self, state: &mut State, _index: LogIndex) -> Result<Applied, CommandRefusal> {
         if let Some(cluster) = &state.cluster {
             let is_repeat = cluster.id == self.cluster_id;
@@ -112,13 +109,7 @@ impl LogCommand for FoundCluster {
             settings: Settings { registration_policy, ..Settings::default() },
         });
         let add = |member: &FoundingMember| {
-            state.add_node(
-                member.node,
-                &member.name,
-                member.storage,
-                &member.addresses,
-                FeatureLevel::FIRST,
-            )
+            state.add_node(member.node, &member.name, member.storage, &member.addresses, FeatureLevel::FIRST)
         };
         let events = self.members.iter().map(add).collect();
         state.publish_cluster();

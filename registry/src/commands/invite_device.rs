@@ -1,4 +1,4 @@
-//! `InviteDevice`: stores an enrolment token.
+//! The `InviteDevice` command.
 
 use std::{fmt, sync::Arc};
 
@@ -17,16 +17,16 @@ use crate::{
     },
 };
 
-/// Stores an enrolment token, by which a device gets a key of its own.
+/// Stores an enrolment token, with which a device can register its own key.
 ///
-/// A repeat changes nothing: nobody gets the token before the command is committed.
+/// Idempotent: the token is not handed out until the entry is committed, so it cannot have been
+/// consumed before a retry.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct InviteDevice {
-    /// The token's hash.
     pub token: TokenDigest,
-    /// What the token allows.
+    /// What the token permits.
     pub invitation: EnrolmentToken,
-    /// The proposer's clock: tokens that expired before are removed.
+    /// The proposer's wall-clock time. Tokens that expired before it are removed.
     pub at: UnixMillis,
 }
 

@@ -1,14 +1,17 @@
-//! The commands of the replicated log, one file each: its fields, its encoding, and what it
-//! changes.
+//! The commands in the Raft log. Each has its own module with its fields, encoding and effect on
+//! the state.
 //!
-//! A new command takes a message and a `Kind` in `rollcall/storage/v1/log.proto`, a file here, and
-//! a line in the table below. Time, ids and random numbers are fields of a command: applying it
-//! reads no clock and draws nothing.
+//! Applying a command must be deterministic: it may not read a clock, generate random numbers or
+//! perform I/O. Timestamps, ids and random values are chosen by the proposer and carried as fields.
 //!
-//! Older versions cannot read a new command, and drop a new field from their snapshots. So each
-//! command names its feature level as `LEVEL`, and a field that it gets later has one in
-//! `level_of`, as in [`SetGroupPolicy`]. A level that did not exist before goes into
-//! `model/feature_level.rs` and the table in `ARCHITECTURE.md`.
+//! # Adding a command
+//! Add a message and a `Kind` to `rollcall/storage/v1/log.proto`, a module here, and a line to the
+//! `commands!` invocation below.
+//!
+//! Older versions cannot decode a new command, and would drop a new field from their snapshots.
+//! Each command therefore declares its feature level in `LEVEL`, and fields added later are gated
+//! in `level_of` (see [`SetGroupPolicy`]). Add a new level to `model/feature_level.rs` and to the
+//! table in `ARCHITECTURE.md`.
 
 use std::fmt;
 
@@ -34,42 +37,42 @@ pub use node_down::NodeDownReason;
 
 mod expect;
 
-/// What the file of a command defines.
+/// The encoding and behaviour of one command type.
 pub(crate) trait LogCommand: Sized + fmt::Display {
-    /// The message that is written to the log.
+    /// The protobuf message written to the log.
     type Message;
 
-    /// The feature level from which on the command is written. A node of a lower level cannot read
-    /// it.
+    /// The feature level that introduced the command. Nodes that only support lower levels cannot
+    /// decode it.
     const LEVEL: FeatureLevel;
 
-    /// The most bytes that the command may take in the log. What a command stores must fit into one
-    /// record of a snapshot; a command that changes many records may take a whole entry.
+    /// The maximum encoded size. Data that a command stores must fit in one snapshot record; a
+    /// command that modifies many records may raise this to a whole log entry.
     const MAX_BYTES: usize = BATCH_BYTES;
 
     fn to_proto(&self) -> Self::Message;
 
-    /// Checks what the types cannot say. What a command *may* do is decided by [`Self::apply`]: a
-    /// node that cannot read an entry stops.
+    /// Decodes the command, validating only its structure. Semantic checks belong in
+    /// [`Self::apply`], because a node that fails to decode an entry stops.
     fn from_proto(message: Self::Message) -> Result<Self, CodecError>;
 
-    /// Changes the state. Must give the same result on every node. A refusal changes nothing.
+    /// Applies the command. Must produce the same result on every node, and must leave the state
+    /// unchanged when it returns an error.
     fn apply(&self, state: &mut State, index: LogIndex) -> Result<Applied, CommandRefusal>;
 
-    /// The feature level that a node needs to read this message.
+    /// Returns the feature level required to decode `message`.
     fn level_of(_message: &Self::Message) -> FeatureLevel {
         Self::LEVEL
     }
 }
 
-/// Declares the modules of the commands, and the enum [`Command`] with what is the same for all of
-/// them.
+/// Declares the command modules and generates the [`Command`] enum and its dispatch functions.
 macro_rules! commands {
     ($($(#[$doc:meta])* $name:ident in $module:ident;)*) => {
         $(mod $module;)*
         $(pub use $module::$name;)*
 
-        /// A change of the registry, as it is written to the log.
+        /// A change to the registry, replicated through the Raft log.
         #[derive(Debug, Clone, PartialEq, Eq)]
         pub enum Command {
             $($(#[$doc])* $name($name),)*
@@ -81,7 +84,7 @@ macro_rules! commands {
             }
         })*
 
-        /// The command as it is written to the log of a cluster at this feature level.
+        /// Encodes `command` for a cluster at feature level `level`.
         pub fn command_to_proto(command: &Command, level: FeatureLevel) -> proto::Command {
             let kind = match command {
                 Command::Batch(batch) if level >= FeatureLevel::PACKED_BATCHES => Kind::PackedBatch(batch.pack()),
@@ -90,11 +93,11 @@ macro_rules! commands {
             proto::Command { kind: Some(kind) }
         }
 
-        /// Reads a command of the log.
+        /// Decodes a command from the log.
         ///
         /// # Errors
-        /// This version does not know the command, or the message is damaged. The entry must not be
-        /// skipped.
+        /// Fails if the message is corrupt or this version does not support the command. The caller
+        /// must not skip the entry.
         pub fn command_from_proto(command: proto::Command) -> Result<Command, CodecError> {
             Ok(match command.kind.ok_or(CodecError::UnknownKind("a command"))? {
                 Kind::PackedBatch(message) => Command::Batch(Batch::unpack(&message)?),
@@ -102,8 +105,8 @@ macro_rules! commands {
             })
         }
 
-        /// The feature level that a node needs to read this message, and that the cluster must have
-        /// before it is written.
+        /// Returns the feature level required to decode `command`. The cluster must have reached
+        /// that level before the command is written.
         pub fn level_of(command: &proto::Command) -> FeatureLevel {
             match &command.kind {
                 Some(Kind::PackedBatch(_)) => FeatureLevel::PACKED_BATCHES,
@@ -113,7 +116,7 @@ macro_rules! commands {
         }
 
         impl Command {
-            /// The most bytes that the command may take in the log.
+            /// Returns the maximum encoded size allowed for this command.
             pub(crate) fn max_bytes(&self) -> usize {
                 match self {
                     $(Self::$name(_) => $name::MAX_BYTES,)*
@@ -138,27 +141,27 @@ macro_rules! commands {
 }
 
 commands! {
-    /// Founds the cluster: the first command of every log.
+    /// Initializes the cluster. The first command in every log.
     FoundCluster in found_cluster;
-    /// Gives a node its id.
+    /// Assigns an id to a joining node.
     AdmitNode in admit_node;
-    /// Begins an incarnation of a node: it has started, or registers again after its lease lapsed.
+    /// Begins a node's incarnation, at startup or after its lease lapsed.
     NodeUp in node_up;
-    /// Ends an incarnation of a node: its lease lapsed, or it stopped.
+    /// Ends a node's incarnation, because it stopped or its lease lapsed.
     NodeDown in node_down;
-    /// Marks a node as draining: it takes no new devices and calls.
+    /// Marks a node as draining, so that it accepts no new devices or calls.
     NodeDraining in node_draining;
-    /// Opens, updates and closes sessions of devices: changes that one node has gathered.
+    /// Opens, updates and closes sessions on behalf of one node.
     Batch in batch;
-    /// Removes a node for good.
+    /// Removes a node permanently.
     RemoveNode in remove_node;
-    /// Sets whether a node may be promoted to voter without an operator.
+    /// Sets whether a node may be promoted to voter automatically.
     SetSuffrage in set_suffrage;
-    /// Creates or changes a device's record.
+    /// Creates or updates a device's record.
     PutDevice in put_device;
     /// Deletes a device's record.
     DeleteDevice in delete_device;
-    /// Changes which devices may attach, and how long unused records stay.
+    /// Changes the registration mode and the record TTL.
     SetPolicy in set_policy;
     /// Replaces a group's policy.
     SetGroupPolicy in set_group_policy;
@@ -166,20 +169,20 @@ commands! {
     SetAccessRules in set_access_rules;
     /// Stores an enrolment token.
     InviteDevice in invite_device;
-    /// Binds a device to its own key, by an enrolment token.
+    /// Consumes an enrolment token and binds a device to its key.
     EnrolDevice in enrol_device;
-    /// Revokes an enrolment token, or a device's key.
+    /// Revokes an enrolment token or a device's key.
     RevokeEnrolment in revoke_enrolment;
     /// Raises the cluster's feature level.
     RaiseLevel in raise_level;
-    /// Removes records of devices that were not connected for long.
+    /// Removes the records of devices that have been disconnected for longer than the record TTL.
     RemoveExpired in remove_expired;
-    /// Closes sessions whose node is down.
+    /// Closes sessions whose holder is down.
     Sweep in sweep;
-    /// Stores device commands, and takes them to their ends.
+    /// Creates device commands and advances their state.
     ChangeDeviceCommands in change_device_commands;
     /// Records the zone of a node.
     SetZone in set_zone;
-    /// Changes a device only while it stays within certain groups.
+    /// Changes a device only if it belongs to no group outside a given set.
     ChangeDeviceInGroups in change_device_in_groups;
 }

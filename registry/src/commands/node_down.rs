@@ -1,4 +1,4 @@
-//! `NodeDown`: ends an incarnation of a node.
+//! The `NodeDown` command.
 
 use std::fmt;
 
@@ -16,27 +16,24 @@ use crate::{
     },
 };
 
-/// Ends an incarnation of a node, and with it all sessions that the node holds.
+/// Ends a node's incarnation, and with it all sessions that the node holds.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct NodeDown {
-    /// The node.
     pub node: NodeId,
-    /// The incarnation that ends. Nothing happens if the node has begun another one since.
+    /// The incarnation to end. The command has no effect if the node has started a newer one.
     pub incarnation: Incarnation,
-    /// Why.
     pub reason: NodeDownReason,
-    /// The proposer's clock: since when the devices are disconnected.
+    /// The proposer's wall-clock time, recorded as the disconnect time of the node's devices.
     pub at: UnixMillis,
-    /// The least that the node's disk must hold, as the leader knows it.
+    /// The log position that the leader has seen the node persist. Used to detect a rolled-back
+    /// disk when the node returns.
     pub min_log_position: Option<LogFloor>,
 }
 
-/// Why a node is down.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub enum NodeDownReason {
-    /// Its lease lapsed.
     LeaseLapsed,
-    /// It stopped, and said so.
+    /// The node shut down gracefully.
     Stopped,
 }
 
@@ -80,7 +77,7 @@ impl LogCommand for NodeDown {
         })
     }
 
-    /// Touches no row, however many sessions end: each row names its holder.
+    /// Modifies no device rows, however many sessions end, because rows refer to a shared `Holder`.
     fn apply(&self, state: &mut State, _index: LogIndex) -> Result<Applied, CommandRefusal> {
         let node = state.node_mut(self.node)?;
         if !node.view.up || node.view.incarnation != self.incarnation {

@@ -1,4 +1,4 @@
-//! `NodeDraining`: a node is about to stop.
+//! The `NodeDraining` command.
 
 use std::fmt;
 
@@ -15,16 +15,15 @@ use crate::{
     },
 };
 
-/// Marks a node as draining until its next incarnation: it takes no new devices and calls. Its
-/// sessions stay valid; their devices have been told to move.
+/// Marks a node as draining until its next incarnation. The node accepts no new devices or calls,
+/// but its sessions stay valid while the devices move to other nodes.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct NodeDraining {
-    /// The node.
     pub node: NodeId,
-    /// The incarnation that drains. Nothing happens if the node has begun another one since.
+    /// The command has no effect if the node has started a newer incarnation.
     pub incarnation: Incarnation,
-    /// Other nodes that must be up in these incarnations and must not drain: of two voters that ask
-    /// to stop at the same time, the log lets only one. May be empty.
+    /// Precondition: these other nodes must be up in the given incarnations and not draining. If
+    /// two voters ask to stop concurrently, only the first in log order succeeds. May be empty.
     pub provided: Vec<(NodeId, Incarnation)>,
 }
 

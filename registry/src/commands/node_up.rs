@@ -1,4 +1,4 @@
-//! `NodeUp`: begins an incarnation of a node.
+//! The `NodeUp` command.
 
 use std::{cmp::Ordering, fmt, sync::Arc};
 
@@ -7,9 +7,7 @@ use rollcall_proto::storage as proto;
 
 use super::LogCommand;
 use crate::{
-    codec::{
-        CodecError, addresses_from_proto, addresses_to_proto, bytes_to_proto, storage_id_from_proto,
-    },
+    codec::{CodecError, addresses_from_proto, addresses_to_proto, bytes_to_proto, storage_id_from_proto},
     model::{
         event::Event,
         feature_level::FeatureLevel,
@@ -22,27 +20,27 @@ use crate::{
     view::holder::Holder,
 };
 
-/// A node has started, or registers again after its lease lapsed.
+/// Begins a new incarnation of a node, at startup or after its lease lapsed.
 ///
-/// Boot counter and registration counter order the registrations of a node. A repeat of the newest
-/// one gets the same incarnation, an older one is refused: a delayed duplicate never ends sessions.
+/// A node's registrations are ordered by `(boot, registration)`. A duplicate of the latest one
+/// returns the same incarnation and an older one is rejected, so a delayed duplicate never ends
+/// sessions.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct NodeUp {
-    /// The node.
     pub node: NodeId,
-    /// The id of its data folder.
+    /// The id of the node's data directory.
     pub storage: StorageId,
-    /// Counts its starts.
+    /// The number of times that the node has started.
     pub boot: BootCounter,
-    /// Counts its registrations since this start.
+    /// The number of registrations since this start.
     pub registration: RegistrationCounter,
-    /// Where it is reached.
     pub addresses: Addresses,
-    /// The version that it runs.
+    /// The Rollcall version that the node runs.
     pub version: CompactString,
-    /// The proposer's clock: when the incarnation before ended, if no command has said so.
+    /// The proposer's wall-clock time, recorded as the end of the previous incarnation if that is
+    /// still up.
     pub at: UnixMillis,
-    /// The newest feature level that it supports.
+    /// The newest feature level that the node supports.
     pub feature_level: FeatureLevel,
 }
 
@@ -82,7 +80,7 @@ impl LogCommand for NodeUp {
         })
     }
 
-    /// An incarnation that is still up ends first, and its sessions with it.
+    /// If the previous incarnation is still up, it is ended first, along with its sessions.
     fn apply(&self, state: &mut State, index: LogIndex) -> Result<Applied, CommandRefusal> {
         let level = state.founded()?.feature_level;
         let node = state.node_mut(self.node)?;
@@ -107,8 +105,8 @@ impl LogCommand for NodeUp {
 }
 
 impl NodeUp {
-    /// Compares this registration with the newest one of the node. The first one is newer than
-    /// none.
+    /// Orders this registration relative to the node's latest one. A node's first registration is
+    /// always `Greater`.
     fn compare_with(&self, node: &Node) -> Ordering {
         if node.holder.is_none() {
             return Ordering::Greater;

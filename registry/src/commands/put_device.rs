@@ -1,4 +1,4 @@
-//! `PutDevice`: an administrator creates or changes a device's record.
+//! The `PutDevice` command.
 
 use std::{fmt, sync::Arc};
 
@@ -7,9 +7,7 @@ use rollcall_proto::storage::{self as proto, put_device};
 
 use super::{Expect, LogCommand};
 use crate::{
-    codec::{
-        CodecError, device_key_from_proto, device_key_to_proto, labels_from_proto, labels_to_proto,
-    },
+    codec::{CodecError, device_key_from_proto, device_key_to_proto, labels_from_proto, labels_to_proto},
     model::{
         event::{CloseCause, Event, SessionRef},
         feature_level::FeatureLevel,
@@ -22,24 +20,23 @@ use crate::{
     view::{row::Row, writer::RowContent},
 };
 
-/// Creates or changes a device's record for an administrator, who owns the record from then on: it
-/// never expires.
+/// Creates or updates a device's record on behalf of an administrator. The record becomes
+/// administrator-owned and never expires.
 ///
-/// A repeat changes nothing: the record has the new etag already.
+/// Idempotent: the entry has no effect if the record already has `new_etag`.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct PutDevice {
-    /// The device.
     pub device: DeviceKey,
-    /// What must be stored.
     pub expect: Expect,
-    /// The record's new etag: random, never 0.
+    /// Random and never 0.
     pub new_etag: Etag,
-    /// Groups that replace those of the device's own profile, sorted; empty: the device's own
-    /// groups count. `None`: no change.
+    /// Sorted groups that replace the device's announced groups. An empty list removes the
+    /// override, and `None` leaves it unchanged.
     pub groups: Option<Vec<CompactString>>,
-    /// Labels that win over the device's own, sorted by key. `None`: no change.
+    /// Labels that override the device's announced labels, sorted by key. `None` leaves them
+    /// unchanged.
     pub labels: Option<Vec<(CompactString, CompactString)>>,
-    /// True if the device may attach and be called. `None`: no change.
+    /// Whether the device may attach and be called. `None` leaves it unchanged.
     pub enabled: Option<bool>,
 }
 
@@ -88,8 +85,7 @@ impl LogCommand for PutDevice {
         })
     }
 
-    /// The session of a device that is disabled ends. Any other session goes on with the new
-    /// profile.
+    /// Disabling a device ends its session. Otherwise the session continues with the new profile.
     fn apply(&self, state: &mut State, _index: LogIndex) -> Result<Applied, CommandRefusal> {
         state.founded()?;
         let entry = state.writer.find(&self.device);
@@ -121,7 +117,7 @@ impl LogCommand for PutDevice {
 }
 
 impl PutDevice {
-    /// What an administrator has assigned so far, with the changes of this command.
+    /// Merges this command into the row's existing assignment.
     fn assignment(&self, row: Option<&Row>) -> Assignment {
         let before = match row.map(Row::owner) {
             Some(RecordOwner::Administrator { assigned, .. }) => Arc::unwrap_or_clone(assigned),
@@ -139,7 +135,7 @@ impl PutDevice {
     }
 }
 
-/// The row of a device that has never attached.
+/// Returns the row contents for a device that has never attached.
 fn never_attached() -> RowContent {
     RowContent {
         epoch: Epoch(0),

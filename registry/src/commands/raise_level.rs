@@ -1,4 +1,4 @@
-//! `RaiseLevel`: raises the cluster's feature level.
+//! The `RaiseLevel` command.
 
 use std::{collections::BTreeSet, fmt};
 
@@ -16,13 +16,12 @@ use crate::{
     },
 };
 
-/// Raises the cluster's feature level, which never falls: from then on nodes write what older
+/// Raises the cluster's feature level. This is irreversible: nodes then write data that older
 /// versions cannot read.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct RaiseLevel {
-    /// The new level.
     pub level: FeatureLevel,
-    /// Every member, in the incarnation in which it reported that it supports the level.
+    /// Every member, with the incarnation in which it reported support for `level`.
     pub members: Vec<(NodeId, Incarnation)>,
 }
 
@@ -50,11 +49,12 @@ impl LogCommand for RaiseLevel {
         })
     }
 
-    /// Refuses if a member has started since the proposer looked: it may be of an older version.
+    /// Rejects the command if a member has joined or restarted since it was proposed, because that
+    /// member may be running an older version.
     ///
-    /// The levels that the members reported are not compared again here: a version from before
-    /// there were levels may have dropped them from a snapshot, and then replicas would disagree
-    /// about the cluster's level.
+    /// The members' reported levels are deliberately not checked again. A version that predates
+    /// feature levels may have dropped them from a snapshot, and replicas would then disagree about
+    /// the cluster's level.
     fn apply(&self, state: &mut State, _index: LogIndex) -> Result<Applied, CommandRefusal> {
         if self.level <= state.founded()?.feature_level {
             return Ok(Applied::default());

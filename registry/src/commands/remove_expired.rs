@@ -1,4 +1,4 @@
-//! `RemoveExpired`: removes records of devices that were not connected for long.
+//! The `RemoveExpired` command.
 
 use std::fmt;
 
@@ -19,17 +19,18 @@ use crate::{
     view::writer::{RowContent, Writer},
 };
 
-/// Removes those of the named records that no administrator owns and whose device had no session
-/// since the cutoff.
+/// Removes each listed record that is not administrator-owned and whose device has had no session
+/// since `cutoff`.
 ///
-/// Nothing is removed while only known devices may attach: a removed device could not come back.
+/// Nothing is removed while the registration mode is `known`, because a removed device could not
+/// attach again.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct RemoveExpired {
-    /// Records that were used after this time stay.
+    /// Records used at or after this time are kept.
     pub cutoff: UnixMillis,
-    /// The proposer's clock. A record for which no time is known counts from now on.
+    /// The proposer's wall-clock time. A record without a disconnect time is assigned this one.
     pub at: UnixMillis,
-    /// The records; at most [`crate::limits::GC_ROWS`].
+    /// The candidates, at most [`crate::limits::GC_ROWS`].
     pub devices: Vec<DeviceKey>,
 }
 
@@ -61,7 +62,7 @@ impl LogCommand for RemoveExpired {
         })
     }
 
-    /// Checks each record again: its device may have come back since the leader looked.
+    /// Checks each record again, because its device may have reconnected since the leader's scan.
     fn apply(&self, state: &mut State, _index: LogIndex) -> Result<Applied, CommandRefusal> {
         if state.founded()?.settings.registration_policy.registration == RegistrationMode::Known {
             return Ok(Applied::default());
@@ -73,7 +74,7 @@ impl LogCommand for RemoveExpired {
 
 impl RemoveExpired {
     fn remove(&self, writer: &mut Writer, device: &DeviceKey) -> Option<Event> {
-        // A record whose time this entry has set must not be removed by a repeat of the entry.
+        // A duplicate of this entry must not remove a record whose timestamp the original set.
         let cutoff = self.cutoff.min(self.at);
         let entry = writer.find(device);
         let row = entry.row()?;

@@ -1,4 +1,4 @@
-//! `RemoveNode`: removes a node for good.
+//! The `RemoveNode` command.
 
 use std::fmt;
 
@@ -16,13 +16,12 @@ use crate::{
     },
 };
 
-/// Removes a node for good, and ends its sessions. Its id is never given again; a new node may take
-/// its name.
+/// Removes a node permanently and ends its sessions. The id is never reused, but a new node may
+/// take the name.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub struct RemoveNode {
-    /// The node.
     pub node: NodeId,
-    /// The proposer's clock: since when the devices are disconnected.
+    /// The proposer's wall-clock time, recorded as the disconnect time of the node's devices.
     pub at: UnixMillis,
 }
 

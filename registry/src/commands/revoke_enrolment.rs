@@ -1,4 +1,4 @@
-//! `RevokeEnrolment`: revokes an enrolment token, or a device's key.
+//! The `RevokeEnrolment` command.
 
 use std::{fmt, sync::Arc};
 
@@ -16,8 +16,8 @@ use crate::{
     },
 };
 
-/// Revokes an enrolment token, or a device's key. The node that holds the device's session then
-/// ends it.
+/// Revokes an enrolment token or a device's key. When a key is revoked, the holder ends the
+/// device's session.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub enum RevokeEnrolment {
     /// An unused token.

@@ -1,4 +1,4 @@
-//! `SetAccessRules`: replaces the stored access rules.
+//! The `SetAccessRules` command.
 
 use std::{fmt, sync::Arc};
 
@@ -16,17 +16,16 @@ use crate::{
     },
 };
 
-/// Replaces the stored access rules. Nodes check the text before they propose it; the log stores
-/// any text.
+/// Replaces the stored access rules. The proposing node validates `text`; the state machine treats
+/// it as opaque.
 ///
-/// A repeat changes nothing: the rules have the new etag already.
+/// Idempotent: the entry has no effect if the rules already have `new_etag`.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct SetAccessRules {
-    /// What must be stored.
     pub expect: Expect,
-    /// The new etag: random, never 0.
+    /// Random and never 0.
     pub new_etag: Etag,
-    /// The text of an `access` file. Empty: removes the stored rules.
+    /// The contents of an `access` file. An empty string removes the stored rules.
     pub text: Arc<str>,
 }
 

@@ -1,4 +1,4 @@
-//! `SetGroupPolicy`: replaces a group's policy.
+//! The `SetGroupPolicy` command.
 
 use std::fmt;
 
@@ -17,18 +17,16 @@ use crate::{
     },
 };
 
-/// Replaces a group's policy. The default policy removes the group from the table.
+/// Replaces a group's policy. Setting the default policy removes the group from the table.
 ///
-/// A repeat changes nothing: the group has the new policy already.
+/// Idempotent: the entry has no effect if the group already has this policy.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct SetGroupPolicy {
-    /// The namespace of the group.
     pub namespace: CompactString,
-    /// The group. It needs no devices. Empty: all groups of the namespace.
+    /// The group, which does not need to have devices. An empty name selects the whole namespace.
     pub group: CompactString,
-    /// The new policy.
     pub policy: GroupPolicy,
-    /// The etag that the present policy must have; `None`: any.
+    /// If set, the current policy must have this etag.
     pub expect: Option<Etag>,
 }
 
@@ -53,7 +51,7 @@ impl LogCommand for SetGroupPolicy {
         Ok(Self { namespace: message.namespace.into(), group: message.group.into(), policy, expect })
     }
 
-    /// Calls that have arrived keep the deadline that they got.
+    /// Calls already in progress keep their deadlines.
     fn apply(&self, state: &mut State, _index: LogIndex) -> Result<Applied, CommandRefusal> {
         let policies = &mut state.founded()?.settings.groups;
         let present = policies.get(&self.namespace, &self.group).unwrap_or_default();

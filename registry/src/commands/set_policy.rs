@@ -1,4 +1,4 @@
-//! `SetPolicy`: which devices may attach, and how long unused records stay.
+//! The `SetPolicy` command.
 
 use std::{fmt, time::Duration};
 
@@ -19,13 +19,14 @@ use crate::{
     },
 };
 
-/// Changes the registration policy. Open sessions stay. `None`: no change.
+/// Updates the registration policy. Fields that are `None` stay unchanged, and open sessions are
+/// not affected.
 #[derive(Debug, Clone, Copy, Default, PartialEq, Eq)]
 pub struct SetPolicy {
     /// Which devices may attach.
     pub registration: Option<RegistrationMode>,
-    /// How long the record of a device stays after its last session, unless an administrator owns
-    /// it; whole milliseconds, not zero.
+    /// How long a device's record is kept after its last session, unless it is administrator-owned.
+    /// Must be a non-zero whole number of milliseconds.
     pub record_ttl: Option<Duration>,
 }
 

@@ -1,4 +1,4 @@
-//! `SetSuffrage`: whether a node may be promoted to voter without an operator.
+//! The `SetSuffrage` command.
 
 use std::fmt;
 
@@ -16,13 +16,11 @@ use crate::{
     },
 };
 
-/// Sets whether a node may be promoted to voter without an operator. Who votes is stored in Raft's
-/// own membership.
+/// Sets whether a node may be promoted to voter automatically. The voter set itself is part of the
+/// Raft membership.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub struct SetSuffrage {
-    /// The node.
     pub node: NodeId,
-    /// How it may become a voter.
     pub promotion: Promotion,
 }
 

@@ -1,7 +1,7 @@
-//! `SetZone`: records the zone of a node.
+//! The `SetZone` command.
 //!
-//! It is no field of `NodeUp`: a node registers before the cluster may write zones, and may not
-//! register again for its zone's sake, as that would end its sessions.
+//! The zone is not a field of `NodeUp`, because a node may register before the cluster reaches the
+//! feature level for zones, and registering again would end its sessions.
 
 use std::fmt;
 
@@ -19,16 +19,14 @@ use crate::{
     },
 };
 
-/// Records the zone of a node, as the node's own setting has it. The record outlives the node's
-/// incarnation: a leader must know in which zone a lost voter was.
+/// Records a node's configured zone. The value outlives the incarnation, because the leader needs
+/// the zone of a voter that has failed.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct SetZone {
-    /// The node.
     pub node: NodeId,
-    /// The incarnation that has this setting. Nothing happens if the node has begun another one
-    /// since.
+    /// The command has no effect if the node has started a newer incarnation.
     pub incarnation: Incarnation,
-    /// The zone; empty: none.
+    /// Empty if the node has no zone.
     pub zone: CompactString,
 }
 
@@ -43,11 +41,7 @@ impl LogCommand for SetZone {
     const LEVEL: FeatureLevel = FeatureLevel::ZONES;
 
     fn to_proto(&self) -> proto::SetZone {
-        proto::SetZone {
-            node_id: self.node.0,
-            incarnation: self.incarnation.0,
-            zone: self.zone.to_string(),
-        }
+        proto::SetZone { node_id: self.node.0, incarnation: self.incarnation.0, zone: self.zone.to_string() }
     }
 
     fn from_proto(message: proto::SetZone) -> Result<Self, CodecError> {

@@ -1,4 +1,4 @@
-//! `Sweep`: closes sessions whose node is down.
+//! The `Sweep` command.
 
 use std::fmt;
 
@@ -17,13 +17,13 @@ use crate::{
     view::writer::{RowContent, Writer},
 };
 
-/// Closes those of the named sessions whose holder is down, so that no row names an old incarnation
-/// for ever.
+/// Closes each listed session whose holder is down, so that rows do not refer to old incarnations
+/// indefinitely.
 ///
-/// There are no events: the sessions ended with the incarnation, and watchers were told then.
+/// No events are emitted, because watchers were notified when the incarnation ended.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct Sweep {
-    /// The sessions, each by its epoch; at most [`crate::limits::GC_ROWS`].
+    /// The device and epoch of each session, at most [`crate::limits::GC_ROWS`].
     pub rows: Vec<(DeviceKey, Epoch)>,
 }
 

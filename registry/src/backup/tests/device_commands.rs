@@ -1,4 +1,4 @@
-//! A restored cluster goes on with the device commands of the backup.
+//! Tests that a restored cluster continues the device commands in the backup.
 
 use super::*;
 use crate::{
@@ -29,7 +29,7 @@ fn store() -> DeviceCommandChange {
     DeviceCommandChange::Store { request: StoredRequest::New(Box::new(request)), devices }
 }
 
-/// Applies a change as the next entry.
+/// Applies `change` as the next log entry.
 fn apply(state: &mut State, change: DeviceCommandChange) {
     let index = LogIndex(state.applied_index().0 + 1);
     let command = ChangeDeviceCommands { at: UnixMillis(2), changes: vec![change] };

@@ -1,11 +1,11 @@
-//! The only node that is left of a cluster becomes a new cluster.
+//! Tests for recovering a cluster from its last surviving node.
 
 use prost::Message;
 
 use super::*;
 use crate::{codec::command_to_proto, storage::StoredEntry};
 
-/// Creates the folder of a node with this log, whose last entry was not committed.
+/// Creates a data directory whose log contains `batches`, with the last entry uncommitted.
 async fn write_folder(folder: &Path, batches: &[Vec<u8>]) {
     let dir = DataDir::open(folder, "n2").unwrap();
     let member = storage::NodeIdentity {

@@ -1,5 +1,5 @@
-//! The encoding of batches at the first feature level: one message a change. Later levels write
-//! columns, see `pack`.
+//! The batch encoding at feature level 0, with one message per change. Later levels use the
+//! columnar encoding in `pack`.
 
 use std::sync::Arc;
 

@@ -1,4 +1,4 @@
-//! Closing a session.
+//! Applies a session close.
 
 use std::sync::Arc;
 
@@ -12,11 +12,11 @@ use crate::{
     view::writer::{RowContent, Writer},
 };
 
-/// Closes the session if it has this epoch, whichever node asks.
+/// Closes the device's session if it has the given `epoch`. Any node may request the close.
 ///
-/// The row keeps epoch, instance and attach number, so that a delayed open of an older attach is
-/// still refused. There is no event if the holder is down: the session's end was reported with the
-/// node's.
+/// The row keeps its epoch, instance and attach number, so that a delayed open for an older attach
+/// is still rejected. No event is returned if the holder is down, because the end of the session
+/// was already reported when the node went down.
 pub(in crate::commands) fn close(
     writer: &mut Writer,
     device: &DeviceKey,

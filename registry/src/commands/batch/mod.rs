@@ -1,5 +1,5 @@
-//! `Batch`: changes of device sessions that one node has gathered. Each change is accepted or
-//! refused by itself.
+//! The `Batch` command: session changes collected by one node. Each change is accepted or rejected
+//! individually.
 
 mod by_change;
 pub(super) mod close;
@@ -35,62 +35,59 @@ use crate::{
     view::{holder::Holder, writer::Writer},
 };
 
-/// Changes of device sessions that one node has gathered.
+/// Session changes collected by one node.
 ///
-/// A batch is applied once: its number must follow that of the node's last batch, and a repeat of
-/// the last one changes nothing.
+/// A batch is applied exactly once. Its `number` must directly follow that of the node's previous
+/// batch, and a duplicate of the previous batch returns the stored outcome.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct Batch {
-    /// The node that gathered the changes, and that holds the sessions.
+    /// The node that collected the changes and holds the sessions.
     pub node: NodeId,
-    /// The node's incarnation. A batch of one that has ended is refused as a whole.
+    /// The node's incarnation. If it has ended, the whole batch is rejected.
     pub incarnation: Incarnation,
-    /// Orders the node's batches.
+    /// The sequence number within the incarnation.
     pub number: BatchNumber,
-    /// The changes, in order; at most [`crate::limits::BATCH_CHANGES`].
+    /// The changes in order, at most [`crate::limits::BATCH_CHANGES`].
     pub changes: Vec<SessionChange>,
-    /// The proposer's clock: since when devices whose session closes are disconnected.
+    /// The proposer's wall-clock time, recorded as the disconnect time of closed sessions.
     pub at: UnixMillis,
 }
 
-/// A change of one device's session.
+/// A change to one device's session.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct SessionChange {
-    /// The device.
     pub device: DeviceKey,
-    /// The change.
     pub kind: ChangeKind,
 }
 
-/// What a change does to a session.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub enum ChangeKind {
-    /// Opens a session that the batch's node holds.
+    /// Opens a session held by the batch's node.
     Open(OpenSession),
-    /// Closes the session, if it has this epoch.
+    /// Closes the session if it has this epoch.
     Close(Epoch),
-    /// Replaces the device's profile, if the session has this epoch.
+    /// Replaces the device's profile if the session has this epoch.
     Update(Epoch, Arc<Profile>),
 }
 
-/// Opens a session.
+/// The parameters of a new session.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct OpenSession {
-    /// The agent process.
+    /// Identifies the agent process.
     pub instance: InstanceId,
-    /// Orders the attaches of that process.
+    /// Orders the attaches of one agent process.
     pub attach_number: AttachNumber,
-    /// What the device says of itself.
+    /// The profile that the device announced.
     pub profile: Arc<Profile>,
-    /// The address that the device connects from, for logs.
+    /// The device's network address, used in logs.
     pub remote_addr: CompactString,
-    /// Opens only if the newest session has this epoch, or no session is valid: for a node that
-    /// registers its sessions again.
+    /// If set, the open succeeds only if the device's latest session has this epoch or the device
+    /// has no valid session. Used when a node re-registers its sessions.
     pub only_if: Option<Epoch>,
 }
 
 impl SessionChange {
-    /// About how many bytes the change takes in the log; never much less.
+    /// Estimates the encoded size of the change. The estimate is never significantly too low.
     pub fn encoded_bytes(&self) -> usize {
         let profile = match &self.kind {
             ChangeKind::Open(open) => open.profile.encoded_bytes() + open.remote_addr.len(),
@@ -112,7 +109,7 @@ impl LogCommand for Batch {
     const LEVEL: FeatureLevel = FeatureLevel::FIRST;
     const MAX_BYTES: usize = LOG_ENTRY_BYTES;
 
-    /// The form of the first feature level. [`Self::pack`] gives the form of all others.
+    /// Encodes for feature level 0. Later levels use [`Self::pack`].
     fn to_proto(&self) -> proto::Batch {
         by_change::write(self)
     }
@@ -181,7 +178,7 @@ impl Batch {
     }
 }
 
-/// What all changes of a batch are applied with.
+/// State shared by all changes of a batch while it is applied.
 struct Context {
     epoch_base: u64,
     index: LogIndex,
@@ -189,8 +186,8 @@ struct Context {
     registration: RegistrationMode,
     enrolments: Arc<Enrolments>,
     holder: Arc<Holder>,
-    /// For the batch's profiles, by their address, the equal ones that rows share: each is looked
-    /// up once.
+    /// Maps the address of each profile in the batch to the interned profile that rows share, so
+    /// that each is looked up only once.
     profiles: HashMap<*const Profile, Arc<Profile>>,
 }
 

@@ -1,4 +1,4 @@
-//! Opening a session.
+//! Applies a session open.
 
 use std::sync::Arc;
 
@@ -18,8 +18,8 @@ use crate::{
     },
 };
 
-/// Opens a session with this epoch and holder. The first one of a device creates its record, if
-/// `may_register`. `profile` equals that of `open`.
+/// Opens a session with the given `epoch` and `holder`. If the device has no record, one is created
+/// provided that `may_register` is set. `profile` is the interned copy of `open.profile`.
 pub(super) fn open(
     writer: &mut Writer,
     holder: &Arc<Holder>,
@@ -36,7 +36,8 @@ pub(super) fn open(
         None => return Err(ChangeRefusal::NotRegistered),
     }
     let replaced = entry.row().and_then(Row::open_session);
-    let is_duplicate = entry.row().and_then(Row::valid_session).is_some_and(|it| it.instance != open.instance);
+    let is_duplicate =
+        entry.row().and_then(Row::valid_session).is_some_and(|it| it.instance != open.instance);
     let duplicate_from = is_duplicate.then(|| open.remote_addr.clone());
     let owner = entry.row().map_or(RecordOwner::Device { away_since: UnixMillis(0) }, Row::owner);
     let content = RowContent {
@@ -53,7 +54,7 @@ pub(super) fn open(
     Ok(Event::Opened { device: device.clone(), session, profile, replaced, duplicate_from })
 }
 
-/// Refuses a session that would replace a newer one.
+/// Rejects the open if the device is disabled or if it would replace a newer session.
 fn check(row: &Row, open: &OpenSession) -> Result<(), ChangeRefusal> {
     if !row.class.enabled {
         return Err(ChangeRefusal::Disabled);
@@ -69,9 +70,10 @@ fn check(row: &Row, open: &OpenSession) -> Result<(), ChangeRefusal> {
     }
 }
 
-/// True if the agent process has attached again since. An attach number opens one session; it may
-/// open another one only when that session is closed or its holder down, as when a node registers
-/// its sessions again after its lease lapsed.
+/// Returns whether `open` has been superseded by an attach of the same agent process.
+///
+/// An attach number normally opens one session. It can be reused only if that session is closed or
+/// its holder is down, which happens when a node re-registers its sessions after its lease lapsed.
 fn is_older_attach(row: &Row, open: &OpenSession) -> bool {
     row.instance == open.instance
         && (open.attach_number < row.attach_number

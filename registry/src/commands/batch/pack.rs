@@ -1,8 +1,8 @@
-//! The encoding of batches: a column for each field, and each name and profile once. `unpack` reads
-//! it.
+//! The columnar batch encoding: one column per field, with names and profiles deduplicated.
+//! `unpack` decodes it.
 //!
-//! Written change by change, batches take far more bytes, and reading them keeps the allocator
-//! busy.
+//! Compared with one message per change, it is much smaller and needs far fewer allocations to
+//! decode.
 
 use std::sync::Arc;
 
@@ -13,8 +13,8 @@ use super::{Batch, ChangeKind, OpenSession, SessionChange};
 use crate::model::profile::Profile;
 
 impl Batch {
-    /// The message that is written to the log, from
-    /// [`PACKED_BATCHES`](crate::model::feature_level::FeatureLevel) on.
+    /// Encodes the batch for feature level
+    /// [`PACKED_BATCHES`](crate::model::feature_level::FeatureLevel) and above.
     pub(in crate::commands) fn pack(&self) -> proto::PackedBatch {
         let mut packer = Packer::default();
         let columns = &mut packer.columns;
@@ -32,13 +32,14 @@ impl Batch {
     }
 }
 
-/// The columns so far, with the positions of the names and profiles in them.
+/// The columns under construction, with the positions of the names and profiles already written.
 #[derive(Default)]
 struct Packer<'a> {
     columns: proto::PackedBatch,
     names: HashMap<&'a str, u32>,
     profiles: HashMap<&'a Profile, u32>,
-    /// The same by their addresses: many devices share one, and to hash all its names takes long.
+    /// Caches `profiles` by pointer. Many devices share a profile, and hashing its contents is
+    /// slow.
     addresses: HashMap<*const Profile, u32>,
 }
 
@@ -116,7 +117,7 @@ impl<'a> Packer<'a> {
     }
 }
 
-/// The length of a name, which is far below 4 GiB, as the whole batch is.
+/// The cast cannot truncate, because a whole batch is far smaller than 4 GiB.
 fn length(name: &str) -> u32 {
     name.len() as u32
 }

@@ -1,5 +1,5 @@
-//! Reads what `pack` has written, and checks it: every position must exist, and every column must
-//! have an entry for each change that needs one.
+//! Decodes and validates the columnar encoding written by `pack`. Every table position must be in
+//! range, and every column must have a value for each change that needs one.
 
 use std::sync::Arc;
 
@@ -27,7 +27,7 @@ impl Batch {
     }
 }
 
-/// The unread rest of each column.
+/// A cursor into each column.
 struct Columns<'a> {
     kinds: &'a [i32],
     names: Vec<CompactString>,
@@ -95,7 +95,7 @@ impl<'a> Columns<'a> {
     }
 }
 
-/// The profile, in its canonical form.
+/// Decodes a profile and puts it in canonical form.
 fn unpacked(profile: &proto::PackedProfile, names: &[CompactString]) -> Result<Profile, CodecError> {
     let name = |position: &u32| entry("a name", names, *position).cloned();
     let all = |positions: &[u32]| positions.iter().map(name).collect::<Result<Vec<_>, _>>();
@@ -112,7 +112,7 @@ fn entry<'a, T>(what: &'static str, table: &'a [T], position: u32) -> Result<&'a
     table.get(position as usize).ok_or(CodecError::BadValue { field: what, value: position.into() })
 }
 
-/// The unread rest of a column of numbers.
+/// A cursor into a numeric column.
 struct Column<'a, T> {
     what: &'static str,
     left: std::slice::Iter<'a, T>,
@@ -128,7 +128,7 @@ impl<'a, T: Copy> Column<'a, T> {
     }
 }
 
-/// The unread rest of texts that are written one after the other.
+/// A cursor into a column of concatenated strings.
 struct Texts<'a> {
     lengths: Column<'a, u32>,
     left: &'a str,

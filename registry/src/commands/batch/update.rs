@@ -1,4 +1,4 @@
-//! Replacing a device's profile.
+//! Applies a profile update.
 
 use std::sync::Arc;
 
@@ -12,8 +12,8 @@ use crate::{
     view::writer::{RowContent, Writer},
 };
 
-/// Replaces what the device says of itself, if its session is open and has this epoch. The holder
-/// may be down.
+/// Replaces the device's announced profile if its session is open and has the given `epoch`. The
+/// holder does not have to be up.
 pub(super) fn update(
     writer: &mut Writer,
     device: &DeviceKey,

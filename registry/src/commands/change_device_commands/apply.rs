@@ -1,5 +1,7 @@
-//! What a change does to a device command. Each names what it is based on, so that a change that
-//! comes late, or twice, changes nothing.
+//! State transitions of device commands.
+//!
+//! Each change carries a precondition, such as the expected attempt or epoch, so a late or
+//! duplicate change has no effect.
 
 use std::{collections::BTreeMap, sync::Arc};
 
@@ -19,18 +21,18 @@ use crate::{
     view::{SessionView, row::Row, tables::Tables},
 };
 
-/// What all changes of an entry are applied with.
+/// State shared by all changes of an entry while it is applied.
 pub(super) struct Context<'a> {
     rows: &'a Tables,
     nodes: &'a BTreeMap<NodeId, Node>,
     cluster: &'a Cluster,
-    /// The `command_bytes` quotas that were read so far: reading one decodes a policy.
+    /// Caches each namespace's `command_bytes` quota, because reading it decodes a policy.
     quotas: BTreeMap<CompactString, Option<u64>>,
     index: LogIndex,
-    /// The position of the next command in the entry, for ids.
+    /// The position of the next command within the entry, used to derive ids.
     position: u32,
     at: UnixMillis,
-    /// The commands that have changed, in order.
+    /// The commands modified so far, in order.
     pub(super) changed: Vec<Arc<DeviceCommand>>,
 }
 
@@ -45,8 +47,8 @@ impl<'a> Context<'a> {
         Self { rows, nodes, cluster, quotas: BTreeMap::new(), index, position: 0, at, changed: Vec::new() }
     }
 
-    /// Shares apply from feature level 7 on. Below it, older nodes apply the same entries, and all
-    /// replicas must accept and evict the same commands.
+    /// Namespace shares apply from feature level 7. Below that level, older nodes apply the same
+    /// entries, and all replicas must accept and evict the same commands.
     fn enforces_shares(&self) -> bool {
         self.cluster.feature_level >= FeatureLevel::QUOTAS
     }
@@ -111,14 +113,10 @@ impl<'a> Context<'a> {
         self.position += change.commands() as u32;
     }
 
-    fn store(
-        &mut self,
-        table: &mut DeviceCommandTable,
-        request: &StoredRequest,
-        devices: &[CompactString],
-    ) {
-        // Commands share a request if they were stored with it, and no others do: so it is on every
-        // replica, whether the entry came by the network or from this process.
+    fn store(&mut self, table: &mut DeviceCommandTable, request: &StoredRequest, devices: &[CompactString]) {
+        // Always allocate a new `Arc` for a new request. Which commands share a request must be the
+        // same on every replica, whether the entry arrived over the network or was proposed
+        // locally.
         let request = match request {
             StoredRequest::New(request) => Arc::new((**request).clone()),
             StoredRequest::SameAs(command) => match table.get(*command) {
@@ -144,7 +142,8 @@ impl<'a> Context<'a> {
         }
     }
 
-    /// Changes a command, if there is one and `change` says that it did.
+    /// Runs `change` on a copy of command `id`, if it exists, and stores the copy if `change`
+    /// returns `true`.
     fn change(
         &mut self,
         table: &mut DeviceCommandTable,
@@ -181,7 +180,8 @@ impl<'a> Context<'a> {
         true
     }
 
-    /// True if nobody will say how the last attempt has ended: the node that sent it went down.
+    /// Returns whether the node that sent the open attempt has gone down, so that its result will
+    /// never be reported.
     fn is_orphaned(&self, command: &DeviceCommand) -> bool {
         let is_open = matches!(command.state, DeviceCommandState::Sent | DeviceCommandState::Running);
         let Some(attempt) = command.last_attempt.as_ref().filter(|_| is_open) else { return false };
@@ -193,7 +193,9 @@ impl<'a> Context<'a> {
         if command.state != DeviceCommandState::Sent {
             return false;
         }
-        let Some(last) = command.last_attempt.as_mut().filter(|last| last.id == attempt) else { return false };
+        let Some(last) = command.last_attempt.as_mut().filter(|last| last.id == attempt) else {
+            return false;
+        };
         last.started_at = self.at;
         command.state = DeviceCommandState::Running;
         true
@@ -228,13 +230,16 @@ impl<'a> Context<'a> {
             return false;
         }
         command.result = Some(Box::new(result.clone()));
-        self.end(command, match result {
-            DeviceCommandResult::Response(_) => DeviceCommandState::Succeeded,
-            DeviceCommandResult::Failure(_) => DeviceCommandState::Failed,
-        })
+        self.end(
+            command,
+            match result {
+                DeviceCommandResult::Response(_) => DeviceCommandState::Succeeded,
+                DeviceCommandResult::Failure(_) => DeviceCommandState::Failed,
+            },
+        )
     }
 
-    /// Always true: the command has changed.
+    /// Moves `command` to a terminal state. Always returns `true`, meaning that it was modified.
     fn end(&self, command: &mut DeviceCommand, state: DeviceCommandState) -> bool {
         command.state = state;
         command.ended_at = self.at;

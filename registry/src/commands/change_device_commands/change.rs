@@ -1,4 +1,4 @@
-//! A change of device commands, and its encoding.
+//! The individual changes to device commands, and their encoding.
 
 use std::sync::Arc;
 
@@ -14,86 +14,73 @@ use crate::{
     },
 };
 
-/// A change of a device command, or new ones.
+/// Creates device commands or modifies one.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub enum DeviceCommandChange {
-    /// Stores a command for each of these devices. One that has a command of the same key, or as
-    /// many commands as it may have, gets none. From feature level 7 on, neither does one whose
-    /// command would exceed the namespace's share of the memory.
-    Store {
-        /// What is asked of them.
-        request: StoredRequest,
-        /// The devices.
-        devices: Vec<CompactString>,
-    },
-    /// A command is about to be sent. Nothing may be sent before this has taken effect: attempts
-    /// are counted here.
+    /// Creates one command per device.
+    ///
+    /// A device is skipped if it already has a command with the same key or has reached its limit.
+    /// From feature level 7, it is also skipped if the command would exceed the namespace's share
+    /// of storage.
+    Store { request: StoredRequest, devices: Vec<CompactString> },
+    /// Begins a delivery attempt. Attempts are counted here, so the command must not be sent until
+    /// this change has taken effect.
     Send {
-        /// Which.
         command: DeviceCommandId,
-        /// Only if the device's session has this epoch.
+        /// Precondition: the epoch of the device's session.
         epoch: Epoch,
-        /// Only if this was its last attempt.
+        /// Precondition: the command's most recent attempt.
         after: AttemptId,
     },
-    /// The device has said that the handler runs.
+    /// Records that the device has started the handler.
     Start {
-        /// Which.
         command: DeviceCommandId,
-        /// Only if this is its attempt.
+        /// Precondition: the command's current attempt.
         attempt: AttemptId,
     },
-    /// An attempt has ended without an answer. The command waits for the next one, or has failed if
-    /// there may be none.
+    /// Records that an attempt ended without a reply. The command is queued again, or ends if it
+    /// has no attempts left.
     EndAttempt {
-        /// Which.
         command: DeviceCommandId,
-        /// Only if this is its attempt.
+        /// Precondition: the command's current attempt.
         attempt: AttemptId,
-        /// The device surely did not run it: the attempt does not count.
+        /// The device is known not to have run the command, so the attempt is not counted.
         not_executed: bool,
-        /// Why there is no answer: a `Failure` of the API, encoded.
+        /// The cause, as an encoded API `Failure` message.
         failure: Bytes,
     },
-    /// The device has answered, or no attempt could help. This counts also if the command was
-    /// cancelled or had expired.
-    Finish {
-        /// Which.
-        command: DeviceCommandId,
-        /// The result.
-        result: DeviceCommandResult,
-    },
-    /// Records the rule that holds a queued command back.
+    /// Records the final result: the device replied, or the failure is not retryable. Also applies
+    /// to a command that was cancelled or has expired.
+    Finish { command: DeviceCommandId, result: DeviceCommandResult },
+    /// Records the rule that is holding back a queued command.
     Hold {
-        /// The command.
         command: DeviceCommandId,
         /// The name of the rule.
         rule: Arc<str>,
     },
     /// Cancels a command that has not ended.
     Cancel(DeviceCommandId),
-    /// Ends a command whose time is over.
+    /// Ends a command whose expiry time has passed.
     Expire(DeviceCommandId),
-    /// Deletes a command that ended long ago.
+    /// Deletes an ended command after its retention period.
     Forget {
-        /// Which.
         command: DeviceCommandId,
-        /// Only if it ended before then.
+        /// Precondition: the command ended before this time.
         ended_before: UnixMillis,
     },
 }
 
-/// What is asked of some devices.
+/// The request of the commands created by [`DeviceCommandChange::Store`].
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub enum StoredRequest {
-    /// This.
     New(Box<DeviceCommandRequest>),
-    /// The same as by this command: so a payload is written once for all devices of a group.
+    /// Shares the request of an existing command, so that a payload is written once for all devices
+    /// of a group.
     SameAs(DeviceCommandId),
 }
 
 impl DeviceCommandChange {
-    /// How many commands it may change.
+    /// Returns the maximum number of commands that this change affects.
     pub fn commands(&self) -> usize {
         match self {
             Self::Store { devices, .. } => devices.len(),
@@ -101,7 +88,7 @@ impl DeviceCommandChange {
         }
     }
 
-    /// About how many bytes it takes in the log; never much less.
+    /// Estimates the encoded size of the change. The estimate is never significantly too low.
     pub fn encoded_bytes(&self) -> usize {
         let content = match self {
             Self::Store { request, devices } => {
@@ -166,15 +153,14 @@ impl DeviceCommandChange {
                 epoch: Epoch(send.epoch),
                 after: AttemptId(send.after_attempt),
             },
-            Kind::Start(start) => Self::Start {
-                command: DeviceCommandId(start.command_id),
-                attempt: AttemptId(start.attempt),
-            },
+            Kind::Start(start) => {
+                Self::Start { command: DeviceCommandId(start.command_id), attempt: AttemptId(start.attempt) }
+            }
             Kind::EndAttempt(end) => Self::EndAttempt {
                 command: DeviceCommandId(end.command_id),
                 attempt: AttemptId(end.attempt),
                 not_executed: end.not_executed,
-                // It stays for longer than the entry that it came in.
+                // Copy, so that the stored failure does not keep the whole entry's buffer alive.
                 failure: Bytes::copy_from_slice(&end.failure),
             },
             Kind::Finish(finish) => Self::Finish {
@@ -183,7 +169,9 @@ impl DeviceCommandChange {
                     finish.result.ok_or(CodecError::Missing("the result of a device command"))?,
                 )?,
             },
-            Kind::Hold(hold) => Self::Hold { command: DeviceCommandId(hold.command_id), rule: hold.rule.into() },
+            Kind::Hold(hold) => {
+                Self::Hold { command: DeviceCommandId(hold.command_id), rule: hold.rule.into() }
+            }
             Kind::Cancel(command) => Self::Cancel(DeviceCommandId(command)),
             Kind::Expire(command) => Self::Expire(DeviceCommandId(command)),
             Kind::Forget(forget) => Self::Forget {
@@ -194,7 +182,7 @@ impl DeviceCommandChange {
     }
 }
 
-/// Returns whether a change has a kind or a field that nodes below feature level 7 do not know.
+/// Returns whether `change` uses a variant or field that was introduced in feature level 7.
 pub(super) fn needs_quota_level(change: &proto::DeviceCommandChange) -> bool {
     match &change.kind {
         Some(Kind::Hold(_)) => true,

@@ -1,5 +1,5 @@
-//! `ChangeDeviceCommands`: stores device commands, and takes them to their ends. Each change takes
-//! effect by itself, or changes nothing.
+//! The `ChangeDeviceCommands` entry, which creates device commands and advances their state. Each
+//! change is applied or ignored individually.
 
 mod apply;
 mod change;
@@ -23,12 +23,13 @@ use crate::{
 
 pub use change::{DeviceCommandChange, StoredRequest};
 
-/// Changes of device commands that one node has gathered. A repeat changes nothing.
+/// Device command changes collected by one node. Idempotent.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct ChangeDeviceCommands {
-    /// The proposer's clock.
+    /// The proposer's wall-clock time.
     pub at: UnixMillis,
-    /// The changes, in order, for at most [`crate::limits::COMMANDS_AT_ONCE`] commands together.
+    /// The changes in order, affecting at most [`crate::limits::COMMANDS_AT_ONCE`] commands in
+    /// total.
     pub changes: Vec<DeviceCommandChange>,
 }
 
@@ -78,7 +79,7 @@ impl LogCommand for ChangeDeviceCommands {
 }
 
 impl ChangeDeviceCommands {
-    /// How many commands it may change.
+    /// Returns the maximum number of commands that this entry affects.
     fn commands(&self) -> usize {
         self.changes.iter().map(DeviceCommandChange::commands).sum()
     }
