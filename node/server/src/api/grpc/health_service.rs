@@ -51,7 +51,7 @@ impl Health for HealthApi {
     ) -> Result<Response<HealthCheckResponse>, Status> {
         match serving(&request.get_ref().service, &self.readiness.borrow()) {
             ServingStatus::ServiceUnknown => {
-                Err(Refusal::new(kind::UNKNOWN_SERVICE, "no such service").into())
+                Err(Refusal::new(kind::UNKNOWN_SERVICE, "unknown service").into())
             }
             status => Ok(Response::new(answer(status))),
         }

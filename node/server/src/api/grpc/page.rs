@@ -36,7 +36,9 @@ impl Page {
         if token.is_empty() {
             return Ok(Self { after: None, size, filters });
         }
-        let bad = || InvalidField::new("page_token", "not a token of this list");
+        let bad = || {
+            InvalidField::new("page_token", "is not valid for this list: start again without a page token")
+        };
         if token.len() > PAGE_TOKEN_BYTES {
             return Err(bad());
         }
@@ -46,7 +48,7 @@ impl Page {
         if of != filters.to_be_bytes() {
             return Err(InvalidField::new(
                 "page_token",
-                "belongs to another list: the filters must stay the same",
+                "was issued for another list: use the same filters for every page",
             ));
         }
         Ok(Self { after: Some(after), size, filters })
@@ -155,7 +157,10 @@ mod tests {
         let (_, token) = page.fill(&items, |name| name, String::clone);
         assert!(Page::read(1, &token, &["default", "sign"]).is_ok());
         let error = Page::read(1, &token, &["default", "print"]).expect_err("an error");
-        assert_eq!(error.to_string(), "page_token: belongs to another list: the filters must stay the same");
+        assert_eq!(
+            error.to_string(),
+            "page_token: was issued for another list: use the same filters for every page"
+        );
         assert!(Page::read(1, &token, &["defaultsign", ""]).is_err());
     }
 

@@ -25,10 +25,10 @@ pub(super) fn read_query(query: &str, call: &mut CallRequest) -> Result<(), Inva
         let (name, value) = parameter.split_once('=').unwrap_or((parameter, ""));
         let (name, value) = (decode(name)?, decode(value)?);
         if known.contains(&name) {
-            return Err(InvalidField::new("query", format!("`{name}` is there twice")));
+            return Err(InvalidField::new("query", format!("`{name}` appears more than once")));
         }
         if known.len() == CALL_PARAMETERS {
-            return Err(InvalidField::new("query", format!("more than {CALL_PARAMETERS} parameters")));
+            return Err(InvalidField::new("query", format!("has more than {CALL_PARAMETERS} parameters")));
         }
         match &*name {
             "namespace" => call.namespace = value.into(),
@@ -63,20 +63,20 @@ pub(super) fn read_query(query: &str, call: &mut CallRequest) -> Result<(), Inva
 
 fn unknown(name: &str) -> InvalidField {
     let problem = match name {
-        "group" | "action" => "is a part of the path",
-        "payload" => "is the body of the request",
-        "content_type" => "is the header `content-type`",
-        "metadata" => "is in the header `rollcall-metadata`, or in headers `rollcall-meta-NAME`",
+        "group" | "action" => "must be given in the path",
+        "payload" => "must be sent as the request body",
+        "content_type" => "must be sent as the `content-type` header",
+        "metadata" => "must be sent in the `rollcall-metadata` header or in `rollcall-meta-NAME` headers",
         _ => {
-            "is unknown; there are namespace, device_id, labels.NAME, affinity_key, request_id, idempotent, connect_wait, timeout and \
-             min_index"
+            "is unknown; valid parameters are namespace, device_id, labels.NAME, affinity_key, \
+             request_id, idempotent, connect_wait, timeout and min_index"
         }
     };
     InvalidField::new("query", format!("`{name}` {problem}"))
 }
 
 fn decode(text: &str) -> Result<Cow<'_, str>, InvalidField> {
-    let not_text = |_| InvalidField::new("query", "is not UTF-8 in percent-encoding");
+    let not_text = |_| InvalidField::new("query", "is not valid percent-encoded UTF-8");
     if !text.contains('+') {
         return percent_decode_str(text).decode_utf8().map_err(not_text);
     }
@@ -104,7 +104,7 @@ pub(super) fn read_headers(headers: &HeaderMap) -> Result<Headers, InvalidField>
     if headers.get(header::CONTENT_ENCODING).is_some_and(|coding| coding != "identity") {
         return Err(InvalidField::new(
             "content_type",
-            "`content-encoding` must be identity: devices do not hear of it",
+            "`content-encoding` must be identity, because the header is not forwarded to the device",
         ));
     }
     let content_type = headers.get(header::CONTENT_TYPE).map(|kind| text("content_type", kind.as_bytes()));

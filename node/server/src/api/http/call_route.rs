@@ -151,7 +151,8 @@ impl CallRoute {
         if !metadata.fits(&reply.reply.headers)
             || reply.reply.headers.content_type().len() > CONTENT_TYPE_BYTES
         {
-            let message = "the device has answered, with more metadata than headers can carry: call by gRPC";
+            let message =
+                "the device replied with more metadata than HTTP headers can carry: use gRPC for this call";
             let failure = Failure::new(Reason::ReplyLost, Outcome::Executed, message);
             return Err((&failure.on_device(reply.reply.device_id)).into());
         }
@@ -194,7 +195,7 @@ impl Calls for CallRoute {
 /// Rejects methods other than POST. If GET were allowed, links, previews and caches could trigger
 /// calls.
 pub(crate) async fn only_post(method: HttpMethod) -> Response {
-    let message = format!("calls are made by POST, not {method}");
+    let message = format!("method {method} is not allowed: calls use POST");
     let refusal = Refusal::not_executed(Reason::InvalidArgument, message);
     let mut response = FailureResponse::from(refusal).response(StatusCode::METHOD_NOT_ALLOWED);
     response.headers_mut().insert(header::ALLOW, HeaderValue::from_static("POST"));
@@ -222,7 +223,7 @@ pub(super) fn target(path: &str) -> Option<(&str, &str)> {
 fn call_request(uri: &Uri, headers: &HeaderMap) -> Result<CallRequest, InvalidField> {
     let text = |part| {
         let text = percent_decode_str(part).decode_utf8().map(CompactString::from);
-        text.map_err(|_| InvalidField::new("path", "is not UTF-8 in percent-encoding"))
+        text.map_err(|_| InvalidField::new("path", "is not valid percent-encoded UTF-8"))
     };
     let (group, action) = target(uri.path()).unwrap_or_default();
     let (group, action) = (text(group)?, text(action)?);

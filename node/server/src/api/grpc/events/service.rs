@@ -116,7 +116,9 @@ impl Service<Request<Body>> for EventApi {
 
     fn call(&mut self, request: Request<Body>) -> Self::Future {
         if request.uri().path() != SUBSCRIBE_EVENTS {
-            return Box::pin(ready(Ok(Status::unimplemented("EventService has no such method").into_http())));
+            return Box::pin(ready(Ok(
+                Status::unimplemented("unknown method of the event service").into_http()
+            )));
         }
         let method = Subscribe(self.clone());
         let json = request.extensions().get::<JsonMessages>().copied();

@@ -60,7 +60,9 @@ pub(super) fn each(
             return Ok(1);
         };
         if count > STREAM_CALLS {
-            return Err(Status::internal(format!("a packet has at most {STREAM_CALLS} frames")));
+            return Err(Status::internal(format!(
+                "the packet has {count} frames, the limit is {STREAM_CALLS}"
+            )));
         }
         // Counting the frames has already validated their framing, so `flatten` drops nothing.
         for frame in frames(packet).flatten() {
@@ -83,7 +85,7 @@ fn read<T>(
     let message = InvokeStreamRequest::decode(buffer.slice_ref(frame));
     let message = message.map_err(|error| Status::internal(error.to_string()))?;
     let buffer = Bytes::from(message.encode_to_vec());
-    let frame = read_usual(&buffer).map_err(|Unusual| Status::internal("a frame cannot be read"))?;
+    let frame = read_usual(&buffer).map_err(|Unusual| Status::internal("failed to decode a frame"))?;
     then(frame, &buffer)
 }
 

@@ -70,7 +70,9 @@ fn needed(received: &[u8]) -> Option<usize> {
 #[allow(clippy::result_large_err)]
 fn check(received: &[u8], most: usize) -> Result<(), Status> {
     if received.first().is_some_and(|flag| *flag != 0) {
-        return Err(Status::internal("the message is compressed, and the request does not say how"));
+        return Err(Status::internal(
+            "the message is compressed, but the request has no `grpc-encoding` header",
+        ));
     }
     let length = needed(received).map_or(0, |needed| needed - PREFIX_BYTES);
     if length > most {

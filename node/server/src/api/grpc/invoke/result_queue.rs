@@ -144,7 +144,7 @@ impl ResultQueue {
 }
 
 fn too_large(bytes: usize, most: usize) -> Failure {
-    let message = format!("the reply and its metadata have {bytes} bytes: a message has {most} at most");
+    let message = format!("the reply and its metadata have {bytes} bytes, the message limit is {most} bytes");
     Failure::new(Reason::PayloadTooLarge, Outcome::Executed, message)
 }
 

@@ -127,7 +127,7 @@ impl InvokeService for InvokeApi {
         &self,
         _: Request<Streaming<InvokeStreamRequest>>,
     ) -> Result<Response<Self::InvokeStreamStream>, Status> {
-        Err(Status::unimplemented("`InvokeServer` serves streams"))
+        Err(Status::unimplemented("`InvokeStream` is only served through `InvokeServer`"))
     }
 
     type BroadcastStream = Pin<Box<dyn Stream<Item = Result<BroadcastResponse, Status>> + Send>>;

@@ -184,7 +184,9 @@ impl InvokeStream {
                 self.calls.cancel(tag);
                 Ok(())
             }
-            Some(FrameKind::Packet(..)) => Err(InvalidField::new("kind", "a packet has no packets").into()),
+            Some(FrameKind::Packet(..)) => {
+                Err(InvalidField::new("kind", "packets must not be nested").into())
+            }
             None => Err(InvalidField::new("kind", "is required: call or cancel").into()),
         };
         if let Err(error) = started {
@@ -205,7 +207,10 @@ impl InvokeStream {
             return Err(Failure::not_executed(Reason::ShuttingDown, why.message()).into());
         }
         if self.calls.len() + self.answers.len() >= STREAM_CALLS {
-            let message = format!("{STREAM_CALLS} calls are in flight on this stream");
+            let message = format!(
+                "this stream is at its limit of {STREAM_CALLS} calls in flight: wait for results or \
+                 open another stream"
+            );
             return Err(self.service.refuse(arrival, Failure::not_executed(Reason::Overloaded, message)));
         }
         let request = request.map_err(|invalid| self.service.refuse(arrival, invalid))?;
@@ -234,7 +239,10 @@ impl InvokeStream {
         if self.calls.is_empty() && self.answers.is_empty() {
             return ConnectionEnd::Drain.refusal();
         }
-        Refusal::new(kind::STREAM_CUT, "the node stops; calls without an answer may have been executed")
+        Refusal::new(
+            kind::STREAM_CUT,
+            "this node is shutting down; calls without a result may have been executed",
+        )
     }
 
     /// Returns the error for an unreadable message. Calls without a result may have run.
@@ -257,6 +265,9 @@ impl InvokeStream {
 }
 
 fn not_reading() -> Refusal {
-    let message = format!("{STREAM_ANSWERS} answers wait for a caller who does not read them");
+    let message = format!(
+        "closing the stream because more than {STREAM_ANSWERS} results are unread: read results \
+         while sending calls"
+    );
     Refusal::of_reason(Reason::Overloaded, Outcome::Unknown, message)
 }

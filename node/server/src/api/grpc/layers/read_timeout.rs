@@ -172,13 +172,18 @@ where
 }
 
 fn too_slow() -> Status {
-    Refusal::not_executed(Reason::Deadline, "the request came too slowly to be waited for").into()
+    Refusal::not_executed(
+        Reason::Deadline,
+        "timed out reading the request: it arrived too slowly (see `request_timeout`)",
+    )
+    .into()
 }
 
 /// Counts and returns the error for a request that exceeds the connection's memory budget.
 fn too_large() -> Status {
     counter!(TOO_HEAVY, "what" => "request").increment(1);
-    let message = "the half sent requests of this connection need more room than `connection_bytes` allows";
+    let message = "the partially received requests on this connection exceed `connection_bytes`: \
+        send fewer large requests concurrently";
     Refusal::not_executed(Reason::RateLimited, message).retry_after(IN_FLIGHT_RETRY_AFTER).into()
 }
 

@@ -200,7 +200,12 @@ impl Messages {
             match self.body.frame().await.transpose()? {
                 Some(part) => self.frames.push(part.data_ref().map_or(&[], |data| data)),
                 None if self.frames.len() == 0 => return Ok(None),
-                None => return Err(refusal(Reason::InvalidArgument, "the request ends within a message")),
+                None => {
+                    return Err(refusal(
+                        Reason::InvalidArgument,
+                        "the request body ended in the middle of a message",
+                    ));
+                }
             }
         }
     }

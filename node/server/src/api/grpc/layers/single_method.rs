@@ -45,7 +45,10 @@ where
         if request.uri().path() == self.path {
             Either::Left(self.service.call(request))
         } else {
-            Either::Right(ready(Ok(Status::unimplemented("this listener does not serve it").into_http())))
+            Either::Right(ready(Ok(Status::unimplemented(
+                "this method is not available on this port: use the API port",
+            )
+            .into_http())))
         }
     }
 }

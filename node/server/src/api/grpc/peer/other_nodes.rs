@@ -68,16 +68,17 @@ impl OtherNodes {
         if !node.up {
             return Err(format!("{} is down", node.name));
         }
-        let silent = format!("{} does not answer", node.name);
+        let silent = format!("{} did not respond", node.name);
         let Ok(channel) = self.channel(node) else { return Err(silent) };
         let question = request_to_peer(&self.cluster, question);
         match timeout(PEER_QUESTION, ask(StatusServiceClient::new(channel), question)).await {
             Ok(Ok(answer)) => Ok(answer.into_inner()),
-            Ok(Err(status)) if status.code() == Code::Unimplemented => {
-                Err(format!("{} runs version {}, which cannot tell", node.name, node.version))
-            }
+            Ok(Err(status)) if status.code() == Code::Unimplemented => Err(format!(
+                "{} runs version {}, which does not support this request",
+                node.name, node.version
+            )),
             Ok(Err(status)) => {
-                tracing::debug!(node = %node.name, %status, "a node did not say what it knows");
+                tracing::debug!(node = %node.name, %status, "status request to a node failed");
                 Err(silent)
             }
             Err(_elapsed) => {

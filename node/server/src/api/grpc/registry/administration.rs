@@ -112,7 +112,7 @@ pub(crate) async fn set_policy(cluster: &Registry, policy: RegistryPolicy) -> Re
         Ok(ApiMode::Open) => Some(RegistrationMode::Open),
         Ok(ApiMode::Known) => Some(RegistrationMode::Known),
         Err(_) => {
-            return Err(InvalidField::new("policy.registration", "not a mode that this node knows").into());
+            return Err(InvalidField::new("policy.registration", "is not a known registration mode").into());
         }
     };
     let record_ttl = policy.record_ttl.map(record_ttl).transpose()?;
@@ -160,7 +160,10 @@ impl Mask {
                 "enabled" => mask.enabled = true,
                 "*" => mask = Self { groups: true, labels: true, enabled: true },
                 other => {
-                    return Err(InvalidField::new("update_mask", format!("`{other}` cannot be changed")));
+                    return Err(InvalidField::new(
+                        "update_mask",
+                        format!("`{other}` cannot be changed: use `groups`, `labels`, `enabled` or `*`"),
+                    ));
                 }
             }
         }
@@ -182,7 +185,7 @@ fn judge_assigned(
     known: Option<&Profile>,
 ) -> Result<(), InvalidField> {
     if groups.len() > GROUPS {
-        let problem = format!("{} entries, at most {GROUPS} are allowed", groups.len());
+        let problem = format!("has {} entries, at most {GROUPS} are allowed", groups.len());
         return Err(InvalidField::new("groups", problem));
     }
     for group in groups {
@@ -205,7 +208,8 @@ pub(crate) fn read_etag(text: &str) -> Result<Option<Etag>, InvalidField> {
     }
     let digits = text.len() == 16 && text.bytes().all(|byte| byte.is_ascii_hexdigit());
     let etag = u64::from_str_radix(text, 16).ok().filter(|_| digits);
-    etag.map(|etag| Some(Etag(etag))).ok_or_else(|| InvalidField::new("etag", "not an etag of a device"))
+    etag.map(|etag| Some(Etag(etag)))
+        .ok_or_else(|| InvalidField::new("etag", "is not a valid etag: expected 16 hexadecimal digits"))
 }
 
 /// Generates an etag. It is random, so that a retried change can be recognised and no two changes
@@ -220,7 +224,7 @@ fn record_ttl(given: prost_types::Duration) -> Result<Duration, InvalidField> {
     let millis = ttl.and_then(|ttl| u64::try_from(ttl.as_millis()).ok());
     millis
         .map(Duration::from_millis)
-        .ok_or_else(|| InvalidField::new("policy.record_ttl", "must be 1 s to 365 days"))
+        .ok_or_else(|| InvalidField::new("policy.record_ttl", "must be between 1 s and 365 days"))
 }
 
 #[cfg(test)]

@@ -71,7 +71,7 @@ fn lost_with_node(view: &RegistryView, key: &DeviceKey, device: &Device) -> Opti
     Some(SessionEnd {
         time: device.disconnect_time,
         reason: DisconnectReason::NodeLost as i32,
-        message: format!("{node}, the node that held it, went down"),
+        message: format!("{node}, the node that held the session, went down"),
         node,
         ..SessionEnd::default()
     })
@@ -169,20 +169,22 @@ fn by_clock(mut answer: DescribeDeviceResponse, ours: SystemTime) -> DescribeDev
 fn in_words(reason: DisconnectReason) -> &'static str {
     match reason {
         DisconnectReason::Unspecified => "",
-        DisconnectReason::Closed => "its node closed it, and no longer knows why",
-        DisconnectReason::Left => "the agent ended it",
+        DisconnectReason::Closed => "the node closed the session; the reason is no longer available",
+        DisconnectReason::Left => "the agent closed the session",
         DisconnectReason::ConnectionLost => {
-            "the connection was lost, and the device did not come back in time"
+            "the connection was lost, and the device did not reconnect in time"
         }
-        DisconnectReason::Silent => "nothing was heard from the device for two heartbeats",
+        DisconnectReason::Silent => "the device sent nothing for two heartbeat intervals",
         DisconnectReason::Superseded => "a newer session of the device took over",
-        DisconnectReason::Operator => "an operator ended it",
-        DisconnectReason::Forbidden => "the device was disabled, or its credentials or rights ended",
+        DisconnectReason::Operator => "an operator disconnected the device",
+        DisconnectReason::Forbidden => {
+            "the device was disabled, or its credentials or permissions are no longer valid"
+        }
         DisconnectReason::Deleted => "an administrator deleted the device's record",
-        DisconnectReason::NodeLost => "the node that held it went down",
-        DisconnectReason::NodeStopped => "the node that held it shut down",
-        DisconnectReason::ProtocolError => "the agent broke the protocol",
-        DisconnectReason::TooSlow => "the agent did not read what it was sent",
+        DisconnectReason::NodeLost => "the node that held the session went down",
+        DisconnectReason::NodeStopped => "the node that held the session shut down",
+        DisconnectReason::ProtocolError => "the agent violated the protocol",
+        DisconnectReason::TooSlow => "the agent did not read its connection fast enough",
     }
 }
 

@@ -79,11 +79,14 @@ fn judge(request: InviteDeviceRequest) -> Result<(EnrolmentToken, UnixMillis), I
     validate::device(&request.namespace, &request.device_id)?;
     let (namespace, device) = (validate::namespace(&request.namespace), &request.device_id);
     if namespace.contains('/') {
-        return Err(InvalidField::new("namespace", "has a `/`: what its devices sign could not name it"));
+        return Err(InvalidField::new(
+            "namespace",
+            "must not contain `/`, because the tokens that enrolled devices sign cannot represent it",
+        ));
     }
     check_pattern(device).map_err(|error| InvalidField::new("device_id", error.to_string()))?;
     if !(1..=GROUPS).contains(&request.groups.len()) {
-        return Err(InvalidField::new("groups", format!("must be 1 to {GROUPS}")));
+        return Err(InvalidField::new("groups", format!("must have between 1 and {GROUPS} entries")));
     }
     for group in &request.groups {
         validate::required("groups", group)?;
@@ -91,7 +94,7 @@ fn judge(request: InviteDeviceRequest) -> Result<(EnrolmentToken, UnixMillis), I
     }
     let ttl = request.ttl.map_or(Some(ENROLMENT_TOKEN_TTL), from_proto);
     let ttl = ttl.filter(|ttl| (MIN_ENROLMENT_TOKEN_TTL..=MAX_ENROLMENT_TOKEN_TTL).contains(ttl));
-    let ttl = ttl.ok_or_else(|| InvalidField::new("ttl", "must be 1 s to 30 days"))?;
+    let ttl = ttl.ok_or_else(|| InvalidField::new("ttl", "must be between 1 s and 30 days"))?;
     let at = unix_now();
     let until = UnixMillis(at.0 + u64::try_from(ttl.as_millis()).unwrap_or(0));
     let groups = request.groups.into_iter().map(Into::into).collect();
@@ -123,7 +126,7 @@ pub(crate) async fn named(
 ) -> Result<RevokeEnrolment, Refusal> {
     let namespace = validate::namespace(&request.namespace);
     match (request.device_id.as_str(), request.token_id.as_str()) {
-        ("", "") => Err(InvalidField::new("device_id", "is required, or `token_id` is").into()),
+        ("", "") => Err(InvalidField::new("device_id", "is required unless `token_id` is set").into()),
         ("", token) => {
             catch_up(cluster).await?;
             let found = cluster.view().token_named(namespace, token);
@@ -133,7 +136,7 @@ pub(crate) async fn named(
             validate::device(namespace, device)?;
             Ok(RevokeEnrolment::Device(DeviceKey::new(namespace, device)))
         }
-        _ => Err(InvalidField::new("token_id", "goes without `device_id`").into()),
+        _ => Err(InvalidField::new("token_id", "cannot be combined with `device_id`").into()),
     }
 }
 
@@ -164,7 +167,7 @@ fn refusal(name: &str, error: &AdminError) -> Refusal {
 }
 
 fn missing(name: &str) -> Refusal {
-    Refusal::new(kind::NOT_ENROLLED, format!("{name} has no key, or is no token"))
+    Refusal::new(kind::NOT_ENROLLED, format!("no device key or unused enrolment token found for {name}"))
 }
 
 /// Redeems an enrolment token and registers the device's key.
@@ -178,14 +181,15 @@ pub(crate) async fn redeem(
 ) -> Result<EnrolResponse, Refusal> {
     validate::device(&request.namespace, &request.device_id)?;
     let key = request.public_key.as_ref().try_into().map(PublicKey);
-    let key = key.map_err(|_| InvalidField::new("public_key", "must have the 32 bytes of an Ed25519 key"))?;
+    let key = key.map_err(|_| InvalidField::new("public_key", "must be a 32-byte Ed25519 public key"))?;
     let device = DeviceKey::new(&request.namespace, &request.device_id);
     validate::plain("device_id", &device.device, || cluster.view().device(&device).is_some())?;
     let enrol = EnrolDevice { token: digest_of(&request.token), device, key, at: unix_now() };
     let (who, what) = (format!("one-time token {}", enrol.token), format!("enrol {}", enrol.device));
     let refused = || {
         audit::refused(&Refused { who: &who, from, what: &what, why: "bad one-time token" });
-        let words = "the one-time token is not accepted for this device";
+        let words = "the one-time token is not accepted for this device: it is unknown, expired, \
+            already used, or was issued for another device";
         Refusal::of_reason(Reason::Unauthenticated, Outcome::NotExecuted, words)
     };
     if !is_good(cluster.view(), &enrol).await {
@@ -198,7 +202,7 @@ pub(crate) async fn redeem(
         Err(error) => return Err(refusal(&device.device, &error)),
     }
     let from = from.map(tracing::field::display);
-    tracing::info!(target: "audit", who, from, what, "a device has a key of its own");
+    tracing::info!(target: "audit", who, from, what, "enrolled a device key");
     let groups = cluster.view().enrolment(&device).map(|enrolment| enrolment.groups.clone());
     let groups = groups.into_iter().flatten().map(Into::into).collect();
     Ok(EnrolResponse { cluster_id: cluster_id(cluster), groups })

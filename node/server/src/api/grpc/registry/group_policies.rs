@@ -125,7 +125,7 @@ pub(crate) async fn apply(
             WantedPolicy { policy, replaced: &replaced, webhooks, author, place: format!("policies[{at}]") };
         let change = wanted.change(view)?;
         if !groups.insert(change.group.clone()) {
-            let problem = format!("`{}` is there twice", policy.group);
+            let problem = format!("`{}` appears more than once", policy.group);
             return Err(InvalidField::new("group", problem).within(&wanted.place).into());
         }
         if change.before != change.policy {
@@ -184,7 +184,7 @@ fn replaced_fields(mask: Option<FieldMask>) -> Result<ReplacedFields, InvalidFie
     let message = API.get_message_by_name("rollcall.v1.GroupPolicy");
     let known: Vec<_> = message.iter().flat_map(MessageDescriptor::fields).collect();
     if let Some(path) = paths.iter().find(|path| *path != "*" && known.iter().all(|it| it.name() != *path)) {
-        return Err(InvalidField::new("update_mask", format!("`{path}` is no field of a policy")));
+        return Err(InvalidField::new("update_mask", format!("`{path}` is not a field of a group policy")));
     }
     let is_named = |field: &&FieldDescriptor| paths.iter().any(|path| path == "*" || path == field.name());
     Ok(ReplacedFields::Numbered(known.iter().filter(is_named).map(FieldDescriptor::number).collect()))
@@ -201,7 +201,8 @@ fn show(policy: &GroupPolicy, namespace: &str, group: &str) -> api::GroupPolicy 
 fn check_counts(changes: &[(WantedPolicy<'_>, Change)], view: &RegistryView) -> Result<(), Refusal> {
     let new = changes.iter().filter(|(_, change)| change.is_new()).count();
     if new > 0 && view.group_policies() + new > GROUP_POLICIES {
-        let words = format!("at most {GROUP_POLICIES} groups may have a policy");
+        let words =
+            format!("at most {GROUP_POLICIES} groups may have a policy: remove unused policies first");
         return Err(Refusal::new(kind::TOO_MANY_GROUP_POLICIES, words));
     }
     quotas::check_policy_shares(&changes.iter().map(|(_, change)| change).collect::<Vec<_>>(), view)?;
@@ -383,8 +384,10 @@ impl Change {
         let AdminError::Record(RecordRefusal::EtagMismatch { current }) = error else {
             return Refusal::of_administration("", error);
         };
-        let message =
-            format!("the policy of `{}` has changed since: read it, then try again", self.group.group);
+        let message = format!(
+            "the policy of `{}` was changed by another request: read it again and retry",
+            self.group.group
+        );
         Refusal::new(kind::ETAG_MISMATCH, message).with("etag", convert::etag(*current))
     }
 }

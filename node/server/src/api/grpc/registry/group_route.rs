@@ -13,8 +13,8 @@ use super::route_explanation::{link_step, step};
 use crate::api::grpc::{consistency::cluster_id, convert};
 
 /// Describes the placement algorithm of `rollcall_router`, and must be kept in sync with it.
-const CHOICE: &str = "to the least loaded device that has room: on this node up to its share of the group's calls, \
-                      else on the less loaded of two nodes";
+const CHOICE: &str = "to the least loaded device with free capacity: on this node up to its share \
+    of the group's calls, otherwise on the less loaded of two nodes";
 
 /// Explains the routes from this node to the matching devices of a group.
 pub(super) fn explain(
@@ -30,7 +30,7 @@ pub(super) fn explain(
     let mut steps = vec![match found {
         GroupMatch::NoDevice => step("registry", false, "no connected device of the group has these labels"),
         GroupMatch::ActionUnknown => {
-            step("registry", false, "devices are connected, and none of them offers the action")
+            step("registry", false, "devices are connected, but none of them offers the action")
         }
         GroupMatch::Found => {
             let devices: u64 = holders.iter().map(|holder| u64::from(holder.devices)).sum();
@@ -56,7 +56,7 @@ fn choice(zone: &str) -> String {
     if zone.is_empty() {
         return CHOICE.to_owned();
     }
-    format!("{CHOICE}; in zone {zone} up to its share, while a node there has room")
+    format!("{CHOICE}; in zone {zone} up to its share, while a node there has free capacity")
 }
 
 fn holder_step(
@@ -73,5 +73,5 @@ fn holder_step(
         let link = link_step(link(holder.node).as_ref(), &name);
         (link.ok, format!("link {}", link.detail))
     };
-    step("holder", ok, format!("{name}{place}, {way}; devices: {devices}, calls at once: {capacity}"))
+    step("holder", ok, format!("{name}{place}, {way}; devices: {devices}, capacity: {capacity}"))
 }

@@ -28,7 +28,7 @@ pub(crate) fn asked_here(cluster: &Registry, from: &str) -> Result<(), Refusal> 
             Refusal::new(kind::NO_SUCH_OTHER_NODE, format!("no node is named {from}")).with("node", from)
         );
     };
-    let message = format!("only {from} itself can answer this: ask it at {}", node.addresses.api);
+    let message = format!("only node {from} can serve this request: send it to {}", node.addresses.api);
     Err(Refusal::new(kind::OTHER_NODE, message)
         .with("node", from)
         .with("api_addr", node.addresses.api.clone()))
@@ -48,7 +48,7 @@ pub(crate) fn explain(
         ..ExplainRouteResponse::default()
     };
     let Some(device) = view.device(key) else {
-        explained.steps.push(step("registry", false, format!("no device {key} is known")));
+        explained.steps.push(step("registry", false, format!("device {key} is not in the registry")));
         return explained;
     };
     explained.device = Some(convert::device(&device, view));
@@ -73,7 +73,7 @@ pub(crate) fn explain(
     }
     explained.reachable = explained.steps.iter().all(|step| step.ok);
     if explained.reachable {
-        let how = if held_here { "straight to the device's stream" } else { "in one hop" };
+        let how = if held_here { "directly to the device's stream" } else { "in one hop" };
         explained.steps.push(step("delivery", true, how));
     }
     explained
@@ -88,7 +88,7 @@ fn holder_step(cluster: &Registry, held: &SessionView, holder: &str, held_here: 
         return step(
             "holder",
             true,
-            format!("{holder}, this node, without its lease: `isolation` decides which calls it takes"),
+            format!("{holder}, this node, without its lease: `isolation` determines which calls it accepts"),
         );
     }
     if held_here {
@@ -98,7 +98,7 @@ fn holder_step(cluster: &Registry, held: &SessionView, holder: &str, held_here: 
         Some(node) if node.up && node.incarnation == held.incarnation => {
             step("holder", true, format!("{holder} at {}, up", node.addresses.peer))
         }
-        Some(_) => step("holder", false, format!("{holder} is down, or has started anew")),
+        Some(_) => step("holder", false, format!("{holder} is down or has restarted")),
         None => step("holder", false, format!("{holder} is not a member")),
     }
 }
@@ -106,11 +106,11 @@ fn holder_step(cluster: &Registry, held: &SessionView, holder: &str, held_here: 
 pub(crate) fn link_step(link: Option<&LinkView>, holder: &str) -> RouteStep {
     match link {
         Some(LinkView { up: true, round_trip: Some(time), .. }) => {
-            step("link", true, format!("up, {:.3} ms there and back", time.as_secs_f64() * 1_000.0))
+            step("link", true, format!("up, {:.3} ms round trip", time.as_secs_f64() * 1_000.0))
         }
         Some(LinkView { up: true, round_trip: None, .. }) => step("link", true, "up"),
         Some(LinkView { up: false, .. }) => {
-            step("link", false, format!("{holder} does not answer on its link"))
+            step("link", false, format!("{holder} is not responding on its link"))
         }
         None => step("link", false, format!("there is no link to {holder}")),
     }

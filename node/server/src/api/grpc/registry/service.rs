@@ -168,7 +168,7 @@ impl RegistryService for RegistryApi {
             return Ok(Response::new(explained));
         }
         if !request.device_id.is_empty() {
-            return Err(InvalidField::new("device_id", "not together with group").into());
+            return Err(InvalidField::new("device_id", "cannot be combined with `group`").into());
         }
         validate::name("namespace", &request.namespace)?;
         validate::group(self.cluster.view(), &request.namespace, &request.group)?;

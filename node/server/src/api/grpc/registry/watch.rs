@@ -193,7 +193,7 @@ impl Filter {
 
 fn read_cursor(cursor: WatchCursor) -> Result<Cursor, InvalidField> {
     let cluster = u128::from_str_radix(&cursor.cluster_id, 16)
-        .map_err(|_| InvalidField::new("after.cluster_id", "not the id of a cluster"))?;
+        .map_err(|_| InvalidField::new("after.cluster_id", "is not a valid cluster ID"))?;
     Ok(Cursor { cluster: ClusterId(cluster), index: LogIndex(cursor.index), position: cursor.position })
 }
 

@@ -87,7 +87,11 @@ impl RegistryApi {
             (true, false) => "connected",
             (false, true) => "disconnected",
             (true, true) => {
-                return Err(InvalidField::new("disconnected_only", "not together with connected_only").into());
+                return Err(InvalidField::new(
+                    "disconnected_only",
+                    "cannot be combined with `connected_only`",
+                )
+                .into());
             }
         };
         let mut filters = vec![namespace, &request.group, &request.node, state];
