@@ -1,8 +1,8 @@
-//! What metrics cost: calls a second through a node that records them, beside one that does not, in
-//! turns in one process.
+//! Measures the overhead of metrics by comparing the call throughput of a node that records them
+//! with that of a node that does not. Both nodes run in one process and are sampled alternately.
 //!
-//! `cargo bench -p rollcall-server --bench metrics`. Nothing here is a test: it never fails for being
-//! slow.
+//! Run with `cargo bench -p rollcall-server --bench metrics`. The benchmark only reports figures
+//! and has no pass threshold.
 
 use std::{
     net::TcpListener,
@@ -26,16 +26,16 @@ use tempfile::TempDir;
 use tokio::task::JoinSet;
 use tokio_util::sync::CancellationToken;
 
-/// Pairs of samples, in turns: the machine's moods fall on both sides.
+/// Number of sample pairs. Alternating between the nodes spreads machine noise over both.
 const ROUNDS: usize = 9;
-/// How long one sample takes.
+/// Duration of one sample.
 const SAMPLE: Duration = Duration::from_millis(1_500);
-/// Load before a sample counts.
+/// How long the load runs before each sample starts.
 const WARM_UP: Duration = Duration::from_millis(300);
-/// Callers that wait for their answers at the same time.
+/// Number of concurrent callers.
 const CALLERS: usize = 64;
 
-/// As the node has it.
+/// The allocator that the `rollcall` binary uses.
 #[cfg(feature = "jemalloc")]
 #[global_allocator]
 static ALLOCATOR: tikv_jemallocator::Jemalloc = tikv_jemallocator::Jemalloc;
@@ -45,8 +45,8 @@ fn main() -> anyhow::Result<()> {
 }
 
 async fn measure() -> anyhow::Result<()> {
-    // A node keeps the counters that there were when it started and was called first: without a
-    // recorder, they count nothing.
+    // A node caches its metric handles at startup and on its first call. This node starts before
+    // the global recorder is installed, so its handles remain no-ops.
     let without = Subject::start("without", PrometheusBuilder::new().build_recorder().handle()).await?;
     let recorded = telemetry::install_metrics()?;
     tokio::spawn(telemetry::keep_up_metrics(recorded.clone(), None));
@@ -63,7 +63,7 @@ async fn measure() -> anyhow::Result<()> {
     Ok(())
 }
 
-/// A cluster of one node, with a device and its callers.
+/// A single-node cluster with one attached device and a client.
 struct Subject {
     client: Client,
     _device: AgentHandle,
@@ -79,7 +79,7 @@ impl Subject {
             (&table::BOOTSTRAP_EXPECT, "1".to_owned()),
             (&table::INSECURE, "true".to_owned()),
         ];
-        // All at once, so that they differ.
+        // Hold all four ports at the same time so that they are distinct.
         let ports: Vec<_> = (0..4).map(|_| TcpListener::bind("127.0.0.1:0")).collect::<Result<_, _>>()?;
         let listeners = [&table::API_ADDR, &table::DEVICE_ADDR, &table::PEER_ADDR, &table::HTTP_ADDR];
         for (setting, port) in listeners.into_iter().zip(&ports) {
@@ -102,7 +102,7 @@ impl Subject {
         Ok(Self { client, _device: device, _folder: folder })
     }
 
-    /// Calls a second, after a warm-up.
+    /// Measures calls per second after a warm-up.
     async fn rate(&self) -> anyhow::Result<f64> {
         let (done, stop) = (Arc::new(AtomicU64::new(0)), Arc::new(AtomicBool::new(false)));
         let mut callers = JoinSet::new();

@@ -1,6 +1,6 @@
-//! Decides who comes in: whom a request's credentials stand for, whether they may do anything of
-//! the kind that its method needs, and how much of it at once. What exactly they may do, the
-//! service looks at.
+//! Admission control: authenticates a request, checks that the identity holds the permission its
+//! method requires, and applies connection and rate limits. Checks that depend on the request body,
+//! such as the target group, are left to the service.
 
 use std::{net::SocketAddr, sync::Arc, time::Duration};
 
@@ -21,7 +21,7 @@ use super::{
     session_credential::SessionCredential,
 };
 
-/// Decides who comes in. Cheap to clone.
+/// Admits or denies requests based on their headers. Cheap to clone.
 #[derive(Debug, Clone)]
 pub struct Admission {
     control: AccessControl,
@@ -29,91 +29,92 @@ pub struct Admission {
     limiter: RequestRateLimiter,
 }
 
-/// A decision.
+/// The result of an admission check.
 pub enum Decision {
-    /// The method needs no credentials. The request counts until the permit is dropped.
+    /// The method needs no credentials. The request counts against its connection's limit of
+    /// unauthenticated requests until the permit is dropped.
     Anonymous(UnauthenticatedRequest),
-    /// The sender may come in.
     Admitted(Admitted),
-    /// The sender may not.
     Denied(AccessDenied),
-    /// The token names a key that its issuer may show soon: this resolves once that is known.
+    /// The token is signed by an unknown key. The future resolves after the issuers' key sets have
+    /// been fetched again, or after a timeout.
     Pending(BoxFuture<'static, Result<Admitted, AccessDenied>>),
 }
 
-/// Somebody who may come in.
+/// An authenticated request that may proceed to its service.
 #[derive(Debug)]
 pub struct Admitted {
-    /// Who it is.
     pub identity: Arc<Identity>,
-    /// What a response rests on that may outlast its credential; `None`: it does not last, or
-    /// anybody may do anything.
+    /// The credential to monitor while the response is streaming. `None` for short-lived methods
+    /// and when access control is disabled.
     pub credential: Option<SessionCredential>,
-    /// The method is an act of an administrator.
+    /// Whether the method is administrative and must be recorded in the audit log.
     pub is_administrative: bool,
-    /// The method attaches devices, which are told themselves when their credential ends.
+    /// Whether the method attaches devices. Such streams report an expired credential through the
+    /// device protocol.
     pub is_device: bool,
 }
 
-/// Why a request was not let in, or why its response ended.
+/// The reason for denying a request or ending its response stream.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Error)]
 pub enum AccessDenied {
-    /// The same whatever is wrong, so that guessing teaches nothing.
+    /// Covers every authentication failure, so that an attacker learns nothing by guessing.
     #[error("this needs credentials that are accepted here")]
     Unauthenticated,
-    /// A device that has proved its last session: it hears that its key was revoked, so that it
-    /// does not try for ever.
+    /// The device's key was revoked. Reported only to a device that proved it held the last
+    /// session, so that it stops retrying.
     #[error("this needs credentials that are accepted here")]
     KeyRevoked,
-    /// The same for whatever is not permitted, whether it exists or not.
+    /// The access rules deny the request. Does not reveal whether the target exists.
     #[error("this is not permitted")]
     NotPermitted,
-    /// Another node may have room.
+    /// The identity has reached its connection limit on this node. Another node may accept it.
     #[error("these credentials have as many connections to this node as `identity_connections` allows")]
     TooManyConnections,
-    /// A web page of another origin shows no token, and nothing else of it counts.
+    /// A cross-origin browser request has no bearer token, the only credential accepted from it.
     #[error(
         "a page of this origin counts by its bearer token alone: show one, or add the origin to `allowed_origins`"
     )]
     ForeignPage,
-    /// Plain text under a name that anybody may have made up: see [`Origins`].
+    /// A plaintext request names an unknown host, which could be DNS rebinding. See [`Origins`].
     #[error(
         "without TLS and a token, the `Host` of a request must be an IP, `localhost` or a known name: add `http://NAME:*` to \
          `allowed_origins`"
     )]
     UnknownHost,
-    /// Requests that need no credentials.
+    /// The connection has too many concurrent requests for methods that need no credentials.
     #[error("this connection has as many requests without credentials as it may")]
     TooManyAnonymousRequests,
-    /// The next one may be after this time.
+    /// The caller exceeded `caller_rate`, and may retry after the given delay.
     #[error("this caller reads or changes things faster than `caller_rate` allows")]
     TooFast(Duration),
-    /// The credential has ended while a response lasted, or it no longer permits it.
+    /// The credential expired, was revoked or had its permissions changed during a streaming
+    /// response.
     #[error("{}", CREDENTIAL_ENDED)]
     CredentialEnded,
-    /// The same for a device, which attaches again.
+    /// Like `CredentialEnded`, but for a device, which is expected to attach again.
     #[error("{}", CREDENTIAL_ENDED)]
     DeviceCredentialEnded,
 }
 
-/// What callers and devices read when their credential ends.
+/// The message that callers and devices receive when their credential stops being valid.
 pub(super) const CREDENTIAL_ENDED: &str = "the credentials, or what they permit, have changed: come again";
 
-/// What a request shows of its sender.
+/// The parts of a request that admission depends on.
 #[derive(Clone, Copy)]
 struct Head<'a> {
     authorization: Option<&'a HeaderValue>,
     peer: Option<&'a Peer>,
-    /// Why nothing counts but a bearer token; `None`: everything counts.
+    /// If set, only a bearer token can authenticate the request, and this is the error without one.
     distrust: Option<AccessDenied>,
     method: &'a str,
     requirement: Requirement,
 }
 
-/// Why a request is not let in at once.
+/// The reason that a request cannot be admitted immediately.
 enum NotAdmitted {
     Denied(AccessDenied),
-    /// Its token is by a key that its issuer has not shown yet.
+    /// The token is signed by a key that is not in any known key set.
     UnknownKey,
 }
 
@@ -124,23 +125,23 @@ impl From<AccessDenied> for NotAdmitted {
 }
 
 impl Admission {
-    /// By these rules. Connections count as those of their owners, and so do requests that are no
-    /// calls.
+    /// Creates an admission check. `owners` limits the connections per identity, and `limiter` the
+    /// rate of requests other than calls.
     pub fn new(control: AccessControl, owners: IdentityLimiter, limiter: RequestRateLimiter) -> Self {
         Self { control, owners, limiter }
     }
 
-    /// The web pages that may use the node like any other program.
+    /// Returns the browser origins that this node trusts.
     pub fn origins(&self) -> &Origins {
         self.control.origins()
     }
 
-    /// Decides about a request by its headers. Its path names the method.
+    /// Checks a request whose URI path is the gRPC method name.
     pub fn decide<B>(&self, request: &Request<B>) -> Decision {
         self.decide_as(request, request.uri().path())
     }
 
-    /// Decides about a request that stands for this method of the API, whatever its own path is.
+    /// Checks a request as if it invoked the gRPC `method`, regardless of its URI path.
     pub fn decide_as<B>(&self, request: &Request<B>, method: &str) -> Decision {
         let head = Head {
             authorization: request.headers().get(AUTHORIZATION),
@@ -164,7 +165,7 @@ impl Admission {
         }
     }
 
-    /// Decides again once the issuers' keys were fetched.
+    /// Repeats the check once `keys` signals that the key sets have been fetched.
     fn admit_after(
         &self,
         keys: BoxFuture<'static, ()>,
@@ -187,7 +188,7 @@ impl Admission {
 
     fn admit(&self, head: Head<'_>) -> Result<Admitted, NotAdmitted> {
         let requirement = head.requirement;
-        // Where anybody may do anything, a token proves nothing.
+        // With access control disabled, tokens are not verified and therefore prove nothing.
         if let Some(denied) = head.distrust
             && (head.authorization.is_none() || self.control.is_open())
         {
@@ -206,7 +207,7 @@ impl Admission {
             head.refused(&identity.name, "not permitted");
             return Err(AccessDenied::NotPermitted.into());
         }
-        // Connections without credentials belong to nobody in particular.
+        // Anonymous connections have no owner to count them against.
         if identity.name != ANYONE && !head.connection().admit_identity(&identity.name, &self.owners) {
             head.refused(&identity.name, "too many connections");
             return Err(AccessDenied::TooManyConnections.into());

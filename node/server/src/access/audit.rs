@@ -1,5 +1,7 @@
-//! The record of administrative acts and of refusals: log lines of the target `audit`, without
-//! secrets. Refusals beyond a rate are left out, and the next line says how many.
+//! The audit log: administrative actions and denied requests, logged with the target `audit`.
+//!
+//! Entries never contain secrets. Denials are rate-limited, and the `left_out` field of the next
+//! entry gives the number that were suppressed.
 
 use std::{
     net::SocketAddr,
@@ -13,18 +15,18 @@ use tracing::field::display;
 
 use crate::telemetry::metric_names::ACCESS_REFUSED;
 
-/// A refusal.
+/// A denied request.
 #[derive(Debug)]
 pub(crate) struct Refused<'a> {
-    /// Empty: not known.
+    /// The identity's name, or empty if authentication failed.
     pub(crate) who: &'a str,
     pub(crate) from: Option<SocketAddr>,
-    /// A method, or what was asked of it.
+    /// The method, or a description of the attempted operation.
     pub(crate) what: &'a str,
     pub(crate) why: &'static str,
 }
 
-/// Records a refusal.
+/// Counts a denial and logs it, subject to the rate limit.
 pub(crate) fn refused(refused: &Refused<'_>) {
     counter!(ACCESS_REFUSED, "why" => refused.why).increment(1);
     let Some(left_out) = next_refusal() else { return };
@@ -33,13 +35,13 @@ pub(crate) fn refused(refused: &Refused<'_>) {
     tracing::warn!(target: "audit", who, from, what, why, left_out, "refused");
 }
 
-/// Records an act of a user of this node's own machine.
+/// Logs an administrative action by the local Unix user with ID `user`.
 pub(crate) fn done_here(user: u32, what: &str, outcome: &str) {
     let who = of_this_machine(user);
     tracing::info!(target: "audit", who, what, object = "", outcome, "administrative act");
 }
 
-/// Records that a user of this node's own machine was refused.
+/// Records that a request by the local Unix user with ID `user` was denied.
 pub(crate) fn refused_here(user: u32, what: &str) {
     refused(&Refused { who: &of_this_machine(user), from: None, what, why: "not permitted" });
 }
@@ -48,27 +50,29 @@ fn of_this_machine(user: u32) -> String {
     format!("user {user} of this machine")
 }
 
-/// The object of an act. Each administrator's request carries one; the service fills it in.
+/// The target of an administrative action. Stored in the request's extensions and filled in by the
+/// service.
 #[derive(Debug, Clone, Default)]
 struct Object(Arc<OnceLock<String>>);
 
-/// Names the object that a request is to change, for the record. The first name stays.
+/// Sets the `object` field of the request's audit entry. Only the first call has an effect.
 pub(crate) fn about(request: &Extensions, object: impl FnOnce() -> String) {
     if let Some(Object(known)) = request.get() {
         known.get_or_init(object);
     }
 }
 
-/// How an act of an administrator ended.
+/// The outcome of an administrative action.
 #[derive(Debug)]
 pub(crate) enum Outcome {
-    /// It was not permitted.
+    /// The access rules denied the action.
     Refused,
-    /// The service answered with this status.
+    /// The service responded with this status.
     Answered(String),
 }
 
-/// An act of an administrator: recorded with its outcome, or when nobody waits for that any more.
+/// An administrative action in progress. It is logged on drop, so cancelled requests are audited
+/// too, with an unknown outcome.
 #[derive(Debug)]
 pub(crate) struct AdminAct {
     who: String,
@@ -79,15 +83,14 @@ pub(crate) struct AdminAct {
 }
 
 impl AdminAct {
-    /// A request of this caller is about to be served; its object is known once the service has
-    /// called [`about`].
+    /// Starts auditing a request. The service names the target later by calling [`about`].
     pub(crate) fn begin(who: &str, from: Option<SocketAddr>, what: &str, request: &mut Extensions) -> Self {
         let object = Object::default();
         request.insert(object.clone());
         Self { who: who.to_owned(), from, what: what.to_owned(), object, outcome: None }
     }
 
-    /// The request was served.
+    /// Logs the action with its outcome.
     pub(crate) fn end(mut self, outcome: Outcome) {
         self.outcome = Some(outcome);
     }
@@ -99,7 +102,7 @@ impl Drop for AdminAct {
         let object = object.0.get().map_or("", String::as_str);
         let from = from.map(display);
         match outcome {
-            // It has a line as a refusal, within their rate.
+            // Already recorded by `refused`, which is rate-limited.
             Some(Outcome::Refused) => {}
             Some(Outcome::Answered(outcome)) => {
                 tracing::info!(target: "audit", who, from, what, object, %outcome, "administrative act");

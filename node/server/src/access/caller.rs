@@ -1,5 +1,4 @@
-//! The caller of a stream that lasts: looked up anew at the first call after the access rules have
-//! changed.
+//! Keeps the identity of a long-lived call stream up to date as the access rules change.
 
 use std::sync::Arc;
 
@@ -8,27 +7,27 @@ use tokio::sync::watch;
 
 use super::{identity::Identity, session_credential::SessionCredential};
 
-/// The caller of a stream.
+/// The identity behind a call stream.
 #[derive(Debug)]
 pub struct StreamCaller {
     identity: Arc<Identity>,
-    /// `None`: anybody may do anything.
+    /// The credential and a watch on the rules' version. `None` if access control is disabled.
     credential: Option<(SessionCredential, watch::Receiver<u64>)>,
 }
 
 impl StreamCaller {
-    /// The sender of the request that opened the stream.
+    /// Takes the caller from the extensions of the request that opened the stream.
     pub fn of(extensions: &Extensions) -> Self {
         let credential = extensions.get::<SessionCredential>().map(|credential| {
             let mut versions = credential.versions();
-            // They may have changed since the request was let in.
+            // The rules may have changed since the request was admitted.
             versions.mark_changed();
             (credential.clone(), versions)
         });
         Self { identity: Identity::of(extensions), credential }
     }
 
-    /// Who it is by the rules of now. Costs an atomic load while they have not changed.
+    /// Returns the identity under the current rules. Costs one atomic load unless they changed.
     pub fn identity(&mut self) -> &Arc<Identity> {
         if let Some((credential, versions)) = &mut self.credential
             && versions.has_changed().unwrap_or(false)
@@ -39,7 +38,7 @@ impl StreamCaller {
         &self.identity
     }
 
-    /// Who it was at the last call.
+    /// Returns the most recently resolved identity without checking for rule changes.
     pub fn last(&self) -> &Identity {
         &self.identity
     }

@@ -1,4 +1,8 @@
-//! Finds the identity of a credential: judged once, then cached for further requests.
+//! Resolves credentials to identities, and caches the result.
+//!
+//! Verifying a credential can cost a signature check, so identities are cached by token or
+//! certificate fingerprint. A change of the rules or of the trusted CAs clears the cache and
+//! increments a version number, which makes long-lived streams verify their credentials again.
 
 use std::{collections::HashMap, fmt, path::PathBuf, sync::Arc, time::SystemTime};
 
@@ -22,7 +26,7 @@ use super::{
 };
 use crate::limits::{IDENTITIES_KEPT, KEYS_WAIT, KEYS_WAITERS};
 
-/// The access rules with a cache of identities. Cheap to clone.
+/// The access rules and a cache of verified identities. Cheap to clone.
 #[derive(Clone)]
 pub struct AccessControl {
     inner: Arc<Inner>,
@@ -30,27 +34,27 @@ pub struct AccessControl {
 }
 
 struct Inner {
-    /// `None`: anybody may do anything.
+    /// `None` if access control is disabled.
     rules: Option<RuleFiles>,
     enrolled: DeviceKeys,
-    /// The listeners' TLS, with the authorities that they trust. `None`: no caller has a
-    /// certificate.
+    /// The listeners' TLS configuration, including the trusted client CAs. If `None`, no
+    /// certificate is accepted.
     listeners: Option<Arc<ServerTls>>,
     everybody: Arc<Identity>,
     known: RwLock<IdentityCache>,
-    /// Rises when the rules change.
+    /// Incremented whenever credentials must be verified again.
     version: watch::Sender<u64>,
-    /// Notified when a token names a key that its issuer has not published yet.
+    /// Notified when a token is signed by an unknown key.
     key_missed: Notify,
-    /// Notified when a key set was fetched that differs from the former one.
+    /// Notified when a fetched key set differs from the previous one.
     fetched: Notify,
-    /// Rises when the key sets have been fetched once more and are in force.
+    /// Incremented after each round of key fetches has taken effect.
     fetches: watch::Sender<u64>,
-    /// How many more requests may wait for that.
+    /// Limits the number of requests that wait for the next round of key fetches.
     waiters: Arc<Semaphore>,
 }
 
-/// Identities by their credentials.
+/// Verified identities, keyed by credential.
 #[derive(Default)]
 struct IdentityCache {
     tokens: HashMap<Arc<str>, Arc<Identity>>,
@@ -58,7 +62,7 @@ struct IdentityCache {
     nobody: Option<Arc<Identity>>,
 }
 
-/// Shows no credentials: tokens are secrets.
+/// Omits the cache, whose keys are secret tokens.
 impl fmt::Debug for AccessControl {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         f.debug_struct("AccessControl").field("rules", &self.inner.rules).finish_non_exhaustive()
@@ -66,16 +70,18 @@ impl fmt::Debug for AccessControl {
 }
 
 impl AccessControl {
-    /// Anybody may do anything.
+    /// Disables access control: every request is allowed.
     pub fn open() -> Self {
         Self::new(None, None)
     }
 
-    /// The rules of a file, with the authorities that these listeners trust. Reads from the disk;
-    /// key sets behind URLs are fetched later, in the background.
+    /// Loads the access rules from `path`. Client certificates are checked against the CAs that
+    /// `listeners` trusts.
+    ///
+    /// Performs blocking file I/O. Remote key sets are fetched later, in the background.
     ///
     /// # Errors
-    /// The file, or one that it names, is wrong.
+    /// Fails if the file, or a file that it refers to, is unreadable or invalid.
     pub fn load(path: PathBuf, listeners: Option<Arc<ServerTls>>) -> Result<Self, AccessError> {
         RuleFiles::load(path).map(|rules| Self::new(Some(rules), listeners))
     }
@@ -96,40 +102,40 @@ impl AccessControl {
         Self { inner: Arc::new(inner), origins: Origins::default() }
     }
 
-    /// The same rules, with these web pages. By default there are none.
+    /// Sets the trusted browser origins. By default, none is trusted.
     #[must_use]
     pub fn with_origins(self, origins: Origins) -> Self {
         Self { origins, ..self }
     }
 
-    /// The web pages that may use the node like any other program.
+    /// Returns the trusted browser origins.
     pub fn origins(&self) -> &Origins {
         &self.origins
     }
 
-    /// Entries of the rules that match no credential, for people.
+    /// Returns a warning for each entry of the rules that cannot match any credential.
     pub(crate) fn problems(&self) -> Vec<String> {
         self.inner.rules.as_ref().map(|rules| rules.current().problems.clone()).unwrap_or_default()
     }
 
-    /// True if anybody may do anything.
+    /// Returns whether access control is disabled.
     pub fn is_open(&self) -> bool {
         self.inner.rules.is_none()
     }
 
-    /// Replaces the rules' file by this text, or takes the file again, at the next
-    /// [`Self::refresh`].
+    /// Sets the rules stored in the cluster, which override the file. `None` reverts to the file.
+    /// Takes effect at the next [`Self::refresh`].
     pub(crate) fn store(&self, text: Option<Arc<str>>) {
         if let Some(rules) = &self.inner.rules {
             rules.store(text);
         }
     }
 
-    /// Reloads the rules if their files have changed. Identities are then judged anew. Reads from
-    /// the disk.
+    /// Reloads the rules if their sources have changed, and then clears the identity cache.
+    /// Performs blocking file I/O.
     ///
     /// # Errors
-    /// The files are wrong, and the former rules stay in force.
+    /// Fails if the new rules are unreadable or invalid. The previous rules remain in effect.
     pub fn refresh(&self) -> Result<Reloaded, AccessError> {
         let Some(rules) = &self.inner.rules else { return Ok(Reloaded::Unchanged) };
         let made = rules.refresh()?;
@@ -139,22 +145,21 @@ impl AccessControl {
         Ok(made)
     }
 
-    /// Forgets all identities: the rules have changed, or the authorities whose certificates are
-    /// trusted.
+    /// Clears the identity cache. Call this after the rules or the trusted CAs have changed.
     pub(crate) fn forget(&self) {
-        // Under one lock: a task that hears of the change finds no older identity, and none is
-        // added after it.
+        // Both steps happen under the write lock, so a task woken by the new version cannot find a
+        // stale identity, and none can be inserted afterwards.
         let mut known = self.inner.known.write();
         self.inner.version.send_modify(|version| *version += 1);
         *known = IdentityCache::default();
     }
 
-    /// Accepts devices by keys of their own, as this replica has them.
+    /// Enables authentication with the enrolled device keys in `view`.
     pub fn know_devices(&self, view: RegistryView) {
         self.inner.enrolled.know(view);
     }
 
-    /// Has the credentials of all lasting responses judged anew, although the rules are the same.
+    /// Makes all long-lived streams check their credentials again, without clearing the cache.
     pub(crate) fn review(&self) {
         self.inner.version.send_modify(|version| *version += 1);
     }
@@ -163,17 +168,17 @@ impl AccessControl {
         &self.inner.enrolled
     }
 
-    /// Changes when the rules do.
+    /// Subscribes to the version that signals when credentials must be checked again.
     pub(super) fn versions(&self) -> watch::Receiver<u64> {
         self.inner.version.subscribe()
     }
 
-    /// The rules, unless there are none.
+    /// Returns the rules, or `None` if access control is disabled.
     pub(super) fn rules(&self) -> Option<&RuleFiles> {
         self.inner.rules.as_ref()
     }
 
-    /// Resolves once a token has named a key that its issuer has not published.
+    /// Waits until a token signed by an unknown key is presented.
     pub(super) async fn key_missed(&self) {
         self.inner.key_missed.notified().await;
     }
@@ -182,21 +187,22 @@ impl AccessControl {
         self.inner.fetched.notify_one();
     }
 
-    /// Resolves once a key set was fetched that makes [`Self::refresh`] due. For one task.
+    /// Waits until a changed key set has been fetched, after which [`Self::refresh`] should be
+    /// called. Supports a single waiter.
     ///
-    /// Cancel safe.
+    /// This method is cancel safe.
     pub(crate) async fn fetched(&self) {
         self.inner.fetched.notified().await;
     }
 
-    /// The key sets have been fetched once more and are in force.
+    /// Signals that a round of key fetches has completed and taken effect.
     pub(super) fn tell_fetches(&self) {
         self.inner.fetches.send_modify(|fetches| *fetches += 1);
     }
 
-    /// Resolves once the issuers' keys have been fetched again, or after a while: then a token by
-    /// an unknown key may be valid. `None`: no keys are fetched, or too many requests wait for
-    /// them.
+    /// Returns a future that resolves after the next round of key fetches, or after `KEYS_WAIT`.
+    ///
+    /// Returns `None` if there are no remote key sets or too many requests are already waiting.
     pub(super) fn next_keys(&self) -> Option<BoxFuture<'static, ()>> {
         if self.inner.rules.as_ref()?.urls().is_empty() {
             return None;
@@ -204,15 +210,15 @@ impl AccessControl {
         let permit = Arc::clone(&self.inner.waiters).try_acquire_owned().ok()?;
         let mut fetches = self.inner.fetches.subscribe();
         let wait = async move {
-            // Without new keys in time the token is judged by the old ones.
+            // On timeout, the token is checked against the old keys.
             let _ = timeout(KEYS_WAIT, fetches.changed()).await;
             drop(permit);
         };
         Some(wait.boxed())
     }
 
-    /// The identity of a credential on a connection. After many wrong tokens on one connection,
-    /// further ones are looked at only now and then.
+    /// Resolves a credential presented on a connection. After repeated invalid tokens on that
+    /// connection, verification of uncached tokens is throttled.
     pub(super) fn identify_on(
         &self,
         budget: &ConnectionBudget,
@@ -226,12 +232,12 @@ impl AccessControl {
         identity
     }
 
-    /// The identity of a credential. Allocates nothing for one in the cache.
+    /// Resolves a credential to an identity. Does not allocate on a cache hit.
     pub(super) fn identify(&self, shown: CredentialRef<'_>) -> Result<Arc<Identity>, CredentialError> {
         self.identify_if(shown, || true)
     }
 
-    /// The same; a credential that is not in the cache is judged only if `may_judge`.
+    /// Like `identify`, but verifies an uncached credential only if `may_judge` returns true.
     fn identify_if(
         &self,
         shown: CredentialRef<'_>,
@@ -245,12 +251,12 @@ impl AccessControl {
         if !may_judge() {
             return Err(CredentialError::Unseen);
         }
-        // Read before the judgement: a result of older rules is not cached.
+        // Read the version first, so that a result based on outdated rules is not cached.
         let version = *self.inner.version.borrow();
         let judged = self.judge(&rules.current(), shown)?;
         let identity = in_time(Arc::new(judged))?;
         let mut known = self.inner.known.write();
-        // A device signs another token each time.
+        // Devices sign a new token for every connection, so caching those would be useless.
         if *self.inner.version.borrow() == version && identity.proof.is_none() {
             known.keep(shown, &identity);
         }
@@ -273,7 +279,8 @@ impl AccessControl {
 }
 
 impl Inner {
-    /// True if the authorities of now trust a certificate: the handshake asked those of its time.
+    /// Returns whether the current CAs trust `certificate`. They may have changed since the TLS
+    /// handshake.
     fn vouches_for(&self, certificate: &PeerCertificate) -> bool {
         self.listeners.as_ref().is_some_and(|tls| tls.current().vouches_for(certificate))
     }
@@ -296,7 +303,8 @@ impl IdentityCache {
         }
     }
 
-    /// A full cache is emptied: credentials are then judged again, a signature each.
+    /// Inserts an identity. A full cache is cleared, which costs one more verification per
+    /// credential.
     fn keep(&mut self, shown: CredentialRef<'_>, identity: &Arc<Identity>) {
         if self.tokens.len() + self.certificates.len() >= IDENTITIES_KEPT {
             *self = Self::default();

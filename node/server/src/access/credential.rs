@@ -1,4 +1,4 @@
-//! Credentials: borrowed from each request, and copied only for responses that last.
+//! Extracts the credential from a request. It is borrowed, and copied only for long-lived streams.
 
 use std::{fmt, sync::Arc};
 
@@ -7,21 +7,18 @@ use rollcall_transport::{Peer, PeerCertificate};
 
 use super::{device_keys::KeyProof, identity::Identity};
 
-/// The credential of a request. A token counts before a certificate: a sender who shows both wants
-/// to be known by the token.
+/// The credential of a request. A bearer token takes precedence over a client certificate.
 #[derive(Clone, Copy)]
 pub(super) enum CredentialRef<'a> {
-    /// A bearer token.
     Token(&'a str),
-    /// A certificate that the handshake found good.
+    /// A client certificate that was verified in the TLS handshake.
     Certificate(&'a Arc<PeerCertificate>),
-    /// A token of a device that was found to be signed by the device's own key.
+    /// A device token whose signature has already been verified against the device's key.
     Proof(&'a Arc<KeyProof>),
-    /// Nothing.
     Nothing,
 }
 
-/// The same, owned.
+/// The owned form of [`CredentialRef`].
 #[derive(Clone)]
 pub(super) enum Credential {
     Token(Arc<str>),
@@ -30,12 +27,12 @@ pub(super) enum Credential {
     Nothing,
 }
 
-/// An `authorization` that is no bearer token.
+/// The `authorization` header does not contain a bearer token.
 #[derive(Debug)]
 pub(super) struct Malformed;
 
 impl<'a> CredentialRef<'a> {
-    /// What a request with this `authorization` on this connection shows.
+    /// Selects the credential from a request's `authorization` header and its connection.
     pub(super) fn of(
         authorization: Option<&'a HeaderValue>,
         peer: Option<&'a Peer>,
@@ -48,7 +45,8 @@ impl<'a> CredentialRef<'a> {
         if scheme.eq_ignore_ascii_case("bearer") { Ok(Self::Token(token.trim())) } else { Err(Malformed) }
     }
 
-    /// The credential to keep while a response to this identity lasts.
+    /// Returns an owned credential for a long-lived stream. For a device key, this is the verified
+    /// proof from `identity` rather than the token.
     pub(super) fn keep(self, identity: &Identity) -> Credential {
         if let Some(proof) = &identity.proof {
             return Credential::Proof(Arc::clone(proof));
@@ -73,7 +71,7 @@ impl Credential {
     }
 }
 
-/// Tokens are secrets.
+/// Prints only the variant, because tokens are secrets.
 impl fmt::Debug for Credential {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         f.write_str(match self {

@@ -1,6 +1,7 @@
-//! What a device's connection does when its credentials end: the device is told to come again, and
-//! has a moment for that. By the credentials that its files hold then it goes on elsewhere, and its
-//! calls with it.
+//! Ends a device connection gracefully when its credential stops being valid.
+//!
+//! The device receives a `GoAway` frame and has `CREDENTIAL_END_GRACE` to reconnect with its
+//! current credentials, which lets its calls in flight continue on the new connection.
 
 use std::{
     pin::Pin,
@@ -13,24 +14,23 @@ use tokio::time::{Sleep, sleep};
 use super::{AccessDenied, admission::CREDENTIAL_ENDED, session_credential::SessionCredential};
 use crate::limits::CREDENTIAL_END_GRACE;
 
-/// Watches the credential of a device's connection.
+/// Monitors the credential of a device connection.
 pub struct CredentialExpiry(State);
 
 enum State {
-    /// Until the credential ends.
+    /// Waiting for the credential to expire or change.
     Watching(Pin<Box<dyn Future<Output = ()> + Send>>),
-    /// The device was told, and the connection ends after this.
+    /// `GoAway` has been sent. The connection ends when the timer fires.
     Leaving(Pin<Box<Sleep>>),
 }
 
 impl CredentialExpiry {
-    /// For a connection that rests on this credential.
     pub fn new(credential: SessionCredential) -> Self {
         Self(State::Watching(Box::pin(credential.ended())))
     }
 
-    /// What the device gets: first a frame that sends it elsewhere, then the error that ends the
-    /// stream.
+    /// Yields a `GoAway` frame when the credential ends and, after the grace period, the error that
+    /// terminates the stream.
     pub fn poll_next(&mut self, cx: &mut Context<'_>) -> Poll<Result<AttachResponse, AccessDenied>> {
         match &mut self.0 {
             State::Watching(ended) => {

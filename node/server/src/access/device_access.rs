@@ -1,4 +1,5 @@
-//! Which devices a connection may attach: its credentials decide that, never the device alone.
+//! Authorizes the devices on a connection. The ID and groups that a device claims are accepted only
+//! if the connection's credential allows them.
 
 use std::{collections::HashMap, net::SocketAddr, time::Duration};
 
@@ -15,56 +16,57 @@ use super::{
 };
 use crate::limits::{REAUTH_AGAIN, REAUTH_BEFORE, TOKEN_BYTES};
 
-/// Checks the frames by which a connection's devices name themselves.
+/// Checks the frames that attach a device or change its groups, and handles token renewal.
 pub struct DeviceAccess {
     credential: SessionCredential,
     address: Option<SocketAddr>,
-    /// Devices that were let through, by slot.
+    /// The devices that passed the check, by slot.
     devices: HashMap<u32, AttachedDevice>,
-    /// How many there may be.
+    /// The maximum number of devices on the connection.
     most: usize,
 }
 
-/// The name and groups with which a device was let through.
+/// The identity and groups that a device was authorized with.
 struct AttachedDevice {
     device: DeviceKey,
     groups: Box<[Box<str>]>,
 }
 
-/// What becomes of a frame.
+/// The action to take for an incoming frame.
 #[derive(Debug)]
 pub enum FrameDecision {
-    /// The router gets it.
+    /// Forward the frame to the router.
     Pass,
-    /// It was handled here.
+    /// The frame has been handled and needs no further action.
     Consumed,
-    /// The router does not get it, and the device gets this answer.
+    /// Drop the frame and send this response to the device.
     Refuse(Box<AttachResponse>),
-    /// The connection ends.
+    /// Close the connection.
     Disconnect,
 }
 
 impl DeviceAccess {
-    /// For a connection with this credential, from this address, which may carry so many devices.
+    /// Creates the check for a connection that may carry up to `most` devices.
     pub fn new(credential: SessionCredential, address: Option<SocketAddr>, most: u32) -> Self {
         Self { credential, address, devices: HashMap::new(), most: most as usize }
     }
 
-    /// How long to wait before [`Self::reauth`]; `None`: there is no token that ends.
+    /// Returns the delay before [`Self::reauth`] should be called, or `None` if the connection does
+    /// not use an expiring token.
     pub fn reauth_in(&self) -> Option<Duration> {
         let left = self.credential.token_left()?;
         Some(left.saturating_sub(REAUTH_BEFORE).max(REAUTH_AGAIN))
     }
 
-    /// The frame that asks the device for a new token; `None`: its own does not end soon.
+    /// Returns a frame that requests a new token if the current one expires within `REAUTH_BEFORE`.
     pub fn reauth(&self) -> Option<AttachResponse> {
         let left = self.credential.token_left().filter(|left| *left <= REAUTH_BEFORE)?;
         let reauth = Reauth { within: left.try_into().ok() };
         Some(AttachResponse { slot: 0, frame: Some(attach_response::Frame::Reauth(reauth)) })
     }
 
-    /// Decides about a frame by the rules of now: the connection may have been let in by older
-    /// ones, and be about to end.
+    /// Checks a frame against the current rules, which may be stricter than those that admitted the
+    /// connection.
     pub fn check(&mut self, request: &AttachRequest) -> FrameDecision {
         match &request.frame {
             Some(attach_request::Frame::Attach(attach)) => {
@@ -78,8 +80,8 @@ impl DeviceAccess {
                     attach_refused(CloseCode::Forbidden);
                     return FrameDecision::Refuse(Box::new(refusal(request.slot)));
                 }
-                // The router refuses slots beyond this bound, and an update of an unknown slot ends
-                // the connection.
+                // Slots beyond the limit need no entry: the router refuses them, and an update for
+                // an unknown slot closes the connection.
                 if self.devices.len() < self.most {
                     self.devices.insert(request.slot, device);
                 }
@@ -109,8 +111,8 @@ impl DeviceAccess {
         }
     }
 
-    /// Takes a new token, unless it permits less than what is attached. Headers bound the length of
-    /// the first one as well.
+    /// Switches to `token` if it has the same identity and allows every attached device. Its length
+    /// is checked here because, unlike the first token, it is not bounded by the header size limit.
     fn renew(&self, token: &str) {
         if token.len() > TOKEN_BYTES {
             return;
@@ -138,7 +140,7 @@ fn groups(profile: Option<&Profile>) -> Box<[Box<str>]> {
     profile.into_iter().flat_map(|profile| &profile.groups).map(|group| group.as_str().into()).collect()
 }
 
-/// The same for every device that is not permitted, whether it exists or not.
+/// Builds the refusal for a forbidden device, which does not reveal whether the device exists.
 fn refusal(slot: u32) -> AttachResponse {
     let refused = AttachRefused {
         code: CloseCode::Forbidden.into(),

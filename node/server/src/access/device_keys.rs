@@ -1,7 +1,8 @@
-//! Devices with keys of their own: their signature proves who they are, for as long as the cluster
-//! knows the key.
+//! Authenticates enrolled devices by their own keys.
 //!
-//! They send a JWT by EdDSA, whose `kid` names the device.
+//! A device presents a short-lived JWT signed with `EdDSA`, whose `kid` names the device. The
+//! signature is verified against the public key in the registry, so the token is valid only while
+//! that key remains enrolled.
 
 use std::{
     sync::{Arc, OnceLock},
@@ -26,25 +27,25 @@ use super::{
 };
 use crate::limits::{CLOCK_SKEW, PROOF_LONGEST};
 
-/// The prefix of the device in a `kid`: `device:NAMESPACE/ID`.
+/// The prefix of a device's `kid`, which has the form `device:NAMESPACE/ID`.
 const KIND: &str = "device:";
 const AUDIENCE: &str = "rollcall";
 
-/// Proof that a device has its key.
+/// Verified proof that a device holds its private key.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub(super) struct KeyProof {
     pub(super) device: DeviceKey,
-    /// The enrolment of that key.
+    /// The enrolment that the signing key belongs to.
     pub(super) enrolment: Arc<Enrolment>,
-    /// When the proof ends.
+    /// The token's expiry plus the allowed clock skew.
     pub(super) until: SystemTime,
 }
 
 impl KeyProof {
-    /// The rules of the key: it permits to be this device, in the groups of its enrolment.
+    /// Returns the implicit rule of a device key: attach as this device, in the enrolled groups.
     pub(super) fn rules(&self) -> Arc<[Rule]> {
         let exactly = |name: &str| vec![Pattern::Exactly(name.to_owned())];
-        // Groups that are no patterns were refused when the enrolment token was made.
+        // Invalid patterns were already rejected when the enrolment token was issued.
         let groups = self.enrolment.groups.iter().filter_map(|group| Pattern::read(group).ok());
         Arc::new([Rule {
             may: vec![Verb::Attach],
@@ -56,7 +57,7 @@ impl KeyProof {
     }
 }
 
-/// The keys of devices; none before the node has its replica.
+/// Looks up enrolled keys in the registry. Empty until the node has opened its replica.
 #[derive(Debug, Default)]
 pub(super) struct DeviceKeys(OnceLock<RegistryView>);
 
@@ -65,7 +66,7 @@ struct Claims {
     exp: f64,
 }
 
-/// The last session that a device had by its key, as its token names it.
+/// The `session` claim of a device token: the last session that the device had with its key.
 #[derive(Debug, Deserialize)]
 struct LastSession {
     epoch: u64,
@@ -73,24 +74,23 @@ struct LastSession {
 }
 
 impl DeviceKeys {
-    /// Takes the keys from this replica.
+    /// Sets the replica to read keys from.
     pub(super) fn know(&self, view: RegistryView) {
         jwt_verifier::install();
-        // The replica of a node is one for its whole life.
+        // A node keeps the same replica for its whole lifetime, so later calls can be ignored.
         let _ = self.0.set(view);
     }
 
-    /// A device's key, if it has one.
     fn key_of(&self, device: &DeviceKey) -> Option<Arc<Enrolment>> {
         self.0.get()?.enrolment(device)
     }
 
-    /// The proof in a token. `None`: it is no token of a device.
+    /// Verifies a device token. Returns `None` if `token` is not a device token.
     pub(super) fn judge(&self, token: &str) -> Option<Result<KeyProof, CredentialError>> {
         let header = decode_header(token).ok()?;
         let signer = header.kid?;
         let (namespace, device) = signer.strip_prefix(KIND)?.split_once('/')?;
-        // As for tokens of issuers.
+        // Unknown critical extensions must be rejected (RFC 7515, section 4.1.11).
         if header.crit.is_some() {
             return Some(Err(CredentialError::Token));
         }
@@ -112,7 +112,7 @@ impl DeviceKeys {
             _ => CredentialError::Token,
         });
         let claims = claims?.claims;
-        // A token without an end would be a secret to steal, and no proof.
+        // Limit the lifetime, because a long-lived token would be as valuable to steal as the key.
         let end = numeric_date(claims.exp)
             .filter(|end| *end <= SystemTime::now() + PROOF_LONGEST)
             .ok_or(CredentialError::Token)?;
@@ -120,8 +120,9 @@ impl DeviceKeys {
         Ok(KeyProof { device, enrolment, until })
     }
 
-    /// True if a token that cannot be verified names the device's last session by its resume token,
-    /// which only the device has. Then its key was revoked since, or replaced.
+    /// Returns whether an unverifiable token contains the resume token of the device's last
+    /// session. Only the real device has that secret, so its key must have been revoked or replaced
+    /// since.
     fn had_session(&self, token: &str, device: &DeviceKey) -> bool {
         let last = || {
             let claims = URL_SAFE_NO_PAD.decode(token.split('.').nth(1)?).ok()?;
@@ -133,13 +134,13 @@ impl DeviceKeys {
         last().unwrap_or(false)
     }
 
-    /// True if an identity may be a device: a device with a key has to prove it.
+    /// Returns whether `identity` may attach as `device`. An enrolled device must use its own key.
     pub(super) fn may_be(&self, identity: &Identity, device: &DeviceKey) -> bool {
         let own = identity.proof.as_ref().is_some_and(|proof| proof.device == *device);
         own || self.key_of(device).is_none()
     }
 
-    /// True if the device still has the key by which it proved itself.
+    /// Returns whether the key that signed `proof` is still enrolled.
     pub(super) fn vouch_for(&self, proof: &KeyProof) -> bool {
         self.key_of(&proof.device).is_some_and(|enrolment| enrolment == proof.enrolment)
     }

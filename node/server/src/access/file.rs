@@ -1,4 +1,4 @@
-//! The file of access rules. What it does not allow is denied.
+//! Parses and validates the TOML file of access rules.
 
 use std::{io, path::PathBuf};
 
@@ -16,26 +16,21 @@ use super::{
     rule_set::{Role, RuleSet, StaticToken},
 };
 
-/// Why the access rules cannot be used.
+/// An error in loading the access rules.
 #[derive(Debug, Error)]
 pub enum AccessError {
-    /// It, or a file that it names, cannot be read.
+    /// The file, or a file that it refers to, cannot be read.
     #[error("cannot read {path}: {cause}")]
-    Unreadable {
-        /// The file.
-        path: PathBuf,
-        /// The system's error.
-        cause: io::Error,
-    },
-    /// It is no TOML, or has other fields.
+    Unreadable { path: PathBuf, cause: io::Error },
+    /// The file is not valid TOML or does not match the schema.
     #[error("the file of `access` is malformed: {0}")]
     Malformed(String),
-    /// An entry is wrong.
+    /// An entry has an invalid value.
     #[error("the file of `access`: {0}")]
     Entry(String),
 }
 
-/// The file.
+/// The schema of the file.
 #[derive(Debug, Deserialize)]
 #[serde(deny_unknown_fields)]
 pub(super) struct RulesFile {
@@ -62,12 +57,11 @@ pub(super) struct IssuerEntry {
     pub(super) roles_claim: Option<String>,
 }
 
-/// Where an issuer's keys are.
+/// The location of an issuer's JSON Web Key Set.
 #[derive(Debug, PartialEq, Eq)]
 pub(super) enum Keys<'a> {
-    /// Beside the file.
+    /// A path relative to the directory of the rules file.
     File(&'a str),
-    /// To be fetched.
     Url(&'a str),
 }
 
@@ -104,7 +98,8 @@ fn default_namespace() -> Vec<String> {
     vec![DEFAULT_NAMESPACE.to_owned()]
 }
 
-/// Reads the file. The parser's quotations are not passed on: they may be next to a secret.
+/// Parses the file. Errors give the line number but omit the parser's source excerpt, which could
+/// contain a secret.
 pub(super) fn read(text: &[u8]) -> Result<RulesFile, AccessError> {
     let text = String::from_utf8(as_utf8(text.to_vec()))
         .map_err(|error| AccessError::Malformed(error.utf8_error().to_string()))?;
@@ -115,19 +110,19 @@ pub(super) fn read(text: &[u8]) -> Result<RulesFile, AccessError> {
     })
 }
 
-/// Checks a file with this text whose issuers all have this key set; an empty set was not fetched
-/// yet.
+/// Validates the rules in `text`, using `keys` as the key set of every issuer. Empty `keys` stand
+/// for a set that has not been fetched yet.
 ///
 /// # Errors
-/// It is wrong.
+/// Fails if the rules or the key set are invalid.
 pub fn check(text: &[u8], keys: &[u8]) -> Result<(), AccessError> {
     let written = read(text)?;
     let keys = vec![keys; written.issuers.len()];
     policy(written, &keys).map(drop)
 }
 
-/// The rules of the file, with the contents of its issuers' key sets in the same order; an empty
-/// one was not fetched yet.
+/// Builds a rule set from the parsed file. `keys` holds one key set per issuer, in order, where an
+/// empty one has not been fetched yet.
 pub(super) fn policy(written: RulesFile, keys: &[impl AsRef<[u8]>]) -> Result<RuleSet, AccessError> {
     let of_roles = written.roles.iter().flat_map(|role| &role.members).map(|entry| ("members", entry));
     let entries = written.revoked.iter().map(|entry| ("revoked", entry)).chain(of_roles);
@@ -150,10 +145,10 @@ pub(super) fn policy(written: RulesFile, keys: &[impl AsRef<[u8]>]) -> Result<Ru
 }
 
 impl IssuerEntry {
-    /// Where the keys are.
+    /// Returns the location of the issuer's key set.
     ///
     /// # Errors
-    /// Behind a URL that anybody on the way may answer.
+    /// Fails if the URL is malformed, or is neither HTTPS nor HTTP on loopback.
     pub(super) fn keys(&self) -> Result<Keys<'_>, AccessError> {
         if !self.keys.contains("://") {
             return Ok(Keys::File(&self.keys));
@@ -164,7 +159,7 @@ impl IssuerEntry {
         let is_here = matches!(uri.host(), Some("localhost" | "127.0.0.1" | "[::1]"));
         match uri.scheme_str() {
             Some("https") => Ok(Keys::Url(&self.keys)),
-            // A proxy of the node's own machine.
+            // Plain HTTP is safe on loopback, for example to a sidecar proxy.
             Some("http") if is_here => Ok(Keys::Url(&self.keys)),
             _ => Err(problem("is not https: a machine on the way could make tokens")),
         }

@@ -1,4 +1,5 @@
-//! Somebody, and what they may do. Made once for a credential, then asked about each call.
+//! Authenticated identities and their permission checks. An identity is built once per credential
+//! and consulted for every call.
 
 use std::{
     sync::{Arc, LazyLock},
@@ -10,24 +11,24 @@ use serde::Deserialize;
 
 use super::{device_keys::KeyProof, pattern::Pattern, rule_set::ANYONE};
 
-/// A kind of request that rules permit.
+/// A class of operations that an access rule can allow.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Deserialize)]
 #[serde(rename_all = "lowercase")]
 pub enum Verb {
     /// Call devices.
     Invoke,
-    /// Look at devices, groups, nodes and settings.
+    /// Read devices, groups, nodes and settings.
     Read,
-    /// Follow changes of devices.
+    /// Subscribe to changes and events.
     Watch,
-    /// Change records, sessions, settings and the membership.
+    /// Modify records, sessions, settings and the cluster membership.
     Administer,
-    /// Be a device.
+    /// Connect as a device.
     Attach,
 }
 
 impl Verb {
-    /// Its name in the access rules.
+    /// Returns the verb's name in the access rules.
     pub(super) fn as_str(self) -> &'static str {
         match self {
             Self::Invoke => "invoke",
@@ -39,7 +40,7 @@ impl Verb {
     }
 }
 
-/// Verbs, and where they hold: all of its parts must match.
+/// Grants verbs within a scope. Every field that is relevant to a request must match.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub(super) struct Rule {
     pub(super) may: Vec<Verb>,
@@ -49,24 +50,23 @@ pub(super) struct Rule {
     pub(super) devices: Vec<Pattern>,
 }
 
-/// Somebody, and what they may do; nothing else.
+/// An authenticated caller or device, and its permissions.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct Identity {
-    /// For people: `token:ci`, `jwt:corp/alice`, `certificate:phone-1`, `device:default/phone-1`,
-    /// or `anyone`.
+    /// The name used in logs and rules: `token:ci`, `jwt:corp/alice`, `certificate:phone-1`,
+    /// `device:default/phone-1` or `anyone`.
     pub name: String,
-    /// The part of it that `{name}` stands for.
+    /// The part of `name` that the `{name}` pattern expands to.
     pub(super) own: String,
-    /// Of each of its roles.
+    /// One list of rules per role.
     pub(super) rules: Vec<Arc<[Rule]>>,
-    /// When the credential ends.
     pub(super) expires: Option<SystemTime>,
-    /// That it is a device with a key of its own.
+    /// Set if the identity is a device that authenticated with its enrolled key.
     pub(super) proof: Option<Arc<KeyProof>>,
 }
 
 impl Identity {
-    /// The identity of every caller where anybody may do anything.
+    /// Returns the all-powerful identity that every caller has when access control is disabled.
     pub(crate) fn everybody() -> Self {
         let any = || vec![Pattern::Any];
         let may = vec![Verb::Invoke, Verb::Read, Verb::Watch, Verb::Administer, Verb::Attach];
@@ -75,7 +75,7 @@ impl Identity {
         Self { name: ANYONE.to_owned(), own: String::new(), rules, expires: None, proof: None }
     }
 
-    /// An identity without permissions.
+    /// Returns an identity without any permissions.
     pub(super) fn nobody() -> Arc<Self> {
         static NOBODY: LazyLock<Arc<Identity>> = LazyLock::new(|| {
             Arc::new(Identity {
@@ -89,8 +89,8 @@ impl Identity {
         Arc::clone(&NOBODY)
     }
 
-    /// The sender of a request, as [`Admission`](super::Admission) found out; nobody, if it was not
-    /// asked.
+    /// Returns the identity that [`Admission`](super::Admission) established for a request, or one
+    /// without permissions if the request bypassed admission.
     pub fn of(extensions: &Extensions) -> Arc<Self> {
         extensions.get::<Arc<Self>>().cloned().unwrap_or_else(Self::nobody)
     }
@@ -99,25 +99,26 @@ impl Identity {
         self.rules.iter().flat_map(|rules| rules.iter())
     }
 
-    /// True if they may do so in some group.
+    /// Returns whether any rule grants `verb`, in any scope.
     pub fn may_somewhere(&self, verb: Verb) -> bool {
         self.every_rule().any(|rule| rule.may.contains(&verb))
     }
 
-    /// True if they may do so in the whole cluster.
+    /// Returns whether a rule grants `verb` for all namespaces and groups.
     pub fn may_everywhere(&self, verb: Verb) -> bool {
         let all = |patterns: &[Pattern]| patterns.contains(&Pattern::Any);
         self.every_rule().any(|rule| rule.may.contains(&verb) && all(&rule.namespaces) && all(&rule.groups))
     }
 
-    /// True if they may do so with a group; `None`: with all groups of a namespace.
+    /// Returns whether `verb` is granted for `group`, or for all groups of `namespace` if `None`.
     pub fn may(&self, verb: Verb, namespace: &str, group: Option<&str>) -> bool {
         self.every_rule().any(|rule| {
             rule.may.contains(&verb) && self.is_in(&rule.namespaces, namespace) && self.is_of(rule, group)
         })
     }
 
-    /// True if they may call an action of a group; `None`: of devices of any group.
+    /// Returns whether `action` may be invoked on `group`, or on all groups of `namespace` if
+    /// `None`.
     pub fn may_invoke(&self, namespace: &str, group: Option<&str>, action: &str) -> bool {
         self.every_rule().any(|rule| {
             rule.may.contains(&Verb::Invoke)
@@ -127,7 +128,7 @@ impl Identity {
         })
     }
 
-    /// True if they may be this device and belong to these groups.
+    /// Returns whether a single rule allows attaching as this device with all of `groups`.
     pub fn may_attach<'a>(
         &self,
         namespace: &str,

@@ -1,7 +1,7 @@
-//! Tokens of issuers: signed by a key of the issuer, for this audience, and not expired.
+//! Verifies JWTs from external issuers: signature, issuer, audience and validity period.
 //!
-//! The algorithm name `Ed25519` of RFC 9864 is refused: issuers write `EdDSA`, which is the same
-//! signature.
+//! The algorithm name `Ed25519` from RFC 9864 is rejected. Issuers must use `EdDSA`, which denotes
+//! the same signature scheme.
 
 use std::time::{Duration, SystemTime};
 
@@ -19,7 +19,7 @@ use super::{
 };
 use crate::limits::CLOCK_SKEW;
 
-/// An issuer of tokens, and how its tokens are verified.
+/// A trusted token issuer and its verification keys.
 pub(super) struct Issuer {
     pub(super) name: String,
     keys: Vec<Key>,
@@ -27,7 +27,7 @@ pub(super) struct Issuer {
     roles_claim: Option<String>,
 }
 
-/// A key is for one algorithm, so that a token cannot choose another.
+/// A verification key, bound to one algorithm to prevent algorithm confusion attacks.
 pub(super) struct Key {
     id: Option<String>,
     algorithm: Algorithm,
@@ -37,11 +37,10 @@ pub(super) struct Key {
 /// The result of verifying a token.
 #[derive(Debug)]
 pub(super) enum TokenCheck {
-    /// It is valid.
     Good(Claims),
-    /// It may be valid: it names a key that this issuer has not published yet.
+    /// The issuer's key set has no key for the token. It may become valid after a refetch.
     UnknownKey,
-    /// It is not valid, or another issuer's.
+    /// The token is invalid or belongs to another issuer.
     Bad,
 }
 
@@ -56,7 +55,7 @@ pub(super) struct Claims {
 #[derive(Debug, Deserialize)]
 struct RawClaims {
     sub: String,
-    /// RFC 7519 allows fractions.
+    /// RFC 7519 allows fractional seconds.
     exp: f64,
     #[serde(flatten)]
     others: Map<String, Value>,
@@ -71,8 +70,8 @@ impl std::fmt::Debug for Issuer {
 }
 
 impl Issuer {
-    /// An issuer with a key set. An empty text: its keys are not known yet, and none of its tokens
-    /// is valid.
+    /// Builds an issuer from its configuration and key set. If `keys` is empty, the set has not
+    /// been fetched yet and no token is accepted.
     pub(super) fn read(written: IssuerEntry, keys: &[u8]) -> Result<Self, AccessError> {
         jwt_verifier::install();
         let problem = |what: String| AccessError::Entry(format!("issuer `{}`: {what}", written.name));
@@ -89,11 +88,11 @@ impl Issuer {
         Ok(Self { name: written.name, keys, validation, roles_claim: written.roles_claim })
     }
 
-    /// Verifies a token.
+    /// Verifies `token` against this issuer's keys.
     pub(super) fn judge(&self, token: &str) -> TokenCheck {
         let Ok(header) = decode_header(token) else { return TokenCheck::Bad };
-        // A verifier must refuse critical extensions that it does not know (RFC 7515, section
-        // 4.1.11). Nodes know none.
+        // Unknown critical extensions must be rejected (RFC 7515, section 4.1.11), and none is
+        // supported here.
         if header.crit.is_some() {
             return TokenCheck::Bad;
         }
@@ -118,7 +117,7 @@ impl Issuer {
     }
 }
 
-/// A time as tokens have it: seconds since 1970. `None`: it is beyond any clock.
+/// Converts a JWT `NumericDate` (seconds since the Unix epoch). Returns `None` if out of range.
 pub(super) fn numeric_date(seconds: f64) -> Option<SystemTime> {
     SystemTime::UNIX_EPOCH.checked_add(Duration::try_from_secs_f64(seconds).ok()?)
 }
@@ -126,14 +125,14 @@ pub(super) fn numeric_date(seconds: f64) -> Option<SystemTime> {
 /// A JSON Web Key Set.
 #[derive(Debug, Deserialize)]
 struct RawKeySet {
-    /// Each is read by itself: issuers publish keys of kinds that are unknown here.
+    /// Parsed one by one, so that an unsupported key type does not invalidate the whole set.
     keys: Vec<Value>,
 }
 
-/// The keys of a set that can verify tokens.
+/// Parses a JSON Web Key Set and returns its supported signature keys.
 ///
 /// # Errors
-/// It is no key set, or has no such key.
+/// Fails if `text` is not a key set or contains no such key.
 pub(super) fn usable_keys(text: &[u8]) -> Result<Vec<Key>, String> {
     let set: RawKeySet = serde_json::from_slice(&as_utf8(text.to_vec()))
         .map_err(|error| format!("`keys` is no JSON Web Key Set: {error}"))?;
@@ -143,7 +142,7 @@ pub(super) fn usable_keys(text: &[u8]) -> Result<Vec<Key>, String> {
 }
 
 impl Key {
-    /// `None`: a key for another purpose.
+    /// Returns `None` if the key is malformed, unsupported or not meant for signatures.
     fn read(jwk: &Jwk) -> Option<Self> {
         let algorithm = match &jwk.algorithm {
             AlgorithmParameters::RSA(_) => Algorithm::RS256,

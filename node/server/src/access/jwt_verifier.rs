@@ -1,4 +1,5 @@
-//! Signatures of tokens, verified by ring: the one provider of cryptography that TLS has too.
+//! A `jsonwebtoken` crypto provider backed by `ring`, so that tokens and TLS share one cryptography
+//! library.
 
 use jsonwebtoken::{
     Algorithm, AlgorithmFamily, DecodingKey, DecodingKeyKind,
@@ -8,19 +9,18 @@ use jsonwebtoken::{
 use ring::signature::{self as ring_signature, RsaPublicKeyComponents, UnparsedPublicKey};
 use signature::{Error, Verifier};
 
-/// Makes ring the one that verifies. The first to be asked for a token's signature must find it so.
+/// Installs the provider for the whole process. Must be called before any token is verified.
 pub(super) fn install() {
     static RING: CryptoProvider = CryptoProvider {
-        // Nodes make no tokens.
+        // Nodes never sign tokens.
         signer_factory: |_, _| Err(ErrorKind::InvalidAlgorithm.into()),
         verifier_factory: |algorithm, key| Ok(Box::new(RingVerifier::new(*algorithm, key)?)),
         key_utils: KeyUtils::new_unimplemented(),
     };
-    // Only this function installs one: a second call finds the same.
+    // An error means that an earlier call has already installed this provider.
     let _ = RING.install_default();
 }
 
-/// Verifies by one key.
 struct RingVerifier {
     algorithm: Algorithm,
     key: DecodingKey,

@@ -1,5 +1,8 @@
-//! Fetches key sets behind URLs in the background: at an interval, and when a token names an
-//! unknown key.
+//! Fetches remote JSON Web Key Sets in the background.
+//!
+//! A fetch happens every `KEYS_INTERVAL`, when a token is signed by an unknown key, and when the
+//! configured URLs change. Successful rounds are at least `MIN_KEYS_INTERVAL` apart, so forged
+//! tokens cannot flood an issuer. Failed rounds are retried with exponential backoff.
 
 use std::time::Duration;
 
@@ -22,8 +25,8 @@ use crate::{
 };
 
 impl AccessControl {
-    /// Fetches the key sets that the rules name by URL, until `stop`. New keys count after the next
-    /// [`Self::refresh`], which is due when [`Self::fetched`] resolves.
+    /// Keeps the remote key sets up to date until `stop` is cancelled. New keys take effect at the
+    /// next [`Self::refresh`], which should be called when [`Self::fetched`] resolves.
     pub(crate) async fn keep_fetching(self, stop: CancellationToken) {
         let Some(rules) = self.rules() else { return };
         let mut versions = self.versions();
@@ -53,7 +56,7 @@ impl AccessControl {
                 }
             }
             if any_new {
-                // Requests that wait for the keys are judged by the rules, which are reloaded with
+                // Let the rules reload with the new keys before waking the requests that wait for
                 // them.
                 let _ = timeout(KEYS_IN_FORCE, versions.changed()).await;
             }
@@ -78,12 +81,12 @@ impl AccessControl {
     }
 }
 
-/// The pause after so many failures in a row.
+/// Returns the backoff after `failures` consecutive failed rounds.
 fn again(failures: u32) -> Duration {
     MIN_KEYS_RETRY.saturating_mul(1 << (failures - 1).min(16)).min(MAX_KEYS_RETRY)
 }
 
-/// Resolves once the rules name other key sets.
+/// Waits for a rule change after which `differ` returns true.
 async fn other_urls(versions: &mut tokio::sync::watch::Receiver<u64>, differ: impl Fn() -> bool) {
     while !differ() {
         if versions.changed().await.is_err() {

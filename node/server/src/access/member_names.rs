@@ -1,11 +1,11 @@
-//! Finds entries of `revoked` and `members` that match no credential, because the name lacks its
-//! kind.
+//! Detects entries of `revoked` and `members` that can never match, typically because they lack a
+//! prefix such as `token:`.
 
-/// The kinds of credentials, each with the form of its names.
+/// The prefix of each credential kind, and the format of the name that follows it.
 const KINDS: [(&str, &str); 4] =
     [("certificate:", "NAME"), ("token:", "NAME"), ("jwt:", "ISSUER/SUBJECT"), ("device:", "NAMESPACE/ID")];
 
-/// The problem of an entry that no credential's name can match; `None`: one can.
+/// Returns an error message if no identity name can match `entry`.
 pub(crate) fn problem(field: &str, entry: &str) -> Option<String> {
     let (beginning, is_open) = entry.strip_suffix('*').map_or((entry, false), |beginning| (beginning, true));
     let may_be = |(kind, form): (&str, &str)| match beginning.strip_prefix(kind) {
@@ -19,8 +19,8 @@ pub(crate) fn problem(field: &str, entry: &str) -> Option<String> {
     Some(format!("`{entry}` in `{field}` names nobody: write {}", forms.join(", ")))
 }
 
-/// The name that the author of such an entry probably meant; `None`: it would match everybody, or
-/// nobody.
+/// Returns the bare name that an unmatchable entry was probably meant to refer to, or `None` if
+/// that name is empty or `*`.
 pub(super) fn without_kind(entry: &str) -> Option<&str> {
     let name = entry.split_once(':').map_or(entry, |(_, name)| name);
     Some(name).filter(|name| !name.is_empty() && *name != "*")

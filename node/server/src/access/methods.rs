@@ -1,5 +1,5 @@
-//! What each method requires of its caller. A method that is not named here is for administrators
-//! of the whole cluster.
+//! Maps each gRPC method to the permission that it requires. Unlisted methods require cluster-wide
+//! `administer`, so a new method is never open by accident.
 
 use std::sync::LazyLock;
 
@@ -9,32 +9,33 @@ use rollcall_proto::FILE_DESCRIPTOR_SET;
 
 use super::identity::{Identity, Verb};
 
-/// What a method requires.
+/// The permission that a method requires.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(super) enum Requirement {
-    /// Nothing: its callers have no credentials yet, or need none.
+    /// No credentials are required.
     Nothing,
-    /// Any credentials.
+    /// Any valid credential.
     Identified,
-    /// The verb for some group; the service itself checks for which.
+    /// The verb for at least one group. The service checks the specific group.
     Somewhere(Verb),
-    /// The verb for calls of some group, which the cluster keeps until their devices answer.
+    /// `invoke` for at least one group, to manage device commands. Unlike calls, these requests
+    /// count against the request rate limit.
     Storing,
-    /// The verb in the whole cluster.
+    /// The verb for all namespaces and groups.
     Everywhere(Verb),
 }
 
 pub(super) fn requirement(path: &str) -> Requirement {
     match path {
         "/grpc.health.v1.Health/Check" | "/grpc.health.v1.Health/Watch" => Requirement::Nothing,
-        // Its message has a token of its own, which counts once.
+        // Authenticated by the single-use enrolment token in the request message.
         "/rollcall.device.v1.DeviceService/Enrol" => Requirement::Nothing,
-        // It needs no permission: it says which ones there are.
+        // Only reports the caller's own permissions.
         "/rollcall.v1.ClusterService/WhoAmI" => Requirement::Identified,
         "/rollcall.v1.InvokeService/Invoke"
         | "/rollcall.v1.InvokeService/InvokeStream"
         | "/rollcall.v1.InvokeService/Broadcast" => Requirement::Somewhere(Verb::Invoke),
-        // They count as requests: the calls come later.
+        // Rate-limited as ordinary requests, because the resulting calls happen later.
         "/rollcall.v1.CommandService/SendCommand"
         | "/rollcall.v1.CommandService/CancelCommand"
         | "/rollcall.v1.CommandService/CancelCommands" => Requirement::Storing,
@@ -82,22 +83,20 @@ impl Requirement {
         }
     }
 
-    /// True for reads, watches and acts of administrators: calls and devices have limits of their
-    /// own.
+    /// Returns whether the request rate limit applies. Calls and devices have separate limits.
     pub(super) fn is_no_call(self) -> bool {
         !matches!(self, Self::Nothing | Self::Somewhere(Verb::Invoke | Verb::Attach))
     }
 
-    /// True for acts of administrators.
     pub(super) fn is_administrative(self) -> bool {
         matches!(self, Self::Somewhere(Verb::Administer) | Self::Everywhere(Verb::Administer))
     }
 }
 
-/// The methods of the API for services that an identity may use, perhaps for some groups only; sorted.
+/// Returns the sorted `rollcall.v1` methods that `identity` may use for at least one group.
 pub(super) fn allowed(identity: &Identity) -> Vec<String> {
     static PATHS: LazyLock<Vec<String>> = LazyLock::new(|| {
-        // The descriptors are compiled in.
+        // The descriptors are embedded at build time, so decoding cannot fail.
         let files = FileDescriptorSet::decode(FILE_DESCRIPTOR_SET).unwrap_or_default().file;
         let mut paths = Vec::new();
         for file in files.iter().filter(|file| file.package() == "rollcall.v1") {
@@ -113,8 +112,8 @@ pub(super) fn allowed(identity: &Identity) -> Vec<String> {
     allowed.map(|path| path.trim_start_matches('/').to_owned()).collect()
 }
 
-/// True if the method's response may last longer than a credential, or if its service needs the
-/// credential itself.
+/// Returns whether a method needs a `SessionCredential`, either because its response can outlive
+/// the credential or because its service inspects the credential.
 pub(super) fn lasts(path: &str) -> bool {
     let is_named = matches!(
         path,
@@ -140,7 +139,7 @@ mod tests {
     #[test]
     fn every_answer_that_is_a_stream_ends_with_its_credential() {
         let files = FileDescriptorSet::decode(FILE_DESCRIPTOR_SET).unwrap().file;
-        // Peers show certificates to each other.
+        // The peer API is authenticated by mutual TLS instead.
         for file in files.iter().filter(|file| file.package() != "rollcall.peer.v1") {
             for service in &file.service {
                 for method in service.method.iter().filter(|method| method.server_streaming()) {

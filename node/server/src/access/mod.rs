@@ -1,8 +1,21 @@
-//! Who is it, and what may it: tokens and certificates become identities, identities have rules,
-//! and what no rule permits is denied.
+//! Authentication and authorization.
 //!
-//! The certificates themselves are `security`'s. Nothing here knows what a call is, or by which
-//! transport a request came.
+//! A request carries at most one effective credential: a static bearer token, a JWT from a
+//! configured issuer, a JWT that a device signed with its enrolled key, or a client certificate.
+//! [`AccessControl`] verifies the credential against the access rules and caches the resulting
+//! [`Identity`], which is a name plus the rules of all its roles. Anything that no rule allows is
+//! denied.
+//!
+//! Authorization has two steps. [`Admission`] runs on the request headers and checks that the
+//! identity holds the method's [`Verb`] for at least one group. The service then checks the
+//! specific namespace, group, action or device once it has decoded the request.
+//!
+//! Streams can outlive the credential that opened them, so they keep a [`SessionCredential`], which
+//! is verified again whenever the rules change. A stream ends when its credential expires, is
+//! revoked or yields different permissions. Devices can renew a token without reconnecting.
+//!
+//! The node's own certificates are managed in `security`. This module does not depend on the call
+//! path or on any particular API front end.
 
 mod admission;
 pub(crate) mod audit;

@@ -1,8 +1,14 @@
-//! Which web pages may use this node like any other program.
+//! Protects the node from requests made by untrusted web pages.
 //!
-//! A browser lets each page of the internet send requests: to addresses that only its own machine reaches, and with the client certificate
-//! of its user. So a request of a foreign page counts by its bearer token alone. A page may also have the name of its own host lead to a
-//! node, and then the browser takes both for the same origin. TLS tells such names apart. Without it, a request must name a known host.
+//! There are two attacks to prevent:
+//!
+//! - Cross-site request forgery. Any page can make a browser send requests to private addresses,
+//!   with the user's client certificate attached. A request from an untrusted origin is therefore
+//!   authenticated by its bearer token only.
+//! - DNS rebinding. A page can point its own host name at a node, so that the browser treats both
+//!   as the same origin. TLS prevents this, because the node's certificate does not cover that
+//!   name. Without TLS, the request's `Host` must be an IP address, `localhost` or a configured
+//!   name.
 
 use std::{net::IpAddr, sync::Arc};
 
@@ -11,23 +17,24 @@ use rollcall_transport::Peer;
 
 use super::AccessDenied;
 
-/// A pattern of origins: `https://app.example.com`, `https://*.example.com`, `http://localhost:*`.
+/// An origin pattern, such as `https://app.example.com`, `https://*.example.com` or
+/// `http://localhost:*`.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct OriginPattern {
     scheme: String,
-    /// In lower case.
+    /// Lower case, without a leading `*.`.
     host: String,
-    /// True for `*.` before the host: all names below it, and not the host itself.
+    /// Whether the pattern starts with `*.`, which matches subdomains but not `host` itself.
     is_below: bool,
-    /// `None`: any port.
+    /// `None` matches any port.
     port: Option<u16>,
 }
 
 impl OriginPattern {
-    /// Reads a pattern.
+    /// Parses a pattern.
     ///
     /// # Errors
-    /// The problem.
+    /// Returns a description of the malformed part.
     pub fn parse(text: &str) -> Result<Self, &'static str> {
         let (scheme, authority) = text.split_once("://").ok_or("the scheme is missing")?;
         if scheme.is_empty()
@@ -63,8 +70,8 @@ impl OriginPattern {
     }
 }
 
-/// The web pages that may use this node like any other program, and the names of its hosts. By default no pages, and no names but
-/// `localhost`. Cheap to clone.
+/// The trusted browser origins and the node's host names. By default, no origin is trusted and
+/// `localhost` is the only known name. Cheap to clone.
 #[derive(Debug, Clone, Default)]
 pub struct Origins(Arc<Known>);
 
@@ -74,7 +81,7 @@ struct Known {
     hosts: Vec<String>,
 }
 
-/// The parts of an origin.
+/// A parsed `Origin` header.
 #[derive(Debug, Clone, Copy)]
 struct Origin<'a> {
     scheme: &'a str,
@@ -83,20 +90,22 @@ struct Origin<'a> {
 }
 
 impl Origins {
-    /// Pages of these origins may use a node that is reached by these names. The hosts of the origins are known as well.
+    /// Trusts the `allowed` origins on a node that is reached as one of `hosts`. The hosts in
+    /// `allowed` also count as known names.
     pub fn new(allowed: Vec<OriginPattern>, hosts: Vec<String>) -> Self {
         Self(Arc::new(Known { allowed, hosts }))
     }
 
-    /// True if this `Origin` is listed, so that its pages may read responses.
+    /// Returns whether `origin` is trusted, and so may read cross-origin responses.
     pub fn allows(&self, origin: &str) -> bool {
         Origin::parse(origin).is_some_and(|origin| self.0.allowed.iter().any(|known| known.matches(origin)))
     }
 
-    /// Why a request counts by its bearer token alone; `None`: all that it shows counts.
+    /// Returns the reason to accept only a bearer token from this request, or `None` if the request
+    /// is trusted.
     pub(super) fn distrust<B>(&self, request: &Request<B>) -> Option<AccessDenied> {
         let origin = request.headers().get(header::ORIGIN);
-        // gRPC, in most cases: without TLS no browser speaks HTTP/2.
+        // The fast path for gRPC. Browsers use HTTP/2 only over TLS, which rules out DNS rebinding.
         if origin.is_none() && request.version() >= Version::HTTP_2 {
             return None;
         }
@@ -116,7 +125,7 @@ impl Origins {
         }
     }
 
-    /// True for an IP, `localhost`, and the hosts that are configured.
+    /// Returns whether `host` is an IP address, `localhost` or a configured name.
     fn knows(&self, host: &str) -> bool {
         let bare = host.trim_start_matches('[').trim_end_matches(']');
         bare.parse::<IpAddr>().is_ok()
@@ -127,7 +136,7 @@ impl Origins {
 }
 
 impl<'a> Origin<'a> {
-    /// `None` for `null`, which sandboxed pages of any site have.
+    /// Returns `None` if `text` is malformed or is `null`, which any site can send from a sandbox.
     fn parse(text: &'a str) -> Option<Self> {
         let (scheme, authority) = text.split_once("://")?;
         let (host, port) = split_port(authority);
@@ -135,7 +144,8 @@ impl<'a> Origin<'a> {
         Some(Self { scheme, host, port })
     }
 
-    /// True if the page came from the host that its request names. The scheme may be another one only where a proxy ends TLS.
+    /// Returns whether this origin is the request's own `host`. An `https` origin may arrive in
+    /// plaintext through a TLS-terminating proxy, but an `http` origin never matches a TLS request.
     fn is_of(self, host: Option<&str>, is_encrypted: bool) -> bool {
         let Some((host, port)) = host.map(split_port) else { return false };
         let port = port.map_or(Some(default_port(self.scheme)), |port| port.parse().ok());
@@ -145,7 +155,7 @@ impl<'a> Origin<'a> {
     }
 }
 
-/// The host that a request names, with its port.
+/// Returns the request's authority or `Host` header, including the port.
 fn host<B>(request: &Request<B>) -> Option<&str> {
     if let Some(authority) = request.uri().authority() {
         return Some(authority.as_str());
@@ -153,7 +163,7 @@ fn host<B>(request: &Request<B>) -> Option<&str> {
     request.headers().get(header::HOST).map(|host| host.to_str().unwrap_or_default())
 }
 
-/// Host and port. An IPv6 address keeps its brackets.
+/// Splits an authority into host and port. An IPv6 address keeps its brackets.
 fn split_port(authority: &str) -> (&str, Option<&str>) {
     match authority.rsplit_once(':') {
         Some((host, port)) if !port.contains(']') => (host, Some(port)),
@@ -180,7 +190,7 @@ mod tests {
         Origins::new(allowed.collect(), vec!["n1.example.com".to_owned()])
     }
 
-    /// What is wrong with a request by HTTP/1.1 that names this host and has this origin.
+    /// Runs the check on an HTTP/1.1 request with the given `Host` and `Origin` headers.
     fn distrust(is_encrypted: bool, host: &str, origin: Option<&str>) -> Option<AccessDenied> {
         let budget = ConnectionBudget::default();
         let peer = Peer { address: None, certificate: None, is_encrypted, retires_at: None, budget };

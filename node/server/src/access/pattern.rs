@@ -1,14 +1,14 @@
-//! Patterns of names.
+//! Name patterns used in access rules.
 
 use super::file::AccessError;
 
-/// `*`, `prefix*`, `{name}`, or a name.
+/// A pattern: `*`, `prefix*`, `{name}` or an exact name.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub(super) enum Pattern {
     Any,
     Beginning(String),
     Exactly(String),
-    /// `{name}`: the caller's own name.
+    /// `{name}`, which matches the caller's own name.
     OwnName,
 }
 
@@ -28,8 +28,8 @@ impl Pattern {
         })
     }
 
-    /// The pattern as the access rules have it, with the caller's name `own` in it. That name may look
-    /// like a pattern itself: then it is not shown.
+    /// Formats the pattern for display, expanding `{name}` to `own` unless `own` is empty or could
+    /// be mistaken for a wildcard.
     pub(super) fn shown(&self, own: &str) -> String {
         match self {
             Self::Any => "*".to_owned(),
@@ -40,7 +40,7 @@ impl Pattern {
         }
     }
 
-    /// True if a name matches, for a caller with the name `own`.
+    /// Returns whether `name` matches, where `own` is the value of `{name}`.
     pub(super) fn matches(&self, name: &str, own: &str) -> bool {
         match self {
             Self::Any => true,
@@ -51,10 +51,10 @@ impl Pattern {
     }
 }
 
-/// Checks that a text is a pattern of names.
+/// Validates the syntax of a pattern.
 ///
 /// # Errors
-/// It is none.
+/// Fails if `text` is empty or has a `*` anywhere but at its end.
 pub(crate) fn check_pattern(text: &str) -> Result<(), AccessError> {
     Pattern::read(text).map(drop)
 }

@@ -1,5 +1,4 @@
-//! How many requests one caller may make in a second that are no calls: reads, watches,
-//! administration.
+//! Rate-limits the requests that are not calls: reads, watches and administration.
 
 use std::{sync::Arc, time::Duration};
 
@@ -7,26 +6,27 @@ use metrics::counter;
 
 use crate::{rate_limit::RateLimiter, telemetry::metric_names::RATE_LIMITED};
 
-/// `caller_rate` once more, for requests that are no calls. They are counted apart: a caller who
-/// reads too much can still call, and one who calls too much can still look for the reason. Cheap
-/// to clone.
+/// Applies `caller_rate` to requests other than calls. Cheap to clone.
+///
+/// The budget is separate from that of calls, so excessive reads do not block a caller's calls, and
+/// a caller whose calls are throttled can still investigate why.
 #[derive(Debug, Clone, Default)]
 pub struct RequestRateLimiter {
     per_second: u32,
-    /// `None`: nobody is limited.
+    /// `None` if there is no limit.
     callers: Option<Arc<RateLimiter>>,
 }
 
 impl RequestRateLimiter {
-    /// So many a second of each caller; 0: any number.
+    /// Allows each caller `per_second` requests per second (0 means unlimited).
     pub fn new(per_second: u32) -> Self {
         Self { per_second, callers: (per_second > 0).then(Arc::default) }
     }
 
-    /// Counts a request of the caller with this name.
+    /// Charges one request to the caller `name`.
     ///
     /// # Errors
-    /// It is one too many; the next one may be after this time.
+    /// Returns the delay before a retry if the rate is exceeded.
     pub(super) fn take(&self, name: &str) -> Result<(), Duration> {
         let Some(callers) = &self.callers else { return Ok(()) };
         callers.take(&callers.usage(name), self.per_second).inspect_err(|_| {

@@ -1,4 +1,4 @@
-//! The access rules in force, and the files and key sets that they are made from.
+//! Loads the access rules from their sources and reloads them on change.
 
 use std::{
     collections::HashMap,
@@ -19,27 +19,25 @@ use super::{
 };
 use crate::limits::ACCESS_FILE_BYTES;
 
-/// Access rules that are reloaded when their file, a file that it names, or a fetched key set
-/// changes. After a bad change the former rules stay in force.
+/// The current access rules. They are rebuilt when the rules file, the rules stored in the cluster
+/// or a key set changes. If a change is invalid, the previous rules remain in effect.
 pub(super) struct RuleFiles {
     path: PathBuf,
-    /// The text that the cluster stores, which counts instead of the file.
+    /// The rules stored in the cluster, which override the file.
     stored: Mutex<Option<Arc<str>>>,
     current: ArcSwap<RuleSet>,
-    /// Key sets that are fetched.
     urls: ArcSwap<Vec<RemoteKeySet>>,
     fetched: Mutex<HashMap<String, Bytes>>,
-    /// The digest of the contents that were read last, so that an error is reported once. Locked
-    /// while they are read.
+    /// A digest of the most recently read sources, used to detect changes and to report each error
+    /// only once. The lock also serializes reloads.
     seen: Mutex<[u8; 32]>,
 }
 
-/// A key set behind a URL.
+/// A JSON Web Key Set that is fetched from a URL.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub(super) struct RemoteKeySet {
     pub(super) url: String,
-    /// The authorities that its server's certificate must come from; `None`: those that the system
-    /// trusts.
+    /// The CA file for verifying the server. `None` uses the system trust store.
     pub(super) ca: Option<PathBuf>,
 }
 
@@ -49,7 +47,7 @@ impl fmt::Debug for RuleFiles {
     }
 }
 
-/// The contents of all files, read at once.
+/// A snapshot of all sources of the rules.
 struct Look {
     written: RulesFile,
     keys: Vec<Bytes>,
@@ -58,10 +56,10 @@ struct Look {
 }
 
 impl RuleFiles {
-    /// Reads the file and the files that it names.
+    /// Loads the rules file and the key files that it refers to.
     ///
     /// # Errors
-    /// One cannot be read, or is wrong.
+    /// Fails if any of them is unreadable or invalid.
     pub(super) fn load(path: PathBuf) -> Result<Self, AccessError> {
         let fetched = Mutex::default();
         let look = look(&path, &read(&path)?, &fetched)?;
@@ -77,16 +75,16 @@ impl RuleFiles {
         })
     }
 
-    /// Replaces the file by this text, or takes the file again, at the next refresh.
+    /// Sets or clears the stored rules. Takes effect at the next refresh.
     pub(super) fn store(&self, text: Option<Arc<str>>) {
         *self.stored.lock() = text;
     }
 
-    /// The rules that a text would make now. Reads the files that it names, which lie beside the
-    /// own file.
+    /// Builds a rule set from `text` without activating it. Paths are resolved relative to this
+    /// node's rules file.
     ///
     /// # Errors
-    /// It is wrong, or has entries that match no credential.
+    /// Fails if the rules are invalid or contain entries that cannot match any credential.
     pub(super) fn check(&self, text: &str) -> Result<RuleSet, AccessError> {
         let look = look(&self.path, text.as_bytes(), &self.fetched)?;
         let policy = file::policy(look.written, &look.keys)?;
@@ -97,27 +95,25 @@ impl RuleFiles {
         }
     }
 
-    /// The rules in force.
     pub(super) fn current(&self) -> Arc<RuleSet> {
         self.current.load_full()
     }
 
-    /// The key sets to fetch.
+    /// Returns the key sets that must be fetched.
     pub(super) fn urls(&self) -> Arc<Vec<RemoteKeySet>> {
         self.urls.load_full()
     }
 
-    /// Stores a key set that was fetched; it counts at the next refresh. True if it differs from
-    /// the former one.
+    /// Stores a fetched key set for the next refresh. Returns whether it has changed.
     pub(super) fn fetched(&self, url: &str, keys: Bytes) -> bool {
         self.fetched.lock().insert(url.to_owned(), keys.clone()).is_none_or(|before| before != keys)
     }
 
-    /// Reloads the rules if any of the contents has changed. Reads from the disk.
+    /// Reloads the rules if any source has changed. Performs blocking file I/O.
     ///
     /// # Errors
-    /// The contents are wrong, and the former rules stay in force. The same bad contents are an
-    /// error once.
+    /// Fails if a source is unreadable or invalid, leaving the previous rules in effect. The same
+    /// invalid contents are reported only once.
     pub(super) fn refresh(&self) -> Result<Reloaded, AccessError> {
         let mut seen = self.seen.lock();
         let stored = self.stored.lock().clone();
@@ -125,8 +121,8 @@ impl RuleFiles {
         let look = match look(&self.path, &text, &self.fetched) {
             Ok(look) => look,
             Err(error) => {
-                // A file that cannot be read may be there next time; malformed contents are
-                // reported once.
+                // Report the error once per version of the text. An unreadable key file is still
+                // retried on every refresh.
                 let found = Sha256::digest(&text).into();
                 let is_new = std::mem::replace(&mut *seen, found) != found;
                 return if is_new { Err(error) } else { Ok(Reloaded::Unchanged) };
@@ -145,7 +141,7 @@ impl RuleFiles {
     }
 }
 
-/// Older rules may have entries that would be refused today. They stay in force, with a warning.
+/// Logs unmatchable entries. They are tolerated on load because earlier versions accepted them.
 fn warn_of(policy: &RuleSet) {
     for problem in &policy.problems {
         tracing::warn!(problem, "an entry of the access rules matches no credential");

@@ -1,4 +1,4 @@
-//! The access rules as they are applied: whom a credential identifies, and what they may do.
+//! Evaluates the access rules: authenticates a credential and collects the rules of its roles.
 
 use std::{sync::Arc, time::SystemTime};
 
@@ -14,29 +14,28 @@ use super::{
     pattern::Pattern,
 };
 
-/// The access rules.
+/// Parsed and validated access rules.
 #[derive(Debug, Default)]
 pub(super) struct RuleSet {
-    /// Entries that match no credential, for people.
+    /// Warnings about entries that cannot match any credential.
     pub(super) problems: Vec<String>,
-    /// Names that are refused, whatever roles they have.
+    /// Identity names that are rejected regardless of their roles.
     pub(super) revoked: Vec<Pattern>,
-    /// Names that were revoked without their kind: credentials of any kind with such a name are
-    /// refused.
+    /// Revoked names that lack a valid prefix. To fail safe, they reject credentials of every kind.
     pub(super) revoked_names: Vec<Pattern>,
     pub(super) issuers: Vec<Issuer>,
     pub(super) tokens: Vec<StaticToken>,
     pub(super) roles: Vec<Role>,
 }
 
-/// A static token, of which only the hash is known.
+/// A static token. Only its hash is stored.
 #[derive(Debug)]
 pub(super) struct StaticToken {
     pub(super) name: String,
     pub(super) sha256: [u8; 32],
 }
 
-/// Rules, and the names that have them.
+/// A named list of rules, and the identities that it applies to.
 #[derive(Debug)]
 pub(super) struct Role {
     pub(super) name: String,
@@ -44,7 +43,7 @@ pub(super) struct Role {
     pub(super) rules: Arc<[Rule]>,
 }
 
-/// Why a credential is not accepted. For the log: the caller is not told.
+/// The reason that authentication failed. It is logged, but not disclosed to the caller.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Error)]
 pub(super) enum CredentialError {
     #[error("no credentials")]
@@ -70,7 +69,7 @@ pub(super) enum CredentialError {
 }
 
 impl CredentialError {
-    /// The label in the metric.
+    /// Returns the value of the `why` metric label and audit field.
     pub(super) fn why(self) -> &'static str {
         match self {
             Self::Nothing => "no credentials",
@@ -87,8 +86,8 @@ impl CredentialError {
     }
 }
 
-/// Whom a credential identifies, before roles are looked up: a name with its kind, the value of
-/// `{name}`, and roles and an end that the credential itself has.
+/// An authenticated credential before its roles are resolved. `own` is the value of `{name}`, and
+/// `roles` holds the roles that the token itself claims.
 #[derive(Default)]
 struct Principal {
     name: String,
@@ -106,7 +105,7 @@ impl Principal {
 }
 
 impl RuleSet {
-    /// The identity of a credential, with all that it may do.
+    /// Authenticates a credential and returns its identity with all applicable rules.
     pub(super) fn judge(
         &self,
         shown: CredentialRef<'_>,
@@ -146,7 +145,7 @@ impl RuleSet {
 
     fn by_token(&self, token: &str) -> Result<Principal, CredentialError> {
         let digest: [u8; 32] = Sha256::digest(token.as_bytes()).into();
-        // All are compared, so that the time it takes tells nothing.
+        // Compare against every token in constant time to avoid a timing side channel.
         let is_it = |one: &StaticToken| bool::from(one.sha256.ct_eq(&digest));
         let known = self.tokens.iter().fold(None, |known, one| if is_it(one) { Some(one) } else { known });
         if let Some(known) = known {
@@ -173,11 +172,11 @@ impl RuleSet {
     }
 }
 
-/// The name of callers without credentials. Every caller has it as well.
+/// The identity name of anonymous callers. As a role member, it matches every caller.
 pub(super) const ANYONE: &str = "anyone";
 
-/// True if an entry of a role's members matches a name. Only the exact word `anyone` admits callers
-/// without credentials: `*` stands for all callers that have some.
+/// Returns whether a role's `member` pattern matches the identity `name`. Only the literal `anyone`
+/// matches anonymous callers, while `*` matches all authenticated ones.
 fn is_member(member: &Pattern, name: &str) -> bool {
     let is_the_word = matches!(member, Pattern::Exactly(word) if word == ANYONE);
     is_the_word || (name != ANYONE && member.matches(name, ""))

@@ -1,5 +1,4 @@
-//! The credential of a response that lasts, and the identity that it stands for. A device may renew
-//! it meanwhile.
+//! Tracks the credential of a long-lived stream through expiry, rule changes and renewal.
 
 use std::{
     sync::Arc,
@@ -18,7 +17,8 @@ use super::{
 };
 use crate::limits::{CREDENTIAL_LOOK, REVIEW_SPREAD};
 
-/// Shared by the response and the task that watches the credential. Cheap to clone.
+/// The credential of a long-lived stream and its identity. Clones share their state, so the task
+/// that monitors the credential observes renewals.
 #[derive(Debug, Clone)]
 pub struct SessionCredential {
     control: AccessControl,
@@ -36,12 +36,12 @@ impl SessionCredential {
         Self { control, current: Arc::new(watch::Sender::new(Checked { credential, identity })) }
     }
 
-    /// The identity that it stood for when it was last shown.
+    /// Returns the identity as of admission or the last renewal.
     pub fn identity(&self) -> Arc<Identity> {
         Arc::clone(&self.current.borrow().identity)
     }
 
-    /// The names of its roles by the rules of now.
+    /// Returns the names of the identity's roles in the current rules.
     pub(super) fn roles(&self) -> Vec<String> {
         let Some(rules) = self.control.rules() else { return Vec::new() };
         let identity = self.identity();
@@ -49,18 +49,20 @@ impl SessionCredential {
         rules.current().roles.iter().filter(is_mine).map(|role| role.name.clone()).collect()
     }
 
-    /// Says when the rules have changed.
+    /// Subscribes to rule changes.
     pub(super) fn versions(&self) -> watch::Receiver<u64> {
         self.control.versions()
     }
 
-    /// The identity that it stands for by the rules of now; nobody, if it no longer holds.
+    /// Resolves the credential under the current rules. An invalid credential yields an identity
+    /// without permissions.
     pub(super) fn current_identity(&self) -> Arc<Identity> {
         let current = self.current.borrow().clone();
         self.control.identify(current.credential.shown()).unwrap_or_else(|_| Identity::nobody())
     }
 
-    /// How long the token still holds; `None`: there is no token, or it does not end.
+    /// Returns the token's remaining lifetime, or `None` if the credential is not an expiring
+    /// token.
     pub fn token_left(&self) -> Option<Duration> {
         let current = self.current.borrow();
         let is_token = matches!(current.credential, Credential::Token(_) | Credential::Proof(_));
@@ -68,22 +70,23 @@ impl SessionCredential {
         Some(expires.duration_since(SystemTime::now()).unwrap_or_default())
     }
 
-    /// The identity of a new token, if it is the same one as before.
+    /// Verifies a replacement token. Returns its identity only if the name is unchanged.
     pub fn identity_of(&self, token: &str) -> Option<Arc<Identity>> {
         let identity = self.control.identify(CredentialRef::Token(token)).ok()?;
         (identity.name == self.identity().name).then_some(identity)
     }
 
-    /// True if an identity may be a device, as far as the device's own key goes.
+    /// Returns whether `identity` may attach as `device`, considering only the device's enrolled
+    /// key.
     pub(super) fn may_be(&self, identity: &Identity, device: &DeviceKey) -> bool {
         self.control.enrolled().may_be(identity, device)
     }
 
-    /// True if its owner could administer the whole cluster by the rules of this text. Reads files
-    /// that the text names.
+    /// Returns whether this credential would have cluster-wide `administer` under the rules in
+    /// `text`. Reads the key files that `text` refers to.
     ///
     /// # Errors
-    /// The text is wrong.
+    /// Fails if the rules are invalid.
     pub(crate) fn would_administer(&self, text: &str) -> Result<bool, AccessError> {
         let Some(rules) = self.control.rules() else { return Ok(false) };
         let policy = rules.check(text)?;
@@ -92,20 +95,20 @@ impl SessionCredential {
         Ok(identity.is_ok_and(|identity| identity.may_everywhere(Verb::Administer)))
     }
 
-    /// Puts a new token in its place.
+    /// Replaces the credential with `token`, which has been verified as `identity`.
     pub fn renew(&self, token: &str, identity: Arc<Identity>) {
         let credential = CredentialRef::Token(token).keep(&identity);
         self.current.send_replace(Checked { credential, identity });
     }
 
-    /// Resolves once the credential has ended, or stands for another identity or other permissions.
+    /// Waits until the credential expires, or resolves to a different identity or permissions.
     pub(crate) async fn ended(self) {
         let mut versions = self.control.versions();
         let mut renewed = self.current.subscribe();
-        // The rules may have changed since it was let in.
+        // Check before waiting, because the rules may have changed since admission.
         while self.is_same() {
             loop {
-                // Wall clocks may be set: a long sleep is cut into short ones.
+                // Sleep in bounded steps, because the wall clock can jump.
                 let left = renewed.borrow_and_update().identity.left();
                 if left == Some(Duration::ZERO) {
                     return;
@@ -117,7 +120,7 @@ impl SessionCredential {
                         if changed.is_err() {
                             return;
                         }
-                        // Not all at once: each look is a signature.
+                        // Add jitter, since every stream may have to verify a signature.
                         tokio::time::sleep(REVIEW_SPREAD.mul_f64(rand::random())).await;
                         break;
                     }
@@ -133,7 +136,7 @@ impl SessionCredential {
 }
 
 impl Identity {
-    /// How long the credential still holds; `None`: it has no end.
+    /// Returns the credential's remaining lifetime, or `None` if it does not expire.
     fn left(&self) -> Option<Duration> {
         self.expires.map(|end| end.duration_since(SystemTime::now()).unwrap_or_default())
     }

@@ -1,4 +1,4 @@
-//! What a caller is told of itself: who it is, and what it may do.
+//! Describes a caller's identity and permissions for the `WhoAmI` method.
 
 use std::time::SystemTime;
 
@@ -11,42 +11,38 @@ use super::{
     session_credential::SessionCredential,
 };
 
-/// A caller and its permissions, in words.
+/// A caller's identity and permissions in displayable form.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct WhoAmI {
-    /// Its name in access rules and in the audit log.
+    /// The name used in access rules and the audit log.
     pub name: String,
-    /// The kind of its credential: `token`, `jwt`, `certificate`, `device` or `none`.
+    /// The kind of credential: `token`, `jwt`, `certificate`, `device` or `none`.
     pub credential: String,
-    /// When the credential ends.
     pub expires: Option<SystemTime>,
-    /// True if there are no access rules: anybody may do anything.
+    /// Whether access control is disabled.
     pub is_open: bool,
-    /// The names of its roles.
     pub roles: Vec<String>,
-    /// What they permit.
+    /// The rules of all the caller's roles.
     pub permissions: Vec<Permission>,
-    /// The methods of the API that it may use, perhaps for some groups only.
+    /// The API methods that the caller may use for at least one group.
     pub methods: Vec<String>,
 }
 
-/// An access rule in words: verbs, and patterns of names.
+/// An access rule in displayable form. All fields but `may` hold name patterns.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct Permission {
-    /// What is permitted.
+    /// The granted verbs.
     pub may: Vec<&'static str>,
-    /// In which namespaces.
     pub namespaces: Vec<String>,
-    /// For which groups.
     pub groups: Vec<String>,
-    /// Which actions may be called.
+    /// The actions that the caller may invoke.
     pub actions: Vec<String>,
-    /// Which devices the caller may be.
+    /// The devices that the caller may attach as.
     pub devices: Vec<String>,
 }
 
 impl WhoAmI {
-    /// The sender of a request that was let in, with its credential if there are access rules.
+    /// Describes the caller of an admitted request.
     pub fn of(extensions: &Extensions) -> Self {
         let identity = Identity::of(extensions);
         let credential = extensions.get::<SessionCredential>();

@@ -1,4 +1,4 @@
-//! Tokens by a key that the node has not fetched yet.
+//! Tests admission of tokens signed by a key that the node has not fetched yet.
 
 use std::{fs, future::ready, path::Path, time::UNIX_EPOCH};
 
@@ -28,7 +28,7 @@ fn encode(value: &Value) -> String {
     URL_SAFE_NO_PAD.encode(value.to_string())
 }
 
-/// An issuer's key set, and a token by its key.
+/// Returns an issuer's key set and a token signed by its key.
 fn issued() -> (Bytes, String) {
     let pair = Ed25519KeyPair::from_seed_unchecked(&[7; 32]).unwrap();
     let public = URL_SAFE_NO_PAD.encode(pair.public_key().as_ref());
@@ -46,7 +46,7 @@ fn control(folder: &Path) -> AccessControl {
     AccessControl::load(path, None).unwrap()
 }
 
-/// What becomes of a call with this token; one that waits for keys is pending.
+/// Runs admission for a call with `token`. The future stays pending while it waits for keys.
 fn admit(control: &AccessControl, token: &str) -> BoxFuture<'static, Result<Admitted, AccessDenied>> {
     let admission = Admission::new(control.clone(), IdentityLimiter::new(0), RequestRateLimiter::new(0));
     let request = Request::post("/rollcall.v1.InvokeService/Invoke")

@@ -15,7 +15,7 @@ fn key() -> Ed25519KeyPair {
     Ed25519KeyPair::from_seed_unchecked(&[7; 32]).unwrap()
 }
 
-/// A set with that key among others.
+/// Returns a key set that contains the test key among other keys.
 fn keys() -> String {
     let ours = json!({ "kty": "OKP", "crv": "Ed25519", "x": encode(key().public_key().as_ref()) });
     let unknown = json!({ "kty": "OKP", "crv": "X25519", "use": "enc", "x": "AAAA" });
