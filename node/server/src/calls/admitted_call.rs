@@ -1,23 +1,23 @@
-//! What becomes of a request that was checked: a call to be routed, or an end without that.
+//! The result of admitting a call: either it goes to the router, or it ends early.
 
 use rollcall_router::Call;
 
 use super::{CallError, CallReply, policy::RuledCall};
 use crate::telemetry::traces::CallTrace;
 
-/// A call to be routed.
+/// A call that has passed all checks and is ready for routing.
 pub(super) struct AdmittedCall {
     pub(super) call: Call,
-    /// If it is recorded.
+    /// Set if the call is traced.
     pub(super) trace: Option<Box<CallTrace>>,
-    /// If its group has rules.
+    /// Set if the group's policy has rules.
     pub(super) ruled: Option<Box<RuledCall>>,
 }
 
-/// The end of a call that is not routed.
+/// The result of a call that never reaches the router.
 pub(super) enum EarlyEnd {
     Refused(CallError),
-    /// A rule has answered it.
+    /// A `fallback` rule supplied the reply.
     Answered(Box<CallReply>),
 }
 

@@ -1,4 +1,5 @@
-//! When a call came to this node and when its caller gives up: noted once, before its body is read.
+//! Computes call deadlines. The arrival time is taken before the request body is read, so a slow
+//! upload counts against the timeout.
 
 use std::time::Duration;
 
@@ -6,32 +7,32 @@ use tokio::time::Instant;
 
 use crate::{config::CallLimits, limits};
 
-/// When a request came, and when its caller gives up.
+/// The arrival time and transport deadline of a request.
 #[derive(Debug, Clone, Copy)]
 pub struct Arrival {
-    /// When its headers were there.
+    /// When the request headers were received.
     pub at: Instant,
-    /// The deadline of the transport that brought it, if the caller set one.
+    /// The transport-level deadline, such as `grpc-timeout`, if the caller set one.
     pub deadline: Option<Instant>,
 }
 
 impl Arrival {
-    /// Now, with this much time on the transport's deadline.
+    /// Records a request that arrives now, with the transport-level `timeout`.
     pub fn now(timeout: Option<Duration>) -> Self {
         let at = Instant::now();
         Self { at, deadline: timeout.and_then(|timeout| at.checked_add(timeout)) }
     }
 
-    /// When a call must have ended: the shortest of the transport's deadline, `timeout` and the
-    /// maximum; the default if the caller named neither.
+    /// Returns the call's deadline: the earliest of the transport deadline, `timeout` and
+    /// `max_timeout`. If the caller set no timeout, `default_timeout` applies.
     ///
-    /// A transport's deadline is kept a little early, so that the answer, which says where the time
-    /// went, is read before the caller's own clock ends the call.
+    /// The transport deadline is moved slightly earlier, so that the failure with its timing
+    /// details reaches the caller before the caller's own timer fires.
     pub fn call_deadline(&self, timeout: Option<Duration>, limits: &CallLimits) -> Instant {
         self.deadline_within(timeout, limits.default_timeout, limits.max_timeout)
     }
 
-    /// The same, with another default and another maximum.
+    /// Like [`Self::call_deadline`], with an explicit `default` timeout and the maximum `most`.
     pub fn deadline_within(&self, timeout: Option<Duration>, default: Duration, most: Duration) -> Instant {
         let by_transport = self.deadline.map(|deadline| deadline.saturating_duration_since(self.at));
         let by_transport = by_transport.map(|budget| {

@@ -1,4 +1,4 @@
-//! What comes back from a broadcast: a result for each device, then the summary.
+//! The response stream of a broadcast: one result per device, followed by a summary.
 
 use std::{
     pin::Pin,
@@ -16,29 +16,29 @@ use tokio_util::sync::WaitForCancellationFutureOwned;
 use super::limiter::CallsInFlight;
 use crate::telemetry::traces::BroadcastTrace;
 
-/// What may end a broadcast early.
+/// The conditions that end a broadcast early.
 pub(super) struct BroadcastEnds {
-    /// The node has drained.
+    /// Resolves when the node has drained.
     pub(super) drained: Pin<Box<WaitForCancellationFutureOwned>>,
-    /// A rule of the group's policy denies it.
+    /// Resolves when a new `deny` rule matches the broadcast.
     pub(super) denied: BoxFuture<'static, Failure>,
 }
 
-/// The events of one broadcast. Dropped before its end, it stops what is not sent.
+/// The event stream of one broadcast. Dropping it early cancels the remaining calls.
 pub struct BroadcastReplies {
-    /// The devices that it goes to.
+    /// The number of target devices.
     pub targets: u32,
-    /// The registry index at which they were taken.
+    /// The registry index at which the targets were selected.
     pub index: LogIndex,
-    /// The request id of each device's call.
+    /// The request ID shared by the calls to all devices.
     pub request_id: CompactString,
-    /// The cluster that epochs and indexes belong to.
+    /// The cluster that the epochs and indexes refer to.
     pub cluster_id: Arc<str>,
     events: mpsc::Receiver<BroadcastEvent>,
     ends: BroadcastEnds,
     has_ended: bool,
     in_flight: CallsInFlight,
-    /// If it is recorded, until it has ended.
+    /// Set while a traced broadcast is running.
     trace: Option<BroadcastTrace>,
 }
 
@@ -69,7 +69,7 @@ impl BroadcastReplies {
         self.in_flight.end_one();
     }
 
-    /// Some devices have executed the call, so that nobody may take the whole for not executed.
+    /// Ends the broadcast with an unknown outcome, because some devices may have executed the call.
     fn node_stops(&mut self) -> Failure {
         let message = "the node stops; devices without a result may have executed the call";
         self.cut_off(Failure::new(Reason::ShuttingDown, Outcome::Unknown, message))
@@ -77,7 +77,7 @@ impl BroadcastReplies {
 
     fn cut_off(&mut self, failure: Failure) -> Failure {
         self.end();
-        // Nothing more is sent, and what is in flight is cancelled.
+        // Closing the channel stops further sends and cancels the calls in flight.
         self.events.close();
         if let Some(mut trace) = self.trace.take() {
             trace.failed(&failure);
@@ -103,7 +103,7 @@ impl Stream for BroadcastReplies {
                 }
                 Poll::Ready(Some(Ok(event)))
             }
-            // The router ends a broadcast with its summary, unless the whole node ends.
+            // The router closes the channel without a summary only when the node shuts down.
             Poll::Ready(None) => Poll::Ready(Some(Err(self.node_stops()))),
             Poll::Pending if self.ends.drained.as_mut().poll(cx).is_ready() => {
                 Poll::Ready(Some(Err(self.node_stops())))

@@ -1,40 +1,38 @@
-//! Why a call has no reply. What a transport makes of it, as a status or a message, is the
-//! transport's.
+//! Errors of the call path. Each front end maps them to its own status codes and messages.
 
 use std::borrow::Cow;
 
 use rollcall_router::{Failure, Reason};
 use thiserror::Error;
 
-/// A field of a request that cannot be taken.
+/// A request field that failed validation.
 #[derive(Debug, Clone, PartialEq, Eq, Error)]
 #[error("{field}: {problem}")]
 pub struct InvalidField {
-    /// The field, as the proto names it, with the fields around it: `policy.rules[2].name`.
+    /// The field's path in the protobuf message, such as `policy.rules[2].name`.
     pub field: Cow<'static, str>,
-    /// What is wrong, and what is allowed.
+    /// A description of the problem and of the allowed values.
     pub problem: Cow<'static, str>,
 }
 
 impl InvalidField {
-    /// A field and its problem.
     pub fn new(field: impl Into<Cow<'static, str>>, problem: impl Into<Cow<'static, str>>) -> Self {
         Self { field: field.into(), problem: problem.into() }
     }
 
-    /// The same, for a field of the message that is in the field `outer`.
+    /// Prefixes the field's path with that of its enclosing field, `outer`.
     #[must_use]
     pub fn within(self, outer: &str) -> Self {
         Self { field: format!("{outer}.{}", self.field).into(), ..self }
     }
 
-    /// The reason that programs see: a payload that is too large has its own.
+    /// Returns `PayloadTooLarge` for the payload field and `InvalidArgument` for any other.
     pub fn reason(&self) -> Reason {
         if self.field == PAYLOAD { Reason::PayloadTooLarge } else { Reason::InvalidArgument }
     }
 }
 
-/// The field whose size has a reason of its own.
+/// The name of the payload field, which has a dedicated failure reason.
 pub(super) const PAYLOAD: &str = "payload";
 
 impl From<InvalidField> for Failure {
@@ -43,13 +41,13 @@ impl From<InvalidField> for Failure {
     }
 }
 
-/// Why there is no reply.
+/// The reason that a call produced no reply.
 #[derive(Debug, Clone, PartialEq, Eq, Error)]
 pub enum CallError {
-    /// A field of the request is wrong.
+    /// The request failed validation.
     #[error(transparent)]
     Invalid(InvalidField),
-    /// The call failed.
+    /// The call was refused, or failed during delivery or execution.
     #[error(transparent)]
     Failed(Box<Failure>),
 }

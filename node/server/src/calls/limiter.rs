@@ -1,5 +1,5 @@
-//! How many calls one caller may make in a second and have in flight, and how many one group may
-//! get. Without limits nothing is counted, and nothing is looked up.
+//! Enforces the per-node limits `caller_rate`, `caller_in_flight` and `group_rate`. If none is set,
+//! calls skip all lookups and counting.
 
 use std::{sync::Arc, time::Duration};
 
@@ -15,10 +15,10 @@ use crate::{
     telemetry::metric_names::RATE_LIMITED,
 };
 
-/// The limits of callers and of groups on this node. Cheap to clone.
+/// This node's per-caller and per-group limits. Cheap to clone.
 #[derive(Debug, Clone, Default)]
 pub(super) struct CallLimiter {
-    /// `None`: nobody is limited.
+    /// `None` if no limit is set.
     tables: Option<Arc<Tables>>,
 }
 
@@ -29,8 +29,8 @@ struct Tables {
     groups: RateLimiter,
 }
 
-/// The calls that one call, broadcast or stream has in flight. They count as their caller's until
-/// they have ended, or this is dropped.
+/// Counts the calls that one request or stream holds against `caller_in_flight`. Any that remain
+/// are released on drop.
 #[derive(Debug, Default)]
 pub(super) struct CallsInFlight {
     caller: Option<Arc<NameUsage>>,
@@ -46,10 +46,11 @@ impl CallLimiter {
         Self { tables: Some(Arc::new(Tables { limits, callers, groups })) }
     }
 
-    /// Counts a call of a group, or of no group if it names none, among those in flight.
+    /// Charges a call to the limits of `caller` and `group`, and adds it to `in_flight`. An empty
+    /// `group` is not subject to `group_rate`.
     ///
     /// # Errors
-    /// A limit refuses the call, which then counts against none of them.
+    /// Fails if any limit is exceeded, in which case the call is charged to none of them.
     pub(super) fn begin(
         &self,
         caller: &Identity,
@@ -97,7 +98,7 @@ impl CallLimiter {
 }
 
 impl CallsInFlight {
-    /// One of them has ended.
+    /// Releases one call.
     pub(super) fn end_one(&mut self) {
         if let Some(caller) = self.caller.as_ref().filter(|_| self.count > 0) {
             self.count -= 1;

@@ -1,5 +1,5 @@
-//! Payloads count as held by their caller's connection until they are dropped. A connection that
-//! holds too much begins no more calls.
+//! Charges payloads to the memory budget of the caller's connection until they are dropped. A
+//! connection that exceeds `connection_bytes` cannot start new calls.
 
 use bytes::Bytes;
 use metrics::counter;
@@ -8,10 +8,10 @@ use rollcall_transport::ConnectionBudget;
 
 use crate::{limits::IN_FLIGHT_RETRY_AFTER, telemetry::metric_names::TOO_HEAVY};
 
-/// Counts the payload of a call.
+/// Charges a request payload to `connection`.
 ///
 /// # Errors
-/// The connection holds as much as it may.
+/// Fails if the connection's budget is exhausted.
 pub(super) fn hold_request(connection: &ConnectionBudget, payload: Bytes) -> Result<Bytes, Failure> {
     connection.hold_request(payload).map_err(|_over_limit| {
         counter!(TOO_HEAVY, "what" => "call").increment(1);
@@ -20,17 +20,17 @@ pub(super) fn hold_request(connection: &ConnectionBudget, payload: Bytes) -> Res
     })
 }
 
-/// Counts the payload of a reply.
+/// Charges a reply payload to `connection`.
 ///
 /// # Errors
-/// The connection has not read earlier ones: this one is given up.
+/// Fails, discarding the payload, if the connection has too much unread response data.
 pub(super) fn hold_reply(connection: &ConnectionBudget, reply: &mut Reply) -> Result<(), Failure> {
     let held = connection.hold_response(std::mem::take(&mut reply.payload));
     reply.payload = held.map_err(|_over_limit| unread_response(Outcome::Executed))?;
     Ok(())
 }
 
-/// A response that its connection has no room for.
+/// Counts and returns the failure for a response that exceeds its connection's budget.
 pub(crate) fn unread_response(outcome: Outcome) -> Failure {
     counter!(TOO_HEAVY, "what" => "answer").increment(1);
     let message =

@@ -1,8 +1,17 @@
-//! Calls to devices, whichever transport brings them: a plain request, its caller and a deadline go
-//! in; a reply or a typed error comes out.
+//! The transport-independent call path. [`CallService`] takes a request and its caller's context,
+//! and returns a reply or a typed error.
 //!
-//! Limits, group policies, accounts, audit and traces of calls live here. Messages and statuses are
-//! the fronts' (`api`); which device a call reaches, and how, is the router's.
+//! Before a call reaches the router, it passes through these steps in order:
+//!
+//! 1. `memory` charges the payload to the caller's connection.
+//! 2. `validate` checks the fields and computes the deadline.
+//! 3. The access rules must allow the caller to invoke the action on the group.
+//! 4. `limiter` applies the node's per-caller and per-group limits.
+//! 5. `policy` applies the group's rules, which may refuse, steer, copy or reply to the call.
+//!
+//! When the call ends, its result is recorded in metrics, the access log and its trace. Wire
+//! formats and status codes belong to the front ends in `api`, and device selection and delivery
+//! belong to the router.
 
 mod admitted_call;
 mod arrival;
@@ -28,7 +37,7 @@ pub use service::{CallContext, CallOptions, CallReply, CallService};
 mod tests {
     use std::{fs, path::Path};
 
-    /// Everything that speaks gRPC is in `api`, so that another transport can stand beside it.
+    /// gRPC-specific code must stay in `api`, so that other transports can share these modules.
     #[test]
     fn calls_access_and_events_know_no_transport() {
         let source = Path::new(env!("CARGO_MANIFEST_DIR")).join("src");

@@ -1,4 +1,4 @@
-//! Many calls of one caller, in flight at once and answered in any order.
+//! Multiplexes many concurrent calls from one caller. Results are returned in completion order.
 
 use std::{
     collections::{HashMap, VecDeque},
@@ -19,21 +19,22 @@ use super::{
 };
 use crate::{access::Identity, telemetry::traces::CallTrace};
 
-/// Many calls of one caller, each under a tag that the caller chose. Dropping it cancels them.
+/// A caller's concurrent calls, each identified by a caller-chosen tag. Dropping the pipeline
+/// cancels them all.
 pub struct CallPipeline {
     service: CallService,
     calls: Pipeline<Registry>,
     in_flight: CallsInFlight,
-    /// Of those calls that are recorded, by tag.
+    /// The traces of the calls that are traced, by tag.
     traces: HashMap<u64, Box<CallTrace>>,
-    /// Of those calls whose group has rules, by tag.
+    /// The policy state of the calls whose group has rules, by tag.
     ruled: HashMap<u64, RuledCall>,
-    /// Replies that rules have given.
+    /// Replies supplied by `fallback` rules at admission, waiting to be polled.
     answered: VecDeque<(u64, CallReply)>,
-    /// Calls that a deny has ended, by tag.
+    /// Failures that replace the results of calls cancelled by a `deny` rule, by tag.
     denied: HashMap<u64, Failure>,
     denies: DenyWatch,
-    /// Where the caller is, as its last call said.
+    /// The caller's address as of its latest call.
     address: Option<SocketAddr>,
 }
 
@@ -52,20 +53,19 @@ impl CallPipeline {
         }
     }
 
-    /// Calls whose results have not been taken by [`Self::poll_result`].
+    /// Returns the number of calls whose results [`Self::poll_result`] has not yet returned.
     pub fn len(&self) -> usize {
         self.calls.len() + self.answered.len()
     }
 
-    /// True if there are none.
     pub fn is_empty(&self) -> bool {
         self.len() == 0
     }
 
-    /// Starts a call.
+    /// Starts a call under `tag`.
     ///
     /// # Errors
-    /// It is refused: see [`CallService::invoke`]. Or another call in flight has the tag.
+    /// Fails if `tag` is in use, or if the call is refused as in [`CallService::invoke`].
     pub fn start(
         &mut self,
         tag: u64,
@@ -73,7 +73,7 @@ impl CallPipeline {
         context: CallContext<'_>,
     ) -> Result<(), CallError> {
         self.address = context.address;
-        // What a rule decides about a failed call is kept under its tag until the call is given back.
+        // A tag stays in use until its result is returned, including while a fallback is pending.
         let is_ruled = !self.ruled.is_empty() && self.ruled.contains_key(&tag);
         let is_answered = || self.answered.iter().any(|(answered, _)| *answered == tag);
         if is_ruled || self.calls.contains(tag) || is_answered() {
@@ -96,15 +96,15 @@ impl CallPipeline {
         Ok(())
     }
 
-    /// Cancels a call. Its result still comes. Nothing happens if no call has the tag.
+    /// Cancels the call with `tag`, if there is one. Its result is still returned.
     pub fn cancel(&mut self, tag: u64) {
-        // No other group is called for a caller who has given up.
+        // Drop the policy state so that the cancellation does not trigger a fallback.
         self.ruled.remove(&tag);
         self.calls.cancel(tag);
     }
 
-    /// The next result, with its call's tag; pending while there is none. It is made for this
-    /// caller, whose connection holds the reply.
+    /// Polls for the next result and its tag. Failures are redacted according to the permissions of
+    /// `caller`, and replies are charged to `connection`.
     pub fn poll_result(
         &mut self,
         cx: &mut Context<'_>,
@@ -140,7 +140,7 @@ impl CallPipeline {
         }
     }
 
-    /// Ends the calls that a deny does not permit any more.
+    /// Cancels the calls in flight that a `deny` rule matches.
     fn end_denied(&mut self, caller: &Identity) {
         let policies = self.service.policies();
         let denied = self.calls.in_flight().filter_map(|(tag, [namespace, group, action])| {
@@ -158,7 +158,7 @@ impl CallPipeline {
     }
 }
 
-/// Takes what belongs to a tag. Most streams have nothing of the kind: then the tag is not hashed.
+/// Removes the entry for `tag`. The maps are empty on most streams, so this avoids hashing the tag.
 fn take<T>(of_tags: &mut HashMap<u64, T>, tag: u64) -> Option<T> {
     if of_tags.is_empty() { None } else { of_tags.remove(&tag) }
 }

@@ -1,5 +1,4 @@
-//! Calls and broadcasts as callers ask for them, whichever transport brings them. Nothing in them
-//! is checked.
+//! Transport-independent call and broadcast requests, before validation.
 
 use std::{collections::HashMap, time::Duration};
 
@@ -8,66 +7,65 @@ use compact_str::CompactString;
 
 use super::Headers;
 
-/// One call. Texts that are empty are as if they were absent.
+/// A request to call one device. Empty strings mean that a field is unset.
 #[derive(Debug, Clone, Default, PartialEq, Eq)]
 pub struct CallRequest {
-    /// The namespace of group and device. Absent: `default`.
+    /// The namespace of the group and device. Defaults to `default`.
     pub namespace: CompactString,
     /// The group that the device belongs to. Required.
     pub group: CompactString,
-    /// What the device is asked to do. Required.
+    /// The action to invoke. Required.
     pub action: CompactString,
-    /// The device to call. Absent: any device of the group.
+    /// The device to call. If unset, any device of the group is chosen.
     pub device_id: CompactString,
-    /// Passed on as it is.
+    /// Passed to the device unchanged.
     pub payload: Bytes,
-    /// Passed on as they are.
+    /// Passed to the device unchanged.
     pub headers: Headers,
-    /// Labels that the device must carry, all of them.
+    /// Selects only devices that have all of these labels.
     pub labels: HashMap<String, String>,
-    /// Calls with the same key go to the same device of the group while it is there and has room.
+    /// Calls with the same key go to the same device while it is connected and has capacity.
     pub affinity_key: String,
-    /// The caller's name for this call. Absent: the node makes one.
+    /// The caller's ID for this call. If unset, the node generates one.
     pub request_id: CompactString,
-    /// The call may be executed more than once under its request id.
+    /// Whether the call may be executed more than once under its request ID.
     pub idempotent: bool,
-    /// How long to wait for a device to connect. `None`: not at all.
+    /// How long to wait for a device to connect. `None` fails immediately.
     pub connect_wait: Option<Duration>,
-    /// How long the call may take altogether. `None`: until the transport's deadline, or the
-    /// default.
+    /// The total time allowed. `None` uses the transport deadline, or else the default timeout.
     pub timeout: Option<Duration>,
-    /// Route by a registry that is at least this new.
+    /// The minimum registry index to route by, for read-your-writes consistency.
     pub min_index: u64,
 }
 
-/// The same call to many devices. Texts that are empty are as if they were absent.
+/// A request to send the same call to many devices. Empty strings mean that a field is unset.
 #[derive(Debug, Clone, Default)]
 pub struct BroadcastRequest {
-    /// The namespace of group and devices. Absent: `default`.
+    /// The namespace of the group and devices. Defaults to `default`.
     pub namespace: String,
-    /// The group whose devices are called. Absent: every device that carries `labels`.
+    /// The group to call. If unset, devices are selected by `labels` alone.
     pub group: String,
-    /// What the devices are asked to do. Required.
+    /// The action to invoke. Required.
     pub action: String,
-    /// Passed on to each device as it is.
+    /// Passed to each device unchanged.
     pub payload: Bytes,
-    /// Passed on to each device as they are.
+    /// Passed to each device unchanged.
     pub headers: Headers,
-    /// Labels that a device must carry, all of them.
+    /// Selects only devices that have all of these labels.
     pub labels: HashMap<String, String>,
-    /// The request id of each device's call. Absent: the node makes one.
+    /// The request ID of each device's call. If unset, the node generates one.
     pub request_id: String,
-    /// Each device's call may be executed more than once under its request id.
+    /// Whether each device's call may be executed more than once under its request ID.
     pub idempotent: bool,
-    /// How long all of it may take. `None`: until the transport's deadline, or the longest that a
-    /// broadcast may take.
+    /// The time allowed for the whole broadcast. `None` uses the transport deadline, or else the
+    /// maximum duration of a broadcast.
     pub timeout: Option<Duration>,
-    /// How long each device's call may take from when it is sent. `None`: the default of calls.
+    /// The timeout of each device's call, from when it is sent. `None` uses the default timeout.
     pub device_timeout: Option<Duration>,
-    /// Calls that are sent in a second, at most. 0: as many as a broadcast may.
+    /// The maximum number of calls sent per second. 0 selects the built-in maximum.
     pub rate_per_second: u32,
-    /// Calls in flight at once, at most. 0: as many as a broadcast may.
+    /// The maximum number of concurrent calls. 0 selects the built-in maximum.
     pub in_flight: u32,
-    /// Take the devices from a registry that is at least this new.
+    /// The minimum registry index at which to select the devices.
     pub min_index: u64,
 }

@@ -1,5 +1,5 @@
-//! The way of every call through this node, whichever transport brought it: limits, access rules
-//! and group policy before it reaches the router; accounts, log and trace once it has ended.
+//! The entry point for all calls on this node. Applies limits, access rules and the group policy
+//! before routing, and records metrics, logs and traces afterwards.
 
 use std::{
     net::SocketAddr,
@@ -36,50 +36,45 @@ use crate::{
     },
 };
 
-/// Who calls, by what and from where.
+/// The caller and transport details of a call.
 #[derive(Debug, Clone, Copy)]
 pub struct CallContext<'a> {
-    /// The caller.
     pub identity: &'a Identity,
-    /// Its connection, which holds payloads until they are dropped.
+    /// The budget of the caller's connection, to which payloads are charged.
     pub connection: &'a ConnectionBudget,
-    /// Its address, if that is known.
     pub address: Option<SocketAddr>,
-    /// When the call came, and when its caller gives up.
     pub arrival: Arrival,
-    /// The method by which it came, for its span.
+    /// The API method that carried the call, which names its span.
     pub method: &'static Method,
 }
 
-/// A device's reply, with what its caller may refer to later.
+/// A device's reply, with the identifiers that the caller may need later.
 #[derive(Debug, Clone)]
 pub struct CallReply {
-    /// The reply.
     pub reply: Reply,
-    /// The call's name: the caller's, or the one that was made for it.
+    /// The request ID that the caller set or the node generated.
     pub request_id: CompactString,
-    /// The cluster that the reply's epoch and index belong to; empty before one is founded.
+    /// The cluster that the reply's epoch and index refer to. Empty before the cluster is
+    /// bootstrapped.
     pub cluster_id: Arc<str>,
 }
 
-/// The limits, log and traces of this node's calls.
+/// The configuration of a [`CallService`].
 #[derive(Clone)]
 pub struct CallOptions {
-    /// The policies of groups.
     pub policies: Policies,
-    /// Time-outs and sizes.
+    /// Timeouts and size limits.
     pub limits: CallLimits,
-    /// How many calls callers and groups may have.
+    /// Per-caller and per-group limits.
     pub rates: RateLimits,
     /// The log of failed and slow calls.
     pub log: AccessLog,
-    /// Where calls are recorded.
     pub traces: Traces,
-    /// Cancelled once the node has drained: broadcasts end then.
+    /// Cancelled once the node has drained, which ends running broadcasts.
     pub drained: CancellationToken,
 }
 
-/// Makes calls for callers of any transport. Cheap to clone.
+/// Executes calls on behalf of any front end. Cheap to clone.
 #[derive(Clone)]
 pub struct CallService {
     inner: Arc<Inner>,
@@ -87,7 +82,6 @@ pub struct CallService {
 
 struct Inner {
     router: Router<Registry>,
-    /// The registry's read side.
     view: RegistryView,
     limits: CallLimits,
     policies: Policies,
@@ -99,7 +93,7 @@ struct Inner {
 }
 
 impl CallService {
-    /// Calls through this router. Install the metrics recorder first.
+    /// Creates the service. The metrics recorder must already be installed.
     pub fn new(router: Router<Registry>, view: RegistryView, options: CallOptions) -> Self {
         let CallOptions { policies, limits, rates, log, traces, drained } = options;
         let inner = Inner {
@@ -116,10 +110,11 @@ impl CallService {
         Self { inner: Arc::new(inner) }
     }
 
-    /// Admits a call at once. The future calls a device and waits for its reply.
+    /// Admits a call immediately, and returns a future that delivers it and waits for the reply.
     ///
     /// # Errors
-    /// A field of the request is wrong, the caller may not, a limit is reached, or the call failed.
+    /// Fails if the request is invalid, is denied, exceeds a limit, or fails in delivery or
+    /// execution.
     ///
     /// # Cancel safety
     /// Dropping the future cancels the call at the device.
@@ -128,7 +123,8 @@ impl CallService {
         request: CallRequest,
         context: CallContext<'_>,
     ) -> impl Future<Output = Result<CallReply, CallError>> + Send {
-        // Before the future is made, which would keep room for the request as long as the call takes.
+        // Admit outside the future, which would otherwise reserve space for the request until the
+        // call ends.
         let mut in_flight = CallsInFlight::default();
         let admitted =
             self.admit(request, context, &mut in_flight).map(|AdmittedCall { call, trace, ruled }| {
@@ -149,7 +145,7 @@ impl CallService {
         }
     }
 
-    /// Waits for a call whose group has rules, and makes the further calls that they ask for.
+    /// Awaits a call whose group has rules, and makes any fallback calls that they require.
     async fn follow_rules(
         &self,
         routed: BoxFuture<'_, Result<Reply, Failure>>,
@@ -171,13 +167,13 @@ impl CallService {
         result
     }
 
-    /// Calls every device of a group.
+    /// Starts a broadcast to all matching devices.
     ///
     /// # Errors
-    /// As for [`Self::invoke`]; then no device was called.
+    /// Fails for the same admission errors as [`Self::invoke`]. No device has been called then.
     ///
     /// # Cancel safety
-    /// Dropping the replies stops what is not sent, and cancels what is in flight at the devices.
+    /// Dropping the returned stream stops further sends and cancels the calls in flight.
     pub async fn broadcast(
         &self,
         mut request: BroadcastRequest,
@@ -221,26 +217,25 @@ impl CallService {
         Ok(BroadcastReplies::new(started, request_id, self.cluster_id(), ends, in_flight, trace))
     }
 
-    /// The policies of groups.
     pub(super) fn policies(&self) -> &Policies {
         &self.inner.policies
     }
 
-    /// For a caller with many calls in flight.
+    /// Creates a pipeline for a caller with many concurrent calls.
     pub fn pipeline(&self) -> CallPipeline {
         CallPipeline::new(self.clone(), self.inner.router.pipeline())
     }
 
-    /// Accounts for a call that a transport refuses before it has read all of it.
+    /// Records a call that a front end rejected before fully decoding it, and returns the error.
     pub fn refuse(&self, arrival: Arrival, error: impl Into<CallError>) -> CallError {
         let [request_id, namespace, group, action] = [const { CompactString::const_new("") }; 4];
         self.refused(&CallFacts { request_id, namespace, group, action, arrived: arrival.at }, error.into())
     }
 
-    /// Checks a request. Its call counts as in flight from now on, unless a rule has answered it.
+    /// Runs all admission checks. On success, the call has been added to `in_flight`.
     ///
     /// # Errors
-    /// It is refused; that is accounted for.
+    /// Returns an [`EarlyEnd`], already recorded, if the call is refused or a rule replies to it.
     pub(super) fn admit(
         &self,
         mut request: CallRequest,
@@ -284,7 +279,7 @@ impl CallService {
         Ok(AdmittedCall { call, trace, ruled })
     }
 
-    /// Makes a copy of a call. Nobody waits for it.
+    /// Sends a call produced by a `copy` rule in the background and discards its result.
     fn copy(&self, copied: CopiedCall, context: CallContext<'_>) {
         let (inner, caller, address) =
             (Arc::clone(&self.inner), context.identity.name.clone(), context.address);
@@ -296,7 +291,7 @@ impl CallService {
         });
     }
 
-    /// Accounts for a call that a rule has refused or answered.
+    /// Records a call that a rule refused or replied to.
     fn end_early(
         &self,
         facts: CallFacts,
@@ -312,10 +307,10 @@ impl CallService {
         }
     }
 
-    /// Checks access rules and rates. The call counts as in flight from now on.
+    /// Checks the access rules and rate limits, and adds the call to `in_flight`.
     ///
     /// # Errors
-    /// It is refused.
+    /// Fails if the call is denied or rate-limited.
     fn permit(
         &self,
         context: CallContext<'_>,
@@ -331,7 +326,7 @@ impl CallService {
         self.inner.limiter.begin(context.identity, namespace, group, in_flight)
     }
 
-    /// Accounts for a call that has ended. Returns its result as the caller sees it.
+    /// Records a completed call and returns the result to send to the caller.
     pub(super) fn finish(
         &self,
         call: CallFacts,
@@ -367,12 +362,12 @@ impl CallService {
         error
     }
 
-    /// The policy that holds for a group.
+    /// Returns the effective policy of a group.
     fn rules_of(&self, namespace: &str, group: &str) -> Option<Arc<GroupRules>> {
         self.inner.policies.of(validate::namespace(namespace), group)
     }
 
-    /// A cluster's id never changes once it is known.
+    /// Returns the cluster ID, which is cached because it never changes once set.
     fn cluster_id(&self) -> Arc<str> {
         if let Some(known) = self.inner.cluster_id.get() {
             return Arc::clone(known);
@@ -400,7 +395,7 @@ fn ended<'a>(
     }
 }
 
-/// The same whether the group, the action or the device exists or not.
+/// Audits a denied call. The failure does not reveal whether the group, action or device exists.
 fn not_permitted(context: CallContext<'_>, group: &str, action: &str) -> Failure {
     let what = format!("invoke {action} of {group}");
     let (who, from) = (&context.identity.name, context.address);
@@ -408,8 +403,8 @@ fn not_permitted(context: CallContext<'_>, group: &str, action: &str) -> Failure
     Failure::not_executed(Reason::PermissionDenied, "this is not permitted")
 }
 
-/// A failure as its caller sees it. A caller who may not call every group cannot tell if a device
-/// that it named belongs to another group or does not exist.
+/// Redacts a failure for `caller`. Without cluster-wide `invoke`, a caller must not learn whether a
+/// named device is disabled, belongs to another group or does not exist.
 fn visible_to(caller: &Identity, failure: Failure) -> Failure {
     let tells = matches!(failure.reason, Reason::NoDevice | Reason::DeviceDisabled);
     match &failure.device_id {

@@ -1,4 +1,4 @@
-//! What a request may look like: lengths, counts, required fields, deadlines. Pure.
+//! Validates requests: required fields, lengths, counts and timeouts. Performs no I/O.
 
 use std::{collections::HashMap, time::Duration};
 
@@ -20,10 +20,10 @@ use crate::{
     },
 };
 
-/// The call that a request asks for.
+/// Validates a request and converts it to the router's [`Call`].
 ///
 /// # Errors
-/// The first field that is not as it must be.
+/// Returns the first invalid field.
 pub fn call(request: CallRequest, arrival: Arrival, limits: &CallLimits) -> Result<Call, InvalidField> {
     required("group", &request.group)?;
     required("action", &request.action)?;
@@ -56,10 +56,10 @@ pub fn call(request: CallRequest, arrival: Arrival, limits: &CallLimits) -> Resu
     })
 }
 
-/// The broadcast that a request asks for.
+/// Validates a request and converts it to the router's [`Broadcast`].
 ///
 /// # Errors
-/// The first field that is not as it must be.
+/// Returns the first invalid field.
 pub fn broadcast(
     request: BroadcastRequest,
     arrival: Arrival,
@@ -98,28 +98,28 @@ pub fn broadcast(
     })
 }
 
-/// The name of a device.
+/// Validates a device's namespace and ID.
 ///
 /// # Errors
-/// No id, or a part that is too long.
+/// Fails if the ID is empty or either part is too long.
 pub fn device(namespace: &str, device_id: &str) -> Result<(), InvalidField> {
     name("namespace", namespace)?;
     required("device_id", device_id)
 }
 
-/// A name that must be there.
+/// Validates a required name.
 ///
 /// # Errors
-/// Empty, or longer than [`NAME_BYTES`].
+/// Fails if `text` is empty or longer than [`NAME_BYTES`].
 pub fn required(field: &'static str, text: &str) -> Result<(), InvalidField> {
     if text.is_empty() { Err(InvalidField::new(field, "is required")) } else { name(field, text) }
 }
 
-/// A name that is given now, unless it `is_old`: a stored name may have control characters from
-/// former versions, and remains usable.
+/// Rejects control characters in a new name, because they could inject terminal escape sequences.
+/// Names that earlier versions stored, for which `is_old` returns true, remain usable.
 ///
 /// # Errors
-/// It has a control character, which would command the terminal of anybody who reads the name.
+/// Fails if a new name contains a control character.
 pub fn plain(field: &'static str, text: &str, is_old: impl FnOnce() -> bool) -> Result<(), InvalidField> {
     if !has_control(text) || is_old() {
         return Ok(());
@@ -127,11 +127,11 @@ pub fn plain(field: &'static str, text: &str, is_old: impl FnOnce() -> bool) -> 
     Err(InvalidField::new(field, format!("`{}` has a control character; names are plain text", escape(text))))
 }
 
-/// A name that selects one group or namespace. A `*` is accepted only as part of a name that
-/// `exists`, because devices may choose such names.
+/// Validates a name that selects exactly one group or namespace. A `*` is accepted only in a name
+/// that `exists`, because devices may choose such names.
 ///
 /// # Errors
-/// The name is too long, or is a pattern, which would silently select nothing.
+/// Fails if the name is too long or is a pattern, which would silently select nothing.
 pub fn literal(field: &'static str, text: &str, exists: impl FnOnce() -> bool) -> Result<(), InvalidField> {
     name(field, text)?;
     if !text.contains('*') || exists() {
@@ -141,7 +141,7 @@ pub fn literal(field: &'static str, text: &str, exists: impl FnOnce() -> bool) -
     Err(InvalidField::new(field, problem))
 }
 
-/// The `group` of a request: empty, or a [`literal`] name.
+/// Validates the `group` of a request, which must be empty or a [`literal`] name.
 ///
 /// # Errors
 /// See [`literal`].
@@ -149,18 +149,18 @@ pub fn group(view: &RegistryView, namespace: &str, group: &str) -> Result<(), In
     literal("group", group, || view.has_group(namespace, group))
 }
 
-/// A name that may be empty.
+/// Validates an optional name.
 ///
 /// # Errors
-/// Longer than [`NAME_BYTES`].
+/// Fails if `text` is longer than [`NAME_BYTES`].
 pub fn name(field: &'static str, text: &str) -> Result<(), InvalidField> {
     at_most(field, text.len(), NAME_BYTES)
 }
 
-/// Labels to filter by.
+/// Validates a label selector.
 ///
 /// # Errors
-/// Too many, or one too long.
+/// Fails if there are too many labels, or if a key or value is too long.
 pub fn labels(labels: &HashMap<String, String>) -> Result<(), InvalidField> {
     if labels.len() > LABELS {
         return Err(InvalidField::new(
@@ -172,10 +172,10 @@ pub fn labels(labels: &HashMap<String, String>) -> Result<(), InvalidField> {
     at_most("labels", longest.unwrap_or_default(), LABEL_BYTES)
 }
 
-/// The media type and metadata of a payload.
+/// Validates the content type and metadata of a payload.
 ///
 /// # Errors
-/// One of them is too long, or there are too many entries.
+/// Fails if either is too large, or if there are too many metadata entries.
 pub fn headers(headers: &Headers) -> Result<(), InvalidField> {
     at_most("content_type", headers.content_type().len(), CONTENT_TYPE_BYTES)?;
     let (mut entries, mut bytes) = (0, 0);
@@ -190,10 +190,10 @@ pub fn headers(headers: &Headers) -> Result<(), InvalidField> {
     at_most("metadata", bytes, METADATA_BYTES)
 }
 
-/// The length of a field.
+/// Validates the size of a field.
 ///
 /// # Errors
-/// It is longer than that.
+/// Fails if `bytes` exceeds `most`.
 pub fn at_most(field: &'static str, bytes: usize, most: usize) -> Result<(), InvalidField> {
     if bytes <= most {
         return Ok(());
@@ -201,18 +201,18 @@ pub fn at_most(field: &'static str, bytes: usize, most: usize) -> Result<(), Inv
     Err(InvalidField::new(field, format!("{bytes} bytes, at most {most} are allowed")))
 }
 
-/// A duration that may be absent.
+/// Validates an optional duration.
 ///
 /// # Errors
-/// It is zero.
+/// Fails if the duration is zero.
 pub fn positive(field: &'static str, given: Option<Duration>) -> Result<(), InvalidField> {
     if given == Some(Duration::ZERO) { Err(InvalidField::new(field, "must be positive")) } else { Ok(()) }
 }
 
 const DIGITS: &[u8; 16] = b"0123456789abcdef";
 
-/// The caller's name for a call, or one of our own: 96 random bits, which a `CompactString` holds
-/// in place.
+/// Returns `given`, or generates a request ID if it is empty. Generated IDs are 96 random bits in
+/// hex, which fit inline in a `CompactString`.
 pub fn request_id(given: impl Into<CompactString>) -> CompactString {
     let given = given.into();
     if !given.is_empty() {

@@ -1,4 +1,4 @@
-//! Deny and allow: which calls a group takes.
+//! The `deny` and `allow` rules, which determine the calls that a group accepts.
 
 use std::net::IpAddr;
 
@@ -6,7 +6,7 @@ use rollcall_router::{Failure, Outcome, Reason};
 
 use super::{chain::Rule, matcher::CallView};
 
-/// The rules that decide which calls a group takes.
+/// The `deny` and `allow` rules of one group.
 #[derive(Debug, Default)]
 pub(super) struct AccessRules {
     pub(super) denies: Vec<Rule<Scope>>,
@@ -29,19 +29,20 @@ pub(in crate::calls) enum Entry {
 }
 
 impl AccessRules {
-    /// The rule that refuses a direct call: a `deny` that matches, or the first `allow` if none matches.
+    /// Returns the rule that refuses a direct call: the first matching `deny`, or the first `allow`
+    /// if there are `allow` rules and none matches.
     pub(super) fn refuses(&self, call: &CallView<'_>) -> Option<&Rule<Scope>> {
         let is_allowed = || self.allows.iter().any(|rule| rule.when.matches_strictly(call));
         self.denied_by(call, Entry::Direct).or_else(|| self.allows.first().filter(|_| !is_allowed()))
     }
 
-    /// The first `deny` that matches a call.
+    /// Returns the first `deny` rule that matches `call`.
     pub(super) fn denied_by(&self, call: &CallView<'_>, entry: Entry) -> Option<&Rule<Scope>> {
         self.denies_for(entry).find(|rule| rule.when.matches(call))
     }
 
-    /// The failure of a call in flight that a `deny` ends. The call's metadata and key are not
-    /// available any more, so rules that depend on them end no call.
+    /// Returns the failure for a call in flight if a `deny` rule matches it. The call's metadata
+    /// and key are no longer available, so rules that depend on them never cancel a call.
     pub(super) fn ends(
         &self,
         caller: &str,
@@ -57,12 +58,12 @@ impl AccessRules {
     }
 }
 
-/// The failure of a call that is refused.
+/// Returns the failure for a call that `rule` refuses at admission.
 pub(super) fn refused(rule: &Rule<Scope>) -> Failure {
     rule.fails(Outcome::NotExecuted, Reason::PermissionDenied, "does not permit this call")
 }
 
-/// The failure of a call under way that a deny ends. A device may have it.
+/// Returns the failure for a cancelled call. The outcome is unknown, as a device may have the call.
 fn cut_off(rule: &Rule<Scope>) -> Failure {
     rule.fails(Outcome::Unknown, Reason::PermissionDenied, "has ended this call")
 }

@@ -33,7 +33,7 @@ struct Table<T> {
     next_sweep: Duration,
 }
 
-/// The namespace in the name of an account.
+/// Extracts the namespace from an account name.
 pub(super) fn namespace_of(name: &str) -> &str {
     name.split_once('\0').map_or(name, |(namespace, _)| namespace)
 }
@@ -44,7 +44,8 @@ impl<T: Account> Accounts<T> {
         Self(RwLock::new(Table { accounts: HashMap::new(), shares, next_sweep: Duration::ZERO }))
     }
 
-    /// The account of `name`, or the overflow account of its namespace.
+    /// Returns the account for `name`, creating it if needed. If the namespace has exhausted its
+    /// share, returns its overflow account instead.
     pub(super) fn get(&self, name: &str, now: Duration) -> Arc<T> {
         if let Some(known) = self.0.read().accounts.get(name) {
             return Arc::clone(known);
@@ -63,7 +64,7 @@ impl<T: Account> Accounts<T> {
         self.0.read().accounts.iter().for_each(|(name, account)| visit(name, account));
     }
 
-    /// The number of accounts of each namespace, including idle ones that are not dropped yet.
+    /// Returns the number of accounts per namespace, including idle ones that await eviction.
     pub(super) fn usage(&self) -> Vec<(CompactString, u64)> {
         self.0.read().shares.usage()
     }

@@ -1,4 +1,15 @@
-//! Breakers: refuse calls for a while after many have failed by the fault of devices.
+//! Circuit breakers, which refuse calls for a while after too many device failures.
+//!
+//! A breaker is local to one node and has three phases:
+//!
+//! - Closed: calls pass, and their results are counted in a sliding `window`. The breaker opens
+//!   when the window holds at least `min_calls` calls, of which `failure_percent` have failed.
+//! - Open: calls are refused until `pause` has elapsed.
+//! - Half-open: up to `BREAKER_PROBES` calls pass. The breaker closes if all of them succeed, and
+//!   opens again as soon as one fails.
+//!
+//! Only failures that are attributable to a device count, so that a caller cannot open a breaker
+//! with bad requests or short deadlines.
 
 use std::time::Duration;
 
@@ -9,7 +20,7 @@ use rollcall_router::{Failure, Reason, Reply, Stage};
 use super::accounts::Account;
 use crate::{calls::InvalidField, limits::BREAKER_PROBES};
 
-/// When a breaker opens, and for how long.
+/// The configuration of a `breaker` rule.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(super) struct BreakerTerms {
     failure_percent: u32,
@@ -17,7 +28,7 @@ pub(super) struct BreakerTerms {
     window: Duration,
     pause: Duration,
     pub(super) each_action: bool,
-    /// Held open or closed by hand.
+    /// A manual override that forces the breaker open (`true`) or closed (`false`).
     held_open: Option<bool>,
 }
 
@@ -64,9 +75,9 @@ impl TimeAllowed {
     }
 }
 
-/// What the end of a call tells about the devices; `None`: nothing.
+/// Classifies a result as a device failure (`true`), a success (`false`) or neither (`None`).
 ///
-/// Devices that are full or away are not at fault, nor is a caller that asks for the wrong thing.
+/// Devices that are at capacity or not connected, and errors by the caller, count as neither.
 pub(super) fn has_failed(result: &Result<Reply, Failure>, time: TimeAllowed) -> Option<bool> {
     let Err(failure) = result else { return Some(false) };
     let has_lost = matches!(
@@ -79,10 +90,10 @@ pub(super) fn has_failed(result: &Result<Reply, Failure>, time: TimeAllowed) -> 
     (has_lost || is_late).then_some(true)
 }
 
-/// The parts of a window, which is forgotten part by part.
+/// The number of buckets in the sliding window.
 const PARTS: usize = 10;
 
-/// The state of a breaker for the calls of one group, or of one of its actions.
+/// The state of a breaker for one group, or for one action of a group.
 #[derive(Debug, Default)]
 pub(super) struct Breaker(Mutex<State>);
 
@@ -90,44 +101,45 @@ pub(super) struct Breaker(Mutex<State>);
 struct State {
     phase: Phase,
     parts: [Part; PARTS],
-    /// When the counted calls have left the window, and any pause is over.
+    /// The time by which all counted calls have left the window and any pause has ended.
     relevant_until: Duration,
 }
 
 #[derive(Debug, Clone, Copy, Default)]
 enum Phase {
-    /// Calls pass, and are counted.
+    /// Calls pass and are counted.
     #[default]
     Closed,
     /// Calls are refused.
     Open { until: Duration },
-    /// So many calls may still pass, and so many were answered.
+    /// `left` more probes may pass, and `answered` probes have succeeded.
     HalfOpen { left: u32, answered: u32, since: Duration },
 }
 
-/// How a call has passed a breaker.
+/// How a call passed a breaker.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(super) enum Passage {
-    /// Among all others.
+    /// The breaker was closed.
     Usual,
-    /// As one of the few that a half open breaker lets through.
+    /// The call is a probe of a half-open breaker.
     Probe,
 }
 
-/// The calls that ended in one part of a window.
+/// One bucket of the sliding window.
 #[derive(Debug, Clone, Copy, Default)]
 struct Part {
-    /// Which one it is, counted from the beginning of time.
+    /// The bucket's start time divided by the bucket length.
     number: u128,
     calls: u32,
     failed: u32,
 }
 
 impl Breaker {
-    /// Lets a call pass; [`Self::ended`] must follow. Times count from any common beginning.
+    /// Admits a call, which must later be reported to [`Self::ended`]. All `now` values must be
+    /// relative to the same instant.
     ///
     /// # Errors
-    /// It is open, and the call may come again after this time.
+    /// Returns the delay before a retry if the breaker is open or has no probes left.
     pub(super) fn begin(&self, terms: &BreakerTerms, now: Duration) -> Result<Passage, Duration> {
         match terms.held_open {
             Some(true) => return Err(terms.pause),
@@ -139,7 +151,7 @@ impl Breaker {
             Phase::Closed => return Ok(Passage::Usual),
             Phase::Open { until } if now < until => return Err(until - now),
             Phase::Open { .. } => true,
-            // Calls that take long, or whose callers have left, must not keep it half open for ever.
+            // Slow or abandoned probes must not block the breaker forever, so start new ones.
             Phase::HalfOpen { left: 0, since, .. } => now >= since + terms.pause,
             Phase::HalfOpen { left, answered, since } => {
                 state.phase = Phase::HalfOpen { left: left - 1, answered, since };
@@ -153,8 +165,7 @@ impl Breaker {
         Ok(Passage::Probe)
     }
 
-    /// A call has ended that had passed, and tells this about the devices. True if that opens the
-    /// breaker.
+    /// Records the result of an admitted call. Returns whether it opened the breaker.
     pub(super) fn ended(
         &self,
         terms: &BreakerTerms,
@@ -168,7 +179,7 @@ impl Breaker {
         let mut state = self.0.lock();
         let opens = match (state.phase, has_failed) {
             (Phase::Open { .. }, _) | (Phase::Closed, None) => false,
-            // It began before the breaker opened.
+            // The call started before the breaker opened, so it is not a probe.
             (Phase::HalfOpen { .. }, _) if passage == Passage::Usual => false,
             (Phase::Closed, Some(has_failed)) => state.count(terms, has_failed, now),
             (Phase::HalfOpen { left, answered, since }, None) => {
@@ -204,7 +215,7 @@ impl Account for Breaker {
 }
 
 impl State {
-    /// Counts the end of a call. True if too many have failed.
+    /// Adds a result to the window. Returns whether it is a failure that reaches the threshold.
     fn count(&mut self, terms: &BreakerTerms, has_failed: bool, now: Duration) -> bool {
         let number = now.as_nanos() / (terms.window / PARTS as u32).as_nanos().max(1);
         let part = &mut self.parts[(number % PARTS as u128) as usize];

@@ -1,4 +1,4 @@
-//! The rules of a group, by kind: read and checked once, asked about each call.
+//! Compiles and validates the rules of a group policy.
 
 use std::{collections::HashSet, sync::Arc, time::Duration};
 
@@ -22,18 +22,19 @@ use crate::{
     limits::{POLICY_RULES, RULE_NAME_BYTES},
 };
 
-/// A rule of one kind.
+/// A compiled rule: the condition `when` and the kind-specific action `does`.
 #[derive(Debug)]
 pub(super) struct Rule<T> {
     pub(super) name: Arc<str>,
     pub(super) when: CallMatcher,
     pub(super) does: T,
-    /// How often it acted.
+    /// Counts the calls that the rule has affected.
     pub(super) acted: Counter,
 }
 
 impl<T> Rule<T> {
-    /// The failure of a call that the rule causes. `message` is said of the rule.
+    /// Counts and returns a failure caused by this rule. `message` completes a sentence whose
+    /// subject is the rule.
     pub(super) fn fails(&self, outcome: Outcome, reason: Reason, message: &str) -> Failure {
         self.acted.increment(1);
         let message = format!("the rule `{}` of the group's policy {message}", self.name);
@@ -41,7 +42,7 @@ impl<T> Rule<T> {
     }
 }
 
-/// All rules of a group, its own and those of its namespace.
+/// The effective rules of a group by kind, including those inherited from its namespace.
 #[derive(Debug, Default)]
 pub(super) struct Chain {
     pub(super) access: AccessRules,
@@ -52,7 +53,8 @@ pub(super) struct Chain {
     pub(super) fallbacks: Vec<Rule<Fallback>>,
     pub(super) copies: Vec<Rule<CopyTo>>,
     pub(super) samples: Vec<Rule<Sampling>>,
-    /// The timeout of a call whose caller sets none. Breakers hold devices to it.
+    /// The timeout of a call whose caller sets none. Breakers count a timeout as a device failure
+    /// only if the call had about this much time.
     pub(super) default_timeout: Duration,
 }
 
@@ -62,10 +64,11 @@ pub(super) trait ChainSource: Send + Sync {
 }
 
 impl Chain {
-    /// Reads the rules of a group and, of the kinds that it has none of, those of its namespace.
-    /// `None`: there are none. `counter` makes the counter of a rule by the policy that has it.
+    /// Compiles a group's `own` rules, plus the namespace's rules of each kind that the group
+    /// lacks. Returns `None` if there are no rules. `counter` creates a rule's metric, given the
+    /// policy that defines the rule.
     ///
-    /// A rule that this version does not understand is left out.
+    /// Rules that this version does not support are logged and skipped.
     pub(super) fn read<'a>(
         own: &'a GroupPolicy,
         of_namespace: Option<&'a GroupPolicy>,
@@ -114,7 +117,7 @@ impl Chain {
     }
 }
 
-/// What every rule has.
+/// The fields common to all kinds of rule.
 struct Head {
     name: Arc<str>,
     when: Option<CallMatcher>,
@@ -129,7 +132,7 @@ impl Head {
 
 const KINDS: &str = "deny, allow, limit, priority, breaker, steer, fallback, copy, sample";
 
-/// The kind of a rule, as its field is called.
+/// Returns the name of the protobuf field that holds the rule's kind.
 pub(super) fn kind_name(rule: &PolicyRule) -> &'static str {
     match &rule.kind {
         Some(Kind::Deny(_)) => "deny",
@@ -145,10 +148,10 @@ pub(super) fn kind_name(rule: &PolicyRule) -> &'static str {
     }
 }
 
-/// Checks the rules of a policy that somebody wants to store.
+/// Validates the rules of a policy before it is stored.
 ///
 /// # Errors
-/// The first problem, with its place in the policy.
+/// Returns the first invalid field, with its path in the policy.
 pub fn check_rules(policy: &GroupPolicy) -> Result<(), InvalidField> {
     if policy.rules.len() > POLICY_RULES {
         let problem = format!("has {} rules, at most {POLICY_RULES} are allowed", policy.rules.len());

@@ -1,5 +1,5 @@
-//! Applies policies to device commands. Only the rules that admit calls apply, when a command is
-//! about to be sent. Rules that answer, copy, sample or steer calls do not.
+//! Applies policies to device commands. Only the admission rules (`deny`, `allow`, `priority`,
+//! `breaker` and `limit`) apply, and they are evaluated just before each attempt.
 
 use std::{net::IpAddr, sync::Arc, time::Duration};
 
@@ -18,12 +18,12 @@ use super::{
 };
 use crate::config::CallLimits;
 
-/// The request id of a command. It is the same for all attempts, so that an agent recognizes them.
+/// Returns a command's request ID. All attempts share it, so that the agent can deduplicate them.
 pub(crate) fn command_request_id(command: DeviceCommandId) -> String {
     format!("command-{command}")
 }
 
-/// The call of a command, without its device and its deadline.
+/// Builds the call for a command. The device and deadline are left for the caller to set.
 pub(crate) fn command_call(command: DeviceCommandId, request: &DeviceCommandRequest) -> Call {
     let metadata = request.metadata.iter().map(|(key, value)| (key.to_string(), value.to_string())).collect();
     Call {
@@ -39,7 +39,7 @@ fn sender_address(request: &DeviceCommandRequest) -> Option<IpAddr> {
     request.sender_address.parse().ok()
 }
 
-/// A device command that the rules of its group have admitted. It counts as in flight until it is dropped.
+/// A device command that its group's rules have admitted. It counts as in flight until dropped.
 pub(crate) struct AdmittedCommand(Option<RuledCall>);
 
 impl AdmittedCommand {
@@ -51,14 +51,14 @@ impl AdmittedCommand {
     }
 }
 
-/// The rules of all groups at one moment.
+/// A snapshot of the rules of all groups.
 pub(crate) struct CommandRules {
     table: Arc<PolicyTable>,
     states: Arc<RuleStates>,
 }
 
 impl CommandRules {
-    /// Returns whether no policy has changed between the two.
+    /// Returns whether both snapshots were taken from the same policies.
     pub(crate) fn is_same_as(&self, other: &Self) -> bool {
         Arc::ptr_eq(&self.table, &other.table)
     }
@@ -67,7 +67,7 @@ impl CommandRules {
         self.table.get(&request.namespace, &request.group)?.chain.as_ref()
     }
 
-    /// The `deny` or `allow` rule that refuses a command.
+    /// Returns the name of the `deny` or `allow` rule that refuses a command, if any.
     pub(crate) fn denied_by(&self, command: DeviceCommandId, request: &DeviceCommandRequest) -> Option<&str> {
         let chain = self.chain(request)?;
         let call = command_call(command, request);
@@ -88,8 +88,9 @@ impl CommandRules {
         limits.chain(breakers).chain(priorities).any(|(name, when)| **name == *rule && when.matches(&view))
     }
 
-    /// The rule that holds a queued command back. Every node can evaluate `deny` and `allow`. Other
-    /// rules depend on the state of the device's node, which records them in the command.
+    /// Returns the name of the rule that blocks a queued command. Every node can evaluate `deny`
+    /// and `allow`. Other rules depend on the state of the device's holder, which records them in
+    /// the command.
     pub(crate) fn held_by<'a>(&'a self, command: &'a DeviceCommand) -> Option<&'a str> {
         if command.state != DeviceCommandState::Queued {
             return None;
@@ -98,10 +99,10 @@ impl CommandRules {
         self.denied_by(command.id, &command.request).or_else(recorded)
     }
 
-    /// Counts a command against the rules of its group. `pressure` is the node's, in percent.
+    /// Admits one attempt of a command. `pressure` returns the node's load in percent.
     ///
     /// # Errors
-    /// A rule refuses it.
+    /// Fails if a rule refuses the command.
     pub(crate) fn admit(
         &self,
         command: &DeviceCommand,
@@ -120,12 +121,12 @@ impl CommandRules {
 }
 
 impl Policies {
-    /// The current rules, for device commands.
+    /// Returns a snapshot of the current rules for device commands.
     pub(crate) fn command_rules(&self) -> CommandRules {
         CommandRules { table: Arc::clone(&self.table()), states: Arc::clone(&self.inner.states) }
     }
 
-    /// The timeout of a command whose sender has set none: that of a call of its group.
+    /// Returns the timeout for a command whose sender set none: the default of its group's calls.
     pub(crate) fn default_timeout(&self, request: &DeviceCommandRequest, node: &CallLimits) -> Duration {
         let rules = self.of(&request.namespace, &request.group);
         let limits = rules.map_or(*node, |rules| rules.limits_within(node));

@@ -1,4 +1,4 @@
-//! Copies: calls that are made once more in another group, whose answers nobody waits for.
+//! The `copy` rule, which mirrors calls to another group and discards the results.
 
 use std::{sync::Arc, time::Duration};
 
@@ -14,7 +14,7 @@ use crate::{
     limits::{COPIES_IN_FLIGHT, COPY_BYTES},
 };
 
-/// The group that gets the copies.
+/// The group that receives the copies.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub(super) struct CopyTo(pub(super) CompactString);
 
@@ -24,10 +24,11 @@ impl CopyTo {
         Ok(Self(rule.group.as_str().into()))
     }
 
-    /// The copy of a call as its caller made it; `None`: it must not run twice, or is too large.
+    /// Builds the copy of `call`. Returns `None` if the call is not idempotent or its payload
+    /// exceeds `COPY_BYTES`.
     ///
-    /// The payload is copied as well: the caller's connection holds its own, and has no share in this
-    /// one.
+    /// The payload is copied rather than shared, so that the copy is not charged to the caller's
+    /// connection.
     pub(super) fn copy(&self, call: &Call) -> Option<Box<Call>> {
         let may_be_copied = call.idempotent && call.payload.len() <= COPY_BYTES;
         may_be_copied.then(|| {

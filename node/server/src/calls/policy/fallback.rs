@@ -1,4 +1,4 @@
-//! Fallback: what a caller gets when no device answers.
+//! The `fallback` rule, which handles a failed call with a fixed reply or a call to another group.
 
 use bytes::Bytes;
 use compact_str::CompactString;
@@ -9,33 +9,32 @@ use tokio::time::Instant;
 
 use crate::calls::{Headers, InvalidField, validate};
 
-/// The metadata of an answer that names the rule which gave it.
+/// The reply metadata key that names the `fallback` rule responsible for the reply.
 pub const MARK: &str = "rollcall-fallback";
 
-/// What answers failed calls.
+/// A compiled `fallback` rule.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub(super) struct Fallback {
-    /// None: see [`Self::answers`].
+    /// The failure reasons to handle. If empty, the default in [`Self::answers`] applies.
     reasons: Vec<Reason>,
     pub(super) source: Source,
 }
 
-/// Where the answer comes from.
+/// The source of a fallback reply.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub(super) enum Source {
-    /// The rule.
+    /// A fixed reply stored in the rule.
     Answer {
-        /// The payload.
         payload: Bytes,
-        /// Its media type, and the mark.
+        /// The content type and the [`MARK`] entry.
         headers: Headers,
     },
-    /// The devices of this group.
+    /// A call to this group.
     Group(CompactString),
 }
 
 impl Fallback {
-    /// Reads what the rule `rule` says.
+    /// Validates and compiles the fallback of the rule named `rule`.
     pub(super) fn read(written: &api::FallbackRule, rule: &str) -> Result<Self, InvalidField> {
         let reasons = written.reasons.iter().enumerate().map(|(at, name)| {
             let known = Reason::ALL.into_iter().find(|reason| reason.as_str() == name);
@@ -63,7 +62,8 @@ impl Fallback {
         Ok(Self { reasons: reasons.collect::<Result<_, _>>()?, source })
     }
 
-    /// True if it is for calls that failed like this.
+    /// Returns whether the rule handles `failure`. By default, it handles `NO_DEVICE` and every
+    /// failure that is not the caller's fault.
     pub(super) fn answers(&self, failure: &Failure) -> bool {
         if self.reasons.is_empty() {
             return failure.reason == Reason::NoDevice || failure.reason.fault() != Fault::Caller;
@@ -72,7 +72,7 @@ impl Fallback {
     }
 }
 
-/// True if a device of another group may get a call that failed like this.
+/// Returns whether a failed call can safely be sent to another group before its deadline.
 pub(super) fn may_run_elsewhere(
     failure: &Failure,
     idempotent: bool,
@@ -82,7 +82,7 @@ pub(super) fn may_run_elsewhere(
     (idempotent || failure.outcome == Outcome::NotExecuted) && now < deadline
 }
 
-/// An answer that no device has given.
+/// Builds a fixed reply, which has no device, node or epoch.
 pub(super) fn stored_reply(payload: &Bytes, headers: &Headers, arrived: Instant, now: Instant) -> Reply {
     let total = Some(now.saturating_duration_since(arrived));
     Reply {

@@ -1,11 +1,25 @@
-//! Golden scripts of the rules. Times are milliseconds.
+//! Runs the golden scripts in `golden/` against the policy rules. Times are in milliseconds.
 //!
-//! `rules JSON` replaces the rules of the group `sign`; `target JSON` those of every other group;
-//! `timeout TIME`, the default for later rules; `nodes COUNT`; `pressure PERCENT`;
-//! `TIME NAME calls CALLER ACTION`, perhaps with `key:KEY`, `from:ADDRESS`, `device:ID`, `idempotent`,
-//! `timeout:TIME`, labels `label:KEY=VALUE` and metadata `KEY=VALUE`; `TIME NAME answered`; `TIME NAME failed REASON
-//! OUTCOME`, perhaps with a stage; `TIME NAME left`; `TIME heard CALLS PER_SECOND IN_FLIGHT ACCOUNT`, a
-//! report of another node; `TIME silence`; `TIME report`; `TIME samples`.
+//! Configuration:
+//!
+//! - `rules JSON` replaces the rules of the group `sign`.
+//! - `target JSON` replaces the rules of every other group.
+//! - `timeout TIME` sets the default timeout for subsequent rules.
+//! - `nodes COUNT` and `pressure PERCENT` set the cluster size and the node's load.
+//!
+//! Calls:
+//!
+//! - `TIME NAME calls CALLER ACTION` starts a call. Optional arguments are `key:KEY`,
+//!   `from:ADDRESS`, `device:ID`, `idempotent`, `timeout:TIME`, `label:KEY=VALUE` and metadata as
+//!   `KEY=VALUE`.
+//! - `TIME NAME answered` and `TIME NAME failed REASON OUTCOME [STAGE]` complete it.
+//! - `TIME NAME left` abandons it.
+//!
+//! Reports and samples:
+//!
+//! - `TIME heard CALLS PER_SECOND IN_FLIGHT ACCOUNT` receives a report from another node.
+//! - `TIME silence` expires old reports.
+//! - `TIME report` and `TIME samples` print this node's usage report and samples.
 
 use std::{collections::BTreeMap, fmt::Write, mem, sync::Arc, time::Duration};
 

@@ -27,7 +27,8 @@ struct LabelGate {
 }
 
 impl Policies {
-    /// The gate for a broadcast without a group. It follows policy changes while the broadcast runs.
+    /// Returns the gate for a broadcast without a group. It follows policy changes while the
+    /// broadcast runs.
     pub(in crate::calls) fn label_gate(
         &self,
         broadcast: &Broadcast,
@@ -46,7 +47,7 @@ impl Policies {
 }
 
 impl LabelGate {
-    /// The first failure that `check` finds in the rules of the device's groups.
+    /// Returns the first failure that `check` finds in the rules of the device's groups.
     fn check_groups(
         &self,
         device_id: &str,

@@ -1,8 +1,9 @@
-//! Limits: how many calls there may be in a second and in flight, in the whole cluster.
+//! The `limit` rule: cluster-wide limits on the call rate and on the calls in flight.
 //!
-//! Each node counts its own calls at once, and those of the other nodes when they report them. So
-//! the rate is exact over some seconds; in a moment in which all nodes are called, each may let
-//! through what is left without knowing of the others.
+//! Admission never waits for another node. Each node charges its own calls immediately, and those
+//! of other nodes when their periodic reports arrive. The rate is therefore accurate over a few
+//! seconds, but nodes that are called at the same moment can each admit the remaining capacity
+//! before they learn of one another's calls.
 
 use std::{
     sync::{
@@ -21,12 +22,12 @@ use crate::{
     rate_limit::{Rate, nanoseconds},
 };
 
-/// A limit.
+/// A compiled `limit` rule.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(super) struct Limit {
-    /// 0: any number.
+    /// 0 means unlimited.
     per_second: u32,
-    /// 0: any number.
+    /// 0 means unlimited.
     in_flight: u32,
     each_caller: bool,
     each_action: bool,
@@ -41,8 +42,8 @@ impl Limit {
         Ok(Self { per_second, in_flight, each_caller, each_action })
     }
 
-    /// The burst that one node admits: its part of the cluster's, because all nodes may be called at
-    /// the same moment, but at least one call.
+    /// Returns the burst that one node admits. The cluster's burst is divided among the nodes,
+    /// because all may be called at the same moment, but each node admits at least one call.
     fn burst(&self, nodes: u32) -> Duration {
         let distance = Duration::from_secs(1).checked_div(self.per_second).unwrap_or_default();
         (RATE_BURST / nodes.max(1)).max(distance)
@@ -52,7 +53,7 @@ impl Limit {
         self.in_flight == 0 || here.saturating_add(elsewhere) < self.in_flight
     }
 
-    /// What the account of a call has in its name beside the rule.
+    /// Returns the account name suffix that separates callers or actions, if the rule requires it.
     pub(super) fn apart<'a>(&self, call: &CallView<'a>) -> [&'a str; 4] {
         match (self.each_caller, self.each_action) {
             (false, false) => [""; 4],
@@ -63,10 +64,10 @@ impl Limit {
     }
 }
 
-/// A call that a limit refuses.
+/// Identifies the limit that refused a call.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(super) struct Exceeded {
-    /// The position of the limit among those of the call.
+    /// The index into the limits passed to [`begin_all`].
     pub(super) at: usize,
     pub(super) retry_after: Duration,
 }
@@ -78,7 +79,7 @@ pub(super) struct Exceeded {
 /// taken the last capacity in between.
 ///
 /// # Errors
-/// The first limit that refuses the call.
+/// Returns the first limit that refuses the call.
 pub(super) fn begin_all(limits: &[(Limit, Arc<Usage>)], nodes: u32, now_ns: u64) -> Result<(), Exceeded> {
     for (at, (limit, usage)) in limits.iter().enumerate() {
         usage.check(limit, nodes, now_ns).map_err(|retry_after| Exceeded { at, retry_after })?;
@@ -99,16 +100,16 @@ pub(super) fn begin_all(limits: &[(Limit, Arc<Usage>)], nodes: u32, now_ns: u64)
     Ok(())
 }
 
-/// What has been used of one limit, as far as this node knows.
+/// This node's estimate of the cluster-wide usage of one limit account.
 #[derive(Debug, Default)]
 pub(crate) struct Usage {
     rate: Rate,
-    /// The rate that was allowed last.
+    /// The rate limit that applied to the most recent call.
     per_second: AtomicU32,
     in_flight: AtomicU32,
-    /// Calls in flight through other nodes, by their last reports.
+    /// The calls in flight on other nodes, according to their latest reports.
     elsewhere: AtomicU32,
-    /// Calls that began here since the last report to other nodes.
+    /// The calls started on this node since its last report.
     begun: AtomicU32,
 }
 
@@ -127,31 +128,31 @@ impl Usage {
         self.rate.take(limit.per_second, limit.burst(nodes), now_ns).inspect_err(|_| self.end())
     }
 
-    /// A call has ended.
+    /// Releases one call in flight.
     pub(super) fn end(&self) {
         self.in_flight.fetch_sub(1, Relaxed);
     }
 
-    /// True if [`Self::report`] has something to report.
+    /// Returns whether [`Self::report`] would return a report.
     pub(super) fn has_report(&self) -> bool {
         self.begun.load(Relaxed) > 0 || self.in_flight.load(Relaxed) > 0
     }
 
-    /// What other nodes should know; `None`: nothing. Each call is reported once.
+    /// Takes the usage to send to other nodes, if any. Each started call is reported once.
     pub(super) fn report(&self) -> Option<Report> {
         let (calls, in_flight) = (self.begun.swap(0, Relaxed), self.in_flight.load(Relaxed));
         let per_second = self.per_second.load(Relaxed);
         (calls > 0 || in_flight > 0).then_some(Report { calls, per_second, in_flight })
     }
 
-    /// So many calls began through another node, where so many may in a second.
+    /// Charges `calls` that another node admitted under a rate limit of `per_second`.
     pub(super) fn charge(&self, calls: u32, per_second: u32, now_ns: u64) {
         self.rate.charge(calls, per_second, RATE_DEBT, now_ns);
     }
 
-    /// Another node has so many calls in flight, and not those before any more.
+    /// Updates another node's number of calls in flight from `before` to `now`.
     pub(super) fn replace_elsewhere(&self, before: u32, now: u32) {
-        // Wraps around if there are fewer now, and so does the sum.
+        // If the count decreased, the difference wraps and the wrapping addition subtracts it.
         self.elsewhere.fetch_add(now.wrapping_sub(before), Relaxed);
     }
 }
@@ -163,14 +164,14 @@ impl Account for Usage {
     }
 }
 
-/// What a node has used of one limit since its last report.
+/// One node's usage of a limit since its previous report.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(super) struct Report {
-    /// Calls that began.
+    /// The number of calls started.
     pub(super) calls: u32,
-    /// How many may begin in a second.
+    /// The rate limit that they were admitted under.
     pub(super) per_second: u32,
-    /// Calls in flight now.
+    /// The number of calls currently in flight.
     pub(super) in_flight: u32,
 }
 

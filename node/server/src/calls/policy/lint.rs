@@ -13,10 +13,10 @@ use crate::{
     calls::{InvalidField, validate},
 };
 
-/// Checks the `rules` that are not among the `stored` ones.
+/// Checks those of `rules` that are not already `stored`.
 ///
 /// # Errors
-/// The first problem, with its place in the policy.
+/// Returns the first invalid field, with its path in the policy.
 pub fn check_new_rules(
     rules: &[PolicyRule],
     stored: &[PolicyRule],

@@ -1,4 +1,4 @@
-//! Which calls a rule is for.
+//! Evaluates the `when` conditions that select the calls a rule applies to.
 
 use std::net::IpAddr;
 
@@ -8,20 +8,19 @@ use sha2::{Digest, Sha256};
 
 use crate::calls::{Headers, InvalidField};
 
-/// What rules know of a call.
+/// The attributes of a call that conditions can test.
 #[derive(Debug, Clone, Copy)]
 pub(super) struct CallView<'a> {
-    /// The caller's name, as in the log.
+    /// The caller's identity name, such as `token:ci`.
     pub(super) caller: &'a str,
-    /// Where it calls from, if that is known.
     pub(super) address: Option<IpAddr>,
     pub(super) action: &'a str,
     pub(super) headers: &'a Headers,
-    /// The affinity key, or else the request id.
+    /// The affinity key, or the request ID if there is none.
     pub(super) key: &'a str,
 }
 
-/// The conditions of a rule; all of them must hold.
+/// The conditions of a rule, all of which must match.
 #[derive(Debug, Clone, Default, PartialEq)]
 pub(super) struct CallMatcher {
     callers: Vec<NamePattern>,
@@ -32,10 +31,10 @@ pub(super) struct CallMatcher {
 }
 
 impl CallMatcher {
-    /// Reads the conditions of the rule `rule`.
+    /// Compiles the conditions of the rule named `rule`.
     ///
     /// # Errors
-    /// A field has a value that it cannot have.
+    /// Returns the first invalid field.
     pub(super) fn read(when: &api::CallMatch, rule: &str) -> Result<Self, InvalidField> {
         let networks = when.addresses.iter().enumerate().map(|(at, text)| {
             let network = text.parse().or_else(|_| text.parse::<IpAddr>().map(IpNet::from));
@@ -59,8 +58,8 @@ impl CallMatcher {
         })
     }
 
-    /// True if the conditions hold for a call. Of several spellings of a metadata name, one must
-    /// match, so a caller cannot evade a rule by adding another.
+    /// Returns whether `call` matches. If a metadata name has several spellings, any one may match,
+    /// so a caller cannot evade a rule by adding another.
     pub(super) fn matches(&self, call: &CallView<'_>) -> bool {
         self.matches_with(call, Spellings::Any)
     }
@@ -80,7 +79,7 @@ impl CallMatcher {
             && self.share.as_ref().is_none_or(|share| share.has(call, spellings))
     }
 
-    /// True if all conditions are about caller, address and action, and hold.
+    /// Returns whether the rule depends only on the caller, address and action, and they match.
     pub(super) fn matches_by_origin(&self, caller: &str, address: Option<IpAddr>, action: &str) -> bool {
         self.metadata.is_empty() && self.share.is_none() && self.matches_origin(caller, address, action)
     }
@@ -117,7 +116,7 @@ impl Spellings {
     }
 }
 
-/// A name, or a beginning followed by `*`.
+/// An exact name, or a prefix followed by `*`.
 #[derive(Debug, Clone, PartialEq)]
 struct NamePattern {
     text: String,
@@ -151,14 +150,15 @@ fn patterns(field: &str, texts: &[String]) -> Result<Vec<NamePattern>, InvalidFi
     texts.iter().enumerate().map(read).collect()
 }
 
-/// A share of all calls that is the same on every node, at any time.
+/// A `percent` condition. Calls are selected by hashing a key, so every node makes the same choice
+/// at any time.
 #[derive(Debug, Clone, PartialEq)]
 struct Share {
-    /// From 0 to 1.
+    /// The fraction of keys to select, from 0 to 1.
     part: f64,
-    /// The metadata that decides; may be empty.
+    /// The metadata name whose value is hashed. If empty or missing, the call's key is used.
     by: String,
-    /// So that another rule has another share of the same calls.
+    /// The rule's name, which salts the hash so that different rules select different calls.
     rule: String,
 }
 
@@ -178,7 +178,7 @@ impl Share {
         by_metadata.unwrap_or_else(|| self.has_key(call.key))
     }
 
-    /// A larger share has all keys of a smaller one.
+    /// Returns whether `key` is selected. Raising the percentage never deselects a key.
     fn has_key(&self, key: &str) -> bool {
         let digest = Sha256::new().chain_update(&self.rule).chain_update([0]).chain_update(key).finalize();
         let place = digest.iter().take(4).fold(0, |number, byte| number << 8 | u32::from(*byte));

@@ -1,11 +1,25 @@
-//! The policies of groups: time-outs, and rules by which operators steer calls while they run.
+//! Group policies: the timeouts and rules with which operators control calls at runtime.
 //!
-//! Each kind of rule has a file with its decisions: `access`, `priority`, `breaker`,
-//! `limit`, `steer`, `copy`, `fallback`, `sample`. `chain` has the rules of one group, `ruled_call` asks them
-//! about a call in this order. `table` keeps the chains of all groups in memory; a group without
-//! rules has none, and its calls pass without a look at any of this. `under_way` ends calls that a
-//! new rule denies, `command` asks about device commands, and `reports` tells other nodes what this one's calls have used of limits.
-//! `label_gate` applies the rules to broadcasts without a group, and `shares` divides the tables of this module among namespaces.
+//! Policies are stored in the registry. Each node compiles them into a `table` with one `chain` of
+//! rules per group, and rebuilds it when they change. A group inherits each kind of rule from its
+//! namespace's policy unless it has a rule of that kind itself. A group without rules has no chain,
+//! so its calls skip rule evaluation.
+//!
+//! `ruled_call` evaluates the rules by kind, and each kind has its own module:
+//!
+//! 1. `access`: `deny` and `allow` rules accept or refuse the call.
+//! 2. `priority` sheds low-priority calls while the node is under pressure.
+//! 3. `breaker` refuses calls while the group's devices are failing.
+//! 4. `limit` enforces cluster-wide rate and concurrency limits, using the usage that nodes
+//!    exchange in `reports`.
+//! 5. `copy` mirrors the call to another group.
+//! 6. `steer` restricts the call to devices with certain labels.
+//! 7. `fallback` handles a failure with a fixed reply or a call to another group.
+//! 8. `sample` stores the call and its result for inspection.
+//!
+//! A new `deny` rule also cancels matching calls in flight (`under_way`). Device commands are
+//! subject to steps 1 to 4 (`command`), and broadcasts only to step 1 (see `label_gate` for those
+//! without a group). All state is bounded, and `shares` divides it fairly among namespaces.
 
 mod access;
 mod accounts;
@@ -69,7 +83,7 @@ pub use secrets::MASK;
 pub(super) use table::GroupRules;
 pub(super) use under_way::{DenyWatch, UnderWay};
 
-/// The policies of all groups, as calls of this node follow them. Cheap to clone.
+/// This node's view of all group policies, and the runtime state of their rules. Cheap to clone.
 #[derive(Clone)]
 pub struct Policies {
     inner: Arc<Inner>,
@@ -79,7 +93,7 @@ struct Inner {
     view: RegistryView,
     limits: CallLimits,
     table: ArcSwap<PolicyTable>,
-    /// Held while the table is made.
+    /// Serializes rebuilds of `table`.
     making: Mutex<()>,
     states: Arc<RuleStates>,
     reports: PeerReports,
@@ -94,7 +108,7 @@ struct CountedRules {
 }
 
 impl Policies {
-    /// The policies that the registry has, on a node with these `limits`.
+    /// Follows the policies in `view`. `limits` supplies the node's default and maximum timeouts.
     pub fn new(view: RegistryView, limits: CallLimits) -> Self {
         let inner = Inner {
             view,
@@ -109,7 +123,7 @@ impl Policies {
         Self { inner: Arc::new(inner) }
     }
 
-    /// The policy that holds for a group now; `None`: none.
+    /// Returns the effective policy of a group, if it has one.
     pub(super) fn of(&self, namespace: &str, group: &str) -> Option<Arc<GroupRules>> {
         self.table().get(namespace, group).cloned()
     }
@@ -118,7 +132,8 @@ impl Policies {
         self.inner.table()
     }
 
-    /// Asks the rules of a group about a call; see [`RuledCall::begin`]. `None`: it has none.
+    /// Evaluates a group's rules for `call`, or returns `None` if there are none. See
+    /// [`RuledCall::begin`].
     pub(super) fn begin(
         &self,
         rules: &GroupRules,
@@ -132,70 +147,70 @@ impl Policies {
         Some(RuledCall::begin(states, chain, &self.inner, call, origin, pressure, Instant::now()))
     }
 
-    /// Ends calls under way that a rule denies which is new. Makes the table again if the registry has
-    /// other policies by now, though no call may ask for them.
+    /// Rebuilds the table if the policies have changed, and wakes the calls in flight so that new
+    /// `deny` rules can cancel them.
     pub fn end_denied(&self) {
         let changes = self.table().deny_changes;
         self.inner.deny_changes.announce(changes);
     }
 
-    /// The calls of a namespace after this number that rules have kept, the oldest first.
+    /// Returns a namespace's samples with a sequence number above `number`, oldest first.
     pub fn samples_after(&self, namespace: &str, number: u64) -> Vec<Arc<Sample>> {
         self.inner.states.samples.after(namespace, number)
     }
 
-    /// The bytes of samples on this node, by namespace.
+    /// Returns the bytes used by samples on this node, by namespace.
     pub fn sample_usage(&self) -> Vec<(CompactString, u64)> {
         self.inner.states.samples.usage()
     }
 
-    /// The copies in flight on this node, by namespace.
+    /// Returns the number of copies in flight on this node, by namespace.
     pub fn copy_usage(&self) -> Vec<(CompactString, u64)> {
         self.inner.states.copies.usage()
     }
 
-    /// The accounts of limits on this node, by namespace.
+    /// Returns the number of limit accounts on this node, by namespace.
     pub fn limit_account_usage(&self) -> Vec<(CompactString, u64)> {
         self.inner.states.usages.usage()
     }
 
-    /// The accounts of breakers on this node, by namespace.
+    /// Returns the number of breaker accounts on this node, by namespace.
     pub fn breaker_account_usage(&self) -> Vec<(CompactString, u64)> {
         self.inner.states.breakers.usage()
     }
 
-    /// The policies in the cluster, by namespace.
+    /// Returns the number of policies in the cluster, by namespace.
     pub fn policy_usage(&self) -> Vec<(CompactString, u64)> {
         self.inner.view.all_group_policies(GroupPolicies::usage).unwrap_or_default()
     }
 
-    /// So many nodes take calls, this one included.
+    /// Sets the number of nodes that accept calls, including this one.
     pub fn set_nodes(&self, nodes: u32) {
         self.inner.states.nodes.store(nodes, Relaxed);
     }
 
-    /// What calls of this node have used of limits since the last time.
+    /// Returns this node's usage of `limit` rules since the previous report.
     pub fn report(&self) -> Vec<peer::Usage> {
         reports::report(&self.inner.states)
     }
 
-    /// Another node reports what its calls have used.
+    /// Applies a usage report from another node.
     pub fn heard(&self, report: peer::ReportUsageRequest) {
         self.inner.reports.heard(report, &self.inner.states, Instant::now());
     }
 
-    /// Forgets calls in flight through nodes that report no more.
+    /// Stops counting the calls in flight of nodes whose reports have expired.
     pub fn forget_silent(&self) {
         self.inner.reports.forget_silent(Instant::now());
     }
 }
 
 impl Inner {
-    /// The table of the policies that the registry has now.
+    /// Returns the policy table, rebuilding it first if the registry's policies have changed.
     fn table(&self) -> Guard<Arc<PolicyTable>> {
         let Self { view, limits, table, making, states, .. } = self;
         let is_current = |table: &PolicyTable| {
-            // Before the cluster is founded there are none.
+            // There are no policies until the cluster is bootstrapped.
             view.all_group_policies(|stored| table.is_of(stored)).unwrap_or(true)
         };
         let known = table.load();
@@ -213,7 +228,8 @@ impl Inner {
         table.load()
     }
 
-    /// The counter of a rule. Rules beyond their namespace's share of [`RULES_SHOWN`] share one.
+    /// Returns a rule's counter. Rules beyond their namespace's share of [`RULES_SHOWN`] share one
+    /// counter, which bounds the metric's cardinality.
     fn counter(&self, policy: &GroupPolicy, rule: &PolicyRule) -> Counter {
         let group = if policy.group.is_empty() { "*" } else { &policy.group };
         let key = (format!("{}/{group}", policy.namespace), rule.name.clone());

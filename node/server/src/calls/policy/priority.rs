@@ -1,21 +1,18 @@
-//! Priority: which calls a node under pressure refuses first.
+//! The `priority` rule, which sheds low-priority calls first when a node is under load.
 
 use crate::limits::LOW_PRIORITY_PRESSURE;
 
-/// The priority of calls.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(super) enum Priority {
-    /// Refused last.
     High,
-    /// Refused first.
     Low,
 }
 
 impl Priority {
-    /// True if a node under this pressure, in percent, takes no such call.
+    /// Returns whether calls of this priority are refused at a load of `pressure` percent.
     pub(super) fn is_refused_at(self, pressure: u32) -> bool {
         match self {
-            // The router refuses them later.
+            // Only the router's own overload protection refuses these.
             Self::High => false,
             Self::Low => pressure >= LOW_PRIORITY_PRESSURE,
         }

@@ -1,5 +1,5 @@
-//! What nodes tell each other about limits: the calls that began since the last report, and those in
-//! flight.
+//! Exchanges the usage of `limit` rules between nodes. For each account, a report contains the
+//! calls started since the previous report and the calls currently in flight.
 
 use std::{collections::HashMap, sync::Arc};
 
@@ -15,8 +15,8 @@ use super::{
 };
 use crate::limits::{USAGE_EXPIRES, USAGES_REPORTED};
 
-/// What calls of this node have used since the last report. If there are more than
-/// [`USAGES_REPORTED`] accounts, namespaces take turns, and the rest waits for a later report.
+/// Collects this node's usage since its last report. If more than [`USAGES_REPORTED`] accounts have
+/// any, they are picked round-robin by namespace and the rest wait for a later report.
 pub(super) fn report(states: &RuleStates) -> Vec<peer::Usage> {
     let mut turns: HashMap<CompactString, usize> = HashMap::new();
     let mut pending = Vec::new();
@@ -35,24 +35,24 @@ pub(super) fn report(states: &RuleStates) -> Vec<peer::Usage> {
     reported.collect()
 }
 
-/// Calls in flight through a node, by the names of limits.
+/// One node's calls in flight, by account name.
 type InFlight = HashMap<String, (Arc<Usage>, u32)>;
 
-/// The last reports of other nodes, by their ids. A node has one account, whatever connections and
-/// incarnations it had.
+/// The latest report of each other node, by node ID. Keying by ID prevents double counting after a
+/// reconnect or restart.
 #[derive(Debug, Default)]
 pub(super) struct PeerReports(Mutex<HashMap<u64, PeerReport>>);
 
 #[derive(Debug)]
 struct PeerReport {
     at: Instant,
-    /// The node's incarnation, and the report's number.
+    /// The sender's incarnation and the report's sequence number.
     order: (u64, u64),
     in_flight: InFlight,
 }
 
 impl PeerReports {
-    /// Takes the next report of a node in place of its last one.
+    /// Charges a report's started calls, and replaces the sender's calls in flight.
     pub(super) fn heard(&self, report: ReportUsageRequest, states: &RuleStates, now: Instant) {
         let ReportUsageRequest { node_id, usages, incarnation, number } = report;
         let mut in_flight = InFlight::new();
@@ -66,7 +66,7 @@ impl PeerReports {
         let mut reports = self.0.lock();
         let new = PeerReport { at: now, order: (incarnation, number), in_flight: InFlight::new() };
         let last = reports.entry(node_id).or_insert(new);
-        // It was under way for longer than a later one.
+        // The report arrived out of order, so its in-flight counts are stale.
         if last.order > (incarnation, number) {
             return;
         }
@@ -75,7 +75,7 @@ impl PeerReports {
         last.in_flight = in_flight;
     }
 
-    /// Forgets the reports of nodes that have sent none for a while.
+    /// Discards reports older than `USAGE_EXPIRES` and releases their calls in flight.
     pub(super) fn forget_silent(&self, now: Instant) {
         let is_silent =
             |_: &u64, report: &mut PeerReport| now.saturating_duration_since(report.at) > USAGE_EXPIRES;
@@ -84,7 +84,8 @@ impl PeerReports {
     }
 }
 
-/// Counts these calls in place of those before, each limit in one step: at no time both count.
+/// Replaces the counts in `before` with those in `now`. Each account is updated in one atomic step,
+/// so the old and new counts are never both included.
 fn replace(before: &InFlight, now: &InFlight) {
     let of = |calls: &InFlight, name: &str, usage: &Arc<Usage>| {
         calls.get(name).filter(|(known, _)| Arc::ptr_eq(known, usage)).map(|(_, count)| *count)

@@ -1,5 +1,5 @@
-//! A call of a group with rules, from its admission to its end: the rules decide one after the
-//! other.
+//! Applies a group's rules to one call, from admission to completion. The parent module describes
+//! the order of evaluation.
 
 use std::{
     net::IpAddr,
@@ -32,13 +32,14 @@ use crate::{
     rate_limit::nanoseconds,
 };
 
-/// What the rules of this node remember, by the names of group and rule.
+/// The runtime state of all rules on this node. It is keyed by group and rule name, so it survives
+/// policy changes.
 #[derive(Debug)]
 pub(super) struct RuleStates {
     began: Instant,
     pub(super) usages: Accounts<Usage>,
     pub(super) breakers: Accounts<Breaker>,
-    /// The nodes that take calls, this one included.
+    /// The number of nodes that accept calls, including this one.
     pub(super) nodes: AtomicU32,
     pub(super) copies: CopySlots,
     pub(super) samples: Samples,
@@ -58,7 +59,7 @@ impl Default for RuleStates {
 }
 
 impl RuleStates {
-    /// The account of a limit.
+    /// Returns the limit account called `name`.
     pub(super) fn usage(&self, name: &str, now: Instant) -> Arc<Usage> {
         self.usages.get(name, self.since(now))
     }
@@ -72,7 +73,7 @@ impl RuleStates {
     }
 }
 
-/// Who makes a call, and from where.
+/// The identity and address of a caller.
 #[derive(Debug, Clone, Copy)]
 pub(super) struct Origin<'a> {
     pub(super) caller: &'a Identity,
@@ -85,40 +86,40 @@ impl<'a> Origin<'a> {
     }
 }
 
-/// What the rules know of a call.
+/// Collects the attributes of `call` that conditions can test.
 pub(super) fn view_of<'a>(call: &'a Call, caller: &'a str, address: Option<IpAddr>) -> CallView<'a> {
     let key = call.affinity_key.as_deref().unwrap_or(&call.request_id);
     CallView { caller, address, action: &call.action, headers: &call.headers, key }
 }
 
-/// A call of a group with rules. It counts as in flight until it is dropped.
+/// The policy state of one call. The call counts as in flight until this is dropped.
 pub(in crate::calls) struct RuledCall {
     states: Arc<RuleStates>,
     chain: Arc<Chain>,
-    /// The limits that it counts against.
+    /// The limits that the call was charged to.
     usages: Vec<(Limit, Arc<Usage>)>,
-    /// The breakers that it has passed, by the places of their rules.
+    /// The breakers that the call passed, each with its index in `chain.breakers`.
     breakers: Vec<(usize, Arc<Breaker>, Passage)>,
     time_allowed: TimeAllowed,
-    /// The rule that chose its devices.
+    /// The index of the `steer` rule that was applied.
     steered: Option<usize>,
-    /// The fallbacks that may answer it, the next one last.
+    /// The indexes of the applicable `fallback` rules, in reverse order for popping.
     fallbacks: Vec<usize>,
-    /// The call as its caller made it, if a fallback may send it to another group, or a rule keep it.
+    /// The call before steering, retained if a `fallback` or `sample` rule may need it.
     spare: Option<Box<Call>>,
     /// Present if a fallback may send the call to another group.
     redirect: Option<Box<Redirect>>,
     sampled: Option<Box<Sampled>>,
-    /// To be made beside the call.
+    /// The copies to send alongside the call.
     copies: Vec<CopiedCall>,
-    /// The fallback that has sent it to another group.
+    /// The index of the `fallback` rule that redirected the call.
     sent_by: Option<usize>,
-    /// The group that its caller has named.
+    /// The group that the caller addressed.
     group: CompactString,
     arrived: Instant,
 }
 
-/// What is needed to check a fallback call against the rules that its target has by then.
+/// The data needed to check a fallback call against the target group's rules when it is made.
 struct Redirect {
     chains: Arc<dyn ChainSource>,
     caller: String,
@@ -131,36 +132,39 @@ impl Redirect {
     }
 }
 
-/// True if the group `target` refuses a call that a `copy` or `fallback` rule would send there.
+/// Returns whether the group `target` denies a call redirected by a `copy` or `fallback` rule.
 fn denies_redirect(chains: &dyn ChainSource, namespace: &str, target: &str, call: &CallView<'_>) -> bool {
     let Some(chain) = chains.chain(namespace, target) else { return false };
     chain.access.denied_by(call, Entry::Redirected).inspect(|rule| rule.acted.increment(1)).is_some()
 }
 
-/// The rule that may keep a call, and who makes the call.
+/// The index of the matching `sample` rule, and the caller details to store with the sample.
 struct Sampled {
     rule: usize,
     caller: String,
     address: Option<IpAddr>,
 }
 
-/// A copy of a call, with its place among all copies.
+/// A mirrored call and the slot that it occupies while in flight.
 pub(in crate::calls) struct CopiedCall {
     pub(in crate::calls) call: Box<Call>,
     pub(in crate::calls) place: CopySlot,
 }
 
-/// What follows when a call has ended.
+/// The next step after an attempt has ended.
 pub(in crate::calls) enum Next {
-    /// Its caller gets the result.
+    /// Return the result to the caller.
     End,
-    /// This one is made in its place.
+    /// Make this fallback call instead.
     Call(Box<Call>),
 }
 
 impl RuledCall {
-    /// Asks the rules about a call, and changes it as they say. If they refuse it, it has ended with
-    /// the failure: see [`Self::ended`]. `pressure` is the node's, in percent.
+    /// Evaluates the rules for `call` and applies any steering to it. `pressure` returns the node's
+    /// load in percent.
+    ///
+    /// If a rule refuses the call, the returned failure must be passed to [`Self::ended`], so that
+    /// fallbacks and sampling still apply.
     pub(super) fn begin(
         states: Arc<RuleStates>,
         chain: Arc<Chain>,
@@ -189,11 +193,10 @@ impl RuledCall {
         (ruled, refused)
     }
 
-    /// Asks the rules about a device command, which changes nothing about it: only those that admit
-    /// calls are for commands.
+    /// Evaluates only the admission rules, for an attempt of a device command.
     ///
     /// # Errors
-    /// They refuse it.
+    /// Fails if a rule refuses the command.
     pub(super) fn begin_command(
         states: Arc<RuleStates>,
         chain: Arc<Chain>,
@@ -226,8 +229,8 @@ impl RuledCall {
         }
     }
 
-    /// Notes which fallbacks may answer. A caller gets no answer of a group that it may not call, nor of
-    /// another device than the one that it names.
+    /// Selects the applicable fallbacks. A call is never redirected to a group that the caller may
+    /// not invoke, nor if it names a specific device.
     fn prepare_fallbacks(
         &mut self,
         call: &Call,
@@ -259,7 +262,8 @@ impl RuledCall {
         self.spare.get_or_insert_with(|| Box::new(call.clone()));
     }
 
-    /// Makes the copies for which there is room, and which the caller might make as well.
+    /// Prepares a copy for each matching rule, provided that the caller may invoke the target
+    /// group, the target does not deny it and a slot is free.
     fn prepare_copies(
         &mut self,
         call: &Call,
@@ -279,7 +283,7 @@ impl RuledCall {
         }
     }
 
-    /// The copies to be made, once.
+    /// Takes the prepared copies, which the caller of this method must send.
     pub(in crate::calls) fn take_copies(&mut self) -> Vec<CopiedCall> {
         std::mem::take(&mut self.copies)
     }
@@ -334,8 +338,8 @@ impl RuledCall {
         Ok(())
     }
 
-    /// The call has ended. Makes of the result what its caller gets, unless another call may still be
-    /// answered.
+    /// Processes the result of an attempt: updates the breakers, applies fallbacks and records a
+    /// sample. A fallback may replace `result` or request another call.
     pub(in crate::calls) fn ended(&mut self, result: &mut Result<Reply, Failure>, now: Instant) -> Next {
         let told = has_failed(result, self.time_allowed);
         for (at, breaker, passage) in std::mem::take(&mut self.breakers) {
@@ -365,7 +369,7 @@ impl RuledCall {
                 return Next::End;
             }
             (Err(failure), None) if failure.reason == Reason::NoDevice => {
-                // Others of the group may well be there.
+                // Name the `steer` rule, since the group may have devices that it excluded.
                 if let Some(at) = self.steered {
                     *failure = failure.clone().by_rule(Arc::clone(&self.chain.steering[at].name));
                 }
@@ -402,7 +406,7 @@ impl RuledCall {
         Next::End
     }
 
-    /// Keeps the call if its rule says so.
+    /// Stores a sample if the rule selects calls with this result.
     fn keep(&mut self, sampled: Sampled, result: &Result<Reply, Failure>, now: Instant) {
         let Sampled { rule, caller, address } = sampled;
         let rule = &self.chain.samples[rule];
@@ -417,7 +421,7 @@ impl RuledCall {
         }
     }
 
-    /// The group that a fallback has sent the call to, if one has.
+    /// Returns the group that a fallback redirected the call to, if any.
     pub(in crate::calls) fn redirected_to(&self) -> Option<&str> {
         match &self.chain.fallbacks[self.sent_by?].does.source {
             Source::Group(group) => Some(group),
@@ -425,7 +429,7 @@ impl RuledCall {
         }
     }
 
-    /// Puts the group that the caller has named into the facts of a call that another one has got.
+    /// Attributes a redirected call to the group that the caller addressed.
     pub(in crate::calls) fn name_group(&self, facts: &mut CallFacts) {
         if self.sent_by.is_some() {
             facts.group.clone_from(&self.group);
@@ -433,7 +437,7 @@ impl RuledCall {
     }
 }
 
-/// The name under which a rule remembers a group's calls, or those that it counts apart.
+/// Builds the name of a rule's account for the call's group, with the suffix `apart`.
 fn account(call: &Call, rule: &str, apart: &[&str]) -> CompactString {
     let group = [call.namespace.as_str(), "\0", call.group.as_str(), "\0", rule];
     let parts = || group.iter().chain(apart).copied();
@@ -445,7 +449,7 @@ fn account(call: &Call, rule: &str, apart: &[&str]) -> CompactString {
 impl Drop for RuledCall {
     fn drop(&mut self) {
         self.usages.iter().for_each(|(_, usage)| usage.end());
-        // Their caller has left, or another rule has refused the call.
+        // Release any probes of a call that was abandoned or refused by a later rule.
         for (at, breaker, passage) in &self.breakers {
             let now = self.states.since(Instant::now());
             breaker.ended(&self.chain.breakers[*at].does, *passage, None, now);

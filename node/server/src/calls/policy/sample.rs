@@ -1,4 +1,4 @@
-//! Samples: calls that are kept in memory, for people to look at.
+//! The `sample` rule, which stores recent calls in memory for debugging.
 
 use std::{
     collections::{HashMap, VecDeque},
@@ -19,7 +19,7 @@ use crate::{
     limits::{SAMPLE_PAYLOAD_BYTES, SAMPLES, SAMPLES_BYTES},
 };
 
-/// Which calls are kept, and what of them.
+/// A compiled `sample` rule: whether to include successful calls, and payloads.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(super) struct Sampling {
     answered: bool,
@@ -31,13 +31,13 @@ impl Sampling {
         Self { answered: rule.answered, payloads: rule.payloads }
     }
 
-    /// True if a call that ended like this is kept.
+    /// Returns whether a call with `result` is sampled.
     pub(super) fn keeps(&self, result: &Result<Reply, Failure>) -> bool {
         self.answered || result.is_err()
     }
 
-    /// What is kept of a call and its result: no secrets, no long payload, and nothing that holds the
-    /// buffer of a connection.
+    /// Prepares a call for storage. Secrets are masked, and payloads are either dropped or copied
+    /// so that a sample never pins a connection's buffer.
     pub(super) fn strip(&self, call: &mut Call, result: &mut Result<Reply, Failure>) {
         call.headers = masked(&call.headers);
         call.payload = self.payload(&call.payload);
@@ -53,29 +53,25 @@ impl Sampling {
     }
 }
 
-/// A call that a rule has kept.
+/// A call stored by a `sample` rule.
 #[derive(Debug)]
 pub struct Sample {
-    /// Rises from sample to sample.
+    /// A sequence number that increases with each sample on this node.
     pub number: u64,
-    /// When it ended.
+    /// When the call ended.
     pub at: SystemTime,
-    /// The rule.
+    /// The name of the `sample` rule.
     pub rule: Arc<str>,
-    /// Its caller, as the log has it.
+    /// The caller's identity name.
     pub caller: String,
-    /// Where that is.
     pub address: Option<IpAddr>,
-    /// How long it took.
     pub elapsed: Duration,
-    /// The call.
     pub call: Call,
-    /// How it ended.
     pub result: Result<Reply, Failure>,
 }
 
 impl Sample {
-    /// About how many bytes it takes.
+    /// Estimates the sample's memory use in bytes.
     fn bytes(&self) -> u64 {
         let of_headers = |headers: &Headers| -> usize {
             headers.metadata().map(|(key, value)| key.len() + value.len() + 64).sum()
@@ -116,14 +112,14 @@ impl Default for Samples {
 }
 
 impl Samples {
-    /// Numbers and keeps a sample. Returns false if it is larger than its namespace's whole share.
+    /// Numbers and stores a sample. Returns false if it is larger than its namespace's whole share.
     pub(super) fn keep(&self, mut sample: Sample) -> bool {
         let (namespace, bytes) = (sample.call.namespace.clone(), sample.bytes());
         let store = &mut *self.0.lock();
         if bytes > store.limit(&namespace) {
             return false;
         }
-        // Numbers go on rising when the node is started again.
+        // Deriving the number from the clock keeps it increasing across restarts.
         let now = sample.at.duration_since(UNIX_EPOCH).unwrap_or_default().as_micros();
         sample.number = u64::try_from(now).unwrap_or_default().max(store.last_number + 1);
         store.last_number = sample.number;
@@ -140,14 +136,14 @@ impl Samples {
         store.quotas = quotas;
     }
 
-    /// The samples of a namespace after a number, the oldest first.
+    /// Returns a namespace's samples with a sequence number above `number`, oldest first.
     pub(super) fn after(&self, namespace: &str, number: u64) -> Vec<Arc<Sample>> {
         let store = self.0.lock();
         let samples = store.namespaces.get(namespace).into_iter().flatten();
         samples.filter(|sample| sample.number > number).cloned().collect()
     }
 
-    /// The bytes that each namespace uses.
+    /// Returns the bytes used by each namespace.
     pub(super) fn usage(&self) -> Vec<(CompactString, u64)> {
         self.0.lock().bytes.usage()
     }

@@ -1,11 +1,12 @@
-//! Recognizes secrets in metadata, so that samples do not keep them. When in doubt, a value is masked.
+//! Masks secrets in metadata before it is stored in a sample. The heuristics prefer masking a
+//! harmless value to leaking a secret.
 
 use crate::calls::Headers;
 
-/// What samples have in place of a secret.
+/// The placeholder for a masked value.
 pub const MASK: &str = "***";
 
-/// Mark a secret anywhere in a name, ignoring case and separators.
+/// Substrings that mark a name as secret, ignoring case and separators.
 const FRAGMENTS: [&str; 22] = [
     "auth",
     "token",
@@ -30,14 +31,14 @@ const FRAGMENTS: [&str; 22] = [
     "xsrf",
     "connectionstring",
 ];
-/// Mark a secret at the end of a word. HTTP delivers `signingKey` as the single word `signingkey`.
+/// Word endings that mark a name as secret. HTTP delivers `signingKey` as the word `signingkey`.
 const ENDINGS: [&str; 7] = ["key", "keys", "pass", "pin", "otp", "psk", "creds"];
-/// Mark a secret only as whole words, because they are part of many harmless ones.
+/// Whole words that mark a name as secret. As substrings, they would match many harmless names.
 const WORDS: [&str; 6] = ["pw", "sig", "sid", "sas", "cred", "dsn"];
-/// Mark a secret at the start of a value, under any name: HTTP credentials and PEM blocks.
+/// Prefixes that mark a value as secret under any name: HTTP credentials and PEM blocks.
 const VALUE_PREFIXES: [&str; 4] = ["bearer ", "basic ", "token ", "-----begin "];
 
-/// A copy of `headers` with [`MASK`] in place of each secret.
+/// Returns a copy of `headers` with each secret replaced by [`MASK`].
 pub(super) fn masked(headers: &Headers) -> Headers {
     let metadata = headers.metadata().map(|(name, value)| {
         let shown = if is_secret_name(name) || is_secret_value(value) { MASK } else { value };
@@ -70,7 +71,7 @@ fn is_url_with_secret(value: &str) -> bool {
         || parameters.any(|(name, _)| is_secret_name(name))
 }
 
-/// The letters of a name in lower case, with a space at each separator, digit and camel-case boundary.
+/// Lowercases `name` and splits it with spaces at separators, digits and camel-case boundaries.
 fn split_words(name: &str) -> String {
     let mut words = String::with_capacity(name.len());
     let mut previous = ' ';

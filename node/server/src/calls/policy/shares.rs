@@ -1,11 +1,11 @@
-//! Counts how much each namespace uses of a bounded table, and holds it to its [`Share`].
+//! Tracks each namespace's usage of a bounded resource and limits it to its [`Share`].
 
 use std::collections::HashMap;
 
 use compact_str::CompactString;
 use rollcall_registry::model::policy::Share;
 
-/// The use of one resource of this node, by namespace.
+/// The usage of one resource on this node, by namespace.
 #[derive(Debug)]
 pub(super) struct Shares {
     capacity: u64,
@@ -19,7 +19,7 @@ impl Shares {
         Self { capacity: capacity as u64, total_used: 0, used: HashMap::new() }
     }
 
-    /// The share of a namespace. A `quota` of `None` selects the fair share.
+    /// Returns the share of a namespace. A `quota` of `None` selects the fair share.
     pub(super) fn of(&self, namespace: &str, quota: Option<u64>) -> Share {
         let used = self.used.get(namespace).copied().unwrap_or_default();
         Share { capacity: self.capacity, total_used: self.total_used, used, quota }
@@ -49,7 +49,7 @@ impl Shares {
         }
     }
 
-    /// The amount that each namespace uses, ordered by name.
+    /// Returns each namespace's usage, sorted by name.
     pub(super) fn usage(&self) -> Vec<(CompactString, u64)> {
         let mut usage: Vec<_> = self.used.iter().map(|(name, used)| (name.clone(), *used)).collect();
         usage.sort_unstable();

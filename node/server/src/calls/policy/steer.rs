@@ -1,4 +1,4 @@
-//! Steering: which of a group's devices may get a call.
+//! The `steer` rule, which restricts calls to devices with certain labels.
 
 use compact_str::CompactString;
 use rollcall_proto::api;
@@ -6,7 +6,7 @@ use rollcall_router::Call;
 
 use crate::calls::{InvalidField, validate};
 
-/// Labels that a call's device must carry, or must not: `!key`.
+/// The labels that a device must have or, for keys that start with `!`, must not have.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub(super) struct Steering(Vec<(CompactString, CompactString)>);
 
@@ -23,7 +23,8 @@ impl Steering {
         Ok(Self(rule.labels.iter().map(|(key, value)| (key.into(), value.into())).collect()))
     }
 
-    /// Adds the labels to those of a call. What its caller says itself about a label counts.
+    /// Adds the labels to the call's selector. The caller's own condition on a key takes
+    /// precedence.
     pub(super) fn apply(&self, call: &mut Call) {
         for (key, value) in &self.0 {
             if !call.labels.iter().any(|(named, _)| bare(named) == bare(key)) {
@@ -33,7 +34,7 @@ impl Steering {
     }
 }
 
-/// The label that a condition is about.
+/// Strips the negation from a label key.
 fn bare(key: &str) -> &str {
     key.strip_prefix('!').unwrap_or(key)
 }

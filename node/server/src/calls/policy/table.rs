@@ -1,4 +1,4 @@
-//! The policies of all groups as calls need them: made once after each change.
+//! The compiled form of all group policies, rebuilt after each change.
 
 use std::{collections::HashMap, sync::Arc, time::Duration};
 
@@ -11,18 +11,18 @@ use rollcall_router::{Broadcast, Failure};
 use super::{access, chain::Chain, matcher::CallView};
 use crate::{calls::CallContext, config::CallLimits};
 
-/// The policy that holds for a group: its own, and what it takes from its namespace's.
+/// The effective policy of a group: its own policy merged with that of its namespace.
 #[derive(Debug, Default)]
 pub(in crate::calls) struct GroupRules {
     own: GroupPolicy,
     of_namespace: GroupPolicy,
-    /// The time-out of a call whose caller sets none.
+    /// The timeout of a call whose caller sets none.
     default_timeout: Option<Duration>,
-    /// The longest time-out of any call.
+    /// The upper bound on any call's timeout.
     max_timeout: Option<Duration>,
-    /// The quota `sample_bytes`; only a namespace's own policy has one.
+    /// The `sample_bytes` quota. Only set in a namespace's policy.
     sample_bytes: Option<u64>,
-    /// `None`: no rules.
+    /// `None` if the policy has no rules.
     pub(super) chain: Option<Arc<Chain>>,
 }
 
@@ -51,7 +51,7 @@ impl GroupRules {
         rules
     }
 
-    /// The node's limits and the group's together: the shorter maximum counts.
+    /// Merges the group's timeouts into the `node` limits. A group can only lower the maximum.
     pub(in crate::calls) fn limits_within(&self, node: &CallLimits) -> CallLimits {
         CallLimits {
             default_timeout: self.default_timeout.unwrap_or(node.default_timeout),
@@ -60,7 +60,7 @@ impl GroupRules {
         }
     }
 
-    /// The failure of a broadcast that the group does not take. Other rules are for single calls.
+    /// Checks a broadcast against the `deny` and `allow` rules, the only ones that apply to it.
     pub(in crate::calls) fn refuses(
         &self,
         broadcast: &Broadcast,
@@ -79,18 +79,18 @@ impl GroupRules {
 
 type Groups = HashMap<CompactString, Arc<GroupRules>>;
 
-/// The policies of all groups.
+/// The effective policies, by namespace and group.
 #[derive(Debug, Default)]
 pub(super) struct PolicyTable {
-    /// What it was made from.
+    /// The stored policies that the table was built from.
     stored: GroupPolicies,
     namespaces: HashMap<CompactString, Groups>,
-    /// How often policies have changed so far while one of them had a deny.
+    /// The number of rebuilds after which any policy had a `deny` rule.
     pub(super) deny_changes: u64,
 }
 
 impl PolicyTable {
-    /// Makes the table of these policies. What has not changed since `before` is taken from there.
+    /// Builds the table for `stored`, reusing the unchanged entries of `before`.
     pub(super) fn make(
         stored: GroupPolicies,
         before: &Self,
@@ -98,7 +98,7 @@ impl PolicyTable {
         counter: impl Fn(&api::GroupPolicy, &PolicyRule) -> Counter,
     ) -> Self {
         let mut namespaces: HashMap<CompactString, Groups> = HashMap::new();
-        // The policy of a namespace comes before those of its groups: it has the empty name.
+        // A namespace's policy has the empty group name, so it sorts before those of its groups.
         for (key, own) in stored.iter() {
             let groups = namespaces.entry(key.namespace.clone()).or_default();
             let of_namespace = groups.get("").map(|rules| rules.own.clone()).unwrap_or_default();
@@ -110,7 +110,8 @@ impl PolicyTable {
             });
             groups.insert(key.group, rules);
         }
-        // A group that loses its own policy may come under a deny of its namespace, too.
+        // Any change counts, since even deleting a group's policy can expose it to a namespace's
+        // `deny`.
         let has_deny = |rules: &Arc<GroupRules>| {
             rules.chain.as_ref().is_some_and(|chain| !chain.access.denies.is_empty())
         };
@@ -118,23 +119,23 @@ impl PolicyTable {
         Self { stored, namespaces, deny_changes: before.deny_changes + u64::from(has_denies) }
     }
 
-    /// True if it was made from these policies.
+    /// Returns whether the table was built from `stored`.
     pub(super) fn is_of(&self, stored: &GroupPolicies) -> bool {
         self.stored.is_same(stored)
     }
 
-    /// True if the namespace has any policy.
+    /// Returns whether `namespace` has any policy.
     pub(super) fn has_namespace(&self, namespace: &str) -> bool {
         self.namespaces.contains_key(namespace)
     }
 
-    /// The explicit `sample_bytes` quotas, by namespace.
+    /// Returns the explicit `sample_bytes` quotas, by namespace.
     pub(super) fn sample_quotas(&self) -> HashMap<CompactString, u64> {
         let quota = |groups: &Groups| groups.get("")?.sample_bytes;
         self.namespaces.iter().filter_map(|(name, groups)| Some((name.clone(), quota(groups)?))).collect()
     }
 
-    /// The policy that holds for a group, if there is one.
+    /// Returns a group's effective policy, falling back to that of its namespace.
     pub(super) fn get(&self, namespace: &str, group: &str) -> Option<&Arc<GroupRules>> {
         let groups = self.namespaces.get(namespace)?;
         groups.get(group).or_else(|| groups.get(""))

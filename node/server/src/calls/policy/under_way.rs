@@ -1,5 +1,7 @@
-//! Calls under way that a new deny ends. Most calls end before it is worth their while to wait for
-//! one, and pay nothing: see [`Policies::unless_denied`].
+//! Cancels calls in flight when a new `deny` rule matches them.
+//!
+//! Subscribing to rule changes takes a lock, so only long-running calls do it. See
+//! [`Policies::unless_denied`].
 
 use std::{
     future::poll_fn,
@@ -19,7 +21,7 @@ use tokio::sync::{Notify, futures::OwnedNotified};
 use super::{Policies, access::Entry};
 use crate::calls::CallContext;
 
-/// A call under way, as far as a deny that may end it asks.
+/// The attributes of a call in flight that a `deny` rule can test.
 #[derive(Debug, Clone, Copy)]
 pub(in crate::calls) struct UnderWay<'a> {
     pub(in crate::calls) caller: &'a str,
@@ -41,22 +43,22 @@ impl<'a> UnderWay<'a> {
         Self { caller, address, namespace, group, action, entry: Entry::Direct }
     }
 
-    /// The same call after a rule has sent it to `group`.
+    /// Returns the attributes of this call after a rule has redirected it to `group`.
     pub(in crate::calls) fn redirected_to(self, group: &'a str) -> Self {
         Self { group, entry: Entry::Redirected, ..self }
     }
 }
 
-/// The changes of denies.
+/// Notifies calls in flight when the `deny` rules may have changed.
 #[derive(Debug, Default)]
 pub(super) struct DenyChanges {
-    /// How many there were.
+    /// The last announced value of `PolicyTable::deny_changes`.
     count: AtomicU64,
     waiters: Arc<Notify>,
 }
 
 impl DenyChanges {
-    /// Wakes those who wait if there were more changes than before.
+    /// Wakes all waiters if `count` differs from the last announced value.
     pub(super) fn announce(&self, count: u64) {
         if self.count.swap(count, Relaxed) != count {
             self.waiters.notify_waiters();
@@ -65,17 +67,17 @@ impl DenyChanges {
 }
 
 impl Policies {
-    /// The failure of a call under way that a deny ends.
+    /// Returns the failure for `call` if a current `deny` rule matches it.
     pub(in crate::calls) fn denied(&self, call: UnderWay<'_>) -> Option<Failure> {
         let rules = self.of(call.namespace, call.group)?;
         let address = call.address.map(|address| address.ip());
         rules.chain.as_ref()?.access.ends(call.caller, address, call.action, call.entry)
     }
 
-    /// Waits until a deny ends a call under way.
+    /// Waits until a `deny` rule matches `call`.
     pub(in crate::calls) async fn wait_denied(&self, call: UnderWay<'_>) -> Failure {
         loop {
-            // It hears of changes from now on, so none is missed after the look.
+            // Subscribe before checking, so that no change is missed.
             let changed = self.inner.deny_changes.waiters.notified();
             if let Some(failure) = self.denied(call) {
                 return failure;
@@ -84,10 +86,10 @@ impl Policies {
         }
     }
 
-    /// Waits for the end of a call, or until a deny ends it.
+    /// Awaits `routed`, but fails early if a `deny` rule starts to match `call`.
     ///
-    /// A call that takes no longer than [`rollcall_router::limits::LONG_CALL`] is woken once, by its
-    /// end. Only one that is woken and goes on is put on the list of those who wait for denies.
+    /// A call that completes within [`rollcall_router::limits::LONG_CALL`] is woken only once, by
+    /// its result. Only a call that is still pending after a wake-up subscribes to rule changes.
     pub(in crate::calls) async fn unless_denied<T>(
         &self,
         mut routed: BoxFuture<'_, Result<T, Failure>>,
@@ -109,18 +111,18 @@ impl Policies {
         }
     }
 
-    /// For a task with many calls.
+    /// Returns one subscription to `deny` changes, for a task that drives many calls.
     pub(in crate::calls) fn watch_denies(&self) -> DenyWatch {
         DenyWatch::new(Arc::clone(&self.inner.deny_changes))
     }
 }
 
-/// Tells a task of each change of denies. As long as there is none, a look takes no lock.
+/// A subscription to `deny` changes. Polling is lock-free while nothing has changed.
 pub(in crate::calls) struct DenyWatch {
     changes: Arc<DenyChanges>,
     seen: u64,
     next: Pin<Box<OwnedNotified>>,
-    /// The task that the next change wakes.
+    /// The waker that is registered with `next`.
     task: Option<Waker>,
 }
 
@@ -131,7 +133,7 @@ impl DenyWatch {
         Self { changes, seen, next, task: None }
     }
 
-    /// Ready once after each change; several may be one.
+    /// Returns `Ready` once after a change. Consecutive changes may be coalesced.
     pub(in crate::calls) fn poll_changed(&mut self, cx: &mut Context<'_>) -> Poll<()> {
         let will_be_woken = self.task.as_ref().is_some_and(|task| task.will_wake(cx.waker()));
         if will_be_woken && self.changes.count.load(Relaxed) == self.seen {
