@@ -1,16 +1,16 @@
-//! The fronts through which callers and devices reach a node.
+//! The protocol front ends through which callers and devices reach a node.
 //!
 //! | module | protocol |
 //! |---|---|
-//! | `grpc` | gRPC, and Connect, which is gRPC's services over plain HTTP |
+//! | `grpc` | gRPC, and Connect, which serves the gRPC services over plain HTTP |
 //! | `http` | calls as plain HTTP requests |
-//! | `websocket` | devices by WebSocket |
-//! | `sekiro` | Sekiro's callers and devices |
-//! | `console` | the pages for operators |
+//! | `websocket` | the device protocol over WebSocket |
+//! | `sekiro` | the protocols of Sekiro's callers and devices |
+//! | `console` | the web console |
 //! | `probes` | `/livez`, `/readyz` and `/metrics` |
 //!
-//! No front imports another. `port` and `routes` combine them on a listener; `error` and the other
-//! modules are shared.
+//! Front ends do not import each other. `port` and `routes` combine them on a listener. `error` and
+//! the remaining modules are shared.
 
 mod browsers;
 mod console;

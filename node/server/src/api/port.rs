@@ -1,4 +1,4 @@
-//! One port for gRPC and for everything else that HTTP carries.
+//! Multiplexes gRPC and other HTTP traffic on one port.
 
 use std::{
     convert::Infallible,
@@ -20,19 +20,20 @@ use tower::{BoxError, Service};
 
 use super::{content_type::is_grpc, error::json::OUTCOME, http::CallRoute};
 
-/// The services of a port. gRPC and calls go past the router, which would cost each of them some allocations.
+/// Dispatches the requests of a port. gRPC requests and HTTP calls bypass the axum router, which
+/// would cost them several allocations each.
 #[derive(Clone)]
 pub(crate) struct Port<G> {
     grpc: G,
-    /// `None`: nobody makes calls here.
+    /// `None` if the port does not serve HTTP calls.
     calls: Option<Arc<CallRoute>>,
     routes: Router,
-    /// Answers gRPC by HTTP/1.1.
+    /// Rejects gRPC requests that arrive over HTTP/1.1.
     without_http2: Router,
 }
 
 impl<G> Port<G> {
-    /// These gRPC services; the routes get all other requests.
+    /// Creates a port that passes gRPC requests to `grpc`, and all other requests to `routes`.
     pub(crate) fn new(grpc: G, routes: Router) -> Self {
         let refuse = async || {
             (
@@ -44,7 +45,7 @@ impl<G> Port<G> {
         Self { grpc, calls: None, routes, without_http2: Router::new().fallback(refuse) }
     }
 
-    /// The same port, where calls are made as well.
+    /// Enables HTTP calls on this port.
     pub(crate) fn with_calls(self, calls: Arc<CallRoute>) -> Self {
         Self { calls: Some(calls), ..self }
     }
@@ -53,9 +54,9 @@ impl<G> Port<G> {
 const WITHOUT_HTTP2: &str =
     "gRPC needs HTTP/2, and this request came by HTTP/1.1: a proxy in between has to forward HTTP/2\n";
 
-/// A response of either kind.
+/// A gRPC or plain HTTP response.
 type EitherResponse<A> = Response<Either<A, Body>>;
-/// The response to anything but gRPC: by the router, or to a call.
+/// The response future of a request that is not gRPC, from either the router or an HTTP call.
 type Routed = EitherFuture<RouteFuture<Infallible>, BoxFuture<'static, Result<Response<Body>, Infallible>>>;
 
 impl<G, A, B> Service<Request<B>> for Port<G>
@@ -79,7 +80,8 @@ where
     fn call(&mut self, mut request: Request<B>) -> Self::Future {
         let routed = match (is_grpc(&request), request.version()) {
             (true, Version::HTTP_2) => {
-                // No page sends this type without a preflight, which foreign pages fail. A proxy that translates gRPC-Web leaves the header.
+                // Skip the origin check. Browsers send this content type only after a preflight,
+                // which disallowed origins fail, but a gRPC-Web proxy may forward the header.
                 request.headers_mut().remove(ORIGIN);
                 let answer = |answer: Response<A>| answer.map(Either::Left);
                 return EitherFuture::Left(self.grpc.call(request).map_ok(answer as fn(_) -> _));

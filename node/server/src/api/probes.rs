@@ -1,4 +1,4 @@
-//! The pages of the HTTP listener: `/livez`, `/readyz` and `/metrics`.
+//! The endpoints of the HTTP listener: `/livez`, `/readyz` and `/metrics`.
 
 use axum::{
     Router,
@@ -12,18 +12,17 @@ use tokio::sync::watch;
 
 use crate::health::Readiness;
 
-/// The data for the pages.
+/// The state of the probe and metrics handlers.
 #[derive(Clone)]
 pub(crate) struct Pages {
-    /// The readiness of the node.
     pub(crate) readiness: watch::Receiver<Readiness>,
-    /// The metrics.
     pub(crate) metrics: PrometheusHandle,
 }
 
-/// The router for the pages.
+/// Returns the routes of the HTTP listener.
 ///
-/// `/livez` is 200 as long as the process answers. `/readyz` is 200 with `ready` or `degraded`, or 503 with the reasons, one per line.
+/// `/livez` returns 200 whenever the process responds. `/readyz` returns 200 with `ready` or
+/// `degraded`, or 503 with one reason per line.
 pub(crate) fn router(pages: Pages) -> Router {
     Router::new()
         .route("/livez", get(async || "alive\n"))

@@ -1,4 +1,4 @@
-//! The routes of the API port beside gRPC and calls: every other method of the API in JSON, and the console.
+//! The axum routes of the API port: the Connect protocol and the console.
 
 use std::sync::Arc;
 
@@ -11,17 +11,16 @@ use super::{
 };
 use crate::{access::Origins, config::Settings};
 
-/// The parts that the routes need.
+/// The dependencies of the routes.
 pub(crate) struct ApiRoutes {
     /// The gRPC services, for requests that are translated into gRPC.
     pub(crate) grpc: GrpcServices,
-    /// The web pages that may read responses.
+    /// The origins that CORS allows to read responses.
     pub(crate) origins: Origins,
-    /// The node's settings.
     pub(crate) settings: Arc<Settings>,
 }
 
-/// The routes. They get every request that is neither gRPC nor a call.
+/// Builds the router for all requests that are neither gRPC nor HTTP calls.
 pub(crate) fn routes(api: ApiRoutes) -> Router {
     let connect = Connect {
         grpc: api.grpc,

@@ -1,7 +1,8 @@
-//! The handshake of RFC 6455, and the token that a page brings, which cannot set headers.
+//! The server side of the WebSocket handshake (RFC 6455). Browsers cannot set headers on a
+//! WebSocket, so a bearer token may be passed as a subprotocol.
 //!
-//! WebSockets by HTTP/2 (RFC 8441) are not offered: a browser would put those of all its pages on one
-//! connection, which has room for a few streams.
+//! WebSocket over HTTP/2 (RFC 8441) is not offered. A browser would multiplex the sockets of all
+//! its pages on one connection, which is limited to a few streams.
 
 use axum::{
     body::Body,
@@ -31,23 +32,24 @@ use crate::{
     limits::{WEBSOCKET_READ_BYTES, WEBSOCKET_WRITE_BYTES},
 };
 
-/// The subprotocol: the frames of `device.proto`.
+/// The subprotocol that carries the frames of `device.proto`.
 const SUBPROTOCOL: &str = "rollcall.device.v1";
-/// Before a token in unpadded URL-safe base64, as a second subprotocol. It is never answered.
+/// The prefix of the pseudo-subprotocol that carries a token in unpadded URL-safe base64. It is
+/// never echoed in the response.
 const TOKEN_PREFIX: &str = "rollcall.bearer.";
-/// What a server adds to the client's key: RFC 6455, section 1.3.
+/// The GUID that the server appends to the client's key (RFC 6455, section 1.3).
 const ACCEPT_SUFFIX: &str = "258EAFA5-E914-47DA-95CA-C5AB0DC85B11";
 
 /// A well-formed handshake.
 #[derive(Debug)]
 pub(crate) struct Accepted {
-    /// What proves that this node has read the client's key.
+    /// The value of `Sec-WebSocket-Accept`.
     accept: HeaderValue,
-    /// `None`: neither side has named one.
+    /// The negotiated subprotocol, if any.
     subprotocol: Option<&'static str>,
 }
 
-/// A request that is no such handshake.
+/// Why a handshake is invalid.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(crate) enum Refused {
     NoUpgrade,
@@ -56,7 +58,7 @@ pub(crate) enum Refused {
     Subprotocol,
 }
 
-/// Checks a handshake, whatever its subprotocols are.
+/// Validates a handshake, ignoring its subprotocols.
 pub(crate) fn accept_any<B>(request: &Request<B>) -> Result<Accepted, Refused> {
     let headers = request.headers();
     let upgrades = names(headers, CONNECTION).any(|name| name.eq_ignore_ascii_case("upgrade"))
@@ -71,7 +73,8 @@ pub(crate) fn accept_any<B>(request: &Request<B>) -> Result<Accepted, Refused> {
     Ok(Accepted { accept, subprotocol: None })
 }
 
-/// Checks the handshake of a device that speaks [`SUBPROTOCOL`], and moves a token among the subprotocols to where all other tokens are.
+/// Validates a handshake that must offer [`SUBPROTOCOL`]. A token in the subprotocol list is copied
+/// to the `authorization` header, unless that is already set.
 pub(super) fn accept<B>(request: &mut Request<B>) -> Result<Accepted, Refused> {
     let accepted = accept_any(request)?;
     let headers = request.headers();
@@ -87,7 +90,7 @@ pub(super) fn accept<B>(request: &mut Request<B>) -> Result<Accepted, Refused> {
     Ok(Accepted { subprotocol: Some(SUBPROTOCOL), ..accepted })
 }
 
-/// The parts of a header that is a list.
+/// Iterates over the items of a comma-separated header.
 fn names(headers: &HeaderMap, header: HeaderName) -> impl Iterator<Item = &str> {
     let values = headers.get_all(header).into_iter().filter_map(|value| value.to_str().ok());
     values.flat_map(|value| value.split(',')).map(str::trim)
@@ -98,8 +101,8 @@ fn accept_key(key: &HeaderValue) -> Option<HeaderValue> {
     HeaderValue::from_str(&STANDARD.encode(digest)).ok()
 }
 
-/// The header for an encoded token. What is no token becomes a header without one, which is refused
-/// like a wrong token.
+/// Builds the `authorization` header for an encoded token. A malformed token becomes an empty one,
+/// which fails authentication.
 fn authorization(encoded: &str) -> HeaderValue {
     let token = URL_SAFE_NO_PAD.decode(encoded).ok();
     let value =
@@ -110,7 +113,8 @@ fn authorization(encoded: &str) -> HeaderValue {
 }
 
 impl Accepted {
-    /// The response. It accepts a device that is `denied`, too, which hears of it by a frame.
+    /// Builds the `101 Switching Protocols` response. A `denied` device is upgraded too, and
+    /// receives the reason in a frame.
     pub(crate) fn response(self, denied: Option<&AccessDenied>) -> Response {
         let mut response = Response::new(Body::empty());
         *response.status_mut() = StatusCode::SWITCHING_PROTOCOLS;
@@ -144,7 +148,7 @@ impl From<Refused> for Response {
     }
 }
 
-/// The WebSocket on a connection after its handshake, for messages of at most this size.
+/// Wraps an upgraded connection in a WebSocket, limiting messages to `message_bytes`.
 pub(crate) async fn open<S: AsyncRead + AsyncWrite + Unpin>(
     connection: S,
     message_bytes: usize,
@@ -152,7 +156,8 @@ pub(crate) async fn open<S: AsyncRead + AsyncWrite + Unpin>(
     let config = WebSocketConfig::default()
         .read_buffer_size(WEBSOCKET_READ_BYTES)
         .write_buffer_size(WEBSOCKET_WRITE_BYTES)
-        // The library queues a pong for every ping, also for a client that never reads.
+        // Bound the buffer: tungstenite queues a pong for every ping, even if the client never
+        // reads.
         .max_write_buffer_size(message_bytes + 2 * WEBSOCKET_WRITE_BYTES)
         .max_message_size(Some(message_bytes))
         .max_frame_size(Some(message_bytes));
@@ -163,7 +168,7 @@ pub(crate) async fn open<S: AsyncRead + AsyncWrite + Unpin>(
 mod tests {
     use super::*;
 
-    /// A handshake with one header replaced, or left out.
+    /// Builds a handshake with one header replaced or omitted.
     fn handshake(header: HeaderName, value: &str) -> Request<()> {
         let mut request = Request::get("/v1/attach")
             .header(CONNECTION, "keep-alive, Upgrade")

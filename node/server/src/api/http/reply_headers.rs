@@ -1,4 +1,4 @@
-//! The headers that carry all of a reply but its payload.
+//! Encodes everything in a reply except its payload as HTTP response headers.
 
 use std::fmt::{self, Arguments, Display, Formatter};
 
@@ -8,13 +8,13 @@ use rollcall_router::Timings;
 use super::metadata::{self, MetadataForm};
 use crate::{api::header_text, calls::CallReply};
 
-/// A reply, and the form in which its caller reads metadata.
+/// A reply, and the metadata form that its caller expects.
 pub(super) struct HttpReply {
     pub(super) call: CallReply,
     pub(super) metadata: MetadataForm,
 }
 
-/// Hands over each header: its name in lower case, and its value in visible ASCII.
+/// Calls `header` with each response header. Names are lowercase, and values are printable ASCII.
 pub(super) fn each(reply: &HttpReply, mut header: impl FnMut(&str, Arguments<'_>)) {
     let HttpReply { call: CallReply { reply, request_id, cluster_id }, metadata: form } = reply;
     header("rollcall-device-id", format_args!("{}", header_text::escape(&reply.device_id)));
@@ -42,7 +42,7 @@ pub(super) fn each(reply: &HttpReply, mut header: impl FnMut(&str, Arguments<'_>
     }
 }
 
-/// All of them.
+/// Collects the response headers into a `HeaderMap`.
 pub(super) fn map(reply: &HttpReply) -> HeaderMap {
     let mut headers = HeaderMap::with_capacity(16);
     each(reply, |name, value| {
@@ -54,7 +54,7 @@ pub(super) fn map(reply: &HttpReply) -> HeaderMap {
     headers
 }
 
-/// Where the time went, in milliseconds, as browsers show it.
+/// Formats call timings as a `Server-Timing` header value, in milliseconds.
 struct ServerTiming<'a>(&'a Timings);
 
 impl Display for ServerTiming<'_> {
@@ -65,7 +65,8 @@ impl Display for ServerTiming<'_> {
         let mut separator = "";
         for (name, part) in parts {
             let Some(part) = part else { continue };
-            // Whole numbers: to write a fraction takes longer than all other headers.
+            // Use integer formatting: formatting floats would take longer than all other headers
+            // together.
             let micros = part.as_micros() as u64;
             write!(f, "{separator}{name};dur={}.{:03}", micros / 1_000, micros % 1_000)?;
             separator = ", ";
@@ -84,7 +85,7 @@ pub(super) mod tests {
     use super::*;
     use crate::calls::Headers;
 
-    /// A reply with this payload, of a device that says this.
+    /// Builds a reply with the given payload and device headers.
     pub(in crate::api::http) fn reply(
         payload: &'static str,
         kind: &str,

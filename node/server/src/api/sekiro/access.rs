@@ -1,33 +1,37 @@
-//! Who comes in: by the same rules as on all other listeners. Sekiro's clients show a token as a parameter, if they have one.
+//! Access control for Sekiro clients. The rules are the same as on other listeners, but the token
+//! may be passed as a parameter.
 
 use http::{HeaderMap, HeaderValue, Request, Version, header::AUTHORIZATION};
 use rollcall_transport::Peer;
 
 use crate::access::{AccessDenied, Admitted, Decision};
 
-/// The method whose rules hold for calls.
+/// The gRPC method whose access rules apply to calls.
 pub(super) const INVOKE: &str = "/rollcall.v1.InvokeService/Invoke";
-/// For devices.
+/// The gRPC method whose access rules apply to device registration.
 pub(super) const ATTACH: &str = "/rollcall.device.v1.DeviceService/Attach";
-/// For the list of groups.
+/// The gRPC method whose access rules apply to `/business/groupList`.
 pub(super) const LIST_GROUPS: &str = "/rollcall.v1.RegistryService/ListGroups";
-/// For the list of a group's clients.
+/// The gRPC method whose access rules apply to `/business/clientQueue`.
 pub(super) const LIST_DEVICES: &str = "/rollcall.v1.RegistryService/ListDevices";
 
-/// Longer tokens are not checked: a packet could make the node hash megabytes for a stranger.
+/// Longer tokens are rejected without being checked, so that an unauthenticated client cannot make
+/// the node hash megabytes.
 const TOKEN_BYTES: usize = 64 * 1024;
 
-/// Puts a token to where all others are, unless the request shows one there.
+/// Stores `token` in the `authorization` header, unless the request already has one.
 pub(super) fn show_token(headers: &mut HeaderMap, token: Option<String>) {
     let Some(token) = token.filter(|_| !headers.contains_key(AUTHORIZATION)) else { return };
-    // What cannot be a header is no token either, and is refused like a wrong one.
+    // A token that is too long or not a valid header value becomes an empty one, which fails
+    // authentication.
     let value = (token.len() <= TOKEN_BYTES).then(|| HeaderValue::from_str(&format!("Bearer {token}")).ok());
     let mut value = value.flatten().unwrap_or(HeaderValue::from_static("Bearer"));
     value.set_sensitive(true);
     headers.insert(AUTHORIZATION, value);
 }
 
-/// What a client by the binary protocol shows, as a request. No web page can open such a connection, so it has neither origin nor host.
+/// Builds a synthetic request for authenticating a binary-protocol client. It has no `origin` or
+/// `host`, which is safe because browsers cannot open such connections.
 pub(super) fn request_of(peer: &Peer, token: Option<String>) -> Request<()> {
     let mut request = Request::new(());
     *request.version_mut() = Version::HTTP_2;
@@ -36,13 +40,13 @@ pub(super) fn request_of(peer: &Peer, token: Option<String>) -> Request<()> {
     request
 }
 
-/// Waits for a decision.
+/// Awaits the final result of an admission decision.
 pub(super) async fn settled(decision: Decision) -> Result<Admitted, AccessDenied> {
     match decision {
         Decision::Admitted(admitted) => Ok(admitted),
         Decision::Pending(decided) => decided.await,
         Decision::Denied(denied) => Err(denied),
-        // None of these methods is for everybody.
+        // None of these methods allows anonymous access.
         Decision::Anonymous(_) => Err(AccessDenied::Unauthenticated),
     }
 }

@@ -1,35 +1,35 @@
-//! What a device by the binary protocol usually answers: a status, a message and JSON.
+//! The usual reply format of binary-protocol devices: a status, a message and JSON data. The
+//! numbers are field sizes in bytes.
 //!
 //! ```text
 //! status, 4 | length, 4, message | length, 4, JSON
 //! ```
 //!
-//! Length 0 stands for null.
+//! A length of 0 encodes null.
 
 use bytes::{Buf, BufMut, Bytes, BytesMut};
 
 use super::{json, text};
 
-/// What stands in the place of a content type for it.
+/// The pseudo content type that identifies an envelope.
 pub(super) const CONTENT_TYPE: &str = "CONTENT_TYPE_SEKIRO_FAST_JSON";
 
-/// An answer.
+/// A decoded reply envelope.
 #[derive(Debug, Clone, Default, PartialEq, Eq)]
 pub(super) struct Envelope {
-    /// 0: it went well.
+    /// 0 means success.
     pub(super) status: i32,
     pub(super) message: Option<String>,
-    /// JSON, as the device wrote it.
+    /// The JSON data, exactly as the device sent it.
     pub(super) data: Option<Bytes>,
 }
 
 impl Envelope {
-    /// A failure.
     pub(super) fn failed(status: i32, message: impl Into<String>) -> Self {
         Self { status, message: Some(message.into()), data: None }
     }
 
-    /// `None`: these bytes are none.
+    /// Decodes an envelope. Returns `None` if `bytes` is malformed.
     pub(super) fn decode(mut bytes: Bytes) -> Option<Self> {
         let status = bytes.try_get_i32().ok()?;
         let mut part = || {
@@ -41,21 +41,21 @@ impl Envelope {
         Some(Self { status, message, data: Some(data).filter(|data| !data.is_empty()) })
     }
 
-    /// The bytes.
     pub(super) fn encode(&self) -> Bytes {
         let (message, data) =
             (self.message.as_deref().unwrap_or_default(), self.data.clone().unwrap_or_default());
         let mut bytes = BytesMut::with_capacity(12 + message.len() + data.len());
         bytes.put_i32(self.status);
         for part in [message.as_bytes(), &data] {
-            // Payloads are shorter by far.
+            // Payloads are far smaller than `i32::MAX`.
             bytes.put_i32(i32::try_from(part.len()).unwrap_or_default());
             bytes.put_slice(part);
         }
         bytes.freeze()
     }
 
-    /// What Sekiro's server makes of it for callers by HTTP: always these keys, in this order.
+    /// Renders the envelope as Sekiro's server does for HTTP callers: always with these keys, in
+    /// this order.
     pub(super) fn to_json(&self, client_id: &str) -> Bytes {
         let message = self.message.as_deref().map_or_else(|| "null".to_owned(), json::string);
         let data = self.data.as_deref().unwrap_or(b"null");

@@ -1,8 +1,8 @@
-//! Tells the protocols of a connection apart.
+//! Detects the protocol of a connection from its first bytes.
 
 use super::packet::MAGIC;
 
-/// What a connection speaks.
+/// The protocol of a connection.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(super) enum Protocol {
     /// HTTP of any version, WebSockets included.
@@ -12,7 +12,7 @@ pub(super) enum Protocol {
     Unknown,
 }
 
-/// What HTTP begins with: a method and a path, or the preface of HTTP/2.
+/// The prefixes of HTTP connections: a method and the start of a path, or the HTTP/2 preface.
 const HTTP: [&[u8]; 9] = [
     b"GET /",
     b"POST /",
@@ -26,7 +26,6 @@ const HTTP: [&[u8]; 9] = [
 ];
 
 impl Protocol {
-    /// By the first bytes.
     pub(super) fn of(first: [u8; 8]) -> Self {
         let begins = |text: &&[u8]| text.iter().zip(&first).all(|(expected, byte)| expected == byte);
         match first {

@@ -38,7 +38,7 @@ pub fn packets(bytes: &[u8]) -> bool {
     callers::render_replies(replay::packets(packets, MESSAGE_BYTES))
 }
 
-/// The same for a web page, with one message per line.
+/// Like [`packets`], for a web page. Each line of the input is one message.
 pub fn page(bytes: &[u8]) -> bool {
     let Ok(text) = str::from_utf8(bytes) else { return false };
     callers::render_replies(replay::page(text.lines(), MESSAGE_BYTES))

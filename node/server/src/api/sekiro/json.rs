@@ -16,7 +16,7 @@ use serde::{
 pub(super) use self::sort::{Edit, sorted_object};
 use super::text;
 
-/// A text as JSON.
+/// Encodes `text` as a JSON string literal.
 pub(super) fn string(text: &str) -> String {
     // Writing a string cannot fail.
     serde_json::to_string(text).unwrap_or_default()
@@ -27,7 +27,7 @@ pub(super) fn validate(text: &str) -> serde_json::Result<()> {
     serde_json::from_str::<IgnoredAny>(text).map(drop)
 }
 
-/// True for JSON of any kind.
+/// Returns whether `text` is a valid JSON value.
 pub(super) fn is_valid(text: &str) -> bool {
     validate(text).is_ok()
 }
@@ -105,7 +105,7 @@ impl Visitor<'_> for Wtf8 {
     }
 }
 
-/// Reads JSON that was found to be valid.
+/// A cursor over JSON that has already been validated.
 struct Reader<'a> {
     text: &'a str,
     at: usize,
@@ -122,13 +122,13 @@ impl<'a> Reader<'a> {
         self.text.as_bytes().get(self.at..).unwrap_or_default()
     }
 
-    /// The next byte that is no white space; it is not taken.
+    /// Skips whitespace and peeks at the next byte.
     fn next(&mut self) -> Option<u8> {
         self.at += self.rest().iter().take_while(|byte| byte.is_ascii_whitespace()).count();
         self.rest().first().copied()
     }
 
-    /// The same behind a comma, if there is one.
+    /// Like `next`, but first skips a comma if there is one.
     fn next_item(&mut self) -> Option<u8> {
         if self.next() == Some(b',') {
             self.at += 1;
@@ -136,12 +136,12 @@ impl<'a> Reader<'a> {
         self.next()
     }
 
-    /// What was read since then.
+    /// Returns the text from `begin` to the cursor.
     fn since(&self, begin: usize) -> &'a str {
         self.text.get(begin..self.at.min(self.text.len())).unwrap_or_default()
     }
 
-    /// A string with its quotes.
+    /// Consumes a string literal, including its quotes.
     fn quoted(&mut self) -> &'a str {
         let begin = self.at;
         self.at += 1;
@@ -156,7 +156,7 @@ impl<'a> Reader<'a> {
         self.since(begin)
     }
 
-    /// Any value.
+    /// Consumes a value of any type.
     fn value(&mut self) -> &'a str {
         let (first, begin, mut depth) = (self.next(), self.at, 0_usize);
         match first {
@@ -192,7 +192,7 @@ impl<'a> Reader<'a> {
             return None;
         }
         let key = self.quoted();
-        // The colon.
+        // Skip the colon.
         self.next();
         self.at += 1;
         Some(key)

@@ -1,34 +1,37 @@
-//! What the two halves say to each other, wherever they are: metadata of calls and answers. A caller without these marks gets answers as
-//! from any other device, and a device without them gives answers as to any other caller.
+//! Marker metadata that the caller and device halves exchange, possibly across nodes.
+//!
+//! When both the caller and the device use Sekiro's protocols, the marks let a reply pass through
+//! unchanged. Without them, each side treats the other as a native caller or agent.
 
 use std::collections::HashMap;
 
 use rollcall_router::Headers;
 
-/// Names a call whose caller speaks one of Sekiro's protocols. It takes answers as the device wrote them.
+/// Holds the unique name of a Sekiro caller's call. Such a caller receives replies exactly as the
+/// device sent them.
 const CALL: &str = "sekiro-call";
-/// Set if the call asks about the one of that name.
+/// Marks a call as a follow-up query about the call named in `CALL`.
 const QUESTION: &str = "sekiro-question";
-/// Says in which of Sekiro's ways a device has answered.
+/// Holds the [`ReplyForm`] of a Sekiro device's reply.
 const FORM: &str = "sekiro-form";
-/// Set if further parts of the answer can be asked for.
+/// Present if further parts of the reply can be fetched.
 const MORE: &str = "sekiro-more";
 
-/// The mark of a call.
+/// Identifies the call of a Sekiro caller.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub(super) struct CallMark {
-    /// A name that nobody guesses.
+    /// A random, unguessable name.
     pub(super) name: String,
-    /// `None`: it is the call itself.
+    /// `None` for the original call.
     pub(super) question: Option<Question>,
 }
 
-/// A question about an earlier call.
+/// A follow-up query about an earlier call.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(super) enum Question {
-    /// The next part of its answer.
+    /// Fetches the next part of the reply.
     Part,
-    /// The number that the device had it under.
+    /// Fetches the sequence number under which the device received the call.
     Number,
 }
 
@@ -42,17 +45,17 @@ impl Question {
 }
 
 impl CallMark {
-    /// For a new call.
+    /// Generates the mark of a new call.
     pub(super) fn new() -> Self {
         Self { name: format!("{:032x}", rand::random::<u128>()), question: None }
     }
 
-    /// A question about the same call.
+    /// Returns the mark of a follow-up query about this call.
     pub(super) fn asking(&self, question: Question) -> Self {
         Self { name: self.name.clone(), question: Some(question) }
     }
 
-    /// As headers of JSON.
+    /// Returns call headers with this mark and the JSON content type.
     pub(super) fn headers(&self) -> Headers {
         let mut headers = Headers::new("application/json".to_owned(), HashMap::new());
         headers.insert(CALL.to_owned(), self.name.clone());
@@ -62,7 +65,7 @@ impl CallMark {
         headers
     }
 
-    /// The mark among a call's metadata.
+    /// Reads the mark from a call's metadata.
     pub(super) fn of(metadata: &HashMap<String, String>) -> Option<Self> {
         let question = metadata.get(QUESTION).map(String::as_str);
         let known =
@@ -71,12 +74,12 @@ impl CallMark {
     }
 }
 
-/// How a device of Sekiro's protocols has answered.
+/// The protocol in which a Sekiro device replied.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(super) enum ReplyForm {
-    /// By a packet; its content type stands in the headers.
+    /// A binary-protocol packet. Its content type is in the reply's headers.
     Packet,
-    /// By an object of a web page.
+    /// A JSON object from a web page.
     Page,
 }
 
@@ -88,13 +91,13 @@ impl ReplyForm {
         }
     }
 
-    /// The mark among an answer's headers; `None`: the device speaks Rollcall's own protocol.
+    /// Reads the form from a reply's headers. Returns `None` for the reply of a native agent.
     pub(super) fn of(headers: &Headers) -> Option<Self> {
         let form = headers.get(FORM)?;
         [Self::Packet, Self::Page].into_iter().find(|known| known.as_str() == form)
     }
 
-    /// As metadata of an answer.
+    /// Returns the metadata that marks a reply with this form.
     pub(super) fn metadata(self, has_more: bool) -> HashMap<String, String> {
         let mut metadata = HashMap::from([(FORM.to_owned(), self.as_str().to_owned())]);
         if has_more {
@@ -104,20 +107,20 @@ impl ReplyForm {
     }
 }
 
-/// True if further parts of an answer can be asked for.
+/// Returns whether further parts of a reply can be fetched.
 pub(super) fn has_more(headers: &Headers) -> bool {
     headers.get(MORE).is_some()
 }
 
-/// What Sekiro's server says when a device was lost with a call.
+/// The message of Sekiro's server for a device that disconnects during a call.
 pub(super) const LOST: &str = "sekiro upstream lose connection";
 
-/// The same as the error of a handler, with the device's number of the call, which callers are told.
+/// Formats [`LOST`] as a handler error that carries the call's sequence number to the caller half.
 pub(super) fn lost(number: i32) -> String {
     format!("{LOST} (call {number})")
 }
 
-/// The number in such an error.
+/// Extracts the sequence number from an error created by [`lost`].
 pub(super) fn lost_number(error: &str) -> Option<i32> {
     error.strip_prefix(LOST)?.strip_prefix(" (call ")?.strip_suffix(')')?.parse().ok()
 }

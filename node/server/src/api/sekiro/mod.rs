@@ -1,11 +1,15 @@
-//! The listener `sekiro_addr`, for fleets that move here from Sekiro without a change to their scripts. `docs/operating/sekiro.md` tells how.
+//! The Sekiro compatibility listener (`sekiro_addr`), which lets fleets migrate from Sekiro without
+//! changing their scripts. See `docs/operating/sekiro.md`.
 //!
-//! It has two halves that do not know of each other: `callers` makes calls of requests, `devices` makes sessions of connections. So old
-//! callers reach new devices, and new callers old devices, through any node. Where both are old, `marks` let answers pass as they were
-//! written.
+//! The listener has two independent halves. `callers` translates Sekiro requests to calls, and
+//! `devices` translates Sekiro connections to sessions. Sekiro callers can therefore reach native
+//! agents, and native callers can reach Sekiro devices, through any node. When both ends use
+//! Sekiro's protocols, the metadata in `marks` lets replies pass through unchanged.
 //!
-//! One port speaks HTTP, WebSocket and a binary protocol, which the first bytes tell apart. Formats are in `packet`, `envelope`, `json`,
-//! `parameters`, `text` and `gunzip`. All parsers are linear in their input, and `offload` runs them outside the runtime when it is large.
+//! One port serves HTTP, WebSocket and a binary protocol, and detects the protocol from the first
+//! bytes of a connection. The formats are implemented in `packet`, `envelope`, `json`,
+//! `parameters`, `text` and `gunzip`. All parsers run in linear time, and `offload` moves large
+//! inputs to the blocking pool.
 
 mod access;
 mod callers;
@@ -62,7 +66,7 @@ use crate::{
     listener::{self, ServerOptions},
 };
 
-/// The parts that the listener needs.
+/// The dependencies of the listener.
 pub(crate) struct Sekiro {
     pub(crate) calls: CallService,
     pub(crate) router: Router<Registry>,
@@ -73,26 +77,26 @@ pub(crate) struct Sekiro {
     pub(crate) stop: CancellationToken,
 }
 
-/// The two halves.
+/// The caller and device handlers.
 #[derive(Clone)]
 struct Halves {
     callers: Callers,
     devices: Devices,
 }
 
-/// Clients by the binary protocol.
+/// Serves binary-protocol connections.
 #[derive(Clone)]
 struct PacketClients {
     halves: Halves,
     stop: CancellationToken,
-    /// Every open connection has a clone.
+    /// Each open connection holds a clone, so the receiver can wait for all of them to close.
     open: mpsc::Sender<Infallible>,
 }
 
-/// Where pages load the client from.
+/// The path from which pages load the web client.
 const WEB_CLIENT_PATH: &str = "/sekiro-doc/assets/sekiro_web_client.js";
 const WEB_CLIENT: &str = include_str!("sekiro_web_client.js");
-/// Where devices register. Other paths may be written in any case.
+/// The registration paths. Unlike the caller endpoints, they are case-sensitive.
 const REGISTER_PATHS: [&str; 3] = ["/business/register", "/business-demo/register", "/register"];
 /// How many packets of the largest size all unauthenticated callers together may have buffered.
 const UNAUTHENTICATED_PACKETS: usize = 2;
@@ -104,7 +108,7 @@ const NOT_FOUND: &str =
 pub(crate) async fn serve(incoming: Incoming, sekiro: Sekiro) {
     let Sekiro { calls, router, view, admission, settings, stop } = sekiro;
     let (limits, max_payload_bytes) = (settings.connections, settings.calls.max_payload_bytes);
-    // Clients close connections on which nothing comes for a minute.
+    // Sekiro clients close a connection after a minute of silence.
     let heartbeat = settings.websocket_heartbeat.min(SEKIRO_HEARTBEAT);
     let devices = Devices {
         bridge: DeviceBridge::new(router.clone(), limits.devices, heartbeat),
@@ -147,7 +151,7 @@ pub(crate) async fn serve(incoming: Incoming, sekiro: Sekiro) {
     closed.recv().await;
 }
 
-/// Returns a connection that speaks HTTP.
+/// Dispatches a connection by protocol. Returns it if it is HTTP, for hyper to serve.
 async fn sort(
     mut connection: Connection,
     clients: PacketClients,
@@ -158,7 +162,7 @@ async fn sort(
         Protocol::Http => return request_line::escape_first(connection, headers_bytes).await,
         Protocol::Packets => drop(tokio::spawn(clients.serve(connection))),
         Protocol::Unknown => {
-            // Its client may be gone.
+            // Ignore errors: the client may already be gone.
             let _ = connection.write_all(UNKNOWN_PROTOCOL).await;
             let _ = connection.shutdown().await;
         }

@@ -1,7 +1,10 @@
-//! The packets of the binary protocol, big endian:
+//! The packet format of Sekiro's binary protocol. Integers are big-endian, and the numbers below
+//! are field sizes in bytes.
 //!
 //! ```text
-//! "sekiro01" | length of all that follows, 4 | kind, 1 | number, 4 | headers, 1 | (length, 1, key, length, 1, value)* | data
+//! "sekiro01" | length of the rest, 4 | kind, 1 | number, 4 | header count, 1 | header* | data
+//!
+//! header: length, 1 | key | length, 1 | value
 //! ```
 
 use bytes::{Buf, BufMut, Bytes, BytesMut};
@@ -13,67 +16,67 @@ use crate::limits::WEBSOCKET_READ_BYTES;
 
 /// The first bytes of every packet.
 pub(super) const MAGIC: [u8; 8] = *b"sekiro01";
-/// What a packet has before its kind.
+/// The size of the magic and the length field.
 const PREFIX_BYTES: usize = MAGIC.len() + 4;
-/// Kind, number, and number of headers.
+/// The minimum packet length: the kind, the sequence number and the header count.
 const LEAST_BYTES: usize = 6;
-/// Clients read lengths of headers as signed bytes.
+/// The longest header value to send. Clients read header lengths as signed bytes.
 const HEADER_BYTES: usize = 127;
-/// The number of packets that belong to no call.
+/// The sequence number of packets that belong to no call.
 pub(super) const NO_CALL: i32 = -1;
 
 /// The kinds of packets.
 pub(super) mod kind {
-    /// Both ways. A device sends it back.
+    /// A heartbeat, in either direction. Devices echo it.
     pub(in crate::api::sekiro) const HEARTBEAT: u8 = 0x00;
-    /// A device says who it is, and gets no answer.
+    /// A device registers. There is no response.
     pub(in crate::api::sekiro) const REGISTER: u8 = 0x10;
-    /// A device's answer, under the number of its call.
+    /// A device's reply, with the sequence number of its call.
     pub(in crate::api::sekiro) const ANSWER: u8 = 0x11;
-    /// A device takes no more calls, and leaves after the last answer.
+    /// A device accepts no more calls, and will disconnect after its last reply.
     pub(in crate::api::sekiro) const OFFLINE: u8 = 0x12;
-    /// A device gives up an answer of which it has sent parts.
+    /// A device aborts a streamed reply.
     pub(in crate::api::sekiro) const GIVEN_UP: u8 = 0x14;
     /// A call for a device.
     pub(in crate::api::sekiro) const CALL: u8 = 0x20;
-    /// A caller says that it is one.
+    /// A client identifies itself as a caller.
     pub(in crate::api::sekiro) const CALLER: u8 = 0x30;
-    /// The answer to that.
+    /// The response to `CALLER`.
     pub(in crate::api::sekiro) const CALLER_ACCEPTED: u8 = 0x24;
-    /// A caller's call.
+    /// A call from a caller.
     pub(in crate::api::sekiro) const INVOKE: u8 = 0x31;
-    /// The answer to it, under the same number.
+    /// The response to `INVOKE`, with the same sequence number.
     pub(in crate::api::sekiro) const INVOKED: u8 = 0x23;
 }
 
 /// The names of headers.
 pub(super) mod header {
-    /// Of a device that registers.
+    /// The group of a registering device.
     pub(in crate::api::sekiro) const GROUP: &str = "SEKIRO_GROUP";
-    /// Likewise.
+    /// The client ID of a registering device.
     pub(in crate::api::sekiro) const CLIENT_ID: &str = "SEKIRO_CLIENT_ID";
-    /// What an answer's data are.
+    /// The content type of a reply.
     pub(in crate::api::sekiro) const CONTENT_TYPE: &str = "PAYLOAD_CONTENT_TYPE";
-    /// The same, by a client that sends the name above as its own value.
+    /// The content type from a client that sets `CONTENT_TYPE` to that header's own name.
     pub(in crate::api::sekiro) const PLAIN_CONTENT_TYPE: &str = "contentType";
-    /// How an answer's data are compressed.
+    /// The compression of a reply.
     pub(in crate::api::sekiro) const COMPRESSION: &str = "COMPRESS_METHOD";
-    /// `true` if further parts of the answer follow.
+    /// `true` if further parts of the reply follow.
     pub(in crate::api::sekiro) const MORE: &str = "SEGMENT_STREAM_FLAG";
 }
 
-/// A packet.
+/// A packet of the binary protocol.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub(super) struct Packet {
-    /// One of [`kind`], or another one.
+    /// One of the [`kind`] constants, or an unknown value.
     pub(super) kind: u8,
-    /// Its call, or [`NO_CALL`].
+    /// The sequence number of the call, or [`NO_CALL`].
     pub(super) number: i32,
     pub(super) headers: Vec<(String, String)>,
     pub(super) data: Bytes,
 }
 
-/// Bytes that are no packet.
+/// An error in reading or writing a packet.
 #[derive(Debug, Error)]
 pub(super) enum PacketError {
     #[error("a packet does not begin with sekiro01")]
@@ -87,12 +90,12 @@ pub(super) enum PacketError {
 }
 
 impl Packet {
-    /// A packet without headers.
+    /// Creates a packet without headers.
     pub(super) fn new(kind: u8, number: i32, data: Bytes) -> Self {
         Self { kind, number, headers: Vec::new(), data }
     }
 
-    /// The same with a header. A value that clients cannot read is left out.
+    /// Adds a header, unless its value is too long for clients to read.
     pub(super) fn with(mut self, key: &str, value: &str) -> Self {
         if value.len() <= HEADER_BYTES {
             self.headers.push((key.to_owned(), value.to_owned()));
@@ -100,7 +103,6 @@ impl Packet {
         self
     }
 
-    /// The value of a header.
     pub(super) fn header(&self, key: &str) -> Option<&str> {
         self.headers.iter().find(|(known, _)| known == key).map(|(_, value)| value.as_str())
     }
@@ -118,7 +120,7 @@ impl Packet {
     }
 }
 
-/// The most that kind, number and headers take.
+/// The maximum combined size of the kind, the sequence number and the headers.
 pub(super) const HEAD_BYTES: usize = LEAST_BYTES + 255 * 2 * 256;
 /// After a longer packet the read buffer is replaced, so that idle connections do not keep it.
 const KEPT_BUFFER_BYTES: usize = 4 * WEBSOCKET_READ_BYTES;
@@ -141,7 +143,7 @@ pub(super) struct Oversized {
     pub(super) bytes: usize,
 }
 
-/// Reads and writes packets. It never buffers a packet above its limit unless told to.
+/// Encodes and decodes packets. A packet above `limit` is buffered only on request.
 #[derive(Debug)]
 pub(super) struct PacketCodec {
     /// The largest length of a packet, including its headers.

@@ -1,4 +1,5 @@
-//! The parameters of a call: one flat object, in the order of the caller. Signatures of some callers depend on it.
+//! The parameters of a Sekiro call, as one flat JSON object. The caller's order is preserved,
+//! because some callers' signatures depend on it.
 
 use std::borrow::Cow;
 
@@ -15,23 +16,24 @@ use super::{
 /// however short it is. Values nested inside a parameter do not count.
 const MAX_PARAMETERS: usize = 100_000;
 
-/// Parameters that mean something to the server. The device gets all the same, but for tokens.
+/// Parameters that the server interprets. They are also forwarded to the device, except for the
+/// token and the sequence number.
 pub(super) mod name {
     /// The group to call.
     pub(in crate::api::sekiro) const GROUP: &str = "group";
     /// The handler to run.
     pub(in crate::api::sekiro) const ACTION: &str = "action";
-    /// The device to call, by its present and its former name.
+    /// The device to call (current and legacy name).
     pub(in crate::api::sekiro) const CLIENT: [&str; 2] = ["bind_client", "bindClient"];
-    /// Milliseconds, likewise.
+    /// The timeout in milliseconds (current and legacy name).
     pub(in crate::api::sekiro) const TIMEOUT: [&str; 2] = ["invoke_timeout", "invoke_timeOut"];
-    /// Calls with the same key go to the same device, likewise.
+    /// The affinity key, which routes calls to the same device (current and legacy name).
     pub(in crate::api::sekiro) const KEY: [&str; 2] = ["__sekiro_constant_key", "consistent_key"];
     /// The caller's token.
     pub(in crate::api::sekiro) const TOKEN: &str = "sekiro_token";
-    /// The caller's name for the call, for logs.
+    /// The caller's request ID, for logs.
     pub(in crate::api::sekiro) const TRACE: &str = "__invoke_trace_id";
-    /// A call's number towards a page.
+    /// The sequence number of a call in messages to and from a web page.
     pub(in crate::api::sekiro) const NUMBER: &str = "__sekiro_seq__";
 }
 
@@ -78,7 +80,7 @@ impl Parameters {
         Self::collect(pairs(form).map(|(name, value)| Ok((literal(name)?, literal(value)?))))
     }
 
-    /// Of a repeated name the first value counts.
+    /// Collects parameters. If a name is repeated, its first value is used.
     fn collect(
         entries: impl Iterator<Item = Result<(String, String), CharsetError>>,
     ) -> Result<Self, ParameterError> {
@@ -93,7 +95,7 @@ impl Parameters {
         Ok(Self(parameters))
     }
 
-    /// Puts a value in the place of the present one, or at the end.
+    /// Replaces a parameter's value in place, or appends the parameter.
     pub(super) fn set(&mut self, name: &str, value: String) {
         self.0.insert(json::string(name), value);
     }
@@ -109,22 +111,22 @@ impl Parameters {
         self.0.shift_remove(&json::string(name));
     }
 
-    /// A value in JSON.
+    /// Returns a parameter's value as JSON.
     pub(super) fn get(&self, name: &str) -> Option<&str> {
         self.0.get(&json::string(name)).map(String::as_str)
     }
 
-    /// A value as text. `None`: it is absent, empty or null.
+    /// Returns a parameter's value as a string, or `None` if it is absent, empty or null.
     pub(super) fn text(&self, name: &str) -> Option<String> {
         non_empty_text(self.get(name)?)
     }
 
-    /// The first of these that is there, as text.
+    /// Returns the first of `names` that has a non-empty value.
     pub(super) fn any_text(&self, names: [&str; 2]) -> Option<String> {
         names.iter().find_map(|name| self.text(name))
     }
 
-    /// The object.
+    /// Serialises the parameters as a JSON object.
     pub(super) fn to_json(&self) -> String {
         json::object(self.0.iter().map(|(name, value)| (name.as_str(), value.as_str())))
     }

@@ -1,20 +1,21 @@
 /**
- * A device in a web page, for scripts that were written for Sekiro:
+ * A browser device client that is compatible with scripts written for Sekiro:
  *
  *   const client = new SekiroClient('ws://HOST:5612/business/register?group=GROUP&clientId=ID');
- *   client.registerAction('add', (request, resolve, reject) => resolve(Number(request.a) + Number(request.b)));
+ *   client.registerAction('add', (request, resolve, reject) =>
+ *     resolve(Number(request.a) + Number(request.b)));
  */
 (() => {
   'use strict';
 
   /** @typedef {(request: any, resolve: (result: any) => void, reject: (error: any) => void) => unknown} Handler */
 
-  /** Before it connects again, at first and at most. In between, the pause doubles. */
+  /** The initial and maximum reconnect delay. The delay doubles after each failed attempt. */
   const FIRST_PAUSE_MS = 1000;
   const LONGEST_PAUSE_MS = 15000;
 
   /**
-   * A string that holds a JSON object, list or string stands for that value. Other strings stay as they are.
+   * Parses a string that holds a JSON object, array or string. Other values are returned unchanged.
    * @param {any} result
    */
   function read(result) {
@@ -52,7 +53,7 @@
   }
 
   class SekiroClient {
-    /** @param {string} url where to register, with `group` and `clientId` */
+    /** @param {string} url the registration URL, with `group` and `clientId` in its query */
     constructor(url) {
       if (!url) throw new Error('SekiroClient needs the URL where it registers');
       this.url = url;
@@ -63,9 +64,9 @@
     }
 
     /**
-     * Offers an action.
+     * Registers the handler of an action.
      * @param {string} name
-     * @param {Handler} handler calls one of the two functions with its result
+     * @param {Handler} handler must call `resolve` or `reject` with its result
      */
     registerAction(name, handler) {
       if (typeof name !== 'string' || typeof handler !== 'function') throw new Error('an action has a name and a function');
@@ -73,7 +74,10 @@
       return this;
     }
 
-    /** Exists for scripts written for older clients, which cut long replies. This client sends them whole. */
+    /**
+     * A no-op for scripts written for older clients, which split long replies. This client does
+     * not.
+     */
     encodeWithBase64() {}
 
     connect() {
@@ -82,12 +86,12 @@
         this.pause = FIRST_PAUSE_MS;
       };
       socket.onmessage = (message) => this.run(JSON.parse(message.data), (answer) => {
-        // The answer to a call of a former connection has nowhere to go.
+        // Drop the reply if the connection that carried the call has closed.
         if (socket.readyState === globalThis.WebSocket.OPEN) socket.send(JSON.stringify(answer));
       });
       socket.onclose = (event) => {
         if (event.reason) globalThis.console.warn(`Rollcall closed the connection: ${event.reason}`);
-        // Pages that have lost their node together do not come back together.
+        // Add jitter, so that pages that lost the same node do not reconnect together.
         globalThis.setTimeout(() => this.connect(), this.pause * (0.5 + Math.random() / 2));
         this.pause = Math.min(this.pause * 2, LONGEST_PAUSE_MS);
       };
@@ -122,7 +126,7 @@
         return;
       }
       try {
-        // Of a handler that is `async`, only the failure counts.
+        // Report the rejection of an `async` handler. Its return value is ignored.
         Promise.resolve(handler(request, resolve, reject)).catch(reject);
       } catch (error) {
         reject(error);

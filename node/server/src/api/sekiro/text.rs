@@ -26,7 +26,7 @@ pub(super) enum Charset {
 }
 
 impl Charset {
-    /// The default.
+    /// Returns UTF-8, the default charset.
     pub(super) fn utf8() -> Self {
         Self::Other(UTF_8)
     }

@@ -17,9 +17,9 @@ use crate::rate_limit::{Rate, nanoseconds};
 
 /// Lines per second, for the whole process.
 const RATE: u32 = 2;
-/// The lines of this much time may be logged together.
+/// The burst allowance, as a duration at `RATE`.
 const BURST: Duration = Duration::from_secs(15);
-/// Device ids are logged before they are validated.
+/// Device IDs are truncated to this length, because they are logged before validation.
 const LOGGED_ID_CHARS: usize = 160;
 
 static LIMITER: LazyLock<(Instant, Limiter)> = LazyLock::new(|| (Instant::now(), Limiter::default()));
@@ -31,7 +31,8 @@ struct Limiter {
 }
 
 impl Limiter {
-    /// Returns how many lines were left out before this one, or `None` to leave it out, too.
+    /// Returns the number of lines suppressed since the previous one, or `None` if this line must
+    /// be suppressed too.
     fn admit(&self, uptime: Duration) -> Option<u64> {
         if self.rate.take(RATE, BURST, nanoseconds(uptime)).is_err() {
             self.left_out.fetch_add(1, Relaxed);
@@ -41,7 +42,7 @@ impl Limiter {
     }
 }
 
-/// A client, as far as it is known.
+/// The log context of a client.
 #[derive(Debug, Clone)]
 pub(super) struct Client {
     pub(super) address: Option<SocketAddr>,

@@ -1,4 +1,4 @@
-//! The frames of a device, as messages of a WebSocket.
+//! Converts between device protocol frames and WebSocket messages.
 
 use std::{
     pin::Pin,
@@ -16,7 +16,7 @@ use tokio_tungstenite::tungstenite::{
 
 use crate::devices::decode_frame;
 
-/// Why a device's messages cannot be taken any more.
+/// A protocol violation that ends a device's WebSocket.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub(super) struct Fault {
     code: CloseCode,
@@ -25,7 +25,7 @@ pub(super) struct Fault {
 }
 
 impl Fault {
-    /// The device's last frame, and the end of the WebSocket.
+    /// Returns the `GoAway` frame and the close message that report this fault.
     pub(super) fn last_words(self) -> [Message; 2] {
         let go_away = GoAway { code: self.code.into(), message: self.message.clone(), ..GoAway::default() };
         [of_go_away(go_away), closing(self.websocket, &self.message)]
@@ -47,7 +47,7 @@ impl Fault {
     }
 }
 
-/// A frame as a message.
+/// Encodes a frame as a binary message.
 pub(super) fn message(frame: OutgoingFrame) -> Message {
     Message::Binary(frame.into_bytes())
 }
@@ -57,23 +57,23 @@ pub(super) fn of_go_away(go_away: GoAway) -> Message {
     message(OutgoingFrame::Other(frame.into()))
 }
 
-/// The message that closes a WebSocket. It has room for 123 bytes of text.
+/// Builds a close message, truncating `text` to the protocol's limit of 123 bytes.
 pub(super) fn closing(code: WebSocketCode, text: &str) -> Message {
     let ends = text.char_indices().map(|(start, character)| start + character.len_utf8());
     let end = ends.take_while(|end| *end <= 123).last().unwrap_or_default();
     Message::Close(Some(CloseFrame { code, reason: text[..end].into() }))
 }
 
-/// The frames among a device's messages.
+/// Decodes a stream of WebSocket messages into device frames.
 pub(super) struct Requests<'a, S> {
     pub(super) messages: S,
-    /// Set when a message cannot be taken.
+    /// Set when an invalid message ends the stream.
     pub(super) fault: &'a OnceLock<Fault>,
 }
 
 impl<S> Requests<'_, S> {
     fn fail(&self, fault: Fault) -> Option<Result<IncomingFrame, &'static str>> {
-        // The first one counts, and there is no second.
+        // Only the first fault is kept.
         let _ = self.fault.set(fault);
         Some(Err("it sent a message that is no frame"))
     }
@@ -83,7 +83,7 @@ impl<S> Stream for Requests<'_, S>
 where
     S: Stream<Item = Result<Message, Error>> + Unpin,
 {
-    /// An error means that the device's sessions wait for its return.
+    /// An error means that the connection was lost, so the device's sessions remain resumable.
     type Item = Result<IncomingFrame, &'static str>;
 
     fn poll_next(mut self: Pin<&mut Self>, cx: &mut Context<'_>) -> Poll<Option<Self::Item>> {
@@ -98,7 +98,7 @@ where
                     }),
                 },
                 Some(Ok(Message::Text(_))) => self.fail(Fault::text()),
-                // The library answers pings.
+                // tungstenite responds to pings automatically.
                 Some(Ok(Message::Ping(_) | Message::Pong(_) | Message::Frame(_))) => continue,
                 Some(Ok(Message::Close(close))) if is_final(close.as_ref()) => None,
                 Some(Ok(Message::Close(_))) | None => Some(Err("it was closed")),
@@ -111,8 +111,8 @@ where
     }
 }
 
-/// True if the device has ended its connection in good order: it has finished, or its page was
-/// left. Any other code means that it comes back.
+/// Returns whether the device closed the connection for good, because it stopped or its page was
+/// unloaded. Any other close code means that it will reconnect.
 fn is_final(close: Option<&CloseFrame>) -> bool {
     close.is_none_or(|close| {
         matches!(close.code, WebSocketCode::Normal | WebSocketCode::Away | WebSocketCode::Status)
@@ -127,7 +127,7 @@ mod tests {
 
     use super::*;
 
-    /// What is read from a message, and the fault that it causes.
+    /// Returns the item decoded from a message, and the fault that it causes.
     async fn read(
         message: Result<Message, Error>,
     ) -> (Option<Result<IncomingFrame, &'static str>>, Option<Fault>) {

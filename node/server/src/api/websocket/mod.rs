@@ -1,8 +1,8 @@
-//! Devices by WebSocket, on the port of those by gRPC: `GET /v1/attach`, one frame in each binary
-//! message. `docs/devices/protocol.md` describes it.
+//! The WebSocket transport for devices, served at `GET /v1/attach` on the device port. Each binary
+//! message carries one frame; see `docs/devices/protocol.md`.
 //!
-//! A page cannot see why a handshake failed. So each one that is well-formed is accepted, and a
-//! device that is refused hears the reason in its first frame.
+//! Browsers do not expose the reason for a failed handshake to the page. Every well-formed
+//! handshake is therefore accepted, and a rejected device receives the reason in its first frame.
 
 mod messages;
 mod socket;
@@ -26,23 +26,21 @@ use crate::{
 /// The path where devices attach.
 pub(crate) const PATH: &str = "/v1/attach";
 
-/// The method whose access rules hold.
+/// The gRPC method whose access rules apply.
 const ATTACH: &str = "/rollcall.device.v1.DeviceService/Attach";
 const OTHER_PATHS: &str = "this port is for devices: by gRPC, or by WebSocket at /v1/attach\n";
 
-/// Serves devices by WebSocket. Cheap to clone.
+/// The handler for WebSocket devices. Cheap to clone.
 #[derive(Clone)]
 pub struct WebSocketDevices {
-    /// Connects them.
     pub devices: DeviceBridge,
-    /// Decides who comes in.
     pub admission: Admission,
-    /// The largest message.
+    /// The size limit of a message.
     pub message_bytes: usize,
 }
 
 impl WebSocketDevices {
-    /// The routes of the device port beside gRPC.
+    /// Returns the device port's routes for requests that are not gRPC.
     pub fn routes(self) -> Router {
         let routes = Router::new().route(PATH, any(attach)).with_state(self);
         routes.fallback(async || (StatusCode::NOT_FOUND, OTHER_PATHS))
@@ -65,13 +63,14 @@ async fn attach(State(service): State<WebSocketDevices>, mut request: Request) -
     };
     let response = accepted.response(admitted.as_ref().err());
     tokio::spawn(async move {
-        // Otherwise the client has gone meanwhile.
+        // The upgrade fails if the client has disconnected.
         let Ok(upgraded) = upgrade.await else { return };
         let socket = Socket::new(TokioIo::new(upgraded), service.message_bytes).await;
         match admitted {
             Ok(Admitted { credential, .. }) => {
                 let (reader, frames) = service.devices.connect(peer.as_ref(), credential);
-                // A task of its own has no room for what only the handshake needed.
+                // Spawn a new task, so that the handshake's state does not stay allocated for the
+                // life of the connection.
                 tokio::spawn(socket.carry(reader, frames));
             }
             Err(denied) => socket.refuse(denied).await,

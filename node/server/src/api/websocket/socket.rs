@@ -1,4 +1,4 @@
-//! A device's WebSocket: one task reads it and writes to it.
+//! The I/O loop of a device's WebSocket. A single task both reads and writes.
 
 use std::{pin::pin, sync::OnceLock};
 
@@ -25,12 +25,12 @@ use crate::{
 pub(super) struct Socket<S>(WebSocketStream<S>);
 
 impl<S: AsyncRead + AsyncWrite + Unpin> Socket<S> {
-    /// The WebSocket on a connection after its handshake, for messages of at most this size.
+    /// Wraps an upgraded connection, limiting messages to `message_bytes`.
     pub(super) async fn new(connection: S, message_bytes: usize) -> Self {
         Self(websocket_upgrade::open(connection, message_bytes).await)
     }
 
-    /// Carries frames both ways until either end has had enough.
+    /// Transfers frames in both directions until either side closes the connection.
     pub(super) fn carry(
         self,
         reader: DeviceReader,
@@ -40,7 +40,7 @@ impl<S: AsyncRead + AsyncWrite + Unpin> Socket<S> {
         carry(sink, messages, reader, frames)
     }
 
-    /// Tells a device why it may not come in.
+    /// Sends the reason for an access denial, and closes the WebSocket.
     pub(super) async fn refuse(mut self, denied: AccessDenied) {
         let go_away = GoAway::from(denied);
         let close = closing(WebSocketCode::Normal, &go_away.message);
@@ -50,7 +50,7 @@ impl<S: AsyncRead + AsyncWrite + Unpin> Socket<S> {
         self.shut_down().await;
     }
 
-    /// Ends the connection once the device has read everything.
+    /// Shuts the connection down gracefully, so that the device can read all pending data.
     async fn shut_down(mut self) {
         let _ = self.0.get_mut().shutdown().await;
     }
@@ -69,7 +69,7 @@ async fn carry<S: AsyncRead + AsyncWrite + Unpin>(
         let written = tokio::select! {
             biased;
             written = &mut writing => written,
-            // The last frames say why it ends.
+            // Keep writing: the final frames carry the reason for closing.
             () = reading => writing.await,
         };
         if let Err(error) = written {
@@ -81,17 +81,17 @@ async fn carry<S: AsyncRead + AsyncWrite + Unpin>(
         None => [None, Some(closing(WebSocketCode::Normal, ""))],
     };
     for message in last.into_iter().chain(close) {
-        // A device that has closed the WebSocket itself takes nothing more.
+        // Sending fails if the device has already closed the WebSocket.
         let _ = sink.send(message).await;
     }
-    // The answer to a device's own close waits there.
+    // Flush the queued response to a close that the device initiated.
     let _ = sink.flush().await;
     if let Ok(socket) = sink.reunite(messages) {
         Socket(socket).shut_down().await;
     }
 }
 
-/// Writes until there are no more frames.
+/// Writes `frames` to the socket until the stream ends.
 async fn write(
     sink: &mut (impl Sink<Message, Error = Error> + Unpin),
     mut frames: DeviceFrames,
@@ -99,7 +99,7 @@ async fn write(
     let encode = |frame: Result<OutgoingFrame, AccessDenied>| frame.ok().map(message);
     while let Some(message) = frames.next().await.and_then(encode) {
         sink.feed(message).await?;
-        // Frames that are ready together go out together.
+        // Batch all ready frames into one flush.
         while let Some(next) = frames.next().now_or_never() {
             let Some(message) = next.and_then(encode) else { return sink.flush().await };
             sink.feed(message).await?;

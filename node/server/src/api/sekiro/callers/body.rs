@@ -19,7 +19,7 @@ use crate::{
     listener::BodyError,
 };
 
-/// The content types of requests.
+/// The accepted content types.
 const TAKEN: [&str; 2] = ["application/x-www-form-urlencoded", "application/json"];
 /// A body without these first bytes is read as it is, even if it is labelled as gzip.
 const GZIP_MAGIC: [u8; 2] = [0x1f, 0x8b];
@@ -74,7 +74,7 @@ fn check_content_type(kind: Option<&str>, method: &Method) -> Result<(), Refusal
     if is_taken {
         return Ok(());
     }
-    // It is sent as a page.
+    // Escape the value, because the response is HTML.
     let kind = kind.unwrap_or("null").replace('&', "&amp;").replace('<', "&lt;");
     let body =
         format!("sekiro framework only support contentType:{} | {}, now is: {kind}", TAKEN[0], TAKEN[1]);
@@ -144,7 +144,7 @@ impl From<Refusal> for Box<Response> {
     }
 }
 
-/// Adds the headers that tell why a call failed and whether it ran.
+/// Adds the headers that report why a call failed and whether it was executed.
 pub(super) fn add_failure_headers(headers: &mut HeaderMap, reason: Reason, outcome: Outcome) {
     for (name, value) in [("rollcall-reason", reason.as_str()), ("rollcall-outcome", outcome.as_str())] {
         headers.insert(HeaderName::from_static(name), HeaderValue::from_static(value));

@@ -1,4 +1,4 @@
-//! Answers are compressed for callers that accept it.
+//! gzip compression of responses, for callers that accept it.
 
 use std::io::Write;
 
@@ -8,7 +8,7 @@ use http::{HeaderMap, header::ACCEPT_ENCODING};
 
 use crate::{api::sekiro::offload, limits::SEKIRO_GZIP_BYTES};
 
-/// True if a client accepts gzip.
+/// Returns whether the `accept-encoding` header allows gzip.
 pub(super) fn is_accepted(headers: &HeaderMap) -> bool {
     let values = headers.get_all(ACCEPT_ENCODING).into_iter().filter_map(|value| value.to_str().ok());
     values.flat_map(|value| value.split(',')).any(|coding| {
@@ -18,7 +18,7 @@ pub(super) fn is_accepted(headers: &HeaderMap) -> bool {
     })
 }
 
-/// Compresses a body. `None`: it is not worth it.
+/// Compresses `body`, or returns `None` if it is too small to benefit.
 pub(super) async fn compressed(body: &Bytes) -> Option<Bytes> {
     if body.len() < SEKIRO_GZIP_BYTES {
         return None;

@@ -1,4 +1,5 @@
-//! Callers by HTTP. The status is always 200, but for what Sekiro does not take as a request.
+//! Sekiro's HTTP API for callers. As in Sekiro, the HTTP status is 200 even for failed calls. Only
+//! unreadable requests get an error status.
 
 use std::{future::ready, io};
 
@@ -37,7 +38,7 @@ use crate::{
 
 static BY_HTTP: Method = Method { system: "sekiro", name: "/business/invoke", status: status::name_of_end };
 
-/// A request of somebody who may come in.
+/// A parsed and authenticated request.
 pub(super) struct Asked {
     pub(super) caller: Caller,
     pub(super) call: Call,
@@ -45,7 +46,7 @@ pub(super) struct Asked {
 }
 
 impl Callers {
-    /// Makes a call.
+    /// Handles `/business/invoke`.
     pub(in crate::api::sekiro) async fn invoke_page(&self, request: Request) -> Response {
         let Asked { caller, call, head } = match self.read(request, INVOKE).await {
             Ok(asked) => asked,
@@ -62,10 +63,10 @@ impl Callers {
         response(&content_type, Body::from_stream(in_parts(first, rest)))
     }
 
-    /// Reads a request, whose sender needs what this method needs.
+    /// Parses a request and authorizes it under the access rules of the gRPC `method`.
     ///
     /// # Errors
-    /// The response to one that gets no other.
+    /// Returns the error response if the request is malformed or denied.
     pub(super) async fn read(&self, request: Request, method: &str) -> Result<Asked, Box<Response>> {
         let (head, body) = request.into_parts();
         let format = BodyFormat::of(&head)?;
@@ -79,7 +80,8 @@ impl Callers {
         let connection = peer.as_ref().map(|peer| peer.budget.clone()).unwrap_or_default();
         let mut body =
             format.map(|format| (format, RequestBody::new(body, self.request_timeout, connection.clone())));
-        // Its token may be there. Strangers cannot fill the memory by it.
+        // The token may be in the body. Before authentication, read only a small, uncompressed
+        // body, so that anonymous clients cannot exhaust memory.
         if !shows_token
             && is_short
             && let Some((format, body)) = body.take_if(|(format, _)| !format.is_gzip)
@@ -123,12 +125,13 @@ impl Callers {
     }
 }
 
-/// A whole answer.
+/// Converts a complete reply to a response.
 pub(super) async fn answer(reply: Reply, takes_gzip: bool) -> Response {
     counted_answer(reply, takes_gzip, &ConnectionBudget::UNCOUNTED).await
 }
 
-/// A whole answer, which counts against `connection` until the caller has read it.
+/// Converts a complete reply to a response, which is charged to `connection` until the caller has
+/// read it.
 async fn counted_answer(reply: Reply, takes_gzip: bool, connection: &ConnectionBudget) -> Response {
     let failure = reply.failure;
     let (content_type, body) = reply.into_http();
@@ -148,7 +151,7 @@ async fn counted_answer(reply: Reply, takes_gzip: bool, connection: &ConnectionB
 
 fn response(content_type: &str, body: Body) -> Response {
     let mut response = Response::new(body);
-    // A device may say anything.
+    // The content type comes from the device and may not be a valid header value.
     if let Ok(kind) = HeaderValue::from_str(content_type)
         && !kind.is_empty()
     {
@@ -157,7 +160,7 @@ fn response(content_type: &str, body: Body) -> Response {
     response
 }
 
-/// An answer in parts, as they come. If one is lost, the response breaks off.
+/// Streams the parts of a reply as they arrive. A failed part aborts the response.
 fn in_parts(first: Bytes, rest: Invocation) -> impl Stream<Item = io::Result<Bytes>> + Send {
     let others = stream::unfold(Some(rest), |rest| async move {
         let mut rest = rest?;

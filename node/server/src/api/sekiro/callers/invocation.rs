@@ -1,4 +1,4 @@
-//! A call of one of Sekiro's callers, up to the last part of its answer.
+//! Executes the call of a Sekiro caller, and fetches the remaining parts of a streamed reply.
 
 use std::time::Duration;
 
@@ -23,11 +23,11 @@ use crate::{
     telemetry::traces::Method,
 };
 
-/// How long a call may take that says nothing else, or too little.
+/// The call timeout if the caller sets none, or sets one below `LEAST_TIMEOUT`.
 const TIMEOUT: Duration = Duration::from_secs(15);
-/// The least that a caller may ask for.
+/// The shortest timeout that a caller may request.
 const LEAST_TIMEOUT: Duration = Duration::from_millis(500);
-/// How long a device may take to say under which number it had a call.
+/// The timeout for looking up the sequence number of a call that timed out.
 const NUMBER_TIMEOUT: Duration = Duration::from_millis(500);
 
 /// The parameters that the node interprets, and the payload for the device.
@@ -43,7 +43,7 @@ pub(super) struct Call {
 
 impl From<Parameters> for Call {
     fn from(mut parameters: Parameters) -> Self {
-        // Devices need no tokens of callers.
+        // Do not forward the caller's token to the device.
         parameters.remove(name::TOKEN);
         parameters.remove(name::NUMBER);
         let timeout = parameters.any_text(name::TIMEOUT).and_then(|text| text.trim().parse().ok());
@@ -61,19 +61,20 @@ impl From<Parameters> for Call {
     }
 }
 
-/// A call whose answer has further parts.
+/// A call whose reply may have further parts.
 pub(super) struct Invocation {
     callers: Callers,
     caller: Caller,
     method: &'static Method,
     mark: CallMark,
     target: Target,
-    /// Asks for the next part.
+    /// The request that fetches the next part.
     next: CallRequest,
 }
 
 impl Callers {
-    /// Makes a call. `traced`: the trace that it belongs to.
+    /// Executes a call. `traced` holds its trace context. If the reply has further parts, also
+    /// returns the [`Invocation`] that fetches them.
     pub(super) async fn invoke(
         &self,
         caller: Caller,
@@ -116,7 +117,8 @@ impl Callers {
         }
     }
 
-    /// A client's id in Rollcall. Devices that speak Rollcall's own protocol are named as they are.
+    /// Maps a Sekiro client ID to a device ID. Sekiro devices are named `group/client_id`, whereas
+    /// native agents are addressed by their plain ID.
     fn device_id(&self, group: &str, client_id: &str) -> String {
         let own = format!("{group}/{client_id}");
         let is_there = |device: &str| matches!(self.view.route("", device), Route::Held { .. });
@@ -125,7 +127,6 @@ impl Callers {
 }
 
 impl Invocation {
-    /// What was to be called.
     pub(super) fn target(&self) -> &Target {
         &self.target
     }
@@ -137,7 +138,8 @@ impl Invocation {
         Ok(self.callers.calls.invoke(request, context).await?)
     }
 
-    /// A device's answer, and whether it has further parts. They are the same device's.
+    /// Converts a device's reply, and returns whether further parts follow. Pins later requests to
+    /// the same device.
     async fn reply(&mut self, CallReply { reply, .. }: CallReply, extent: Extent) -> (Reply, bool) {
         let has_more = marks::has_more(&reply.headers);
         let extent = if has_more { Extent::Part } else { extent };
@@ -149,10 +151,10 @@ impl Invocation {
         (offload::run(cost, move || Reply::of_device(&client_id, &headers, payload, extent)).await, has_more)
     }
 
-    /// The next part; `true`: others follow.
+    /// Fetches the next part, and returns whether further parts follow.
     ///
     /// # Errors
-    /// The answer ends here.
+    /// Fails if the part cannot be fetched, which ends the reply.
     pub(super) async fn next(&mut self) -> Result<(Reply, bool), Failure> {
         let answered = self.call(self.next.clone()).await?;
         Ok(self.reply(answered, Extent::Part).await)
@@ -167,7 +169,8 @@ impl Invocation {
         Reply::of_failure(failure, &self.target, number)
     }
 
-    /// Under which number a device had the call; `None`: it speaks Rollcall's own protocol, or does not say so.
+    /// Looks up the sequence number under which the device received the call. Returns `None` for a
+    /// native agent, or if the lookup fails.
     async fn number(&self, device_id: &str) -> Option<i32> {
         if self.target.client_id(device_id) == device_id {
             return None;
@@ -181,7 +184,7 @@ impl Invocation {
         };
         match self.call(request).await {
             Ok(answered) => std::str::from_utf8(&answered.reply.payload).ok()?.parse().ok(),
-            // A device whose handlers may hang says it so.
+            // If the device's handlers may be hung, its session returns the number in a refusal.
             Err(refused) => refused.message.parse().ok(),
         }
     }

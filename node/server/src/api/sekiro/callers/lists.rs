@@ -1,4 +1,4 @@
-//! Who is there: the groups, and the clients of a group.
+//! Sekiro's list endpoints: the groups, and the clients of a group.
 
 use axum::{extract::Request, response::Response};
 use rollcall_registry::{model::ids::DEFAULT_NAMESPACE, view::DeviceFilter};
@@ -18,7 +18,8 @@ use crate::{
 };
 
 impl Callers {
-    /// The groups with connected devices, sorted.
+    /// Handles `/business/groupList`, which lists the groups with connected devices in sorted
+    /// order.
     pub(in crate::api::sekiro) async fn groups_page(&self, request: Request) -> Response {
         let Asked { caller, .. } = match self.read(request, LIST_GROUPS).await {
             Ok(asked) => asked,
@@ -39,7 +40,8 @@ impl Callers {
         answer(list.await.into(), false).await
     }
 
-    /// The connected devices of a group, sorted.
+    /// Handles `/business/clientQueue`, which lists the connected devices of a group in sorted
+    /// order.
     pub(in crate::api::sekiro) async fn clients_page(&self, request: Request) -> Response {
         let Asked { caller, call, .. } = match self.read(request, LIST_DEVICES).await {
             Ok(asked) => asked,
@@ -66,7 +68,7 @@ impl Callers {
         answer(list.await.into(), false).await
     }
 
-    /// Under pressure, lists are refused first.
+    /// Returns an error reply if the node is overloaded. Lists are the first requests to be shed.
     fn overloaded(&self) -> Option<Reply> {
         let failure = self.router.admit_listing().err()?;
         Some(Reply::of_failure(&failure, &Target::default(), 0))

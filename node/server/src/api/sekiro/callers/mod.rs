@@ -1,7 +1,8 @@
-//! Callers that speak Sekiro's protocols: their requests become calls of [`crate::calls`].
+//! Translates the requests of Sekiro callers to calls of [`crate::calls`].
 //!
-//! `invocation` makes a call and takes its answer, `reply` shows that as Sekiro's server does, `http` and `packets` are the two ways in,
-//! `body` decodes the body of an HTTP request, and `lists` says who is there.
+//! `http` and `packets` implement the two transports, and `body` decodes HTTP request bodies.
+//! `invocation` executes a call, and `reply` formats its result the way Sekiro's server does.
+//! `lists` implements the list endpoints.
 
 mod body;
 mod gzip;
@@ -24,7 +25,7 @@ use crate::{
     calls::CallService,
 };
 
-/// Serves callers. Cheap to clone.
+/// The shared state of the caller handlers. Cheap to clone.
 #[derive(Clone)]
 pub(super) struct Callers {
     pub(super) calls: CallService,
@@ -36,11 +37,11 @@ pub(super) struct Callers {
     pub(super) packet_bytes: usize,
     /// The bytes that all unauthenticated connections together may buffer for large packets.
     pub(super) unauthenticated_bytes: Arc<Semaphore>,
-    /// How long a request may take to arrive, beside the time for its bytes.
+    /// The base timeout for receiving a request. Large requests get additional time.
     pub(super) request_timeout: Duration,
 }
 
-/// Somebody who calls.
+/// An authenticated caller and its connection.
 struct Caller {
     identity: Arc<Identity>,
     connection: ConnectionBudget,
@@ -50,13 +51,14 @@ struct Caller {
 impl Caller {
     fn new(identity: Arc<Identity>, peer: Option<&Peer>) -> Self {
         let connection = peer.map(|peer| peer.budget.clone()).unwrap_or_default();
-        // It is in use, so that it is not closed as idle.
+        // Prevent the connection from being closed as idle.
         connection.mark_active();
         Self { identity, connection, address: peer.and_then(|peer| peer.address) }
     }
 }
 
-/// Converts a device's results as for a caller, for fuzz targets. True if one of them is a success.
+/// Renders device results in both caller formats, for fuzz targets. Returns whether any result is a
+/// success.
 pub(super) fn render_replies(results: Vec<device::Result>) -> bool {
     let has_success = results.iter().any(|result| result.error.is_none());
     for result in results {

@@ -1,8 +1,9 @@
-//! Callers by the binary protocol: many calls on one connection, each answered under its own number.
+//! Sekiro's binary protocol for callers. Many calls share one connection, and replies are matched
+//! to them by sequence number.
 //!
 //! The token is a parameter of each call, so a packet must be read before its sender is known.
-//! Until one call of a connection is admitted, large packets therefore share a budget with all
-//! other unauthenticated connections. Before admission a packet is only scanned for the token.
+//! Until a connection has had a call admitted, its large packets therefore share a budget with all
+//! other unauthenticated connections. Before admission, a packet is only scanned for the token.
 
 use std::time::Duration;
 
@@ -39,10 +40,10 @@ static BY_PACKET: Method = Method { system: "sekiro", name: "invoke", status: st
 
 type Packets = Framed<Connection, PacketCodec>;
 
-/// A call that may start, or its refusal.
+/// An admitted call, or the reply that rejects it.
 type Received = Result<(Caller, Call), Box<Reply>>;
 
-/// What a call still has to answer.
+/// The next step of a call: executing it, or fetching the next part of its reply.
 enum Next {
     Call(Caller, Box<Call>),
     Part(Box<Invocation>),
@@ -60,7 +61,8 @@ enum End {
 }
 
 impl Callers {
-    /// Serves a caller that has said so, until either end has had enough. Its calls are cancelled when it leaves.
+    /// Serves a connection that has identified itself as a caller, until either side closes it.
+    /// Pending calls are then cancelled.
     pub(in crate::api::sekiro) async fn serve_packets(
         self,
         mut packets: Packets,
@@ -92,7 +94,8 @@ impl Callers {
                     inbound = packets.next(), if answers.len() < SEKIRO_CALLS => inbound.ok_or(End::Closed)??,
                     Some(answer) = answers.next(), if !answers.is_empty() => break answer,
                     _ = heartbeat.tick() => break Packet::new(kind::HEARTBEAT, NO_CALL, Bytes::new()),
-                    // It calls elsewhere.
+                    // The node is draining. Close the idle connection, so that the caller
+                    // reconnects elsewhere.
                     () = stop.cancelled(), if answers.is_empty() => return Ok(packets.close().await?),
                 };
                 // One packet at a time, so that a connection holds at most one that is not parsed yet.
@@ -103,7 +106,7 @@ impl Callers {
                     Inbound::Oversized(start) if start.kind == kind::INVOKE => {
                         (start.number, self.admit_oversized(start, packets, peer).await?)
                     }
-                    // Heartbeats, and what a later version may say.
+                    // Ignore heartbeats and unknown packet kinds.
                     _ => continue,
                 };
                 match received {
@@ -157,7 +160,7 @@ impl Callers {
         Ok(self.admit(packet.data, peer).await)
     }
 
-    /// Reads a packet that has begun, within the same time as the body of an HTTP request.
+    /// Reads the rest of a packet, with the same timeout as for an HTTP request body.
     async fn read_in_time(&self, packets: &mut Packets) -> Result<Packet, End> {
         let begun = Instant::now();
         loop {
@@ -175,7 +178,7 @@ impl Callers {
         }
     }
 
-    /// The packets that answer a call.
+    /// Executes a call and streams its reply packets.
     fn answers(self, number: i32, caller: Caller, call: Call) -> impl Stream<Item = Packet> + Send {
         stream::unfold(Some(Next::Call(caller, Box::new(call))), move |next| {
             let callers = self.clone();

@@ -1,4 +1,5 @@
-//! Carries a device's messages and its node's frames both ways.
+//! The I/O loop of a Sekiro device's connection. It drives a [`Session`] with the device's
+//! messages, the node's frames and timer ticks.
 
 use std::{
     collections::VecDeque,
@@ -26,20 +27,20 @@ use crate::{
     limits::SEKIRO_FRAMES,
 };
 
-/// How often a session with timers looks at them.
+/// The tick interval while a session has pending timers.
 const TICK: Duration = Duration::from_millis(500);
 /// How long a device may take to read the last messages of a connection that is being closed.
 pub(super) const CLOSE_TIMEOUT: Duration = Duration::from_secs(5);
 /// The WebSocket library queues a pong for each ping, without a bound if the device does not read.
 const UNREAD_PONGS: u32 = 1_024;
 
-/// The way in which a kind of device writes its messages.
+/// The message format of one kind of Sekiro device.
 pub(super) trait Dialect: Copy + Send + 'static {
-    /// What its transport reads.
+    /// The messages that the transport reads.
     type Inbound: Send + 'static;
-    /// What its transport writes.
+    /// The messages that the transport writes.
     type Outbound: Send + 'static;
-    /// An error of its transport.
+    /// The transport's error type.
     type Error: Display + Send;
 
     /// The number of bytes that [`Self::read`] processes for `message`.
@@ -53,13 +54,13 @@ pub(super) trait Dialect: Copy + Send + 'static {
     /// The fault behind a transport error. `None` if the connection was merely lost.
     fn fault(error: &Self::Error) -> Option<Fault>;
 
-    /// Reads a message. `None`: it says nothing.
+    /// Decodes a message. Returns `None` if it is irrelevant to the session.
     fn read(self, message: Self::Inbound) -> Result<Option<FromDevice>, Fault>;
 
-    /// Writes a message.
+    /// Encodes a message.
     fn write(message: ToDevice) -> Self::Outbound;
 
-    /// A last message that tells the device about `fault`, if the protocol has one.
+    /// Returns a final message that reports `fault` to the device, if the protocol has one.
     fn closing(_fault: &Fault) -> Option<Self::Outbound> {
         None
     }
@@ -71,7 +72,7 @@ pub(super) enum Fault {
     /// A message exceeds the size limit.
     #[error("{0}")]
     TooLarge(String),
-    /// The device has broken the protocol or another limit.
+    /// The device violated the protocol or exceeded another limit.
     #[error("{0}")]
     Violation(String),
 }
@@ -99,7 +100,7 @@ pub(super) struct NodeSide {
     pub(super) client: Client,
 }
 
-/// Carries messages until either end has had enough. Returns the transport, closed for writing.
+/// Runs the connection until either side closes it. Returns the transport, closed for writing.
 pub(super) async fn carry<T, D>(
     transport: T,
     dialect: D,
@@ -122,7 +123,7 @@ where
     session.begin(&mut effects);
     let end = loop {
         for frame in effects.frames.drain(..) {
-            // If the node has ended the connection, `frames` ends, too.
+            // A failed send means that the node closed the connection, which also ends `frames`.
             let _ = to_node.send(frame).await;
         }
         is_writing |= !effects.messages.is_empty();
@@ -159,7 +160,8 @@ where
                     Err(fault) => break End::Fault(fault),
                 }
             }
-            // A device that does not read gets nothing more, and the node notices that.
+            // Backpressure: take no frames while writes are pending, so that the node detects a
+            // device that does not read.
             frame = frames.next(), if waiting.is_empty() => match frame {
                 Some(Ok(frame)) => {
                     let frame = frame.into_message();
@@ -195,9 +197,10 @@ where
         let _ = to_node.send(frame).await;
     }
     drop(to_node);
-    // The last results are lost if this is dropped before the node has read them.
+    // Drain `frames` until the node has read the final results. Dropping it earlier would lose
+    // them.
     while let Some(Ok(_)) = frames.next().await {}
-    // The device may be gone.
+    // Ignore errors: the device may already be gone.
     let _ = timeout(CLOSE_TIMEOUT, async {
         if let Some(closing) = closing {
             sink.send(closing).await?;
@@ -223,7 +226,7 @@ async fn step<I: Send + 'static>(
     .await
 }
 
-/// Writes what waits, and flushes it.
+/// Writes and flushes the queued messages.
 fn write<S: Sink<M> + Unpin, M>(
     sink: &mut S,
     waiting: &mut VecDeque<M>,

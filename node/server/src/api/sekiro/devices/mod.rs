@@ -1,6 +1,8 @@
-//! Devices that speak Sekiro's protocols: each connection becomes a connection of [`crate::devices`], as if an agent spoke.
+//! Bridges Sekiro devices to [`crate::devices`], so that each appears to the node as a native
+//! agent.
 //!
-//! `session` plays the agent, `pages` and `packets` read and write the device's messages, `carry` connects the two.
+//! `session` emulates the agent. `pages` (WebSocket) and `packets` (binary protocol) encode and
+//! decode the device's messages, and `carry` is the I/O loop between them.
 
 mod carry;
 mod packets;
@@ -41,21 +43,21 @@ use crate::{
     devices::DeviceBridge,
 };
 
-/// Connects such devices. Cheap to clone, but for the capacities of groups.
+/// Accepts Sekiro devices. Cheap to clone, except for `capacity`.
 #[derive(Clone)]
 pub(super) struct Devices {
     pub(super) bridge: DeviceBridge,
     pub(super) admission: Admission,
     pub(super) view: RegistryView,
     pub(super) capacity: GroupCapacity,
-    /// The largest message.
+    /// The size limit of a message.
     pub(super) message_bytes: usize,
 }
 
 const WHO: &str = "a device registers here by WebSocket, with `group` and `clientId` in the query";
 
 impl Devices {
-    /// Registers a device by WebSocket.
+    /// Handles the WebSocket handshake with which a device registers.
     pub(super) async fn register_page(self, mut request: Request) -> Response {
         let accepted = match websocket_upgrade::accept_any(&request) {
             Ok(accepted) => accepted,
@@ -65,7 +67,8 @@ impl Devices {
         let (registration, token) = match read_query(request.uri().query().unwrap_or_default()) {
             Ok(read) => read,
             Err(reason) => {
-                // Browsers hide the response to a failed handshake from the page.
+                // Log the reason, because browsers hide the response to a failed handshake from the
+                // page.
                 Client::at(peer.and_then(|peer| peer.address)).warn_closed(&reason);
                 return (StatusCode::BAD_REQUEST, format!("{reason}\n")).into_response();
             }
@@ -82,12 +85,13 @@ impl Devices {
             }
         };
         tokio::spawn(async move {
-            // Otherwise the client has gone meanwhile.
+            // The upgrade fails if the client has disconnected.
             let Ok(upgraded) = upgrade.await else { return };
             let socket = websocket_upgrade::open(TokioIo::new(upgraded), self.message_bytes).await;
             let (session, node) =
                 self.connect(registration, UnknownActions::Answered, peer.as_ref(), admitted.credential);
-            // A task of its own has no room for what only the handshake needed.
+            // Spawn a new task, so that the handshake's state does not stay allocated for the life
+            // of the connection.
             tokio::spawn(carry(socket, Pages, session, node).then(async |socket| {
                 // Dropping a socket with unread data resets it, which can discard the close frame.
                 if let Some(mut socket) = socket {
@@ -98,7 +102,7 @@ impl Devices {
         accepted.response(None)
     }
 
-    /// Serves a device by the binary protocol that has registered.
+    /// Serves a binary-protocol device after its registration packet.
     pub(super) async fn register_packets(
         self,
         mut packets: Framed<Connection, PacketCodec>,
@@ -113,7 +117,7 @@ impl Devices {
                 packets.codec_mut().limit = self.message_bytes + HEAD_BYTES;
                 carry(packets, Packets { most: self.message_bytes }, session, node).await;
             }
-            // Such a client can be told nothing.
+            // The binary protocol has no way to report the error to the client.
             Err(denied) => {
                 tracing::debug!(device = registration.device_id(), %denied, "a device may not come in")
             }
@@ -138,7 +142,7 @@ impl Devices {
     }
 }
 
-/// The registration and the token in the query of a page's handshake.
+/// Parses the registration and the token from the query of a WebSocket handshake.
 fn read_query(query: &str) -> Result<(Registration, Option<String>), String> {
     let parameters = Parameters::of_query(query).map_err(|error| format!("invalid query: {error}"))?;
     let group = parameters.text(name::GROUP).ok_or(WHO)?;

@@ -1,4 +1,4 @@
-//! Devices by the binary protocol: phones and programs.
+//! The message format of binary-protocol devices, such as phones and standalone programs.
 
 use bytes::Bytes;
 
@@ -14,14 +14,15 @@ use crate::api::sekiro::{
 
 const GZIP: &str = "COMPRESS_METHOD_GZIP";
 
-/// The packets of a device.
+/// The [`Dialect`] of the binary protocol.
 #[derive(Clone, Copy)]
 pub(super) struct Packets {
-    /// The most that the data of one may have once they are not compressed.
+    /// The size limit of a packet's data after decompression.
     pub(super) most: usize,
 }
 
-/// Who registers by this packet. `None`: it does not say so.
+/// Parses a registration packet. Returns `None` for any other packet, or if the group or client ID
+/// is missing.
 pub(in crate::api::sekiro) fn registration(packet: &Packet) -> Option<Registration> {
     let text = |key| packet.header(key).filter(|text| !text.is_empty()).map(str::to_owned);
     let registers = packet.kind == kind::REGISTER;
@@ -38,7 +39,8 @@ impl Packets {
             Some(other) => return Err(format!("the reply is compressed by {other}: only gzip is supported")),
         };
         let content_type = match packet.header(header::CONTENT_TYPE) {
-            // A client sends the header's own name, and the content type besides.
+            // One client sends the header's name as its value, and the real content type in a
+            // second header.
             Some(header::CONTENT_TYPE) => {
                 packet.header(header::PLAIN_CONTENT_TYPE).unwrap_or("application/json")
             }
@@ -90,7 +92,7 @@ impl Dialect for Packets {
             kind::GIVEN_UP => Some(FromDevice::GivenUp(packet.number)),
             kind::OFFLINE => Some(FromDevice::Leaving),
             kind::REGISTER => return Err(Fault::Violation("the device registered twice".to_owned())),
-            // A later version may say more.
+            // Ignore unknown kinds, for forward compatibility.
             _ => None,
         })
     }

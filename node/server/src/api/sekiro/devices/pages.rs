@@ -1,4 +1,5 @@
-//! Devices by WebSocket: web pages, for the most part. Each message is an object of JSON.
+//! The message format of WebSocket devices, which are mostly web pages. Each message is a JSON
+//! object.
 
 use base64::{Engine, engine::general_purpose::STANDARD};
 use bytes::Bytes;
@@ -15,7 +16,7 @@ use super::{
 };
 use crate::api::sekiro::{json, parameters::name};
 
-/// The messages of a device by WebSocket.
+/// The [`Dialect`] of WebSocket devices.
 #[derive(Clone, Copy)]
 pub(super) struct Pages;
 
@@ -92,7 +93,7 @@ impl Dialect for Pages {
             Message::Text(text) => read_text(&text).map(Some),
             Message::Binary(_) => Err(Fault::Violation("binary messages are not supported".to_owned())),
             Message::Pong(_) => Ok(Some(FromDevice::Heartbeat)),
-            // The library answers pings.
+            // tungstenite responds to pings automatically.
             Message::Ping(_) | Message::Close(_) | Message::Frame(_) => Ok(None),
         }
     }

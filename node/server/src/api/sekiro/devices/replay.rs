@@ -1,4 +1,4 @@
-//! Plays a device's messages against a session, without I/O, for fuzz targets and tests.
+//! Runs a device's messages through a session without I/O, for fuzz targets and tests.
 
 use bytes::Bytes;
 use rollcall_proto::device::{self, AttachResponse, attach_request::Frame, attach_response};

@@ -1,4 +1,4 @@
-//! What a device has answered, as its caller gets it.
+//! Converts the reply of a Sekiro device to the result that its caller receives.
 
 use std::collections::HashMap;
 
@@ -11,12 +11,12 @@ use crate::api::sekiro::{
     parameters::name,
 };
 
-/// An answer, or a part of one.
+/// A device's reply, or one part of a streamed reply.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub(super) enum DeviceReply {
-    /// The data of a packet, not compressed, with their content type.
+    /// The decompressed data of a packet, and its content type.
     Packet { content_type: String, data: Bytes },
-    /// The object of a web page.
+    /// The JSON object from a web page.
     Page(String),
 }
 
@@ -31,7 +31,6 @@ pub(super) struct Content {
 const JSON: &str = "application/json";
 
 impl DeviceReply {
-    /// The length of the data.
     pub(super) fn len(&self) -> usize {
         match self {
             Self::Packet { data, .. } => data.len(),
@@ -60,7 +59,7 @@ impl DeviceReply {
         Ok(content)
     }
 
-    /// For callers that speak one of Sekiro's protocols: as the device wrote it.
+    /// Returns the reply unchanged, with marker metadata, for a Sekiro caller.
     pub(super) fn into_written(self, has_more: bool) -> Content {
         match self {
             Self::Packet { content_type, data } => {
@@ -74,10 +73,11 @@ impl DeviceReply {
         }
     }
 
-    /// For all other callers: the data alone.
+    /// Unwraps the reply's data for a native caller.
     ///
     /// # Errors
-    /// The device says that its handler has failed, and why.
+    /// Returns the error message if the device reports that its handler failed, or if the envelope
+    /// is malformed.
     pub(super) fn into_result(self) -> Result<Content, String> {
         match self {
             Self::Packet { content_type, data } if content_type == envelope::CONTENT_TYPE => {
@@ -93,7 +93,8 @@ impl DeviceReply {
                 Ok(Content { payload: data, content_type, metadata: HashMap::new() })
             }
             Self::Page(text) => {
-                // The web client reports a failed handler like this. Any other status is the page's own.
+                // This is how the web client reports a failed handler. Any other status is
+                // application data.
                 if let Some([Some("-1"), Some(message)]) = json::pick(&text, ["status", "message"]) {
                     return Err(json::to_text(message));
                 }

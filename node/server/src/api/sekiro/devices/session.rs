@@ -1,8 +1,13 @@
-//! One device of Sekiro's protocols, as an agent of Rollcall's: the frames of its node on one side, its own messages on the other. No I/O
-//! and no clock.
+//! A sans-I/O state machine that emulates a Rollcall agent for one Sekiro device.
 //!
-//! `attachment` attaches it and decides what follows when it may not stay, `calls` leads calls to it, `replies` turns its
-//! replies into results, `fragments` joins replies that were cut, and `parts` keeps answers that come in parts.
+//! Its inputs are the node's frames, the device's messages and timer ticks, each with the current
+//! time. Its outputs are collected in [`Effects`].
+//!
+//! - `attachment` attaches the device, and handles refusals, takeovers and drains.
+//! - `calls` forwards calls to the device.
+//! - `replies` converts the device's replies to results.
+//! - `fragments` reassembles replies that a web client has split.
+//! - `parts` buffers streamed replies.
 
 mod attachment;
 mod calls;
@@ -35,12 +40,12 @@ use crate::{api::sekiro::offload, limits::SEKIRO_PARTS_BYTES};
 
 /// The slot of the device on its connection.
 const SLOT: u32 = 1;
-/// How long a device that gets one message at a time may take to answer a heartbeat before it gets the next message all the same.
+/// How long messages for a device of capacity 1 are held back while a heartbeat is unacknowledged.
 const HEARTBEAT_ANSWERED: Duration = Duration::from_secs(1);
 /// How many replies of the largest size a device may have incomplete or unread at a time.
 const BUFFERED_REPLIES: usize = 4;
 
-/// Who the device is.
+/// The identity that a device registers with.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub(in crate::api::sekiro) struct Registration {
     pub(in crate::api::sekiro) group: String,
@@ -49,24 +54,26 @@ pub(in crate::api::sekiro) struct Registration {
 }
 
 impl Registration {
-    /// Its id in Rollcall: clients of different groups often have the same one.
+    /// Returns the Rollcall device ID. It includes the group, because clients of different groups
+    /// often share a client ID.
     pub(in crate::api::sekiro) fn device_id(&self) -> String {
         format!("{}/{}", self.group, self.client_id)
     }
 }
 
-/// Does a device answer calls of actions that it does not know? If so, that shows that its handlers run.
+/// Whether a device replies to calls of unknown actions. If it does, such a call works as a health
+/// check.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(super) enum UnknownActions {
     Answered,
-    /// Some clients do, others ignore them.
+    /// Not yet known: some clients reply, and others ignore the call.
     Perhaps,
 }
 
 /// A message for the device.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub(super) enum ToDevice {
-    /// A call under this number, with its parameters as a JSON object.
+    /// A call's sequence number, and its parameters as a JSON object.
     Call(i32, String),
     Heartbeat,
 }
@@ -74,29 +81,29 @@ pub(super) enum ToDevice {
 /// A message from the device.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub(super) enum FromDevice {
-    /// An answer to the call of this number; `true`: further parts follow.
+    /// A reply: the call's sequence number, the data, and whether further parts follow.
     Reply(i32, DeviceReply, bool),
-    /// A fragment of the reply to the call of this number.
+    /// A fragment of the reply to the call with this sequence number.
     Fragment(i32, Fragment),
-    /// The reply to the call of this number cannot be read, for this reason.
+    /// The reply to the call with this sequence number is unreadable, for the given reason.
     Unreadable(i32, String),
-    /// A message that belongs to no call is ignored, for this reason.
+    /// A message that belongs to no call is ignored, for the given reason.
     Ignored(&'static str),
-    /// It gives up an answer of which it has sent parts.
+    /// The device aborts a streamed reply.
     GivenUp(i32),
     Heartbeat,
-    /// It takes no more calls, and leaves after the last answer.
+    /// The device accepts no more calls, and will disconnect after its last reply.
     Leaving,
 }
 
-/// What follows from a step.
+/// The outputs of one step of a [`Session`].
 #[derive(Debug, Default, PartialEq)]
 pub(super) struct Effects {
-    /// For the node.
+    /// Frames to send to the node.
     pub(super) frames: Vec<AttachRequest>,
-    /// For the device.
+    /// Messages to send to the device.
     pub(super) messages: Vec<ToDevice>,
-    /// The connection is to be closed.
+    /// Whether to close the connection.
     pub(super) ends: bool,
     /// A limit or fault to log. With `ends`, it is the reason for closing the connection.
     pub(super) problem: Option<String>,
@@ -109,38 +116,38 @@ impl Effects {
     }
 }
 
-/// A device's connection.
+/// The state of one Sekiro device's connection.
 pub(super) struct Session {
     registration: Registration,
-    /// Calls at once.
+    /// The maximum number of concurrent calls.
     capacity: u32,
-    /// The largest reply.
+    /// The size limit of a reply.
     message_bytes: usize,
     /// Counts the memory of all incomplete and unread replies.
     buffer: ConnectionBudget,
     unknown_actions: UnknownActions,
     attachment: Attachment,
-    /// The number of the next call.
+    /// The sequence number of the next call.
     next_number: i32,
-    /// The calls that the device has, by number.
+    /// The calls in flight on the device, by sequence number.
     calls: HashMap<i32, RunningCall>,
     /// True if one of `calls` may have a timer. Saves scanning them after every message.
     has_call_timers: bool,
-    /// Calls whose payloads have not come whole, by tag.
+    /// Calls whose payloads are still arriving in chunks, by tag.
     arriving: HashMap<u64, (Box<device::Call>, Assembly)>,
-    /// Calls whose callers gave up lately.
+    /// Recently cancelled calls, kept for sequence number lookups.
     given_up: VecDeque<GivenUp>,
-    /// How many gave up since the device has answered last.
+    /// The number of calls cancelled since the device last replied.
     silent_calls: u32,
     parts: Parts,
-    /// A heartbeat that the device has not answered, and since when.
+    /// The number and send time of the unacknowledged heartbeat.
     heartbeat: Option<(u64, Instant)>,
-    /// Messages that wait for that answer.
+    /// Messages held back until that heartbeat is acknowledged.
     held: VecDeque<ToDevice>,
 }
 
 impl Session {
-    /// The session of a device that has just registered. `instance` is a random number, not 0.
+    /// Creates the session of a newly registered device. `instance` must be random and non-zero.
     pub(super) fn new(
         registration: Registration,
         capacity: u32,
@@ -168,7 +175,8 @@ impl Session {
         }
     }
 
-    /// True for a device that loses messages which come together.
+    /// Returns whether messages must be sent one at a time, because the device drops messages that
+    /// arrive together.
     fn takes_one_at_a_time(&self) -> bool {
         self.capacity == 1
     }
@@ -194,7 +202,7 @@ impl Session {
         }
     }
 
-    /// A frame of the node.
+    /// Handles a frame from the node.
     pub(super) fn frame(&mut self, response: AttachResponse, now: Instant, effects: &mut Effects) {
         match response.frame {
             Some(NodeFrame::Call(call)) => self.called(call, now, effects),
@@ -224,9 +232,9 @@ impl Session {
         }
     }
 
-    /// A message of the device.
+    /// Handles a message from the device.
     pub(super) fn message(&mut self, message: FromDevice, now: Instant, effects: &mut Effects) {
-        // Whatever it says, it is there.
+        // Any message proves that the device is alive.
         if let Some((number, _)) = self.heartbeat.take() {
             effects.tell_node(Frame::Pong(Pong { number }));
             effects.messages.extend(self.held.drain(..));
@@ -245,14 +253,14 @@ impl Session {
         self.leave_if_done(now, effects);
     }
 
-    /// The device's connection is lost, and its calls with it.
+    /// Fails the calls in flight after the device's connection is lost.
     pub(super) fn lost(&mut self, effects: &mut Effects) {
         for (number, call) in self.calls.drain() {
             call.lost(number, effects);
         }
     }
 
-    /// True if [`Self::tick`] is to be called soon.
+    /// Returns whether [`Self::tick`] must be called periodically.
     pub(super) fn has_timers(&self) -> bool {
         self.attachment.has_timers()
             || !self.held.is_empty()
@@ -260,7 +268,7 @@ impl Session {
             || self.has_call_timers
     }
 
-    /// Time has passed. `is_free` says whether nobody is attached as this device.
+    /// Runs the timers. `is_free` returns whether no other session exists for this device ID.
     pub(super) fn tick(&mut self, is_free: impl FnOnce() -> bool, now: Instant, effects: &mut Effects) {
         if self.heartbeat.is_none_or(|(_, since)| now >= since + HEARTBEAT_ANSWERED) {
             effects.messages.extend(self.held.drain(..));
@@ -273,7 +281,7 @@ impl Session {
         self.leave_if_done(now, effects);
     }
 
-    /// Sends a message as soon as the device can take it.
+    /// Sends a message, or holds it back until the device can accept it.
     fn send(&mut self, message: ToDevice, effects: &mut Effects) {
         if self.takes_one_at_a_time() && self.heartbeat.is_some() {
             self.held.push_back(message);

@@ -1,7 +1,8 @@
-//! How a device attaches, and what follows when it may not stay.
+//! Attaches a device, and handles refusals, takeovers and drains.
 //!
-//! Sekiro's clients come back within seconds, for ever. So the connection of a device that is refused stays open, and the device is
-//! attached again when there is a chance for it. It is closed only where another node may take the device.
+//! Sekiro's clients reconnect within seconds, indefinitely and without backoff. The connection of a
+//! refused device therefore stays open while the session retries the attach on its behalf. It is
+//! closed only if another node might accept the device or a retry cannot succeed.
 
 use std::time::Duration;
 
@@ -15,40 +16,42 @@ use tokio::time::Instant;
 
 use super::{Effects, Session};
 
-/// How often a device looks whether the one that has taken its place is gone: as soon as a page comes back.
+/// How often a superseded connection checks whether its successor is gone. It matches the reconnect
+/// delay of a web page.
 const LOOK: Duration = Duration::from_secs(2);
-/// How long a device that leaves may take for its last answers.
+/// How long a departing device may take to send its remaining replies.
 const LAST_ANSWERS: Duration = Duration::from_secs(15);
-/// Between two tries of a device that was refused.
+/// The backoff between attach attempts after a refusal.
 const RETRY: Backoff =
     Backoff { min: Duration::from_secs(2), max: Duration::from_secs(60), jitter: Backoff::HALF_RANDOM };
 
-/// Where a device stands with its node.
+/// The state of a device's attachment to its node.
 #[derive(Debug)]
 pub(super) struct Attachment {
-    /// Names this connection among those with the same device id.
+    /// Distinguishes this connection from others with the same device ID.
     instance: u64,
     attaches: u64,
-    /// In a row.
+    /// The number of consecutive refusals.
     refusals: u32,
     state: State,
     /// Calls of older epochs are refused.
     epoch: u64,
-    /// When it takes no more calls.
+    /// When the device stops accepting calls.
     leaves_at: Option<Instant>,
-    /// It has said itself that it leaves, and closes the connection.
+    /// Whether the device announced its own departure, in which case it closes the connection
+    /// itself.
     leaves_by_itself: bool,
 }
 
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 enum State {
-    /// It has a session, or waits for one.
+    /// The device has a session, or an attach is in progress.
     Attached,
-    /// It tries again then.
+    /// The attach was refused, and is retried at this time.
     Refused(Instant),
-    /// Another connection is the device. It looks then whether that is gone.
+    /// Another connection took over the device ID. At this time, check whether it is gone.
     Superseded(Instant),
-    /// It has left.
+    /// The device has detached.
     Detached,
 }
 
@@ -69,23 +72,23 @@ impl Attachment {
         self.leaves_at.is_some() || matches!(self.state, State::Refused(_) | State::Superseded(_))
     }
 
-    /// The device has said that it takes no more calls.
+    /// Records the device's announcement that it accepts no more calls.
     pub(super) fn offline(&mut self, now: Instant) {
         self.leaves_at = Some(now);
         self.leaves_by_itself = true;
     }
 
-    /// True for a call that was routed before the device attached again.
+    /// Returns whether a call with `epoch` was routed before the latest attach.
     pub(super) fn is_stale(&self, epoch: u64) -> bool {
         epoch < self.epoch
     }
 
-    /// True if it takes no more calls.
+    /// Returns whether the device has stopped accepting calls.
     pub(super) fn is_leaving(&self, now: Instant) -> bool {
         self.leaves_at.is_some_and(|at| at <= now)
     }
 
-    /// True if it is to be attached again now.
+    /// Returns whether it is time to attach again.
     pub(super) fn is_due(&mut self, is_free: impl FnOnce() -> bool, now: Instant) -> bool {
         match self.state {
             State::Refused(until) => until <= now,
@@ -99,7 +102,7 @@ impl Attachment {
 }
 
 impl Session {
-    /// Opens the conversation with the node.
+    /// Sends the initial `Hello` and `Attach` frames.
     pub(in crate::api::sekiro::devices) fn begin(&mut self, effects: &mut Effects) {
         effects.tell_node(Frame::Hello(Hello {
             protocol_min: 1,
@@ -133,13 +136,13 @@ impl Session {
         self.attachment.epoch = session.epoch;
     }
 
-    /// A newer connection is the device.
+    /// Handles a takeover by a newer connection.
     pub(super) fn superseded(&mut self, now: Instant) {
         self.forget_calls();
         self.attachment.state = State::Superseded(now + LOOK);
     }
 
-    /// The device was refused, or its session was ended.
+    /// Handles a refused attach or a closed session.
     pub(super) fn closed(
         &mut self,
         code: CloseCode,
@@ -151,7 +154,7 @@ impl Session {
         self.forget_calls();
         effects.problem = problem(code, message);
         let attachment = &mut self.attachment;
-        // Connections that were refused together do not come back together.
+        // Add jitter, so that connections refused together do not retry together.
         let chance = attachment.instance as f64 / u64::MAX as f64;
         let wait = wait.and_then(duration::from_proto).unwrap_or(RETRY.pause(attachment.refusals, chance));
         attachment.refusals = attachment.refusals.saturating_add(1);
@@ -162,7 +165,7 @@ impl Session {
         }
     }
 
-    /// The node asks the device to go elsewhere, or ends the connection.
+    /// Handles `GoAway`, which either schedules the device's departure or closes the connection.
     pub(super) fn sent_away(&mut self, go_away: &GoAway, now: Instant, effects: &mut Effects) {
         if go_away.code() == CloseCode::GoingAway {
             let wait = go_away.reconnect_after.and_then(duration::from_proto).unwrap_or_default();
@@ -173,8 +176,9 @@ impl Session {
         }
     }
 
-    /// Ends the session of a device that leaves after its last answer. If the node sends it away, its connection is closed then: it comes
-    /// back at once, and to another node if there is one.
+    /// Detaches a departing device after its last reply. If the node initiated the departure, also
+    /// closes the connection. The client then reconnects immediately, to another node if there is
+    /// one.
     pub(super) fn leave_if_done(&mut self, now: Instant, effects: &mut Effects) {
         let Some(at) = self.attachment.leaves_at.filter(|at| *at <= now) else { return };
         let is_late = at + LAST_ANSWERS <= now;
@@ -188,8 +192,8 @@ impl Session {
     }
 }
 
-/// What to log when the node refuses or closes a session. Routine ends are left out, and so are
-/// refused credentials, which the audit log has.
+/// Returns the warning to log when the node refuses or closes a session. Routine closes are
+/// omitted, as are rejected credentials, which the audit log records.
 fn problem(code: CloseCode, message: &str) -> Option<String> {
     use CloseCode::{Disconnected, Forbidden, GoingAway, Superseded, Unauthenticated};
     let is_routine = matches!(code, GoingAway | Superseded | Disconnected | Forbidden | Unauthenticated);

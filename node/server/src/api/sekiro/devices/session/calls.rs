@@ -1,4 +1,4 @@
-//! The calls of a device: from the node's frames to the device's messages, and back.
+//! Translates the node's call and cancel frames to Sekiro messages, and tracks the calls in flight.
 
 use std::time::Duration;
 
@@ -23,16 +23,18 @@ use crate::{
     limits::SEKIRO_GIVEN_UP_CALLS,
 };
 
-/// The node's question whether the device's handlers run.
+/// The action with which the node checks that a device's handlers are running.
 const HEALTH_ACTION: &str = "rollcall.health";
-/// How long a device may take to answer it, if it is not known to answer at all: less than the node waits.
+/// The health check timeout for a device that may ignore unknown actions. It must be shorter than
+/// the node's own timeout.
 const HEALTH_ANSWERED: Duration = Duration::from_secs(2);
-/// After so many calls in a row that were given up, the device's handlers may hang.
+/// After this many consecutive cancelled calls, the device's handlers are suspected to be hung.
 const SILENT_CALLS: u32 = 2;
-/// How long the handler of a call that was given up keeps the place of one that must run alone.
+/// How long a cancelled call keeps the slot of a device of capacity 1, since its handler may still
+/// be running.
 const LATE_ANSWER: Duration = Duration::from_secs(30);
 
-/// The names of a call in the node's frames.
+/// The fields that identify a call in the node's frames.
 #[derive(Debug, Clone, Default)]
 pub(super) struct CallName {
     pub(super) tag: u64,
@@ -40,28 +42,29 @@ pub(super) struct CallName {
     epoch: u64,
 }
 
-/// A call that the device has.
+/// A call in flight on the device.
 pub(super) struct RunningCall {
     pub(super) name: CallName,
     pub(super) kind: Kind,
-    /// Set once its caller gave up, and its place is still taken.
+    /// When the call was cancelled, if it still occupies its slot.
     pub(super) cancelled: Option<Instant>,
     pub(super) fragments: Fragments,
     /// Charges the incomplete reply to the session's buffer.
     pub(super) memory: PartialRequest,
 }
 
-/// Who made a call.
+/// The source of a call.
 pub(super) enum Kind {
-    /// Its caller speaks one of Sekiro's protocols.
+    /// A Sekiro caller.
     Marked(CallMark),
-    /// Its caller does not; the parts of its answer so far, and their content type.
+    /// A native caller. Holds the parts of a streamed reply received so far, and their content
+    /// type.
     Plain(Option<(Vec<u8>, String)>),
-    /// The node asks whether the device's handlers run.
+    /// The node's health check, and when it started.
     Health(Instant),
 }
 
-/// A call whose caller gave up.
+/// A cancelled call from a Sekiro caller.
 pub(super) struct GivenUp {
     mark: String,
     number: i32,
@@ -76,7 +79,7 @@ impl CallName {
         CallResult { tag: self.tag, token: self.token.clone(), epoch: self.epoch, ..CallResult::default() }
     }
 
-    /// Answers the call.
+    /// Sends the call's reply to the node.
     pub(super) fn reply(&self, content: Content, effects: &mut Effects) {
         let Content { payload, content_type, metadata } = content;
         let payload_bytes = payload.len() as u64;
@@ -89,7 +92,7 @@ impl CallName {
         })));
     }
 
-    /// The device's handler has failed.
+    /// Reports a handler error to the node.
     pub(super) fn fail(&self, message: String, effects: &mut Effects) {
         let error = Some(HandlerError { message });
         effects.tell_node(Frame::Result(Box::new(CallResult { error, ..self.result() })));
@@ -100,7 +103,7 @@ impl CallName {
         effects.tell_node(Frame::Refused(refused));
     }
 
-    /// The caller has gone, and nobody waits for the call any more.
+    /// Confirms the call's cancellation to the node.
     pub(super) fn cancelled(&self, executed: bool, effects: &mut Effects) {
         effects.tell_node(Frame::Cancelled(Cancelled { tag: self.tag, executed, token: Bytes::new() }));
     }
@@ -111,7 +114,8 @@ impl RunningCall {
         self.cancelled.is_some() || matches!(self.kind, Kind::Health(_))
     }
 
-    /// The device is gone. All other callers hear it from the node.
+    /// Fails a Sekiro caller's call after the connection is lost, so that the error includes the
+    /// sequence number. The node fails all other calls itself.
     pub(super) fn lost(self, number: i32, effects: &mut Effects) {
         if let (Kind::Marked(_), None) = (&self.kind, self.cancelled) {
             self.name.fail(marks::lost(number), effects);
@@ -120,14 +124,14 @@ impl RunningCall {
 }
 
 impl Session {
-    /// The device is no longer called by these: its session is over.
+    /// Discards all calls, because the session has ended.
     pub(super) fn forget_calls(&mut self) {
         self.calls.clear();
         self.arriving.clear();
         self.parts.clear();
     }
 
-    /// A call, or the beginning of a long one.
+    /// Handles a `Call` frame. The rest of a large payload follows in chunks.
     pub(super) fn called(&mut self, mut call: Box<device::Call>, now: Instant, effects: &mut Effects) {
         let payload = std::mem::take(&mut call.payload);
         if call.payload_bytes > payload.len() as u64 {
@@ -138,12 +142,12 @@ impl Session {
         }
     }
 
-    /// A further part of a long call.
+    /// Handles a payload chunk of a large call.
     pub(super) fn continued(&mut self, chunk: Chunk, now: Instant, effects: &mut Effects) {
         let Some((_, assembly)) = self.arriving.get_mut(&chunk.tag) else { return };
         match assembly.push(chunk.data, chunk.last) {
             Assembled::Partly => {}
-            // The node is of the same program.
+            // Not expected, because the chunks come from this process.
             Assembled::Mismatch => effects.ends = true,
             Assembled::Whole => {
                 if let Some((call, assembly)) = self.arriving.remove(&chunk.tag) {
@@ -186,7 +190,8 @@ impl Session {
         self.send(ToDevice::Call(number, parameters.to_json()), effects);
     }
 
-    /// Calls an action that the device does not know: any answer shows that its handlers run.
+    /// Checks the device's health by calling an action that it does not have. Any reply shows that
+    /// its handlers are running.
     fn ask_for_health(&mut self, name: CallName, now: Instant, effects: &mut Effects) {
         if self.takes_one_at_a_time() && !self.calls.is_empty() {
             return name.refuse(RefusedReason::Busy, "", effects);
@@ -197,7 +202,7 @@ impl Session {
         self.start(name, Kind::Health(now), &parameters, effects);
     }
 
-    /// A caller of Sekiro's protocols asks about an earlier call.
+    /// Handles a Sekiro caller's follow-up query about an earlier call.
     fn asked(
         &mut self,
         name: CallName,
@@ -214,14 +219,16 @@ impl Session {
                 if self.silent_calls < SILENT_CALLS {
                     name.reply(Content { payload: number.into(), ..Content::default() }, effects);
                 } else {
-                    // The node would take a reply for a sign that the handlers run, and never ask for their health.
+                    // Return the number in a refusal. The node would treat a reply as proof that
+                    // the handlers work, and never run a health check.
                     name.refuse(RefusedReason::ActionUnknown, &number, effects);
                 }
             }
         }
     }
 
-    /// A caller gave up. Sekiro's clients know nothing of that, and their handlers run on.
+    /// Handles a cancellation. Sekiro's protocols cannot cancel a call, so the handler keeps
+    /// running.
     pub(super) fn cancelled(&mut self, tag: u64, now: Instant, effects: &mut Effects) {
         if let Some((call, _)) = self.arriving.remove(&tag) {
             return CallName::of(&call).cancelled(false, effects);
@@ -245,12 +252,12 @@ impl Session {
         }
     }
 
-    /// Ends what the device has not answered in time.
+    /// Expires unanswered health checks and cancelled calls.
     pub(super) fn end_late_calls(&mut self, now: Instant, effects: &mut Effects) {
         let is_known = self.unknown_actions == UnknownActions::Answered;
         self.calls.retain(|_, call| match (&call.kind, call.cancelled) {
             (Kind::Health(since), _) if !is_known && now >= *since + HEALTH_ANSWERED => {
-                // It may ignore such calls, so that nothing follows from its silence.
+                // The device may ignore unknown actions, so its silence proves nothing.
                 call.name.refuse(RefusedReason::ActionUnknown, "", effects);
                 false
             }
@@ -264,7 +271,8 @@ impl Session {
     }
 }
 
-/// The parameters of a call: its payload, if that is an object; anything else is the parameter `data`.
+/// Builds the Sekiro parameters of a call. A JSON object is used as it is, and any other payload
+/// becomes the parameter `data`.
 fn parameters(call: &device::Call, payload: &[u8]) -> Result<Parameters, String> {
     let text = Charset::of(&call.content_type).and_then(|charset| charset.decode(payload));
     let text = text.map_err(|error| format!("this device takes JSON or text: {error}"))?;
@@ -279,7 +287,7 @@ fn parameters(call: &device::Call, payload: &[u8]) -> Result<Parameters, String>
     });
     parameters.remove(name::NUMBER);
     for (name, value) in [(name::GROUP, &call.group), (name::ACTION, &call.action)] {
-        // A call may name no group, and one of Sekiro's callers no action.
+        // A call may have no group, and a Sekiro caller may omit the action.
         if !value.is_empty() && value != ANY_ACTION && parameters.text(name).as_ref() != Some(value) {
             parameters.set(name, json::string(value));
         }

@@ -1,7 +1,8 @@
-//! Joins a reply that a web client of 2020 or 2021 has cut into messages of 5,120 UTF-16 units.
+//! Reassembles a reply that a 2020 or 2021 web client has split into messages of 5,120 UTF-16 code
+//! units.
 //!
-//! A cut may fall between the halves of a surrogate pair, so fragments are kept as bytes and
-//! decoded only when all have arrived.
+//! A split can fall inside a surrogate pair, so fragments are stored as bytes and decoded only when
+//! all have arrived.
 
 use std::collections::BTreeMap;
 
@@ -12,7 +13,7 @@ const FRAGMENT_BYTES: usize = 1024;
 /// The memory that a fragment takes in addition to its content.
 const OVERHEAD_BYTES: usize = 64;
 
-/// One message of a cut reply.
+/// One message of a split reply.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub(in crate::api::sekiro::devices) struct Fragment {
     pub(in crate::api::sekiro::devices) index: usize,
@@ -44,7 +45,7 @@ impl Fragments {
     /// Adds a fragment, and returns the reply once it is complete.
     ///
     /// # Errors
-    /// The reply is malformed, or longer than `limit` bytes.
+    /// Fails if the reply is malformed or longer than `limit` bytes.
     pub(super) fn push(&mut self, fragment: Fragment, limit: usize) -> Result<Option<String>, String> {
         let Fragment { index, total, content } = fragment;
         self.bytes += content.len();

@@ -1,5 +1,7 @@
-//! Answers that come in parts. The first one answers the call; its caller asks for each of the others by a call of its own, so that each
-//! has a deadline of its own, through whichever node it comes.
+//! Buffers streamed replies for Sekiro callers.
+//!
+//! The first part is the result of the call. The caller fetches each later part with a separate
+//! call, so every part has its own deadline and can be routed through any node.
 
 use std::{
     collections::{HashMap, VecDeque},
@@ -12,7 +14,8 @@ use tokio::time::Instant;
 use super::{Effects, calls::CallName, replies::BUFFER_FULL};
 use crate::{api::sekiro::devices::reply::DeviceReply, limits::SEKIRO_PARTS_BYTES};
 
-/// How long a caller may take to ask for the next part. Callers that are gone ask for none.
+/// How long a stream is kept without a request for its next part. After that, the caller is assumed
+/// to be gone.
 const ASKED: Duration = Duration::from_secs(30);
 /// The most unfinished streamed replies of one device. They do not count against its capacity.
 pub(super) const MAX_STREAMS: usize = 1_024;
@@ -21,25 +24,25 @@ const PART_OVERHEAD_BYTES: usize = 128;
 /// The error of a streamed reply that the device has aborted.
 pub(super) const GIVEN_UP: &str = "the device has given its answer up";
 
-/// The answers of which parts are still to come, or to be asked for.
+/// The unfinished streamed replies of a device.
 #[derive(Default)]
 pub(super) struct Parts {
-    /// By the names of their calls.
+    /// The streams, by the name in their call's mark.
     answers: HashMap<String, PartialReply>,
-    /// Those names by the device's numbers.
+    /// Maps the device's sequence numbers to those names.
     names: HashMap<i32, String>,
 }
 
 struct PartialReply {
     number: i32,
-    /// Parts that nobody has asked for, and whether others follow.
+    /// Parts that have not been fetched yet, each with a flag for whether more follow.
     arrived: VecDeque<(DeviceReply, bool)>,
     bytes: usize,
     /// Charges `bytes` to the session's buffer.
     memory: PartialRequest,
-    /// Waits for the next part.
+    /// The pending request for the next part.
     asking: Option<CallName>,
-    /// When it was last asked for, or given.
+    /// When a part was last requested or delivered.
     used: Instant,
     /// Why no further parts follow those in `arrived`.
     error: Option<String>,
@@ -63,7 +66,7 @@ impl Parts {
     /// Starts a streamed reply, whose first part is the result of `call`.
     ///
     /// # Errors
-    /// The device has too many, or one for the same call.
+    /// Fails if the device has too many streams, or already has one for `call`.
     pub(super) fn begin(
         &mut self,
         number: i32,
@@ -93,7 +96,7 @@ impl Parts {
         Ok(())
     }
 
-    /// A further part has come. One that belongs to no answer is late.
+    /// Handles a later part from the device. A part of an unknown or expired stream is dropped.
     pub(super) fn arrived(
         &mut self,
         number: i32,
@@ -116,7 +119,7 @@ impl Parts {
             return;
         }
         answer.bytes += memory_of(&part);
-        // The device cannot be told to wait for a slow caller.
+        // The protocol has no flow control, so the stream fails if its caller falls too far behind.
         let reason = if answer.bytes > SEKIRO_PARTS_BYTES {
             format!("the caller is more than {SEKIRO_PARTS_BYTES} bytes behind the streamed reply")
         } else if answer.memory.resize(answer.bytes as u64).is_err() {
@@ -130,7 +133,7 @@ impl Parts {
         effects.problem = Some(reason);
     }
 
-    /// The caller of this call asks for the next part.
+    /// Handles a request for the next part of the reply to `call`.
     pub(super) fn asked(&mut self, call: &str, asking: CallName, now: Instant, effects: &mut Effects) {
         let Some(answer) = self.answers.get_mut(call) else {
             return asking.fail(GIVEN_UP.to_owned(), effects);
@@ -154,7 +157,7 @@ impl Parts {
         }
     }
 
-    /// The device sends no further parts.
+    /// Ends a stream with an error, which the caller receives after the buffered parts.
     pub(super) fn broken(&mut self, number: i32, reason: String, effects: &mut Effects) {
         let Some(answer) = self.names.get(&number).and_then(|name| self.answers.get_mut(name)) else {
             return;
@@ -167,7 +170,7 @@ impl Parts {
         }
     }
 
-    /// A caller gave up waiting for a part.
+    /// Ends the stream whose pending request `tag` was cancelled.
     pub(super) fn cancelled(&mut self, tag: u64, effects: &mut Effects) {
         let is_asking =
             |answer: &&PartialReply| answer.asking.as_ref().is_some_and(|asking| asking.tag == tag);
@@ -177,7 +180,7 @@ impl Parts {
         }
     }
 
-    /// Forgets answers whose callers are gone.
+    /// Removes streams that their callers have abandoned.
     pub(super) fn forget_old(&mut self, now: Instant) {
         let is_used = |answer: &PartialReply| answer.asking.is_some() || now < answer.used + ASKED;
         self.answers.retain(|_, answer| is_used(answer));

@@ -19,7 +19,7 @@ use crate::{
 pub(super) const BUFFER_FULL: &str = "the incomplete replies of the device are too large together";
 
 impl Session {
-    /// The device has answered a call, or a part of its answer has come.
+    /// Handles a reply, or one part of a streamed reply.
     pub(super) fn answered(
         &mut self,
         number: i32,
@@ -31,7 +31,7 @@ impl Session {
         let Some(call) = self.calls.get_mut(&number) else {
             return self.parts.arrived(number, answer, has_more, now, effects);
         };
-        // Callers of Rollcall get an answer whole.
+        // Native callers receive a streamed reply in one piece.
         if let Kind::Plain(parts) = &mut call.kind
             && (has_more || parts.is_some())
         {

@@ -9,7 +9,7 @@ use crate::api::sekiro::{
     marks::{CallMark, Question, lost},
 };
 
-/// A device with its node.
+/// Drives a session as both the device and the node.
 struct Player {
     session: Session,
     now: Instant,
@@ -50,7 +50,7 @@ impl Player {
         effects
     }
 
-    /// A call; with a mark, its caller speaks one of Sekiro's protocols.
+    /// Sends a call. A `mark` makes it the call of a Sekiro caller.
     fn call(&mut self, tag: u64, payload: &str, mark: Option<&CallMark>) -> Effects {
         let call = Call {
             tag,
@@ -67,20 +67,20 @@ impl Player {
     }
 }
 
-/// The only frame for the node.
+/// Returns the single frame sent to the node.
 fn frame(effects: Effects) -> attach_request::Frame {
     let [AttachRequest { frame: Some(frame), .. }] = &effects.frames[..] else { panic!("{effects:?}") };
     frame.clone()
 }
 
-/// The text of the only result, and its error.
+/// Returns the payload and the error of the single result.
 fn result(effects: Effects) -> (String, String) {
     let Frame::Result(result) = frame(effects) else { panic!("another frame") };
     let error = result.error.map(|error| error.message).unwrap_or_default();
     (String::from_utf8_lossy(&result.payload).into_owned(), error)
 }
 
-/// The number and the parameters of the only message, a call.
+/// Returns the sequence number and parameters of the single call sent to the device.
 fn called(effects: Effects) -> (i32, String) {
     let [ToDevice::Call(number, parameters)] = &effects.messages[..] else { panic!("{effects:?}") };
     (*number, parameters.clone())
@@ -151,7 +151,7 @@ fn an_answer_in_parts_is_given_part_by_part_or_whole() {
     assert_eq!(player.device(more(3, part("x"), true)), Effects::default());
     assert_eq!(result(player.device(more(3, part("y"), false))).0, "xy");
     let next = mark.asking(Question::Part);
-    // It waits, or the part does.
+    // Either the request or the part may arrive first.
     assert_eq!(player.call(3, "", Some(&next)), Effects::default());
     assert_eq!(result(player.device(more(2, part("b"), true))).0, "b");
     assert_eq!(player.device(more(2, part("c"), false)), Effects::default());
