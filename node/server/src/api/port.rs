@@ -52,7 +52,7 @@ impl<G> Port<G> {
 }
 
 const WITHOUT_HTTP2: &str =
-    "gRPC needs HTTP/2, and this request came by HTTP/1.1: a proxy in between has to forward HTTP/2\n";
+    "gRPC needs HTTP/2, but this request arrived over HTTP/1.1: configure any proxy to forward HTTP/2\n";
 
 /// A gRPC or plain HTTP response.
 type EitherResponse<A> = Response<Either<A, Body>>;

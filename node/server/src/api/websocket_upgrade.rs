@@ -135,13 +135,16 @@ impl From<Refused> for Response {
     fn from(refused: Refused) -> Self {
         let (status, why) = match refused {
             Refused::NoUpgrade => {
-                (StatusCode::UPGRADE_REQUIRED, "devices attach here by WebSocket, over HTTP/1.1")
+                (StatusCode::UPGRADE_REQUIRED, "this endpoint requires a WebSocket upgrade over HTTP/1.1")
             }
-            Refused::Version => (StatusCode::UPGRADE_REQUIRED, "this node speaks version 13 of WebSocket"),
-            Refused::Key => (StatusCode::BAD_REQUEST, "the header Sec-WebSocket-Key is missing"),
-            Refused::Subprotocol => {
-                (StatusCode::BAD_REQUEST, "the WebSocket has to offer the subprotocol rollcall.device.v1")
+            Refused::Version => {
+                (StatusCode::UPGRADE_REQUIRED, "unsupported WebSocket version: use version 13")
             }
+            Refused::Key => (StatusCode::BAD_REQUEST, "the Sec-WebSocket-Key header is missing"),
+            Refused::Subprotocol => (
+                StatusCode::BAD_REQUEST,
+                "the WebSocket handshake must offer the subprotocol rollcall.device.v1",
+            ),
         };
         let headers = [(UPGRADE, "websocket"), (SEC_WEBSOCKET_VERSION, "13")];
         (status, headers, format!("{why}\n")).into_response()

@@ -155,9 +155,9 @@ mod tests {
     fn what_is_no_parameter_is_refused_by_name() {
         for (query, expected) in [
             ("device=phone-1", "query: `device` is unknown; there are"),
-            ("group=sign", "query: `group` is a part of the path"),
+            ("group=sign", "query: `group` must be given in the path"),
             ("timeout=5", "timeout: `5` is not a duration such as 5s or 500ms"),
-            ("timeout=5s&timeout=6s", "query: `timeout` is there twice"),
+            ("timeout=5s&timeout=6s", "query: `timeout` appears more than once"),
             ("idempotent=yes", "idempotent: `yes` is neither true nor false"),
             ("min_index=-1", "min_index: `-1` is not a whole number"),
             ("device_id=", "device_id: must not be empty"),

@@ -103,7 +103,7 @@ fn decode(text: &[u8]) -> Result<String, InvalidField> {
 
 fn insert(metadata: &mut HashMap<String, String>, name: String, value: String) -> Result<(), InvalidField> {
     if metadata.contains_key(&name) {
-        return Err(InvalidField::new("metadata", format!("`{name}` is there twice")));
+        return Err(InvalidField::new("metadata", format!("`{name}` appears more than once")));
     }
     metadata.insert(name, value);
     Ok(())

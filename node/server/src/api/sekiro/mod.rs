@@ -101,8 +101,8 @@ const REGISTER_PATHS: [&str; 3] = ["/business/register", "/business-demo/registe
 /// How many packets of the largest size all unauthenticated callers together may have buffered.
 const UNAUTHENTICATED_PACKETS: usize = 2;
 const UNKNOWN_PROTOCOL: &[u8] = b"sekiro unknown protocol";
-const NOT_FOUND: &str =
-    "this port has /business/invoke, /business/groupList, /business/clientQueue and /business/register\n";
+const NOT_FOUND: &str = "unknown path: this port serves /business/invoke, /business/groupList, \
+    /business/clientQueue and /business/register\n";
 
 /// Serves the listener until the node drains, and then until all of its connections have ended.
 pub(crate) async fn serve(incoming: Incoming, sekiro: Sekiro) {
@@ -182,12 +182,12 @@ impl PacketClients {
             Some(Ok(Inbound::Packet(first))) => first,
             Some(Ok(Inbound::Oversized(first))) => {
                 return client.warn_closed(format_args!(
-                    "the first packet has {} bytes, and the limit is {UNAUTHENTICATED_MESSAGE_BYTES}",
+                    "the first packet has {} bytes, the limit is {UNAUTHENTICATED_MESSAGE_BYTES}",
                     first.bytes
                 ));
             }
             Some(Err(PacketError::Io(error))) => {
-                return tracing::debug!(%error, "a client has sent no packet");
+                return tracing::debug!(%error, "failed to read the first packet of a Sekiro client");
             }
             Some(Err(error)) => return client.warn_closed(error),
             None => return,

@@ -83,7 +83,7 @@ pub(super) enum PacketError {
     Magic,
     #[error("a packet has the invalid length {0}")]
     Length(i32),
-    #[error("a packet ends within its headers")]
+    #[error("a packet has truncated or invalid headers")]
     Headers,
     #[error(transparent)]
     Io(#[from] std::io::Error),

@@ -44,7 +44,7 @@
 
   /** @param {any} error */
   function messageOf(error) {
-    const fallback = 'the handler has failed';
+    const fallback = 'the handler failed';
     try {
       return (typeof error === 'string' || error instanceof Error ? String(error) : JSON.stringify(error)) || fallback;
     } catch {
@@ -55,7 +55,7 @@
   class SekiroClient {
     /** @param {string} url the registration URL, with `group` and `clientId` in its query */
     constructor(url) {
-      if (!url) throw new Error('SekiroClient needs the URL where it registers');
+      if (!url) throw new Error('SekiroClient requires a registration URL');
       this.url = url;
       /** @type {Map<string, Handler>} */
       this.handlers = new Map();
@@ -69,7 +69,7 @@
      * @param {Handler} handler must call `resolve` or `reject` with its result
      */
     registerAction(name, handler) {
-      if (typeof name !== 'string' || typeof handler !== 'function') throw new Error('an action has a name and a function');
+      if (typeof name !== 'string' || typeof handler !== 'function') throw new Error('registerAction requires a name and a function');
       this.handlers.set(name, handler);
       return this;
     }

@@ -42,7 +42,7 @@ impl Fault {
     }
 
     fn text() -> Self {
-        let message = "a text message; frames are binary messages".to_owned();
+        let message = "received a text message: frames must be sent as binary messages".to_owned();
         Self { code: CloseCode::ProtocolError, websocket: WebSocketCode::Unsupported, message }
     }
 }
@@ -75,7 +75,7 @@ impl<S> Requests<'_, S> {
     fn fail(&self, fault: Fault) -> Option<Result<IncomingFrame, &'static str>> {
         // Only the first fault is kept.
         let _ = self.fault.set(fault);
-        Some(Err("it sent a message that is no frame"))
+        Some(Err("the device sent an invalid message"))
     }
 }
 
@@ -94,17 +94,17 @@ where
                     Err(error) => self.fail(Fault {
                         code: CloseCode::ProtocolError,
                         websocket: WebSocketCode::Invalid,
-                        message: format!("a message that is no frame: {error}"),
+                        message: format!("failed to decode a frame: {error}"),
                     }),
                 },
                 Some(Ok(Message::Text(_))) => self.fail(Fault::text()),
                 // tungstenite responds to pings automatically.
                 Some(Ok(Message::Ping(_) | Message::Pong(_) | Message::Frame(_))) => continue,
                 Some(Ok(Message::Close(close))) if is_final(close.as_ref()) => None,
-                Some(Ok(Message::Close(_))) | None => Some(Err("it was closed")),
+                Some(Ok(Message::Close(_))) | None => Some(Err("the WebSocket was closed")),
                 Some(Err(error)) => match Fault::of(&error) {
                     Some(fault) => self.fail(fault),
-                    None => Some(Err("the connection is lost")),
+                    None => Some(Err("the connection was lost")),
                 },
             });
         }

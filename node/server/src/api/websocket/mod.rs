@@ -28,7 +28,7 @@ pub(crate) const PATH: &str = "/v1/attach";
 
 /// The gRPC method whose access rules apply.
 const ATTACH: &str = "/rollcall.device.v1.DeviceService/Attach";
-const OTHER_PATHS: &str = "this port is for devices: by gRPC, or by WebSocket at /v1/attach\n";
+const OTHER_PATHS: &str = "this port is for devices: connect with gRPC, or with WebSocket at /v1/attach\n";
 
 /// The handler for WebSocket devices. Cheap to clone.
 #[derive(Clone)]

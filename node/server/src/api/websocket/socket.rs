@@ -73,7 +73,7 @@ async fn carry<S: AsyncRead + AsyncWrite + Unpin>(
             () = reading => writing.await,
         };
         if let Err(error) = written {
-            tracing::debug!(%error, "writing to a device's WebSocket failed");
+            tracing::debug!(%error, "failed to write to a device's WebSocket");
         }
     }
     let [last, close] = match fault.into_inner() {

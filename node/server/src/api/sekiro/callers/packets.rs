@@ -52,7 +52,7 @@ enum Next {
 /// Why a caller's connection ends.
 #[derive(Debug, Error)]
 enum End {
-    #[error("the caller has closed the connection")]
+    #[error("the caller closed the connection")]
     Closed,
     #[error("an unauthenticated packet arrived too slowly (see `request_timeout`)")]
     TooSlow,
@@ -72,7 +72,7 @@ impl Callers {
         match self.exchange(&mut packets, &peer, &stop).await {
             Ok(()) | Err(End::Closed) => {}
             Err(End::Packet(PacketError::Io(error))) => {
-                tracing::debug!(%error, "a caller's connection broke")
+                tracing::debug!(%error, "lost the connection to a Sekiro caller")
             }
             Err(reason) => Client::at(peer.address).warn_closed(reason),
         }
@@ -142,7 +142,7 @@ impl Callers {
     ) -> Result<Received, End> {
         let Some(bytes) = u32::try_from(start.bytes).ok().filter(|_| start.bytes <= self.packet_bytes) else {
             let message = format!(
-                "the call has {} bytes, and `max_payload` is {}",
+                "the call has {} bytes, but `max_payload` is {}",
                 start.bytes, self.max_payload_bytes
             );
             return Ok(Err(Reply::not_executed(Reason::PayloadTooLarge, message).into()));

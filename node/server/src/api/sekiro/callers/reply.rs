@@ -146,7 +146,7 @@ impl Reply {
         let answer = match ReplyForm::of(headers) {
             Some(ReplyForm::Page) => with_client_id(OF_PAGE, payload, client_id),
             Some(ReplyForm::Packet) if content_type == envelope::CONTENT_TYPE => {
-                let malformed = || Envelope::failed(FAILED, "the device has sent a malformed answer");
+                let malformed = || Envelope::failed(FAILED, "the device sent a malformed reply");
                 ReplyBody::Envelope(Envelope::decode(payload).unwrap_or_else(malformed))
             }
             Some(ReplyForm::Packet) if extent == Extent::Whole && is_json(content_type) => {

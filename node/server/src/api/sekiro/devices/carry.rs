@@ -130,7 +130,7 @@ where
         waiting.extend(effects.messages.drain(..).map(D::write));
         match (effects.problem.take(), effects.ends) {
             (Some(problem), true) => break End::Fault(Fault::Violation(problem)),
-            (None, true) => break End::Routine("it was sent away".to_owned()),
+            (None, true) => break End::Routine("the node asked the device to disconnect".to_owned()),
             (Some(problem), false) => {
                 client.warn("rejected a Sekiro device's registration or reply", problem)
             }
@@ -141,7 +141,7 @@ where
                 let message = match message {
                     Some(Ok(message)) => message,
                     Some(Err(error)) => break End::of_error::<D>(&error),
-                    None => break End::Routine("it has closed the connection".to_owned()),
+                    None => break End::Routine("the device closed the connection".to_owned()),
                 };
                 if D::is_ping(&message) {
                     is_writing = true;
@@ -169,7 +169,7 @@ where
                     (session, effects) = step(session, cost, frame, Session::frame).await;
                 }
                 Some(Err(denied)) => break End::Fault(Fault::Violation(denied.to_string())),
-                None => break End::Routine("the node has ended the connection".to_owned()),
+                None => break End::Routine("the node closed the connection".to_owned()),
             },
             written = poll_fn(|cx| write(&mut sink, &mut waiting, cx)), if is_writing => match written {
                 Ok(()) => (is_writing, unread_pongs) = (false, 0),
@@ -188,7 +188,7 @@ where
             D::closing(&fault)
         }
         End::Routine(why) => {
-            tracing::debug!(device = %key, why, "a device's connection has ended");
+            tracing::debug!(device = %key, why, "Sekiro device disconnected");
             None
         }
     };

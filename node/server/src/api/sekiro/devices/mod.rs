@@ -54,7 +54,7 @@ pub(super) struct Devices {
     pub(super) message_bytes: usize,
 }
 
-const WHO: &str = "a device registers here by WebSocket, with `group` and `clientId` in the query";
+const WHO: &str = "the registration URL must have `group` and `clientId` in its query";
 
 impl Devices {
     /// Handles the WebSocket handshake with which a device registers.
@@ -119,7 +119,8 @@ impl Devices {
             }
             // The binary protocol has no way to report the error to the client.
             Err(denied) => {
-                tracing::debug!(device = registration.device_id(), %denied, "a device may not come in")
+                tracing::debug!(device = registration.device_id(), %denied, "denied access to a \
+                    Sekiro device")
             }
         }
     }

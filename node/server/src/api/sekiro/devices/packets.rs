@@ -36,7 +36,9 @@ impl Packets {
             Some(GZIP) => gunzip::decompress(&packet.data, self.most)
                 .map_err(|error| format!("cannot read the reply: {error}"))?
                 .into(),
-            Some(other) => return Err(format!("the reply is compressed by {other}: only gzip is supported")),
+            Some(other) => {
+                return Err(format!("the reply is compressed with {other}: only gzip is supported"));
+            }
         };
         let content_type = match packet.header(header::CONTENT_TYPE) {
             // One client sends the header's name as its value, and the real content type in a

@@ -81,9 +81,9 @@ impl DeviceReply {
     pub(super) fn into_result(self) -> Result<Content, String> {
         match self {
             Self::Packet { content_type, data } if content_type == envelope::CONTENT_TYPE => {
-                let envelope = Envelope::decode(data).ok_or("the device has sent a malformed answer")?;
+                let envelope = Envelope::decode(data).ok_or("the device sent a malformed reply")?;
                 if envelope.status != 0 {
-                    let status = format!("the device has answered with status {}", envelope.status);
+                    let status = format!("the device replied with status {}", envelope.status);
                     return Err(envelope.message.unwrap_or(status));
                 }
                 let payload = envelope.data.unwrap_or(Bytes::from_static(b"null"));
@@ -128,7 +128,7 @@ mod tests {
             (envelope(0, None, r#"{"b": 1.0}"#), Ok(r#"{"b": 1.0}"#)),
             (envelope(0, None, ""), Ok("null")),
             (envelope(-1, Some("it failed"), ""), Err("it failed")),
-            (envelope(7, None, "1"), Err("the device has answered with status 7")),
+            (envelope(7, None, "1"), Err("the device replied with status 7")),
             (page(r#"{"z":1,"__sekiro_seq__":2,"a":"x"}"#), Ok(r#"{"z":1,"a":"x"}"#)),
             (page(r#"{"status":7,"message":"fine"}"#), Ok(r#"{"status":7,"message":"fine"}"#)),
             (page(r#"{"status":-1,"message":"it \"failed\""}"#), Err(r#"it "failed""#)),

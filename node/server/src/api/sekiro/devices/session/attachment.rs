@@ -186,7 +186,7 @@ impl Session {
         if attachment.state != State::Detached && (is_late || self.calls.is_empty() && self.parts.is_empty())
         {
             attachment.state = State::Detached;
-            effects.tell_node(Frame::Detach(Detach { reason: "the device leaves".to_owned() }));
+            effects.tell_node(Frame::Detach(Detach { reason: "the device is disconnecting".to_owned() }));
         }
         effects.ends |= attachment.state == State::Detached && (is_late || !attachment.leaves_by_itself);
     }

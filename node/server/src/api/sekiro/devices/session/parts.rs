@@ -22,7 +22,7 @@ pub(super) const MAX_STREAMS: usize = 1_024;
 /// The memory of a queued part in addition to its data, so that empty parts are bounded, too.
 const PART_OVERHEAD_BYTES: usize = 128;
 /// The error of a streamed reply that the device has aborted.
-pub(super) const GIVEN_UP: &str = "the device has given its answer up";
+pub(super) const GIVEN_UP: &str = "the device aborted its streamed reply";
 
 /// The unfinished streamed replies of a device.
 #[derive(Default)]

@@ -16,7 +16,7 @@ use crate::{
 };
 
 /// Why a reply is dropped when the session's buffer is exhausted.
-pub(super) const BUFFER_FULL: &str = "the incomplete replies of the device are too large together";
+pub(super) const BUFFER_FULL: &str = "the device's incomplete replies exceed its reply buffer";
 
 impl Session {
     /// Handles a reply, or one part of a streamed reply.
