@@ -15,14 +15,13 @@ use super::{
     output::{self, Form, Output},
 };
 
-/// Complete command lines, for `--help`.
+/// Examples shown in `--help`.
 pub(super) const EXAMPLES: &[&str] = &[
     "rollcall access get --output json",
     "rollcall access set access.toml --etag 00000000000000a1",
     "rollcall access clear",
 ];
 
-/// What to do with the stored access rules.
 #[derive(Debug, Subcommand)]
 pub enum AccessCommand {
     /// Print the stored access rules.
@@ -35,7 +34,6 @@ pub enum AccessCommand {
         /// Only if this version is stored
         #[arg(long, value_name = "ETAG", default_value = "", hide_default_value = true)]
         etag: String,
-        /// Connection and output.
         #[command(flatten)]
         common: Common,
     },
@@ -44,7 +42,6 @@ pub enum AccessCommand {
         /// Only if this version is stored
         #[arg(long, value_name = "ETAG", default_value = "", hide_default_value = true)]
         etag: String,
-        /// Connection and output.
         #[command(flatten)]
         common: Common,
     },

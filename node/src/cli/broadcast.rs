@@ -17,7 +17,7 @@ use super::{
     payload_args::PayloadArgs,
 };
 
-/// Complete command lines, for `--help`.
+/// Examples shown in `--help`.
 pub(super) const EXAMPLES: &[&str] = &["rollcall broadcast sign reload --rate 100 --device-timeout 5s"];
 
 /// The group that means all of them.

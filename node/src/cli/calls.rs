@@ -13,13 +13,12 @@ use tokio::time::sleep;
 
 use super::{CliError, client, nodes, output};
 
-/// Complete command lines, for `--help`.
+/// Examples shown in `--help`.
 pub(super) const EXAMPLES: &[&str] = &["rollcall calls tail", "rollcall calls tail sign --follow"];
 
 /// How often nodes are asked for new calls.
 const INTERVAL: Duration = Duration::from_millis(500);
 
-/// What to do with calls.
 #[derive(Debug, Subcommand)]
 pub enum Calls {
     /// Print the last calls that rules have kept, one JSON object a line.
@@ -28,7 +27,7 @@ pub enum Calls {
     Tail(Tail),
 }
 
-/// `rollcall calls tail`.
+/// Arguments of `rollcall calls tail`.
 #[derive(Debug, Args)]
 pub struct Tail {
     /// Only calls to this group; `*`: all groups

@@ -14,25 +14,21 @@ use super::{
     shrink::Shrink,
 };
 
-/// Complete command lines, for `--help`.
+/// Examples shown in `--help`.
 pub(super) const EXAMPLES: &[&str] = &[
     "rollcall cluster status --watch=500ms",
     "rollcall cluster status --output json",
     "rollcall cluster transfer-leadership --to n2",
 ];
 
-/// The subcommands.
 #[derive(Debug, Subcommand)]
 pub enum ClusterCommand {
     /// Show the cluster as one node sees it.
     Status {
-        /// The nodes to ask.
         #[command(flatten)]
         nodes: client::Nodes,
-        /// The output format.
         #[command(flatten)]
         output: Output,
-        /// Repeats the output.
         #[command(flatten)]
         watch: Watch,
     },
@@ -41,10 +37,8 @@ pub enum ClusterCommand {
         /// The new leader [default: the voter that is most up to date]
         #[arg(long, value_name = "NAME", default_value = "", hide_default_value = true)]
         to: String,
-        /// The nodes to ask.
         #[command(flatten)]
         nodes: client::Nodes,
-        /// The output format.
         #[command(flatten)]
         output: Output,
     },

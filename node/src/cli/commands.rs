@@ -26,7 +26,7 @@ use super::{
     payload_args::PayloadArgs,
 };
 
-/// Complete command lines, for `--help`.
+/// Examples shown in `--help`.
 pub(super) const EXAMPLES: &[&str] = &[
     "rollcall commands send sign update @firmware.json --device phone-1 --command-key update-7 --ttl 7d",
     "rollcall commands send sign reload --label site=hz1 --max-attempts 1 --output json",
@@ -42,7 +42,6 @@ pub(super) const EXAMPLES: &[&str] = &[
 /// How long a rollout waits for a cluster that is unreachable or has no leader.
 const ROLLOUT_PATIENCE: Duration = Duration::from_secs(60);
 
-/// The subcommands.
 #[derive(Debug, Subcommand)]
 pub enum Commands {
     /// Send a command to a device, or to each device of a group, as soon as it is connected.
@@ -57,7 +56,7 @@ pub enum Commands {
     Watch(Watch),
 }
 
-/// `rollcall commands send`.
+/// Arguments of `rollcall commands send`.
 #[derive(Debug, Args)]
 pub struct SendArgs {
     /// The group that the device belongs to
@@ -91,7 +90,7 @@ pub struct SendArgs {
     common: Common,
 }
 
-/// `rollcall commands cancel`.
+/// Arguments of `rollcall commands cancel`.
 #[derive(Debug, Args)]
 pub struct Cancel {
     /// The command's id
@@ -110,7 +109,7 @@ pub struct Cancel {
     common: Common,
 }
 
-/// `rollcall commands get`.
+/// Arguments of `rollcall commands get`.
 #[derive(Debug, Args)]
 pub struct Get {
     /// The command's id
@@ -119,7 +118,7 @@ pub struct Get {
     common: Common,
 }
 
-/// `rollcall commands list`.
+/// Arguments of `rollcall commands list`.
 #[derive(Debug, Args)]
 pub struct List {
     #[command(flatten)]
@@ -137,7 +136,7 @@ pub struct List {
     common: Common,
 }
 
-/// `rollcall commands watch`.
+/// Arguments of `rollcall commands watch`.
 #[derive(Debug, Args)]
 pub struct Watch {
     #[command(flatten)]

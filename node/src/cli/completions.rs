@@ -5,10 +5,10 @@ use clap_complete::Shell;
 
 use super::{Cli, CliError, output};
 
-/// Complete command lines, for `--help`.
+/// Examples shown in `--help`.
 pub(super) const EXAMPLES: &[&str] = &["rollcall completions bash"];
 
-/// `rollcall completions`.
+/// Arguments of `rollcall completions`.
 #[derive(Debug, Args)]
 pub struct Completions {
     /// The shell

@@ -16,14 +16,13 @@ use super::{
     policy_check,
 };
 
-/// Complete command lines, for `--help`.
+/// Examples shown in `--help`.
 pub(super) const EXAMPLES: &[&str] = &[
     "rollcall config print --name n1 --output json",
     "rollcall config check --config /etc/rollcall/rollcall.toml",
     "rollcall config check --config rollcall.toml --without-files --output json",
 ];
 
-/// The subcommands.
 #[derive(Debug, Subcommand)]
 pub enum Config {
     /// Print the settings that `serve` would use with the same flags, and their sources.
@@ -36,7 +35,7 @@ pub enum Config {
     Check(Check),
 }
 
-/// `rollcall config print`.
+/// Arguments of `rollcall config print`.
 #[derive(Debug, Args)]
 pub struct Print {
     #[command(flatten)]
@@ -45,7 +44,7 @@ pub struct Print {
     flags: SettingFlags,
 }
 
-/// `rollcall config check`.
+/// Arguments of `rollcall config check`.
 #[derive(Debug, Args)]
 pub struct Check {
     #[command(flatten)]

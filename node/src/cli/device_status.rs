@@ -16,7 +16,7 @@ use super::{
     output::{self, Form},
 };
 
-/// `rollcall devices status`.
+/// Arguments of `rollcall devices status`.
 #[derive(Debug, Args)]
 pub struct DeviceStatus {
     /// The device

@@ -18,7 +18,7 @@ use super::{
     pages, reopen,
 };
 
-/// Complete command lines, for `--help`.
+/// Examples shown in `--help`.
 pub(super) const EXAMPLES: &[&str] = &[
     "rollcall devices list --group sign --label site=hz1 --connected --output json",
     "rollcall devices list --disconnected --id-contains phone",
@@ -28,7 +28,6 @@ pub(super) const EXAMPLES: &[&str] = &[
     "rollcall devices disconnect phone-1 --epoch 7",
 ];
 
-/// The subcommands.
 #[derive(Debug, Subcommand)]
 pub enum Devices {
     /// List devices, sorted by id.
@@ -55,7 +54,7 @@ pub enum Devices {
     Policy(Policy),
 }
 
-/// `rollcall devices list`.
+/// Arguments of `rollcall devices list`.
 #[derive(Debug, Args)]
 pub struct List {
     /// Only devices of this group
@@ -83,7 +82,7 @@ pub struct List {
     common: Common,
 }
 
-/// `rollcall devices get`.
+/// Arguments of `rollcall devices get`.
 #[derive(Debug, Args)]
 pub struct Get {
     /// The device
@@ -92,7 +91,7 @@ pub struct Get {
     common: Common,
 }
 
-/// `rollcall devices watch`.
+/// Arguments of `rollcall devices watch`.
 #[derive(Debug, Args)]
 pub struct Watch {
     /// Only devices of this group
@@ -105,7 +104,7 @@ pub struct Watch {
     common: Common,
 }
 
-/// `rollcall devices disconnect`.
+/// Arguments of `rollcall devices disconnect`.
 #[derive(Debug, Args)]
 pub struct Disconnect {
     /// The device

@@ -17,7 +17,7 @@ use super::{
     output::{self, Form},
 };
 
-/// Complete command lines, for `--help`.
+/// Examples shown in `--help`.
 pub(super) const EXAMPLES: &[&str] = &[
     "rollcall devices create phone-1 --group sign --label site=hz1 --disabled",
     "rollcall devices update phone-1 --group print --etag 5f1c000000000000",
@@ -29,7 +29,7 @@ pub(super) const EXAMPLES: &[&str] = &[
     "rollcall devices policy --registration known --record-ttl 7days",
 ];
 
-/// `rollcall devices create`.
+/// Arguments of `rollcall devices create`.
 #[derive(Debug, Args)]
 pub struct Create {
     /// The device
@@ -47,7 +47,7 @@ pub struct Create {
     common: Common,
 }
 
-/// `rollcall devices update`.
+/// Arguments of `rollcall devices update`.
 #[derive(Debug, Args)]
 #[group(id = "changes", required = true, multiple = true, args = ["groups", "own_groups", "labels", "own_labels"])]
 pub struct Update {
@@ -72,7 +72,7 @@ pub struct Update {
     common: Common,
 }
 
-/// `rollcall devices delete`.
+/// Arguments of `rollcall devices delete`.
 #[derive(Debug, Args)]
 pub struct Delete {
     /// The device
@@ -84,7 +84,7 @@ pub struct Delete {
     common: Common,
 }
 
-/// `rollcall devices enable` and `disable`.
+/// Arguments of `rollcall devices enable` and `disable`.
 #[derive(Debug, Args)]
 pub struct Switch {
     /// The device
@@ -103,7 +103,7 @@ pub(super) enum Access {
     Disabled,
 }
 
-/// `rollcall devices policy`.
+/// Arguments of `rollcall devices policy`.
 #[derive(Debug, Args)]
 pub struct Policy {
     /// Which devices may attach from now on

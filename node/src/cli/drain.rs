@@ -16,10 +16,10 @@ use super::{
     output::{self, Form, Output},
 };
 
-/// Complete command lines, for `--help`.
+/// Examples shown in `--help`.
 pub(super) const EXAMPLES: &[&str] = &["rollcall drain n2", "rollcall drain n2 --now --output json"];
 
-/// `rollcall drain`.
+/// Arguments of `rollcall drain`.
 #[derive(Debug, Args)]
 pub struct Drain {
     /// The node's name

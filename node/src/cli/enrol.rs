@@ -16,7 +16,7 @@ use super::{
     token::write_secret,
 };
 
-/// Complete command lines, for `--help`.
+/// Examples shown in `--help`.
 pub(super) const EXAMPLES: &[&str] = &[
     "rollcall enrol token phone-1 --group sign --ttl 1h --out phone-1.token",
     "rollcall enrol token phone-* --group sign --group print* --output json",
@@ -25,7 +25,6 @@ pub(super) const EXAMPLES: &[&str] = &[
     "rollcall enrol revoke --token 5f1c000000000000",
 ];
 
-/// The subcommands.
 #[derive(Debug, Subcommand)]
 pub enum Enrol {
     /// Make a one-time token for a device. With it the device gets a key of its own, and nobody else can attach as that device from then on.
@@ -36,7 +35,7 @@ pub enum Enrol {
     Revoke(Revoke),
 }
 
-/// `rollcall enrol token`.
+/// Arguments of `rollcall enrol token`.
 #[derive(Debug, Args)]
 pub struct Token {
     /// The device id, or a prefix and `*`: the device then chooses an id that has no key yet
@@ -54,14 +53,14 @@ pub struct Token {
     common: Common,
 }
 
-/// `rollcall enrol list`.
+/// Arguments of `rollcall enrol list`.
 #[derive(Debug, Args)]
 pub struct List {
     #[command(flatten)]
     common: Common,
 }
 
-/// `rollcall enrol revoke`.
+/// Arguments of `rollcall enrol revoke`.
 #[derive(Debug, Args)]
 #[group(id = "what", required = true, multiple = false, args = ["device", "token"])]
 pub struct Revoke {

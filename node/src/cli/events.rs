@@ -21,7 +21,7 @@ use super::{
     reopen,
 };
 
-/// Complete command lines, for `--help`.
+/// Examples shown in `--help`.
 pub(super) const EXAMPLES: &[&str] = &[
     "rollcall events sign --topic 'door.*' --output json",
     "rollcall events --topic 'rollcall.*'",

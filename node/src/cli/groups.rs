@@ -24,7 +24,7 @@ use super::{
     pages,
 };
 
-/// Complete command lines, for `--help`.
+/// Examples shown in `--help`.
 pub(super) const EXAMPLES: &[&str] = &[
     "rollcall groups list --namespace shop --output json",
     "rollcall groups policies",
@@ -36,7 +36,6 @@ pub(super) const EXAMPLES: &[&str] = &[
     "rollcall groups policy apply policies.toml --dry-run",
 ];
 
-/// What to do with groups.
 #[derive(Debug, Subcommand)]
 pub enum Groups {
     /// List groups with their connected devices.
@@ -47,14 +46,14 @@ pub enum Groups {
     Policy(Box<Policy>),
 }
 
-/// `rollcall groups list`.
+/// Arguments of `rollcall groups list`.
 #[derive(Debug, Args)]
 pub struct List {
     #[command(flatten)]
     common: Common,
 }
 
-/// `rollcall groups policies`.
+/// Arguments of `rollcall groups policies`.
 #[derive(Debug, Args)]
 pub struct Policies {
     /// Print them as a file for `rollcall groups policy apply`
@@ -64,7 +63,7 @@ pub struct Policies {
     common: Common,
 }
 
-/// `rollcall groups policy`.
+/// Arguments of `rollcall groups policy`.
 #[derive(Debug, Args)]
 #[command(args_conflicts_with_subcommands = true, subcommand_negates_reqs = true)]
 pub struct Policy {
@@ -85,7 +84,6 @@ pub struct Policy {
     common: Common,
 }
 
-/// What to do with the policies of several groups.
 #[derive(Debug, Subcommand)]
 pub(super) enum PolicyCommand {
     /// Replace the policies of the groups that a file names.

@@ -8,11 +8,11 @@ use tokio::time::timeout;
 
 use super::{CliError, Exit, format, local_node::LocalNode, output};
 
-/// Complete command lines, for `--help`.
+/// Examples shown in `--help`.
 pub(super) const EXAMPLES: &[&str] =
     &["rollcall health", "rollcall health --live --http-addr 127.0.0.1:7403"];
 
-/// `rollcall health`.
+/// Arguments of `rollcall health`.
 #[derive(Debug, Args)]
 pub struct Health {
     /// Check only that the process answers; never depends on the cluster

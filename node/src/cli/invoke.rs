@@ -15,7 +15,7 @@ use super::{
     payload_args::PayloadArgs,
 };
 
-/// Complete command lines, for `--help`.
+/// Examples shown in `--help`.
 pub(super) const EXAMPLES: &[&str] = &[
     "rollcall invoke sign echo hello --device phone-1 --addr http://h1:7400,http://h2:7400 --timeout \
      5s --output json",

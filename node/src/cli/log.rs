@@ -9,11 +9,10 @@ use super::{
     output::{self, Form, Output},
 };
 
-/// Complete command lines, for `--help`.
+/// Examples shown in `--help`.
 pub(super) const EXAMPLES: &[&str] =
     &["rollcall log level", "rollcall log level info,rollcall_router=debug --node n2"];
 
-/// The subcommands.
 #[derive(Debug, Subcommand)]
 pub enum Log {
     /// Show the log filter of a node, or change it until the next start or reload.
@@ -26,10 +25,8 @@ pub enum Log {
         /// The name of the node [default: the node that answers]
         #[arg(long, value_name = "NAME", default_value = "", hide_default_value = true)]
         node: String,
-        /// Which nodes to ask.
         #[command(flatten)]
         nodes: client::Nodes,
-        /// The form of the answer.
         #[command(flatten)]
         output: Output,
     },

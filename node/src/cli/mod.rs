@@ -115,12 +115,10 @@ Exit codes:
 #[derive(Debug, Parser)]
 #[command(name = "rollcall", version, after_help = EXIT_CODES, max_term_width = 110)]
 pub struct Cli {
-    /// The command.
     #[command(subcommand)]
     pub command: Command,
 }
 
-/// The commands.
 #[derive(Debug, Subcommand)]
 pub enum Command {
     /// Run a node.

@@ -14,7 +14,7 @@ use super::{
     pages,
 };
 
-/// Complete command lines, for `--help`.
+/// Examples shown in `--help`.
 pub(super) const EXAMPLES: &[&str] = &[
     "rollcall nodes list",
     "rollcall nodes list --watch",
@@ -24,30 +24,23 @@ pub(super) const EXAMPLES: &[&str] = &[
     "rollcall nodes demote n3 --output json",
 ];
 
-/// The subcommands.
 #[derive(Debug, Subcommand)]
 pub enum Nodes {
     /// List the nodes, sorted by name.
     List {
-        /// Which nodes to ask.
         #[command(flatten)]
         nodes: client::Nodes,
-        /// The form of the answer.
         #[command(flatten)]
         output: Output,
-        /// Repeats the output.
         #[command(flatten)]
         watch: Watch,
     },
     /// Show how many calls each node had in the last minute, and how long they took.
     Activity {
-        /// Which nodes to ask.
         #[command(flatten)]
         nodes: client::Nodes,
-        /// The form of the answer.
         #[command(flatten)]
         output: Output,
-        /// Repeats the output.
         #[command(flatten)]
         watch: Watch,
     },
@@ -64,10 +57,8 @@ pub enum Nodes {
 pub struct Named {
     /// The node's name
     name: String,
-    /// Which nodes to ask.
     #[command(flatten)]
     nodes: client::Nodes,
-    /// The form of the answer.
     #[command(flatten)]
     output: Output,
 }

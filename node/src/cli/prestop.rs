@@ -26,11 +26,11 @@ use super::{
     output,
 };
 
-/// Complete command lines, for `--help`.
+/// Examples shown in `--help`.
 pub(super) const EXAMPLES: &[&str] =
     &["rollcall prestop --config /etc/rollcall/rollcall.toml --linger 5s --give-up-after 10m"];
 
-/// `rollcall prestop`.
+/// Arguments of `rollcall prestop`.
 #[derive(Debug, Args)]
 pub struct Prestop {
     /// Give up after this time with exit code 1; if the node is stopped then, the cluster may lose its quorum

@@ -19,10 +19,10 @@ use super::{
     output::{self, Form, Output},
 };
 
-/// Complete command lines, for `--help`.
+/// Examples shown in `--help`.
 pub(super) const EXAMPLES: &[&str] = &["rollcall rebalance --rate 50 --dry-run --output json"];
 
-/// `rollcall rebalance`.
+/// Arguments of `rollcall rebalance`.
 #[derive(Debug, Args)]
 pub struct Rebalance {
     /// The most devices that move per second from each node; never more than a node accepts (`connect_rate`)

@@ -19,11 +19,11 @@ use super::{
     snapshot::print_new_cluster,
 };
 
-/// Complete command lines, for `--help`.
+/// Examples shown in `--help`.
 pub(super) const EXAMPLES: &[&str] =
     &["rollcall cluster recover --unsafe --data-dir /var/lib/rollcall --yes"];
 
-/// `rollcall cluster recover`.
+/// Arguments of `rollcall cluster recover`.
 #[derive(Debug, Args)]
 pub struct Recover {
     /// Required. You accept that acknowledged changes are lost if the survivor does not have them

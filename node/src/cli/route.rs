@@ -14,18 +14,17 @@ use super::{
     output::{self, Form},
 };
 
-/// Complete command lines, for `--help`.
+/// Examples shown in `--help`.
 pub(super) const EXAMPLES: &[&str] =
     &["rollcall route explain phone-1 --from n2", "rollcall route explain --group sign --action echo"];
 
-/// The subcommands.
 #[derive(Debug, Subcommand)]
 pub enum Route {
     /// Explain why a call from a node to a device, or to a group, would or would not arrive.
     Explain(Explain),
 }
 
-/// `rollcall route explain`.
+/// Arguments of `rollcall route explain`.
 #[derive(Debug, Args)]
 pub struct Explain {
     /// The device

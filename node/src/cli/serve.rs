@@ -15,7 +15,7 @@ use super::{CliError, Exit, output};
 /// All log lines of a node match the filter `rollcall_node`, whichever crate writes them.
 const LOG_TARGET: &str = "rollcall_node::cli::serve";
 
-/// Complete command lines, for `--help`.
+/// Examples shown in `--help`.
 pub(super) const EXAMPLES: &[&str] =
     &["rollcall serve --name n1 --data-dir /var/lib/rollcall --join h1:7402,h2:7402,h3:7402 \
      --bootstrap-expect 3 --api-addr 0.0.0.0:7400 --device-addr 0.0.0.0:7401 --peer-addr \

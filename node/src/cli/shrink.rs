@@ -16,7 +16,7 @@ use super::{
     output::{self, Form, Output},
 };
 
-/// Complete command lines, for `--help`.
+/// Examples shown in `--help`.
 pub(super) const EXAMPLES: &[&str] = &[
     "rollcall cluster shrink --to 3 --pods rollcall --check",
     "rollcall cluster shrink --to 3 --pods rollcall --best-effort",
@@ -25,7 +25,7 @@ pub(super) const EXAMPLES: &[&str] = &[
 /// The pause before a change is repeated that met another one.
 const ASK_AGAIN: Duration = Duration::from_secs(1);
 
-/// `rollcall cluster shrink`.
+/// Arguments of `rollcall cluster shrink`.
 #[derive(Debug, Args)]
 pub struct Shrink {
     /// How many nodes vote afterwards: 1, 3 or 5

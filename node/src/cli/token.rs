@@ -13,17 +13,16 @@ use sha2::{Digest, Sha256};
 
 use super::{CliError, output::print};
 
-/// Complete command lines, for `--help`.
+/// Examples shown in `--help`.
 pub(super) const EXAMPLES: &[&str] = &["rollcall token make shop --out shop.token"];
 
-/// The subcommands.
 #[derive(Debug, Subcommand)]
 pub enum Token {
     /// Make a token: writes it to a file, and prints the lines that the file of `access` needs for it
     Make(Make),
 }
 
-/// `rollcall token make`.
+/// Arguments of `rollcall token make`.
 #[derive(Debug, Args)]
 pub struct Make {
     /// The name of the caller with this token; access rules use it as `token:NAME`

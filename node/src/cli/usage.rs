@@ -12,10 +12,10 @@ use super::{
     output::{self, Form, Output},
 };
 
-/// Example command lines; a test checks that they are accepted.
+/// Examples shown in `--help`.
 pub(super) const EXAMPLES: &[&str] = &["rollcall usage", "rollcall usage --namespace shop --output json"];
 
-/// `rollcall usage`.
+/// Arguments of `rollcall usage`.
 #[derive(Debug, Args)]
 pub struct Usage {
     /// The namespace

@@ -11,11 +11,11 @@ use super::{
     output::{self, Form, Output},
 };
 
-/// Complete command lines, for `--help`.
+/// Examples shown in `--help`.
 pub(super) const EXAMPLES: &[&str] =
     &["rollcall whoami", "rollcall whoami --token-file shop.token --output json"];
 
-/// `rollcall whoami`.
+/// Arguments of `rollcall whoami`.
 #[derive(Debug, Args)]
 pub struct Whoami {
     #[command(flatten)]

@@ -26,7 +26,7 @@ use tempfile::TempDir;
 use self::{children::Children, demo_devices::DemoDevices, layout::Layout, terminal::Terminal};
 use crate::cli::{Exit, tell};
 
-/// Complete command lines, for `--help`.
+/// Examples shown in `--help`.
 pub(crate) const EXAMPLES: &[&str] =
     &["rollcall dev", "rollcall dev --check", "rollcall dev --port 9400 --data-dir demo"];
 

@@ -24,7 +24,7 @@ use rollcall_load::{
 use self::reports::{Compare, Merge};
 use super::{CliError, client, format, output::Output, payload_args::PayloadArgs, progress::blocking};
 
-/// Complete command lines, for `--help`.
+/// Examples shown in `--help`.
 pub(super) const EXAMPLES: &[&str] = &[
     "rollcall bench sign echo hello --rate 500 --duration 60s --expect 'p99<50ms,failed<0.1%'",
     "rollcall bench sign echo --payload-size exp:4KiB --in-flight 64 --transport stream --output json",
@@ -36,7 +36,7 @@ pub(super) const EXAMPLES: &[&str] = &[
     "rollcall bench merge caller-1.json caller-2.json --html report.html",
 ];
 
-/// `rollcall bench`.
+/// Arguments of `rollcall bench`.
 #[derive(Debug, Args)]
 #[command(args_conflicts_with_subcommands = true, subcommand_negates_reqs = true)]
 pub struct Bench {
@@ -111,7 +111,6 @@ pub struct Bench {
     output: Output,
 }
 
-/// What to do with reports.
 #[derive(Debug, Subcommand)]
 enum Reports {
     /// Show two reports side by side.

@@ -19,7 +19,7 @@ use crate::cli::{
     output::{self, Form, Output},
 };
 
-/// `rollcall bench compare`.
+/// Arguments of `rollcall bench compare`.
 #[derive(Debug, Args)]
 pub(super) struct Compare {
     /// A report that `rollcall bench --output json` has printed
@@ -30,7 +30,7 @@ pub(super) struct Compare {
     output: Output,
 }
 
-/// `rollcall bench merge`.
+/// Arguments of `rollcall bench merge`.
 #[derive(Debug, Args)]
 pub(super) struct Merge {
     /// Reports that `rollcall bench --output json` has printed

@@ -22,10 +22,10 @@ use super::{
     output::{self, Form, Output, Watch},
 };
 
-/// Complete command lines, for `--help`.
+/// Examples shown in `--help`.
 pub(super) const EXAMPLES: &[&str] = &["rollcall doctor"];
 
-/// `rollcall doctor`.
+/// Arguments of `rollcall doctor`.
 #[derive(Debug, Args)]
 pub struct Doctor {
     #[command(flatten)]

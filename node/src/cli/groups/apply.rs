@@ -24,7 +24,7 @@ use crate::cli::{
 /// The encoded policies in one request. Nodes accept messages of up to 4 MiB.
 const BATCH_BYTES: usize = 4 * 1024 * 1024 - 64 * 1024;
 
-/// `rollcall groups policy apply`.
+/// Arguments of `rollcall groups policy apply`.
 #[derive(Debug, Args)]
 pub(in crate::cli) struct Apply {
     /// TOML or JSON with a list `policies`

@@ -8,10 +8,10 @@ use rollcall_registry::backup::BackupFile;
 use super::{open, print_backup};
 use crate::cli::{CliError, output::Output, progress::reading};
 
-/// Complete command lines, for `--help`.
+/// Examples shown in `--help`.
 pub(in crate::cli) const EXAMPLES: &[&str] = &["rollcall snapshot inspect registry.backup"];
 
-/// `rollcall snapshot inspect`.
+/// Arguments of `rollcall snapshot inspect`.
 #[derive(Debug, Args)]
 pub struct Inspect {
     /// The backup, or `-` for the standard input; the exit code is 4 if it is damaged

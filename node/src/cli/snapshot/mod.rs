@@ -15,7 +15,6 @@ use super::{
     output::{self, Form},
 };
 
-/// The subcommands.
 #[derive(Debug, Subcommand)]
 pub enum Snapshot {
     /// Save the registry of a running cluster to a backup file.

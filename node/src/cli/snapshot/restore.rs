@@ -16,11 +16,11 @@ use crate::cli::{
     progress::{reading, waiting},
 };
 
-/// Complete command lines, for `--help`.
+/// Examples shown in `--help`.
 pub(in crate::cli) const EXAMPLES: &[&str] =
     &["rollcall snapshot restore registry.backup --data-dir /var/lib/rollcall --name n1 --peer-addr h1:7402"];
 
-/// `rollcall snapshot restore`.
+/// Arguments of `rollcall snapshot restore`.
 #[derive(Debug, Args)]
 pub struct Restore {
     /// The backup, or `-` for the standard input

@@ -22,14 +22,14 @@ use crate::cli::{
     progress::{bar, blocking},
 };
 
-/// Complete command lines, for `--help`.
+/// Examples shown in `--help`.
 pub(in crate::cli) const EXAMPLES: &[&str] = &[
     "rollcall snapshot save registry.backup --addr http://h1:7400 --stale --output json",
     "rollcall snapshot save -",
     "rollcall snapshot save /backups --keep 14",
 ];
 
-/// `rollcall snapshot save`.
+/// Arguments of `rollcall snapshot save`.
 #[derive(Debug, Args)]
 pub struct Save {
     /// The backup file; an existing one is replaced once the new one is complete and checked. A folder: writes a new file

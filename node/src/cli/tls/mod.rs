@@ -11,11 +11,10 @@ use super::{CliError, output};
 use authority::Authority;
 use leaf::Leaf;
 
-/// Complete command lines, for `--help`.
+/// Examples shown in `--help`.
 pub(super) const EXAMPLES: &[&str] =
     &["rollcall tls init certificates --node n1=n1.example.org,10.0.0.1 --node n2 --client shop"];
 
-/// The subcommands.
 #[derive(Debug, Subcommand)]
 pub enum Tls {
     /// Make an authority for nodes and one for clients, and certificates for both. Existing authorities in the folder are
@@ -23,7 +22,7 @@ pub enum Tls {
     Init(Init),
 }
 
-/// `rollcall tls init`.
+/// Arguments of `rollcall tls init`.
 #[derive(Debug, Args)]
 pub struct Init {
     /// Folder for the files; it is created if necessary
