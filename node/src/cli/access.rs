@@ -1,4 +1,4 @@
-//! `rollcall access`: shows and sets the access rules that are stored for all nodes.
+//! `rollcall access`: shows and replaces the access rules stored in the cluster.
 
 use std::path::{Path, PathBuf};
 
@@ -47,7 +47,7 @@ pub enum AccessCommand {
     },
 }
 
-/// The nodes to connect to, and the format of the output.
+/// Connection and output flags shared by the subcommands.
 #[derive(Debug, Args)]
 pub struct Common {
     #[command(flatten)]

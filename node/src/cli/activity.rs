@@ -1,4 +1,4 @@
-//! `rollcall nodes activity`: the calls of each node in the last minute.
+//! `rollcall nodes activity`: shows each node's call rate and latency over the last minute.
 
 use std::time::Duration;
 
@@ -12,10 +12,10 @@ use super::{
     output::{self, Form, Output},
 };
 
-/// The time that the table sums up.
+/// The period that the table summarises.
 const SHOWN: Duration = Duration::from_secs(60);
 
-/// Prints the activity once.
+/// Fetches and prints the activity of all nodes.
 pub(super) async fn show(nodes: &client::Nodes, output: Output) -> Result<(), CliError> {
     let mut client = ClusterServiceClient::new(nodes.connect().await?);
     let activity = client.get_activity(GetActivityRequest { intervals: 0 }).await?.into_inner();
@@ -54,7 +54,8 @@ fn as_json(activity: &GetActivityResponse) -> Value {
     })
 }
 
-/// The newest intervals of a node in one line. Their longest p99 is a fair one of them together.
+/// Summarises a node's most recent intervals. The highest p99 among the intervals approximates the
+/// p99 of the whole period.
 fn row(node: &NodeActivity, interval: f64) -> [String; 6] {
     let count = ((SHOWN.as_secs_f64() / interval) as usize).max(1);
     let newest = |values: &[u32]| values[values.len().saturating_sub(count)..].to_vec();

@@ -1,17 +1,18 @@
-//! Refuses arguments that clap accepts and nobody means: empty values, as an unset shell variable leaves them, and `~` in paths.
+//! Rejects arguments that clap accepts but that are almost certainly mistakes: empty values,
+//! typically from an unset shell variable, and an unexpanded `~` in a path.
 
 use std::{any::TypeId, path::PathBuf};
 
 use clap::{Arg, ArgMatches, Command, Error, error::ErrorKind, parser::ValueSource};
 use rollcall_server::config::{flags::HEADINGS, value::whole_path};
 
-/// Arguments that may be empty: they are sent unchanged.
+/// Arguments whose values are sent as they are, and so may be empty.
 const MAY_BE_EMPTY: [&str; 2] = ["payload", "content_type"];
 
-/// Checks the arguments of a command.
+/// Checks the arguments given on the command line, including those of subcommands.
 ///
 /// # Errors
-/// The first argument that nobody can mean.
+/// Returns a usage error for the first invalid argument.
 pub(super) fn check(command: &Command, matches: &ArgMatches) -> Result<(), Error> {
     let typed = |arg: &&Arg| matches.value_source(arg.get_id().as_str()) == Some(ValueSource::CommandLine);
     for arg in command.get_arguments().filter(typed) {
@@ -34,7 +35,8 @@ pub(super) fn check(command: &Command, matches: &ArgMatches) -> Result<(), Error
     }
 }
 
-/// True for payloads, and for settings, where the documentation says what an empty value means.
+/// Returns whether `arg` is a payload argument or a setting. Each setting documents what its empty
+/// value means.
 fn may_be_empty(arg: &Arg) -> bool {
     arg.get_help_heading().is_some_and(|heading| HEADINGS.contains(&heading))
         || MAY_BE_EMPTY.contains(&arg.get_id().as_str())

@@ -20,10 +20,10 @@ use super::{
 /// Examples shown in `--help`.
 pub(super) const EXAMPLES: &[&str] = &["rollcall broadcast sign reload --rate 100 --device-timeout 5s"];
 
-/// The group that means all of them.
+/// The group argument that matches all groups.
 const ANY_GROUP: &str = "*";
 
-/// Call every device of a group, and print each reply as it arrives.
+/// Arguments of `rollcall broadcast`.
 #[derive(Debug, Args)]
 pub struct Broadcast {
     /// The group whose devices are called; with --label, `*` means all devices with these labels
@@ -113,7 +113,7 @@ impl Broadcast {
     }
 }
 
-/// A progress bar on stderr, if that is a terminal.
+/// Creates a progress bar, which is drawn only if stderr is a terminal.
 fn progress(targets: u64) -> ProgressBar {
     let bar = ProgressBar::new(targets);
     if let Ok(style) = ProgressStyle::with_template("{bar:30} {pos}/{len} devices, {per_sec}, {elapsed}") {

@@ -1,4 +1,4 @@
-//! `rollcall calls`: shows calls that rules of groups' policies have kept.
+//! `rollcall calls`: shows the calls recorded by `sample` rules in group policies.
 
 use std::time::{Duration, SystemTime};
 
@@ -16,7 +16,7 @@ use super::{CliError, client, nodes, output};
 /// Examples shown in `--help`.
 pub(super) const EXAMPLES: &[&str] = &["rollcall calls tail", "rollcall calls tail sign --follow"];
 
-/// How often nodes are asked for new calls.
+/// How often nodes are polled for new samples.
 const INTERVAL: Duration = Duration::from_millis(500);
 
 #[derive(Debug, Subcommand)]
@@ -42,12 +42,12 @@ pub struct Tail {
     nodes: client::Nodes,
 }
 
-/// A node that is asked again and again.
+/// The polling state of one node.
 struct Source {
     node: Node,
-    /// Once it has answered.
+    /// `None` until a poll succeeds, and again after one fails.
     client: Option<RegistryServiceClient<AuthorizedChannel>>,
-    /// The number of the last call that it has shown.
+    /// The sequence number of the last sample received.
     last: u64,
 }
 
@@ -92,7 +92,7 @@ impl Tail {
         }
     }
 
-    /// The calls that a node has kept since it was asked last.
+    /// Fetches the calls that a node has sampled since the previous poll.
     async fn ask(&self, source: &mut Source) -> Result<Vec<SampledCall>, CliError> {
         let mut client = match source.client.take() {
             Some(client) => client,

@@ -1,4 +1,4 @@
-//! Connects a command to the first node that answers.
+//! Connects CLI commands to the first reachable node.
 
 use std::time::SystemTime;
 
@@ -17,7 +17,7 @@ use tonic::transport::Endpoint;
 
 use super::{CliError, credentials::CredentialArgs, limits::CLIENT_CONNECT};
 
-/// The nodes that a command may ask.
+/// Connection flags: the node addresses and the credentials.
 #[derive(Debug, Clone, Args)]
 pub struct Nodes {
     /// API addresses of nodes, separated by commas; the command asks the first one that it can reach
@@ -29,10 +29,10 @@ pub struct Nodes {
 }
 
 impl Nodes {
-    /// Connects to the first node that can be reached.
+    /// Connects to the first reachable node.
     ///
     /// # Errors
-    /// No node can be reached; the error has the reason for each.
+    /// Returns [`CliError::Unreachable`], with the error for each address, if no node is reachable.
     pub async fn connect(&self) -> Result<AuthorizedChannel, CliError> {
         let access = self.access.load()?;
         let mut tried = Vec::new();
@@ -46,46 +46,46 @@ impl Nodes {
         Err(CliError::Unreachable(tried))
     }
 
-    /// True if a flag or a variable names nodes.
+    /// Returns whether the addresses were set explicitly, by flag or environment variable.
     pub(super) fn is_said(&self) -> bool {
         !self.addr.is_empty() || Environment::of_process().variable(ADDR_VARIABLE).is_some()
     }
 
-    /// The credentials of the command, each with its expiry.
+    /// Returns a description and the expiry time of each configured credential.
     ///
     /// # Errors
-    /// Only one of certificate and key is set.
+    /// Fails if only one of the certificate and the key is set.
     pub(super) fn credentials_end(&self) -> Result<Vec<(String, SystemTime)>, CliError> {
         Ok(self.access.files(&Environment::of_process())?.ends())
     }
 
-    /// Connects to a node at an address that the cluster told, by TLS if the given addresses use it.
+    /// Connects to an address advertised by the cluster, using TLS if the configured addresses do.
     ///
     /// # Errors
-    /// The node cannot be reached.
+    /// Fails if the node is unreachable.
     pub(super) async fn connect_to(&self, address: &str) -> Result<AuthorizedChannel, CliError> {
         connect(&self.url_of(address), &self.access.load()?).await
     }
 
-    /// The URL of an address that the cluster told.
+    /// Turns an advertised `host:port` into a URL, using `https` if any configured address does.
     pub(super) fn url_of(&self, address: &str) -> String {
         let by_tls = self.addresses().iter().any(|given| given.starts_with("https://"));
         let scheme = if by_tls { "https" } else { "http" };
         format!("{scheme}://{address}")
     }
 
-    /// The credentials, for connections of other kinds.
+    /// Loads the credentials, for commands that open their own connections.
     ///
     /// # Errors
-    /// A file cannot be read or is invalid.
+    /// Fails if a credential file is unreadable or invalid.
     pub(super) fn load_access(&self) -> Result<Access, CliError> {
         self.access.load()
     }
 
-    /// A client for calls that tries each node at least once.
+    /// Builds a client for device calls, with enough attempts to try every node.
     ///
     /// # Errors
-    /// An address is invalid.
+    /// Fails if an address is invalid.
     pub(super) fn client(&self) -> Result<Client, CliError> {
         let addresses = self.addresses();
         let attempts = ATTEMPTS.max(addresses.len().try_into().unwrap_or(u32::MAX));
@@ -96,7 +96,8 @@ impl Nodes {
         client.build().map_err(|error| CliError::Usage(format!("--addr: {error}")))
     }
 
-    /// The error for a failed call; if no node could be reached, with the reason for each.
+    /// Converts a failed call to a CLI error. If no node was reachable, connects again to report
+    /// the error for each address.
     pub(super) async fn explain(&self, error: CallError) -> CliError {
         if error.unreachable
             && let Err(unreachable) = self.connect().await
@@ -107,7 +108,7 @@ impl Nodes {
         error.into()
     }
 
-    /// The API addresses, as they were given.
+    /// Returns the API addresses from `--addr`, else from the environment, else the default.
     pub(super) fn addresses(&self) -> Vec<String> {
         let variable = std::env::var(ADDR_VARIABLE).unwrap_or_default();
         let written: Vec<&str> = match self.addr.as_slice() {
@@ -123,7 +124,7 @@ impl Nodes {
 /// Connects to one node.
 ///
 /// # Errors
-/// The node cannot be reached, or the address is invalid.
+/// Fails if the address is invalid or the node is unreachable.
 async fn connect(address: &str, access: &Access) -> Result<AuthorizedChannel, CliError> {
     let connector = access.connector().within(CLIENT_CONNECT);
     let url = connector.url(address);

@@ -1,4 +1,5 @@
-//! `rollcall commands`: sends commands to devices that need not be connected, and shows what has become of them, as `commands_format` says.
+//! `rollcall commands`: sends device commands, which the cluster stores until the device connects,
+//! and shows their state.
 
 use std::time::Duration;
 
@@ -169,7 +170,7 @@ struct Common {
     output: Output,
 }
 
-/// Where a command is.
+/// The values of `--state`.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, ValueEnum)]
 enum State {
     Queued,
@@ -266,7 +267,7 @@ impl SendArgs {
     }
 }
 
-/// The error of a request for a group that has stored nothing.
+/// Returns the error for a request that matched no device, and therefore stored no command.
 pub(super) fn no_device_matched(request: &SendCommandRequest) -> CliError {
     let labels = if request.labels.is_empty() { "" } else { " with these labels" };
     let text = format!(

@@ -1,5 +1,5 @@
-//! A connection of `rollcall commands` that outlasts a node: for watches and rollouts, which run
-//! for hours.
+//! A connection that survives the loss of a node, for the watches and rollouts of
+//! `rollcall commands`, which can run for hours.
 
 use std::{error::Error, time::Duration};
 
@@ -11,7 +11,7 @@ use tonic_types::StatusExt;
 
 use super::{CliError, client::Nodes, output};
 
-/// The delay before a request is repeated.
+/// The delay before a request is retried.
 pub(super) const RETRY_DELAY: Duration = Duration::from_millis(500);
 
 type Client = CommandServiceClient<AuthorizedChannel>;
@@ -19,15 +19,15 @@ type Client = CommandServiceClient<AuthorizedChannel>;
 pub(super) struct Connection {
     nodes: Nodes,
     client: Client,
-    /// How long one request is repeated.
+    /// How long to keep retrying one request.
     patience: Duration,
 }
 
 impl Connection {
-    /// Connects to the first node that can be reached.
+    /// Connects to the first reachable node.
     ///
     /// # Errors
-    /// None can be reached. This is not retried, because the address is probably wrong.
+    /// Fails if no node is reachable. This is not retried, because the address is probably wrong.
     pub(super) async fn open(nodes: Nodes, patience: Duration) -> Result<Self, CliError> {
         let client = CommandServiceClient::new(nodes.connect().await?);
         Ok(Self { nodes, client, patience })
@@ -41,10 +41,10 @@ impl Connection {
         }
     }
 
-    /// Sends a request that is safe to repeat until a node serves it.
+    /// Sends an idempotent request, reconnecting and retrying after transient errors.
     ///
     /// # Errors
-    /// A node refuses the request for good, or none serves it in time.
+    /// Fails on a permanent error, or if transient errors last longer than `patience`.
     pub(super) async fn retry<Q: Clone, R, F: Future<Output = Result<Response<R>, Status>>>(
         &mut self,
         request: Q,

@@ -1,4 +1,4 @@
-//! Shows device commands: as cells and lines for people, as JSON for programs.
+//! Formats device commands as text and JSON.
 
 use rollcall_proto::{
     api::{Command, CountCommandsResponse, SendCommandResponse, command::Result as Kept},
@@ -21,7 +21,7 @@ pub(super) fn time(at: Option<prost_types::Timestamp>) -> String {
     at.map(|at| at.to_string()).unwrap_or_default()
 }
 
-/// The beginning of a device's answer, or why there is none.
+/// Returns a preview of the command's reply, its failure, or the rule that is holding it.
 pub(super) fn answer(command: &Command) -> String {
     match &command.result {
         _ if !command.held_by.is_empty() => format!("held back by the rule `{}`", command.held_by),
@@ -34,7 +34,7 @@ pub(super) fn answer(command: &Command) -> String {
     }
 }
 
-/// How many devices of a group have got a command, and why the others have none.
+/// Summarises how many devices of a group were sent a command and how many were skipped.
 pub(super) fn count_in_words(
     SendCommandResponse { commands, key, refused, .. }: &SendCommandResponse,
 ) -> String {
@@ -47,7 +47,7 @@ pub(super) fn count_in_words(
     format!("{commands} commands of the key {key}{refused}")
 }
 
-/// The numbers of commands, by the names of their states.
+/// Pairs each state's name with its count.
 pub(super) fn counts_by_state(counts: &CountCommandsResponse) -> [(&'static str, u64); 7] {
     [
         ("queued", counts.queued),

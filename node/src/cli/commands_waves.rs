@@ -1,9 +1,9 @@
-//! `rollcall commands send --waves`: sends a command to growing shares of a group, and stops when
-//! too many fail.
+//! `rollcall commands send --waves`: sends a command to a growing percentage of a group, and stops
+//! if too many fail.
 //!
-//! The CLI keeps no state. Each wave is the same request with a larger `percent`, a device gets one
-//! command of a key, and the verdict follows from the counts of the key. So if the CLI dies, no
-//! further wave is stored, and the same command line continues the rollout.
+//! The CLI keeps no state. Each wave is the same request with a larger `percent`, a device gets at
+//! most one command per key, and a wave's verdict is computed from the counts for that key. If the
+//! CLI dies, no further wave is stored, and running the same command line resumes the rollout.
 
 use std::{fmt, str::FromStr, time::Duration};
 
@@ -22,7 +22,7 @@ use super::{
     output::{self, Form},
 };
 
-/// How often the commands of a wave are counted.
+/// The shortest interval between two counts of a wave's commands.
 const POLL: Duration = Duration::from_millis(250);
 /// The longest interval between two counts, which bounds how late failures are noticed.
 const MAX_POLL: Duration = Duration::from_secs(2);
@@ -56,7 +56,7 @@ impl FromStr for Waves {
 #[derive(Debug, Clone, Copy, PartialEq)]
 pub(super) enum MaxFailed {
     Commands(u64),
-    /// Of the commands that have reached their devices, or are about to.
+    /// A percentage of the commands that have reached their devices or are about to.
     Percent(f64),
 }
 
@@ -87,13 +87,13 @@ fn percentage(text: &str) -> Result<f64, String> {
     valid.ok_or_else(|| format!("`{text}` is not a percentage from 0 to 100"))
 }
 
-/// What the counts of a key mean for its current wave.
+/// The state of the current wave, derived from the counts for the rollout's key.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 enum Verdict {
     Running,
-    /// It fails unless devices return that disconnected during their commands.
+    /// The wave fails unless devices that disconnected during their command reconnect.
     InDoubt,
-    /// Its commands have expired or were cancelled, and none has succeeded: it has proved nothing.
+    /// Commands expired or were cancelled and none succeeded, so the wave proved nothing.
     Untested,
     Passed,
     Failed,
@@ -120,7 +120,6 @@ impl MaxFailed {
     }
 }
 
-/// A rollout in waves.
 pub(super) struct Rollout {
     pub(super) connection: Connection,
     pub(super) request: SendCommandRequest,
@@ -163,8 +162,8 @@ impl Rollout {
         self.print_result("completed", &counts)
     }
 
-    /// Waits until the wave has passed or failed. Returns early, with
-    /// [`Verdict::Running`], if somebody cancels commands of the key.
+    /// Waits until the wave has passed or failed. Returns early with [`Verdict::Running`] if
+    /// another client cancels commands with the rollout's key.
     async fn wait(
         &mut self,
         index: u64,
@@ -184,7 +183,8 @@ impl Rollout {
                 Verdict::InDoubt | Verdict::Failed => return Ok((Verdict::Failed, counts)),
                 verdict @ (Verdict::Passed | Verdict::Untested) => return Ok((verdict, counts)),
             }
-            // Counting a large rollout must not keep the node busy.
+            // Back off in proportion to the cost of counting, so that a large rollout does not keep
+            // the node busy.
             sleep(POLL.max(began.elapsed() * 4).min(MAX_POLL)).await;
         }
     }
@@ -242,7 +242,7 @@ impl Rollout {
             .await
     }
 
-    /// Prints progress. With JSON output it goes to stderr, so that stdout has one document.
+    /// Prints progress. With JSON output it goes to stderr, so that stdout holds a single document.
     fn report(&self, line: &str) -> Result<(), CliError> {
         match self.form {
             Form::Text => output::say(line)?,

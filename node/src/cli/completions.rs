@@ -17,7 +17,7 @@ pub struct Completions {
 
 impl Completions {
     pub(super) fn run(&self) -> Result<(), CliError> {
-        // Not directly to stdout: clap panics if the reader goes away.
+        // Generate into a buffer, because clap panics if stdout is closed.
         let mut script = Vec::new();
         clap_complete::generate(self.shell, &mut Cli::command(), "rollcall", &mut script);
         Ok(output::print(String::from_utf8_lossy(&script).trim_end())?)

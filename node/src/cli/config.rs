@@ -74,7 +74,7 @@ impl Print {
     fn run(self) -> Result<(), CliError> {
         let layers = Layers::gather(&self.flags, &Environment::of_process())?;
         output::print(&printed(&layers, self.output.output))?;
-        // Printed first: the other settings help to find a mistake.
+        // Validate after printing, because the other settings help to locate a mistake.
         Settings::from_layers(&layers)?;
         Ok(())
     }
@@ -83,7 +83,8 @@ impl Print {
 impl Check {
     async fn run(self) -> Result<(), CliError> {
         let NextStart { mut problems, mut warnings } = self.look().await;
-        // No `ROLLCALL_` prefix: the chart sets the variable for older images too, which refuse unknown ones.
+        // The variable has no `ROLLCALL_` prefix because the chart also sets it for older images,
+        // which reject unknown variables with that prefix.
         let from_variable = std::env::var_os("POLICIES_FILE").filter(|path| !path.is_empty());
         if let Some(path) = self.policies.clone().or(from_variable.map(PathBuf::from)) {
             match policy_check::check_file(&path) {
@@ -142,13 +143,13 @@ impl Check {
     }
 }
 
-/// All settings with their values and sources.
+/// Formats all settings with their values and sources.
 pub(super) fn printed(layers: &Layers, form: Form) -> String {
     match form {
         Form::Json => {
             let rows = table::ALL.iter().flat_map(|setting| {
                 let value = layers.get(setting);
-                // Programs may look for a setting by a former name.
+                // Repeat the setting under its previous names, which scripts may still look up.
                 let names = iter::once(&setting.key).chain(setting.former_keys);
                 names.map(move |name| as_json(name, &value))
             });

@@ -1,4 +1,4 @@
-//! The credentials of the commands, and the authorities that they trust.
+//! Flags for the CLI's credentials and trusted CAs.
 
 use std::path::PathBuf;
 
@@ -11,7 +11,6 @@ use super::CliError;
 /// The heading of these flags in `--help`.
 const ACCESS: &str = "Access";
 
-/// Flags for authorities, certificate and token.
 #[derive(Debug, Clone, Args)]
 pub(super) struct CredentialArgs {
     /// PEM file with the authorities that issue the nodes' certificates, for https:// addresses [default: the system's]
@@ -30,16 +29,16 @@ pub(super) struct CredentialArgs {
 }
 
 impl CredentialArgs {
-    /// Reads the files.
+    /// Loads the credential files.
     ///
     /// # Errors
-    /// A file cannot be read or is invalid.
+    /// Fails if a file is unreadable or invalid.
     pub(super) fn load(&self) -> Result<Access, CliError> {
         Access::load(self.files(&Environment::of_process())?)
             .map_err(|error| CliError::Usage(error.to_string()))
     }
 
-    /// The files that the flags name, or else the variables.
+    /// Resolves the file paths. Flags take precedence over environment variables.
     pub(super) fn files(&self, environment: &Environment) -> Result<AccessFiles, CliError> {
         let file = |flag: &Option<PathBuf>, variable: &str| match (flag, environment.variable(variable)) {
             (Some(path), _) => Ok(Some(path.clone())),

@@ -1,4 +1,5 @@
-//! `rollcall devices status`: what the nodes know of a device now, and of what happened to it lately.
+//! `rollcall devices status`: shows a device's current session, how its previous session ended, and
+//! its recent failed calls.
 
 use std::time::{Duration, SystemTime};
 
@@ -140,7 +141,7 @@ fn in_words(status: &GetDeviceStatusResponse) -> String {
     format!("{facts}\n\n{}", output::table(header, status.failed_calls.iter().map(row)))
 }
 
-/// How long before `now` something was, in whole seconds.
+/// Formats the time from `at` to `now` in whole seconds, such as `5s ago`.
 fn ago(at: Option<Timestamp>, now: Option<Timestamp>) -> String {
     let time = |at: Option<Timestamp>| SystemTime::try_from(at?).ok();
     let (Some(at), Some(now)) = (time(at), time(now)) else { return "at an unknown time".to_owned() };

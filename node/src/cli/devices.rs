@@ -116,7 +116,7 @@ pub struct Disconnect {
     common: Common,
 }
 
-/// What many commands take: a namespace, the nodes to ask, and the output format.
+/// The namespace, connection and output flags that many commands share.
 #[derive(Debug, Args)]
 pub(super) struct Common {
     /// The namespace
@@ -292,7 +292,6 @@ fn kind(change: &WatchDevicesResponse) -> &'static str {
     }
 }
 
-/// One line per change, for tools such as `jq`.
 fn as_json(change: &WatchDevicesResponse) -> Value {
     let cursor = change.cursor.clone().unwrap_or_default();
     let WatchCursor { cluster_id, index, position } = cursor;

@@ -1,4 +1,5 @@
-//! `rollcall devices create|update|delete|enable|disable|policy`: changes the records of devices.
+//! `rollcall devices create|update|delete|enable|disable|policy`: changes device records and the
+//! registry policy.
 
 use std::time::Duration;
 
@@ -96,7 +97,7 @@ pub struct Switch {
     common: Common,
 }
 
-/// The two states that a device may be switched to.
+/// The state that [`Switch`] sets.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(super) enum Access {
     Enabled,
@@ -116,7 +117,7 @@ pub struct Policy {
     common: Common,
 }
 
-/// Which devices may attach.
+/// The values of `--registration`.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, ValueEnum)]
 enum Registration {
     /// All devices; the first attach makes the record.

@@ -58,7 +58,7 @@ impl Drain {
             }
         };
         printer.bar.finish_and_clear();
-        // The node stops after that, and the stream may end in any way.
+        // The node exits once it has drained, so it does not matter how the stream ended.
         if last.phase() == DrainPhase::Drained {
             return printer.drained(&self.name, &last);
         }
@@ -68,7 +68,7 @@ impl Drain {
         }
     }
 
-    /// The stream broke before the node said that it had drained.
+    /// Builds the error for a stream that broke before the node reported that it had drained.
     async fn connection_lost(&self, phase: DrainPhase, lost: Option<Status>) -> CliError {
         let name = &self.name;
         let problem = lost.map_or_else(|| "the stream ended".to_owned(), |lost| innermost(&lost));
@@ -77,7 +77,8 @@ impl Drain {
                 Ok(channel) => nodes::named(channel, name).await,
                 Err(error) => Err(error),
             };
-            // The drain goes on without this command. Other nodes know whether it has ended, not how.
+            // The drain continues without this command. Other nodes can report whether the node has
+            // stopped, but not whether it drained cleanly.
             match seen {
                 Ok(node) => {
                     format!(
@@ -94,10 +95,10 @@ impl Drain {
     }
 }
 
-/// The hint for a drain whose progress is not known.
+/// The hint printed when the progress of a drain is unknown.
 const STATUS_HINT: &str = "`rollcall nodes list` shows when it has stopped";
 
-/// Shows the progress: a spinner on a terminal, lines elsewhere.
+/// Shows progress as a spinner on a terminal, and as lines otherwise.
 struct ProgressPrinter {
     form: Form,
     bar: ProgressBar,
@@ -125,7 +126,7 @@ impl ProgressPrinter {
         Ok(())
     }
 
-    /// Only as text: in JSON the last step says so.
+    /// Prints the final message in text mode. In JSON mode the last step already reports the phase.
     fn drained(&self, name: &str, last: &DrainNodeResponse) -> Result<(), CliError> {
         if self.form == Form::Text {
             let left = in_numbers(last);

@@ -1,4 +1,5 @@
-//! `rollcall enrol`: makes enrolment tokens, with which devices get keys of their own; lists and revokes tokens and keys.
+//! `rollcall enrol`: issues the one-time tokens with which devices enrol their keys, and lists and
+//! revokes tokens and keys.
 
 use std::{path::PathBuf, time::Duration};
 
@@ -95,7 +96,7 @@ impl Token {
         };
         let made = self.common.client().await?.invite_device(request).await?.into_inner();
         let enrolment = made.enrolment.unwrap_or_default();
-        // The token cannot be shown again, so it is printed if the file cannot be written.
+        // The token cannot be retrieved again, so print it if the file cannot be written.
         let shown = match &self.out {
             None => made.token.clone(),
             Some(path) => match write_secret(path, &made.token) {

@@ -1,4 +1,4 @@
-//! `rollcall events`: prints what devices say, and which of them come and go.
+//! `rollcall events`: streams device events, including connects and disconnects.
 
 use std::{
     collections::HashMap,
@@ -28,7 +28,7 @@ pub(super) const EXAMPLES: &[&str] = &[
     "rollcall events sign --queue alarms",
 ];
 
-/// Print events of devices until Ctrl-C.
+/// Arguments of `rollcall events`.
 #[derive(Debug, Args)]
 pub struct Events {
     /// Only of devices of this group
@@ -51,7 +51,8 @@ impl Events {
         output::while_read(self.print()).await
     }
 
-    /// Prints one stream after the other. A node announces the end of a stream, so the next one begins before that.
+    /// Prints events from successive subscriptions. A node announces the end of a stream in
+    /// advance, so the next stream can be opened before the current one ends.
     async fn print(self) -> Result<(), CliError> {
         let form = self.common.form();
         let mut events = self.subscribe().await?;
@@ -101,7 +102,8 @@ impl Events {
     }
 }
 
-/// Prints a stream whose end was announced, except the events in `previous`, and records all its events in `printed`. Returns its status.
+/// Prints the rest of a stream whose end was announced, skipping the events in `previous` and
+/// recording all events in `printed`. Returns the stream's final status.
 async fn print_rest(
     form: Form,
     events: &mut Streaming<SubscribeEventsResponse>,
@@ -120,7 +122,7 @@ async fn print_rest(
     }
 }
 
-/// Prints a message's losses, and its event if that `is_new`.
+/// Prints the number of lost events, if any, and the message's event if `is_new` accepts it.
 fn show(
     form: Form,
     message: SubscribeEventsResponse,
@@ -142,7 +144,7 @@ fn show(
     Ok(())
 }
 
-/// The hashes of the last events of the previous stream, which the next one may repeat.
+/// Hashes of the previous stream's last events, which the next stream may deliver again.
 #[derive(Default)]
 struct Overlap {
     hasher: RandomState,
@@ -161,7 +163,6 @@ impl Overlap {
     }
 }
 
-/// One line per event, for tools such as `jq`.
 fn as_json(event: &Event) -> Value {
     let mut value = json!({
         "namespace": event.namespace,

@@ -1,13 +1,13 @@
-//! Shows the examples of each command in its `--help`. A test checks that they are accepted.
+//! Adds each command's examples to its `--help`.
 
 use clap::Command;
 
 use super::{EXAMPLES, EXIT_CODES};
 
-/// The width of help without a terminal.
+/// The line length at which examples wrap, chosen to fit the help when stdout is not a terminal.
 const EXAMPLE_WIDTH: usize = 90;
 
-/// Adds the examples to the help of a command and its subcommands.
+/// Adds examples and exit codes to the long help of `command` and its subcommands.
 pub(super) fn shown_by(command: Command) -> Command {
     let path = command.get_name().to_owned();
     described(command, &path)
@@ -36,7 +36,7 @@ fn examples_of(path: &str) -> String {
     format!("{examples}\n\n{EXIT_CODES}")
 }
 
-/// Breaks a long command line into several, as a shell accepts them.
+/// Wraps a long command line using shell line continuations.
 fn folded(line: &str) -> String {
     let mut width = 0;
     line.split(' ').fold(String::new(), |text, word| {

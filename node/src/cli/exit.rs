@@ -1,4 +1,4 @@
-//! Errors of the commands: the text on stderr, and the exit code.
+//! CLI errors, their messages and hints, and their exit codes.
 
 use std::{fmt, process::ExitCode};
 
@@ -11,24 +11,24 @@ use tonic_types::StatusExt;
 /// The documented exit codes.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub enum Exit {
-    /// The cluster or the device refused, or a node could not start.
+    /// The cluster or the device refused the request, or a node could not start.
     Refused,
-    /// The command line or the configuration is wrong.
+    /// The arguments or the configuration are invalid.
     Usage,
     /// No node could be reached, or the connection was lost before the result was known.
     Unreachable,
     /// The backup is damaged.
     Damaged,
-    /// What was measured is not as expected.
+    /// A load test or a rollout did not meet its expectations.
     Unexpected,
-    /// The node had to stop because of a fault.
+    /// A running node stopped because of a fatal error.
     Fault,
-    /// Somebody ended the command before its work was done.
+    /// A signal interrupted the command before it finished.
     Interrupted,
 }
 
 impl Exit {
-    /// The number.
+    /// Returns the numeric exit code.
     pub fn code(self) -> u8 {
         match self {
             Self::Refused => 1,
@@ -48,31 +48,31 @@ impl From<Exit> for ExitCode {
     }
 }
 
-/// Why a command failed.
+/// An error that ends a CLI command.
 #[derive(Debug)]
 pub enum CliError {
-    /// The configuration is wrong.
+    /// The configuration is invalid.
     Config(ConfigError),
-    /// An argument is wrong.
+    /// An argument is invalid.
     Usage(String),
-    /// No node could be reached: each address with its error.
+    /// No node could be reached. Holds each address that was tried and its error.
     Unreachable(Vec<(String, String)>),
-    /// A node answered with an error.
+    /// A node returned an error status.
     Answer(Box<Status>),
-    /// A call failed.
+    /// A call to a device failed.
     Call(Box<CallError>),
-    /// The node did not start, or had to stop.
+    /// The node failed to start, or stopped because of a fatal error.
     Serve(Box<ServeError>),
-    /// A backup, or the folder that it is for.
+    /// A backup or its target directory could not be used.
     Backup(Box<BackupError>),
-    /// Input or output failed.
+    /// A local I/O operation failed.
     Io(String),
-    /// A finding of the command itself, or a refusal by the node on this machine, with its exit code.
+    /// An error with an explicit exit code, detected by the CLI or reported by the local node.
     Local(Exit, String),
 }
 
 impl CliError {
-    /// The exit code.
+    /// Returns the exit code for this error.
     pub fn exit(&self) -> Exit {
         match self {
             Self::Config(_) | Self::Usage(_) => Exit::Usage,
@@ -122,7 +122,7 @@ impl From<std::io::Error> for CliError {
     }
 }
 
-/// Errors of `rollcall dev`.
+/// Converts the errors of `rollcall dev`.
 impl From<anyhow::Error> for CliError {
     fn from(error: anyhow::Error) -> Self {
         Self::Io(format!("{error:#}"))
@@ -149,7 +149,7 @@ impl fmt::Display for CliError {
     }
 }
 
-/// Prints a status: code, reason, outcome, message, details, hint.
+/// Formats a gRPC status: code, reason, outcome and message, followed by details and a hint.
 fn answer(f: &mut fmt::Formatter<'_>, status: &Status) -> fmt::Result {
     let details = status.get_error_details();
     let info = details.error_info();
@@ -162,7 +162,7 @@ fn answer(f: &mut fmt::Formatter<'_>, status: &Status) -> fmt::Result {
         write!(f, " ({})", escape(outcome))?;
     }
     let message = match status.message() {
-        // As gRPC answers an unknown method.
+        // gRPC reports an unknown method as `UNIMPLEMENTED` without a message.
         "" if status.code() == Code::Unimplemented => {
             "the node runs a version that does not know this request"
         }
@@ -183,7 +183,7 @@ fn answer(f: &mut fmt::Formatter<'_>, status: &Status) -> fmt::Result {
     Ok(())
 }
 
-/// Prints a failed call in the same form as [`answer`].
+/// Formats a failed call in the same layout as [`answer`].
 fn call(f: &mut fmt::Formatter<'_>, error: &CallError) -> fmt::Result {
     let outcome = error.outcome.as_str_name().trim_start_matches("OUTCOME_");
     write!(f, "{} ", code_name(error.code))?;
@@ -205,7 +205,7 @@ fn call(f: &mut fmt::Formatter<'_>, error: &CallError) -> fmt::Result {
     Ok(())
 }
 
-/// The hint for a reason.
+/// Returns the suggested next step for a failure reason, if there is one.
 fn hint(reason: &str, outcome: Option<&str>) -> Option<&'static str> {
     Some(match reason {
         "NO_DEVICE" => {

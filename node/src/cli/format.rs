@@ -1,4 +1,4 @@
-//! Formats the API's messages as JSON and as table cells, and parses values of flags.
+//! Formats API messages as JSON and table cells, and parses flag values.
 
 use std::time::Duration;
 
@@ -13,7 +13,6 @@ use serde_json::{Value, json};
 
 use super::limits::TABLE_ANSWER_CHARS;
 
-/// A device as JSON.
 pub(super) fn device(device: &Device) -> Value {
     json!({
         "namespace": device.namespace,
@@ -34,13 +33,13 @@ pub(super) fn device(device: &Device) -> Value {
     })
 }
 
-/// The name of a reason for the end of a session, without its prefix; `None`: it is not known.
+/// Returns the name of a disconnect reason without its prefix, or `None` if it is unspecified.
 pub(super) fn disconnect_reason(reason: DisconnectReason) -> Option<&'static str> {
     let name = reason.as_str_name().trim_start_matches("DISCONNECT_REASON_");
     (reason != DisconnectReason::Unspecified).then_some(name)
 }
 
-/// Describes who made a device's record.
+/// Describes how a device's record was created and when it expires.
 pub(super) fn record(device: &Device) -> String {
     match (device.registered, device.expire_time) {
         (true, _) => "registered by an administrator".to_owned(),
@@ -61,7 +60,6 @@ fn session(session: &Session) -> Value {
     })
 }
 
-/// A node as JSON.
 pub(super) fn node(node: &Node) -> Value {
     json!({
         "name": node.name,
@@ -80,7 +78,6 @@ pub(super) fn node(node: &Node) -> Value {
     })
 }
 
-/// The name of a node's role.
 pub(super) fn role(node: &Node) -> &'static str {
     match node.role() {
         NodeRole::Unspecified => "unknown",
@@ -90,7 +87,6 @@ pub(super) fn role(node: &Node) -> &'static str {
     }
 }
 
-/// The name of a node's state.
 pub(super) fn state(node: &Node) -> &'static str {
     match node.state() {
         NodeState::Unspecified => "unknown",
@@ -100,21 +96,21 @@ pub(super) fn state(node: &Node) -> &'static str {
     }
 }
 
-/// Labels in the order of their keys: `a=1,b=2`.
+/// Formats a device's labels as `a=1,b=2`, sorted by key.
 pub(super) fn labels(device: &Device) -> String {
     let labels: Vec<String> =
         sorted(&device.labels).into_iter().map(|(key, value)| format!("{key}={value}")).collect();
     labels.join(",")
 }
 
-/// A map in the order of its keys.
+/// Sorts a map by key, for stable output.
 pub(super) fn sorted(
     map: &std::collections::HashMap<String, String>,
 ) -> std::collections::BTreeMap<&str, &str> {
     map.iter().map(|(key, value)| (key.as_str(), value.as_str())).collect()
 }
 
-/// A failed call as JSON.
+/// Converts a failed call to JSON.
 pub(super) fn failure(error: &CallError) -> Value {
     json!({
         "outcome": error.outcome.as_str_name().trim_start_matches("OUTCOME_"),
@@ -128,7 +124,8 @@ pub(super) fn failure(error: &CallError) -> Value {
     })
 }
 
-/// Bytes as JSON: as text if they are valid UTF-8, else as base64.
+/// Returns the JSON field name and value for a payload: a string if it is valid UTF-8, otherwise
+/// base64.
 pub(super) fn payload(bytes: &[u8]) -> (&'static str, Value) {
     match std::str::from_utf8(bytes) {
         Ok(text) => ("payload", text.into()),
@@ -136,7 +133,7 @@ pub(super) fn payload(bytes: &[u8]) -> (&'static str, Value) {
     }
 }
 
-/// The beginning of the first line of a payload.
+/// Returns a short preview of a payload: the start of its first line, or its size if it is binary.
 pub(super) fn first_line(payload: &[u8]) -> String {
     let Ok(text) = std::str::from_utf8(payload) else { return format!("({} bytes)", payload.len()) };
     let first = text.lines().next().unwrap_or_default();
@@ -147,7 +144,7 @@ pub(super) fn first_line(payload: &[u8]) -> String {
     shown
 }
 
-/// Parses a duration. Very long ones are reduced to the longest that clocks and messages can hold.
+/// Parses a duration, clamping it to `TIMEOUT_MAX` so that it fits in clocks and protobuf messages.
 pub(super) fn duration(text: &str) -> Result<Duration, humantime::DurationError> {
     match humantime::parse_duration(text) {
         Err(humantime::DurationError::NumberOverflow) => Ok(TIMEOUT_MAX),
@@ -155,7 +152,7 @@ pub(super) fn duration(text: &str) -> Result<Duration, humantime::DurationError>
     }
 }
 
-/// A duration that [`duration`] has parsed, as messages have it.
+/// Converts a duration parsed by [`duration`] to its protobuf form.
 pub(super) fn to_proto(duration: Option<Duration>) -> Option<prost_types::Duration> {
     duration.and_then(|duration| duration.try_into().ok())
 }

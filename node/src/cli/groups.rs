@@ -90,7 +90,7 @@ pub(super) enum PolicyCommand {
     Apply(Apply),
 }
 
-/// The flags that set time-outs; [`fields`] shows them.
+/// The flags that set a policy's timeouts.
 #[derive(Debug, Default, PartialEq, Eq, Args)]
 struct Fields {
     /// Time-out of calls whose caller sets none: 1ms to 24h
@@ -101,7 +101,7 @@ struct Fields {
     max_timeout: Option<Duration>,
 }
 
-/// A field of a policy as people and as programs read it.
+/// A policy field in both its text and its JSON form.
 struct Shown {
     name: &'static str,
     text: String,
@@ -109,7 +109,7 @@ struct Shown {
     json: Value,
 }
 
-/// The fields of a policy in the order in which they are shown.
+/// Returns the fields of a policy in display order.
 fn fields(policy: &GroupPolicy) -> Vec<Shown> {
     let time = |name, key, timeout: Option<prost_types::Duration>| {
         let timeout: Option<Duration> = timeout.and_then(|timeout| timeout.try_into().ok());
@@ -146,7 +146,7 @@ fn fields(policy: &GroupPolicy) -> Vec<Shown> {
     ]
 }
 
-/// A quota as `--quota` takes it.
+/// Formats a quota in the syntax of `--quota`.
 fn shown_quota(name: &str, value: u64) -> String {
     match policy_file::write_amount(name, value) {
         Value::String(size) => format!("{name}={size}"),
@@ -245,7 +245,7 @@ impl Policy {
                 "--quota applies to a whole namespace: use the group `*`".to_owned(),
             ));
         }
-        // Reports a mistake in `--quota` without a connection.
+        // Validate `--quota` before connecting.
         policy_file::change_quotas(&Quotas::default(), &self.quotas).map_err(CliError::Usage)?;
         let form = self.common.form();
         let mut client = self.common.client().await?;
@@ -263,7 +263,7 @@ impl Policy {
                 max_timeout: timeout("--max-timeout", self.fields.max_timeout)?,
                 ..GroupPolicy::default()
             };
-            // Without a mask only the time-outs are replaced.
+            // Without a mask, only the timeouts are replaced.
             let update_mask = self.none.then(|| mask("*"));
             let request = SetGroupPolicyRequest { policy: Some(policy), update_mask };
             client.set_group_policy(request).await?.into_inner().policy
@@ -293,7 +293,7 @@ impl Policy {
 
 type Client = RegistryServiceClient<AuthorizedChannel>;
 
-/// Changes some quotas of a namespace, and keeps the others.
+/// Applies `changes` to a namespace's quotas, keeping the other quotas.
 async fn set_quotas(
     client: &mut Client,
     namespace: String,
@@ -313,7 +313,7 @@ async fn set_quotas(
 async fn remove_literal_star(client: &mut Client, namespace: &str) -> Result<(), CliError> {
     let (namespace, group) = (namespace.to_owned(), "*".to_owned());
     let request = GetGroupPolicyRequest { namespace: namespace.clone(), group: group.clone() };
-    // Without such a policy, the node refuses the name as a pattern.
+    // If there is no such policy, the node rejects the name as a pattern.
     let stored =
         client.get_group_policy(request).await.ok().and_then(|response| response.into_inner().policy);
     if stored.is_some_and(|policy| !policy.etag.is_empty()) {

@@ -24,7 +24,7 @@ pub(super) const EXAMPLES: &[&str] = &[
     "rollcall invoke sign echo",
 ];
 
-/// Call a device and print its reply.
+/// Arguments of `rollcall invoke`.
 #[derive(Debug, Args)]
 pub struct Invoke {
     /// The group that the device belongs to
@@ -108,9 +108,9 @@ impl Invoke {
     }
 }
 
-/// Why there is no reply.
+/// The reason why `invoke` has no reply to print.
 enum Failed {
-    /// Nothing was sent, because a file or an address is wrong.
+    /// Nothing was sent, because a file or an address is invalid.
     Before(CliError),
     /// The call failed.
     Call(Box<CallError>),
@@ -128,7 +128,7 @@ impl Failed {
     }
 }
 
-/// Writes the payload unchanged; on a terminal with a newline after it.
+/// Writes the payload to stdout unchanged. On a terminal, adds a final newline if there is none.
 fn write_payload(payload: &[u8]) -> std::io::Result<()> {
     use std::io::IsTerminal;
     let mut out = std::io::stdout().lock();
@@ -171,7 +171,7 @@ pub(super) fn milliseconds(time: prost_types::Duration) -> Option<String> {
     Some(format!("{:.3} ms", time.as_secs_f64() * 1_000.0))
 }
 
-/// A device's answer as JSON.
+/// Converts a reply to JSON.
 pub(super) fn as_json(response: &InvokeResponse) -> serde_json::Value {
     let times = response.timings.unwrap_or_default();
     let seconds = |time: Option<prost_types::Duration>| {

@@ -1,30 +1,35 @@
-//! Timeouts and bounds of the CLI, each with its reason.
+//! Timeouts and limits of the CLI.
 
 use std::time::Duration;
 
-/// A node that has not confirmed a request of `rollcall prestop` in this time hangs. The chart's grace for a node that hangs has room for it
-/// beside a drain.
+/// How long `rollcall prestop` waits for an acknowledgement before it considers the node hung. The
+/// chart's grace period for a hung node allows for this timeout plus a drain.
 pub(super) const PRESTOP_ACK_TIMEOUT: Duration = Duration::from_secs(10);
-/// How soon `rollcall prestop` asks again after the node's answer was cut off.
+/// The delay before `rollcall prestop` retries after losing its connection to the node.
 pub(super) const PRESTOP_RETRY: Duration = Duration::from_secs(1);
-/// How often in a row a name server must answer that a name does not exist before `rollcall prestop` believes it.
+/// How many consecutive DNS lookups must report a missing name before `rollcall prestop` treats the
+/// Service as deleted.
 pub(super) const NAME_MISSED: u32 = 2;
-/// How long `rollcall doctor` waits for one node: as long as its examination can take.
+/// How long `rollcall doctor` waits for one node. This covers the longest possible examination.
 pub(super) const DOCTOR_TIMEOUT: Duration = Duration::from_secs(10);
-/// How often `rollcall rebalance` repeats its request to nodes that still have too many devices: devices choose their new node themselves, so
-/// one round may leave another node with too many.
+/// The maximum number of rounds of `rollcall rebalance`. Devices choose their new node themselves,
+/// so one round can overload another node.
 pub(super) const REBALANCE_ROUNDS: u32 = 5;
-/// How often it checks the progress.
+/// How often `rollcall rebalance` polls for progress.
 pub(super) const REBALANCE_LOOK: Duration = Duration::from_millis(500);
-/// How long it waits after the last device should have moved: agents connect, attach and detach within seconds.
+/// How long `rollcall rebalance` waits after the last device was due to move. Agents connect,
+/// attach and detach within seconds.
 pub(super) const REBALANCE_SETTLE: Duration = Duration::from_secs(15);
-/// How often `rollcall cluster shrink` repeats a change while others run: each takes a second or two.
+/// How many times `rollcall cluster shrink` attempts a demotion while other membership changes,
+/// which take a second or two each, are in progress.
 pub(super) const SHRINK_TRIES: u32 = 30;
-/// How long `rollcall cluster shrink --best-effort` goes on: a few changes, and a change of leader between them.
+/// The timeout of `rollcall cluster shrink --best-effort`: enough for a few membership changes and
+/// a leader change.
 pub(super) const SHRINK_TIMEOUT: Duration = Duration::from_secs(30);
-/// Less free disk space than this is reported: the log grows up to the next snapshot before any space is freed.
+/// `rollcall doctor` reports free disk space below this percentage. The log grows until the next
+/// snapshot before any space is freed.
 pub(super) const MIN_DISK_FREE_PERCENT: u64 = 10;
-/// How long the commands wait for a connection to one node.
+/// The timeout for connecting to one node.
 pub(super) const CLIENT_CONNECT: Duration = Duration::from_secs(3);
-/// Characters of a reply that a table shows.
+/// The maximum number of characters of a reply shown in a table.
 pub(super) const TABLE_ANSWER_CHARS: usize = 60;

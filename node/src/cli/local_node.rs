@@ -1,4 +1,4 @@
-//! Asks the node on this machine: its settings say where it listens.
+//! Sends HTTP requests to the node on this machine, locating it through its settings.
 
 use std::{
     error::Error,
@@ -20,7 +20,7 @@ use rollcall_transport::{ClientFiles, Connector, Trust};
 
 use super::{CliError, Exit};
 
-/// Flags that find the node on this machine.
+/// Flags that locate the local node.
 #[derive(Debug, Args)]
 pub(super) struct LocalNode {
     /// TOML file with the node's settings [env: ROLLCALL_CONFIG]
@@ -32,10 +32,10 @@ pub(super) struct LocalNode {
 }
 
 impl LocalNode {
-    /// Sends a request to the HTTP listener. Returns the status and the body as it arrives.
+    /// Sends a request to the HTTP listener and returns the status code and the streaming body.
     ///
     /// # Errors
-    /// The settings are wrong, or the node does not answer.
+    /// Fails if the settings are invalid or the node does not respond.
     pub(super) async fn ask(&self, method: Method, path: &str) -> Result<(u16, Lines), LocalNodeError> {
         let (address, connector) = self.listener().map_err(LocalNodeError::Unclear)?;
         let request = Request::builder()
@@ -55,18 +55,19 @@ impl LocalNode {
         ))
     }
 
-    /// The address of the node's HTTP listener, and the first problem of the settings: the file may belong to a newer version, and have settings
-    /// that this one does not know.
+    /// Returns the address of the node's HTTP listener and the first problem in the settings, if
+    /// any. Problems are not fatal, because the file may have been written for a newer version with
+    /// additional settings.
     ///
     /// # Errors
-    /// The address is invalid.
+    /// Fails if the address itself is invalid.
     pub(super) fn address(&self) -> Result<(SocketAddr, Option<CliError>), CliError> {
         let (layers, problems) = Layers::gather_lenient(&self.flags(), &Environment::of_process());
         let address = layers.parsed(&table::HTTP_ADDR, value::socket)?;
         Ok((address, problems.into_iter().next().map(CliError::from)))
     }
 
-    /// The address at which the other nodes reach this node; empty if its settings are invalid.
+    /// Returns the node's advertised peer address, or an empty string if its settings are invalid.
     pub(super) fn peer_addr(&self) -> String {
         let (layers, _) = Layers::gather_lenient(&self.flags(), &Environment::of_process());
         layers.get(&table::ADVERTISE_PEER_ADDR).text
@@ -77,8 +78,9 @@ impl LocalNode {
         SettingFlags { config: self.config.clone(), given }
     }
 
-    /// The address to connect to (loopback if the node listens on all addresses), and a connector: with TLS if the node has a certificate, which
-    /// then is the only one that is trusted.
+    /// Returns the address to connect to and a connector. A wildcard address is replaced with
+    /// loopback. If the node has a certificate, the connector uses TLS and trusts only that
+    /// certificate.
     fn listener(&self) -> Result<(SocketAddr, Connector), CliError> {
         let layers = Layers::gather(&self.flags(), &Environment::of_process())?;
         let mut address = layers.parsed(&table::HTTP_ADDR, value::socket)?;
@@ -98,12 +100,13 @@ impl LocalNode {
     }
 }
 
-/// Why there is no answer.
+/// A failure to reach the local node.
 #[derive(Debug)]
 pub(super) enum LocalNodeError {
-    /// Nothing listens at the node's address: the node does not run.
+    /// Nothing listens on the node's address, so the node is not running.
     Gone(CliError),
-    /// Not known: the settings may be wrong, or the node still uses an older certificate than the one in its file.
+    /// The node may be running. The settings may be wrong, or the node may still be using an older
+    /// certificate than the one on disk.
     Unclear(CliError),
 }
 
@@ -116,7 +119,7 @@ impl LocalNodeError {
     }
 }
 
-/// True if nothing listens at the address.
+/// Returns whether `error` or one of its sources is a refused connection.
 fn is_refused(error: &(dyn Error + 'static)) -> bool {
     let says_so = |error: &io::Error| error.kind() == io::ErrorKind::ConnectionRefused;
     error.downcast_ref().is_some_and(says_so) || error.source().is_some_and(is_refused)
@@ -130,14 +133,14 @@ impl From<LocalNodeError> for CliError {
     }
 }
 
-/// The lines of a response, as they arrive.
+/// Splits a streaming response body into lines.
 pub(super) struct Lines {
     body: UnsyncBoxBody<Bytes, String>,
     rest: String,
 }
 
 impl Lines {
-    /// The next line; `None` at the end.
+    /// Returns the next line, or `None` at the end of the body.
     pub(super) async fn next(&mut self) -> Option<String> {
         loop {
             if let Some((line, rest)) = self.rest.split_once('\n') {
@@ -150,7 +153,7 @@ impl Lines {
         }
     }
 
-    /// The remaining lines.
+    /// Collects the remaining lines.
     pub(super) async fn all(mut self) -> Vec<String> {
         let mut lines = Vec::new();
         while let Some(line) = self.next().await {

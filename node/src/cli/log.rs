@@ -1,4 +1,4 @@
-//! `rollcall log`: shows or changes what a running node logs.
+//! `rollcall log`: shows or changes the log filter of a running node.
 
 use clap::Subcommand;
 use rollcall_proto::api::{SetLogFilterRequest, cluster_service_client::ClusterServiceClient};

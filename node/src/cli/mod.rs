@@ -1,4 +1,11 @@
-//! The commands of `rollcall`, their output, and the exit codes.
+//! The `rollcall` command line: argument parsing, dispatch, output and exit codes.
+//!
+//! Each CLI command has a module with its clap arguments, its `EXAMPLES` and a `run` method. The
+//! doc comments on clap items are the text of `--help`. Most commands connect to a node through
+//! `client`, send gRPC requests and print the result through `output`, as text or as JSON.
+//!
+//! Results go to stdout; progress, warnings and errors go to stderr. A command fails by returning a
+//! [`CliError`], which determines both the message and the [`Exit`] code.
 
 mod access;
 mod activity;
@@ -60,7 +67,7 @@ use crate::dev::{self, DevArgs};
 pub use exit::{CliError, Exit};
 pub use output::tell;
 
-/// The examples of all commands: complete command lines. Each file of commands has its own.
+/// The example command lines of all commands. A test checks that each one parses.
 pub static EXAMPLES: LazyLock<Vec<&str>> = LazyLock::new(|| {
     [
         serve::EXAMPLES,
@@ -234,7 +241,7 @@ pub enum Command {
     Completions(completions::Completions),
 }
 
-/// Reads the command line of this process, runs the command, and prints errors.
+/// Parses the process's arguments, runs the command and prints any error to stderr.
 pub fn run_process() -> ExitCode {
     let cli = Cli::of_process();
     let runtime = match tokio::runtime::Builder::new_multi_thread().enable_all().build() {
@@ -244,7 +251,8 @@ pub fn run_process() -> ExitCode {
             return ExitCode::FAILURE;
         }
     };
-    // Futures are compiled where they are polled: here, and not once more in the program.
+    // A future is compiled in the crate that polls it. Polling it here avoids compiling it a second
+    // time in the binary.
     match runtime.block_on(cli.run()) {
         Ok(code) => code,
         Err(error) => {
@@ -255,15 +263,15 @@ pub fn run_process() -> ExitCode {
 }
 
 impl Cli {
-    /// Parses the command line of this process. Ends the process if it is wrong, or asks for help.
+    /// Parses the process's arguments. Exits the process on a usage error or after printing help.
     pub fn of_process() -> Self {
         Self::of(std::env::args_os().skip(1)).unwrap_or_else(|error| error.exit())
     }
 
-    /// Parses these arguments.
+    /// Parses `arguments`, which exclude the binary's name.
     ///
     /// # Errors
-    /// They are wrong, or ask for help.
+    /// Fails if the arguments are invalid, or if they request the help or the version.
     pub fn of(arguments: impl IntoIterator<Item: Into<OsString>>) -> Result<Self, clap::Error> {
         let mut command = examples::shown_by(Self::command());
         let name = OsString::from(command.get_name());
@@ -273,10 +281,10 @@ impl Cli {
         Self::from_arg_matches(&matches)
     }
 
-    /// Runs the command.
+    /// Runs the command and returns its exit code.
     ///
     /// # Errors
-    /// The error has the exit code.
+    /// Fails if the command fails. [`CliError::exit`] gives the exit code.
     pub async fn run(self) -> Result<ExitCode, CliError> {
         let done = match self.command {
             Command::Dev(args) => return dev::run(args).await.map_err(CliError::from),

@@ -52,7 +52,7 @@ pub enum Nodes {
     Demote(Named),
 }
 
-/// A command about one node.
+/// Arguments of the subcommands that change one node.
 #[derive(Debug, Args)]
 pub struct Named {
     /// The node's name
@@ -63,7 +63,7 @@ pub struct Named {
     output: Output,
 }
 
-/// The result of a change: the node's id, and the log index of the change.
+/// The result of a membership change. `index` is the log index at which it was committed.
 struct Changed {
     node_id: u64,
     index: u64,
@@ -160,7 +160,7 @@ fn row(node: &Node) -> [String; 9] {
     ]
 }
 
-/// All nodes.
+/// Lists all nodes of the cluster.
 pub(super) async fn all(channel: AuthorizedChannel) -> Result<Vec<Node>, CliError> {
     let mut client = ClusterServiceClient::new(channel);
     pages::read(None, async |page_token| {
@@ -171,7 +171,7 @@ pub(super) async fn all(channel: AuthorizedChannel) -> Result<Vec<Node>, CliErro
     .await
 }
 
-/// Connects to the node of this name, whose address the connected node knows.
+/// Looks up the node called `name` through `channel` and connects to its API address.
 pub(super) async fn channel_to(
     channel: AuthorizedChannel,
     by: &client::Nodes,
@@ -180,10 +180,10 @@ pub(super) async fn channel_to(
     by.connect_to(&named(channel, name).await?.api_addr).await
 }
 
-/// The node of this name, as the connected node sees it.
+/// Looks up the node called `name` through `channel`.
 ///
 /// # Errors
-/// There is no such node, or the connected node does not answer.
+/// Fails if there is no such node or the request fails.
 pub(super) async fn named(channel: AuthorizedChannel, name: &str) -> Result<Node, CliError> {
     let mut nodes = all(channel).await?;
     match nodes.iter().position(|node| node.name == name) {

@@ -1,4 +1,7 @@
-//! Prints results: tables for people, JSON documents or lines for programs.
+//! Prints results as text or JSON.
+//!
+//! Names and messages come from devices and other untrusted sources, so all output is escaped to
+//! keep control characters from reaching the terminal.
 
 use std::{
     future,
@@ -24,7 +27,7 @@ pub enum Form {
     Json,
 }
 
-/// `--output`.
+/// The `--output` flag.
 #[derive(Debug, Clone, Copy, Args)]
 pub struct Output {
     /// Output format
@@ -32,7 +35,7 @@ pub struct Output {
     pub output: Form,
 }
 
-/// `--watch`.
+/// The `--watch` flag.
 #[derive(Debug, Clone, Copy, Args)]
 pub struct Watch {
     /// Repeat the output until Ctrl-C [default interval: 2s]
@@ -48,10 +51,11 @@ pub struct Watch {
 }
 
 impl Watch {
-    /// Shows something once, or repeatedly: then errors are printed, and it goes on.
+    /// Runs `show` once or, with `--watch`, repeatedly. In watch mode errors are printed and do not
+    /// stop the loop.
     ///
     /// # Errors
-    /// The error of `show`, if it runs only once.
+    /// Without `--watch`, returns the error of `show`.
     pub(super) async fn repeat(
         self,
         mut show: impl AsyncFnMut() -> Result<(), CliError>,
@@ -78,22 +82,23 @@ async fn show_every(
     }
 }
 
-/// How often a command that prints until Ctrl-C looks whether anybody reads its output.
+/// How often a streaming command checks whether stdout still has a reader.
 const READER_CHECK: Duration = Duration::from_millis(200);
 
-/// Runs a command that prints until Ctrl-C. Once nobody reads its output any more, as after `| head -1`, it ends like one that has
-/// printed all.
+/// Runs a streaming command until it finishes or stdout loses its reader, as after `| head -1`.
+/// Losing the reader counts as success.
 pub(super) async fn while_read(printing: impl Future<Output = Result<(), CliError>>) -> Result<(), CliError> {
     tokio::select! {
-        // Boxed, so that it is not in here twice.
+        // Boxed so that this future does not store `printing` twice.
         printed = Box::pin(printing) => printed,
         () = reader_gone(io::stdout()) => Ok(()),
     }
 }
 
-/// Resolves soon after the last reader of a pipe or socket has gone, also if nothing is written. Other files have none.
+/// Resolves soon after the last reader of a pipe or socket closes it, even if nothing is being
+/// written. Never resolves for other kinds of file.
 async fn reader_gone(out: impl AsFd) {
-    // Only looked at, never written to: it need not be a pipe, and may block.
+    // The descriptor is only polled, never written to, so it need not be a pipe or non-blocking.
     let watched = out.as_fd().try_clone_to_owned().and_then(pipe::Sender::from_owned_fd_unchecked);
     let Ok(watched) = watched else { return future::pending().await };
     while watched.ready(Interest::WRITABLE).await.is_ok_and(|ready| !ready.is_write_closed()) {
@@ -101,10 +106,10 @@ async fn reader_gone(out: impl AsFd) {
     }
 }
 
-/// Clears the terminal and moves to its top.
+/// The ANSI sequence that clears the screen and moves the cursor to the top.
 const CLEAR: &str = "\x1b[2J\x1b[H";
 
-/// A table without lines; empty cells show as a dash.
+/// Formats a borderless table. Empty cells are shown as `-`.
 pub(super) fn table<'a, R: IntoIterator<Item = String>>(
     header: impl IntoIterator<Item = &'a str>,
     rows: impl IntoIterator<Item = R>,
@@ -121,7 +126,7 @@ pub(super) fn table<'a, R: IntoIterator<Item = String>>(
     table.trim_fmt()
 }
 
-/// Names and values, one pair per line.
+/// Formats name-value pairs in two aligned columns.
 pub(super) fn facts<'a>(facts: impl IntoIterator<Item = (&'a str, String)>) -> String {
     let facts: Vec<_> = facts.into_iter().collect();
     let widest = facts.iter().map(|(name, _)| name.len()).max().unwrap_or_default();
@@ -132,22 +137,24 @@ pub(super) fn facts<'a>(facts: impl IntoIterator<Item = (&'a str, String)>) -> S
     facts.iter().map(line).collect::<Vec<_>>().join("\n")
 }
 
-/// Prints one line to stdout. Line breaks in names, which anybody may have chosen, are escaped.
+/// Prints one line to stdout, escaping any line breaks in it because it may contain untrusted
+/// names.
 pub(super) fn say(line: &str) -> io::Result<()> {
     write(&format!("{}\n", escape(line)))
 }
 
-/// Prints lines to stdout. Names in them must be escaped already, by [`table`], [`facts`] or [`escape`].
+/// Prints several lines to stdout. Untrusted names must already have been escaped by [`table`],
+/// [`facts`] or [`escape`].
 pub(super) fn print(lines: &str) -> io::Result<()> {
     write(&format!("{}\n", escape_lines(lines)))
 }
 
-/// Prints a JSON document.
+/// Pretty-prints a JSON document to stdout.
 pub(super) fn print_json(value: &Value) -> io::Result<()> {
     write(&format!("{}\n", escape_json(&format!("{value:#}"))))
 }
 
-/// Prints a JSON document in one line.
+/// Prints a JSON document to stdout on a single line.
 pub(super) fn print_json_line(value: &Value) -> io::Result<()> {
     write(&format!("{}\n", escape_json(&value.to_string())))
 }
@@ -157,7 +164,7 @@ fn write(text: &str) -> io::Result<()> {
     until_read(out.write_all(text.as_bytes()).and_then(|()| out.flush()))
 }
 
-/// Ignores the error of a reader that has closed the pipe. What goes on printing ends by [`while_read`].
+/// Treats a broken pipe as success. Streaming commands rely on [`while_read`] to stop.
 pub(super) fn until_read(written: io::Result<()>) -> io::Result<()> {
     match written {
         Err(error) if error.kind() == io::ErrorKind::BrokenPipe => Ok(()),
@@ -165,7 +172,7 @@ pub(super) fn until_read(written: io::Result<()>) -> io::Result<()> {
     }
 }
 
-/// Prints lines to stderr. Errors are ignored: the exit code has the result.
+/// Prints lines to stderr. Write errors are ignored, since the exit code still reports the result.
 pub fn tell(lines: &str) {
     let _ = writeln!(io::stderr().lock(), "{}", escape_lines(lines));
 }

@@ -1,18 +1,19 @@
-//! Reads whole lists, which nodes answer in pages.
+//! Reads paginated lists.
 
 use rollcall_server::limits::MAX_PAGE_SIZE;
 
 use super::CliError;
 
-/// The most items to ask for in one page, if no more than `limit` are wanted.
+/// Returns the page size to request when at most `limit` items are wanted.
 pub(super) fn size(limit: Option<usize>) -> i32 {
     limit.map_or(MAX_PAGE_SIZE, |limit| limit.clamp(1, MAX_PAGE_SIZE)) as i32
 }
 
-/// Reads all items, or as many as `limit` says. `ask` gets the token of a page, and returns its items and the token of the next one.
+/// Reads all items, up to `limit`. `ask` takes a page token and returns that page's items and the
+/// next page's token.
 ///
 /// # Errors
-/// The first that `ask` returns.
+/// Returns the first error from `ask`.
 pub(super) async fn read<T>(
     limit: Option<usize>,
     mut ask: impl AsyncFnMut(String) -> Result<(Vec<T>, String), CliError>,

@@ -1,4 +1,4 @@
-//! The arguments that `rollcall invoke` and `rollcall broadcast` share: payload, metadata and labels.
+//! Arguments shared by the commands that send calls: payload, namespace, labels and metadata.
 
 use bytes::Bytes;
 use clap::Args;
@@ -6,7 +6,6 @@ use tokio::io::AsyncReadExt;
 
 use super::{CliError, format};
 
-/// The payload of a call, and the labels that its devices must have.
 #[derive(Debug, Args)]
 pub(super) struct PayloadArgs {
     /// The payload: text, @FILE, or - for stdin
@@ -26,7 +25,7 @@ pub(super) struct PayloadArgs {
 }
 
 impl PayloadArgs {
-    /// The bytes of the payload: the text itself, or the contents of the file or stdin.
+    /// Returns the payload, reading it from a file or stdin if the argument asks for that.
     pub(super) async fn payload(&self) -> Result<Bytes, CliError> {
         match self.payload.as_deref() {
             None => Ok(Bytes::new()),

@@ -9,7 +9,7 @@ use rollcall_server::{
     policy_file,
 };
 
-/// The largest file: 10,000 policies of 16 KiB, with room for field names and escapes.
+/// The maximum file size: 10,000 policies of 16 KiB, plus an allowance for field names and escapes.
 const FILE_BYTES: u64 = 1024 * 1024 * 1024;
 
 /// Reads and parses a policy file. The error names the file.
@@ -20,9 +20,10 @@ pub(super) fn read_file(path: &Path) -> Result<Vec<GroupPolicy>, String> {
     policy_file::read(&text).map_err(|problem| format!("{file}: {problem}"))
 }
 
-/// Returns the first problem for which every cluster would refuse the file, or else warnings.
+/// Returns the file's warnings, or the first error for which any cluster would reject it.
 ///
-/// A rule without effect is only a warning, because a cluster accepts it if it is stored already.
+/// A rule that has no effect is only a warning, because a cluster accepts it if it is already
+/// stored.
 pub(super) fn check_file(path: &Path) -> Result<Vec<String>, String> {
     let mut groups = HashSet::new();
     let mut warnings = Vec::new();

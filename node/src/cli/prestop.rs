@@ -1,4 +1,7 @@
-//! `rollcall prestop`: waits until the node on this machine may be stopped without the loss of a quorum.
+//! `rollcall prestop`: waits until the local node can stop without losing the quorum.
+//!
+//! The command connects to the node's Unix socket. The node acknowledges with an empty line, sends
+//! its reasons for waiting as further lines, and finally sends `prestop_socket::GO`.
 
 use std::{
     future::pending,
@@ -62,24 +65,24 @@ impl Prestop {
         Ok(())
     }
 
-    /// Returns once the node may be stopped, or does not run.
+    /// Returns when the node may be stopped or is not running.
     async fn may_stop(&self, waits_for: &mut String) -> Result<(), CliError> {
         loop {
             let mut lines = match self.connect().await {
                 Ok(socket) => BufReader::new(socket).lines(),
-                // No node runs here, so there is nothing to wait for.
+                // The node is not running, so there is nothing to wait for.
                 Err(LocalNodeError::Gone(problem)) => {
                     output::print(&problem.to_string())?;
                     return Ok(());
                 }
-                // The node may run, and the quorum may need it.
+                // The node may be running, and the quorum may depend on it.
                 Err(LocalNodeError::Unclear(problem)) => {
                     print_reason(problem.to_string(), waits_for)?;
                     sleep(PRESTOP_RETRY).await;
                     continue;
                 }
             };
-            // A node that works confirms the request at once, with an empty line.
+            // A healthy node acknowledges the request immediately with an empty line.
             let Ok(confirmation) = timeout(PRESTOP_ACK_TIMEOUT, lines.next_line()).await else {
                 output::print("the node does not respond: not waiting for it")?;
                 return Ok(());
@@ -89,13 +92,14 @@ impl Prestop {
                     return Err(CliError::Local(Exit::Refused, refusal));
                 }
                 Ok(Some(_)) if is_ready_to_stop(&mut lines, waits_for).await? => return Ok(()),
-                // The node has stopped meanwhile; the next attempt finds nothing.
+                // The node stopped in the meantime, which the next attempt will detect.
                 Ok(_) | Err(_) => sleep(PRESTOP_RETRY).await,
             }
         }
     }
 
-    /// Connects to the node's socket, whose name has the address of its HTTP listener; also if that listens on all addresses.
+    /// Connects to the node's Unix socket, which is named after the address of its HTTP listener.
+    /// Also tries the wildcard addresses with the same port.
     async fn connect(&self) -> Result<UnixStream, LocalNodeError> {
         let (address, problem) = self.local.address().map_err(LocalNodeError::Unclear)?;
         let everywhere = [IpAddr::from(Ipv4Addr::UNSPECIFIED), IpAddr::from(Ipv6Addr::UNSPECIFIED)];
@@ -110,7 +114,7 @@ impl Prestop {
         let is_gone = error.kind() == io::ErrorKind::ConnectionRefused;
         let no_answer = CliError::Local(Exit::Unreachable, format!("the node does not answer: {error}"));
         Err(match problem {
-            // With the missing setting the address might be another one.
+            // The setting that could not be read might have changed the address.
             Some(problem) => LocalNodeError::Unclear(problem),
             None if is_gone => LocalNodeError::Gone(no_answer),
             None => LocalNodeError::Unclear(no_answer),
@@ -118,8 +122,9 @@ impl Prestop {
     }
 }
 
-/// Returns the name of the Service that gives this pod its name, once that Service was deleted: then the whole cluster is being removed, and no
-/// quorum is needed. Outside of such a pod it never returns.
+/// Resolves with the name of the Service that gives this pod its DNS name, once that Service is
+/// deleted. The whole cluster is then being removed, so the quorum no longer matters. Never
+/// resolves outside such a pod.
 async fn service_deleted(peer_addr: String) -> String {
     let Some(Pod { service, .. }) = Pod::of(&peer_addr) else { return pending().await };
     let mut missed = 0;
@@ -139,7 +144,8 @@ fn print_reason(reason: String, waits_for: &mut String) -> io::Result<()> {
     output::say(&format!("waiting: {waits_for}"))
 }
 
-/// Prints the node's reasons for waiting. Returns true once it may be stopped, and false if the connection ends before.
+/// Prints the node's reasons for waiting. Returns `true` when the node may be stopped, or `false`
+/// if the connection ends first.
 async fn is_ready_to_stop(
     lines: &mut Lines<BufReader<UnixStream>>,
     waits_for: &mut String,

@@ -1,4 +1,4 @@
-//! Runs blocking work on a thread of its own, and shows its progress on stderr if that is a terminal.
+//! Runs blocking work on a dedicated thread, showing progress on stderr if it is a terminal.
 
 use std::{fs::File, io::Seek, pin::pin, time::Duration};
 
@@ -10,14 +10,14 @@ use super::CliError;
 /// How often the progress is updated.
 const LOOK: Duration = Duration::from_millis(100);
 
-/// Runs blocking work.
+/// Runs `work` on the blocking thread pool.
 pub(super) async fn blocking<T: Send + 'static>(
     work: impl FnOnce() -> T + Send + 'static,
 ) -> Result<T, CliError> {
     tokio::task::spawn_blocking(work).await.map_err(|panic| CliError::Io(panic.to_string()))
 }
 
-/// Runs blocking work that may take long, and shows the elapsed time.
+/// Runs `work` while showing a spinner with the message `what` and the elapsed time.
 pub(super) async fn waiting<T: Send + 'static>(
     what: &'static str,
     work: impl FnOnce() -> T + Send + 'static,
@@ -32,7 +32,8 @@ pub(super) async fn waiting<T: Send + 'static>(
     done
 }
 
-/// Runs blocking work that reads a file, and shows how much of the file was read. For a pipe it shows the elapsed time.
+/// Runs `work`, which reads `file`, while showing how much it has read. For a pipe, shows the
+/// elapsed time instead.
 pub(super) async fn reading<T: Send + 'static>(
     file: &File,
     work: impl FnOnce() -> T + Send + 'static,
@@ -41,7 +42,7 @@ pub(super) async fn reading<T: Send + 'static>(
     if bytes == 0 {
         return waiting("reading", work).await;
     }
-    // Both handles share one position in the file.
+    // The cloned handle shares the file offset with the original.
     let (mut same, bar) = (file.try_clone()?, bar("reading", bytes));
     let (mut work, mut looks) = (pin!(blocking(work)), interval(LOOK));
     loop {
@@ -55,7 +56,7 @@ pub(super) async fn reading<T: Send + 'static>(
     }
 }
 
-/// A progress bar for this many bytes.
+/// Creates a progress bar for a transfer of `bytes` bytes.
 pub(super) fn bar(what: &'static str, bytes: u64) -> ProgressBar {
     let style = ProgressStyle::with_template("{msg} {bar:30} {bytes}/{total_bytes} {bytes_per_sec}");
     ProgressBar::new(bytes)

@@ -1,4 +1,4 @@
-//! `rollcall rebalance`: moves devices from nodes with many devices to nodes with few.
+//! `rollcall rebalance`: spreads devices evenly across the nodes.
 
 use std::time::Duration;
 
@@ -37,7 +37,7 @@ pub struct Rebalance {
     output: Output,
 }
 
-/// A node that is up, and the connection to it.
+/// A running node and a client connected to it.
 struct Target {
     name: String,
     client: ClusterServiceClient<AuthorizedChannel>,
@@ -73,7 +73,7 @@ impl Rebalance {
         Err(CliError::Local(Exit::Refused, text))
     }
 
-    /// The nodes that are up and do not drain.
+    /// Connects to all nodes that are up and not draining.
     async fn targets(&self) -> Result<Vec<Target>, CliError> {
         let all = nodes::all(self.nodes.connect().await?).await?;
         let mut targets = Vec::new();
@@ -97,7 +97,8 @@ impl Rebalance {
         Ok(answers)
     }
 
-    /// Waits until each node has moved the devices that it asked to, or the time for that is over.
+    /// Waits until each node has shed the devices that it asked to move, or until the time allowed
+    /// for that has passed.
     async fn settle(
         &self,
         targets: &mut [Target],
@@ -156,14 +157,14 @@ impl Rebalance {
     }
 }
 
-/// The request to the nodes.
+/// Whether a request only reads a node's surplus or also moves it.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 enum What {
     Look,
     Move,
 }
 
-/// The nodes that have more than their share.
+/// Returns the names of the nodes that are above their share.
 fn surplus(nodes: &[RebalanceNodeResponse]) -> Vec<&str> {
     nodes.iter().filter(|node| node.surplus > 0).map(|node| node.node.as_str()).collect()
 }

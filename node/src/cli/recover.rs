@@ -1,4 +1,5 @@
-//! `rollcall cluster recover --unsafe`: makes a new cluster from the data of one surviving node, now or when that node starts next.
+//! `rollcall cluster recover --unsafe`: creates a new cluster from the data of one surviving node,
+//! either immediately or when that node next starts.
 
 use std::{
     io::{self, BufRead, Write},
@@ -73,7 +74,8 @@ impl Recover {
     }
 }
 
-/// The warning before a recovery at the next start: another process uses the folder, so the losses are not known yet.
+/// The warning for `--at-next-start`. Another process is using the data directory, so the losses
+/// cannot be determined yet.
 const ORDERED: &str = "When the node starts next, it makes a new cluster from the data that it has then, and logs what was lost.\n\
     Changes that the other voters have acknowledged without this node are lost for good. All sessions end; devices connect again.\n\
     The other nodes can never come back with their data folders. If one of them may still come back, wait for it instead.";
@@ -98,7 +100,7 @@ fn in_words(loss: &SurvivorReport) -> String {
     )
 }
 
-/// Asks for confirmation: every answer but `yes` means no. Blocks.
+/// Prompts for confirmation and blocks on stdin. Any input other than `yes` declines.
 fn confirmed() -> io::Result<bool> {
     eprint!("Type yes to continue: ");
     io::stderr().flush()?;

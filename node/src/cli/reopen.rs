@@ -1,4 +1,5 @@
-//! Reopens the streams of commands that run until Ctrl-C, when a node ends them because of their age or because it stops.
+//! Reopens long-running streams that a node ends because the connection reached its maximum age or
+//! the node is stopping.
 
 use std::time::Duration;
 
@@ -8,19 +9,19 @@ use tonic::Status;
 
 use super::CliError;
 
-/// A load balancer can send a new connection to the stopping node a few times.
+/// Allows for a load balancer that routes a few new connections to the stopping node.
 const ATTEMPTS: u32 = 5;
 const RETRY_DELAY: Duration = Duration::from_millis(100);
 
-/// Returns whether a node ended a stream on purpose, and expects it to be opened again.
+/// Returns whether the node ended the stream deliberately and expects the client to reopen it.
 pub(super) fn is_planned_end(status: &Status) -> bool {
     CallError::from(status.clone()).reason == Reason::ShuttingDown
 }
 
-/// Calls `open` until it succeeds, a few times at most.
+/// Calls `open` until it succeeds, at most [`ATTEMPTS`] times.
 ///
 /// # Errors
-/// The error of the last attempt.
+/// Returns the error of the last attempt.
 pub(super) async fn with_retries<T, F>(open: impl Fn() -> F) -> Result<T, CliError>
 where
     F: Future<Output = Result<T, CliError>>,
@@ -34,10 +35,11 @@ where
     open().await
 }
 
-/// Opens the stream that follows one that ended with `end`.
+/// Reopens a stream that ended with the status `end`.
 ///
 /// # Errors
-/// `end`, if it was not planned or if no node can be reached; otherwise the error of the last attempt.
+/// Returns `end` if it was unplanned or no node is reachable, and otherwise the error of the last
+/// attempt.
 pub(super) async fn after<T, F>(end: Status, open: impl Fn() -> F) -> Result<T, CliError>
 where
     F: Future<Output = Result<T, CliError>>,

@@ -1,4 +1,4 @@
-//! `rollcall serve`: reads the settings, starts logs and metrics, and runs the node.
+//! `rollcall serve`: loads the settings, sets up logging and metrics, and runs the node.
 
 use clap::Args;
 use rollcall_server::{
@@ -12,7 +12,8 @@ use tokio::signal::unix::{SignalKind, signal};
 
 use super::{CliError, Exit, output};
 
-/// All log lines of a node match the filter `rollcall_node`, whichever crate writes them.
+/// An explicit target, so that the filter `rollcall_node` matches all of a node's log lines,
+/// whichever crate emits them.
 const LOG_TARGET: &str = "rollcall_node::cli::serve";
 
 /// Examples shown in `--help`.
@@ -21,7 +22,7 @@ pub(super) const EXAMPLES: &[&str] =
      --bootstrap-expect 3 --api-addr 0.0.0.0:7400 --device-addr 0.0.0.0:7401 --peer-addr \
      0.0.0.0:7402 --http-addr 0.0.0.0:7403 --advertise-peer-addr h1:7402"];
 
-/// Run a node.
+/// Arguments of `rollcall serve`.
 #[derive(Debug, Args)]
 pub struct Serve {
     #[command(flatten)]
@@ -51,7 +52,8 @@ impl Serve {
     }
 }
 
-/// Disables core files, which would write keys and payloads from memory to the disk. An operator may raise the limit of the running process.
+/// Disables core dumps, which would write keys and payloads to disk. Only the soft limit is
+/// lowered, so an operator can raise it for the running process.
 fn leave_no_core() {
     let limit = getrlimit(Resource::Core);
     if let Err(error) = setrlimit(Resource::Core, Rlimit { current: Some(0), ..limit }) {
@@ -61,7 +63,7 @@ fn leave_no_core() {
     }
 }
 
-/// Reads the settings again at each SIGHUP. Invalid settings change nothing.
+/// Reloads the settings on each SIGHUP. Invalid settings are logged and ignored.
 async fn reload_on_hangup(flags: SettingFlags, started: Layers, mut hangups: tokio::signal::unix::Signal) {
     while hangups.recv().await.is_some() {
         match reload(&flags, &started) {
@@ -80,7 +82,7 @@ async fn reload_on_hangup(flags: SettingFlags, started: Layers, mut hangups: tok
     }
 }
 
-/// Applies `log_level`, and returns the other settings that have changed, which need a restart.
+/// Applies `log_level` and returns the keys of the other changed settings, which require a restart.
 fn reload(flags: &SettingFlags, started: &Layers) -> Result<Vec<&'static str>, ConfigError> {
     let layers = Layers::gather(flags, &Environment::of_process())?;
     let settings = Settings::from_layers(&layers)?;

@@ -22,7 +22,7 @@ pub(super) const EXAMPLES: &[&str] = &[
     "rollcall cluster shrink --to 3 --pods rollcall --best-effort",
 ];
 
-/// The pause before a change is repeated that met another one.
+/// The delay before retrying a demotion that conflicted with another membership change.
 const ASK_AGAIN: Duration = Duration::from_secs(1);
 
 /// Arguments of `rollcall cluster shrink`.
@@ -79,7 +79,8 @@ impl Shrink {
             }
             listed => listed?,
         };
-        // Learners first: when a voter is demoted, the leader would promote one of them.
+        // Handle learners first. Otherwise the leader would promote one of them when a voter is
+        // demoted.
         let candidates = self.pods.as_deref().map(|set| candidates(&nodes, to, set, self.check));
         let voters = surplus(&nodes, to, self.pods.as_deref());
         let surplus: Vec<String> = candidates.into_iter().flatten().chain(voters).collect();
@@ -110,7 +111,8 @@ impl Shrink {
     }
 }
 
-/// The voters to demote: all pods that will be removed, and of the others those with the last names, beyond the first `to`.
+/// Returns the voters to demote: all pods that will be removed, and any other voters beyond the
+/// first `to` in name order.
 fn surplus(nodes: &[Node], to: usize, pods: Option<&str>) -> Vec<String> {
     let votes = |node: &&Node| matches!(node.role(), NodeRole::Leader | NodeRole::Voter);
     let mut voters: Vec<&str> = nodes.iter().filter(votes).map(|node| node.name.as_str()).collect();
@@ -120,26 +122,27 @@ fn surplus(nodes: &[Node], to: usize, pods: Option<&str>) -> Vec<String> {
     staying.into_iter().skip(to).chain(going).rev().map(str::to_owned).collect()
 }
 
-/// Learners among the pods that will be removed, if the leader would promote them when a voter is missing. Nodes of older versions do not say
-/// whether it would: a check ignores them, and a change demotes them as well.
+/// Returns the learners that will be removed but that the leader could promote to replace a voter.
+/// Older nodes do not report whether a learner is eligible: a check ignores such learners, and a
+/// real run demotes them too.
 fn candidates(nodes: &[Node], to: usize, set: &str, is_check: bool) -> Vec<String> {
     let goes = |node: &&Node| pod_number(&node.name, set).is_some_and(|number| number >= to);
     let may_vote = |node: &&Node| node.role() == NodeRole::Learner && !node.vote_withheld.unwrap_or(is_check);
     nodes.iter().filter(goes).filter(may_vote).map(|node| node.name.clone()).collect()
 }
 
-/// The number of a pod, if it is one of this StatefulSet.
+/// Returns the ordinal of the pod `name` if it belongs to the StatefulSet `set`.
 fn pod_number(name: &str, set: &str) -> Option<usize> {
     name.strip_prefix(set)?.strip_prefix('-')?.parse().ok()
 }
 
-/// `rollcall-10` comes after `rollcall-9`.
+/// Returns a sort key that orders `rollcall-10` after `rollcall-9`.
 fn by_number(name: &str) -> (&str, u64) {
     let prefix = name.trim_end_matches(|char: char| char.is_ascii_digit());
     (prefix, name[prefix.len()..].parse().unwrap_or_default())
 }
 
-/// Demotes a node; waits while another change runs, or the leader changes.
+/// Demotes a node, retrying during another membership change or a leader change.
 async fn demote(channel: AuthorizedChannel, name: &str) -> Result<(), CliError> {
     let mut client = ClusterServiceClient::new(channel);
     let mut tries = 0;

@@ -1,4 +1,4 @@
-//! `rollcall token make`: makes a static token. The nodes only know its hash.
+//! `rollcall token make`: generates a static token. Nodes store only its hash.
 
 use std::{
     fs::OpenOptions,
@@ -33,7 +33,7 @@ pub struct Make {
     out: PathBuf,
 }
 
-/// Makes a token recognisable if it turns up in the wrong place.
+/// Makes a leaked token easy to recognise.
 const PREFIX: &str = "rollcall_";
 
 /// Writes a secret to a new file that only its owner may read.

@@ -1,4 +1,4 @@
-//! `rollcall usage`: a namespace's use of the resources that all namespaces share.
+//! `rollcall usage`: shows a namespace's usage of the resources that all namespaces share.
 
 use bytesize::ByteSize;
 use clap::Args;

@@ -1,4 +1,4 @@
-//! `rollcall whoami`: shows who the caller is to the cluster, and what it may do.
+//! `rollcall whoami`: shows the caller's identity and permissions.
 
 use clap::Args;
 use rollcall_proto::api::{
@@ -77,7 +77,7 @@ fn in_words(caller: &WhoAmIResponse) -> String {
 }
 
 fn row(rule: &Permission) -> [String; 5] {
-    // Each of these limits one verb alone.
+    // Action patterns apply only to `invoke`, and device patterns only to `attach`.
     let only = |verb: &str, patterns: &[String]| {
         if rule.may.iter().any(|may| may == verb) { patterns.join(",") } else { String::new() }
     };

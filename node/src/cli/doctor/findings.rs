@@ -1,4 +1,4 @@
-//! Finds problems in the reports of the nodes. No I/O.
+//! Derives findings from the nodes' reports. This module performs no I/O.
 
 use std::{collections::BTreeMap, time::SystemTime};
 
@@ -13,27 +13,26 @@ use crate::cli::limits::MIN_DISK_FREE_PERCENT;
 
 const RAISE_OPEN_FILES: &str = "raise the limit (ulimit -n, LimitNOFILE=): each device's connection is one";
 
-/// A node, and the result of its examination.
+/// A node and the result of examining it.
 #[derive(Debug, Clone, Copy)]
 pub(super) struct NodeReport<'a> {
     pub(super) node: &'a Node,
     pub(super) examined: Result<&'a Examined, &'a String>,
 }
 
-/// The answer of a node.
+/// A node's response to `ExamineNode`.
 #[derive(Debug, Clone, Default)]
 pub(super) struct Examined {
     pub(super) answer: ExamineNodeResponse,
-    /// Seconds by which its clock is ahead of this machine's.
+    /// How far the node's clock is ahead of the local clock, in seconds.
     pub(super) ahead_s: f64,
 }
 
-/// The severity of a finding.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
 pub(super) enum Severity {
-    /// It has to be fixed.
+    /// The problem must be fixed.
     Bad,
-    /// It will cause trouble under load, or later.
+    /// The problem will cause trouble under load or in the future.
     Warning,
 }
 
@@ -46,17 +45,17 @@ impl Severity {
     }
 }
 
-/// A problem, and what to do about it.
+/// A problem and its suggested fix.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub(super) struct Finding {
     pub(super) severity: Severity,
-    /// A node, or the cluster.
+    /// The subject, such as a node's name or `cluster`.
     pub(super) about: String,
     pub(super) what: String,
     pub(super) todo: &'static str,
 }
 
-/// All findings, the bad ones first.
+/// Returns all findings, most severe first.
 pub(super) fn find(cluster: &GetClusterResponse, reports: &[NodeReport<'_>]) -> Vec<Finding> {
     let mut findings = about_cluster(cluster);
     findings.extend(reports.iter().flat_map(about_node));
@@ -140,7 +139,7 @@ fn about_node(report: &NodeReport<'_>) -> Vec<Finding> {
             "use a faster disk, or one with less other load",
         );
     }
-    // No limit is 0.
+    // A limit of 0 means unlimited.
     let (used, limit) = (answer.open_files, answer.open_files_limit);
     if limit > 0 && used.saturating_mul(10) > limit.saturating_mul(8) {
         add(Severity::Bad, format!("{used} of {limit} open files used"), RAISE_OPEN_FILES);
@@ -175,7 +174,7 @@ fn about_node(report: &NodeReport<'_>) -> Vec<Finding> {
     found
 }
 
-/// Credentials of this command that expire soon.
+/// Reports credentials of the CLI itself that have expired or expire soon.
 pub(super) fn about_caller(ends: Vec<(String, SystemTime)>, now: SystemTime) -> Vec<Finding> {
     let finding = |(what, end): (String, SystemTime)| {
         let (severity, what) = match ends_soon(end, now)? {
@@ -187,7 +186,7 @@ pub(super) fn about_caller(ends: Vec<(String, SystemTime)>, now: SystemTime) -> 
     ends.into_iter().filter_map(finding).collect()
 }
 
-/// Differences between nodes that should not exist.
+/// Reports clocks, versions and settings that differ between nodes.
 fn differences(reports: &[NodeReport<'_>]) -> Vec<Finding> {
     let mut found = Vec::new();
     let mut add =

@@ -1,4 +1,4 @@
-//! `rollcall doctor`: examines every node, and prints the problems and what to do about them.
+//! `rollcall doctor`: examines every node and prints the problems found, with suggested fixes.
 
 mod findings;
 mod zones;
@@ -68,12 +68,12 @@ impl Doctor {
     }
 }
 
-/// Examines a node, and compares its clock with this machine's.
+/// Examines a node and measures its clock offset from the local clock.
 async fn examine(nodes: &client::Nodes, node: &Node) -> Result<Examined, String> {
     let asked = async {
         let channel = nodes.connect_to(&node.api_addr).await.map_err(|error| error.to_string())?;
         let mut client = ClusterServiceClient::new(channel);
-        // Opens the connection first: the time for that would count as a difference of the clocks.
+        // Warm up the connection, so that its setup time is not counted as clock offset.
         client.get_cluster(GetClusterRequest {}).await.map_err(|status| status.message().to_owned())?;
         let request = ExamineNodeRequest { name: node.name.clone() };
         let answer =
@@ -115,7 +115,7 @@ fn in_words(reports: &[NodeReport<'_>], findings: &[Finding]) -> String {
                 state,
                 ready.to_owned(),
                 answer.version.clone(),
-                // No "-0.000": adding 0 takes the sign of a zero away.
+                // Adding 0.0 turns a negative zero into a positive one, which avoids "-0.000".
                 format!("{:+.3} s", (ahead_s * 1e3).round() / 1e3 + 0.0),
                 format!("{:.1} ms", seconds(answer.fsync) * 1e3),
                 answer.last_log_index.saturating_sub(answer.applied_index).to_string(),

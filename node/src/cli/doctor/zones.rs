@@ -1,4 +1,4 @@
-//! Finds zones that the cluster could not do without. No I/O.
+//! Finds zones whose loss would break the quorum. This module performs no I/O.
 
 use std::collections::BTreeSet;
 
@@ -6,8 +6,8 @@ use rollcall_proto::api::{Node, NodeRole};
 
 use super::findings::{Finding, Severity};
 
-/// Nodes without a zone beside others that have one, and zones with so many voters that the others
-/// are no quorum. Nothing if all nodes are in one zone, or none has one.
+/// Reports nodes that lack a zone while others have one, and zones that hold so many voters that
+/// the rest cannot form a quorum. Reports nothing if all nodes are in one zone or none has a zone.
 pub(super) fn find(nodes: &[Node]) -> Vec<Finding> {
     let zones: BTreeSet<&str> = nodes.iter().map(|node| node.zone.as_str()).collect();
     if zones.len() < 2 {
@@ -40,7 +40,7 @@ pub(super) fn find(nodes: &[Node]) -> Vec<Finding> {
         let finding = || {
             warning("zones", what, "run nodes in at least three zones, and enough voters outside of this one")
         };
-        // A single voter is a finding of its own.
+        // A cluster with a single voter is reported separately.
         (lost > 1 && voters.len() - lost < quorum).then(finding)
     };
     zones.into_iter().filter_map(too_many).collect()
@@ -50,7 +50,7 @@ pub(super) fn find(nodes: &[Node]) -> Vec<Finding> {
 mod tests {
     use super::*;
 
-    /// The findings for these voters and a learner, by their zones.
+    /// Returns the findings for voters and one learner in the given zones.
     fn found(voters: &[&str], learner: &str) -> Vec<String> {
         let node = |number: usize, role: NodeRole, zone: &str| Node {
             name: format!("n{number}"),

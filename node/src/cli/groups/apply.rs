@@ -1,4 +1,4 @@
-//! `rollcall groups policy apply`: sends the policies of a file, and reports what changes.
+//! `rollcall groups policy apply`: uploads the policies in a file and reports the changes.
 
 use std::{collections::HashSet, ops::Range, path::PathBuf};
 
@@ -21,7 +21,7 @@ use crate::cli::{
     policy_check,
 };
 
-/// The encoded policies in one request. Nodes accept messages of up to 4 MiB.
+/// The maximum encoded size of the policies in one request. Nodes accept messages of up to 4 MiB.
 const BATCH_BYTES: usize = 4 * 1024 * 1024 - 64 * 1024;
 
 /// Arguments of `rollcall groups policy apply`.
@@ -39,12 +39,14 @@ pub(in crate::cli) struct Apply {
 impl Apply {
     pub(super) async fn run(self) -> Result<(), CliError> {
         let (policies, Self { dry_run, common, .. }) = (self.read_policies()?, self);
-        // A response has each policy before and after the change, so a small request can have a large one.
+        // The response holds each policy before and after the change, so it can be much larger than
+        // the request.
         let client = common.client().await?.max_decoding_message_size(usize::MAX);
         let mask = policy_file::fields().map_err(CliError::Usage)?;
         let mut upload = Upload { client, mask, policies: &policies };
         if !dry_run && batches(&policies).len() > 1 {
-            // A node checks one request at a time, and a mistake in the last must not follow stored ones.
+            // A node validates one request at a time. Dry-run all batches first, so that an error
+            // in a later batch does not leave the file partly applied.
             upload.send_all(true).await?;
         }
         let changes = upload.send_all(dry_run).await?;
@@ -118,7 +120,7 @@ impl Upload<'_> {
         }
     }
 
-    /// True if the node has refused the update mask because it does not have the field `quotas`.
+    /// Returns whether the node rejected the update mask because its version has no `quotas` field.
     fn predates_quotas(&self, status: &Status) -> bool {
         status.code() == Code::InvalidArgument
             && status.message().starts_with("update_mask: `quotas`")
@@ -140,7 +142,7 @@ fn check_supported_before_quotas(policies: &[GroupPolicy]) -> Result<(), CliErro
     Err(CliError::Local(Exit::Refused, message))
 }
 
-/// Finds a group that is named twice. A node finds it only within one request.
+/// Rejects a group that appears twice. A node detects duplicates only within one request.
 fn check_unique(policies: &[GroupPolicy]) -> Result<(), CliError> {
     let mut groups = HashSet::new();
     let Some(at) = policies.iter().position(|it| !groups.insert((&it.namespace, &it.group))) else {
@@ -165,7 +167,8 @@ fn batches(policies: &[GroupPolicy]) -> Vec<Range<usize>> {
     batches
 }
 
-/// Rewrites `policies[N]` at the start of an error, which counts from the request's first policy.
+/// Rewrites a leading `policies[N]` in an error so that `N` is the index in the file rather than in
+/// the request.
 fn with_place_in_file(status: Status, first: usize) -> Status {
     let place = status.message().strip_prefix("policies[").and_then(|rest| rest.split_once(']'));
     let Some((Ok(at), rest)) = place.map(|(at, rest)| (at.parse::<usize>(), rest)) else { return status };

@@ -14,8 +14,8 @@ use crate::cli::output;
 /// Longer values, such as the text of a fallback reply, are shortened to this many characters.
 const VALUE_CHARS: usize = 120;
 
-/// A table with a row for each policy, and one with a row for each changed field. Groups outside
-/// `namespace` are shown with theirs.
+/// Formats one table of the changed policies and one of their changed fields. Groups outside
+/// `namespace` are prefixed with their own namespace.
 pub(super) fn describe(changes: Vec<GroupPolicyChange>, namespace: &str) -> Result<String, String> {
     let (mut policies, mut fields) = (Vec::new(), Vec::new());
     for change in changes {
@@ -49,7 +49,7 @@ fn find<'a>(rules: &'a [PolicyRule], name: &str) -> Option<&'a PolicyRule> {
     rules.iter().find(|rule| rule.name == name)
 }
 
-/// The rules that are new (`+`), changed (`~`) or removed (`-`).
+/// Lists the rules that were added (`+`), changed (`~`) or removed (`-`).
 fn changed_rules(before: &[PolicyRule], after: &[PolicyRule]) -> String {
     let added = after.iter().filter_map(|rule| match find(before, &rule.name) {
         None => Some(format!("+{}", rule.name)),
@@ -59,12 +59,12 @@ fn changed_rules(before: &[PolicyRule], after: &[PolicyRule]) -> String {
     added.chain(removed.map(|rule| format!("-{}", rule.name))).collect::<Vec<_>>().join(" ")
 }
 
-/// The values of `policy` by path. Of its rules, only those count that `other` has too.
+/// Flattens `policy` into values by path, including only the rules that `other` also has.
 fn values(policy: &GroupPolicy, other: &GroupPolicy) -> Result<BTreeMap<String, String>, String> {
     let rules = policy.rules.iter().filter(|rule| find(&other.rules, &rule.name).is_some());
     let common = GroupPolicy { rules: rules.cloned().collect(), ..policy.clone() };
     let mut values = BTreeMap::new();
-    // The order matters: of several kinds of rules, the first match acts.
+    // Order matters, because for several kinds of rule the first match wins.
     let names: Vec<&str> = common.rules.iter().map(|rule| rule.name.as_str()).collect();
     values.insert("order of rules".to_owned(), names.join(" "));
     for (field, value) in policy_file::as_written(&common)?.as_object().into_iter().flatten() {

@@ -1,4 +1,4 @@
-//! `rollcall snapshot inspect`: checks a backup, and prints its contents.
+//! `rollcall snapshot inspect`: verifies a backup and prints a summary of it.
 
 use std::path::PathBuf;
 

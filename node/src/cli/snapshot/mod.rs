@@ -35,12 +35,12 @@ impl Snapshot {
     }
 }
 
-/// True if `-` stands for the standard input or output.
+/// Returns whether `file` is `-`, which stands for stdin or stdout.
 fn is_piped(file: &Path) -> bool {
     file == Path::new("-")
 }
 
-/// Opens a backup.
+/// Opens a backup file, or stdin for `-`.
 fn open(path: &Path) -> Result<File, CliError> {
     if is_piped(path) {
         return Ok(File::from(io::stdin().as_fd().try_clone_to_owned()?));
@@ -48,7 +48,7 @@ fn open(path: &Path) -> Result<File, CliError> {
     File::open(path).map_err(|error| CliError::Io(format!("cannot open {}: {error}", path.display())))
 }
 
-/// Prints the contents of a backup.
+/// Prints a backup's manifest.
 fn print_backup(backup: &BackupFile, form: Form) -> Result<(), CliError> {
     let manifest = backup.manifest();
     let sha256: String = manifest.sha256().iter().map(|byte| format!("{byte:02x}")).collect();
@@ -91,7 +91,7 @@ fn rfc3339(at: SystemTime) -> String {
     humantime::format_rfc3339_millis(at).to_string()
 }
 
-/// Prints a new cluster, and the next steps.
+/// Prints a restored or recovered cluster and how to start it.
 pub(super) fn print_new_cluster(new: &NewCluster, data_dir: &str, form: Form) -> Result<(), CliError> {
     let archive = new.archive.as_ref().map(|path| path.display().to_string());
     match form {

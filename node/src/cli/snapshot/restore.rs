@@ -1,4 +1,4 @@
-//! `rollcall snapshot restore`: makes a new cluster from a backup.
+//! `rollcall snapshot restore`: creates a new cluster from a backup.
 
 use std::{
     fs::{self, File},
@@ -57,8 +57,8 @@ impl Restore {
     }
 }
 
-/// Copies a pipe to a file without a name, because a backup is read twice. The file is in the data folder, which may be the only writable
-/// place. Blocks.
+/// Copies a pipe to an anonymous temporary file, because a backup is read twice. The file is
+/// created in the data directory, which may be the only writable location. Blocks.
 fn spool(mut pipe: File, folder: &Path) -> io::Result<File> {
     fs::create_dir_all(folder)?;
     let mut file = tempfile::tempfile_in(folder)?;

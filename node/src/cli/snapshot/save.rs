@@ -105,7 +105,7 @@ async fn receive(
     if bytes == manifest.file_bytes { Ok(manifest) } else { Err(cut()) }
 }
 
-/// Checks the backup as `inspect` does, and then gives the file its name, durably. Blocks.
+/// Verifies the backup as `inspect` does, then durably renames it to `target`. Blocks.
 fn publish(file: NamedTempFile, target: &Path, folder: &Path) -> Result<BackupFile, CliError> {
     file.as_file().sync_all()?;
     let checked = BackupFile::open(file.path())?;
@@ -114,13 +114,13 @@ fn publish(file: NamedTempFile, target: &Path, folder: &Path) -> Result<BackupFi
     Ok(checked.moved_to(target))
 }
 
-/// The name of a backup in a folder. Sorted by name, backups are sorted by time.
+/// Returns the file name for a backup taken at `time`. The names sort chronologically.
 fn name_at(time: SystemTime) -> String {
     let time = humantime::format_rfc3339_seconds(time).to_string().replace(['-', ':'], "");
     format!("rollcall-{time}.backup")
 }
 
-/// Keeps this many backups with names of [`name_at`], and removes the oldest ones. Other files stay.
+/// Deletes all but the newest `keep` backups named by [`name_at`]. Other files are left alone.
 fn remove_oldest(folder: &Path, keep: usize) -> Result<(), CliError> {
     let digits = |text: &str| text.bytes().all(|byte| byte.is_ascii_digit() || byte == b'T' || byte == b'Z');
     let is_ours = |name: &str| {

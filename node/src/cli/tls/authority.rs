@@ -1,4 +1,4 @@
-//! An authority for trials: its two files, and the certificates that it issues.
+//! A CA for testing, stored as a certificate file and a key file.
 
 use std::{
     fs::{self, OpenOptions},
@@ -14,16 +14,16 @@ use rcgen::{BasicConstraints, CertificateParams, DnType, IsCa, Issuer, KeyPair, 
 use super::leaf::Leaf;
 
 const DAY: Duration = Duration::from_secs(86_400);
-/// Certificates are valid from this long ago: other clocks may be behind.
+/// How far certificates are backdated, to tolerate clock skew.
 const BACKDATED: Duration = Duration::from_secs(3_600);
 
-/// Issues certificates.
 pub(super) struct Authority {
     issuer: Issuer<'static, KeyPair>,
 }
 
 impl Authority {
-    /// Opens the authority of this name in a folder, or makes it.
+    /// Loads the CA called `name` from `folder`, creating it if its key does not exist. A new CA
+    /// has the common name `title` and is valid for ten times `days`.
     pub(super) fn open_or_make(folder: &Path, name: &str, title: &str, days: u32) -> anyhow::Result<Self> {
         let (certificate, key) = (folder.join(format!("{name}.pem")), folder.join(format!("{name}-key.pem")));
         if !key.exists() {
@@ -40,7 +40,7 @@ impl Authority {
         Ok(Self { issuer })
     }
 
-    /// Makes a certificate and its key.
+    /// Issues a certificate for `leaf` and writes it and its key to `folder`.
     pub(super) fn issue(&self, folder: &Path, leaf: &Leaf, days: u32) -> anyhow::Result<()> {
         let key = KeyPair::generate()?;
         let mut params = leaf.params().with_context(|| format!("{}: a host name is invalid", leaf.name))?;
@@ -67,7 +67,7 @@ fn holds(params: &mut CertificateParams, days: u32) {
     params.not_after = (now + DAY * days).into();
 }
 
-/// Replaces a file at once: readers find the old contents or the new ones.
+/// Replaces a file atomically, so that readers see either the old or the new contents.
 fn write(path: &Path, contents: &[u8], mode: u32) -> anyhow::Result<()> {
     let written = || {
         let beside = path.with_extension("new");

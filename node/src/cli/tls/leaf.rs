@@ -5,13 +5,13 @@ use rcgen::{CertificateParams, DnType, ExtendedKeyUsagePurpose, KeyUsagePurpose}
 /// A certificate to issue.
 #[derive(Debug, Clone)]
 pub(super) struct Leaf {
-    /// Its name, also of its files.
+    /// The common name, which is also the stem of the file names.
     pub(super) name: String,
     hosts: Vec<String>,
     usages: Vec<ExtendedKeyUsagePurpose>,
 }
 
-/// Parses `NAME[=HOST,...]`. The name and localhost are always among the hosts.
+/// Parses `NAME[=HOST,...]`. The hosts always include the name and the loopback addresses.
 pub(super) fn node(text: &str) -> Result<Leaf, String> {
     let (name, hosts) = text.split_once('=').unwrap_or((text, ""));
     let given = hosts.split(',').map(str::trim).filter(|host| !host.is_empty());

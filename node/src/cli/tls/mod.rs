@@ -1,4 +1,5 @@
-//! `rollcall tls init`: makes certificates for trials. In production your own authority issues them.
+//! `rollcall tls init`: generates certificates for testing. Production clusters should use their
+//! own CA.
 
 mod authority;
 mod leaf;
