@@ -26,20 +26,20 @@ pub(super) const EXAMPLES: &[&str] = &[
 pub enum AccessCommand {
     /// Print the stored access rules.
     Get(Common),
-    /// Store the access rules of a file: every node uses them at once, in place of its own file.
+    /// Store access rules in the cluster, immediately overriding every node's local file.
     Set {
-        /// A file in the format of the setting `access`
+        /// Access rules file, in the same format as for the `access` setting
         #[arg(value_name = "FILE")]
         file: PathBuf,
-        /// Only if this version is stored
+        /// Fail unless the stored rules have this version (etag)
         #[arg(long, value_name = "ETAG", default_value = "", hide_default_value = true)]
         etag: String,
         #[command(flatten)]
         common: Common,
     },
-    /// Remove the stored access rules: each node uses its own file again.
+    /// Remove the stored access rules, so that each node uses its local file again.
     Clear {
-        /// Only if this version is stored
+        /// Fail unless the stored rules have this version (etag)
         #[arg(long, value_name = "ETAG", default_value = "", hide_default_value = true)]
         etag: String,
         #[command(flatten)]
@@ -68,9 +68,12 @@ impl AccessCommand {
 
 fn read(file: &Path) -> Result<String, CliError> {
     let text = rollcall_transport::read_text(file)
-        .map_err(|error| CliError::Usage(format!("{} cannot be read: {error}", file.display())))?;
+        .map_err(|error| CliError::Usage(format!("cannot read {}: {error}", file.display())))?;
     if text.trim().is_empty() {
-        return Err(CliError::Usage(format!("{} is empty: nobody would have access", file.display())));
+        return Err(CliError::Usage(format!(
+            "{} is empty: storing it would deny all access",
+            file.display()
+        )));
     }
     Ok(text)
 }
@@ -87,7 +90,7 @@ impl Common {
                 "cluster_id": stored.cluster_id,
             }))?,
             Form::Text if stored.etag.is_empty() => {
-                output::print("# no access rules are stored: each node uses its own file")?;
+                output::print("# no access rules are stored: each node uses its local file")?;
             }
             Form::Text => {
                 let text = stored.text.replace("\r\n", "\n");
@@ -105,7 +108,7 @@ impl Common {
             Form::Json => {
                 output::print_json(&json!({ "etag": etag, "index": index, "cluster_id": cluster_id }))?
             }
-            Form::Text if etag.is_empty() => output::print("the stored access rules are removed")?,
+            Form::Text if etag.is_empty() => output::print("removed the stored access rules")?,
             Form::Text => output::print(&format!("stored as version {etag}"))?,
         }
         Ok(())

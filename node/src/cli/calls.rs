@@ -21,21 +21,21 @@ const INTERVAL: Duration = Duration::from_millis(500);
 
 #[derive(Debug, Subcommand)]
 pub enum Calls {
-    /// Print the last calls that rules have kept, one JSON object a line.
+    /// Print recently sampled calls, one JSON object per line.
     ///
-    /// A rule `sample` in the policy of a group says which calls each node keeps in memory.
+    /// A `sample` rule in a group's policy selects the calls that each node keeps in memory.
     Tail(Tail),
 }
 
 /// Arguments of `rollcall calls tail`.
 #[derive(Debug, Args)]
 pub struct Tail {
-    /// Only calls to this group; `*`: all groups
+    /// Only show calls to this group (`*` for all groups)
     group: Option<String>,
-    /// Go on with new ones until Ctrl-C
+    /// Keep printing new calls until Ctrl-C
     #[arg(short, long)]
     follow: bool,
-    /// The namespace
+    /// Namespace to use
     #[arg(long, default_value = "default")]
     namespace: String,
     #[command(flatten)]

@@ -20,8 +20,8 @@ use super::{CliError, credentials::CredentialArgs, limits::CLIENT_CONNECT};
 /// Connection flags: the node addresses and the credentials.
 #[derive(Debug, Clone, Args)]
 pub struct Nodes {
-    /// API addresses of nodes, separated by commas; the command asks the first one that it can reach
-    /// [env: ROLLCALL_ADDR] [default: http://127.0.0.1:7400]
+    /// Comma-separated API addresses of nodes; the first reachable one is used [env: ROLLCALL_ADDR]
+    /// [default: http://127.0.0.1:7400]
     #[arg(long, value_name = "URL,...", value_delimiter = ',')]
     pub addr: Vec<String>,
     #[command(flatten)]

@@ -23,7 +23,7 @@ pub(super) const EXAMPLES: &[&str] = &[
 
 #[derive(Debug, Subcommand)]
 pub enum ClusterCommand {
-    /// Show the cluster as one node sees it.
+    /// Show the cluster's status as reported by one node.
     Status {
         #[command(flatten)]
         nodes: client::Nodes,
@@ -32,9 +32,9 @@ pub enum ClusterCommand {
         #[command(flatten)]
         watch: Watch,
     },
-    /// Hand leadership over to another voter.
+    /// Transfer leadership to another voter.
     TransferLeadership {
-        /// The new leader [default: the voter that is most up to date]
+        /// Name of the new leader [default: the most up-to-date voter]
         #[arg(long, value_name = "NAME", default_value = "", hide_default_value = true)]
         to: String,
         #[command(flatten)]
@@ -42,14 +42,16 @@ pub enum ClusterCommand {
         #[command(flatten)]
         output: Output,
     },
-    /// Demote voters before their nodes are removed, or check that this is not necessary.
+    /// Demote voters before scaling down, or check whether that is needed.
     ///
-    /// Demotes the voters with the last names (numbers in names count by value) until the given number is left. With
-    /// `--pods`, first every pod that a StatefulSet of that size removes, however few vote. Demoted nodes stay learners,
-    /// are not promoted again, and can then be stopped and removed (`rollcall nodes remove`). Nodes are demoted one after
-    /// the other; a change that would put the quorum at risk is refused.
+    /// Demotes the voters whose names sort last (numbers in names sort numerically) until --to
+    /// voters remain. With `--pods`, every pod that scaling the StatefulSet to that size would
+    /// remove is demoted first, regardless of how many voters remain. Demoted nodes become
+    /// learners, are not promoted automatically, and can then be stopped and removed with
+    /// `rollcall nodes remove`. Nodes are demoted one at a time, and a demotion that would endanger
+    /// the quorum is refused.
     Shrink(Shrink),
-    /// Make a new cluster from one surviving node, after the quorum is lost for good.
+    /// Create a new cluster from a surviving node after permanent loss of the quorum.
     Recover(recover::Recover),
 }
 
@@ -84,7 +86,7 @@ async fn transfer_leadership(to: String, nodes: client::Nodes, output: Output) -
             let answer = json!({ "from": answer.from, "to": answer.to, "term": answer.term });
             output::print_json(&answer)?;
         }
-        Form::Text => output::say(&format!("{} leads, in term {}", answer.to, answer.term))?,
+        Form::Text => output::say(&format!("{} is the leader (term {})", answer.to, answer.term))?,
     }
     Ok(())
 }

@@ -24,7 +24,7 @@ pub(super) fn time(at: Option<prost_types::Timestamp>) -> String {
 /// Returns a preview of the command's reply, its failure, or the rule that is holding it.
 pub(super) fn answer(command: &Command) -> String {
     match &command.result {
-        _ if !command.held_by.is_empty() => format!("held back by the rule `{}`", command.held_by),
+        _ if !command.held_by.is_empty() => format!("held back by rule `{}`", command.held_by),
         Some(Kept::Response(response)) => format::first_line(&response.payload),
         Some(Kept::Failure(failure)) => {
             let error = CallError::from(failure.clone());
@@ -41,10 +41,11 @@ pub(super) fn count_in_words(
     let refused = match refused {
         0 => String::new(),
         _ => format!(
-            "; {refused} devices have got none: too many wait for them, or the key is that of another command"
+            "; skipped {refused} devices that have too many pending commands, or another command with \
+             this key"
         ),
     };
-    format!("{commands} commands of the key {key}{refused}")
+    format!("{commands} commands with key {key}{refused}")
 }
 
 /// Pairs each state's name with its count.

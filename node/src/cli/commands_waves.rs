@@ -46,7 +46,7 @@ impl FromStr for Waves {
     fn from_str(text: &str) -> Result<Self, String> {
         let waves: Vec<f64> = text.split(',').map(percentage).collect::<Result<_, _>>()?;
         if waves.first() == Some(&0.0) || !waves.is_sorted_by(|earlier, later| earlier < later) {
-            return Err("the percentages must be above 0 and rise, such as 1,10,100".to_owned());
+            return Err("the percentages must be above 0 and increasing, such as 1,10,100".to_owned());
         }
         Ok(Self(waves))
     }
@@ -131,7 +131,8 @@ impl Rollout {
     pub(super) async fn run(mut self, waves: Waves) -> Result<(), CliError> {
         let before = self.count(0).await?;
         if !before.percent_supported {
-            let text = "--waves needs feature level 7, because older nodes would send to all devices: upgrade all nodes";
+            let text = "--waves requires feature level 7, because older nodes would send to all devices: \
+                        upgrade all nodes";
             return Err(CliError::Local(Exit::Refused, text.to_owned()));
         }
         let mut counts = before.clone();
@@ -146,7 +147,7 @@ impl Rollout {
             }
             let refused = match sent.refused {
                 0 => String::new(),
-                refused => format!("; {refused} more have too many commands, or another one of this key"),
+                refused => format!("; skipped {refused} with too many commands or a conflicting key"),
             };
             self.report(&format!("wave {percent}%: {} of {} devices{refused}", sent.commands, sent.devices))?;
             let verdict;
@@ -199,8 +200,8 @@ impl Rollout {
         if verdict == Verdict::Running {
             self.print_result("cancelled", counts)?;
             let text = format!(
-                "the rollout {key} has stopped in the wave of {percent}%, because some of its commands were \
-                 cancelled; their devices need a new key"
+                "rollout {key} stopped in the wave of {percent}% because some of its commands were \
+                 cancelled; use a new key to reach those devices"
             );
             return Err(CliError::Local(Exit::Refused, text));
         }
@@ -213,17 +214,17 @@ impl Rollout {
         self.print_result("failed", &after)?;
         let cause = if verdict == Verdict::Untested {
             format!(
-                "no command has succeeded, {} have expired and {} were cancelled earlier, so it needs a new key",
+                "no command succeeded ({} expired, {} cancelled earlier), so the rollout needs a new key",
                 counts.expired, counts.cancelled
             )
         } else {
             format!(
-                "{} commands failed and {} have no reply, more than --max-failed {}",
+                "{} commands failed and {} have no reply, which exceeds --max-failed {}",
                 counts.failed, counts.unanswered, self.max_failed
             )
         };
         let text = format!(
-            "the rollout {key} has stopped in the wave of {percent}%: {cause}; {} were cancelled",
+            "rollout {key} stopped in the wave of {percent}%: {cause}; {} were cancelled",
             done.cancelled
         );
         Err(CliError::Local(Exit::Unexpected, text))

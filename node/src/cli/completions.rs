@@ -11,7 +11,7 @@ pub(super) const EXAMPLES: &[&str] = &["rollcall completions bash"];
 /// Arguments of `rollcall completions`.
 #[derive(Debug, Args)]
 pub struct Completions {
-    /// The shell
+    /// Shell to generate the script for
     shell: Shell,
 }
 

@@ -25,13 +25,15 @@ pub(super) const EXAMPLES: &[&str] = &[
 
 #[derive(Debug, Subcommand)]
 pub enum Config {
-    /// Print the settings that `serve` would use with the same flags, and their sources.
+    /// Print the settings that `serve` would use with the same flags, and the source of each.
     Print(Print),
-    /// Check the settings, certificates and access rules before a node starts with them.
+    /// Validate the settings, certificates and access rules without starting a node.
     ///
-    /// Takes the flags, variables and file of `rollcall serve`, reads the files that they name, and prints all problems.
-    /// Warns of certificates that expire within two weeks. If --addr or ROLLCALL_ADDR names a node to ask, also warns of
-    /// access rules that have no effect. Exits with 2 if a node would not start, or if something is a mistake.
+    /// Accepts the same flags, environment variables and configuration file as `rollcall serve`,
+    /// reads the files they refer to, and prints every problem. Warns about certificates that
+    /// expire within two weeks. If --addr or ROLLCALL_ADDR is set, also warns if rules stored in
+    /// the cluster override the local access file. Exits with code 2 if the node would not start or
+    /// is misconfigured.
     Check(Check),
 }
 
@@ -49,10 +51,11 @@ pub struct Print {
 pub struct Check {
     #[command(flatten)]
     output: Output,
-    /// Check only the settings, not the files that they name
+    /// Check only the settings, not the files they refer to
     #[arg(long)]
     without_files: bool,
-    /// Also check this file for `rollcall groups policy apply`, as far as that is possible without a cluster [env: POLICIES_FILE]
+    /// Also check this policy file, as far as possible without a cluster (see
+    /// `rollcall groups policy apply`) [env: POLICIES_FILE]
     #[arg(long, value_name = "PATH")]
     policies: Option<PathBuf>,
     #[command(flatten)]
@@ -98,7 +101,7 @@ impl Check {
                 problems.iter().try_for_each(|problem| output::say(problem))?;
                 warnings.iter().try_for_each(|warning| output::say(&format!("warning: {warning}")))?;
                 if problems.is_empty() && warnings.is_empty() {
-                    output::say("Nothing is wrong.")?;
+                    output::say("No problems found.")?;
                 }
             }
         }
@@ -106,7 +109,7 @@ impl Check {
             return Ok(());
         }
         let words = format!(
-            "a node would not start with these settings, or not as intended; problems: {}",
+            "a node would not start, or not work as intended, with these settings (problems found: {})",
             problems.len()
         );
         Err(CliError::Local(Exit::Usage, words))
@@ -129,9 +132,7 @@ impl Check {
         {
             found.warnings.extend(match self.stored_rules().await {
                 Ok(stored) => without_effect(path, &stored),
-                Err(error) => {
-                    Some(format!("cannot ask a node whether other access rules are stored: {error}"))
-                }
+                Err(error) => Some(format!("cannot check for access rules stored in the cluster: {error}")),
             });
         }
         found

@@ -13,17 +13,17 @@ const ACCESS: &str = "Access";
 
 #[derive(Debug, Clone, Args)]
 pub(super) struct CredentialArgs {
-    /// PEM file with the authorities that issue the nodes' certificates, for https:// addresses [default: the system's]
+    /// PEM file with the CA certificates to trust for https:// addresses [default: system roots]
     /// [env: ROLLCALL_CA]
     #[arg(long, value_name = "PATH", help_heading = ACCESS)]
     ca: Option<PathBuf>,
-    /// PEM file with your certificate [env: ROLLCALL_CERT]
+    /// PEM file with the client certificate [env: ROLLCALL_CERT]
     #[arg(long, value_name = "PATH", help_heading = ACCESS)]
     cert: Option<PathBuf>,
-    /// PEM file with the key of the certificate [env: ROLLCALL_KEY]
+    /// PEM file with the client certificate's private key [env: ROLLCALL_KEY]
     #[arg(long, value_name = "PATH", help_heading = ACCESS)]
     key: Option<PathBuf>,
-    /// File that holds only your token [env: ROLLCALL_TOKEN_FILE]
+    /// File containing the access token [env: ROLLCALL_TOKEN_FILE]
     #[arg(long, value_name = "PATH", help_heading = ACCESS)]
     token_file: Option<PathBuf>,
 }
@@ -51,7 +51,8 @@ impl CredentialArgs {
             (Some(certificate), Some(key)) => Some(IdentityFiles { certificate, key }),
             (None, None) => None,
             _ => {
-                let words = "a certificate and its key go together: --cert and --key, or ROLLCALL_CERT and ROLLCALL_KEY";
+                let words = "a certificate and its key go together: set both --cert and --key (or \
+                             ROLLCALL_CERT and ROLLCALL_KEY)";
                 return Err(CliError::Usage(words.to_owned()));
             }
         };

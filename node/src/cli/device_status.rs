@@ -20,7 +20,7 @@ use super::{
 /// Arguments of `rollcall devices status`.
 #[derive(Debug, Args)]
 pub struct DeviceStatus {
-    /// The device
+    /// Id of the device
     device: String,
     #[command(flatten)]
     common: Common,
@@ -117,7 +117,7 @@ fn in_words(status: &GetDeviceStatusResponse) -> String {
         ]);
     } else {
         let state =
-            if device.session.is_some() { "connected; its node does not tell more" } else { "disconnected" };
+            if device.session.is_some() { "connected (no details from its node)" } else { "disconnected" };
         facts.push(("state", state.to_owned()));
     }
     if let Some(end) = &status.last_end {

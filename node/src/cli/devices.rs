@@ -32,50 +32,50 @@ pub(super) const EXAMPLES: &[&str] = &[
 pub enum Devices {
     /// List devices, sorted by id.
     List(List),
-    /// Show one device.
+    /// Show a device.
     Get(Get),
-    /// Show a device's connection, why its last session ended, and its last failed calls.
+    /// Show a device's connection, why its last session ended, and its recent failed calls.
     Status(DeviceStatus),
-    /// Print changes of devices until Ctrl-C.
+    /// Stream device changes until Ctrl-C.
     Watch(Watch),
-    /// End a device's session; the device may connect again.
+    /// End a device's session; the device may reconnect.
     Disconnect(Disconnect),
     /// Register a device.
     Create(Create),
-    /// Change the groups and labels that are assigned to a device.
+    /// Change a device's assigned groups and labels.
     Update(Update),
-    /// Delete a device's record, and end its session.
+    /// Delete a device's record and end its session.
     Delete(Delete),
-    /// Allow a disabled device to attach and to be called again.
+    /// Allow a disabled device to attach and receive calls again.
     Enable(Switch),
-    /// End a device's session, and refuse it until it is enabled again.
+    /// End a device's session and refuse the device until it is enabled.
     Disable(Switch),
-    /// Show or change which devices may attach, and how long their records are kept.
+    /// Show or change which devices may attach and how long their records are kept.
     Policy(Policy),
 }
 
 /// Arguments of `rollcall devices list`.
 #[derive(Debug, Args)]
 pub struct List {
-    /// Only devices of this group
+    /// Filter by group
     #[arg(long, default_value = "", hide_default_value = true)]
     group: String,
-    /// Only devices with this label; may be repeated
+    /// Filter by label (repeatable)
     #[arg(long = "label", value_name = "KEY=VALUE", value_parser = format::key_value)]
     labels: Vec<(String, String)>,
-    /// Only devices that are connected to this node
+    /// Only list devices connected to this node
     #[arg(long, default_value = "", hide_default_value = true)]
     node: String,
-    /// Only connected devices
+    /// Only list connected devices
     #[arg(long)]
     connected: bool,
-    /// Only devices that are not connected
+    /// Only list disconnected devices
     #[arg(long, conflicts_with_all = ["connected", "node"])]
     disconnected: bool,
-    /// Only devices whose id has this part, in upper or lower case
+    /// Only list devices whose id contains this string (case-insensitive)
     #[arg(long, value_name = "TEXT", default_value = "", hide_default_value = true)]
     id_contains: String,
-    /// The most devices to list [default: all]
+    /// Maximum number of devices to list [default: all]
     #[arg(long, value_name = "COUNT")]
     limit: Option<usize>,
     #[command(flatten)]
@@ -85,7 +85,7 @@ pub struct List {
 /// Arguments of `rollcall devices get`.
 #[derive(Debug, Args)]
 pub struct Get {
-    /// The device
+    /// Id of the device
     device: String,
     #[command(flatten)]
     common: Common,
@@ -94,10 +94,10 @@ pub struct Get {
 /// Arguments of `rollcall devices watch`.
 #[derive(Debug, Args)]
 pub struct Watch {
-    /// Only devices of this group
+    /// Filter by group
     #[arg(long, default_value = "", hide_default_value = true)]
     group: String,
-    /// Only this device
+    /// Filter by device
     #[arg(long, value_name = "ID", default_value = "", hide_default_value = true)]
     device: String,
     #[command(flatten)]
@@ -107,9 +107,9 @@ pub struct Watch {
 /// Arguments of `rollcall devices disconnect`.
 #[derive(Debug, Args)]
 pub struct Disconnect {
-    /// The device
+    /// Id of the device
     device: String,
-    /// Only if the session still has this epoch
+    /// Only disconnect if the session still has this epoch
     #[arg(long, default_value_t = 0, hide_default_value = true)]
     epoch: u64,
     #[command(flatten)]
@@ -119,7 +119,7 @@ pub struct Disconnect {
 /// The namespace, connection and output flags that many commands share.
 #[derive(Debug, Args)]
 pub(super) struct Common {
-    /// The namespace
+    /// Namespace to use
     #[arg(long, default_value = "default")]
     pub(super) namespace: String,
     #[command(flatten)]
@@ -328,9 +328,7 @@ impl Disconnect {
                 "index": ended.index,
                 "cluster_id": ended.cluster_id,
             }))?,
-            Form::Text => {
-                output::say(&format!("{}: the session of epoch {} has ended", self.device, ended.epoch))?
-            }
+            Form::Text => output::say(&format!("{}: disconnected (epoch {})", self.device, ended.epoch))?,
         }
         Ok(())
     }

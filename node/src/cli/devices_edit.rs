@@ -33,15 +33,15 @@ pub(super) const EXAMPLES: &[&str] = &[
 /// Arguments of `rollcall devices create`.
 #[derive(Debug, Args)]
 pub struct Create {
-    /// The device
+    /// Id of the device
     device: String,
-    /// A group for the device; may be repeated [default: the groups that the device names itself]
+    /// Assign the device to this group (repeatable) [default: the groups that the device declares]
     #[arg(long = "group", value_name = "GROUP")]
     groups: Vec<String>,
-    /// A label that replaces the device's own label of the same key; may be repeated
+    /// Assign a label, overriding the device's own label with the same key (repeatable)
     #[arg(long = "label", value_name = "KEY=VALUE", value_parser = format::key_value)]
     labels: Vec<(String, String)>,
-    /// Do not let the device attach until it is enabled
+    /// Create the device disabled, so that it cannot attach until it is enabled
     #[arg(long)]
     disabled: bool,
     #[command(flatten)]
@@ -52,21 +52,22 @@ pub struct Create {
 #[derive(Debug, Args)]
 #[group(id = "changes", required = true, multiple = true, args = ["groups", "own_groups", "labels", "own_labels"])]
 pub struct Update {
-    /// The device
+    /// Id of the device
     device: String,
-    /// A group in place of those that the device names; may be repeated
+    /// Assign this group instead of the groups that the device declares (repeatable)
     #[arg(long = "group", value_name = "GROUP", conflicts_with = "own_groups")]
     groups: Vec<String>,
-    /// Use the groups that the device names again
+    /// Remove the assigned groups and use those that the device declares
     #[arg(long)]
     own_groups: bool,
-    /// A label that replaces the device's own label of the same key; may be repeated. All labels assigned before are removed
+    /// Assign a label, overriding the device's own label with the same key (repeatable); replaces
+    /// all previously assigned labels
     #[arg(long = "label", value_name = "KEY=VALUE", value_parser = format::key_value, conflicts_with = "own_labels")]
     labels: Vec<(String, String)>,
-    /// Remove all assigned labels, and use only the device's own
+    /// Remove the assigned labels and use only those that the device declares
     #[arg(long)]
     own_labels: bool,
-    /// Only if the record still has this etag
+    /// Fail unless the record still has this etag
     #[arg(long, default_value = "", hide_default_value = true)]
     etag: String,
     #[command(flatten)]
@@ -76,9 +77,9 @@ pub struct Update {
 /// Arguments of `rollcall devices delete`.
 #[derive(Debug, Args)]
 pub struct Delete {
-    /// The device
+    /// Id of the device
     device: String,
-    /// Only if the record still has this etag
+    /// Fail unless the record still has this etag
     #[arg(long, default_value = "", hide_default_value = true)]
     etag: String,
     #[command(flatten)]
@@ -88,9 +89,9 @@ pub struct Delete {
 /// Arguments of `rollcall devices enable` and `disable`.
 #[derive(Debug, Args)]
 pub struct Switch {
-    /// The device
+    /// Id of the device
     device: String,
-    /// Only if the record still has this etag
+    /// Fail unless the record still has this etag
     #[arg(long, default_value = "", hide_default_value = true)]
     etag: String,
     #[command(flatten)]
@@ -107,10 +108,10 @@ pub(super) enum Access {
 /// Arguments of `rollcall devices policy`.
 #[derive(Debug, Args)]
 pub struct Policy {
-    /// Which devices may attach from now on
+    /// Which devices may attach
     #[arg(long, value_enum)]
     registration: Option<Registration>,
-    /// How long the record of an unregistered device is kept after it has left: 1s to 365days
+    /// How long to keep the record of an unregistered device after it disconnects (1s to 365days)
     #[arg(long, value_name = "DURATION", value_parser = format::duration)]
     record_ttl: Option<Duration>,
     #[command(flatten)]
@@ -120,9 +121,9 @@ pub struct Policy {
 /// The values of `--registration`.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, ValueEnum)]
 enum Registration {
-    /// All devices; the first attach makes the record.
+    /// Any device; its record is created when it first attaches
     Open,
-    /// Devices that have a record.
+    /// Only devices that already have a record
     Known,
 }
 
@@ -182,7 +183,8 @@ impl Delete {
                 "has_key": deleted.has_key,
             }))?,
             Form::Text if deleted.has_key => output::say(&format!(
-                "{}: deleted. The device still has a key of its own and may come back: `rollcall enrol revoke` revokes the key",
+                "{}: deleted. The device is still enrolled and can reconnect: run `rollcall enrol revoke` \
+                 to revoke its key",
                 self.device
             ))?,
             Form::Text => output::say(&format!("{}: deleted", self.device))?,

@@ -22,7 +22,7 @@ pub(super) const EXAMPLES: &[&str] = &["rollcall drain n2", "rollcall drain n2 -
 /// Arguments of `rollcall drain`.
 #[derive(Debug, Args)]
 pub struct Drain {
-    /// The node's name
+    /// Name of the node
     name: String,
     /// Do not wait for the other voters; the cluster may lose its quorum
     #[arg(long)]
@@ -82,14 +82,14 @@ impl Drain {
             match seen {
                 Ok(node) => {
                     format!(
-                        "while it drained; the other nodes see it as {}; {STATUS_HINT}",
+                        "while it was draining; the other nodes report it as {}; {STATUS_HINT}",
                         format::state(&node)
                     )
                 }
-                Err(_) => format!("while it drained, and no other node can be asked; {STATUS_HINT}"),
+                Err(_) => format!("while it was draining, and no other node is reachable; {STATUS_HINT}"),
             }
         } else {
-            "before it began to drain, so the drain is cancelled: try again".to_owned()
+            "before it began to drain, so the drain was cancelled: try again".to_owned()
         };
         CliError::Local(Exit::Unreachable, format!("the connection to {name} was lost ({problem}) {known}"))
     }
@@ -130,7 +130,7 @@ impl ProgressPrinter {
     fn drained(&self, name: &str, last: &DrainNodeResponse) -> Result<(), CliError> {
         if self.form == Form::Text {
             let left = in_numbers(last);
-            output::say(&format!("{name} has drained and stops ({left} left)"))?;
+            output::say(&format!("{name} has drained and is stopping ({left} left)"))?;
         }
         Ok(())
     }
@@ -138,10 +138,10 @@ impl ProgressPrinter {
 
 fn to_text(name: &str, step: &DrainNodeResponse) -> String {
     match step.phase() {
-        DrainPhase::Waiting => format!("{name} waits: {}", step.waits_for.join(", ")),
+        DrainPhase::Waiting => format!("{name} is waiting: {}", step.waits_for.join(", ")),
         _ => {
-            let leads = if step.leads { ", still leads" } else { "" };
-            format!("{name} drains: {}{leads}", in_numbers(step))
+            let leads = if step.leads { ", still the leader" } else { "" };
+            format!("{name} is draining: {}{leads}", in_numbers(step))
         }
     }
 }

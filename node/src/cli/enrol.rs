@@ -28,26 +28,30 @@ pub(super) const EXAMPLES: &[&str] = &[
 
 #[derive(Debug, Subcommand)]
 pub enum Enrol {
-    /// Make a one-time token for a device. With it the device gets a key of its own, and nobody else can attach as that device from then on.
+    /// Issue a one-time enrolment token for a device.
+    ///
+    /// The device uses the token to enrol its own key. From then on, only the holder of that key
+    /// can attach as the device.
     Token(Token),
-    /// List devices with keys of their own, and unused tokens.
+    /// List enrolled devices and unused tokens.
     List(List),
-    /// Revoke a device's key, which ends its session, or an unused token.
+    /// Revoke a device's key and end its session, or revoke an unused token.
     Revoke(Revoke),
 }
 
 /// Arguments of `rollcall enrol token`.
 #[derive(Debug, Args)]
 pub struct Token {
-    /// The device id, or a prefix and `*`: the device then chooses an id that has no key yet
+    /// Id of the device, or a prefix followed by `*` to let the device choose an id that is not
+    /// enrolled yet
     device: String,
-    /// A group that the device may join, or a prefix and `*`; may be repeated
+    /// Group that the device may join, or a prefix followed by `*` (repeatable)
     #[arg(long = "group", value_name = "GROUP", required = true)]
     groups: Vec<String>,
-    /// How long the token is valid: 1s to 30days
+    /// How long the token is valid (1s to 30days)
     #[arg(long, value_name = "DURATION", value_parser = format::duration, default_value = "1day")]
     ttl: Duration,
-    /// New file for the token, which only its owner may read [default: print the token]
+    /// Write the token to this new file, readable only by its owner [default: print the token]
     #[arg(long, value_name = "PATH")]
     out: Option<PathBuf>,
     #[command(flatten)]
@@ -65,9 +69,9 @@ pub struct List {
 #[derive(Debug, Args)]
 #[group(id = "what", required = true, multiple = false, args = ["device", "token"])]
 pub struct Revoke {
-    /// The device whose key is revoked
+    /// Id of the device whose key to revoke
     device: Option<String>,
-    /// The name of an unused token, as `rollcall enrol list` shows it
+    /// Name of the unused token to revoke, as shown by `rollcall enrol list`
     #[arg(long, value_name = "NAME")]
     token: Option<String>,
     #[command(flatten)]

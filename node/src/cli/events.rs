@@ -31,15 +31,16 @@ pub(super) const EXAMPLES: &[&str] = &[
 /// Arguments of `rollcall events`.
 #[derive(Debug, Args)]
 pub struct Events {
-    /// Only of devices of this group
+    /// Only show events from devices in this group
     group: Option<String>,
-    /// Only this topic, or all that begin so if it ends with `*`
+    /// Filter by topic; a trailing `*` matches any suffix
     #[arg(long, default_value = "", hide_default_value = true)]
     topic: String,
-    /// Only of devices with this label; may be repeated
+    /// Filter by device label (repeatable)
     #[arg(long = "label", value_name = "KEY=VALUE", value_parser = format::key_value)]
     labels: Vec<(String, String)>,
-    /// Share the events with all who ask for the same with this queue: each event goes to one of them
+    /// Join a queue: each event goes to only one of the subscribers with the same queue name and
+    /// filters
     #[arg(long, value_name = "NAME", default_value = "", hide_default_value = true)]
     queue: String,
     #[command(flatten)]
@@ -82,7 +83,7 @@ impl Events {
             };
             if has_gap {
                 output::tell(
-                    "rollcall: subscribed again after the node ended the stream; events in between may be missing",
+                    "rollcall: resubscribed after the node ended the stream; some events may be missing",
                 );
             }
         }

@@ -139,7 +139,7 @@ impl fmt::Display for CliError {
                 for (address, problem) in tried {
                     write!(f, "\n  {address}: {problem}")?;
                 }
-                f.write_str("\n  hint: --addr or ROLLCALL_ADDR sets the API address of a node, such as http://host:7400")
+                f.write_str("\n  hint: --addr or ROLLCALL_ADDR must be a node's API address, such as http://host:7400")
             }
             Self::Answer(status) => answer(f, status),
             Self::Call(error) => call(f, error),
@@ -163,9 +163,7 @@ fn answer(f: &mut fmt::Formatter<'_>, status: &Status) -> fmt::Result {
     }
     let message = match status.message() {
         // gRPC reports an unknown method as `UNIMPLEMENTED` without a message.
-        "" if status.code() == Code::Unimplemented => {
-            "the node runs a version that does not know this request"
-        }
+        "" if status.code() == Code::Unimplemented => "the node's version does not support this request",
         message => message,
     };
     write!(f, ": {}", escape(message))?;
@@ -208,41 +206,38 @@ fn call(f: &mut fmt::Formatter<'_>, error: &CallError) -> fmt::Result {
 /// Returns the suggested next step for a failure reason, if there is one.
 fn hint(reason: &str, outcome: Option<&str>) -> Option<&'static str> {
     Some(match reason {
-        "NO_DEVICE" => {
-            "`rollcall devices list --group GROUP` shows the devices of the group and their labels"
-        }
+        "NO_DEVICE" => "`rollcall devices list --group GROUP` shows the group's devices and their labels",
         "NOT_CONNECTED" => {
-            "`rollcall devices get DEVICE` shows whether the device is back; --connect-wait waits for it"
+            "`rollcall devices get DEVICE` shows whether the device has reconnected; use \
+             --connect-wait to wait for it"
         }
         "ACTION_UNKNOWN" => "`rollcall devices list` shows the actions that devices offer",
-        "DEVICE_BUSY" | "QUEUE_FULL" => {
-            "the device runs as many calls as its capacity allows: add devices, or raise the capacity"
-        }
+        "DEVICE_BUSY" | "QUEUE_FULL" => "the device is at capacity: add devices or raise their capacity",
         "HOLDER_UNREACHABLE" | "STALE_ROUTE" => {
             "`rollcall route explain DEVICE` shows where the route breaks"
         }
         "NO_LEADER" => "`rollcall cluster status` shows whether a quorum of voters is up",
-        "CURSOR_TOO_OLD" => "list again, then watch from the new cursor",
-        "DEADLINE" => "--timeout allows more time",
+        "CURSOR_TOO_OLD" => "list the devices again, then watch from the new cursor",
+        "DEADLINE" => "use --timeout to allow more time",
         "UNKNOWN_NODE" => "`rollcall nodes list` shows the names of the nodes",
         "QUORUM_AT_RISK" | "NOT_REACHABLE" | "NO_OTHER_VOTER" => {
             "`rollcall nodes list` shows which nodes are up"
         }
         "CHANGE_IN_PROGRESS" | "NOT_CAUGHT_UP" => "try again in a few seconds",
         "OUTCOME_UNKNOWN" => {
-            "`rollcall nodes list` shows the result; repeating the command completes the change"
+            "`rollcall nodes list` shows whether the change took effect; if not, run the command again"
         }
-        "DEVICE_DISABLED" => "`rollcall devices enable DEVICE` allows the device again",
+        "DEVICE_DISABLED" => "`rollcall devices enable DEVICE` enables the device",
         "DEVICE_EXISTS" => "`rollcall devices update DEVICE` changes an existing record",
         "ETAG_MISMATCH" => {
-            "somebody has changed the record: look at `rollcall devices get DEVICE` before you try again"
+            "the record was modified concurrently: check `rollcall devices get DEVICE`, then try again"
         }
         "TOO_MANY_COMMANDS" => {
-            "`rollcall commands list` shows what waits, and `rollcall commands cancel` ends it"
+            "`rollcall commands list` shows pending commands, and `rollcall commands cancel` cancels them"
         }
-        "UNKNOWN_COMMAND" => "commands can be read for a day after they have ended",
+        "UNKNOWN_COMMAND" => "finished commands are kept for one day",
         _ if outcome == Some("UNKNOWN") => {
-            "the device may have executed the call; with --idempotent the gateway retries it"
+            "the device may have executed the call; use --idempotent if the gateway may retry it"
         }
         _ => return None,
     })

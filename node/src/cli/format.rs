@@ -43,8 +43,8 @@ pub(super) fn disconnect_reason(reason: DisconnectReason) -> Option<&'static str
 pub(super) fn record(device: &Device) -> String {
     match (device.registered, device.expire_time) {
         (true, _) => "registered by an administrator".to_owned(),
-        (false, Some(at)) => format!("made by the device, expires at {at}"),
-        (false, None) => "made by the device".to_owned(),
+        (false, Some(at)) => format!("created by the device, expires at {at}"),
+        (false, None) => "created by the device".to_owned(),
     }
 }
 
@@ -161,6 +161,6 @@ pub(super) fn to_proto(duration: Option<Duration>) -> Option<prost_types::Durati
 pub(super) fn key_value(text: &str) -> Result<(String, String), String> {
     match text.split_once('=') {
         Some((key, value)) if !key.is_empty() => Ok((key.to_owned(), value.to_owned())),
-        _ => Err(format!("`{text}` is not KEY=VALUE")),
+        _ => Err(format!("expected KEY=VALUE, got `{text}`")),
     }
 }

@@ -38,11 +38,11 @@ pub(super) const EXAMPLES: &[&str] = &[
 
 #[derive(Debug, Subcommand)]
 pub enum Groups {
-    /// List groups with their connected devices.
+    /// List groups and their device counts.
     List(List),
     /// List groups that have a policy.
     Policies(Policies),
-    /// Show a group's policy, or replace it.
+    /// Show or change a group's policy.
     Policy(Box<Policy>),
 }
 
@@ -56,7 +56,7 @@ pub struct List {
 /// Arguments of `rollcall groups policies`.
 #[derive(Debug, Args)]
 pub struct Policies {
-    /// Print them as a file for `rollcall groups policy apply`
+    /// Print the policies as a file for `rollcall groups policy apply`
     #[arg(long, conflicts_with = "output")]
     as_file: bool,
     #[command(flatten)]
@@ -69,15 +69,16 @@ pub struct Policies {
 pub struct Policy {
     #[command(subcommand)]
     apply: Option<PolicyCommand>,
-    /// The group; it needs no devices. `*`: all groups of the namespace
+    /// Name of the group, which need not have devices yet, or `*` for all groups in the namespace
     #[arg(required = true)]
     group: Option<String>,
     #[command(flatten)]
     fields: Fields,
-    /// Set a quota of the namespace, such as sample_bytes=2MiB, or remove it with `none`; may be repeated. Needs the group `*`
+    /// Set a namespace quota, such as sample_bytes=2MiB, or remove one with NAME=none (repeatable);
+    /// requires the group `*`
     #[arg(long = "quota", value_name = "NAME=VALUE", value_parser = format::key_value, conflicts_with_all = ["Fields", "none"])]
     quotas: Vec<(String, String)>,
-    /// Remove the policy: the nodes' own settings count again
+    /// Remove the policy, so that the nodes' settings apply again
     #[arg(long, conflicts_with = "Fields")]
     none: bool,
     #[command(flatten)]
@@ -86,17 +87,17 @@ pub struct Policy {
 
 #[derive(Debug, Subcommand)]
 pub(super) enum PolicyCommand {
-    /// Replace the policies of the groups that a file names.
+    /// Replace the policies of the groups listed in a file.
     Apply(Apply),
 }
 
 /// The flags that set a policy's timeouts.
 #[derive(Debug, Default, PartialEq, Eq, Args)]
 struct Fields {
-    /// Time-out of calls whose caller sets none: 1ms to 24h
+    /// Timeout for calls that do not set one (1ms to 24h)
     #[arg(long, value_name = "DURATION", value_parser = format::duration)]
     default_timeout: Option<Duration>,
-    /// Longest time-out of any call; the nodes' own maximum counts, too
+    /// Maximum timeout for any call; the nodes' own maximum still applies
     #[arg(long, value_name = "DURATION", value_parser = format::duration)]
     max_timeout: Option<Duration>,
 }
@@ -273,7 +274,7 @@ impl Policy {
         let policy = policy.unwrap_or_default();
         if self.none && policy.quotas.is_some() {
             output::tell(
-                "rollcall: the quotas remain: only an administrator of the whole cluster may remove them",
+                "rollcall: the quotas were kept: only an administrator of the whole cluster may remove them",
             );
         }
         match form {

@@ -15,13 +15,13 @@ pub(super) const EXAMPLES: &[&str] =
 /// Arguments of `rollcall health`.
 #[derive(Debug, Args)]
 pub struct Health {
-    /// Check only that the process answers; never depends on the cluster
+    /// Check only that the process responds, regardless of the cluster's state
     #[arg(long, conflicts_with = "ready")]
     live: bool,
-    /// Check that the node is ready for calls (this is the default)
+    /// Check that the node is ready for calls (the default)
     #[arg(long)]
     ready: bool,
-    /// How long the answer may take
+    /// How long to wait for a response
     #[arg(long, alias = "patience", value_name = "DURATION", default_value = "2s", value_parser = format::duration)]
     timeout: Duration,
     #[command(flatten)]
@@ -31,7 +31,7 @@ pub struct Health {
 impl Health {
     pub(super) async fn run(self) -> Result<(), CliError> {
         let path = if self.live { "/livez" } else { "/readyz" };
-        let late = || CliError::Local(Exit::Unreachable, format!("no answer within {:?}", self.timeout));
+        let late = || CliError::Local(Exit::Unreachable, format!("no response within {:?}", self.timeout));
         let asked = async {
             let (status, lines) = self.local.ask(Method::GET, path).await?;
             Ok::<_, CliError>((status, lines.all().await.join("\n")))

@@ -26,7 +26,8 @@ pub(super) struct LocalNode {
     /// TOML file with the node's settings [env: ROLLCALL_CONFIG]
     #[arg(long, value_name = "PATH")]
     config: Option<PathBuf>,
-    /// The node's HTTP listener, if neither its file nor ROLLCALL_HTTP_ADDR sets it [default: 0.0.0.0:7403]
+    /// Address of the node's HTTP listener, if not set in the file or by ROLLCALL_HTTP_ADDR
+    /// [default: 0.0.0.0:7403]
     #[arg(long, value_name = "IP:PORT")]
     http_addr: Option<String>,
 }
@@ -114,7 +115,7 @@ impl LocalNodeError {
     fn of(address: SocketAddr, error: &(dyn Error + 'static)) -> Self {
         let problem = innermost(error);
         let said =
-            CliError::Local(Exit::Unreachable, format!("the node at {address} does not answer: {problem}"));
+            CliError::Local(Exit::Unreachable, format!("the node at {address} does not respond: {problem}"));
         if is_refused(error) { Self::Gone(said) } else { Self::Unclear(said) }
     }
 }

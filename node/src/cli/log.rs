@@ -15,14 +15,16 @@ pub(super) const EXAMPLES: &[&str] =
 
 #[derive(Debug, Subcommand)]
 pub enum Log {
-    /// Show the log filter of a node, or change it until the next start or reload.
+    /// Show a node's log filter, or change it until the next restart or reload.
     ///
-    /// To change it permanently, change `log_level` in the node's configuration file and send SIGHUP to the process.
+    /// To change it permanently, set `log_level` in the node's configuration file and send SIGHUP
+    /// to the process.
     Level {
-        /// The new filter, as the setting `log_level`: info, debug, info,rollcall_router=debug, … [default: only show the filter]
+        /// New filter, in the syntax of `log_level`, such as debug or info,rollcall_router=debug
+        /// [default: show the current filter]
         #[arg(value_name = "FILTER", default_value = "", hide_default_value = true)]
         filter: String,
-        /// The name of the node [default: the node that answers]
+        /// Name of the node [default: the node that receives the request]
         #[arg(long, value_name = "NAME", default_value = "", hide_default_value = true)]
         node: String,
         #[command(flatten)]
@@ -46,10 +48,13 @@ impl Log {
                 &json!({ "node": answer.node, "former": answer.former, "filter": answer.filter }),
             )?,
             Form::Text if answer.former == answer.filter => {
-                output::say(&format!("{} logs {}", answer.node, answer.filter))?;
+                output::say(&format!("{}: log level is {}", answer.node, answer.filter))?;
             }
             Form::Text => {
-                output::say(&format!("{} logs {}, no longer {}", answer.node, answer.filter, answer.former))?;
+                output::say(&format!(
+                    "{}: log level is {} (was {})",
+                    answer.node, answer.filter, answer.former
+                ))?;
             }
         }
         Ok(())

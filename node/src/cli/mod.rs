@@ -109,16 +109,16 @@ pub static EXAMPLES: LazyLock<Vec<&str>> = LazyLock::new(|| {
 
 const EXIT_CODES: &str = "\
 Exit codes:
-  0    done
-  1    refused by the cluster or the device; the reason is on stderr
-  2    the command line or the configuration is wrong
-  3    no node could be reached, or the connection to one was lost
+  0    success
+  1    refused by the cluster or the device (see stderr for the reason)
+  2    invalid arguments or configuration
+  3    no node could be reached, or the connection was lost
   4    the backup is damaged
-  5    `bench` has not measured what --expect says
-  70   the node had to stop because of a fault
+  5    `bench` did not meet --expect, or a rollout failed
+  70   the node stopped because of a fatal error
   130  interrupted";
 
-/// A gateway for calls to devices behind long connections.
+/// Rollcall is a gateway for calling devices that hold long-lived connections.
 #[derive(Debug, Parser)]
 #[command(name = "rollcall", version, after_help = EXIT_CODES, max_term_width = 110)]
 pub struct Cli {
@@ -130,114 +130,122 @@ pub struct Cli {
 pub enum Command {
     /// Run a node.
     ///
-    /// SIGTERM and Ctrl-C drain the node and end it with exit code 0; a second signal ends it at once. SIGHUP reads the
-    /// settings again: a new `log_level` applies at once, and the log names other changes, which need a restart.
+    /// SIGTERM or Ctrl-C drains the node and exits with code 0. A second signal stops it
+    /// immediately. SIGHUP reloads the settings: a new `log_level` takes effect immediately, and
+    /// changes that require a restart are logged.
     Serve(serve::Serve),
-    /// Run three nodes and demo devices on this machine, to try things out.
+    /// Run a local three-node cluster with demo devices.
     Dev(DevArgs),
     /// Call a device and print its reply.
     Invoke(invoke::Invoke),
-    /// Call every device of a group, and print each reply as it arrives.
+    /// Call every device in a group and print the replies as they arrive.
     Broadcast(broadcast::Broadcast),
-    /// Load a cluster with calls, and measure them.
+    /// Run a load test against a cluster.
     ///
-    /// At a rate, calls are made when they are due, whether earlier ones have been answered or not, and each is measured from that moment.
-    /// The command says what it will do to which cluster. It wants --yes for much load, unless the cluster is one like that of
-    /// `rollcall dev`: without access rules, and within this machine. Ctrl-C ends it with a report.
+    /// With --rate, calls are sent on a fixed schedule without waiting for earlier replies, and
+    /// latency is measured from each call's scheduled time. The command first prints the target
+    /// cluster and the planned load. Heavy load requires --yes, unless the cluster is local and has
+    /// no access rules, like that of `rollcall dev`. Ctrl-C stops the test and prints the report.
     Bench(Box<bench::Bench>),
-    /// Show calls that the policies of groups have kept.
+    /// Inspect calls sampled by group policies.
     #[command(subcommand)]
     Calls(calls::Calls),
-    /// Send commands to devices that need not be connected, and show what has become of them.
+    /// Send and track device commands, which are stored until the device connects.
     #[command(subcommand)]
     Commands(commands::Commands),
-    /// List, register and disconnect devices.
+    /// List, register and manage devices.
     #[command(subcommand)]
     Devices(devices::Devices),
-    /// Enrol devices with keys of their own, and revoke these keys.
+    /// Enrol devices with per-device keys, and revoke keys.
     #[command(subcommand)]
     Enrol(enrol::Enrol),
-    /// Print what devices say, and which of them come and go, until Ctrl-C.
+    /// Stream device events, including connects and disconnects.
     Events(events::Events),
-    /// List groups, and set the policies for calls to them.
+    /// List groups and manage their policies.
     #[command(subcommand)]
     Groups(groups::Groups),
-    /// Show a namespace's use of shared resources, and its limits.
+    /// Show a namespace's resource usage and limits.
     ///
-    /// Some resources are counted on each node. For those, this shows the node of `--addr`.
+    /// Resources that are counted per node are shown for the node given by `--addr`.
     Usage(usage::Usage),
-    /// List the cluster's nodes; remove, promote or demote them.
+    /// List, remove, promote and demote nodes.
     #[command(subcommand)]
     Nodes(nodes::Nodes),
-    /// Show the cluster, hand leadership over, shrink or recover it.
+    /// Show cluster status, transfer leadership, and shrink or recover the cluster.
     #[command(subcommand)]
     Cluster(cluster::ClusterCommand),
-    /// Move devices and callers away from a node, and stop it.
+    /// Move devices and callers off a node, then stop it.
     ///
-    /// The node is no longer ready, sends its devices to other nodes, hands leadership over, lets calls in flight end for
-    /// at most its `drain_grace`, and its process exits with 0.
+    /// The node reports itself as not ready, redirects its devices to other nodes, transfers
+    /// leadership, waits up to `drain_grace` for calls in flight, and exits with code 0.
     ///
-    /// A voter first waits until every other voter is ready and up to date, so that the cluster keeps its quorum. While
-    /// it waits, Ctrl-C undoes the drain. Once the drain has begun it cannot be undone: start the node again when it has
-    /// stopped.
+    /// To preserve the quorum, a voter first waits until all other voters are ready and up to date.
+    /// Ctrl-C cancels the drain during this wait. Once draining has started it cannot be cancelled:
+    /// restart the node after it stops.
     Drain(drain::Drain),
-    /// Move devices from nodes with many devices to nodes with few.
+    /// Spread devices evenly across the nodes.
     ///
-    /// After a node has joined or come back, the others still hold its devices. This command asks each node that is more
-    /// than a tenth above its share to move the surplus, at a limited rate. Devices attach to the new node before they
-    /// leave the old one, and calls in flight end where they are. The command ends when no node is above its share, or
-    /// when the nodes have had enough time. It is safe to interrupt and to repeat.
+    /// Devices stay connected to their current nodes when a node joins or restarts. This command
+    /// asks each node that is more than 10% above its share to move the surplus at a limited rate.
+    /// A device attaches to its new node before it leaves the old one, and calls in flight finish
+    /// on the old node. The command returns when no node is above its share, or when the time
+    /// allowed for the moves has passed. It is safe to interrupt and to run again.
     Rebalance(rebalance::Rebalance),
-    /// Examine every node, and say how to fix the problems.
+    /// Check every node for problems and suggest fixes.
     ///
-    /// Checks on every node: readiness, version, clock, the time that the disk needs for a flush, free disk space, lease,
-    /// lag, open files, names that cannot be resolved, certificates that expire, and settings that should be the same
-    /// everywhere. Exits with 1 if something has to be fixed.
+    /// Checks readiness, version, clock skew, fsync latency, free disk space, lease, apply lag,
+    /// open files, DNS resolution, certificate expiry, and settings that must match on all nodes.
+    /// Exits with code 1 if a problem must be fixed.
     Doctor(doctor::Doctor),
-    /// Check whether the node on this machine is alive or ready, for probes.
+    /// Probe the liveness or readiness of the local node.
     ///
-    /// Asks the node's HTTP listener and prints the answer. Exits with 0 if the node is ready (or alive), 1 if it is not,
-    /// 3 if it does not answer.
+    /// Queries the node's HTTP listener and prints the response. Exits with code 0 if the node is
+    /// ready (or alive, with --live), 1 if it is not, and 3 if it does not respond.
     Health(health::Health),
-    /// Wait until the node on this machine may be stopped without the loss of a quorum.
+    /// Wait until the local node can stop without losing the quorum.
     ///
-    /// For a supervisor that is about to stop the node, such as the preStop hook of a pod. Returns once every other voter
-    /// is ready and up to date. The cluster then knows that this node drains; if several nodes are to stop at once, one
-    /// goes after the other. The node serves until it is stopped, and stops by itself after two minutes.
+    /// Run this before stopping the node, for example as a pod's preStop hook. It returns when all
+    /// other voters are ready and up to date. The cluster then marks this node as draining, so
+    /// nodes that are asked to stop concurrently take turns. The node keeps serving until it is
+    /// stopped, and stops by itself after two minutes.
     ///
-    /// Returns at once for a learner, and if no node runs here. If the node cannot be asked, the command tries again until
-    /// it can.
+    /// Returns immediately if the node is a learner or is not running. If the node cannot be
+    /// queried, the command keeps retrying.
     Prestop(prestop::Prestop),
-    /// Show or change what a node logs.
+    /// Show or change a node's log level.
     #[command(subcommand)]
     Log(log::Log),
-    /// Back up the registry, inspect a backup, and restore a cluster from one.
+    /// Save, inspect and restore backups of the registry.
     #[command(subcommand)]
     Snapshot(snapshot::Snapshot),
-    /// Explain why a device can or cannot be reached.
+    /// Diagnose the route to a device.
     #[command(subcommand)]
     Route(route::Route),
-    /// Show the stored access rules, or store new ones for all nodes.
+    /// Show or replace the cluster-wide access rules.
     #[command(subcommand)]
     Access(access::AccessCommand),
-    /// Show who you are to the cluster, and what you may do.
+    /// Show your identity and permissions.
     ///
-    /// By the token or certificate of this command line. Any that is accepted suffices.
+    /// The identity is that of the token or certificate passed to this command. Any valid
+    /// credential may run it.
     Whoami(whoami::Whoami),
-    /// Make certificates for trials.
+    /// Generate TLS certificates for testing.
     #[command(subcommand)]
     Tls(tls::Tls),
-    /// Make tokens for small set-ups.
+    /// Generate static access tokens.
     #[command(subcommand)]
     Token(token::Token),
-    /// Print or check the node's settings.
+    /// Print or validate a node's settings.
     #[command(subcommand)]
     Config(config::Config),
-    /// Print a completion script for a shell.
+    /// Print a shell completion script.
     ///
-    /// bash: `source <(rollcall completions bash)`, or write it to
-    /// /etc/bash_completion.d/rollcall; zsh: write it to a file `_rollcall` in a folder of $fpath; fish: to
-    /// ~/.config/fish/completions/rollcall.fish.
+    /// bash: run `source <(rollcall completions bash)`, or save the script as
+    /// `/etc/bash_completion.d/rollcall`.
+    ///
+    /// zsh: save it as `_rollcall` in a directory on `$fpath`.
+    ///
+    /// fish: save it as `~/.config/fish/completions/rollcall.fish`.
     Completions(completions::Completions),
 }
 
@@ -247,7 +255,7 @@ pub fn run_process() -> ExitCode {
     let runtime = match tokio::runtime::Builder::new_multi_thread().enable_all().build() {
         Ok(runtime) => runtime,
         Err(error) => {
-            tell(&format!("rollcall: cannot start: {error}"));
+            tell(&format!("rollcall: cannot start the async runtime: {error}"));
             return ExitCode::FAILURE;
         }
     };

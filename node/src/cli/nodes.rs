@@ -26,7 +26,7 @@ pub(super) const EXAMPLES: &[&str] = &[
 
 #[derive(Debug, Subcommand)]
 pub enum Nodes {
-    /// List the nodes, sorted by name.
+    /// List nodes, sorted by name.
     List {
         #[command(flatten)]
         nodes: client::Nodes,
@@ -35,7 +35,7 @@ pub enum Nodes {
         #[command(flatten)]
         watch: Watch,
     },
-    /// Show how many calls each node had in the last minute, and how long they took.
+    /// Show each node's call rate and latency over the last minute.
     Activity {
         #[command(flatten)]
         nodes: client::Nodes,
@@ -44,18 +44,18 @@ pub enum Nodes {
         #[command(flatten)]
         watch: Watch,
     },
-    /// Remove a node from the cluster for good; its sessions end, and it stops by itself.
+    /// Remove a node from the cluster permanently, ending its sessions and stopping it.
     Remove(Named),
-    /// Make a learner a voter.
+    /// Promote a learner to voter.
     Promote(Named),
-    /// Make a voter a learner, until it is promoted again.
+    /// Demote a voter to learner until it is explicitly promoted again.
     Demote(Named),
 }
 
 /// Arguments of the subcommands that change one node.
 #[derive(Debug, Args)]
 pub struct Named {
-    /// The node's name
+    /// Name of the node
     name: String,
     #[command(flatten)]
     nodes: client::Nodes,
@@ -138,7 +138,7 @@ impl Named {
                 "index": index,
                 "cluster_id": cluster_id,
             }))?,
-            Form::Text => output::say(&format!("{} (node {node_id}) is {done}", self.name))?,
+            Form::Text => output::say(&format!("{} (node {node_id}) {done}", self.name))?,
         }
         Ok(())
     }
@@ -190,7 +190,7 @@ pub(super) async fn named(channel: AuthorizedChannel, name: &str) -> Result<Node
         Some(at) => Ok(nodes.swap_remove(at)),
         None => {
             let names = nodes.iter().map(|node| node.name.as_str()).collect::<Vec<_>>().join(", ");
-            Err(CliError::Usage(format!("no node is named {name}; there are: {names}")))
+            Err(CliError::Usage(format!("node {name} not found; known nodes: {names}")))
         }
     }
 }

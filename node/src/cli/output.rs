@@ -21,9 +21,9 @@ use super::{CliError, format};
 /// The output format.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, ValueEnum)]
 pub enum Form {
-    /// For people.
+    /// Human-readable text
     Text,
-    /// For programs.
+    /// Machine-readable JSON
     Json,
 }
 
@@ -38,7 +38,7 @@ pub struct Output {
 /// The `--watch` flag.
 #[derive(Debug, Clone, Copy, Args)]
 pub struct Watch {
-    /// Repeat the output until Ctrl-C [default interval: 2s]
+    /// Refresh the output at this interval until Ctrl-C [default interval: 2s]
     #[arg(
         long,
         value_name = "EVERY",

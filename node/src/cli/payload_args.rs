@@ -8,18 +8,18 @@ use super::{CliError, format};
 
 #[derive(Debug, Args)]
 pub(super) struct PayloadArgs {
-    /// The payload: text, @FILE, or - for stdin
+    /// Payload: a string, @FILE to read a file, or - to read stdin
     payload: Option<String>,
-    /// The namespace of the group and its devices
+    /// Namespace of the group and its devices
     #[arg(long, default_value = "default")]
     pub(super) namespace: String,
-    /// A label that the device must have; may be repeated
+    /// Only use devices with this label (repeatable)
     #[arg(long = "label", value_name = "KEY=VALUE", value_parser = format::key_value)]
     pub(super) labels: Vec<(String, String)>,
-    /// Metadata for the handler on the device; may be repeated
+    /// Metadata to pass to the device's handler (repeatable)
     #[arg(long = "metadata", value_name = "KEY=VALUE", value_parser = format::key_value)]
     pub(super) metadata: Vec<(String, String)>,
-    /// The media type of the payload
+    /// Media type of the payload
     #[arg(long, value_name = "TYPE", default_value = "", hide_default_value = true)]
     pub(super) content_type: String,
 }

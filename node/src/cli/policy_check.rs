@@ -16,7 +16,7 @@ const FILE_BYTES: u64 = 1024 * 1024 * 1024;
 pub(super) fn read_file(path: &Path) -> Result<Vec<GroupPolicy>, String> {
     let file = path.display();
     let text = rollcall_transport::read_text_up_to(path, FILE_BYTES)
-        .map_err(|error| format!("{file} cannot be read: {error}"))?;
+        .map_err(|error| format!("cannot read {file}: {error}"))?;
     policy_file::read(&text).map_err(|problem| format!("{file}: {problem}"))
 }
 
@@ -34,7 +34,7 @@ pub(super) fn check_file(path: &Path) -> Result<Vec<String>, String> {
         parse_policy(policy).map_err(describe)?;
         if !groups.insert((validate::namespace(&policy.namespace).to_owned(), policy.group.clone())) {
             let group = policy_file::write_group(&policy.group);
-            return Err(describe(InvalidField::new("group", format!("`{group}` is there twice"))));
+            return Err(describe(InvalidField::new("group", format!("`{group}` appears more than once"))));
         }
         warnings.extend(check_new_rules(&policy.rules, &[], |_| false).err().map(describe));
     }

@@ -36,10 +36,11 @@ pub(super) const EXAMPLES: &[&str] =
 /// Arguments of `rollcall prestop`.
 #[derive(Debug, Args)]
 pub struct Prestop {
-    /// Give up after this time with exit code 1; if the node is stopped then, the cluster may lose its quorum
+    /// Exit with code 1 after this long; stopping the node then may cost the cluster its quorum
     #[arg(long, value_name = "DURATION", default_value = "10m", value_parser = format::duration)]
     give_up_after: Duration,
-    /// Return this much later, so that load balancers learn first that the node is no longer ready
+    /// Wait this much longer before returning, so that load balancers notice that the node is not
+    /// ready
     #[arg(long, value_name = "DURATION", default_value = "0s", value_parser = format::duration)]
     linger: Duration,
     #[command(flatten)]
@@ -48,11 +49,12 @@ pub struct Prestop {
 
 impl Prestop {
     pub(super) async fn run(self) -> Result<(), CliError> {
-        let mut waits_for = "the node's answer".to_owned();
+        let mut waits_for = "no response from the node yet".to_owned();
         let result = tokio::select! {
             result = timeout(self.give_up_after, self.may_stop(&mut waits_for)) => result,
             service = service_deleted(self.local.peer_addr()) => {
-                output::print(&format!("the Service {service} was deleted: the whole cluster is being removed, so there is no need to wait"))?;
+                output::print(&format!("the Service {service} was deleted: the whole cluster is being removed, \
+                     so there is no need to wait"))?;
                 return Ok(());
             }
         };
@@ -112,7 +114,7 @@ impl Prestop {
             }
         }
         let is_gone = error.kind() == io::ErrorKind::ConnectionRefused;
-        let no_answer = CliError::Local(Exit::Unreachable, format!("the node does not answer: {error}"));
+        let no_answer = CliError::Local(Exit::Unreachable, format!("cannot connect to the node: {error}"));
         Err(match problem {
             // The setting that could not be read might have changed the address.
             Some(problem) => LocalNodeError::Unclear(problem),

@@ -25,7 +25,7 @@ pub(super) const EXAMPLES: &[&str] = &["rollcall rebalance --rate 50 --dry-run -
 /// Arguments of `rollcall rebalance`.
 #[derive(Debug, Args)]
 pub struct Rebalance {
-    /// The most devices that move per second from each node; never more than a node accepts (`connect_rate`)
+    /// Maximum devices to move per second from each node, capped by `connect_rate`
     #[arg(long, value_name = "PER_SECOND", default_value_t = 100, value_parser = clap::value_parser!(u32).range(1..))]
     rate: u32,
     /// Only show how many devices would move
@@ -66,8 +66,8 @@ impl Rebalance {
             return Ok(());
         }
         let text = format!(
-            "still more devices than their share: {}. Their devices know no other node, do not move when they are asked, or \
-             share connections with many others",
+            "these nodes still hold more than their share of devices: {}; their devices have no other \
+             node's address, ignore requests to move, or share connections with many other devices",
             left.join(", ")
         );
         Err(CliError::Local(Exit::Refused, text))

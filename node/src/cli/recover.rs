@@ -27,13 +27,15 @@ pub(super) const EXAMPLES: &[&str] =
 /// Arguments of `rollcall cluster recover`.
 #[derive(Debug, Args)]
 pub struct Recover {
-    /// Required. You accept that acknowledged changes are lost if the survivor does not have them
+    /// Confirm that acknowledged changes are lost if the surviving node does not have them
+    /// (required)
     #[arg(long = "unsafe", required = true, action = ArgAction::SetTrue)]
     is_unsafe: bool,
-    /// The data folder of the surviving node, which must not run
+    /// Data directory of the surviving node, which must be stopped
     #[arg(long, value_name = "DIR")]
     data_dir: PathBuf,
-    /// Make the new cluster when the node starts next, within an hour, from the data that it has then; the node may run now, as in a pod
+    /// Recover at the node's next start (within an hour), from the data it has then; the node may
+    /// still be running, as in a pod
     #[arg(long)]
     at_next_start: bool,
     /// Do not ask for confirmation
@@ -49,12 +51,12 @@ impl Recover {
             return self.order().await;
         }
         let folder = self.data_dir.clone();
-        let survivor = waiting("reading the data folder", move || Survivor::examine(&folder)).await??;
+        let survivor = waiting("reading the data directory", move || Survivor::examine(&folder)).await??;
         output::tell(&in_words(survivor.report()));
         if !self.yes && !blocking(confirmed).await?? {
             return Err(CliError::Io("not confirmed: nothing was changed".to_owned()));
         }
-        let recovered = waiting("making the new cluster", move || survivor.recover()).await??;
+        let recovered = waiting("creating the new cluster", move || survivor.recover()).await??;
         print_new_cluster(&recovered, &self.data_dir.display().to_string(), self.output.output)
     }
 
@@ -67,7 +69,7 @@ impl Recover {
         match self.output.output {
             Form::Json => output::print_json(&json!({ "order": order }))?,
             Form::Text => {
-                output::say(&format!("Start the node again. To undo this before, remove {order}"))?;
+                output::say(&format!("Restart the node to recover. To cancel before then, remove {order}"))?;
             }
         }
         Ok(())
@@ -76,9 +78,11 @@ impl Recover {
 
 /// The warning for `--at-next-start`. Another process is using the data directory, so the losses
 /// cannot be determined yet.
-const ORDERED: &str = "When the node starts next, it makes a new cluster from the data that it has then, and logs what was lost.\n\
-    Changes that the other voters have acknowledged without this node are lost for good. All sessions end; devices connect again.\n\
-    The other nodes can never come back with their data folders. If one of them may still come back, wait for it instead.";
+const ORDERED: &str = "At its next start, the node will create a new cluster from its data and log what was lost.\n\
+    Changes that the other voters acknowledged without this node will be lost permanently.\n\
+    All sessions will end, and devices will reconnect.\n\
+    The other nodes can never rejoin with their existing data directories.\n\
+    If one of them might still return, wait for it instead.";
 
 fn in_words(loss: &SurvivorReport) -> String {
     let index = |at: Option<LogIndex>| at.map_or_else(|| "none".to_owned(), |index| index.to_string());
@@ -93,9 +97,12 @@ fn in_words(loss: &SurvivorReport) -> String {
     ]);
     format!(
         "{facts}\n\n\
-         This makes a new cluster from these data. Changes that the lost voters have acknowledged after entry {} are lost for good.\n\
-         Entries up to it stay, even if they were never acknowledged. All sessions end; devices connect again.\n\
-         The lost nodes can never come back with their data folders. If one of them may still come back, wait for it instead.",
+         This will create a new cluster from the data above.\n\
+         Changes that the lost voters acknowledged after entry {} will be lost permanently.\n\
+         Entries up to that one are kept, even if they were never acknowledged.\n\
+         All sessions will end, and devices will reconnect.\n\
+         The lost nodes can never rejoin with their existing data directories.\n\
+         If one of them might still return, wait for it instead.",
         loss.last_log
     )
 }

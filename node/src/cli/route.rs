@@ -20,26 +20,26 @@ pub(super) const EXAMPLES: &[&str] =
 
 #[derive(Debug, Subcommand)]
 pub enum Route {
-    /// Explain why a call from a node to a device, or to a group, would or would not arrive.
+    /// Explain whether a call can reach a device or group, step by step.
     Explain(Explain),
 }
 
 /// Arguments of `rollcall route explain`.
 #[derive(Debug, Args)]
 pub struct Explain {
-    /// The device
+    /// Id of the device
     #[arg(required_unless_present = "group")]
     device: Option<String>,
-    /// Any device of this group, instead of a certain one
+    /// Explain the route to any device in this group instead
     #[arg(long, conflicts_with = "device", requires = "action")]
     group: Option<String>,
-    /// The action that the group is called for
+    /// Action to call on the group
     #[arg(long, requires = "group")]
     action: Option<String>,
-    /// Only devices with this label; may be repeated
+    /// Only consider devices with this label (repeatable)
     #[arg(long = "label", value_name = "KEY=VALUE", value_parser = format::key_value, requires = "group")]
     labels: Vec<(String, String)>,
-    /// The name of the node from which the device is called [default: the node that answers]
+    /// Name of the node where the call starts [default: the node that receives the request]
     #[arg(long, value_name = "NODE", default_value = "", hide_default_value = true)]
     from: String,
     #[command(flatten)]

@@ -58,7 +58,7 @@ fn leave_no_core() {
     let limit = getrlimit(Resource::Core);
     if let Err(error) = setrlimit(Resource::Core, Rlimit { current: Some(0), ..limit }) {
         output::tell(&format!(
-            "rollcall: cannot disable core files; after a crash one may hold keys: {error}"
+            "rollcall: cannot disable core dumps, so a crash may write keys to disk: {error}"
         ));
     }
 }
@@ -68,15 +68,15 @@ async fn reload_on_hangup(flags: SettingFlags, started: Layers, mut hangups: tok
     while hangups.recv().await.is_some() {
         match reload(&flags, &started) {
             Ok(need_restart) if need_restart.is_empty() => {
-                tracing::info!(target: LOG_TARGET, log_level = logging::filter(), "the settings were read again");
+                tracing::info!(target: LOG_TARGET, log_level = logging::filter(), "reloaded the settings");
             }
             Ok(need_restart) => tracing::warn!(target: LOG_TARGET,
                 log_level = logging::filter(),
                 need_restart = need_restart.join(", "),
-                "the settings were read again; some changes need a restart"
+                "reloaded the settings; some changes require a restart"
             ),
             Err(error) => {
-                tracing::error!(target: LOG_TARGET, %error, "the settings were not read again: they are invalid, and the old ones stay in force")
+                tracing::error!(target: LOG_TARGET, %error, "failed to reload the settings; keeping the previous ones")
             }
         }
     }
@@ -87,7 +87,7 @@ fn reload(flags: &SettingFlags, started: &Layers) -> Result<Vec<&'static str>, C
     let layers = Layers::gather(flags, &Environment::of_process())?;
     let settings = Settings::from_layers(&layers)?;
     if let Err(error) = logging::set_filter(&settings.log.filter) {
-        tracing::error!(target: LOG_TARGET, %error, "cannot apply the new log_level; the old one stays");
+        tracing::error!(target: LOG_TARGET, %error, "failed to apply the new log_level; keeping the previous one");
     }
     let changed = table::ALL.iter().filter(|setting| layers.get(setting).text != started.get(setting).text);
     Ok(changed.map(|setting| setting.key).filter(|key| *key != table::LOG_LEVEL.key).collect())

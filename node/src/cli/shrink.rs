@@ -28,19 +28,22 @@ const ASK_AGAIN: Duration = Duration::from_secs(1);
 /// Arguments of `rollcall cluster shrink`.
 #[derive(Debug, Args)]
 pub struct Shrink {
-    /// How many nodes vote afterwards: 1, 3 or 5
+    /// Number of voters to keep
     #[arg(long, value_name = "COUNT", value_parser = ["1", "3", "5"])]
     to: String,
-    /// The nodes are pods of this StatefulSet: those with the numbers COUNT and higher will be removed, so they must not vote
+    /// Name of the nodes' StatefulSet; pods with ordinal COUNT or higher will be removed, so they
+    /// are demoted
     #[arg(long, value_name = "STATEFULSET")]
     pods: Option<String>,
-    /// Change nothing; exit with 1 if voters have to be demoted
+    /// Change nothing; exit with code 1 if any voter needs to be demoted
     #[arg(long)]
     check: bool,
-    /// With --check: exit with 0 if no node can be reached or accepts the credentials, because a rollback may be the cure for that
+    /// With --check, exit with code 0 if no node is reachable or accepts the credentials, so that a
+    /// rollback that could fix this is not blocked
     #[arg(long, requires = "check")]
     if_reachable: bool,
-    /// Demote as many as possible within half a minute, print what failed, and always exit with 0
+    /// Demote as many voters as possible within 30 seconds, print any failure, and always exit with
+    /// code 0
     #[arg(long, env = "ROLLCALL_BEST_EFFORT", conflicts_with = "check")]
     best_effort: bool,
     #[command(flatten)]
@@ -59,7 +62,7 @@ impl Shrink {
             Ok(Err(error)) => error.to_string(),
             Err(_) => format!("not finished after {}", humantime::format_duration(SHRINK_TIMEOUT)),
         };
-        output::tell(&format!("not all votes were taken: {problem}"));
+        output::tell(&format!("not all voters were demoted: {problem}"));
         Ok(())
     }
 
@@ -67,14 +70,14 @@ impl Shrink {
         let to = self.to.parse().map_err(|_| CliError::Usage("--to: not a number".to_owned()))?;
         let channel = match self.nodes.connect().await {
             Err(CliError::Unreachable(problems)) if self.if_reachable => {
-                output::tell(&format!("not asked: {}", CliError::Unreachable(problems)));
+                output::tell(&format!("check skipped: {}", CliError::Unreachable(problems)));
                 return Ok(());
             }
             connected => connected?,
         };
         let nodes = match nodes::all(channel.clone()).await {
             Err(error) if self.if_reachable => {
-                output::tell(&format!("not asked: {error}"));
+                output::tell(&format!("check skipped: {error}"));
                 return Ok(());
             }
             listed => listed?,
@@ -100,12 +103,12 @@ impl Shrink {
         for name in &surplus {
             demote(channel.clone(), name).await?;
             if self.output.output == Form::Text {
-                output::say(&format!("{name} no longer votes"))?;
+                output::say(&format!("{name} demoted"))?;
             }
         }
         match self.output.output {
             Form::Json => output::print_json(&json!({ "voters": to, "demoted": surplus }))?,
-            Form::Text => output::print(&format!("done: at most {to} nodes vote"))?,
+            Form::Text => output::print(&format!("done: the cluster has at most {to} voters"))?,
         }
         Ok(())
     }

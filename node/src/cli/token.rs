@@ -18,17 +18,17 @@ pub(super) const EXAMPLES: &[&str] = &["rollcall token make shop --out shop.toke
 
 #[derive(Debug, Subcommand)]
 pub enum Token {
-    /// Make a token: writes it to a file, and prints the lines that the file of `access` needs for it
+    /// Generate a token, write it to a file, and print its entry for the access rules file.
     Make(Make),
 }
 
 /// Arguments of `rollcall token make`.
 #[derive(Debug, Args)]
 pub struct Make {
-    /// The name of the caller with this token; access rules use it as `token:NAME`
+    /// Name of the token's owner; access rules refer to it as `token:NAME`
     #[arg(value_name = "NAME")]
     name: String,
-    /// New file for the token, which only its owner may read
+    /// Write the token to this new file, readable only by its owner
     #[arg(long, value_name = "PATH")]
     out: PathBuf,
 }
@@ -54,7 +54,9 @@ impl Make {
     fn run(self) -> Result<(), CliError> {
         let plain = self.name.bytes().all(|byte| byte.is_ascii_alphanumeric() || b"-_.".contains(&byte));
         if !plain || self.name.is_empty() {
-            return Err(CliError::Usage("a name may have letters, digits, `-`, `_` and `.`".to_owned()));
+            return Err(CliError::Usage(
+                "a token name must consist of letters, digits, `-`, `_` and `.`".to_owned(),
+            ));
         }
         let token = format!("{PREFIX}{}", URL_SAFE_NO_PAD.encode(rand::random::<[u8; 32]>()));
         write_secret(&self.out, &token)?;

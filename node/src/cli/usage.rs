@@ -18,7 +18,7 @@ pub(super) const EXAMPLES: &[&str] = &["rollcall usage", "rollcall usage --names
 /// Arguments of `rollcall usage`.
 #[derive(Debug, Args)]
 pub struct Usage {
-    /// The namespace
+    /// Namespace to use
     #[arg(long, default_value = "default")]
     namespace: String,
     #[command(flatten)]

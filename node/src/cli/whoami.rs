@@ -67,10 +67,10 @@ fn in_words(caller: &WhoAmIResponse) -> String {
         ("roles", caller.roles.join(",")),
     ]);
     if caller.open {
-        return format!("{facts}\n\nThe node has no access rules: anybody may do anything.");
+        return format!("{facts}\n\nThe node has no access rules: all requests are allowed.");
     }
     if caller.rules.is_empty() {
-        return format!("{facts}\n\nNo access rule permits anything to this caller.");
+        return format!("{facts}\n\nNo access rule grants this caller any permission.");
     }
     let header = ["may", "namespaces", "groups", "actions", "devices"];
     format!("{facts}\n\n{}", output::table(header, caller.rules.iter().map(row)))

@@ -11,7 +11,7 @@ use rollcall_server::{
 use super::seconds;
 use crate::cli::limits::MIN_DISK_FREE_PERCENT;
 
-const RAISE_OPEN_FILES: &str = "raise the limit (ulimit -n, LimitNOFILE=): each device's connection is one";
+const RAISE_OPEN_FILES: &str = "raise the limit (ulimit -n, LimitNOFILE=): each connection uses one file";
 
 /// A node and the result of examining it.
 #[derive(Debug, Clone, Copy)]
@@ -72,21 +72,21 @@ fn about_cluster(cluster: &GetClusterResponse) -> Vec<Finding> {
         add(
             Severity::Bad,
             "no leader with a quorum".into(),
-            "bring voters back: operator's guide, When a quorum is lost",
+            "restart the voters that are down, or see `rollcall cluster recover --help`",
         );
     } else if cluster.failure_tolerance == 0 && cluster.voters > 1 {
         add(
             Severity::Bad,
-            "no further voter may be lost".into(),
-            "bring back the voter that is down, or remove it for good",
+            "losing one more voter would lose the quorum".into(),
+            "restart the voter that is down, or remove it permanently",
         );
     }
     if cluster.voters == 1 {
-        add(Severity::Warning, "only one voter: without it nothing can be changed".into(), "run three nodes");
+        add(Severity::Warning, "only one voter: the cluster tolerates no failure".into(), "run three nodes");
     } else if cluster.voters.is_multiple_of(2) {
         add(
             Severity::Warning,
-            format!("{} voters tolerate no more failures than one voter less", cluster.voters),
+            format!("{} voters tolerate no more failures than one voter fewer", cluster.voters),
             "add a voter, or demote one",
         );
     }
@@ -103,8 +103,8 @@ fn about_node(report: &NodeReport<'_>) -> Vec<Finding> {
         Err(problem) => {
             let learner = report.node.role() == NodeRole::Learner;
             let severity = if learner { Severity::Warning } else { Severity::Bad };
-            let what = format!("cannot be asked: {}", problem.replace('\n', " "));
-            add(severity, what, "start it, or `rollcall nodes remove` it if it is gone for good");
+            let what = format!("cannot be queried: {}", problem.replace('\n', " "));
+            add(severity, what, "start the node, or run `rollcall nodes remove` if it is permanently lost");
             return found;
         }
     };
@@ -112,7 +112,7 @@ fn about_node(report: &NodeReport<'_>) -> Vec<Finding> {
         add(
             Severity::Bad,
             answer.readiness.replace('\n', ", "),
-            "read its log, and the operator's guide, RollcallNodeNotReady",
+            "check the node's log, and see RollcallNodeNotReady in docs/operating/alerts.md",
         );
     }
     let lag = answer.last_log_index.saturating_sub(answer.applied_index);
@@ -120,23 +120,23 @@ fn about_node(report: &NodeReport<'_>) -> Vec<Finding> {
         add(
             Severity::Bad,
             format!("{lag} log entries are not applied"),
-            "wait, and check that the number falls",
+            "wait, and check that the lag decreases",
         );
     }
     let free = answer.disk_free_bytes.saturating_mul(100) / answer.disk_bytes.max(1);
     if free < MIN_DISK_FREE_PERCENT {
         add(
             Severity::Bad,
-            format!("only {free} % of the disk are free"),
-            "enlarge it, or remove archives from the data folder",
+            format!("only {free}% of the disk is free"),
+            "enlarge the disk, or remove archives from the data directory",
         );
     }
     let fsync = seconds(answer.fsync);
     if fsync > FSYNC_SLOW.as_secs_f64() {
         add(
             Severity::Warning,
-            format!("its disk needs {:.0} ms for a flush", fsync * 1e3),
-            "use a faster disk, or one with less other load",
+            format!("fsync takes {:.0} ms", fsync * 1e3),
+            "use a faster or less busy disk",
         );
     }
     // A limit of 0 means unlimited.
@@ -149,8 +149,8 @@ fn about_node(report: &NodeReport<'_>) -> Vec<Finding> {
     for problem in &answer.start_problems {
         add(
             Severity::Bad,
-            format!("its next start would fail: {problem}"),
-            "fix it before the node restarts; `rollcall config check` on that machine shows it",
+            format!("the next start would fail: {problem}"),
+            "fix this before the node restarts; run `rollcall config check` on its machine for details",
         );
     }
     for warning in &answer.start_warnings {
@@ -166,8 +166,8 @@ fn about_node(report: &NodeReport<'_>) -> Vec<Finding> {
         } else if seconds(name.took) > NAME_SLOW.as_secs_f64() {
             add(
                 Severity::Warning,
-                format!("resolves {} in {:.1} s", name.name, seconds(name.took)),
-                "check the name server of that machine",
+                format!("resolving {} takes {:.1} s", name.name, seconds(name.took)),
+                "check the DNS server that the node uses",
             );
         }
     }
@@ -308,7 +308,7 @@ mod tests {
             (
                 |it| it.answer.start_problems = vec!["voters = `4`".into()],
                 Severity::Bad,
-                "n2: its next start would fail: voters = `4`",
+                "n2: the next start would fail: voters = `4`",
             ),
             (
                 |it| it.answer.start_warnings = vec!["a certificate ends in 3 days".into()],
@@ -341,7 +341,10 @@ mod tests {
         let bad = |what: &str| (Severity::Bad, what.to_owned());
         assert_eq!(
             found(&at_risk, Err(&silent)),
-            [bad("cluster: no further voter may be lost"), bad("n2: cannot be asked: no answer")]
+            [
+                bad("cluster: losing one more voter would lose the quorum"),
+                bad("n2: cannot be asked: no answer")
+            ]
         );
     }
 }

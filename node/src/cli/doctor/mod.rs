@@ -62,7 +62,7 @@ impl Doctor {
         }
         let bad = findings.iter().filter(|finding| finding.severity == Severity::Bad).count();
         if bad > 0 {
-            return Err(CliError::Local(Exit::Refused, format!("{bad} problems have to be fixed")));
+            return Err(CliError::Local(Exit::Refused, format!("problems that must be fixed: {bad}")));
         }
         Ok(())
     }
@@ -86,7 +86,7 @@ async fn examine(nodes: &client::Nodes, node: &Node) -> Result<Examined, String>
         };
         Ok(Examined { answer, ahead_s })
     };
-    timeout(DOCTOR_TIMEOUT, asked).await.unwrap_or_else(|_| Err("no answer in time".to_owned()))
+    timeout(DOCTOR_TIMEOUT, asked).await.unwrap_or_else(|_| Err("timed out".to_owned()))
 }
 
 fn in_words(reports: &[NodeReport<'_>], findings: &[Finding]) -> String {
@@ -125,7 +125,7 @@ fn in_words(reports: &[NodeReport<'_>], findings: &[Finding]) -> String {
     });
     let table = output::table(HEADER, rows);
     if findings.is_empty() {
-        return format!("{table}\n\nNothing is wrong.");
+        return format!("{table}\n\nNo problems found.");
     }
     let rows = findings.iter().map(|finding| {
         [

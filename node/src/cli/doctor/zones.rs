@@ -22,12 +22,8 @@ pub(super) fn find(nodes: &[Node]) -> Vec<Finding> {
     if zones.contains("") {
         let without = nodes.iter().filter(|node| node.zone.is_empty());
         let finding = |node: &Node| {
-            let what = "has no zone, and other nodes have one".to_owned();
-            warning(
-                &node.name,
-                what,
-                "set `zone` on every node: until then voters are not spread over the zones",
-            )
+            let what = "has no zone, although other nodes have one".to_owned();
+            warning(&node.name, what, "set `zone` on every node, so that voters are spread across zones")
         };
         return without.map(finding).collect();
     }
@@ -36,9 +32,14 @@ pub(super) fn find(nodes: &[Node]) -> Vec<Finding> {
     let quorum = voters.len() / 2 + 1;
     let too_many = |zone: &str| {
         let lost = voters.iter().filter(|other| **other == zone).count();
-        let what = format!("{zone} has {lost} of {} voters: without it nothing can be changed", voters.len());
+        let what =
+            format!("{zone} has {lost} of {} voters: losing this zone would lose the quorum", voters.len());
         let finding = || {
-            warning("zones", what, "run nodes in at least three zones, and enough voters outside of this one")
+            warning(
+                "zones",
+                what,
+                "run nodes in at least three zones, with a majority of the voters outside this one",
+            )
         };
         // A cluster with a single voter is reported separately.
         (lost > 1 && voters.len() - lost < quorum).then(finding)
@@ -65,7 +66,7 @@ mod tests {
 
     #[test]
     fn a_zone_that_the_quorum_needs_is_found() {
-        let needed = |what: &str| vec![format!("zones: {what}: without it nothing can be changed")];
+        let needed = |what: &str| vec![format!("zones: {what}: losing this zone would lose the quorum")];
         assert_eq!(found(&["a", "b", "c"], "a"), [""; 0]);
         assert_eq!(found(&["a", "a", "b"], "b"), needed("a has 2 of 3 voters"));
         assert_eq!(found(&["a", "a", "a"], "b"), needed("a has 3 of 3 voters"));
@@ -76,7 +77,7 @@ mod tests {
 
     #[test]
     fn a_node_without_a_zone_is_found_where_others_have_one() {
-        assert_eq!(found(&["a", "", "b"], "c"), ["n2: has no zone, and other nodes have one"]);
+        assert_eq!(found(&["a", "", "b"], "c"), ["n2: has no zone, although other nodes have one"]);
         assert_eq!(found(&["a", "a", "a"], "a"), [""; 0], "one zone is as good as none");
         assert_eq!(found(&["", "", ""], ""), [""; 0]);
     }

@@ -27,9 +27,9 @@ const BATCH_BYTES: usize = 4 * 1024 * 1024 - 64 * 1024;
 /// Arguments of `rollcall groups policy apply`.
 #[derive(Debug, Args)]
 pub(in crate::cli) struct Apply {
-    /// TOML or JSON with a list `policies`
+    /// TOML or JSON file with a `policies` list
     file: PathBuf,
-    /// Check the file, and show what would change
+    /// Validate the file and show the changes without applying them
     #[arg(long)]
     dry_run: bool,
     #[command(flatten)]
@@ -59,11 +59,11 @@ impl Apply {
                 let changes: Vec<Value> = changes.iter().map(change).collect();
                 output::print_json(&json!({ "changes": changes, "dry_run": dry_run }))?;
             }
-            Form::Text if changes.is_empty() => output::print("all policies are as in the file")?,
+            Form::Text if changes.is_empty() => output::print("no changes: all policies match the file")?,
             Form::Text => {
                 output::print(&changes::describe(changes, &common.namespace).map_err(CliError::Usage)?)?;
                 if dry_run {
-                    output::print("nothing is changed: this was a dry run")?;
+                    output::print("dry run: nothing was changed")?;
                 }
             }
         }
@@ -96,7 +96,7 @@ impl Upload<'_> {
             let sent = self.send(batch.clone(), dry_run).await;
             if sent.is_err() && !dry_run && batch.start > 0 {
                 output::tell(&format!(
-                    "rollcall: the first {} policies of the file are applied",
+                    "rollcall: the first {} policies in the file were applied",
                     batch.start
                 ));
             }
@@ -149,7 +149,7 @@ fn check_unique(policies: &[GroupPolicy]) -> Result<(), CliError> {
         return Ok(());
     };
     let group = policy_file::write_group(&policies[at].group);
-    Err(CliError::Local(Exit::Refused, format!("policies[{at}].group: `{group}` is there twice")))
+    Err(CliError::Local(Exit::Refused, format!("policies[{at}].group: `{group}` appears more than once")))
 }
 
 /// Splits policies into ranges of up to [`BATCH_BYTES`]. There is always at least one range.

@@ -14,7 +14,7 @@ pub(in crate::cli) const EXAMPLES: &[&str] = &["rollcall snapshot inspect regist
 /// Arguments of `rollcall snapshot inspect`.
 #[derive(Debug, Args)]
 pub struct Inspect {
-    /// The backup, or `-` for the standard input; the exit code is 4 if it is damaged
+    /// Backup file, or `-` for stdin
     file: PathBuf,
     #[command(flatten)]
     output: Output,

@@ -19,9 +19,9 @@ use super::{
 pub enum Snapshot {
     /// Save the registry of a running cluster to a backup file.
     Save(save::Save),
-    /// Check a backup completely, and print its contents.
+    /// Verify a backup and print a summary; exits with code 4 if it is damaged.
     Inspect(inspect::Inspect),
-    /// Make a new cluster from a backup, in an empty data folder. No node needs to run.
+    /// Create a new cluster from a backup in an empty data directory, without a running node.
     Restore(restore::Restore),
 }
 
@@ -107,7 +107,7 @@ pub(super) fn print_new_cluster(new: &NewCluster, data_dir: &str, form: Form) ->
             ]);
             output::print(&format!(
                 "{facts}\n\nStart it with: rollcall serve --name {} --data-dir {data_dir}\n\
-                 The other nodes join it with empty data folders: rollcall serve --join PEER_ADDR ...",
+                 Join the other nodes with empty data directories: rollcall serve --join PEER_ADDR ...",
                 new.name
             ))?;
         }

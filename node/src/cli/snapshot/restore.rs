@@ -23,18 +23,19 @@ pub(in crate::cli) const EXAMPLES: &[&str] =
 /// Arguments of `rollcall snapshot restore`.
 #[derive(Debug, Args)]
 pub struct Restore {
-    /// The backup, or `-` for the standard input
+    /// Backup file, or `-` for stdin
     file: PathBuf,
-    /// The data folder of the new cluster's first node; it must be empty or not exist
+    /// Data directory of the new cluster's first node; must be empty or not exist
     #[arg(long, value_name = "DIR")]
     data_dir: PathBuf,
-    /// Restore when the node starts next, and move the old data aside then; the folder may be in use now
+    /// Restore at the node's next start, archiving its old data then; the directory may still be in
+    /// use
     #[arg(long)]
     at_next_start: bool,
-    /// The name of that node, the same as for `rollcall serve`
+    /// Name of the first node, as given to `rollcall serve`
     #[arg(long)]
     name: String,
-    /// The peer address of that node [default: the one from its settings when it starts]
+    /// Peer address of the first node [default: taken from its settings at startup]
     #[arg(long, value_name = "HOST:PORT", default_value = "", hide_default_value = true)]
     peer_addr: String,
     #[command(flatten)]

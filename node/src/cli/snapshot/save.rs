@@ -32,13 +32,18 @@ pub(in crate::cli) const EXAMPLES: &[&str] = &[
 /// Arguments of `rollcall snapshot save`.
 #[derive(Debug, Args)]
 pub struct Save {
-    /// The backup file; an existing one is replaced once the new one is complete and checked. A folder: writes a new file
-    /// `rollcall-<time>.backup` in it. `-`: the standard output; check the copy with `inspect`
+    /// Backup file, directory, or `-` for stdout
+    ///
+    /// An existing file is replaced only after the new backup is complete and verified. In a
+    /// directory, a new file `rollcall-<time>.backup` is created. A backup written to stdout is not
+    /// verified: check the copy with `rollcall snapshot inspect`.
     file: PathBuf,
-    /// With a folder: keep this many backups of that name, and remove the oldest ones after the new one is complete
+    /// When saving to a directory, keep only this many backups and delete the oldest after the new
+    /// one is complete
     #[arg(long, value_name = "COUNT", value_parser = clap::value_parser!(u16).range(1..))]
     keep: Option<u16>,
-    /// Save the data of the node that answers, without asking the leader: works without a quorum, but may lack the last changes
+    /// Save the contacted node's state without consulting the leader; works without a quorum, but
+    /// may miss the latest changes
     #[arg(long)]
     stale: bool,
     #[command(flatten)]
@@ -56,7 +61,7 @@ impl Save {
         }
         let is_folder = self.file.is_dir();
         if self.keep.is_some() && !is_folder {
-            return Err(CliError::Usage(format!("--keep: {} is not a folder", self.file.display())));
+            return Err(CliError::Usage(format!("--keep: {} is not a directory", self.file.display())));
         }
         let mut client = ClusterServiceClient::new(self.nodes.connect().await?);
         let request = SaveSnapshotRequest { stale: self.stale };

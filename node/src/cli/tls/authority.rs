@@ -36,7 +36,7 @@ impl Authority {
             rollcall_transport::read_text(path).with_context(|| format!("cannot read {}", path.display()))
         };
         let issuer = Issuer::from_ca_cert_pem(&pem(&certificate)?, KeyPair::from_pem(&pem(&key)?)?)
-            .with_context(|| format!("{} is not the certificate of an authority", certificate.display()))?;
+            .with_context(|| format!("{} is not a CA certificate", certificate.display()))?;
         Ok(Self { issuer })
     }
 

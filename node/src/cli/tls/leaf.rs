@@ -43,6 +43,6 @@ fn file_name(name: &str) -> Result<String, String> {
     if plain && (1..=64).contains(&name.len()) && !name.starts_with('.') {
         Ok(name.to_owned())
     } else {
-        Err("a name may have 1 to 64 letters, digits, `-`, `_` and `.`".to_owned())
+        Err("a name must be 1 to 64 letters, digits, `-`, `_` or `.`, and must not start with `.`".to_owned())
     }
 }

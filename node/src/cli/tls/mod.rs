@@ -18,24 +18,26 @@ pub(super) const EXAMPLES: &[&str] =
 
 #[derive(Debug, Subcommand)]
 pub enum Tls {
-    /// Make an authority for nodes and one for clients, and certificates for both. Existing authorities in the folder are
-    /// used again; certificates of the same name are replaced
+    /// Create a node CA and a client CA, and issue certificates from them.
+    ///
+    /// Existing CAs in the directory are reused. Certificates with the same name are replaced.
     Init(Init),
 }
 
 /// Arguments of `rollcall tls init`.
 #[derive(Debug, Args)]
 pub struct Init {
-    /// Folder for the files; it is created if necessary
+    /// Output directory, created if necessary
     #[arg(value_name = "FOLDER")]
     folder: PathBuf,
-    /// A node, and its host names and addresses besides localhost; may be repeated
+    /// Issue a node certificate, valid for these host names and addresses as well as localhost
+    /// (repeatable)
     #[arg(long, value_name = "NAME[=HOST,...]", value_parser = leaf::node)]
     node: Vec<Leaf>,
-    /// The name of a caller or a device for its certificate; may be repeated
+    /// Issue a client certificate for a caller or device with this name (repeatable)
     #[arg(long, value_name = "NAME", value_parser = leaf::client)]
     client: Vec<Leaf>,
-    /// Days for which the certificates are valid; new authorities are valid ten times as long
+    /// Validity of the certificates in days; new CAs are valid ten times as long
     #[arg(long, default_value_t = 90, value_parser = clap::value_parser!(u32).range(0..=3650))]
     days: u32,
 }
@@ -58,7 +60,7 @@ impl Init {
         for leaf in &self.client {
             clients.issue(&self.folder, leaf, self.days)?;
         }
-        output::say(&format!("certificates for trials are in {}", self.folder.display()))?;
+        output::say(&format!("wrote test certificates to {}", self.folder.display()))?;
         Ok(())
     }
 }
