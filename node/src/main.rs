@@ -1,4 +1,4 @@
-//! The `rollcall` program. All that it does is in the library, so that it is compiled only once.
+//! The `rollcall` binary. All logic lives in the library, so that it is compiled only once.
 
 use std::process::ExitCode;
 

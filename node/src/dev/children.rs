@@ -1,4 +1,4 @@
-//! Starts, watches and stops the processes of the nodes.
+//! Starts, monitors and stops the node processes.
 
 use std::{
     fs::{self, File},
@@ -21,7 +21,7 @@ use super::{
     terminal::Terminal,
 };
 
-/// The processes of the nodes; they are killed when this is dropped.
+/// The node processes. Dropping this kills them.
 #[derive(Debug)]
 pub(super) struct Children {
     program: PathBuf,
@@ -36,40 +36,42 @@ struct Child {
     arguments: Vec<String>,
     log: PathBuf,
     ended: bool,
-    /// The node stops when this pipe closes, as it does whenever this process ends. `process` would close it at the first wait.
+    /// The node stops when this pipe closes, which happens however this process exits. It is stored
+    /// separately because `process.wait()` would close it.
     _lifeline: Option<ChildStdin>,
 }
 
 impl Children {
-    /// Starts each node with this executable.
+    /// Starts each node as a child process of the current executable.
     pub(super) fn start(layout: &Layout, home: &Path) -> anyhow::Result<Self> {
         let program = std::env::current_exe().context("cannot find this executable")?;
         let children = layout.nodes.iter().map(|node| Child::start(&program, layout, node, home));
         Ok(Self { children: children.collect::<anyhow::Result<_>>()?, program })
     }
 
-    /// The names and process ids in one line.
+    /// Formats the node names and process ids on one line.
     pub(super) fn pids(&self) -> String {
         let named: Vec<_> =
             self.children.iter().map(|child| format!("{} (pid {})", child.name, child.pid)).collect();
         named.join(", ")
     }
 
-    /// A node's process id, if it has not ended.
+    /// Returns a node's process id, unless the process has exited.
     pub(super) fn pid(&self, name: &str) -> Option<u32> {
         self.children.iter().find(|child| child.name == name && !child.ended).map(|child| child.pid)
     }
 
-    /// The command that starts a node by hand.
+    /// Returns the shell command that starts a node manually.
     pub(super) fn command(&self, name: &str) -> Option<String> {
         let child = self.children.iter().find(|child| child.name == name)?;
         Some(format!("{} {}", shown_program(&self.program), child.arguments.join(" ")))
     }
 
-    /// Waits until a process ends by itself, and returns its node's name, its id and its status. Waits for ever if none is left.
+    /// Waits for a process to exit, and returns its node's name, process id and exit status. Never
+    /// resolves if no process is left.
     ///
     /// # Cancel safety
-    /// Safe.
+    /// This method is cancel safe.
     pub(super) async fn one_ended(&mut self) -> (String, u32, ExitStatus) {
         let waits = self.children.iter_mut().filter(|child| !child.ended).map(|child| {
             Box::pin(async move {
@@ -85,7 +87,7 @@ impl Children {
         futures::future::select_all(waits).await.0
     }
 
-    /// Asks all nodes to stop, waits, and kills those that do not.
+    /// Sends SIGTERM to all nodes, and kills those that do not exit in time.
     pub(super) async fn stop(&mut self, terminal: &Terminal) {
         for child in &mut self.children {
             child.ask_to_stop();
@@ -99,7 +101,7 @@ impl Children {
         terminal.say("all nodes have stopped".to_owned());
     }
 
-    /// The last lines of all logs.
+    /// Returns the last lines of each node's log.
     pub(super) fn log_tails(&self) -> String {
         self.children.iter().map(Child::log_tail).collect()
     }
@@ -112,7 +114,8 @@ impl Child {
         let arguments = layout.arguments(node, home);
         let mut command = process::Command::new(program);
         command.args(&arguments).stdin(Stdio::piped()).stdout(output.try_clone()?).stderr(output);
-        // In a process group of its own, so that Ctrl-C at the terminal only reaches this process, which stops the nodes in order.
+        // Use a separate process group, so that Ctrl-C reaches only this process, which then stops
+        // the nodes cleanly.
         command.process_group(0).kill_on_drop(true);
         forget_settings(&mut command);
         command.env(LIFELINE_VARIABLE, "1");
@@ -143,7 +146,8 @@ impl Child {
     }
 }
 
-/// Removes settings from the environment: they cannot be meant for three nodes at once.
+/// Removes `ROLLCALL_*` variables from the child's environment, since one set of settings cannot
+/// suit all three nodes.
 fn forget_settings(command: &mut process::Command) {
     for (name, _) in std::env::vars_os() {
         if name.to_string_lossy().starts_with("ROLLCALL_") {
@@ -152,7 +156,7 @@ fn forget_settings(command: &mut process::Command) {
     }
 }
 
-/// The program as one would type it in this folder.
+/// Formats the path of `program`, relative to the working directory if it is inside it.
 pub(super) fn shown_program(program: &Path) -> String {
     let here = std::env::current_dir().ok();
     let below = here.and_then(|here| program.strip_prefix(here).ok().map(Path::to_owned));

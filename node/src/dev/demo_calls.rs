@@ -1,4 +1,4 @@
-//! Calls one device through every node, each time one that another node holds.
+//! Sends one call through each node to a device held by a different node.
 
 use std::time::{Duration, Instant};
 
@@ -17,17 +17,16 @@ use super::{
 /// A finished call.
 #[derive(Debug)]
 pub(super) struct DemoCall {
-    /// The nodes that it passed, and the device.
+    /// The nodes that the call passed through, followed by the device.
     pub(super) route: Vec<String>,
-    /// The reply.
     pub(super) reply: String,
-    /// From here to the device and back.
+    /// The round-trip time measured by this process.
     pub(super) took: Duration,
-    /// Where the time went.
+    /// The timings reported by the cluster.
     pub(super) timings: Timings,
 }
 
-/// Makes the calls, and checks that each reply came from the right device and through its holder.
+/// Sends the calls and checks that each reply came from the expected device and holder.
 pub(super) async fn call_through_every_node(
     layout: &Layout,
     overview: &Overview,
@@ -45,7 +44,7 @@ pub(super) async fn call_through_every_node(
 async fn call(node: &NodePorts, device_id: &str, holder: &str) -> anyhow::Result<DemoCall> {
     let mut client = InvokeServiceClient::new(channel(node)?);
     let payload = Bytes::from(format!("hello from {}", node.name));
-    // The first call opens the connection; that time does not count.
+    // Warm up the connection, so that its setup time is not measured.
     client.invoke(echo(device_id, Bytes::new())).await.ok();
     let begun = Instant::now();
     let answer = client.invoke(echo(device_id, payload.clone())).await;

@@ -1,4 +1,4 @@
-//! The demo devices: agents of the library, each connected to another node.
+//! The demo devices: in-process agents, each attached to a different node.
 
 use std::time::Duration;
 
@@ -23,7 +23,7 @@ pub(super) struct DemoDevices {
 }
 
 impl DemoDevices {
-    /// Starts one device for each node, and waits until all nodes know where each device is.
+    /// Starts one device per node and waits until every node's registry shows all of them.
     pub(super) async fn attach(layout: &Layout, terminal: &Terminal) -> anyhow::Result<Self> {
         let agents = (0..layout.nodes.len()).map(|number| start(layout, number)).collect();
         let devices = Self { agents };
@@ -60,7 +60,7 @@ impl DemoDevices {
         Ok(())
     }
 
-    /// The state of each device, for people.
+    /// Returns each device's id and a description of its state.
     pub(super) fn states(&self) -> Vec<(String, String)> {
         let states = self.agents.iter();
         states.map(|(name, agent)| (name.clone(), in_words(&agent.state().borrow()))).collect()
@@ -74,7 +74,7 @@ impl DemoDevices {
     }
 }
 
-/// Starts a device whose list of servers begins with the node of the same number.
+/// Starts a device that prefers the node at index `number`.
 fn start(layout: &Layout, number: usize) -> (String, AgentHandle) {
     let name = format!("demo-{}", number + 1);
     let mut servers: Vec<_> = layout.nodes.iter().map(super::layout::NodePorts::device_url).collect();
@@ -91,7 +91,8 @@ fn start(layout: &Layout, number: usize) -> (String, AgentHandle) {
     (name, agent)
 }
 
-/// Takes as many seconds as the payload says, or 5: enough time to kill a node meanwhile.
+/// Sleeps for the number of seconds in the payload, or 5 by default, which is long enough to kill a
+/// node during the call.
 async fn slow(call: Call) -> Result<Reply, HandlerError> {
     let seconds =
         std::str::from_utf8(&call.payload).ok().and_then(|text| text.trim().parse().ok()).unwrap_or(5);

@@ -1,4 +1,4 @@
-//! Prints what happens to nodes, leadership and devices while the cluster runs.
+//! Reports node exits, leader changes and device state changes while the cluster runs.
 
 use std::collections::BTreeMap;
 
@@ -29,7 +29,7 @@ pub(super) async fn forever(
     }
 }
 
-/// The state that was printed last.
+/// The most recently printed state.
 struct Seen {
     leader: Option<String>,
     devices: BTreeMap<String, String>,
@@ -54,7 +54,7 @@ impl Seen {
     }
 }
 
-/// The leader, as the first node that answers knows it.
+/// Returns the leader according to the first node that responds, if it has a quorum.
 async fn leader(layout: &Layout) -> Option<String> {
     let overview = overview::look(layout).await.ok()?;
     Some(overview.cluster.leader).filter(|name| !name.is_empty() && overview.cluster.has_quorum)

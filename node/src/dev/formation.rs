@@ -1,4 +1,4 @@
-//! Waits until the three nodes are one cluster, and prints the progress.
+//! Waits for the three nodes to form a cluster, printing progress.
 
 use std::time::Duration;
 
@@ -16,7 +16,7 @@ use super::{
     terminal::Terminal,
 };
 
-/// Waits until every node knows the leader and sees all nodes up.
+/// Waits until every node has a leader and reports all nodes as up.
 pub(super) async fn wait(
     layout: &Layout,
     children: &mut Children,
@@ -37,7 +37,7 @@ pub(super) async fn wait(
     Ok(())
 }
 
-/// The leader's name, once the node is ready.
+/// Returns the leader's name if `node` is ready, or an error that describes what is missing.
 async fn ready(node: &NodePorts, layout: &Layout) -> anyhow::Result<String> {
     let mut client = ClusterServiceClient::new(channel(node)?);
     let name = &node.name;
@@ -58,20 +58,21 @@ fn said(name: &str, status: &tonic::Status) -> anyhow::Error {
     }
 }
 
-/// A connection to a node's API; it is opened at its first use.
+/// Creates a lazily connected channel to a node's API.
 pub(super) fn channel(node: &NodePorts) -> anyhow::Result<Channel> {
     let endpoint = Endpoint::from_shared(node.api_url()).context("not a URL")?;
     Ok(endpoint.connect_timeout(limits::ASK_TIMEOUT).connect_lazy())
 }
 
-/// A request with a short time-out, because the node may be dead.
+/// Wraps `message` in a request with a short timeout, because the node may be dead.
 pub(super) fn quick<T>(message: T) -> tonic::Request<T> {
     let mut request = tonic::Request::new(message);
     request.set_timeout(limits::ASK_TIMEOUT);
     request
 }
 
-/// Repeats `look` until it succeeds. Prints the reason for waiting whenever it changes, and now and then.
+/// Polls `look` until it succeeds or `patience` elapses. Prints the reason for waiting when it
+/// changes, and periodically otherwise.
 pub(super) async fn until<T>(
     what: &str,
     patience: Duration,

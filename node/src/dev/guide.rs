@@ -9,10 +9,10 @@ use super::{
     terminal::Terminal,
 };
 
-/// The base64 of `hello`, as JSON carries bytes.
+/// `hello` in base64, which is how protobuf JSON encodes bytes.
 const HELLO: &str = "aGVsbG8=";
 
-/// The commands, each with an explanation.
+/// Formats the suggested commands, each with a short description.
 pub(super) fn text(layout: &Layout, children: &Children, terminal: &Terminal) -> anyhow::Result<String> {
     let rollcall = shown_program(&std::env::current_exe()?);
     let [first, second, ..] = layout.nodes.as_slice() else { anyhow::bail!("fewer than two nodes") };

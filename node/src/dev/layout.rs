@@ -1,4 +1,4 @@
-//! The ports of the nodes.
+//! Assigns ports to the nodes and builds their command lines.
 
 use std::{net::TcpListener, path::Path};
 
@@ -23,15 +23,15 @@ pub(super) struct NodePorts {
     pub(super) http: u16,
 }
 
-/// The first node's ports are the documented ones; the others' follow in steps of ten.
+/// The first node uses the default ports. Each further node's ports are `STEP` higher.
 const USUAL_BASE: u16 = 7_400;
 const STEP: u16 = 10;
 
 impl Layout {
-    /// The highest first port that leaves room for the others.
+    /// The highest base port for which all ports fit in a `u16`.
     pub(super) const LAST_BASE: i64 = (u16::MAX - 2 * STEP - 3) as i64;
 
-    /// The ports from this one on.
+    /// Uses the ports starting at `base`, failing if any is in use.
     pub(super) fn on_ports_from(base: u16) -> anyhow::Result<Self> {
         let layout = Self::from(base);
         match layout.taken() {
@@ -42,11 +42,12 @@ impl Layout {
         }
     }
 
-    /// The documented ports, or free ones if they are in use.
+    /// Uses the default ports, falling back to free ones if any is in use.
     pub(super) fn on_usual_ports(args: &DevArgs, terminal: &Terminal) -> anyhow::Result<Self> {
         let usual = Self::from(USUAL_BASE);
         let Some(taken) = usual.taken() else { return Ok(usual) };
-        // A cluster knows its nodes by their addresses: in a folder that outlives us they must stay the same.
+        // The cluster stores its nodes' addresses, so they must not change while the data directory
+        // is kept.
         ensure!(
             args.data_dir.is_none(),
             "port {taken} is in use, and a cluster in --data-dir must keep its ports: stop the program that listens there \
@@ -57,7 +58,7 @@ impl Layout {
         Self::on_free_ports()
     }
 
-    /// Ports that were free a moment ago.
+    /// Picks random ports that are currently free. They are not reserved.
     pub(super) fn on_free_ports() -> anyhow::Result<Self> {
         let mut random = rand::rng();
         for _ in 0..limits::PORT_TRIES {
@@ -83,19 +84,19 @@ impl Layout {
         Self { nodes: (0..3).map(place).collect() }
     }
 
-    /// The first port that another program uses.
+    /// Returns the first port that is already in use.
     fn taken(&self) -> Option<u16> {
         let ports = self.nodes.iter().flat_map(|node| [node.api, node.device, node.peer, node.http]);
         ports.into_iter().find(|port| TcpListener::bind(("127.0.0.1", *port)).is_err())
     }
 
-    /// The value of `--join`, the same for every node.
+    /// Returns the value of `--join`, which is the same for every node.
     fn join(&self) -> String {
         let peers: Vec<_> = self.nodes.iter().map(|node| format!("127.0.0.1:{}", node.peer)).collect();
         peers.join(",")
     }
 
-    /// A node's command line, without the program.
+    /// Returns a node's arguments, without the binary's name.
     pub(super) fn arguments(&self, node: &NodePorts, home: &Path) -> Vec<String> {
         let listen = |port: u16| format!("127.0.0.1:{port}");
         let flags = [
@@ -116,17 +117,14 @@ impl Layout {
 }
 
 impl NodePorts {
-    /// The URL for callers.
     pub(super) fn api_url(&self) -> String {
         format!("http://127.0.0.1:{}", self.api)
     }
 
-    /// The URL of the console.
     pub(super) fn console_url(&self) -> String {
         format!("{}/console/", self.api_url())
     }
 
-    /// The URL for devices.
     pub(super) fn device_url(&self) -> String {
         format!("http://127.0.0.1:{}", self.device)
     }

@@ -1,28 +1,30 @@
-//! All limits of `rollcall dev`, each with its reason.
+//! Timeouts and limits of `rollcall dev`.
 
 use std::{ops::Range, time::Duration};
 
-/// How long the nodes may take to become a cluster: far more than a second or two, for a slow disk.
+/// The timeout for forming the cluster. It normally takes a second or two; the margin is for slow
+/// disks.
 pub(super) const FORM_TIMEOUT: Duration = Duration::from_secs(60);
-/// How long the devices may take to attach, and their sessions to be seen by every node.
+/// The timeout for the devices to attach, and for their sessions to reach every node.
 pub(super) const ATTACH_TIMEOUT: Duration = Duration::from_secs(30);
-/// How long a demo call may take.
+/// The timeout for a demo call.
 pub(super) const CALL_TIMEOUT: Duration = Duration::from_secs(10);
-/// How long one question to a node may take: it may be dead.
+/// The timeout for a status request, which is short because the node may be dead.
 pub(super) const ASK_TIMEOUT: Duration = Duration::from_secs(2);
-/// How often a condition is looked at.
+/// The polling interval while waiting for a condition.
 pub(super) const LOOK_EVERY: Duration = Duration::from_millis(100);
-/// How often something is printed while nothing changes.
+/// How often an unchanged reason for waiting is printed again.
 pub(super) const STILL_WAITING: Duration = Duration::from_secs(2);
-/// The nodes' own grace when they stop: nobody waits for demo calls.
+/// The nodes' `drain_grace`, which is short because demo calls are not worth waiting for.
 pub(super) const DRAIN_GRACE: &str = "2s";
-/// The web pages that may use the nodes: those that are being written on this machine.
+/// Allows web pages served from this machine to call the nodes.
 pub(super) const ALLOWED_ORIGINS: &str = "http://localhost:*,http://127.0.0.1:*";
 /// How long a node may take to stop before it is killed.
 pub(super) const STOP_TIMEOUT: Duration = Duration::from_secs(8);
-/// Lines of each node's log that a failure shows.
+/// The number of lines of each node's log shown after a failure.
 pub(super) const LOG_TAIL_LINES: usize = 12;
-/// How many places are tried for free ports.
+/// The number of random base ports to try.
 pub(super) const PORT_TRIES: usize = 200;
-/// Where free ports are looked for: below Linux' ephemeral range, so that no outgoing connection takes one.
+/// The range searched for free ports. It lies below Linux's ephemeral range, so that outgoing
+/// connections cannot take a chosen port.
 pub(super) const FREE_PORTS: Range<u16> = 12_000..20_000;

@@ -1,6 +1,9 @@
-//! `rollcall dev`: a cluster of three real nodes on this machine, with demo devices, to try things out.
+//! `rollcall dev`: runs a local three-node cluster with demo devices.
 //!
-//! The nodes are processes of this executable; the devices are agents in this process. `rollcall serve` uses nothing of this module.
+//! The nodes are child processes of this executable, and the devices are agents in this process.
+//! The command waits for the cluster to form, attaches one device per node, sends a call through
+//! each node, prints commands to try, and then reports changes until it is interrupted.
+//! `rollcall serve` does not depend on this module.
 
 mod children;
 mod demo_calls;
@@ -30,7 +33,7 @@ use crate::cli::{Exit, tell};
 pub(crate) const EXAMPLES: &[&str] =
     &["rollcall dev", "rollcall dev --check", "rollcall dev --port 9400 --data-dir demo"];
 
-/// The arguments of `rollcall dev`.
+/// Arguments of `rollcall dev`.
 #[derive(Debug, Clone, Default, Args)]
 pub struct DevArgs {
     /// Check that everything works, on free ports and in a temporary folder, and stop: exit code 0, or 1 with the reason.
@@ -45,13 +48,14 @@ pub struct DevArgs {
     pub port: Option<u16>,
 }
 
-/// Runs the cluster until Ctrl-C, SIGTERM or the end of the terminal; with `check`, until everything has been tried once.
+/// Runs the cluster until Ctrl-C, SIGTERM or SIGHUP or, with `check`, until the self-test is done.
 ///
-/// The exit code is 0 after a clean stop. With `check` it is 1 if something failed; stderr then has the reason and the last lines of the
-/// nodes' logs.
+/// Returns exit code 0 after a clean stop. If the cluster or a demo call fails, prints the reason
+/// and the tail of each node's log to stderr and returns exit code 1.
 ///
 /// # Errors
-/// The cluster did not start: no free ports, no writable folder, or it did not become ready.
+/// Fails if there are no free ports, the data directory is not writable, or a node process cannot
+/// be started.
 pub async fn run(args: DevArgs) -> anyhow::Result<ExitCode> {
     let terminal = Terminal::of_stdout();
     let layout = match args.port {
@@ -61,7 +65,7 @@ pub async fn run(args: DevArgs) -> anyhow::Result<ExitCode> {
     };
     let home = DataFolder::open(args.data_dir.as_deref())?;
     terminal.say(format!("three nodes on this machine; data and logs in {}", home.path().display()));
-    // Before the first process starts, so that a signal leaves none behind.
+    // Install the signal handlers before starting any process, so that a signal leaves no orphans.
     let mut interrupt = Interrupt::catch()?;
     let mut children = Children::start(&layout, home.path())?;
     terminal.say(format!("started {}", children.pids()));
@@ -122,7 +126,7 @@ async fn show(
     Ok(devices)
 }
 
-/// The folder for data and logs: the user's, or a temporary one that is removed at the end.
+/// The directory for data and logs. A temporary one is deleted on drop.
 enum DataFolder {
     Given(PathBuf),
     Temporary(TempDir),

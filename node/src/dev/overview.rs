@@ -18,7 +18,7 @@ use super::{
     terminal::Terminal,
 };
 
-/// The cluster and its devices, as one node sees them.
+/// The cluster and its demo devices, as reported by one node.
 #[derive(Debug)]
 pub(super) struct Overview {
     pub(super) cluster: GetClusterResponse,
@@ -27,14 +27,15 @@ pub(super) struct Overview {
 }
 
 impl Overview {
-    /// The connected devices and their holders.
+    /// Returns the id and holder of each connected device.
     pub(super) fn held(&self) -> impl Iterator<Item = (&str, &str)> {
         self.devices.iter().filter_map(|device| {
             device.session.as_ref().map(|session| (device.device_id.as_str(), session.node.as_str()))
         })
     }
 
-    /// A device whose holder is the next node by name; after the last node comes the first.
+    /// Returns a device held by the node that follows `node` in name order, wrapping around, and
+    /// that holder.
     pub(super) fn held_after(&self, node: &str) -> Option<(&str, &str)> {
         let names: Vec<_> = self.nodes.iter().map(|node| node.name.as_str()).collect();
         let at = names.iter().position(|name| *name == node)?;
@@ -43,7 +44,7 @@ impl Overview {
     }
 }
 
-/// Asks the first node that answers.
+/// Fetches an overview from the first node that responds.
 pub(super) async fn look(layout: &Layout) -> anyhow::Result<Overview> {
     let mut last = None;
     for node in &layout.nodes {
@@ -66,7 +67,7 @@ async fn look_from(node: &NodePorts) -> anyhow::Result<Overview> {
     Ok(Overview { cluster, nodes, devices })
 }
 
-/// The nodes.
+/// Formats the table of nodes.
 pub(super) fn nodes(
     overview: &Overview,
     layout: &Layout,
@@ -94,7 +95,7 @@ pub(super) fn nodes(
     titled(&format!("Nodes of cluster {}", overview.cluster.cluster_id), &table, terminal)
 }
 
-/// The devices and their holders.
+/// Formats the table of devices and their holders.
 pub(super) fn devices(overview: &Overview, terminal: &Terminal) -> String {
     let mut table = table(["DEVICE", "GROUP", "HELD BY", "EPOCH", "ACTIONS"]);
     for device in &overview.devices {
@@ -110,7 +111,7 @@ pub(super) fn devices(overview: &Overview, terminal: &Terminal) -> String {
     titled("Devices", &table, terminal)
 }
 
-/// The calls that were made.
+/// Formats the table of demo calls.
 pub(super) fn calls(calls: &[DemoCall], terminal: &Terminal) -> String {
     let mut table = table(["ROUTE", "REPLY", "TIME", "OF IT IN THE CLUSTER", "AT THE DEVICE"]);
     for call in calls {

@@ -1,11 +1,10 @@
-//! Prints text, with bold and dim letters only on a terminal.
+//! Prints the output of `rollcall dev`, with ANSI styles only on a terminal.
 
 use std::{
     io::{IsTerminal, Write},
     time::Instant,
 };
 
-/// Standard output.
 #[derive(Debug)]
 pub(super) struct Terminal {
     styled: bool,
@@ -13,13 +12,14 @@ pub(super) struct Terminal {
 }
 
 impl Terminal {
-    /// Styled only on a terminal, and never where `NO_COLOR` asks for none (<https://no-color.org>).
+    /// Enables styles if stdout is a terminal and `NO_COLOR` is unset or empty
+    /// (<https://no-color.org>).
     pub(super) fn of_stdout() -> Self {
         let wanted = std::env::var_os("NO_COLOR").is_none_or(|value| value.is_empty());
         Self { styled: wanted && std::io::stdout().is_terminal(), begun: Instant::now() }
     }
 
-    /// A line of progress, with the time since the start.
+    /// Prints a progress line, prefixed with the elapsed time.
     pub(super) fn say(&self, line: String) {
         let seconds = self.begun.elapsed().as_secs_f32();
         self.show(&format!("{} {line}\n", self.dim(&format!("{seconds:6.1} s"))));

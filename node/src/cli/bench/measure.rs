@@ -1,4 +1,5 @@
-//! Measures: looks at the cluster, starts simulated devices, makes the calls, and reports.
+//! Runs a load test: inspects the cluster, starts simulated devices, sends the calls and prints the
+//! report.
 
 use std::{
     cell::{Cell, RefCell},
@@ -41,7 +42,7 @@ impl Bench {
         let load: Vec<String> = plan.in_words();
         self.announce(&plan, &cluster, &load, channel.clone()).await?;
         if let Some(path) = &self.html {
-            // What cannot be written is said before anything is called.
+            // Fail on an unwritable path before sending any calls.
             let opened = OpenOptions::new().append(true).create(true).open(path);
             opened.map_err(|error| CliError::Usage(format!("cannot write {}: {error}", path.display())))?;
         }
@@ -72,7 +73,7 @@ impl Bench {
             }
             None => hold(self.duration, &mut interrupt).await,
         };
-        // The nodes count the simulated devices, too, as long as these are there.
+        // Query the nodes before detaching the simulated devices, so that they are still counted.
         let nodes = activity(channel, done.start).await;
         let figures = fleet.as_ref().map(Fleet::figures);
         let mut report = Report {
@@ -97,7 +98,7 @@ impl Bench {
                 () = interrupt.caught() => done.is_interrupted = true,
             }
         }
-        // Other machines may have called its devices until now.
+        // Detach only now, because other machines may have been calling these devices.
         if let Some(fleet) = fleet {
             fleet.leave().await;
         }
@@ -112,10 +113,10 @@ impl Bench {
         })
     }
 
-    /// Says what will be done to which cluster.
+    /// Prints the target cluster and the planned load.
     ///
     /// # Errors
-    /// Somebody has to confirm it.
+    /// Fails if the load requires confirmation and `--yes` was not given.
     async fn announce(
         &self,
         plan: &Plan,
@@ -141,7 +142,8 @@ impl Bench {
         }
     }
 
-    /// Finds the other machines, says how many are there, and gives when all begin.
+    /// Waits for the other machines of `--join`, printing progress, and returns the agreed start
+    /// time.
     async fn join(
         &self,
         count: usize,
@@ -158,16 +160,18 @@ impl Bench {
         Machines::join(count, place, self.nodes.client()?, channel, show).await.map_err(refused)
     }
 
-    /// The ids of simulated devices: those of two machines must differ.
+    /// Returns the ids of the simulated devices. The default prefix includes the host name, so that
+    /// ids differ between machines.
     fn ids(&self, devices: &[DeviceGroup]) -> DeviceIds {
         let prefix = self.device_prefix.clone().unwrap_or_else(|| format!("bench-{}-", host_name()));
         DeviceIds::new(prefix, devices)
     }
 
-    /// Where simulated devices connect: by default to all nodes that are known.
+    /// Determines where simulated devices connect: `--device-addr`, or else the addresses that the
+    /// nodes advertise.
     ///
     /// # Errors
-    /// None is known.
+    /// Fails if no device address is available.
     fn place(&self, cluster: &TargetCluster, devices: &[DeviceGroup]) -> Result<Place, CliError> {
         let told = cluster.nodes.iter().map(|node| &node.device_addr).filter(|address| !address.is_empty());
         let servers = match &self.device_addr[..] {
@@ -182,15 +186,16 @@ impl Bench {
     }
 }
 
-/// Asks a node which cluster it belongs to.
+/// Fetches the cluster's id, access mode and nodes.
 async fn examine(channel: AuthorizedChannel) -> Result<TargetCluster, CliError> {
     let caller = ClusterServiceClient::new(channel.clone()).who_am_i(WhoAmIRequest {}).await?.into_inner();
-    // Those who may only call may not see the nodes.
+    // Credentials that may only send calls cannot list the nodes.
     let nodes = nodes::all(channel).await.unwrap_or_default();
     Ok(TargetCluster { id: caller.cluster_id, is_open: caller.open, nodes })
 }
 
-/// Connected devices of others in these groups. Says of which groups it is not known.
+/// Counts the connected devices in `groups` that do not belong to this process. Prints a note for
+/// each group that cannot be listed.
 async fn neighbours(channel: AuthorizedChannel, groups: &[DeviceGroup], ids: &DeviceIds) -> u64 {
     let mut registry = RegistryServiceClient::new(channel);
     let mut found = 0;
@@ -208,7 +213,8 @@ async fn neighbours(channel: AuthorizedChannel, groups: &[DeviceGroup], ids: &De
     found
 }
 
-/// Connected devices of a group that this process will not attach. The first page that has any is enough to know.
+/// Counts a group's connected devices that do not belong to this process, stopping at the first
+/// page that has any.
 async fn neighbours_in(
     registry: &mut RegistryServiceClient<AuthorizedChannel>,
     group: &DeviceGroup,
@@ -231,7 +237,8 @@ async fn neighbours_in(
     }
 }
 
-/// An index of the registry that has all devices that are attached now; 0, if the caller may not list this group.
+/// Returns a registry index that includes all currently attached devices, or 0 if the caller may
+/// not list `group`.
 async fn present_index(channel: AuthorizedChannel, group: &DeviceGroup) -> u64 {
     let request = ListDevicesRequest {
         namespace: group.namespace.clone(),
@@ -257,12 +264,12 @@ async fn attach(place: Place, groups: Vec<DeviceGroup>) -> Result<Fleet, CliErro
     Ok(fleet)
 }
 
-/// The error of a measurement that the cluster, or another machine, does not let be.
+/// Builds the error for a test that failed because of the cluster or another machine.
 fn refused(problem: String) -> CliError {
     CliError::Local(Exit::Refused, problem)
 }
 
-/// Makes the calls, and shows how it goes.
+/// Sends the calls while showing a progress bar.
 async fn call(load: Load, caller: Caller, interrupt: &mut Interrupt) -> Result<Run, CliError> {
     let bar = bar("{bar:30} {msg}", u64::try_from(load.length().as_millis()).unwrap_or(u64::MAX));
     let shown = Cell::new((0, Duration::ZERO));
@@ -283,7 +290,7 @@ async fn call(load: Load, caller: Caller, interrupt: &mut Interrupt) -> Result<R
     Ok(done?)
 }
 
-/// Leaves the simulated devices to others for so long, or until an interrupt.
+/// Keeps the simulated devices available to other callers for `length`, or until interrupted.
 async fn hold(length: Option<Duration>, interrupt: &mut Interrupt) -> Run {
     output::tell("  they answer until Ctrl-C, or the end of --duration");
     let start = SystemTime::now().duration_since(UNIX_EPOCH).unwrap_or_default();
@@ -295,14 +302,15 @@ async fn hold(length: Option<Duration>, interrupt: &mut Interrupt) -> Run {
     };
     tokio::select! {
         () = end => {}
-        // This is how it ends.
+        // An interrupt is the normal way to stop here, so it is not reported as one.
         () = interrupt.caught() => {}
     }
     let now = SystemTime::now().duration_since(UNIX_EPOCH).unwrap_or_default();
     Run { start: start.as_secs(), length: now.saturating_sub(start), ..Run::default() }
 }
 
-/// What the nodes have counted since then. Empty, if the caller may not ask.
+/// Fetches the nodes' own statistics since `start` (Unix seconds). Returns an empty list if the
+/// caller lacks permission.
 async fn activity(channel: AuthorizedChannel, start: u64) -> Vec<rollcall_load::report::NodeFigures> {
     let now = SystemTime::now().duration_since(UNIX_EPOCH).unwrap_or_default();
     let answer = ClusterServiceClient::new(channel).get_activity(GetActivityRequest { intervals: 0 }).await;
@@ -310,7 +318,7 @@ async fn activity(channel: AuthorizedChannel, start: u64) -> Vec<rollcall_load::
     answer.map(|activity| node_figures(activity.get_ref(), elapsed)).unwrap_or_default()
 }
 
-/// A bar on stderr, if that is a terminal.
+/// Creates a progress bar, which is drawn only if stderr is a terminal.
 fn bar(template: &str, length: u64) -> ProgressBar {
     let style = ProgressStyle::with_template(template);
     ProgressBar::new(length).with_style(style.unwrap_or_else(|_| ProgressStyle::default_bar()))

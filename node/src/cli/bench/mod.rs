@@ -1,4 +1,4 @@
-//! `rollcall bench`: loads a cluster with calls, measures them, and works with the reports.
+//! `rollcall bench`: runs load tests with `rollcall-load`, and compares and merges their reports.
 
 mod measure;
 mod plan;
@@ -142,7 +142,7 @@ fn within(text: &str, least: f64, most: f64) -> Result<f64, String> {
     number.ok_or_else(|| format!("it is a number from {least} to {most}"))
 }
 
-/// The text of a file; `/dev/stdin` is one, too.
+/// Reads a text file of at most `FILE_BYTES`. The path may be `/dev/stdin`.
 async fn read(path: &Path) -> Result<String, CliError> {
     let (named, path) = (path.display().to_string(), path.to_owned());
     let text = blocking(move || rollcall_transport::read_text_up_to(&path, FILE_BYTES));

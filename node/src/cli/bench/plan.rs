@@ -1,4 +1,5 @@
-//! What a command line asks for: which calls, when, and which simulated devices. Nothing is sent before all of it is known to make sense.
+//! Turns the arguments of `rollcall bench` into a validated plan of calls and simulated devices.
+//! Nothing is sent until the whole plan is valid.
 
 use std::{sync::Arc, time::Duration};
 
@@ -19,21 +20,21 @@ use rustix::process::{Resource, Rlimit, getrlimit, setrlimit};
 use super::{Bench, read};
 use crate::cli::CliError;
 
-/// Calls a second if nobody says more.
+/// The default rate, in calls per second.
 const RATE: f64 = 100.0;
-/// How long they are made.
+/// The default duration of a test.
 const DURATION: Duration = Duration::from_secs(10);
 
-/// What is to be done.
+/// A validated load test.
 pub(super) struct Plan {
-    /// `None`: there are only simulated devices.
+    /// `None` if the test only runs simulated devices.
     pub(super) load: Option<Load>,
     pub(super) devices: Vec<DeviceGroup>,
     pub(super) route: Route,
 }
 
 impl Bench {
-    /// Reads the files, and finds what makes no sense.
+    /// Reads the input files and validates the arguments.
     pub(super) async fn plan(&self) -> Result<Plan, CliError> {
         let mut times = None;
         let (calls, mut devices) = if let Some(path) = &self.file {
@@ -79,7 +80,7 @@ impl Bench {
         Ok(plan)
     }
 
-    /// The calls to one action, and the devices of its group.
+    /// Builds the calls and simulated devices for the single group and action on the command line.
     async fn single(&self) -> Result<(CallMix, Vec<DeviceGroup>), CliError> {
         let (group, action) =
             (self.group.clone().unwrap_or_default(), self.action.clone().unwrap_or_default());
@@ -106,7 +107,7 @@ impl Bench {
         Ok((CallMix::by_share(vec![call]), devices))
     }
 
-    /// When the calls are made; `None`: there are none.
+    /// Builds the schedule of the calls. Returns `None` if there are no calls to send.
     fn load(&self, calls: CallMix, times: Option<Arc<[Duration]>>) -> Result<Option<Load>, CliError> {
         if self.rate == Some(0.0) || calls.targets().is_empty() {
             return Ok(None);
@@ -138,7 +139,8 @@ impl Bench {
 }
 
 impl Plan {
-    /// How much so many machines with this plan ask of a cluster; `neighbours` are the connected devices of others in the same groups.
+    /// Returns the total load of `machines` machines that each run this plan. `neighbours` is the
+    /// number of other connected devices in the simulated groups.
     pub(super) fn demand(&self, machines: usize, neighbours: u64) -> Demand {
         let rate = match &self.load {
             Some(Load { drive: Drive::Open(schedule), .. }) => {
@@ -152,7 +154,7 @@ impl Plan {
         Demand { rate, in_flight, devices, neighbours }
     }
 
-    /// What will be done, a line for each kind of load.
+    /// Describes the plan, with one line for the calls and one for each group of simulated devices.
     pub(super) fn in_words(&self) -> Vec<String> {
         let mut said = Vec::new();
         if let Some(load) = &self.load {
@@ -184,7 +186,7 @@ impl Plan {
         said
     }
 
-    /// The files that the connections need.
+    /// Returns the number of file descriptors that the test needs.
     fn open_files(&self) -> u64 {
         let callers = match (&self.load, self.route.transport) {
             (Some(load), Transport::Http) => load.in_flight as u64,
@@ -194,7 +196,7 @@ impl Plan {
     }
 }
 
-/// Raises the limit of open files if this process may.
+/// Raises the soft limit on open files to `needed`, if the hard limit allows.
 fn allow_open_files(needed: u64) -> Result<(), String> {
     let Rlimit { current, maximum } = getrlimit(Resource::Nofile);
     if current.is_none_or(|current| current >= needed) {

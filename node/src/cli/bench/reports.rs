@@ -1,4 +1,4 @@
-//! `rollcall bench compare` and `rollcall bench merge`: what becomes of reports later.
+//! `rollcall bench compare` and `rollcall bench merge`: process saved reports.
 
 use std::{
     path::{Path, PathBuf},

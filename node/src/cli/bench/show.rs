@@ -1,4 +1,4 @@
-//! Shows reports: text, JSON, a page.
+//! Prints reports as text or JSON, and writes them as HTML.
 
 use std::{fs, path::Path};
 
@@ -14,7 +14,7 @@ use crate::cli::{
     output::{self, Form},
 };
 
-/// Shows a report. False if it is not as expected.
+/// Prints a report and optionally writes it to `html`. Returns whether it meets all expectations.
 pub(super) fn report(
     report: &Report,
     expected: &[Expectation],
@@ -27,7 +27,7 @@ pub(super) fn report(
         written.map_err(|error| CliError::Io(format!("cannot write {}: {error}", path.display())))?;
     }
     match form {
-        // In one line: most of it is for `merge` and `compare`.
+        // Compact JSON, because most of the report is raw data for `merge` and `compare`.
         Form::Json => {
             let value =
                 summary::as_json(report, &verdicts).map_err(|error| CliError::Io(error.to_string()))?;
@@ -44,7 +44,6 @@ fn in_words(report: &Report, verdicts: &[Verdict]) -> String {
     parts.join("\n\n")
 }
 
-/// A table as text.
 pub(super) fn table(Table { header, rows }: Table) -> String {
     output::table(header, rows)
 }
@@ -60,7 +59,7 @@ mod tests {
 
     use super::*;
 
-    /// 10 s of 100 calls a second to two actions, of which one in a hundred is refused.
+    /// A 10 s report of 100 calls per second to two actions, with 1% of the calls refused.
     fn measured() -> Report {
         let devices = DeviceFigures {
             devices: 20,

@@ -8,10 +8,11 @@ use rollcall_load::{caller::Transport, device_group::DeviceGroup, run::Load};
 use super::Bench;
 
 impl Bench {
-    /// `has_payload` is true if the command line gives the calls a payload.
+    /// Checks that every given flag has an effect. `has_payload` is whether the command line sets a
+    /// payload.
     ///
     /// # Errors
-    /// The first flag without effect, and the reason.
+    /// Names the first flag that has no effect, and the reason.
     pub(super) fn refuse_unused_flags(
         &self,
         load: Option<&Load>,
@@ -49,7 +50,7 @@ impl Bench {
         Ok(())
     }
 
-    /// The flags that only describe calls, each with whether it is given.
+    /// Returns the flags that apply only to calls, and whether each was given.
     fn call_flags(&self, has_payload: bool) -> [(&'static str, bool); 12] {
         [
             ("--rate", self.rate.is_some_and(|rate| rate > 0.0)),
@@ -89,7 +90,8 @@ mod tests {
         bench: Bench,
     }
 
-    /// The error for a command line. `CALLS` and `DEVICES` stand for files with one such entry.
+    /// Returns the error for a command line. `CALLS` and `DEVICES` stand for files with one such
+    /// entry.
     async fn error_of(line: &str) -> Option<String> {
         let directory = tempfile::tempdir().unwrap();
         let arguments = line.split(' ').map(|word| {
