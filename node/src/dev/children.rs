@@ -94,7 +94,7 @@ impl Children {
         }
         for child in &mut self.children {
             if !child.stopped_within(limits::STOP_TIMEOUT).await {
-                terminal.say(format!("{} does not stop: killing it", child.name));
+                terminal.say(format!("{} did not stop in time; killing it", child.name));
                 let _ = child.process.kill().await;
             }
         }
@@ -120,7 +120,7 @@ impl Child {
         forget_settings(&mut command);
         command.env(LIFELINE_VARIABLE, "1");
         let mut process = command.spawn().with_context(|| format!("cannot start {}", program.display()))?;
-        let pid = process.id().context("a process without an id")?;
+        let pid = process.id().context("the node process has no pid")?;
         let _lifeline = process.stdin.take();
         Ok(Self { name: node.name.clone(), pid, process, arguments, log, ended: false, _lifeline })
     }

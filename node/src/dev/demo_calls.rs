@@ -50,10 +50,10 @@ async fn call(node: &NodePorts, device_id: &str, holder: &str) -> anyhow::Result
     let answer = client.invoke(echo(device_id, payload.clone())).await;
     let took = begun.elapsed();
     let answer =
-        answer.with_context(|| format!("the call through {} to {device_id}", node.name))?.into_inner();
+        answer.with_context(|| format!("failed to call {device_id} through {}", node.name))?.into_inner();
     ensure!(answer.payload == payload, "{device_id} echoed {:?}", answer.payload);
-    ensure!(answer.device_id == device_id, "{} answered for {device_id}", answer.device_id);
-    ensure!(answer.node == holder, "{device_id} answered by {}, the registry says {holder}", answer.node);
+    ensure!(answer.device_id == device_id, "{} replied instead of {device_id}", answer.device_id);
+    ensure!(answer.node == holder, "{device_id} replied through {}, but its holder is {holder}", answer.node);
     let mut route = vec![node.name.clone(), answer.node, answer.device_id];
     route.dedup();
     let reply = String::from_utf8_lossy(&answer.payload).into_owned();

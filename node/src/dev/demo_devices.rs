@@ -102,12 +102,12 @@ async fn slow(call: Call) -> Result<Reply, HandlerError> {
 
 fn in_words(state: &AgentState) -> String {
     match state {
-        AgentState::Connecting { server } => format!("connects to {server}"),
+        AgentState::Connecting { server } => format!("is connecting to {server}"),
         AgentState::Attached { node, epoch } => format!("is attached to {node} (epoch {epoch})"),
         AgentState::Refused { code, message, .. } => {
-            format!("was refused as {}: {message}", code.as_str_name())
+            format!("was refused with {}: {message}", code.as_str_name())
         }
-        AgentState::Waiting { why, .. } => format!("waits to connect again: {why}"),
+        AgentState::Waiting { why, .. } => format!("is waiting to reconnect: {why}"),
         AgentState::Stopped(reason) => format!("has stopped: {reason}"),
         other => format!("is {other:?}"),
     }

@@ -21,7 +21,7 @@ pub(super) async fn forever(
     loop {
         tokio::select! {
             (name, pid, status) = children.one_ended() => {
-                terminal.say(format!("{name} (pid {pid}) has ended: {status}. The other nodes continue. To start it again:"));
+                terminal.say(format!("{name} (pid {pid}) has exited ({status}). To restart it:"));
                 terminal.show(&format!("    {}\n", children.command(&name).unwrap_or_default()));
             }
             _ = looks.tick() => seen.look(layout, devices, terminal).await,

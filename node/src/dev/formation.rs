@@ -22,7 +22,7 @@ pub(super) async fn wait(
     children: &mut Children,
     terminal: &Terminal,
 ) -> anyhow::Result<()> {
-    let formed = until("the nodes are one cluster", limits::FORM_TIMEOUT, terminal, async || {
+    let formed = until("the cluster has formed", limits::FORM_TIMEOUT, terminal, async || {
         let mut leader = String::new();
         for node in &layout.nodes {
             leader = ready(node, layout).await?;
@@ -31,9 +31,9 @@ pub(super) async fn wait(
     });
     let leader = tokio::select! {
         leader = formed => leader?,
-        (name, pid, status) = children.one_ended() => bail!("{name} (pid {pid}) ended: {status}"),
+        (name, pid, status) = children.one_ended() => bail!("{name} (pid {pid}) exited ({status})"),
     };
-    terminal.say(format!("one cluster, led by {leader}"));
+    terminal.say(format!("cluster formed; the leader is {leader}"));
     Ok(())
 }
 
@@ -43,7 +43,7 @@ async fn ready(node: &NodePorts, layout: &Layout) -> anyhow::Result<String> {
     let name = &node.name;
     let cluster = client.get_cluster(quick(GetClusterRequest {})).await;
     let cluster = cluster.map_err(|status| said(name, &status))?.into_inner();
-    ensure!(!cluster.leader.is_empty() && cluster.has_quorum, "{name} knows no leader yet");
+    ensure!(!cluster.leader.is_empty() && cluster.has_quorum, "{name} has no leader yet");
     let nodes = client.list_nodes(quick(ListNodesRequest::default())).await;
     let nodes = nodes.map_err(|status| said(name, &status))?.into_inner().nodes;
     let up = nodes.iter().filter(|node| node.state() == NodeState::Up).count();
@@ -53,14 +53,14 @@ async fn ready(node: &NodePorts, layout: &Layout) -> anyhow::Result<String> {
 
 fn said(name: &str, status: &tonic::Status) -> anyhow::Error {
     match status.code() {
-        tonic::Code::Unavailable => anyhow::anyhow!("{name} does not listen yet"),
-        code => anyhow::anyhow!("{name} answers {code:?}: {}", status.message()),
+        tonic::Code::Unavailable => anyhow::anyhow!("{name} is not listening yet"),
+        code => anyhow::anyhow!("{name} returned {code:?}: {}", status.message()),
     }
 }
 
 /// Creates a lazily connected channel to a node's API.
 pub(super) fn channel(node: &NodePorts) -> anyhow::Result<Channel> {
-    let endpoint = Endpoint::from_shared(node.api_url()).context("not a URL")?;
+    let endpoint = Endpoint::from_shared(node.api_url()).context("invalid API URL")?;
     Ok(endpoint.connect_timeout(limits::ASK_TIMEOUT).connect_lazy())
 }
 

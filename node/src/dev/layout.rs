@@ -36,7 +36,7 @@ impl Layout {
         let layout = Self::from(base);
         match layout.taken() {
             Some(taken) => {
-                bail!("port {taken} is in use: stop the program that listens there, or choose another --port")
+                bail!("port {taken} is in use: stop the process that uses it, or choose another --port")
             }
             None => Ok(layout),
         }
@@ -50,11 +50,12 @@ impl Layout {
         // is kept.
         ensure!(
             args.data_dir.is_none(),
-            "port {taken} is in use, and a cluster in --data-dir must keep its ports: stop the program that listens there \
-             (an older `rollcall dev`?), use the --port with which the folder was made, or leave --data-dir out"
+            "port {taken} is in use, and a cluster in --data-dir must keep its ports: stop the process \
+             that uses it (another `rollcall dev`?), pass the --port that the directory was created with, \
+             or omit --data-dir"
         );
         terminal
-            .say(format!("port {taken} is in use (by an older `rollcall dev`?): using free ports instead"));
+            .say(format!("port {taken} is in use (by another `rollcall dev`?): using free ports instead"));
         Self::on_free_ports()
     }
 

@@ -36,14 +36,16 @@ pub(crate) const EXAMPLES: &[&str] =
 /// Arguments of `rollcall dev`.
 #[derive(Debug, Clone, Default, Args)]
 pub struct DevArgs {
-    /// Check that everything works, on free ports and in a temporary folder, and stop: exit code 0, or 1 with the reason.
+    /// Run a self-test on free ports in a temporary directory, then exit with code 0 on success or
+    /// 1 on failure
     #[arg(long)]
     pub check: bool,
-    /// Keep the nodes' data in this folder, so that the cluster continues at the next start [default: a temporary folder].
+    /// Keep the nodes' data in this directory, so that the cluster survives a restart [default: a
+    /// temporary directory]
     #[arg(long, value_name = "PATH")]
     pub data_dir: Option<PathBuf>,
-    /// The first port: n1 uses it and the next three, n2 the ports ten above these, n3 those twenty above
-    /// [default: 7400, or free ports if these are in use].
+    /// Base port: n1 uses PORT to PORT+3, n2 starts at PORT+10 and n3 at PORT+20 [default: 7400, or
+    /// free ports if those are in use]
     #[arg(long, value_name = "PORT", value_parser = clap::value_parser!(u16).range(1..=Layout::LAST_BASE))]
     pub port: Option<u16>,
 }
@@ -64,7 +66,7 @@ pub async fn run(args: DevArgs) -> anyhow::Result<ExitCode> {
         None => Layout::on_usual_ports(&args, &terminal)?,
     };
     let home = DataFolder::open(args.data_dir.as_deref())?;
-    terminal.say(format!("three nodes on this machine; data and logs in {}", home.path().display()));
+    terminal.say(format!("starting three local nodes; data and logs are in {}", home.path().display()));
     // Install the signal handlers before starting any process, so that a signal leaves no orphans.
     let mut interrupt = Interrupt::catch()?;
     let mut children = Children::start(&layout, home.path())?;
@@ -92,7 +94,7 @@ pub async fn run(args: DevArgs) -> anyhow::Result<ExitCode> {
     children.stop(&terminal).await;
     ended.or_else(|error| {
         tell(&format!(
-            "rollcall dev: {error:#}\n{}the complete data and logs are in {}",
+            "rollcall dev: {error:#}\n{}the data and full logs are in {}",
             children.log_tails(),
             home.keep().display()
         ));
@@ -119,7 +121,7 @@ async fn show(
     terminal.show(&overview::calls(&calls, terminal));
     if args.check {
         terminal.show("\n");
-        terminal.say("everything works".to_owned());
+        terminal.say("all checks passed".to_owned());
     } else {
         terminal.show(&guide::text(layout, children, terminal)?);
     }
@@ -136,9 +138,9 @@ impl DataFolder {
     fn open(given: Option<&Path>) -> anyhow::Result<Self> {
         let Some(path) = given else {
             let folder = tempfile::Builder::new().prefix("rollcall-dev-").tempdir();
-            return Ok(Self::Temporary(folder.context("cannot make a temporary folder")?));
+            return Ok(Self::Temporary(folder.context("cannot create a temporary directory")?));
         };
-        std::fs::create_dir_all(path).with_context(|| format!("cannot make {}", path.display()))?;
+        std::fs::create_dir_all(path).with_context(|| format!("cannot create {}", path.display()))?;
         Ok(Self::Given(path.canonicalize()?))
     }
 

@@ -53,7 +53,7 @@ pub(super) async fn look(layout: &Layout) -> anyhow::Result<Overview> {
             Err(error) => last = Some(error),
         }
     }
-    Err(last.context("there is no node to ask")?)
+    Err(last.context("there are no nodes to query")?)
 }
 
 async fn look_from(node: &NodePorts) -> anyhow::Result<Overview> {
@@ -103,7 +103,7 @@ pub(super) fn devices(overview: &Overview, terminal: &Terminal) -> String {
         table.add_row([
             device.device_id.clone(),
             device.groups.join(" "),
-            session.map_or("nobody".to_owned(), |session| session.node.clone()),
+            session.map_or("-".to_owned(), |session| session.node.clone()),
             session.map_or("-".to_owned(), |session| session.epoch.to_string()),
             session.map_or("-".to_owned(), |session| session.actions.join(" ")),
         ]);
@@ -113,7 +113,7 @@ pub(super) fn devices(overview: &Overview, terminal: &Terminal) -> String {
 
 /// Formats the table of demo calls.
 pub(super) fn calls(calls: &[DemoCall], terminal: &Terminal) -> String {
-    let mut table = table(["ROUTE", "REPLY", "TIME", "OF IT IN THE CLUSTER", "AT THE DEVICE"]);
+    let mut table = table(["ROUTE", "REPLY", "TIME", "IN CLUSTER", "ON DEVICE"]);
     for call in calls {
         table.add_row([
             call.route.join(" → "),

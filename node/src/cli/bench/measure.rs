@@ -93,7 +93,7 @@ impl Bench {
             tokio::select! {
                 exchanged = machines.exchange(report.clone()) => match exchanged {
                     Ok(joint) => report = joint,
-                    Err(why) => problem = Some(format!("this is the report of one machine alone: {why}")),
+                    Err(why) => problem = Some(format!("the report covers only this machine: {why}")),
                 },
                 () = interrupt.caught() => done.is_interrupted = true,
             }
@@ -125,18 +125,18 @@ impl Bench {
         channel: AuthorizedChannel,
     ) -> Result<(), CliError> {
         let kind = if cluster.is_for_trials() {
-            "a cluster for trials on this machine"
+            "a local development cluster"
         } else {
-            "not a cluster for trials"
+            "not a local development cluster"
         };
         let names: Vec<&str> = cluster.nodes.iter().map(|node| &*node.name).collect();
-        let nodes = if names.is_empty() { String::new() } else { format!(" of {}", names.join(", ")) };
+        let nodes = if names.is_empty() { String::new() } else { format!(" ({})", names.join(", ")) };
         output::tell(&format!("cluster {}{nodes}: {kind}", cluster.id));
         load.iter().for_each(|line| output::tell(&format!("  {line}")));
         let neighbours = neighbours(channel, &plan.devices, &self.ids(&plan.devices)).await;
         match cluster.objection(plan.demand(self.join.unwrap_or(1), neighbours)).filter(|_| !self.yes) {
             Some(objection) => {
-                Err(CliError::Usage(format!("{objection}: add --yes if you mean it; nothing was sent")))
+                Err(CliError::Usage(format!("{objection}: add --yes to confirm; nothing was sent")))
             }
             None => Ok(()),
         }
@@ -179,7 +179,8 @@ impl Bench {
             given => given.to_vec(),
         };
         if servers.is_empty() {
-            let words = "it is not known where devices connect, as the nodes do not tell it, or not to these credentials: name it by --device-addr";
+            let words = "cannot determine the nodes' device addresses (none is advertised, or these \
+                         credentials may not list nodes): set --device-addr";
             return Err(CliError::Usage(words.to_owned()));
         }
         Ok(Place { servers, access: self.nodes.load_access()?, ids: self.ids(devices) })
@@ -203,7 +204,7 @@ async fn neighbours(channel: AuthorizedChannel, groups: &[DeviceGroup], ids: &De
         match neighbours_in(&mut registry, group, ids).await {
             Ok(devices) => found += devices,
             Err(status) => output::tell(&format!(
-                "  it is not known whether devices of others are connected in {}/{}: {}",
+                "  cannot check for other connected devices in {}/{}: {}",
                 group.namespace,
                 group.group,
                 status.message()
@@ -281,7 +282,7 @@ async fn call(load: Load, caller: Caller, interrupt: &mut Interrupt) -> Result<R
         let p99 = calls.latencies.percentile(0.99).map_or_else(|| "-".to_owned(), in_words);
         bar.set_position(u64::try_from(elapsed.as_millis()).unwrap_or(u64::MAX));
         bar.set_message(format!(
-            "{rate:.0} answered/s, p99 {p99}, {} failed, {in_flight} in flight",
+            "{rate:.0} replies/s, p99 {p99}, {} failed, {in_flight} in flight",
             calls.failed()
         ));
     };
@@ -292,7 +293,7 @@ async fn call(load: Load, caller: Caller, interrupt: &mut Interrupt) -> Result<R
 
 /// Keeps the simulated devices available to other callers for `length`, or until interrupted.
 async fn hold(length: Option<Duration>, interrupt: &mut Interrupt) -> Run {
-    output::tell("  they answer until Ctrl-C, or the end of --duration");
+    output::tell("  the devices run until Ctrl-C or the end of --duration");
     let start = SystemTime::now().duration_since(UNIX_EPOCH).unwrap_or_default();
     let end = async {
         match length {

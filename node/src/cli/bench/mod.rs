@@ -42,67 +42,71 @@ pub(super) const EXAMPLES: &[&str] = &[
 pub struct Bench {
     #[command(subcommand)]
     reports: Option<Reports>,
-    /// The group to call
+    /// Group to call
     #[arg(required_unless_present_any = ["file", "replay"])]
     group: Option<String>,
-    /// The action to call
+    /// Action to call
     #[arg(required_unless_present_any = ["file", "replay"])]
     action: Option<String>,
     #[command(flatten)]
     payload: PayloadArgs,
-    /// Sizes of random payloads, such as 4KiB, 1KiB..64KiB, exp:4KiB or p50=1KiB,p99=1MiB
+    /// Send random payloads with this size distribution, such as 4KiB, 1KiB..64KiB, exp:4KiB or
+    /// p50=1KiB,p99=1MiB
     #[arg(long, value_name = "SIZES", conflicts_with = "payload")]
     payload_size: Option<Sizes>,
-    /// Calls a second; 0: none, only simulated devices [default: 100, or the pace of --replay]
+    /// Calls per second; 0 runs only simulated devices [default: 100, or the recorded pace with
+    /// --replay]
     #[arg(long, value_name = "CALLS", value_parser = rate)]
     rate: Option<f64>,
-    /// The most calls in flight. Without --rate, each is followed by the next one at once
+    /// Maximum calls in flight; without --rate, each completed call immediately starts the next
     #[arg(long, value_name = "CALLS", value_parser = RangedU64ValueParser::<usize>::new().range(1..=IN_FLIGHT as u64))]
     in_flight: Option<usize>,
-    /// How long to call [default: 10s, or until --replay ends]
+    /// Duration of the test [default: 10s, or the length of the recording with --replay]
     #[arg(long, value_name = "DURATION", value_parser = format::duration)]
     duration: Option<Duration>,
-    /// How long to call before that without measuring [default: not at all]
+    /// Duration of an unmeasured warm-up before the test [default: none]
     #[arg(long, value_name = "DURATION", value_parser = format::duration, conflicts_with = "replay")]
     warm_up: Option<Duration>,
-    /// How long each call may take [default: 30s]
+    /// Timeout for each call [default: 30s]
     #[arg(long, value_name = "DURATION", value_parser = format::duration)]
     timeout: Option<Duration>,
-    /// How calls are made [default: unary]
+    /// API used for the calls [default: unary]
     #[arg(long, value_enum)]
     transport: Option<Transport>,
-    /// Connections to each node of --addr; not for HTTP, where each call in flight has one [default: 1]
+    /// gRPC connections to each node in --addr; HTTP uses one connection per call in flight instead
+    /// [default: 1]
     #[arg(long = "connections", value_name = "COUNT",
         value_parser = clap::value_parser!(u16).range(1..=i64::from(CONNECTIONS)))]
     node_connections: Option<u16>,
-    /// TOML file with `[[calls]]` to several groups, and `[[devices]]` to simulate
+    /// TOML file describing a mix of `[[calls]]` and the `[[devices]]` to simulate
     #[arg(long, value_name = "PATH", conflicts_with_all = ["group", "labels", "metadata", "content_type", "payload_size", "count"])]
     file: Option<PathBuf>,
-    /// Make the calls of this file again, which `rollcall calls tail` has printed
+    /// Replay calls recorded with `rollcall calls tail`
     #[arg(long, value_name = "PATH", conflicts_with_all = ["group", "namespace", "labels", "metadata", "content_type", "payload_size", "count", "file"])]
     replay: Option<PathBuf>,
-    /// How many times as fast as they were recorded
+    /// Replay speed as a multiple of the recorded pace
     #[arg(long, value_name = "FACTOR", value_parser = speed, requires = "replay", conflicts_with_all = ["rate", "in_flight"])]
     speed: Option<f64>,
-    /// What should be measured, such as p99<50ms, max<1s, mean<5ms, failed<0.1%, failed<1, fallbacks<1, rate>4900; if it is not, the exit code is 5
+    /// Exit with code 5 unless the results meet these thresholds, such as p99<50ms, max<1s,
+    /// mean<5ms, failed<0.1%, failed<1, fallbacks<1 or rate>4900
     #[arg(long, value_name = "FIGURE<VALUE,...", value_delimiter = ',')]
     expect: Vec<Expectation>,
-    /// Write the report to this file, too, as a page with curves
+    /// Also write the report to this file as an HTML page with charts
     #[arg(long, value_name = "PATH")]
     html: Option<PathBuf>,
-    /// Measure together with other machines: so many processes run this command with the same number. They begin at once, and each
-    /// shows the report of all
+    /// Run a distributed test with this many processes, each started with the same --join value;
+    /// they start together, and each prints the combined report
     #[arg(long, value_name = "COUNT", value_parser = RangedU64ValueParser::<usize>::new().range(2..=MACHINES))]
     join: Option<usize>,
-    /// Do it, though it is much and the cluster is not for trials
+    /// Confirm heavy load on a cluster that is not a local development cluster
     #[arg(long)]
     yes: bool,
     #[command(flatten)]
     devices: DeviceGroup,
-    /// Where simulated devices connect [default: the nodes' device addresses]
+    /// Addresses that simulated devices connect to [default: the nodes' device addresses]
     #[arg(long, value_name = "URL,...", value_delimiter = ',', help_heading = HEADING)]
     device_addr: Vec<String>,
-    /// The beginning of their ids [default: bench- and the name of this machine]
+    /// Prefix of the simulated devices' ids [default: bench-HOSTNAME-]
     #[arg(long, value_name = "TEXT", help_heading = HEADING)]
     device_prefix: Option<String>,
     #[command(flatten)]
@@ -113,9 +117,9 @@ pub struct Bench {
 
 #[derive(Debug, Subcommand)]
 enum Reports {
-    /// Show two reports side by side.
+    /// Compare two reports side by side.
     Compare(Compare),
-    /// Make one report of those of several machines that called at the same time, or show one again.
+    /// Merge the reports of machines that ran concurrently, or print a saved report.
     Merge(Merge),
 }
 
@@ -139,7 +143,7 @@ fn speed(text: &str) -> Result<f64, String> {
 
 fn within(text: &str, least: f64, most: f64) -> Result<f64, String> {
     let number = text.parse::<f64>().ok().filter(|number| (least..=most).contains(number));
-    number.ok_or_else(|| format!("it is a number from {least} to {most}"))
+    number.ok_or_else(|| format!("expected a number from {least} to {most}"))
 }
 
 /// Reads a text file of at most `FILE_BYTES`. The path may be `/dev/stdin`.

@@ -61,10 +61,10 @@ impl Bench {
         let has_payload = self.group.is_some() && calls.has_payloads();
         let load = self.load(calls, times)?;
         if load.is_none() && devices.is_empty() {
-            return Err(CliError::Usage("--rate 0 makes no calls: it is for --devices alone".to_owned()));
+            return Err(CliError::Usage("--rate 0 sends no calls, so it requires --devices".to_owned()));
         }
         if load.is_none() && self.join.is_some() {
-            let words = "--join is for machines that call: one with --rate 0 works beside them without it";
+            let words = "--join is only for machines that send calls: omit it with --rate 0";
             return Err(CliError::Usage(words.to_owned()));
         }
         self.refuse_unused_flags(load.as_ref(), &devices, has_payload).map_err(CliError::Usage)?;
@@ -115,7 +115,7 @@ impl Bench {
         let warm_up = self.warm_up.unwrap_or_default();
         let length = self.duration.unwrap_or(DURATION) + warm_up;
         if self.duration.is_some_and(|duration| duration.is_zero()) {
-            return Err(CliError::Usage("--duration 0s: nothing would be called".to_owned()));
+            return Err(CliError::Usage("--duration must be greater than 0s".to_owned()));
         }
         let drive = match (self.rate, self.in_flight, times) {
             (Some(rate), _, _) => Drive::Open(Schedule::constant(rate, length)),
@@ -131,7 +131,7 @@ impl Bench {
         let in_flight = self.in_flight.unwrap_or(usual.min(most));
         if in_flight > most {
             return Err(CliError::Usage(format!(
-                "--in-flight {in_flight}: this machine should have {most} payloads of this size in memory at most"
+                "--in-flight {in_flight} would use too much memory: the limit for this payload size is {most}"
             )));
         }
         Ok(Some(Load { drive, calls, in_flight, warm_up, begin: Duration::ZERO }))
@@ -165,9 +165,9 @@ impl Plan {
             };
             let pace = match &load.drive {
                 Drive::Open(schedule) => {
-                    format!("up to {:.0} calls a second", schedule.busiest_second().ceil())
+                    format!("up to {:.0} calls per second", schedule.busiest_second().ceil())
                 }
-                Drive::Closed(_) => format!("{} calls in flight at any time", load.in_flight),
+                Drive::Closed(_) => format!("{} concurrent calls", load.in_flight),
             };
             let by = match self.route.transport {
                 Transport::Unary => "gRPC",
@@ -175,13 +175,13 @@ impl Plan {
                 Transport::Http => "HTTP",
             };
             let length = humantime::format_duration(Duration::from_millis(load.length().as_millis() as u64));
-            said.push(format!("{pace} to {called} for {length}, by {by}"));
+            said.push(format!("{pace} to {called} for {length}, over {by}"));
         }
         said.extend(self.devices.iter().map(|group| {
             let DeviceGroup { count, namespace, group: name, .. } = group;
-            let time = group.service_time.as_ref().map_or("at once".to_owned(), |times| format!("in {times}"));
+            let time = group.service_time.as_ref().map_or("immediately".to_owned(), |times| format!("in {times}"));
             let connections = group.connections();
-            format!("{count} simulated devices in {namespace}/{name} on {connections} connections, which answer {time}")
+            format!("{count} simulated devices in {namespace}/{name} on {connections} connections, replying {time}")
         }));
         said
     }
@@ -208,6 +208,6 @@ fn allow_open_files(needed: u64) -> Result<(), String> {
     }
     let limit = maximum.or(current).unwrap_or_default();
     Err(format!(
-        "the connections need {needed} open files, and this process may have {limit}: `ulimit -n` raises that"
+        "the connections need {needed} open files, but the limit is {limit}: raise it with `ulimit -n`"
     ))
 }

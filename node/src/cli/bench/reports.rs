@@ -22,9 +22,9 @@ use crate::cli::{
 /// Arguments of `rollcall bench compare`.
 #[derive(Debug, Args)]
 pub(super) struct Compare {
-    /// A report that `rollcall bench --output json` has printed
+    /// Baseline report, saved from `rollcall bench --output json`
     first: PathBuf,
-    /// Another one
+    /// Report to compare with the baseline
     second: PathBuf,
     #[command(flatten)]
     output: Output,
@@ -33,13 +33,13 @@ pub(super) struct Compare {
 /// Arguments of `rollcall bench merge`.
 #[derive(Debug, Args)]
 pub(super) struct Merge {
-    /// Reports that `rollcall bench --output json` has printed
+    /// Reports saved from `rollcall bench --output json`
     #[arg(required = true)]
     files: Vec<PathBuf>,
-    /// What should have been measured, as for `rollcall bench`
+    /// Exit with code 5 unless the results meet these thresholds (see `rollcall bench --help`)
     #[arg(long, value_name = "FIGURE<VALUE,...", value_delimiter = ',')]
     expect: Vec<Expectation>,
-    /// Write the report to this file, too, as a page with curves
+    /// Also write the report to this file as an HTML page with charts
     #[arg(long, value_name = "PATH")]
     html: Option<PathBuf>,
     #[command(flatten)]
@@ -79,6 +79,6 @@ impl Merge {
 async fn read_report(path: &Path) -> Result<Report, CliError> {
     serde_json::from_str(&read(path).await?).map_err(|error| {
         let path = path.display();
-        CliError::Usage(format!("{path} is no report of `rollcall bench --output json`: {error}"))
+        CliError::Usage(format!("{path} is not a report from `rollcall bench --output json`: {error}"))
     })
 }
