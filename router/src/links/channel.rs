@@ -1,4 +1,5 @@
-//! How a link to a peer is made: a connection, unless the node is simulated.
+//! Opens the transport for a link: an HTTP/2 connection, or a simulated channel in simulation
+//! tests.
 
 use rollcall_transport::Connector;
 #[cfg(not(feature = "simulation"))]
@@ -10,11 +11,11 @@ pub(super) use rollcall_registry::simulation::PeerChannel as LinkChannel;
 
 use crate::limits;
 
-/// Carries one link.
+/// The transport of one link.
 #[cfg(not(feature = "simulation"))]
 pub(super) type LinkChannel = Channel;
 
-/// A line that is open.
+/// Connects to the peer at `address`.
 pub(super) async fn dial(connector: &Connector, address: &str) -> Result<LinkChannel, Error> {
     #[cfg(feature = "simulation")]
     if rollcall_registry::simulation::is_on() {

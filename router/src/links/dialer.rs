@@ -1,4 +1,8 @@
-//! Keeps one link open: dials, reads its answers, sends heartbeats, and dials again with back-off.
+//! The task that keeps one outbound link open.
+//!
+//! It dials the peer, reads reply packets and drives the heartbeats until the link breaks. It then
+//! redials with jittered exponential backoff. A change to a node in the registry resets the
+//! backoff.
 
 use std::{future::poll_fn, sync::Arc};
 
@@ -31,17 +35,16 @@ use super::{
 };
 use crate::{context::RouterContext, limits};
 
-/// Why a link ended that a fault switch cuts.
+/// The reason reported when the `LinksCut` failpoint closes a link.
 pub(super) const CUT_OFF: &str = "cut off on purpose";
 
-/// The node that a link leads to.
+/// The peer to dial.
 pub(crate) struct Target {
     pub(crate) id: NodeId,
     pub(crate) name: CompactString,
     pub(crate) address: String,
 }
 
-/// Keeps one link open.
 pub(crate) struct Dialer<R> {
     pub(crate) registry: Arc<R>,
     pub(crate) context: Arc<RouterContext>,
@@ -51,7 +54,7 @@ pub(crate) struct Dialer<R> {
 }
 
 impl<R: Registrar> Dialer<R> {
-    /// Runs until it is aborted.
+    /// Dials and serves the link in a loop until the task is aborted.
     pub(crate) async fn run(self) {
         let mut pause = limits::DIAL_BACKOFF_MIN;
         loop {
@@ -99,7 +102,8 @@ impl<R: Registrar> Dialer<R> {
         }
         poll_fn(|cx| channel.poll_ready(cx)).await.map_err(DialError::failed)?;
         let response = channel.call(request).await.map_err(DialError::failed)?;
-        // A status among the headers ends the stream, whichever it is.
+        // A gRPC status in the headers is a trailers-only response, which ends the stream even if
+        // the status is OK.
         if let Some(status) = Status::from_header_map(response.headers()) {
             return Err(DialError::Refused(Box::new(status)));
         }
@@ -111,14 +115,14 @@ impl<R: Registrar> Dialer<R> {
         Ok(IncomingPackets::new(response.into_body()))
     }
 
-    /// Reads the answers until the link breaks; says why it did.
+    /// Reads reply packets and sends heartbeats until the link breaks. Returns the reason.
     async fn attend(&self, mut answers: IncomingPackets) -> &'static str {
         let traffic = self.context.metrics.traffic(&self.target.name);
         let mut ticks = tokio::time::interval(limits::LINK_HEARTBEAT / 2);
         ticks.set_missed_tick_behavior(MissedTickBehavior::Delay);
         loop {
             tokio::select! {
-                // Ticks are few, and would wait for ever behind packets without end.
+                // Poll the ticks first, so that a continuous stream of packets cannot starve them.
                 biased;
                 due = ticks.tick() => {
                     if faults::is_on(Failpoint::LinksCut) {
@@ -146,7 +150,6 @@ impl<R: Registrar> Dialer<R> {
     }
 }
 
-/// Why a dial failed.
 #[derive(Debug, thiserror::Error)]
 enum DialError {
     #[error("{}", CUT_OFF)]

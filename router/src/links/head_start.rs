@@ -1,13 +1,13 @@
-//! Long payloads that go out before their receiver has given credit: while few bytes are on their
-//! way like that, asking first would only cost a round trip.
+//! An allowance for sending long payloads before the receiver has granted credit.
 //!
-//! A payload counts until it is out, or has got credit all the same.
+//! While only a few such bytes are outstanding, waiting for credit would merely add a round trip. A
+//! payload counts against the allowance until it has been sent, dropped or granted credit.
 
 use hashbrown::HashMap;
 
 use crate::limits;
 
-/// The payloads that one end of a link sends without credit.
+/// Tracks the payloads that one end of a link is sending without credit.
 #[derive(Debug, Default)]
 pub(super) struct HeadStart {
     bytes: u64,
@@ -15,10 +15,11 @@ pub(super) struct HeadStart {
 }
 
 impl HeadStart {
-    /// True if the rest of a call's payload, or of its reply's, may go out now.
+    /// Tries to reserve `rest` bytes for the remaining payload of a call or reply. Returns `true`
+    /// if they may be sent without waiting for credit.
     pub(super) fn take(&mut self, call_id: u64, rest: u64) -> bool {
         let is_full = self.by_call.len() >= limits::LINK_HEAD_STARTS;
-        // A peer may use an id again while its former reply is on its way.
+        // A peer may reuse a call ID while the reply to the previous call is still being sent.
         if is_full || self.bytes + rest > limits::LINK_HEAD_START_BYTES || self.by_call.contains_key(&call_id)
         {
             return false;
@@ -28,7 +29,7 @@ impl HeadStart {
         true
     }
 
-    /// The payload is out, has got credit, or is not wanted any more.
+    /// Releases the reservation for `call_id`, if there is one.
     pub(super) fn end(&mut self, call_id: u64) {
         if !self.by_call.is_empty()
             && let Some(rest) = self.by_call.remove(&call_id)

@@ -1,5 +1,6 @@
-//! The loads of one peer's groups, as this node believes them. Locks are held for a look-up or a
-//! change only.
+//! This node's estimates of the load on one peer, by group.
+//!
+//! The locks are held only for a single lookup or update.
 
 use std::sync::Arc;
 
@@ -10,24 +11,25 @@ use tokio::time::Instant;
 
 use crate::{limits, model::group_query::GroupRef, placement::load_hint::LoadHint};
 
-/// The loads of one peer's groups.
+/// The load estimates for one peer. Stores at most `limits::LOAD_HINTS` groups.
 #[derive(Default)]
 pub(crate) struct LoadHints {
     groups: RwLock<HashMap<GroupKey, Arc<Mutex<LoadHint>>>>,
 }
 
-/// A call that was sent to the peer: it counts in the group's load until it is dropped.
+/// Counts a forwarded call in its group's load estimate until dropped.
 pub(crate) struct CountedCall(Arc<Mutex<LoadHint>>);
 
 impl LoadHints {
-    /// Calls on the peer's devices of a group; 0 if nothing is known.
+    /// Returns the estimated number of calls on the peer's devices in `group`, or 0 if there is no
+    /// estimate.
     pub(crate) fn load(&self, namespace: &str, group: &str) -> u64 {
         let groups = self.groups.read();
         let hint = groups.get(&GroupRef { namespace, group });
         hint.map_or(0, |hint| hint.lock().estimate(Instant::now()))
     }
 
-    /// A call for a device of the group goes to the peer.
+    /// Records that a group call is being forwarded to the peer.
     pub(crate) fn sent(&self, namespace: &str, group: &str) -> CountedCall {
         let known = self.groups.read().get(&GroupRef { namespace, group }).cloned();
         let hint = known.unwrap_or_else(|| self.insert(namespace, group));
@@ -50,7 +52,7 @@ impl LoadHints {
 }
 
 impl CountedCall {
-    /// The peer said how many calls its devices of the group have.
+    /// Records the peer's report that its devices in the group have `calls` calls.
     pub(crate) fn heard(&self, calls: u64, now: Instant) {
         self.0.lock().heard(calls, now);
     }

@@ -1,5 +1,12 @@
-//! The holder's side of one link: calls that came over it, and the replies that wait for its
-//! transport. Answers of other nodes that came over it are put together in `replays`.
+//! The holder's end of a link.
+//!
+//! [`Inbound`] tracks each forwarded call from its first frame until its result is queued for the
+//! origin. It is shared by the link's reader, the device sessions that produce results, and the
+//! transport that polls for packets. A call normally goes from `Starting` to `Running`. Before
+//! that, it may be `Assembling` while its chunks arrive, or `CatchingUp` while the local registry
+//! replica is behind the origin's.
+//!
+//! The link also carries late results for calls that originated on this node; see `replays`.
 
 mod replays;
 mod results;
@@ -44,36 +51,36 @@ use crate::{
     },
 };
 
-/// A call that a device has accepted.
+/// A forwarded call that a device's session has accepted.
 pub(crate) struct AcceptedCall {
-    /// Its name on the link.
+    /// The call's ID on this link.
     pub(crate) call_id: u64,
-    /// Its name in the whole cluster.
+    /// The call's cluster-wide identifier.
     pub(crate) token: CallToken,
-    /// The means to give it up.
+    /// Handle for cancelling the call.
     pub(crate) ticket: Ticket,
-    /// The load of its group, if it was for any of the group: then the device was chosen here.
+    /// The group's load counter. Set only for group calls, for which this node picked the device.
     pub(crate) load: Option<Arc<GroupLoad>>,
 }
 
-/// One link, as its holder uses it.
+/// The holder's end of one link.
 pub(crate) struct Inbound {
     node_name: String,
     max_payload_bytes: u64,
-    /// Gets the answers that come after the link was closed.
+    /// Routes the results that are produced after the link has closed.
     late: Arc<dyn OtherNodes>,
     /// Notified when the link is closed.
     pub(crate) over: Notify,
     state: Mutex<State>,
 }
 
-/// Something beside a call that has arrived whole.
+/// A fully received message, other than a call, that the reader has to act on.
 pub(crate) enum ReceivedMessage {
-    /// An answer to a call of this node.
+    /// A late result for a call that originated on this node.
     Replay(Box<LateResult>),
-    /// A question about a device of this node.
+    /// A query about the calls of a local device's previous session.
     FormerCallsQuery(FormerCallsQuery),
-    /// A request to check whether the device of a session of this node still answers.
+    /// A request to check that the device of a local session is still responsive.
     Doubt(DeviceKey, Epoch),
 }
 
@@ -88,11 +95,11 @@ impl Inbound {
         }
     }
 
-    /// Handles a frame that has neither a call nor a part of one. Returns the message that it
-    /// completes.
+    /// Handles any frame other than a call or a call's chunk. `own` is this node's load, for
+    /// responding to a heartbeat. Returns the message that the frame completes, if any.
     ///
     /// # Errors
-    /// The reason to close the link with.
+    /// Returns a description of the protocol violation. The link must then be closed.
     pub(crate) fn received(
         &self,
         frame: CallFrame,
@@ -130,10 +137,11 @@ impl Inbound {
         Ok(None)
     }
 
-    /// A call came, or its first part. Returns its payload if it can be given to a device now.
+    /// Registers a new call. Returns its payload if the call is ready for delivery, or `None` if it
+    /// was refused or more chunks follow.
     ///
     /// # Errors
-    /// The reason to close the link with.
+    /// Returns a description of the protocol violation. The link must then be closed.
     pub(crate) fn begin(
         &self,
         call_id: u64,
@@ -177,17 +185,17 @@ impl Inbound {
         Ok(None)
     }
 
-    /// A further part of a call's payload came. Returns the call once it is whole.
+    /// Appends a chunk to a call's payload. Returns the call once the payload is complete.
     ///
     /// # Errors
-    /// The reason to close the link with.
+    /// Returns a description of the protocol violation. The link must then be closed.
     pub(crate) fn chunk(
         &self,
         call_id: u64,
         (data, last): (Bytes, bool),
     ) -> Result<Option<Box<PartialCall>>, &'static str> {
         let mut state = self.state.lock();
-        // Of a call that was refused or cancelled meanwhile.
+        // Ignore chunks of a call that has been refused or cancelled.
         let Some(call) = state.calls.get_mut(&call_id) else { return Ok(None) };
         let Call::Assembling(arriving) = call else { return Err("a chunk of a call that is complete") };
         match arriving.assembly.push(data, last) {
@@ -213,16 +221,16 @@ impl Inbound {
             Call::Running(..) => {
                 let running = std::mem::replace(call, Call::Starting);
                 drop(state);
-                // `answer` gets its answer, now or soon.
+                // The session reports the result through `answer`, either immediately or later.
                 if let Call::Running(ticket, ..) = running {
                     ticket.cancel(why);
                 }
                 return;
             }
-            // Another task gives it to a device just now. That one takes it back, in `started`.
+            // Another task is delivering the call right now, and will cancel it in `started`.
             Call::Starting => (Stage::Device, Outcome::Unknown),
             Call::CatchingUp => {
-                // Under the lock, so that `resume` does not start it any more.
+                // Change the state under the lock so that `resume` cannot start the call.
                 *call = Call::Refused(None);
                 (Stage::Forward, Outcome::NotExecuted)
             }
@@ -232,14 +240,14 @@ impl Inbound {
         self.answer(call_id, Err(given_up(why, stage, outcome)));
     }
 
-    /// A call waits until this replica has caught up with its route.
+    /// Marks a call as waiting for the local registry replica to reach its route index.
     pub(crate) fn postpone(&self, call_id: u64) {
         if let Some(call) = self.state.lock().calls.get_mut(&call_id) {
             *call = Call::CatchingUp;
         }
     }
 
-    /// A call that was postponed is to be started. Returns false if it is not wanted any more.
+    /// Marks a postponed call as starting. Returns `false` if it was cancelled in the meantime.
     pub(crate) fn resume(&self, call_id: u64) -> bool {
         let mut state = self.state.lock();
         let Some(call @ Call::CatchingUp) = state.calls.get_mut(&call_id) else { return false };
@@ -247,14 +255,14 @@ impl Inbound {
         true
     }
 
-    /// No device took a call: its failure will say the load of the group.
+    /// Marks a call as refused, so that its failure frame reports the group's `load`.
     pub(crate) fn refused(&self, call_id: u64, load: Option<Arc<GroupLoad>>) {
         if let Some(call) = self.state.lock().calls.get_mut(&call_id) {
             *call = Call::Refused(load);
         }
     }
 
-    /// A device has accepted a call.
+    /// Marks a call as running, or cancels it if the origin is no longer waiting for it.
     pub(crate) fn started(&self, started: AcceptedCall, now: Instant) {
         let AcceptedCall { call_id, token, ticket, load } = started;
         let closed = {
@@ -271,12 +279,13 @@ impl Inbound {
             }
             state.closed
         };
-        // It was answered or cancelled already; or the link is gone, with its caller.
+        // The call has already completed or been cancelled, or the link has closed.
         ticket.cancel(if closed { CancelReason::Lost } else { CancelReason::Cancelled });
     }
 
-    /// Notifies the origin which devices have long calls: if this node is lost, the origin accepts
-    /// answers only from those devices.
+    /// Reports to the origin which device was picked for each group call older than
+    /// `limits::PICKED_AFTER`. If this node fails, the origin accepts a late result only from that
+    /// device.
     fn say_chosen(&self, now: Instant) {
         let waker = {
             let mut state = self.state.lock();
@@ -297,7 +306,7 @@ impl Inbound {
         wake(waker);
     }
 
-    /// The device's answer went another way.
+    /// Discards a call whose result has reached the origin by another route.
     fn drop_answered(&self, call_id: u64) {
         let dropped = self.state.lock().calls.remove(&call_id);
         if let Some(Call::Running(ticket, ..)) = dropped {
@@ -317,8 +326,10 @@ impl Inbound {
         wake(waker);
     }
 
-    /// The link is gone. Calls that devices have go on, and their answers find another way;
-    /// idempotent ones can be asked for as well.
+    /// Closes the link.
+    ///
+    /// Calls that a device is running continue, and their results are routed as late results.
+    /// Idempotent calls are detached from the link instead, because the origin can retry them.
     pub(crate) fn close(&self) {
         let (lost, waker) = {
             let mut state = self.state.lock();
@@ -335,7 +346,7 @@ impl Inbound {
         Self::give_up(lost);
     }
 
-    /// Ends the calls that ran on after the link was closed, and whose callers did not reconnect.
+    /// Cancels the calls that are still running a resume window after the link closed.
     pub(crate) fn abandon(&self) {
         let left = std::mem::take(&mut self.state.lock().calls);
         Self::give_up(left.into_values().collect());
@@ -349,7 +360,7 @@ impl Inbound {
         }
     }
 
-    /// The next packet for the transport. `None`: the link is closed.
+    /// Polls for the next packet to send. Returns `None` once the link is closed.
     pub(crate) fn poll_packet(&self, cx: &Context<'_>) -> Poll<Option<Payload>> {
         let mut state = self.state.lock();
         if state.closed {

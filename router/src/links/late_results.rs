@@ -1,6 +1,14 @@
-//! Answers whose calls came over another connection, because the device has changed its connection
-//! since: each is passed on to the node where its caller waits. The device's newest session is
-//! asked about calls without an answer.
+//! Recovers the results of calls whose original route has broken.
+//!
+//! If a device reconnects to another node, or a link breaks during a call, the result cannot return
+//! the way the call came. It becomes a *late result*, which is routed by its [`CallToken`] to the
+//! origin node and handed to the waiting caller. Late results for an unreachable origin are queued
+//! for up to the resume window.
+//!
+//! A call that never reached the device produces no result at all. To avoid waiting out the resume
+//! window for it, the node with the pending call sends a [`FormerCallsQuery`] to the holder of the
+//! device's new session. That node checks the report that the device made when it attached, and
+//! sends a failure as the late result of each call that the report settles.
 
 use std::{
     collections::VecDeque,
@@ -28,23 +36,22 @@ use crate::{
     sessions::{failures, live_device::LiveDevice, other_nodes::OtherNodes, table::SessionTable},
 };
 
-/// The question which calls of a device's former session never began.
+/// Asks a device's new holder which calls of a previous session the device never started.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub(crate) struct FormerCallsQuery {
-    /// The device.
     pub(crate) device: DeviceKey,
-    /// The epoch of its present session.
+    /// Epoch of the device's current session.
     pub(crate) epoch: Epoch,
-    /// The epoch of the session by which the calls were routed.
+    /// Epoch of the session that the calls were sent to.
     pub(crate) former_epoch: Epoch,
-    /// The calls.
+    /// The calls in question.
     pub(crate) tokens: Vec<CallToken>,
-    /// True if the present session may be of an older attach than the calls: then its device has to
-    /// give a sign of life first.
+    /// Set if the current session may stem from an attach that predates the calls. The holder must
+    /// then confirm that the device is responsive on that session before it responds.
     pub(crate) confirm: bool,
 }
 
-/// Answers for nodes that could not be reached, oldest first.
+/// Late results that cannot be delivered yet, oldest first.
 #[derive(Default)]
 pub(crate) struct LateResultQueue {
     held: Mutex<QueuedResults>,
@@ -57,8 +64,8 @@ struct QueuedResults {
 }
 
 impl LateResultQueue {
-    /// Queues an answer. Beyond the bounds the oldest is dropped: its caller gets `UNKNOWN` when
-    /// the resume window ends.
+    /// Queues a late result until `until`. If the queue exceeds its limits, the oldest results are
+    /// dropped, and their callers get the outcome `UNKNOWN` when the resume window ends.
     fn push(&self, until: Instant, mut replayed: LateResult) {
         replayed.answer = replayed.answer.map(DeviceReply::compact);
         let mut held = self.held.lock();
@@ -84,12 +91,12 @@ fn bytes(replayed: &LateResult) -> u64 {
     replayed.answer.as_ref().map_or(0, |reply| reply.payload.len())
 }
 
-/// Passes late answers on, and asks about calls without an answer.
+/// Routes late results, and sends and responds to queries about unresolved calls.
 pub(crate) struct LateResults<R> {
     me: Weak<Self>,
     table: Arc<SessionTable<R>>,
     peers: Arc<Peers<R>>,
-    /// Answers for nodes that could not be reached.
+    /// Late results that cannot be delivered yet.
     held: LateResultQueue,
     runtime: Handle,
 }
@@ -100,9 +107,11 @@ impl<R: Registrar> OtherNodes for LateResults<R> {
         self.pass_on_until(until, answer);
     }
 
-    /// An attach may be committed long after the device gave it up and came back to `live`: such a
-    /// session has no record of the calls since then. Unless the device comes back to `live`, they
-    /// end with its resume window.
+    /// Queries only a session from a later attach of the same agent process.
+    ///
+    /// An attach can commit long after the device abandoned it and resumed `live`, and such a
+    /// session has no record of the calls made since. In that case the calls fail at the end of the
+    /// resume window, unless the device resumes `live` again.
     fn ask(&self, live: &LiveDevice, calls: Vec<CallToken>) {
         let newest = self.table.registry.view().device(&live.key).and_then(|device| device.session);
         let knows_them = |session: &SessionView| {
@@ -142,7 +151,7 @@ impl<R: Registrar> OtherNodes for LateResults<R> {
             let devices: Vec<DeviceKey> =
                 peer.links.iter().flat_map(|link| link.orphaned_devices()).collect();
             for device in devices {
-                // It may have come back before the link's loss was noticed.
+                // The device may have reconnected before the link failure was detected.
                 let session = self.table.registry.view().device(&device).and_then(|device| device.session);
                 if let Some(session) = session {
                     self.device_returned(&device, &session.reference());
@@ -153,7 +162,7 @@ impl<R: Registrar> OtherNodes for LateResults<R> {
 }
 
 impl<R: Registrar> LateResults<R> {
-    /// No answer is late yet. Must be called within a Tokio runtime.
+    /// Must be called within a Tokio runtime.
     pub(crate) fn new(table: Arc<SessionTable<R>>, peers: Arc<Peers<R>>) -> Arc<Self> {
         Arc::new_cyclic(|me| Self {
             me: Weak::clone(me),
@@ -164,12 +173,12 @@ impl<R: Registrar> LateResults<R> {
         })
     }
 
-    /// How many answers wait until the node of their callers can be reached.
+    /// Returns the number of queued late results.
     pub(crate) fn held(&self) -> usize {
         self.held.len()
     }
 
-    /// How many calls over broken links wait for their devices' return.
+    /// Returns the number of calls on broken links that are waiting for their devices to reconnect.
     pub(crate) fn orphaned_calls(&self) -> usize {
         self.peers.orphaned_calls()
     }
@@ -179,7 +188,7 @@ impl<R: Registrar> LateResults<R> {
         if origin == self.table.registry.node() {
             return self.arrived_until(until, late, &self.table.context.config.node_name);
         }
-        // A node that is no member any more has no callers either.
+        // If the origin has left the cluster, no caller is waiting for the result.
         let Some(peer) = self.peers.get(origin) else { return };
         let unsent = match peer.link() {
             Some(link) => link.pass_on(late),
@@ -190,7 +199,8 @@ impl<R: Registrar> LateResults<R> {
         }
     }
 
-    /// An answer to a call of this node came through the node `through`.
+    /// Handles a late result for a call that originated on this node. `through` is the name of the
+    /// node that relayed it.
     pub(crate) fn arrived(&self, late: LateResult, through: &str) {
         self.arrived_until(Instant::now() + self.table.context.config.resume_window, late, through);
     }
@@ -200,22 +210,22 @@ impl<R: Registrar> LateResults<R> {
         if let Ok(reply) = &mut answer {
             reply.through.get_or_insert_with(|| through.into());
         }
-        // Looked at before: the device may be named in between.
+        // Check this first, because the holder's report of the picked device may arrive between the
+        // two steps.
         let awaits_name = |peer: &Arc<Peer>| peer.links.iter().any(|link| link.awaits_name(token));
         let awaits_name = self.peers.all().iter().any(awaits_name);
         let Some(answer) = self.hand_to_waiter(token, &device, epoch, answer) else {
             return self.table.context.metrics.replayed.increment(1);
         };
         if awaits_name {
-            // It came before the holder had said which device it picked.
+            // The result overtook the holder's report of the picked device, so try again later.
             self.held.push(until, LateResult { token, device, epoch, answer });
         } else {
             self.table.context.metrics.late.increment(1);
         }
     }
 
-    /// Hands an answer to the caller of this node that waits for it. It is given back if there is
-    /// none.
+    /// Delivers `answer` to the waiting local caller. Returns it back if there is no such caller.
     fn hand_to_waiter(
         &self,
         token: CallToken,
@@ -243,7 +253,7 @@ impl<R: Registrar> LateResults<R> {
         Some(answer)
     }
 
-    /// Puts a question to a node, if there is a way to it now.
+    /// Sends a query to `node`, which may be this node. Returns `false` if `node` is unreachable.
     fn put(&self, node: NodeId, question: FormerCallsQuery) -> bool {
         if node != self.table.registry.node() {
             let link = self.peers.get(node).and_then(|peer| peer.link().cloned());
@@ -252,7 +262,8 @@ impl<R: Registrar> LateResults<R> {
         self.me.upgrade().inspect(|me| drop(self.runtime.spawn(Arc::clone(me).answer(question)))).is_some()
     }
 
-    /// Answers a question, by late answers, once the session that it is about is here.
+    /// Responds to a query by sending a late result for each call that the device's resume report
+    /// settles. Waits up to `limits::QUESTION_TIMEOUT` for the session to open.
     pub(crate) async fn answer(self: Arc<Self>, question: FormerCallsQuery) {
         let until = Instant::now() + limits::QUESTION_TIMEOUT;
         let mut arrivals = self.table.arrivals.watch();
@@ -269,7 +280,7 @@ impl<R: Registrar> LateResults<R> {
                 return;
             }
         };
-        // The device's lists do not cover calls that it was given since it attached.
+        // The resume report does not cover calls delivered after the attach.
         let knows_them = live.key == question.device && question.former_epoch < live.attached_as;
         let Some(resume_report) = live.resume_report.clone().filter(|_| knows_them) else { return };
         for token in question.tokens {
@@ -282,14 +293,16 @@ impl<R: Registrar> LateResults<R> {
         }
     }
 
-    /// A session of this node, if its device gives a sign of life now.
+    /// Returns the local session with `epoch` if its device responds to a liveness check.
     async fn present(&self, device: &DeviceKey, epoch: Epoch) -> Option<Arc<LiveDevice>> {
         self.table.live.get(epoch)?;
         if self.table.answers(device, epoch).await { self.table.live.get(epoch) } else { None }
     }
 
-    /// A device has a new session: calls over links that broke may have gone to a former one. This
-    /// node does not know the device's last attach, so the new session has to be confirmed.
+    /// Queries a device's new session about the calls that were orphaned on broken links.
+    ///
+    /// The origin cannot tell which attach is the device's latest, so the query asks the holder to
+    /// confirm the session.
     pub(crate) fn device_returned(&self, device: &DeviceKey, session: &SessionRef) {
         let now = Instant::now();
         for peer in self.peers.all_with_orphans() {

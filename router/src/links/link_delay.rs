@@ -1,34 +1,37 @@
-//! How much longer than the fastest packet a packet took from node to node. The clocks of two nodes
-//! have no common zero; the fastest packet gives their difference.
+//! Estimates how long a packet was delayed in transit, so that the delay can be deducted from the
+//! timeouts of its calls.
+//!
+//! The monotonic clocks of two nodes have unrelated origins. Each packet carries its sender's
+//! timestamp, and the smallest difference seen between arrival time and timestamp serves as the
+//! baseline. Any excess over that baseline is delay. The baseline grows over time to allow for
+//! clock drift, so the estimate errs on the low side.
 
 use std::time::Duration;
 
 use tokio::time::Instant;
 
-/// Clocks drift apart by at most one part in this many: a clock that is being corrected runs a
-/// twelfth too fast or too slow (chrony's `maxslewrate`).
+/// Two clocks drift apart by at most `1 / DRIFT` of the elapsed time. A clock that is being slewed
+/// can be off by a twelfth (chrony's `maxslewrate`).
 const DRIFT: i64 = 10;
-/// Four readings of clocks in whole milliseconds make a packet look later than it is by less than
-/// this.
+/// Bound on the overestimate caused by truncating four clock readings to whole milliseconds.
 const ROUNDING_MS: u64 = 2;
 
-/// The delays of the packets of one link.
+/// The delay estimator for one link.
 #[derive(Debug)]
 pub(crate) struct LinkDelay {
     zero: Instant,
-    /// The fastest packet so far, allowing for clock drift since: the difference of the clocks that
-    /// it showed, and when it came, both in milliseconds.
+    /// The baseline: the clock difference and arrival time of the fastest packet so far (allowing
+    /// for drift), both in milliseconds.
     fastest: Option<(i64, i64)>,
 }
 
 impl LinkDelay {
-    /// Of a link that has shown nothing yet.
     pub(crate) fn new(now: Instant) -> Self {
         Self { zero: now, fastest: None }
     }
 
-    /// When a packet would have come if it had been as fast as the fastest. `made_at_ms`: by its
-    /// sender's clock; 0: not said.
+    /// Returns when a packet received at `now` would have arrived without delay. `made_at_ms` is
+    /// the sender's timestamp, or 0 if the packet has none.
     pub(crate) fn due(&mut self, made_at_ms: u64, now: Instant) -> Instant {
         if made_at_ms == 0 {
             return now;
@@ -65,7 +68,7 @@ mod tests {
         let mut link_delay = LinkDelay::new(start);
         assert_eq!(link_delay.due(5_000, start + ms(10)), start + ms(10), "nothing to compare it with");
         assert_eq!(link_delay.due(5_100, start + ms(110)), start + ms(110));
-        // Two seconds late, less what clocks may have run apart meanwhile, and rounding.
+        // Two seconds late, minus the allowances for drift and rounding.
         assert_eq!(link_delay.due(5_200, start + ms(2_210)), start + ms(210 + 210 + 2));
         assert_eq!(link_delay.due(0, start + ms(2_300)), start + ms(2_300), "nobody said");
     }

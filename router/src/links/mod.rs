@@ -1,4 +1,27 @@
-//! Other nodes: a few multiplexed streams to each. Reading one never waits for a device.
+//! Links, which carry forwarded calls between nodes.
+//!
+//! A link is a long-lived bidirectional gRPC stream. Each node dials a few links to every peer
+//! (`peers`, `dialer`). The dialling node is the *origin* of the calls on that link (`outbound`),
+//! and the accepting node is the *holder* of their devices (`service`, `reader`, `inbound`). Calls
+//! in the other direction use the links that the peer dials. A forwarded call is never forwarded
+//! again, and reading from a link never waits for a device.
+//!
+//! # Batching and flow control
+//! Each gRPC message is a packet that holds many frames, because a write and a wakeup cost more
+//! than a small call. A packet is assembled only when the transport is ready for it (`outbox`,
+//! `packets`). Payloads longer than `limits::CHUNK_BYTES` are split into chunks, which small frames
+//! can overtake. The chunks are sent once the receiver has granted credit for them, apart from a
+//! small allowance that saves the round trip (`head_start`).
+//!
+//! # Failure detection
+//! The origin sends a heartbeat every `limits::LINK_HEARTBEAT`, and the holder responds with its
+//! load. A link takes no new calls after `limits::LINK_SILENT` without traffic, and is redialled
+//! after `limits::LINK_DEAD`.
+//!
+//! When a link breaks, calls that were not completely sent fail with the outcome `NOT_EXECUTED`. A
+//! non-idempotent call that may have reached a known device becomes an *orphan*. It waits for up to
+//! the resume window, because its result may still arrive by another route (`outbound::orphans`,
+//! `late_results`). All other calls fail with the outcome `UNKNOWN`.
 
 mod channel;
 pub(crate) mod dialer;

@@ -1,9 +1,12 @@
-//! The caller's side of one link: frames wait here until the transport takes them, and answers
-//! arrive here.
+//! The origin's end of a link.
 //!
-//! Lives longer than its transport: a new dial starts a new session, and calls never cross from one
-//! session to the next. `replies` reads the answers. Calls that a device may still answer over another
-//! node wait in `orphans`; `replays` are such answers.
+//! [`OutboundLink`] queues forwarded calls until the transport polls for a packet, and matches
+//! incoming results to their callers (`replies`). It outlives its transport. Each successful dial
+//! starts a new link session (unrelated to device sessions), and a call is never resent in a later
+//! one.
+//!
+//! Calls that may still get a late result after the link has broken are tracked in `orphans`.
+//! `replays` sends late results in the other role, to a peer that is the origin of a call.
 
 pub(super) mod orphans;
 pub(super) mod replays;
@@ -39,20 +42,19 @@ use crate::{
     sessions::failures::{CancelReason, given_up},
 };
 
-/// One link, as its caller uses it.
+/// The origin's end of one link.
 pub(crate) struct OutboundLink {
-    /// This node.
     me: NodeId,
     state: Mutex<State>,
     up: AtomicBool,
-    /// Upper bound of the calls that wait for their devices' return: ended ones are subtracted
-    /// later.
+    /// Upper bound on the number of orphaned calls. Completed ones are subtracted at the next
+    /// review.
     orphaned: AtomicUsize,
-    /// See [`State::load`].
+    /// A copy of [`State::load`] that can be read without the lock.
     load: AtomicUsize,
-    /// The peer's load in percent, as it last reported.
+    /// The peer's last reported pressure, in percent.
     pressure: AtomicU32,
-    /// Calls for which the peer reported the chosen device.
+    /// Number of calls for which the peer reported the picked device.
     picked: AtomicU64,
 }
 
@@ -69,35 +71,36 @@ impl OutboundLink {
         }
     }
 
-    /// True if it takes calls.
+    /// Returns `true` if the link accepts calls.
     pub(crate) fn is_up(&self) -> bool {
         self.up.load(Ordering::Acquire)
     }
 
-    /// The peer's load in percent, as it last reported.
+    /// Returns the peer's last reported pressure, in percent.
     pub(crate) fn pressure(&self) -> u32 {
         self.pressure.load(Ordering::Relaxed)
     }
 
-    /// Calls for which the peer reported the chosen device.
+    /// Returns the number of calls for which the peer reported the picked device.
     pub(crate) fn picked(&self) -> u64 {
         self.picked.load(Ordering::Relaxed)
     }
 
-    /// How busy it is, or was a moment ago: the frames that wait, and a little for each call in flight.
+    /// Returns a recent value of [`State::load`].
     pub(crate) fn load(&self) -> usize {
         self.load.load(Ordering::Relaxed)
     }
 
-    /// Of the last heartbeat that was answered.
+    /// Returns the round-trip time of the last acknowledged heartbeat.
     pub(crate) fn round_trip(&self) -> Option<Duration> {
         self.state.lock().heartbeats.round_trip
     }
 
-    /// Queues a call. Never waits.
+    /// Queues a call without waiting. Its result will be sent to `waiter`.
     ///
     /// # Errors
-    /// `HOLDER_UNREACHABLE` or `OVERLOADED`, both not executed.
+    /// Returns `HOLDER_UNREACHABLE` if the link is down, or `OVERLOADED` if its queue is full. In
+    /// both cases the call was not executed.
     pub(crate) fn send(
         self: &Arc<Self>,
         routed: &RoutedCall<'_>,
@@ -138,7 +141,8 @@ impl OutboundLink {
                 let cancel = CancelForward { deadline: why == CancelReason::Deadline, answered: false };
                 state.tell_cancel(call_id, cancel);
             }
-            // A late caller still waits a moment for the holder to say where the time ran out.
+            // After a deadline, keep the call pending so that the holder can report the stage in
+            // which it expired.
             if (why != CancelReason::Deadline || !frame_sent || orphaned)
                 && let Some(pending) = state.remove(call_id)
             {
@@ -161,7 +165,7 @@ impl OutboundLink {
         wake(waker);
     }
 
-    /// A dial succeeded: the transport takes calls. Returns the session's number.
+    /// Starts a new link session after a successful dial and returns its number.
     pub(crate) fn opened(&self) -> u64 {
         let mut state = self.state.lock();
         state.sessions += 1;
@@ -172,13 +176,14 @@ impl OutboundLink {
         state.session
     }
 
-    /// The number that the next session will have: its stream of packets is made before the dial.
+    /// Returns the number of the next link session. The request body needs it before the dial
+    /// completes.
     pub(crate) fn next_session(&self) -> u64 {
         self.state.lock().sessions + 1
     }
 
-    /// The transport is gone: calls end, except for those that may have reached their devices,
-    /// which wait for the devices' return until `until`.
+    /// Handles the loss of the transport. Calls that may still get a late result become orphans
+    /// until `until`, and all others fail.
     pub(crate) fn broken(&self, until: Instant) {
         let mut ended = Vec::new();
         {
@@ -191,7 +196,7 @@ impl OutboundLink {
         SettledResults(ended).send();
     }
 
-    /// The peer is no member any more: all calls end.
+    /// Fails all calls, including orphans, because the peer has been removed.
     pub(crate) fn removed(&self) {
         let ended = {
             let mut state = self.state.lock();
@@ -206,13 +211,16 @@ impl OutboundLink {
         state.session = 0;
         state.outbox = Outbox::new();
         self.load.store(0, Ordering::Relaxed);
-        // Replies that were half received are dropped with the calls, or asked for again.
+        // Partially received replies are discarded. Their calls either fail or wait for a late
+        // result.
         state.credit = ReceiveCredit::new(limits::LINK_CREDIT_BYTES);
     }
 
-    /// Called periodically: sends a heartbeat, and refuses calls while the peer is silent. Returns
-    /// false if the link is dead. `late` is how much later than due this is called: that time does
-    /// not count as silence, because frames that came in it have not been read yet.
+    /// Sends a heartbeat if one is due, and marks the link as down while the peer is silent.
+    /// Returns `false` if the link is dead.
+    ///
+    /// `late` is how far this periodic call is behind schedule. That time does not count as
+    /// silence, because frames that arrived during it have not been read yet.
     pub(crate) fn tick(&self, own: LinkBeat, late: Duration) -> bool {
         let now = Instant::now();
         let mut state = self.state.lock();
@@ -235,7 +243,8 @@ impl OutboundLink {
         silence < limits::LINK_DEAD
     }
 
-    /// The next packet for the transport. `None`: its session is over.
+    /// Polls for the next packet to send in link session `session`. Returns `None` once a newer
+    /// session has replaced it or it has closed.
     pub(crate) fn poll_packet(&self, session: u64, cx: &Context<'_>) -> Poll<Option<Payload>> {
         let mut state = self.state.lock();
         if state.session != session && state.sessions >= session {
@@ -273,25 +282,25 @@ fn unsent(why: CancelReason) -> Failure {
     }
 }
 
-/// There is no link to the holder.
+/// Returns the failure for a call whose holder has no working link.
 pub(crate) fn unreachable() -> Failure {
     Failure::not_executed(Reason::HolderUnreachable, "the node that holds the device cannot be reached")
 }
 
-/// A call that a link has accepted.
+/// Handle to a call that a link has accepted.
 pub(crate) struct LinkTicket {
     link: Arc<OutboundLink>,
     call_id: u64,
 }
 
 impl LinkTicket {
-    /// The caller gave up. After [`CancelReason::Deadline`] the holder may still say where the time
-    /// ran out, until [`Self::forget`].
+    /// Cancels the call. After [`CancelReason::Deadline`], the call stays pending until
+    /// [`Self::forget`], so that the holder can report the stage in which the deadline expired.
     pub(crate) fn cancel(&self, why: CancelReason) {
         self.link.cancel(self.call_id, why);
     }
 
-    /// No answer is wanted any more.
+    /// Removes the call from the link without waiting for a result.
     pub(crate) fn forget(&self) {
         self.link.forget(self.call_id);
     }

@@ -1,5 +1,5 @@
-//! The state of an outbound link, behind its lock: frames that wait for the transport, calls
-//! without an answer, answers that are still arriving and the room for them.
+//! The mutex-protected state of an outbound link: outgoing frames, pending calls, and the credit
+//! for incoming replies.
 
 use std::{task::Waker, time::Duration};
 
@@ -24,25 +24,24 @@ pub(super) struct Heartbeats {
 }
 
 pub(super) struct State {
-    /// Which dial the transport belongs to; 0: none is open.
+    /// Number of the current link session, or 0 while no transport is open.
     pub(super) session: u64,
     pub(super) sessions: u64,
     pub(super) outbox: Outbox,
     pub(super) pending: PendingCalls,
     pub(super) orphans: Orphans,
-    /// How many replays went out.
+    /// Number of replays queued so far, used to generate their IDs.
     pub(super) replays: u64,
-    /// For replies that arrive in chunks.
+    /// Flow control for incoming chunked replies.
     pub(super) credit: ReceiveCredit<u64>,
     pub(super) last_heard: Instant,
     pub(super) heartbeats: Heartbeats,
     pub(super) waker: Option<Waker>,
-    /// The zero of this side's clock.
+    /// The origin of packet timestamps.
     born: Instant,
 }
 
 impl State {
-    /// Nothing is sent, and no transport is open.
     pub(super) fn new() -> Self {
         Self {
             session: 0,
@@ -59,12 +58,14 @@ impl State {
         }
     }
 
-    /// This side's clock, in milliseconds from 1.
+    /// Returns the packet timestamp for `now`, in milliseconds. It starts at 1 because 0 means
+    /// absent.
     fn age_ms(&self, now: Instant) -> u64 {
         u64::try_from(now.saturating_duration_since(self.born).as_millis()).unwrap_or(u64::MAX - 1) + 1
     }
 
-    /// Removes a call, the rest of its payload and the credit of its reply.
+    /// Removes a pending call, discards its unsent payload, and releases the credit held by its
+    /// reply.
     pub(super) fn remove(&mut self, call_id: u64) -> Option<PendingCall> {
         let pending = self.pending.remove(call_id)?;
         self.outbox.drop_payload(call_id);
@@ -75,8 +76,8 @@ impl State {
         Some(pending)
     }
 
-    /// Lets the holder send the rest of a reply that no caller waits for: without credit it would
-    /// keep it.
+    /// Grants credit for a reply that will be discarded. Without credit, the holder would keep the
+    /// reply queued indefinitely.
     fn drop_reply(&mut self, call_id: u64, bytes: u64) {
         self.credit.let_pass(call_id, bytes);
         self.tell_credit();
@@ -89,7 +90,7 @@ impl State {
         }
     }
 
-    /// The first part of a reply came.
+    /// Handles the first frame of a chunked reply.
     pub(super) fn begin_reply(
         &mut self,
         call_id: u64,
@@ -107,13 +108,13 @@ impl State {
         let missing = payload_bytes - first.len() as u64;
         let assembly = Assembly::new(first, payload_bytes);
         pending.partial = Some(Box::new(PartialReply { reply, assembly, payload_bytes }));
-        // Refused only without credit.
+        // `begin` never fails with `Flow::OnCredit`.
         let _ = self.credit.begin(call_id, missing, Flow::OnCredit);
         self.tell_credit();
         Ok(FrameStatus::Expected)
     }
 
-    /// A further part of a reply came.
+    /// Appends a chunk to a reply, and adds the reply to `answers` once it is complete.
     pub(super) fn continue_reply(
         &mut self,
         call_id: u64,
@@ -141,32 +142,32 @@ impl State {
         }
     }
 
-    /// The next packet, made now. Calls that have ended are not in it, and those that are count as
-    /// handed over.
+    /// Builds the next packet. Calls that have already ended are omitted, and the included ones are
+    /// marked as sent.
     pub(super) fn take_packet(&mut self, now: Instant) -> Option<Payload> {
         let made_at_ms = self.age_ms(now);
         self.outbox.take_packet(made_at_ms, &mut Origin { pending: &mut self.pending, now })
     }
 
-    /// How busy the link is, in frames. Calls in flight count a little, so that the bound of the holder
-    /// for one link is never near while another one has room.
+    /// Returns the link's load in frames. Calls in flight add a small weight, so that one link does
+    /// not approach the holder's per-link call limit while another has spare capacity.
     pub(super) fn load(&self) -> usize {
         self.outbox.queued() + self.pending.len() / limits::LINK_CALLS_A_FRAME
     }
 
-    /// Drops the unsent part of a call, and cancels the call at its holder.
+    /// Discards the unsent payload of a call and queues a cancel frame for the holder.
     pub(super) fn tell_cancel(&mut self, call_id: u64, cancel: CancelForward) {
         self.outbox.drop_payload(call_id);
         self.outbox.push_control(&CallFrame { call_id, kind: Some(call_frame::Kind::Cancel(cancel)) });
     }
 
-    /// The writer's, if there is something to write.
+    /// Takes the writer's waker if there is anything to send.
     pub(super) fn waker_if_due(&mut self) -> Option<Waker> {
         if self.outbox.is_idle() { None } else { self.waker.take() }
     }
 }
 
-/// The origin of calls, while a packet is made.
+/// The origin's [`LinkEnd`], which marks calls as sent and fills in their remaining time.
 struct Origin<'a> {
     pending: &'a mut PendingCalls,
     now: Instant,
@@ -174,7 +175,7 @@ struct Origin<'a> {
 
 impl LinkEnd for Origin<'_> {
     fn frame(&mut self, frame: &WaitingFrame, bytes: &mut [u8]) -> bool {
-        // Without a deadline it is a late answer.
+        // A frame without a deadline is a replay, not a call.
         let Some(deadline) = frame.deadline else { return true };
         let Some(pending) = self.pending.get_mut(frame.call_id) else { return false };
         pending.frame_sent = true;
@@ -198,7 +199,7 @@ impl LinkEnd for Origin<'_> {
 pub(super) enum FrameStatus {
     Expected,
     Late,
-    /// The holder has picked a device for a call that goes on.
+    /// The frame reports the picked device of a call that is still running.
     Picked,
 }
 

@@ -1,5 +1,9 @@
-//! Frames that wait for a link's transport, as bytes: small ones lie behind each other in one buffer,
-//! so that none needs memory of its own. `FrameScheduler` decides which is next.
+//! The send queue of a link, which batches encoded frames into packets.
+//!
+//! Frames are encoded when they are queued. Small frames are stored back to back in one buffer to
+//! avoid an allocation per frame. Payload parts longer than `limits::LINK_COPIED_BYTES` are never
+//! copied: the packet refers to their original buffers. `FrameScheduler` determines the order of
+//! control frames, small frames and chunks.
 
 use bytes::{BufMut, Bytes, BytesMut};
 use prost::{Message, encoding::uint64};
@@ -13,26 +17,27 @@ use super::{
 };
 use crate::limits;
 
-/// The end of a link that an outbox belongs to. It is asked about each frame but control frames when
-/// the transport takes it.
+/// Hooks that the owner of an outbox runs as each frame, except a control frame, is added to a
+/// packet.
 pub(super) trait LinkEnd {
-    /// A small frame is next. Returns false to drop it: its call has ended.
+    /// Called for a small frame, whose encoded `bytes` may be patched. Returns `false` to drop the
+    /// frame because its call has ended.
     fn frame(&mut self, frame: &WaitingFrame, bytes: &mut [u8]) -> bool;
-    /// A part of a payload goes out. Returns its frame's field.
+    /// Called for a chunk. Returns the protobuf field number with which to encode it.
     fn chunk(&mut self, call_id: u64, last: bool) -> u32;
 }
 
-/// A small frame, or the one that a long payload begins with. Its bytes are in the outbox.
+/// A queued small frame, or the first frame of a long payload. Its encoded bytes are in the
+/// outbox's shared buffer.
 pub(super) struct WaitingFrame {
-    /// Its call.
     pub(super) call_id: u64,
-    /// Of a frame with a call: when the caller gives up.
+    /// The call's deadline, if the frame carries a call.
     pub(super) deadline: Option<Instant>,
     bytes: usize,
     long: Option<Box<LongPayload>>,
 }
 
-/// The parts of a payload that are not copied into its frame.
+/// The parts of a payload that are not copied into the frame's encoded bytes.
 struct LongPayload {
     first: Bytes,
     rest: Payload,
@@ -40,28 +45,26 @@ struct LongPayload {
 }
 
 impl WaitingFrame {
-    /// True if no chunks follow it.
+    /// Returns `true` if no chunks follow this frame.
     pub(super) fn is_whole(&self) -> bool {
         self.long.as_ref().is_none_or(|long| long.rest.is_empty())
     }
 }
 
-/// The frames that wait for a link's transport.
+/// Frames waiting for a link's transport.
 pub(super) struct Outbox {
     order: FrameScheduler<Vec<u8>, WaitingFrame, u64>,
     small: ByteQueue,
-    /// Bytes of frames and payloads, but for control frames.
+    /// Total size of queued frames and payloads, excluding control frames.
     queued_bytes: u64,
-    /// Long payloads that go out without credit.
     head_start: HeadStart,
-    /// The next packet is made here.
+    /// Reusable buffer for building packets.
     packet: BytesMut,
-    /// True if the next packet has waited for further frames.
+    /// Whether the writer has already yielded once for the next packet.
     has_waited: bool,
 }
 
 impl Outbox {
-    /// Nothing waits.
     pub(super) fn new() -> Self {
         Self {
             order: FrameScheduler::new(limits::CHUNK_BYTES),
@@ -73,34 +76,36 @@ impl Outbox {
         }
     }
 
-    /// How many frames and long payloads wait.
+    /// Returns the number of queued frames and long payloads.
     pub(super) fn queued(&self) -> usize {
         self.order.queued()
     }
 
-    /// True if nothing can be sent now.
+    /// Returns `true` if nothing is ready to be sent.
     pub(super) fn is_idle(&self) -> bool {
         self.order.is_idle()
     }
 
-    /// True if there is no room for a call with a payload of so many bytes.
+    /// Returns `true` if a call with a payload of `payload_bytes` would exceed the queue limits.
     pub(super) fn is_full(&self, payload_bytes: u64) -> bool {
         self.queued() >= limits::LINK_QUEUE_FRAMES
             || self.queued_bytes + payload_bytes > limits::LINK_QUEUE_BYTES
     }
 
-    /// Adds a frame that goes before all others.
+    /// Queues a control frame, which is sent ahead of all other frames.
     pub(super) fn push_control(&mut self, frame: &impl Message) {
         self.order.push_control(encoded(frame));
     }
 
-    /// Adds a small frame that has no payload.
+    /// Queues a small frame without a payload.
     pub(super) fn push_message(&mut self, call_id: u64, frame: &impl Message) {
         self.push(call_id, None, Flow::Free, Payload::default(), |_, into| into.extend(encoded(frame)));
     }
 
-    /// Adds a frame with a payload. `write` writes all of the frame but a first part that is not to be
-    /// copied. `flow` is that of the parts which do not fit into the frame.
+    /// Queues a frame with a payload.
+    ///
+    /// `write` encodes the frame, omitting the first part of the payload if that is too long to
+    /// copy. `flow` determines whether the remaining chunks wait for credit.
     pub(super) fn push(
         &mut self,
         call_id: u64,
@@ -122,21 +127,22 @@ impl Outbox {
         self.order.push_small(WaitingFrame { call_id, deadline, bytes, long });
     }
 
-    /// The receiver has room for more of a payload.
+    /// Adds credit granted by the receiver for the payload of `call_id`.
     pub(super) fn add_credit(&mut self, call_id: u64, bytes: u64) {
         self.head_start.end(call_id);
         self.order.add_credit(call_id, bytes);
     }
 
-    /// Drops the rest of a payload that nobody wants any more.
+    /// Discards the unsent chunks of the payload of `call_id`.
     pub(super) fn drop_payload(&mut self, call_id: u64) {
         self.head_start.end(call_id);
         self.queued_bytes -= self.order.drop_payload(call_id);
     }
 
-    /// True if the next packet is short, so that its writer should let other tasks run once before it
-    /// takes it: of `calls` in flight on the link others may be about to add frames. A call alone never
-    /// waits.
+    /// Returns `true` if the writer should yield once before taking the next packet.
+    ///
+    /// This is the case when the packet would be short and more of the link's `calls` in flight may
+    /// be about to add frames. A lone call is never delayed.
     pub(super) fn awaits_more(&mut self, calls: usize) -> bool {
         let queued = self.queued();
         let is_short = !self.is_idle() && queued < limits::SHORT_PACKET_FRAMES && queued < calls;
@@ -144,8 +150,8 @@ impl Outbox {
         self.has_waited
     }
 
-    /// The next packet with gRPC's prefix, if there is something to send. `made_at_ms` is 0 for a packet
-    /// that does not say when it was made.
+    /// Builds the next packet, including the gRPC length prefix, or returns `None` if there is
+    /// nothing to send. A `made_at_ms` of 0 omits the timestamp.
     pub(super) fn take_packet(&mut self, made_at_ms: u64, end: &mut impl LinkEnd) -> Option<Payload> {
         if self.is_idle() {
             return None;
@@ -172,7 +178,7 @@ impl Outbox {
         Some(parts.within(self.packet.split().freeze()))
     }
 
-    /// Puts a frame into the packet. Returns false if nobody wants it any more.
+    /// Appends a frame to the packet. Returns `false` if `end` dropped it.
     fn put(
         &mut self,
         next: Next<Vec<u8>, WaitingFrame, u64>,
@@ -225,7 +231,7 @@ impl Outbox {
         }
     }
 
-    /// Puts a part of a payload behind what the packet has.
+    /// Appends a payload part to the packet, by copy if it is short and by reference otherwise.
     fn put_part(&mut self, part: Bytes, parts: &mut LongParts) {
         if part.len() <= limits::LINK_COPIED_BYTES {
             return self.packet.put_slice(&part);
@@ -235,19 +241,19 @@ impl Outbox {
     }
 }
 
-/// What a packet has beside its frames, at most: the prefix and the time.
+/// Upper bound on a packet's overhead: the gRPC prefix and the timestamp.
 const AROUND_BYTES: usize = 16;
 
-/// The parts of payloads that are not copied into a packet.
+/// The payload parts that a packet includes by reference.
 #[derive(Default)]
 struct LongParts {
-    /// Each with the number of the packet's own bytes before it.
+    /// Each part, with the offset in the packet buffer at which it belongs.
     places: Vec<(usize, Bytes)>,
     bytes: usize,
 }
 
 impl LongParts {
-    /// The whole packet.
+    /// Splices the parts into the packet buffer `own` and returns the complete packet.
     fn within(self, mut own: Bytes) -> Payload {
         let (mut packet, mut taken) = (Payload::default(), 0);
         for (place, part) in self.places {
@@ -260,14 +266,14 @@ impl LongParts {
     }
 }
 
-/// A message as a frame of a packet.
+/// Encodes a message as one frame of a packet.
 fn encoded(frame: &impl Message) -> Vec<u8> {
     let mut bytes = Vec::new();
     prost::encoding::message::encode(field::FRAME, frame, &mut bytes);
     bytes
 }
 
-/// Bytes that are taken in the order in which they came.
+/// A FIFO queue of bytes in a contiguous buffer.
 #[derive(Debug, Default)]
 struct ByteQueue {
     bytes: Vec<u8>,
@@ -279,7 +285,7 @@ impl ByteQueue {
         self.bytes.len() - self.taken
     }
 
-    /// Adds what `write` writes, and returns how many bytes that are.
+    /// Appends the output of `write` and returns its length.
     fn push(&mut self, write: impl FnOnce(&mut Vec<u8>)) -> usize {
         let before = self.bytes.len();
         write(&mut self.bytes);
@@ -292,8 +298,11 @@ impl ByteQueue {
         &mut self.bytes[start..self.taken]
     }
 
-    /// Makes room where bytes were taken. What is left moves only if it is shorter than that, so that
-    /// no byte moves often. Memory that only a burst has needed is given back.
+    /// Reclaims the space of consumed bytes.
+    ///
+    /// The remaining bytes are moved only if they are no more than the consumed ones, which keeps
+    /// the amortised cost constant. A buffer that grew large during a burst is freed once it is
+    /// empty.
     fn release(&mut self) {
         if self.taken >= self.len() {
             self.bytes.drain(..self.taken);

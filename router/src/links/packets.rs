@@ -1,5 +1,7 @@
-//! The two streams of packets of a link, as the bodies of its request and its response. A packet is a
-//! gRPC message. Tonic would copy each one at both ends.
+//! The HTTP request and response bodies of a link, each a stream of packets.
+//!
+//! A packet is one gRPC message. The bodies are implemented by hand because tonic's codec would
+//! copy every packet at both ends.
 
 use std::{
     convert::Infallible,
@@ -24,12 +26,13 @@ use crate::{limits, metrics::Traffic};
 
 type NextPart = Poll<Option<Result<Frame<Bytes>, Infallible>>>;
 
-/// Packets towards a holder, of one session of a link. Each is made when the transport asks for it.
+/// The request body of one link session, sent from origin to holder. Each packet is built when the
+/// transport polls for it.
 pub(crate) struct CallPackets {
     link: Arc<OutboundLink>,
     session: u64,
     traffic: Traffic,
-    /// The parts of a packet that the transport has not taken yet.
+    /// The part of the current packet that the transport has not taken yet.
     rest: Payload,
 }
 
@@ -55,10 +58,11 @@ impl HttpBody for CallPackets {
     }
 }
 
-/// Packets towards an origin, then the status. Dropping it means that the link is gone.
+/// The response body, sent from holder to origin: packets followed by the gRPC status. Dropping it
+/// closes the link.
 pub(crate) struct ReplyPackets {
     link: Arc<Inbound>,
-    /// The parts of a packet that the transport has not taken yet.
+    /// The part of the current packet that the transport has not taken yet.
     rest: Payload,
     has_ended: bool,
 }
@@ -95,7 +99,7 @@ impl Drop for ReplyPackets {
     }
 }
 
-/// The packets that the other end of a link sends.
+/// Splits the body received from the other end of a link into packets.
 pub(crate) struct IncomingPackets {
     body: Body,
     messages: MessageReader,
@@ -106,13 +110,13 @@ impl IncomingPackets {
         Self { body, messages: MessageReader::new(limits::LINK_MESSAGE_BYTES) }
     }
 
-    /// The next packet. One that came in a single HTTP/2 frame is a slice of it.
+    /// Returns the next packet. A packet that arrived in a single HTTP/2 frame is not copied.
     ///
     /// # Errors
-    /// Why there will be no more.
+    /// Returns the reason why the stream ended.
     ///
     /// # Cancel safety
-    /// Nothing is lost by dropping the future.
+    /// No data is lost if the future is dropped.
     pub(crate) async fn next(&mut self) -> Result<Bytes, &'static str> {
         const CLOSED: &str = "the other node closed it";
         const FAILED: &str = "the transport failed";
@@ -131,7 +135,7 @@ impl IncomingPackets {
     }
 }
 
-/// The encoded message of a packet that an outbox has made.
+/// Strips the gRPC prefix from a packet built by an outbox.
 #[cfg(test)]
 pub(super) fn message_of(packet: Payload) -> Bytes {
     let mut messages = MessageReader::new(limits::LINK_MESSAGE_BYTES);

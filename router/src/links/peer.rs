@@ -1,4 +1,4 @@
-//! One peer and the links to it.
+//! A peer node and the outbound links to it.
 
 use std::sync::{
     Arc,
@@ -12,21 +12,17 @@ use tokio::{sync::Notify, task::AbortHandle};
 use super::{hints::LoadHints, outbound::OutboundLink, view::LinkView};
 use crate::limits;
 
-/// One peer and the links to it. Dropping it ends them.
+/// A peer node. Dropping it stops its dialers and fails all calls on its links.
 pub(crate) struct Peer {
-    /// Its stable name.
     pub(crate) name: CompactString,
-    /// Where it is dialled, `host:port`.
+    /// The peer address, as `host:port`.
     pub(crate) address: String,
-    /// Its id.
     pub(crate) id: NodeId,
-    /// The links to it.
     pub(crate) links: Vec<Arc<OutboundLink>>,
-    /// Dial now, without waiting for the back-off.
+    /// Notified to make the dialers skip their backoff.
     pub(crate) redial: Arc<Notify>,
-    /// The loads of its groups, as this node estimates them.
     pub(crate) hints: LoadHints,
-    /// True if it is in this node's zone.
+    /// Whether the peer is in this node's zone.
     pub(super) near: AtomicBool,
     pub(super) dialers: Vec<AbortHandle>,
 }
@@ -45,29 +41,29 @@ impl Peer {
         }
     }
 
-    /// A link that takes calls: the same one until it is busy, so that calls share packets, and so do
-    /// their answers.
+    /// Returns a link that is up. The same link is used until it gets busy, so that calls and their
+    /// replies are batched into fewer packets.
     pub(crate) fn link(&self) -> Option<&Arc<OutboundLink>> {
         let up = self.links.iter().filter(|link| link.is_up());
         up.min_by_key(|link| link.load() / limits::LINK_SHARED_FRAMES)
     }
 
-    /// True if calls can be sent to it.
+    /// Returns `true` if at least one link is up.
     pub(crate) fn is_up(&self) -> bool {
         self.links.iter().any(|link| link.is_up())
     }
 
-    /// True if its last report said that it is overloaded.
+    /// Returns `true` if the peer last reported a pressure of at least `limits::PRESSED_PERCENT`.
     pub(crate) fn is_pressed(&self) -> bool {
         self.links.iter().any(|link| link.is_up() && link.pressure() >= limits::PRESSED_PERCENT)
     }
 
-    /// True if it is in this node's zone.
+    /// Returns `true` if the peer is in this node's zone.
     pub(crate) fn is_near(&self) -> bool {
         self.near.load(Ordering::Relaxed)
     }
 
-    /// Its state, for the API.
+    /// Returns a summary of the links for the cluster API.
     pub(crate) fn view(&self) -> LinkView {
         LinkView {
             up: self.is_up(),

@@ -1,4 +1,4 @@
-//! A call that a peer forwarded to a device of this node.
+//! Delivers a call that a peer forwarded to a local device.
 
 use std::sync::Arc;
 
@@ -28,35 +28,37 @@ use crate::{
     sessions::{connection::slot::Terms, device_sessions::DeviceSessions, failures, ticket::Ticket},
 };
 
-/// The frame of a call, in the packet that brought it.
+/// A call's encoded frame, borrowed from the packet that it arrived in.
 #[derive(Debug, Clone, Copy)]
 pub(crate) struct ArrivedFrame<'a> {
     pub(crate) packet: &'a Bytes,
     pub(crate) contents: &'a [u8],
-    /// When it came, or should have come: the call's remaining time counts from then.
+    /// The arrival time, corrected for link delay. The call's remaining timeout is measured from
+    /// here.
     pub(crate) since: Instant,
 }
 
 impl ArrivedFrame<'_> {
-    /// The contents, for a longer stay.
+    /// Returns an owned handle to the frame's contents, without copying.
     pub(crate) fn to_bytes(self) -> Bytes {
         self.packet.slice_ref(self.contents)
     }
 }
 
-/// A call that has arrived whole.
+/// A forwarded call with its complete payload.
 pub(super) struct PeerCall<'a> {
-    /// Its name on the link.
+    /// The call's ID on the link.
     pub(super) call_id: u64,
     pub(super) call: &'a ForwardedCall<'a>,
     pub(super) frame: ArrivedFrame<'a>,
     pub(super) payload: Payload,
-    /// Of its group, once the holder picks.
+    /// The group's load counter, set on delivery if this node picks the device.
     pub(super) load: Option<Arc<GroupLoad>>,
 }
 
 impl PeerCall<'_> {
-    /// Gives the call to a device. Only a call that is ahead of this replica costs a task.
+    /// Delivers the call to a device. A task is spawned only if the call has to wait for the local
+    /// registry replica to catch up.
     pub(super) fn start<R: Registrar>(
         mut self,
         sessions: &Arc<DeviceSessions<R>>,
@@ -77,7 +79,7 @@ impl PeerCall<'_> {
         }
     }
 
-    /// Tells the link what became of the call.
+    /// Reports to the link whether the call was accepted.
     fn settle(self, link: &Inbound, delivered: Result<Ticket, (ReplyTo, Failure)>, now: Instant) {
         let Self { call_id, call, load, .. } = self;
         match delivered {
@@ -123,7 +125,7 @@ impl PeerCall<'_> {
                 payload: std::mem::take(payload),
                 headers: call.headers(),
                 idempotent: call.idempotent,
-                // No link carries it back.
+                // Links do not carry handler start reports.
                 report_start: false,
             })
         };
@@ -141,7 +143,8 @@ impl PeerCall<'_> {
     }
 }
 
-/// Tries a call once more when this replica has caught up with its route.
+/// Waits briefly for the local registry replica to reach the call's route index, then makes one
+/// more delivery attempt.
 async fn start_later<R: Registrar>(
     sessions: Arc<DeviceSessions<R>>,
     link: Arc<Inbound>,
@@ -150,7 +153,7 @@ async fn start_later<R: Registrar>(
     payload: Payload,
     since: Instant,
 ) {
-    // It was read before.
+    // This cannot fail, because the frame has been parsed before.
     let Ok(call) = ForwardedCall::read(&contents) else { return };
     sessions.local_calls.catch_up(LogIndex(call.route_index), Epoch(call.epoch)).await;
     if !link.resume(call_id) {
@@ -163,7 +166,8 @@ async fn start_later<R: Registrar>(
     late.settle(&link, delivered, now);
 }
 
-/// The device's newest epoch on this node, which may differ from the one that the call was routed by.
+/// Returns the device's current epoch, ignoring the one that the call was routed to. Used only by
+/// the `EpochUnchecked` failpoint.
 fn newest_epoch<R: Registrar>(sessions: &DeviceSessions<R>, call: &ForwardedCall<'_>) -> Epoch {
     match sessions.table.registry.view().route(call.namespace, call.device_id) {
         Route::Held { session, .. } => session.epoch,

@@ -1,4 +1,4 @@
-//! All peers: kept in step with the registry by one task.
+//! The set of peers, which a background task keeps in sync with the registry.
 
 use std::sync::{
     Arc, Weak,
@@ -16,12 +16,11 @@ use super::{
 };
 use crate::{context::RouterContext, limits};
 
-/// All peers of this node.
 pub(crate) struct Peers<R> {
     registry: Arc<R>,
     context: Arc<RouterContext>,
     table: RwLock<SeededMap<NodeId, Arc<Peer>>>,
-    /// Peers that were removed or have a new address, for as long as calls hold them.
+    /// Peers that were removed or changed their address, for as long as calls still refer to them.
     former: RwLock<Vec<Weak<Peer>>>,
     /// See [`Self::near_nodes`].
     near_nodes: AtomicU64,
@@ -33,47 +32,47 @@ impl<R: Registrar> Peers<R> {
         Self { registry, context, table, former, near_nodes: AtomicU64::new(0) }
     }
 
-    /// A peer.
     pub(crate) fn get(&self, node: NodeId) -> Option<Arc<Peer>> {
         self.table.read().get(&node).cloned()
     }
 
-    /// How many peers take calls.
+    /// Returns the number of peers with at least one link up.
     pub(crate) fn up(&self) -> usize {
         self.table.read().values().filter(|peer| peer.is_up()).count()
     }
 
-    /// How many nodes of this node's zone take calls, this one included, as of the last review; 0:
-    /// this node has no zone.
+    /// Returns the number of reachable nodes in this node's zone as of the last review, including
+    /// this node. Returns 0 if this node has no zone.
     pub(crate) fn near_nodes(&self) -> u64 {
         self.near_nodes.load(Ordering::Relaxed)
     }
 
-    /// All peers, with former ones that still have calls: late answers are looked for there, too.
+    /// Returns all peers, including replaced ones that still have pending calls and may therefore
+    /// receive late results.
     pub(crate) fn all(&self) -> Vec<Arc<Peer>> {
         let mut peers: Vec<_> = self.table.read().values().cloned().collect();
         peers.extend(self.former.read().iter().filter_map(Weak::upgrade));
         peers
     }
 
-    /// The peers that have calls which wait for their devices' return.
+    /// Returns the peers that have orphaned calls.
     pub(crate) fn all_with_orphans(&self) -> Vec<Arc<Peer>> {
         let has_orphans = |peer: &&Arc<Peer>| peer.links.iter().any(|link| link.has_orphans());
         self.all().iter().filter(has_orphans).cloned().collect()
     }
 
-    /// The calls that wait for their devices' return.
+    /// Returns the number of orphaned calls on all links.
     pub(crate) fn orphaned_calls(&self) -> usize {
         let links = |peer: &Arc<Peer>| peer.links.iter().map(|link| link.orphaned_calls()).sum::<usize>();
         self.all().iter().map(links).sum()
     }
 
-    /// Compares the peers with the registry: dials new nodes and nodes with a new address, and
-    /// drops removed ones.
+    /// Reconciles the peers with the registry: dials new nodes and changed addresses, and drops
+    /// removed nodes.
     fn review(&self) {
         let me = self.registry.node();
         if me == NodeId(0) {
-            // A node that is no member yet would count itself as a peer.
+            // Without a node ID, this node would mistake its own registry entry for a peer.
             return;
         }
         let (nodes, zone) = (self.registry.view().nodes(), self.registry.view().zone_of(me));
@@ -133,7 +132,8 @@ impl<R: Registrar> Peers<R> {
     }
 }
 
-/// Keeps the peers in step until they are dropped. `nodes` is notified of every change of a node.
+/// Keeps `peers` in sync with the registry until they are dropped. Runs periodically and whenever
+/// `nodes` signals that a node has changed.
 pub(crate) async fn follow<R: Registrar>(peers: Weak<Peers<R>>, nodes: Arc<Notify>) {
     loop {
         {

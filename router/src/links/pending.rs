@@ -1,5 +1,4 @@
-//! Calls that were given to a link and have no answer yet; some of them outlive the link, and wait
-//! for their devices.
+//! The table of calls on an outbound link that are waiting for a result.
 
 use rollcall_registry::model::ids::{DeviceKey, Epoch, Incarnation, InstanceId};
 use rollcall_session::Assembly;
@@ -12,66 +11,63 @@ use crate::model::{
     outcome::{Failure, Outcome, Reason},
 };
 
-/// Which device a call went to. Only that one may answer it by another way.
+/// The device that a call was sent to. Late results are accepted only from this device.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub(crate) struct CallTarget {
-    /// The device; without an id until the holder has reported which one it chose.
+    /// For a group call, the device ID is empty until the holder reports which device it picked.
     pub(crate) device: DeviceKey,
-    /// Its session, and the agent process; `None` until the holder has reported them.
+    /// The session's epoch and agent instance. For a group call, `None` until the holder reports
+    /// them.
     pub(crate) session: Option<(Epoch, InstanceId)>,
 }
 
-/// The facts of a call that a link keeps and does not send.
+/// Local bookkeeping for a forwarded call.
 pub(crate) struct SentCall {
-    /// This node's incarnation.
+    /// This node's incarnation when the call was sent.
     pub(crate) incarnation: Incarnation,
-    /// The device.
     pub(crate) target: CallTarget,
-    /// What becomes of the call when the link breaks.
+    /// Whether the call waits for a late result if the link breaks.
     pub(crate) on_loss: OnLoss,
-    /// If the holder picks the device: takes its report of the group's load.
+    /// For a group call, the load estimate to update from the holder's report.
     pub(crate) hint: Option<hints::CountedCall>,
 }
 
-/// A call that waits for its answer. Thousands do: what few of them need is boxed.
+/// A call waiting for its result. There can be thousands, so rarely used fields are boxed.
 pub(crate) struct PendingCall {
     call_id: u64,
-    /// Beside the transport's part of it.
     pub(crate) sent: SentCall,
-    /// The waiter.
     pub(crate) waiter: ReplyTo,
-    /// True once the transport has taken it: from then on only the holder knows whether it was
-    /// executed.
+    /// Set once the transport has taken the call's first frame. From then on, the holder may have
+    /// state for the call.
     pub(crate) frame_sent: bool,
-    /// True once the transport has taken all of its payload: before that it cannot have been
+    /// Set once the transport has taken the entire payload. Until then, the call cannot have been
     /// executed.
     pub(crate) payload_sent: bool,
-    /// Set once the link broke under it.
+    /// Set if the link broke while the call was pending.
     pub(crate) orphaned: Option<Box<OrphanedCall>>,
-    /// Of an answer that comes in chunks.
+    /// Set while a chunked reply is arriving.
     pub(crate) partial: Option<Box<PartialReply>>,
 }
 
-/// A call that waits for its device's return.
+/// Additional state of a call that is waiting for a late result.
 pub(crate) struct OrphanedCall {
-    /// Until when it waits.
+    /// When the call fails if no result has arrived.
     pub(crate) until: Instant,
-    /// The session that was asked about it last, and when.
+    /// The epoch of the session last queried about the call, and the time of the query.
     pub(crate) asked: Option<(Epoch, Instant)>,
 }
 
-/// An answer that has come in part.
+/// A reply whose chunks are still arriving.
 pub(crate) struct PartialReply {
-    /// All but the payload.
+    /// The reply without its payload.
     pub(crate) reply: DeviceReply,
-    /// The payload so far.
     pub(crate) assembly: Assembly,
-    /// The length of the whole payload.
+    /// Total length of the payload.
     pub(crate) payload_bytes: u64,
 }
 
 impl PendingCall {
-    /// Its name on the link, and the last part of its token.
+    /// Returns the call's ID on the link, which is also the `call` field of its token.
     pub(crate) fn call_id(&self) -> u64 {
         self.call_id
     }
@@ -80,34 +76,35 @@ impl PendingCall {
         self.payload_sent && self.sent.on_loss == OnLoss::Wait && self.sent.target.session.is_some()
     }
 
-    /// Its answer has come. With it a holder that has picked the device says how many calls the
-    /// group has there.
+    /// Sends the result to the caller. `group_calls` is the group's load on the holder, which is
+    /// reported for group calls.
     pub(crate) fn answer(self, answer: DeliveryResult, group_calls: Option<u64>, now: Instant) {
         let Self { sent, waiter, .. } = self;
         if let (Some(hint), Some(calls)) = (&sent.hint, group_calls) {
             hint.heard(calls, now);
         }
-        // The caller may call again at once: then this call must not count any more.
+        // Remove the call from the load estimate first, because the caller may immediately make
+        // another.
         drop(sent);
         waiter.send(answer);
     }
 }
 
-/// The table of a link's calls. Ids are never used twice on a node within a thousand million calls.
+/// The pending calls of one link. A node does not reuse a call ID within a billion calls.
 #[derive(Default)]
 pub(crate) struct PendingCalls {
     entries: Slab<PendingCall>,
 }
 
-/// A waiter, and its answer.
+/// A result together with its destination.
 pub(crate) type SettledResult = (ReplyTo, DeliveryResult);
 
 impl PendingCalls {
-    /// Adds a call. Its id is its place in the table, and half of a number that no other call had
-    /// lately.
+    /// Adds a call and returns its ID. The high 32 bits come from `draw`, which must differ from
+    /// those of recent calls, and the low 32 bits are the slab key.
     pub(crate) fn insert(&mut self, draw: u64, waiter: ReplyTo, sent: SentCall) -> u64 {
         let vacant = self.entries.vacant_entry();
-        // 0 names no call.
+        // The ID 0 is reserved for frames that do not belong to a call.
         let call_id = (draw >> 32).max(1) << 32 | vacant.key() as u64;
         vacant.insert(PendingCall {
             call_id,
@@ -138,9 +135,9 @@ impl PendingCalls {
         self.entries.try_remove(index(call_id))
     }
 
-    /// The link broke. Calls that may still be answered over another node wait for that until
-    /// `until`, and are returned; all others go to `ended` with a failure that says whether they
-    /// may have run.
+    /// Handles a broken link. Calls that may still get a late result become orphans until `until`,
+    /// and the new orphans are returned. All other calls are moved to `ended` with a failure whose
+    /// outcome reflects whether they may have been executed.
     pub(crate) fn orphan_all(
         &mut self,
         until: Instant,
@@ -161,7 +158,7 @@ impl PendingCalls {
         orphans
     }
 
-    /// The link is gone for good: every call ends.
+    /// Removes all calls and returns a failure for each.
     pub(crate) fn break_all(&mut self) -> Vec<SettledResult> {
         self.entries.drain().map(broken).collect()
     }
@@ -177,7 +174,7 @@ fn index(call_id: u64) -> usize {
     (call_id & u64::from(u32::MAX)) as usize
 }
 
-/// Answers to send once a lock is released.
+/// Results that are collected under a lock and sent after it is released.
 #[derive(Default)]
 pub(crate) struct SettledResults(pub(crate) Vec<SettledResult>);
 
@@ -186,7 +183,6 @@ impl SettledResults {
         self.0.push((waiter, answer));
     }
 
-    /// Sends them.
     pub(crate) fn send(self) {
         for (waiter, answer) in self.0 {
             waiter.send(answer);

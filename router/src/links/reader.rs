@@ -1,5 +1,5 @@
-//! Reads a link where the devices are, one frame after the other: each call is given to its device
-//! before the next one is looked at.
+//! The holder's read loop for a link. Frames are processed in order, and each call is handed to its
+//! device before the next frame is parsed.
 
 use std::sync::Arc;
 
@@ -25,22 +25,22 @@ use super::{
 };
 use crate::limits;
 
-/// Reads one link.
 pub(super) struct LinkReader<R> {
     pub(super) server: LinkServer<R>,
     pub(super) link: Arc<Inbound>,
-    /// The node that has opened the link.
+    /// The node that opened the link.
     pub(super) source: NodeId,
 }
 
 impl<R: Registrar> LinkReader<R> {
-    /// Reads until the link ends, and a resume window later ends the calls that are left of it. Never
-    /// waits for a device.
+    /// Reads packets until the link ends, never waiting for a device. Calls that are still running
+    /// one resume window later are cancelled.
     pub(super) async fn run(self, mut packets: IncomingPackets) {
         let mut link_delay = LinkDelay::new(Instant::now());
         let broken = loop {
             let packet = tokio::select! {
-                // Of a link that is given up there are soon no more packets.
+                // Polling packets first cannot starve `over`, because packets soon stop on a closed
+                // link.
                 biased;
                 packet = tokio::time::timeout(limits::LINK_DEAD, packets.next()) => packet,
                 () = self.link.over.notified() => break "the transport is gone",
@@ -71,7 +71,7 @@ impl<R: Registrar> LinkReader<R> {
         frames::frames(packet).try_for_each(|frame| self.frame(packet, frame?, since, now))
     }
 
-    /// Handles a frame that arrived, or should have arrived, at `since`.
+    /// Handles one frame. `since` is its arrival time, corrected for link delay.
     fn frame(&self, packet: &Bytes, frame: &[u8], since: Instant, now: Instant) -> Result<(), &'static str> {
         let RawFrame { call_id, kind, contents, .. } = RawFrame::read(frame)?;
         match kind {
@@ -101,7 +101,8 @@ impl<R: Registrar> LinkReader<R> {
 
     fn rare_frame(&self, frame: CallFrame, since: Instant, now: Instant) -> Result<(), &'static str> {
         if matches!(frame.kind, Some(Kind::Call(_) | Kind::Chunk(_))) {
-            // It has several fields where nodes write one. Its message is written once more, with one.
+            // The frame has a valid but non-canonical encoding, with repeated fields. Re-encode it
+            // so that the fast path can parse it.
             let usual: Bytes = frame.encode_to_vec().into();
             return self.frame(&usual, &usual, since, now);
         }

@@ -1,5 +1,6 @@
-//! The server of `LinkService`: checks which node opens a link. Its messages are packets as bytes,
-//! otherwise it is as the generated one.
+//! The `LinkService` gRPC server, which validates and accepts links from peers.
+//!
+//! It is wire-compatible with the generated server but works on raw packets to avoid copying them.
 
 use std::{
     convert::Infallible,
@@ -36,7 +37,7 @@ use super::{
 };
 use crate::sessions::{device_sessions::DeviceSessions, other_nodes::OtherNodes};
 
-/// The server of links.
+/// The gRPC service that accepts links from peers.
 pub struct LinkServer<R> {
     pub(crate) sessions: Arc<DeviceSessions<R>>,
     pub(crate) late_answers: Arc<LateResults<R>>,
@@ -91,7 +92,7 @@ impl<R: Registrar> LinkServer<R> {
         Ok(response)
     }
 
-    /// The link must come from this cluster and mean this node.
+    /// Checks that the request comes from a node of this cluster and is addressed to this node.
     fn check(&self, metadata: &HeaderMap) -> Result<(), Status> {
         let registry = &self.sessions.table.registry;
         let given = |name: &str| metadata.get(name).and_then(|value| value.to_str().ok()).unwrap_or_default();
@@ -109,7 +110,7 @@ impl<R: Registrar> LinkServer<R> {
     }
 }
 
-/// The node that opens a link; 0: it does not say.
+/// Returns the ID of the node that opens the link, or 0 if the header is missing or invalid.
 fn source(metadata: &HeaderMap) -> NodeId {
     let given = metadata.get(wire::SOURCE_ID).and_then(|value| value.to_str().ok());
     NodeId(given.and_then(|id| id.parse().ok()).unwrap_or_default())

@@ -1,15 +1,15 @@
-//! The state of the links to one peer, for the API.
+//! Link status, as reported by the cluster API.
 
 use std::time::Duration;
 
-/// The links to one peer.
+/// The status of the links to one peer.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub struct LinkView {
-    /// True if calls can be sent to it.
+    /// Whether at least one link accepts calls.
     pub up: bool,
-    /// Of the last heartbeat that was answered.
+    /// The lowest of the links' latest heartbeat round-trip times.
     pub round_trip: Option<Duration>,
-    /// Calls to groups that lasted, so that the peer said which of its devices have them; since the
-    /// links were made.
+    /// Number of long-running group calls for which the peer reported the picked device, since the
+    /// links were created.
     pub picked: u64,
 }

@@ -1,4 +1,5 @@
-//! The contents of rarer frames, and their messages. Calls and replies are in `frames`.
+//! Protobuf conversions for the less frequent link frames. Calls and replies have hand-written
+//! codecs in `frames`.
 
 use std::{sync::atomic::Ordering, time::Duration};
 
@@ -18,27 +19,26 @@ use crate::{
     },
 };
 
-/// The method that opens a link.
+/// Path of the gRPC method that opens a link.
 pub(crate) const LINK_METHOD: &str = "/rollcall.peer.v1.LinkService/Link";
-/// Metadata of a link: the cluster's id.
+/// Request header with the cluster ID.
 pub(crate) const CLUSTER_ID: &str = "rollcall-cluster-id";
-/// Metadata of a link: the node that opens it.
+/// Request header with the ID of the dialling node.
 pub(crate) const SOURCE_ID: &str = "rollcall-source-id";
-/// Metadata of a link: the node that it means to reach.
+/// Request header with the ID of the node being dialled.
 pub(crate) const TARGET_ID: &str = "rollcall-target-id";
 
-/// A call's name.
 pub(crate) fn token_to_proto(token: CallToken) -> peer::CallToken {
     peer::CallToken { origin: token.origin.0, incarnation: token.incarnation.0, call: token.call }
 }
 
-/// A call's name; one that is absent names no call.
+/// Decodes a call token. A missing token becomes the all-zero token, which matches no call.
 pub(crate) fn token_of(token: Option<peer::CallToken>) -> CallToken {
     let token = token.unwrap_or_default();
     CallToken { origin: NodeId(token.origin), incarnation: Incarnation(token.incarnation), call: token.call }
 }
 
-/// A late answer for another node that is a failure.
+/// Encodes a failure as a late result.
 pub(crate) fn failed_replay(
     token: CallToken,
     device: &DeviceKey,
@@ -54,8 +54,8 @@ pub(crate) fn failed_replay(
     }
 }
 
-/// A late answer of another node, with the payload that came with it or after it; `None`: it says
-/// nothing.
+/// Decodes a late result, given its reassembled `payload`. Returns `None` if the message has
+/// neither a reply nor a failure.
 pub(crate) fn replay_of(replay: peer::ReplayedAnswer, payload: Payload) -> Option<LateResult> {
     let answer = match replay.answer? {
         peer::replayed_answer::Answer::Reply(head) => Ok(reply_of(head, payload)),
@@ -69,7 +69,6 @@ pub(crate) fn replay_of(replay: peer::ReplayedAnswer, payload: Payload) -> Optio
     })
 }
 
-/// A question for another node.
 pub(crate) fn question_to_proto(question: &FormerCallsQuery) -> peer::AskCalls {
     peer::AskCalls {
         namespace: question.device.namespace.to_string(),
@@ -82,7 +81,7 @@ pub(crate) fn question_to_proto(question: &FormerCallsQuery) -> peer::AskCalls {
     }
 }
 
-/// A request to check whether a device still answers.
+/// Encodes a request to check that a device is still responsive.
 pub(crate) fn doubt_to_proto(device: &DeviceKey, epoch: Epoch) -> peer::AskCalls {
     peer::AskCalls {
         namespace: device.namespace.to_string(),
@@ -93,7 +92,6 @@ pub(crate) fn doubt_to_proto(device: &DeviceKey, epoch: Epoch) -> peer::AskCalls
     }
 }
 
-/// A question of another node.
 pub(crate) fn question_of(question: peer::AskCalls) -> FormerCallsQuery {
     FormerCallsQuery {
         device: DeviceKey::new(&question.namespace, &question.device_id),
@@ -104,18 +102,19 @@ pub(crate) fn question_of(question: peer::AskCalls) -> FormerCallsQuery {
     }
 }
 
-/// This node's heartbeat: its calls and its load.
+/// Returns a heartbeat with this node's current load. The caller fills in the sequence number.
 pub(crate) fn beat(context: &RouterContext) -> peer::LinkBeat {
     let in_flight = context.device_calls.load(Ordering::Relaxed);
     peer::LinkBeat { number: 0, in_flight, pressure_percent: context.load_monitor.percent() }
 }
 
-/// A proto duration; absent if it is beyond what one can hold.
+/// Returns `None` if `duration` is out of range for protobuf.
 fn to_proto(duration: Duration) -> Option<prost_types::Duration> {
     prost_types::Duration::try_from(duration).ok()
 }
 
-/// The duration of a proto one; zero if it is absent or negative, and no longer than sums bear.
+/// Decodes a duration. A missing or negative value becomes zero, and the result is capped so that
+/// adding it to an `Instant` cannot overflow.
 pub(crate) fn from_proto(duration: Option<prost_types::Duration>) -> Duration {
     duration.and_then(duration::from_proto).unwrap_or_default().min(limits::DURATION_MAX)
 }
@@ -135,7 +134,7 @@ fn reply_of(head: peer::ForwardReply, payload: Payload) -> DeviceReply {
     }
 }
 
-/// A failure for a peer. The gRPC code is the API's to choose.
+/// Encodes a failure for a peer. The gRPC code is left unset because the API layer derives it.
 pub(crate) fn failure_to_proto(failure: Failure) -> api::Failure {
     api::Failure {
         code: 0,
@@ -146,12 +145,11 @@ pub(crate) fn failure_to_proto(failure: Failure) -> api::Failure {
         node: failure.node.map(Into::into).unwrap_or_default(),
         retry_after: failure.retry_after.and_then(to_proto),
         stage: failure.stage.map(Stage::as_str).unwrap_or_default().to_owned(),
-        // Rules act where calls enter.
+        // Policy rules are applied on the origin, so a holder's failure never has one.
         rule: String::new(),
     }
 }
 
-/// A failure from a peer.
 pub(crate) fn failure_of_proto(failure: api::Failure) -> Failure {
     let named = |name: String| (!name.is_empty()).then(|| name.into());
     Failure {

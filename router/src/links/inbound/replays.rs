@@ -1,4 +1,4 @@
-//! Answers of other nodes' devices that arrive in parts.
+//! Reassembles replays, which are late results that a peer sends to this node as the call's origin.
 
 use hashbrown::HashMap;
 use rollcall_proto::peer::{LinkChunk, ReplayedAnswer, replayed_answer};
@@ -7,8 +7,10 @@ use rollcall_session::{Assembled, Assembly, Payload};
 use super::{Inbound, ReceivedMessage};
 use crate::{limits, links::wire};
 
-/// The answers that are still arriving. Beyond [`limits::ARRIVING_REPLAYS`] further long ones are
-/// dropped: their callers get `UNKNOWN` when the resume window ends.
+/// Replays whose chunks are still arriving.
+///
+/// Chunked replays beyond [`limits::ARRIVING_REPLAYS`] are dropped, and their callers get the
+/// outcome `UNKNOWN` when the resume window ends.
 #[derive(Default)]
 pub(super) struct Replays {
     arriving: HashMap<u64, (ReplayedAnswer, Assembly)>,
@@ -45,7 +47,7 @@ impl Inbound {
         chunk: LinkChunk,
     ) -> Result<Option<ReceivedMessage>, &'static str> {
         let arriving = &mut self.state.lock().replays.arriving;
-        // Of one that was not taken.
+        // Ignore chunks of a replay that was dropped.
         let Some((_, assembly)) = arriving.get_mut(&number) else { return Ok(None) };
         match assembly.push(chunk.data, chunk.last) {
             Assembled::Partly => Ok(None),

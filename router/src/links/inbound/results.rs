@@ -1,4 +1,5 @@
-//! Answers on their way back over the link, or after it.
+//! Returns the results of forwarded calls to their origin: over the same link while it is open, and
+//! as late results afterwards.
 
 use rollcall_proto::peer::{ReplyFrame, reply_frame};
 use rollcall_session::Flow;
@@ -68,7 +69,7 @@ impl Inbound {
     }
 }
 
-/// The holder of devices, while a packet is made: every answer that waits goes out.
+/// The holder's [`LinkEnd`], which sends every queued frame unchanged.
 pub(super) struct Holder;
 
 impl LinkEnd for Holder {

@@ -1,5 +1,5 @@
-//! The state of an inbound link, behind its lock: the calls that came over it, credit for payloads
-//! that are still arriving, and replies that wait for the transport.
+//! The mutex-protected state of an inbound link: its calls, the credit for incoming payloads, and
+//! the outgoing frames.
 
 use std::{collections::VecDeque, sync::Arc, task::Waker};
 
@@ -15,44 +15,43 @@ use crate::{
     sessions::ticket::Ticket,
 };
 
-/// A call that came over the link.
+/// The state of a forwarded call on its holder.
 pub(super) enum Call {
-    /// Its payload is still arriving.
+    /// Chunks of the payload are still arriving.
     Assembling(Box<PartialCall>),
-    /// It waits until this replica has caught up with its route.
+    /// Waiting for the local registry replica to reach the call's route index.
     CatchingUp,
-    /// It is being given to a device, or taken back from it: the device may have it.
+    /// Being delivered to a device or cancelled there. The device may have received the call.
     Starting,
-    /// A device has it, running or queued; with the load of its group, if it is a group call.
+    /// Running on a device or queued for it. A group call also has its group's load counter.
     Running(Ticket, CallToken, Option<Arc<GroupLoad>>),
-    /// No device took it, of the group with this load.
+    /// Not accepted by any device. A group call has its group's load counter.
     Refused(Option<Arc<GroupLoad>>),
 }
 
-/// A call whose payload is not complete.
+/// A call whose payload is incomplete.
 pub(crate) struct PartialCall {
-    /// The contents of its frame.
+    /// The encoded call from the first frame.
     pub(crate) contents: Bytes,
     pub(crate) assembly: Assembly,
-    /// When the call came.
+    /// The time from which the call's remaining timeout is measured.
     pub(crate) since: Instant,
 }
 
 pub(super) struct State {
     pub(super) calls: SeededMap<u64, Call>,
-    /// Calls whose device was chosen here, and since when: if a call lasts, its origin is notified
-    /// of the device.
+    /// IDs and start times of the calls whose device this node picked, oldest first. See
+    /// `Inbound::say_chosen`.
     pub(super) chosen: VecDeque<(u64, Instant)>,
     pub(super) replays: Replays,
     pub(super) outbox: Outbox,
-    /// For payloads that arrive in chunks.
+    /// Flow control for incoming chunked payloads.
     pub(super) credit: ReceiveCredit<u64>,
     pub(super) waker: Option<Waker>,
     pub(super) closed: bool,
 }
 
 impl State {
-    /// A link without calls.
     pub(super) fn new() -> Self {
         Self {
             calls: SeededMap::default(),
@@ -65,15 +64,15 @@ impl State {
         }
     }
 
-    /// `missing` bytes of a call's payload are still to come: the origin sends them once it has
-    /// credit.
+    /// Requests credit for the `missing` bytes of a call's payload, and sends the origin any credit
+    /// that is granted.
     pub(super) fn await_payload(&mut self, call_id: u64, missing: u64) {
-        // Refused only without credit.
+        // `begin` never fails with `Flow::OnCredit`.
         let _ = self.credit.begin(call_id, missing, Flow::OnCredit);
         self.tell_credit();
     }
 
-    /// A call's payload has arrived, or is not wanted any more.
+    /// Releases the credit of a payload that is complete or was abandoned.
     pub(super) fn end_payload(&mut self, call_id: u64) {
         self.credit.end(call_id);
         self.tell_credit();
@@ -85,12 +84,12 @@ impl State {
         }
     }
 
-    /// Adds a frame that goes before all others.
+    /// Queues a control frame, which is sent ahead of all other frames.
     pub(super) fn push_control(&mut self, call_id: u64, kind: reply_frame::Kind) {
         self.outbox.push_control(&ReplyFrame { call_id, kind: Some(kind), group_calls: None });
     }
 
-    /// The writer's, if there is something to write.
+    /// Takes the writer's waker if there is anything to send.
     pub(super) fn waker_if_due(&mut self) -> Option<Waker> {
         if self.outbox.is_idle() { None } else { self.waker.take() }
     }

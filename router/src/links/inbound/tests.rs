@@ -18,7 +18,7 @@ impl OtherNodes for NoOtherNodes {
     fn review(&self) {}
 }
 
-/// A link with a call that is ahead of the replica.
+/// Returns a link with one call that is waiting for the registry replica to catch up.
 fn link_with_postponed_call() -> Inbound {
     let link = Inbound::new("n2".into(), 1_024, Arc::new(NoOtherNodes));
     link.state.lock().calls.insert(CALL, Call::Starting);
@@ -26,7 +26,7 @@ fn link_with_postponed_call() -> Inbound {
     link
 }
 
-/// The outcome that the origin reads in the next packet.
+/// Returns the outcome of the failure in the link's next packet.
 fn outcome(link: &Inbound) -> Outcome {
     let Poll::Ready(Some(packet)) = link.poll_packet(&Context::from_waker(Waker::noop())) else {
         panic!("no packet waits");

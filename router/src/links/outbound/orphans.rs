@@ -1,4 +1,7 @@
-//! Calls whose link broke while their devices may have had them: they wait for the devices' return.
+//! Orphaned calls, whose link broke after they may have reached the device.
+//!
+//! An orphan waits until a late result arrives, a different agent process takes over the device, or
+//! the resume window ends.
 
 use std::sync::atomic::Ordering;
 
@@ -24,7 +27,7 @@ use crate::{
     sessions::failures::{EndCause, session_ended},
 };
 
-/// The calls by their devices. Ended calls stay until the next review.
+/// The IDs of orphaned calls, by device. Completed calls remain listed until the next review.
 #[derive(Default)]
 pub(in crate::links) struct Orphans {
     by_device: SeededMap<DeviceKey, Vec<u64>>,
@@ -50,7 +53,7 @@ impl Orphans {
 }
 
 impl State {
-    /// The holder reports the chosen device.
+    /// Records which device the holder picked for a group call.
     pub(in crate::links) fn picked(&mut self, call_id: u64, picked: PickedDevice) -> FrameStatus {
         let Some(pending) = self.pending.get_mut(call_id) else { return FrameStatus::Late };
         pending.sent.target.device.device = picked.device_id.into();
@@ -60,24 +63,22 @@ impl State {
 }
 
 impl OutboundLink {
-    /// The number of calls that wait for their devices' return, with those that ended since the
-    /// last review.
+    /// Returns the number of orphaned calls, including any that completed since the last review.
     pub(crate) fn orphaned_calls(&self) -> usize {
         self.orphaned.load(Ordering::Acquire)
     }
 
-    /// True if calls wait for their devices' return.
     pub(crate) fn has_orphans(&self) -> bool {
         self.orphaned_calls() > 0
     }
 
-    /// The devices for whose return calls wait.
+    /// Returns the devices that have orphaned calls.
     pub(crate) fn orphaned_devices(&self) -> Vec<DeviceKey> {
         self.state.lock().orphans.by_device.keys().cloned().collect()
     }
 
-    /// The answer to a call came over another link. Returns it if there is no such call of this
-    /// device.
+    /// Completes a pending call with a late result from `device`. Returns `answer` back if this
+    /// link has no such call to that device.
     pub(crate) fn answered_elsewhere(
         &self,
         token: CallToken,
@@ -107,8 +108,8 @@ impl OutboundLink {
         None
     }
 
-    /// True if this call waits here and its holder has not named its device yet: a late answer may
-    /// be for it.
+    /// Returns `true` if the call is pending on this link and the holder has not yet reported which
+    /// device it picked.
     pub(crate) fn awaits_name(&self, token: CallToken) -> bool {
         let state = self.state.lock();
         state.pending.get(token.call).is_some_and(|pending| {
@@ -116,8 +117,10 @@ impl OutboundLink {
         })
     }
 
-    /// A device has a new session. Calls that another process of the device had end; returns the
-    /// others, by the epochs by which they were routed, to ask the new session about them.
+    /// Handles a new session of `device`.
+    ///
+    /// Orphans that were sent to a different agent process fail. Returns the remaining ones,
+    /// grouped by the epoch they were sent to, so that the new session can be queried about them.
     pub(crate) fn came_back(
         &self,
         device: &DeviceKey,
@@ -134,7 +137,8 @@ impl OutboundLink {
                 let Some(pending) = table.get_mut(*call_id) else { continue };
                 let Some((former, was)) = pending.sent.target.session else { continue };
                 let Some(orphaned) = &mut pending.orphaned else { continue };
-                // The question may have been lost, or the session without its device just then.
+                // Repeat a query after a timeout: it may have been lost, or the session may have
+                // been detached when it arrived.
                 let is_asked =
                     |(of, at): (Epoch, Instant)| of == epoch && now < at + limits::QUESTION_TIMEOUT;
                 if epoch <= former || orphaned.asked.is_some_and(is_asked) {
@@ -163,7 +167,7 @@ impl OutboundLink {
         questions
     }
 
-    /// Called periodically: ends calls whose devices did not come back in time.
+    /// Fails the orphans whose resume window has ended. Called periodically.
     pub(crate) fn end_orphans(&self, now: Instant) {
         let mut answers = SettledResults::default();
         {

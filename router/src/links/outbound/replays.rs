@@ -1,5 +1,5 @@
-//! Answers and questions that travel towards the node where a call's caller waits, beside this
-//! node's own calls.
+//! Messages other than calls that a node sends on an outbound link: replays (late results on their
+//! way to the origin), queries about earlier calls, and liveness checks.
 
 use std::sync::{Arc, atomic::Ordering};
 
@@ -13,16 +13,17 @@ use crate::{
     model::delivery::LateResult,
 };
 
-/// The lower half of every late answer's number: no table of calls is that long.
+/// The low 32 bits of every replay ID. The table of pending calls never grows that large, so replay
+/// IDs cannot collide with call IDs.
 const REPLAY: u64 = u32::MAX as u64;
 
-/// True if a number names a late answer rather than a call.
+/// Returns `true` if `number` is the ID of a replay rather than of a call.
 pub(in crate::links) fn names_replay(number: u64) -> bool {
     number & REPLAY == REPLAY
 }
 
 impl OutboundLink {
-    /// Queues an answer without waiting. Returns it if the link is down or full.
+    /// Queues a late result without waiting. Returns it back if the link is down or full.
     pub(crate) fn pass_on(self: &Arc<Self>, replayed: LateResult) -> Option<LateResult> {
         let waker = {
             let mut state = self.state.lock();
@@ -36,7 +37,7 @@ impl OutboundLink {
             match answer {
                 Ok(mut reply) => {
                     let payload = std::mem::take(&mut reply.payload);
-                    // Its receiver gives no credit.
+                    // The receiver does not grant credit for replays.
                     state.outbox.push(number, None, Flow::Free, payload, |first, into| {
                         reply::write_replay(number, (token, &device, epoch), &reply, first, into);
                     });
@@ -53,13 +54,13 @@ impl OutboundLink {
         None
     }
 
-    /// Queues a query. Dropped if the link is down or full.
+    /// Queues a query, or drops it if the link is closed.
     pub(crate) fn ask(&self, question: &FormerCallsQuery) {
         self.put(wire::question_to_proto(question));
     }
 
-    /// Queues a request to check whether a device still answers. Dropped if the link is down or
-    /// full.
+    /// Queues a request to check that a device is still responsive, or drops it if the link is
+    /// closed.
     pub(crate) fn check_session(&self, device: &DeviceKey, epoch: Epoch) {
         self.put(wire::doubt_to_proto(device, epoch));
     }

@@ -1,4 +1,4 @@
-//! Answers to the calls of a link, read out of the packets of the node that holds the devices.
+//! Decodes the holder's packets on an outbound link and completes the pending calls.
 
 use std::sync::atomic::Ordering;
 
@@ -18,21 +18,21 @@ use crate::{
     model::delivery::DeviceReply,
 };
 
-/// Frames of a packet that are counted.
+/// Per-packet counts for metrics.
 #[derive(Debug, Default)]
 pub(crate) struct FrameCounts {
-    /// Frames for calls without a waiter.
+    /// Frames for calls that are no longer pending.
     pub(crate) late: u64,
-    /// Calls for which the peer reported the chosen device.
+    /// Frames that report the device picked for a call.
     pub(crate) picked: u64,
 }
 
 impl OutboundLink {
-    /// Handles a packet of the peer that came at `now`, one frame after the other. The lock is held
-    /// for one frame at a time: calls are sent meanwhile.
+    /// Processes a packet received at `now`. The lock is taken per frame, so other tasks can send
+    /// calls in between.
     ///
     /// # Errors
-    /// The reason to give the link up.
+    /// Returns a description of the protocol violation. The link must then be closed.
     pub(crate) fn received(&self, packet: &Bytes, now: Instant) -> Result<FrameCounts, &'static str> {
         let mut received = FrameCounts::default();
         self.state.lock().last_heard = now;
@@ -68,7 +68,7 @@ impl OutboundLink {
         }
     }
 
-    /// A reply came, or its first part.
+    /// Handles a reply frame, which holds either the whole payload or its first part.
     fn reply(
         &self,
         call_id: u64,
@@ -106,7 +106,8 @@ impl OutboundLink {
             }
             Some(reply_frame::Kind::CreditBytes(bytes)) => state.outbox.add_credit(call_id, bytes),
             Some(reply_frame::Kind::Picked(picked)) => return Ok(state.picked(call_id, picked)),
-            // It has several fields where nodes write one. Its message is written once more, with one.
+            // The frame has a valid but non-canonical encoding, with repeated fields. Re-encode it
+            // so that the fast path can parse it.
             Some(kind @ (reply_frame::Kind::Reply(_) | reply_frame::Kind::Chunk(_))) => {
                 drop(state);
                 let usual: Bytes =

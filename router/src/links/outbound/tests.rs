@@ -15,7 +15,7 @@ use crate::{
     },
 };
 
-/// A call over an open link, and its answer.
+/// Sends a call on an open link. Returns the call's ID and the receiver for its result.
 fn send(link: &Arc<OutboundLink>) -> (u64, tokio::sync::oneshot::Receiver<DeliveryResult>) {
     let (waiter, answer) = tokio::sync::oneshot::channel();
     let target = CallTarget { device: DeviceKey::new("", "d"), session: None };

@@ -16,7 +16,7 @@ use crate::{
     },
 };
 
-/// A call that waits for its device if the link breaks.
+/// Adds a pending call that becomes an orphan if the link breaks.
 fn pending(state: &mut State) -> u64 {
     let session = Some((Epoch(1), InstanceId(1)));
     let sent = SentCall {
@@ -28,7 +28,7 @@ fn pending(state: &mut State) -> u64 {
     state.pending.insert(0, ReplyTo::Caller(tokio::sync::oneshot::channel().0), sent)
 }
 
-/// Puts the frame of a call into the outbox.
+/// Queues the frame for `call` in the outbox.
 fn push(state: &mut State, call_id: u64, call: &Call) {
     let token = CallToken { origin: NodeId(1), incarnation: Incarnation(1), call: 0 };
     let (epoch, index, queueing) = (Epoch(1), LogIndex(1), Queueing::Allowed);
@@ -43,7 +43,7 @@ fn call(payload_bytes: usize) -> Call {
     Call { payload: vec![7; payload_bytes].into(), ..Call::new("g", "a", "r") }
 }
 
-/// The frames of the next packet.
+/// Builds the next packet and returns its decoded frames.
 fn sent(state: &mut State, now: Instant) -> Vec<CallFrame> {
     let packet = state.take_packet(now).map(crate::links::packets::message_of).unwrap_or_default();
     LinkRequest::decode(packet).expect("a packet").frames

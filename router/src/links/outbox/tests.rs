@@ -10,7 +10,7 @@ use crate::{
     model::delivery::{DeviceReply, DeviceTimings},
 };
 
-/// An end that wants everything.
+/// A `LinkEnd` that accepts every frame.
 struct Everything;
 
 impl LinkEnd for Everything {
@@ -37,7 +37,7 @@ fn push_reply(outbox: &mut Outbox, call_id: u64, payload: Bytes) {
     });
 }
 
-/// The frames of a packet: their calls, and the lengths of their payloads.
+/// Returns the call ID and payload length of each frame in `packet`.
 fn frames(packet: Payload) -> Vec<(u64, usize)> {
     let packet = LinkResponse::decode(message_of(packet)).expect("a packet");
     let frame = |frame: ReplyFrame| match frame.kind {
