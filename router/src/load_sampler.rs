@@ -1,5 +1,5 @@
-//! Looks at the node many times a second: how late its tasks run, how full its queues are, how fast
-//! its calls end, how many sessions and calls there are.
+//! The background task that samples the node's scheduling lag, queue fill level and call rate, and
+//! updates the gauges for sessions and calls.
 
 use std::{
     sync::{Arc, Weak, atomic::Ordering},
@@ -16,7 +16,7 @@ use crate::{
     sessions::device_sessions::DeviceSessions,
 };
 
-/// Measures until the sessions are dropped.
+/// Takes a sample every `limits::PRESSURE_SAMPLE` until the router is dropped.
 pub(crate) async fn sample<R: Registrar>(
     sessions: Weak<DeviceSessions<R>>,
     late_answers: Weak<LateResults<R>>,
@@ -45,7 +45,8 @@ pub(crate) async fn sample<R: Registrar>(
         let metrics = &context.metrics;
         metrics.oldest_call.set(now.saturating_duration_since(aged).as_secs_f64());
         metrics.pressure.set(f64::from(pressure.percent()) / 100.0);
-        // These change in many places; read here, none of them can be forgotten.
+        // These counts change in many places. Sampling them here is more reliable than updating the
+        // gauges at each one.
         metrics.sessions.set(sessions.table.live.len() as f64);
         metrics.away.set(sessions.table.detached.resumable() as f64);
         metrics.in_flight.set(context.calls.total() as f64);

@@ -1,5 +1,8 @@
-//! Follows the registry's log: ends sessions of this node that were superseded or closed elsewhere,
-//! and wakes calls that wait for a device.
+//! Reacts to applied registry changes.
+//!
+//! The observer ends local sessions that were superseded or closed elsewhere, wakes calls that are
+//! waiting for a device, and signals changes to the set of nodes. It also closes orphaned sessions,
+//! whose attach committed after this node had stopped waiting for it.
 
 use std::sync::{Arc, Weak};
 
@@ -20,17 +23,17 @@ use crate::{
     sessions::{connection::state::Supersession, device_sessions::DeviceSessions},
 };
 
-/// Follows the registry's log for a router.
+/// The router's [`ApplyObserver`].
 pub(crate) struct Observer<R> {
     sessions: Weak<DeviceSessions<R>>,
     late_answers: Weak<LateResults<R>>,
     orphans: mpsc::Sender<(DeviceKey, Epoch)>,
-    /// Notified of every change of a node.
+    /// Notified whenever a node is added, removed, up or down.
     nodes: Arc<Notify>,
 }
 
 impl<R: Registrar> Observer<R> {
-    /// Follows the log for these sessions; tells `nodes` of every change of a node.
+    /// Creates the observer and spawns the task that closes orphaned sessions.
     pub(crate) fn new(
         sessions: &Arc<DeviceSessions<R>>,
         late_answers: &Arc<LateResults<R>>,
@@ -50,8 +53,8 @@ impl<R: Registrar> Observer<R> {
         replaced: Option<&SessionRef>,
     ) {
         let (table, me) = (&sessions.table, sessions.table.registry.node());
-        // A session that replaces one that is being announced is the result of that announcement,
-        // or the announcement will fail because of it.
+        // Leave a session that is being re-announced to the announcer. Its replacement is either
+        // the result of that announcement or will make the announcement fail.
         let announced = |replaced: &&SessionRef| sessions.attaches.is_announcing(replaced.epoch);
         if let Some(replaced) = replaced.filter(|it| it.node == me && !announced(it)) {
             let same_instance = replaced.instance == session.instance;
@@ -62,7 +65,8 @@ impl<R: Registrar> Observer<R> {
         }
         let mine = session.node == me && session.incarnation == table.registry.incarnation();
         if mine && !table.opening.contains(device) && table.live.get(session.epoch).is_none() {
-            // Its attach was given up. When the queue is full, the lease's end cleans up.
+            // The attach was abandoned. If the queue is full, the session is removed when this
+            // node's lease ends.
             drop(self.orphans.try_send((device.clone(), session.epoch)));
         }
     }
@@ -100,7 +104,8 @@ impl<R: Registrar> ApplyObserver for Observer<R> {
                 | Event::NodeAdmitted { .. }
                 | Event::NodeRemoved { .. } => {
                     self.nodes.notify_one();
-                    // Streams outlive the lapse of their node: the announcer sees to them.
+                    // Device connections survive the expiry of this node's lease, so wake the
+                    // announcer to re-register their sessions.
                     sessions.table.lapsed.notify_one();
                 }
                 Event::LevelRaised { .. } | Event::BatchApplied(_) | Event::DeviceCommands(_) => {}
@@ -120,7 +125,7 @@ impl<R: Registrar> ApplyObserver for Observer<R> {
     }
 }
 
-/// The message to an agent whose session was ended by the registry.
+/// Returns the close code and message for an agent whose session was closed in the registry.
 fn farewell(cause: CloseCause) -> (CloseCode, &'static str) {
     match cause {
         CloseCause::Asked => (CloseCode::Disconnected, "an operator ended the session"),

@@ -1,4 +1,4 @@
-//! The router as the rest of a node sees it: the only way in.
+//! [`Router`], the facade through which the rest of the node uses this crate.
 
 use std::{
     sync::{Arc, atomic::Ordering},
@@ -51,9 +51,10 @@ use crate::{
     },
 };
 
-/// How often a drain looks whether it is done.
+/// Interval at which a drain checks for completion.
 const DRAIN_CHECK: Duration = Duration::from_millis(20);
-/// How long a drain waits for agents to end their connections behind their last events: a round trip on a very slow link.
+/// How long a drain waits for agents to flush their last events and disconnect. Allows for one
+/// round trip on a very slow network.
 const LAST_EVENTS: Duration = Duration::from_secs(3);
 
 struct Inner<R> {
@@ -64,7 +65,7 @@ struct Inner<R> {
     nodes: Arc<Notify>,
 }
 
-/// Calls, live device sessions and links of one node. Cheap to clone.
+/// Routes calls and manages the device sessions and peer links of one node. Cloning is cheap.
 pub struct Router<R: Registrar> {
     inner: Arc<Inner<R>>,
 }
@@ -76,8 +77,9 @@ impl<R: Registrar> Clone for Router<R> {
 }
 
 impl<R: Registrar> Router<R> {
-    /// A router over this registry. Dials peers from now on. Must be called within a Tokio runtime,
-    /// after the metrics recorder was installed.
+    /// Creates a router and spawns its background tasks, which start dialling peers.
+    ///
+    /// Must be called within a Tokio runtime, after the metrics recorder has been installed.
     pub fn new(config: RouterConfig, registry: Arc<R>) -> Self {
         let context = Arc::new(RouterContext::new(config));
         let peers = Arc::new(Peers::new(Arc::clone(&registry), Arc::clone(&context)));
@@ -99,14 +101,17 @@ impl<R: Registrar> Router<R> {
         Self { inner: Arc::new(Inner { engine, sessions, peers, late_answers, nodes }) }
     }
 
-    /// Must follow the registry's log from before the first device connects: ends sessions that
-    /// were superseded or closed elsewhere, wakes calls that wait for a device, notices peers.
+    /// Returns an observer that must be registered with the registry before the first device
+    /// connects.
+    ///
+    /// It ends sessions that were superseded or closed elsewhere, wakes calls that are waiting for
+    /// a device, and detects changes to peers.
     pub fn observer(&self) -> Arc<dyn ApplyObserver> {
         let Inner { sessions, late_answers, nodes, .. } = &*self.inner;
         Arc::new(Observer::new(sessions, late_answers, Arc::clone(nodes)))
     }
 
-    /// The service for peers' links, for the peer listener.
+    /// Returns the gRPC service that accepts links, to be served on the peer listener.
     pub fn link_service(&self) -> LinkServer<R> {
         LinkServer {
             sessions: Arc::clone(&self.inner.sessions),
@@ -115,70 +120,74 @@ impl<R: Registrar> Router<R> {
         }
     }
 
-    /// Calls a device and waits for its answer, at most until the call's deadline.
+    /// Calls a device and waits for the result until the call's deadline.
     ///
-    /// At most once: it is sent to another device or node only if it surely was not executed.
+    /// Unless the call is idempotent, it is executed at most once: another device or node is tried
+    /// only if the previous attempt was certainly not executed.
     ///
-    /// If the call takes longer than [`limits::LONG_CALL`], the future is polled by then, though it
-    /// has no result yet.
+    /// A call that takes longer than [`limits::LONG_CALL`] wakes its task once at that point. The
+    /// caller can use this to defer work that only long calls need, without setting its own timer.
     ///
     /// # Errors
-    /// See [`crate::Reason`]; the failure's outcome says what is known about the execution.
+    /// See [`crate::Reason`]. The failure's outcome indicates whether the call was executed.
     ///
     /// # Cancel safety
-    /// Dropping the future cancels the call at the device.
+    /// Dropping the future cancels the call on the device.
     pub fn invoke(&self, call: Call) -> impl Future<Output = Result<Reply, Failure>> + Send {
         self.inner.engine.invoke(call)
     }
 
-    /// Calls a device that this node holds, under this epoch or not at all, and once: for a caller
-    /// that counts the attempts itself. The call must name its device. Should the device come back
-    /// elsewhere with the answer, that counts.
+    /// Makes a single attempt to call the local session with `epoch`, for callers that manage their
+    /// own retries. The call must name its device. A late result is accepted if the device
+    /// reconnects to another node.
     ///
     /// The call waits for a busy device even if the device's queue is full, so the caller must not
-    /// let more than one call wait for each device.
+    /// have more than one such call waiting per device.
     ///
     /// # Errors
-    /// As of [`Self::invoke`].
+    /// Fails like [`Self::invoke`], and with `STALE_ROUTE` if the device's session has a different
+    /// epoch or holder.
     ///
     /// # Cancel safety
-    /// Dropping the future cancels the call at the device.
+    /// Dropping the future cancels the call on the device.
     pub async fn invoke_session(&self, epoch: Epoch, call: Box<Call>) -> Result<Reply, Failure> {
         self.inner.engine.invoke_session(epoch, call).await
     }
 
-    /// Returns whether the device of this session is connected to this node and is not ejected. It
-    /// may be busy.
+    /// Returns `true` if the session with `epoch` is connected to this node and accepts calls. Its
+    /// device may still be at capacity.
     pub fn takes_calls(&self, epoch: Epoch) -> bool {
         self.inner.sessions.table.live.get(epoch).is_some_and(|live| live.load().intake == Intake::Calls)
     }
 
-    /// Counts a call that was refused before it was given to [`Self::invoke`].
+    /// Records a call that was refused before it reached [`Self::invoke`] in the metrics and the
+    /// activity log.
     pub fn refused(&self, failure: &Failure) {
         let context = &self.inner.sessions.table.context;
         context.load_monitor.call_refused();
         context.metrics.refused(failure);
     }
 
-    /// A table for a caller that has many calls in flight: cheaper than a future for each.
-    /// Otherwise as [`Self::invoke`].
+    /// Creates a [`Pipeline`], which runs many concurrent calls more cheaply than one future per
+    /// call. The semantics are those of [`Self::invoke`].
     pub fn pipeline(&self) -> Pipeline<R> {
         Pipeline::new(Arc::clone(&self.inner.engine))
     }
 
-    /// Calls every connected device of a group, or those that carry some labels: the devices are
-    /// taken at one index of the registry, and each has exactly one result. It ends with a summary.
+    /// Starts a call to every connected device that matches a group, labels or both.
     ///
-    /// At most once to each device: it is called again only if it surely did not execute the call,
-    /// up to [`limits::BROADCAST_ATTEMPTS`] times. Memory is that of the devices' ids,
-    /// [`limits::BROADCAST_TARGETS`] of them at most, and of the calls in flight.
+    /// The devices are listed at a single registry index. Each produces exactly one result, and a
+    /// summary follows the last one. A device is called again only if it certainly did not execute
+    /// the call, up to [`limits::BROADCAST_ATTEMPTS`] attempts in total. Memory use is limited to
+    /// the device IDs (at most [`limits::BROADCAST_TARGETS`]) and the calls in flight.
     ///
     /// # Errors
-    /// `NO_DEVICE`: there is no such device. `OVERLOADED`: too many devices, or too many broadcasts
-    /// run.
+    /// Returns `NO_DEVICE` if no device matches, or `OVERLOADED` if too many devices match or too
+    /// many broadcasts are running.
     ///
     /// # Cancel safety
-    /// Dropping the events stops what is not sent, and cancels what is in flight at the devices.
+    /// Dropping the event receiver stops the broadcast and cancels the calls in flight on their
+    /// devices.
     pub async fn broadcast(&self, broadcast: Broadcast) -> Result<RunningBroadcast, Failure> {
         let sender = Sender::prepare(&self.inner.engine, broadcast).await?;
         let (events, receiver) = mpsc::channel(limits::BROADCAST_CHANNEL);
@@ -187,17 +196,17 @@ impl<R: Registrar> Router<R> {
         Ok(RunningBroadcast { targets, index, events: receiver })
     }
 
-    /// A device connection of any transport, from this address: frames in, frames out.
+    /// Registers a device connection from `remote_addr`, for any transport.
     ///
-    /// The transport hands received frames to the first and writes the frames of the second;
-    /// dropping either means that the connection is lost.
+    /// The transport passes received frames to the [`DeviceConnection`] and sends the frames that
+    /// [`OutgoingFrames`] yields. Dropping either half marks the connection as lost.
     pub fn connect(&self, remote_addr: String) -> (DeviceConnection, OutgoingFrames) {
         let heartbeat = self.inner.sessions.table.context.config.heartbeat_interval;
         self.connect_with_heartbeat(&remote_addr, heartbeat)
     }
 
-    /// As [`Self::connect`], for a transport whose devices are pinged at an interval of their own.
-    /// The rarer that is, the longer they may come back to their sessions.
+    /// Like [`Self::connect`], but with a transport-specific heartbeat interval. A longer interval
+    /// also extends the resume window.
     pub fn connect_with_heartbeat(
         &self,
         remote_addr: &str,
@@ -206,26 +215,26 @@ impl<R: Registrar> Router<R> {
         self.inner.sessions.connect(remote_addr, heartbeat)
     }
 
-    /// Admits a list or a watch: under pressure they are refused first.
+    /// Admits a list or watch request. These are the first to be shed under pressure.
     ///
     /// # Errors
-    /// `OVERLOADED`, with advice on when to ask again.
+    /// Returns `OVERLOADED` with a retry delay.
     pub fn admit_listing(&self) -> Result<(), Failure> {
         let context = &self.inner.sessions.table.context;
         context.load_monitor.take_on(Work::Listing, self.calls_in_flight(), &context.metrics)
     }
 
-    /// How hard this node is pressed: 0 to 100.
+    /// Returns the node's pressure, from 0 (idle) to 100.
     pub fn pressure(&self) -> u32 {
         self.inner.sessions.table.context.load_monitor.percent()
     }
 
-    /// The links to a peer; `None` for this node and for one that is no member.
+    /// Returns the status of the links to `node`, or `None` if it is this node or not a member.
     pub fn link(&self, node: NodeId) -> Option<LinkView> {
         self.inner.peers.get(node).map(|peer| peer.view())
     }
 
-    /// The session of a device, as it is now; `None`: this node does not hold the device.
+    /// Returns the current state of a device's session, or `None` if this node is not its holder.
     pub fn session(&self, device: &DeviceKey) -> Option<SessionReport> {
         let table = &self.inner.sessions.table;
         let held = table.registry.view().device(device)?.session?;
@@ -233,44 +242,45 @@ impl<R: Registrar> Router<R> {
         live.connection.report(&live)
     }
 
-    /// The last end of a device's sessions on any node, as far as this node remembers.
+    /// Returns the most recent session end that this node has recorded for `device`, wherever the
+    /// session was held.
     pub fn last_end(&self, device: &DeviceKey) -> Option<SessionEnd> {
         self.inner.sessions.table.context.device_log.last_end(device)
     }
 
-    /// The last failed calls to a device that entered through this node, the newest first.
+    /// Returns the most recent failed calls to `device` that originated on this node, newest first.
     pub fn failed_calls(&self, device: &DeviceKey) -> Vec<FailedCall> {
         self.inner.sessions.table.context.device_log.failed_calls(device)
     }
 
-    /// How often other agent processes took over a device lately, on any node.
+    /// Returns how often a different agent process has recently taken over `device`, on any node.
     pub fn takeovers(&self, device: &DeviceKey) -> u32 {
         self.inner.sessions.attaches.takeovers(device)
     }
 
-    /// What the node did in the newest intervals of [`limits::ACTIVITY_INTERVAL`], at most
-    /// [`limits::ACTIVITY_INTERVALS`]; the oldest first.
+    /// Returns call statistics for the last `intervals` intervals of [`limits::ACTIVITY_INTERVAL`],
+    /// oldest first. At most [`limits::ACTIVITY_INTERVALS`] are kept.
     pub fn activity(&self, intervals: usize) -> Vec<Activity> {
         self.inner.sessions.table.context.activity.lock().newest(intervals)
     }
 
-    /// Devices that are connected to this node.
+    /// Returns the number of devices connected to this node.
     pub fn device_count(&self) -> usize {
         self.inner.sessions.table.live.len()
     }
 
-    /// How many calls this node's devices have, in any phase: waiting, on their way, running.
+    /// Returns the number of calls to local devices that are queued, being sent or running.
     pub fn device_calls(&self) -> u64 {
         self.inner.sessions.table.context.device_calls.load(Ordering::Relaxed)
     }
 
-    /// Calls that entered through this node and have not ended.
+    /// Returns the number of calls in flight that originated on this node.
     pub fn calls_in_flight(&self) -> usize {
         self.inner.sessions.table.context.calls.total()
     }
 
-    /// This node's share of the cluster's devices, and the moves by which all nodes that stay would
-    /// have about as many.
+    /// Returns this node's part of a plan that spreads the devices evenly over all nodes that are
+    /// up and not draining.
     pub fn balance(&self) -> Balance {
         let registry = &self.inner.sessions.table.registry;
         let view = registry.view();
@@ -279,23 +289,25 @@ impl<R: Registrar> Router<R> {
         Balance::of(registry.node(), &held)
     }
 
-    /// Asks the surplus of [`Self::balance`] to move; devices that were asked before are not asked
-    /// again.
+    /// Asks the surplus devices of [`Self::balance`] to move to other nodes, skipping those that
+    /// were already asked.
     ///
-    /// All get their times at once: `per_second` devices a second, or as many as a node admits
-    /// (`connects_per_second`) if that is less. They attach elsewhere before they leave, at a node
-    /// of their choice, so the balance may need a second round.
+    /// All of them are notified immediately, each with a delay that spreads the moves at
+    /// `per_second` or `connects_per_second`, whichever is lower. A device attaches to a node of
+    /// its own choice before it leaves this one, so a second round may be needed.
     pub fn rebalance(&self, per_second: u32) -> DeviceMoves {
         let moves = self.balance().moves;
         self.inner.sessions.move_some(&moves, per_second, "the node has more devices than others")
     }
 
-    /// Asks devices to move, spread over half of `grace` at most, goes on serving calls until they
-    /// have or until `grace` ends, then closes what is left.
+    /// Drains the node before shutdown.
+    ///
+    /// Asks all devices to move within the first half of `grace`, keeps serving calls until the
+    /// node is idle or `grace` expires, and then closes the remaining connections.
     ///
     /// # Cancel safety
-    /// If the future is dropped early, the devices have been asked to move and no new ones are
-    /// accepted; calls go on.
+    /// If the future is dropped early, the devices have already been asked to move and new ones are
+    /// refused, but calls are still served.
     pub async fn drain(&self, grace: Duration) {
         let (started, sessions) = (Instant::now(), &self.inner.sessions);
         let asked = sessions.start_draining(grace / 2);

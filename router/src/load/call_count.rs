@@ -1,41 +1,42 @@
-//! Counts calls in flight in a way that shows how long the oldest has lasted, at the price of a
-//! plain count.
+//! A counter of calls in flight that also tracks the age of the oldest call, at almost no extra
+//! cost.
 
 use std::sync::atomic::{AtomicUsize, Ordering};
 
-/// Calls in flight, in two generations. The younger one takes new calls; the older one only loses
-/// them, and once it is empty they change places: so each call in the older one has been in flight
-/// at least since the last change.
+/// Counts calls in flight in two generations.
+///
+/// New calls join the younger generation. The older generation only shrinks, and the two are
+/// swapped once it is empty. Every call in the older generation has therefore been in flight at
+/// least since the last swap.
 #[derive(Debug, Default)]
 pub(crate) struct CallCount {
     counts: [AtomicUsize; 2],
     younger: AtomicUsize,
 }
 
-/// The generation in which a call is counted.
+/// Identifies the generation that a call was counted in.
 #[derive(Debug, Clone, Copy, Default)]
 pub(crate) struct Generation(u8);
 
 impl CallCount {
-    /// How many there are.
     pub(crate) fn total(&self) -> usize {
         self.counts.iter().map(|count| count.load(Ordering::Relaxed)).sum()
     }
 
-    /// Counts a call in. Returns how many there were before.
+    /// Adds a call. Returns its generation and the previous total.
     pub(crate) fn enter(&self) -> (Generation, usize) {
         let younger = self.younger.load(Ordering::Relaxed);
         let before = self.counts[younger].fetch_add(1, Ordering::Relaxed);
         (Generation(younger as u8), before + self.counts[1 - younger].load(Ordering::Relaxed))
     }
 
-    /// A call has ended.
+    /// Removes a call from the generation that `enter` returned for it.
     pub(crate) fn leave(&self, generation: Generation) {
         self.counts[usize::from(generation.0)].fetch_sub(1, Ordering::Relaxed);
     }
 
-    /// Lets the generations change places if no call of the older one is left. Returns whether they
-    /// did. For one task alone.
+    /// Swaps the generations if the older one is empty, and returns whether it did. Only one task
+    /// may call this.
     pub(crate) fn age(&self) -> bool {
         let older = 1 - self.younger.load(Ordering::Relaxed);
         let aged = self.counts[older].load(Ordering::Relaxed) == 0;

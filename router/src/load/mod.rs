@@ -1,4 +1,4 @@
-//! The load of this node, and the work that it accepts under that load.
+//! Load measurement and load shedding for this node.
 
 pub(crate) mod call_count;
 pub(crate) mod monitor;

@@ -1,4 +1,5 @@
-//! The node's load, and which work it accepts under it. `load_sampler` measures the load.
+//! Holds the node's current load, as measured by `load_sampler`, and sheds work when it is too
+//! high.
 
 use std::{
     sync::atomic::{AtomicU32, AtomicU64, Ordering},
@@ -12,7 +13,7 @@ use crate::{
     model::outcome::{Failure, Reason},
 };
 
-/// How hard the node is pressed, and how fast its calls end.
+/// The node's pressure, call counters and call completion rate.
 #[derive(Debug, Default)]
 pub(crate) struct LoadMonitor {
     percent: AtomicU32,
@@ -23,32 +24,32 @@ pub(crate) struct LoadMonitor {
 }
 
 impl LoadMonitor {
-    /// How hard the node is pressed: 0 to 100.
+    /// Returns the node's pressure, from 0 to 100.
     pub(crate) fn percent(&self) -> u32 {
         self.percent.load(Ordering::Relaxed)
     }
 
-    /// A call that entered through this node has ended.
+    /// Records the end of an admitted call, whether it succeeded or failed.
     pub(crate) fn call_ended(&self, took: Duration) {
         self.ended.count(took);
     }
 
-    /// It has failed.
+    /// Records that an admitted call failed, in addition to [`Self::call_ended`].
     pub(crate) fn call_failed(&self) {
         self.failed.fetch_add(1, Ordering::Relaxed);
     }
 
-    /// A call was refused before it entered.
+    /// Records a call that was refused before admission.
     pub(crate) fn call_refused(&self) {
         self.refused.fetch_add(1, Ordering::Relaxed);
     }
 
-    /// How many calls have ended so far.
+    /// Returns the number of admitted calls that have ended.
     pub(crate) fn calls_ended(&self) -> u64 {
         self.ended.total()
     }
 
-    /// All counts of calls.
+    /// Returns a snapshot of the call counters.
     pub(crate) fn totals(&self) -> CallTotals {
         CallTotals {
             ended: self.ended.read(),
@@ -57,16 +58,16 @@ impl LoadMonitor {
         }
     }
 
-    /// Takes a new measurement: the load in percent, and the calls that ended in a second.
+    /// Stores the latest pressure and call completion rate.
     pub(crate) fn measured(&self, percent: u32, calls_per_second: u64) {
         self.percent.store(percent, Ordering::Relaxed);
         self.per_second.store(calls_per_second, Ordering::Relaxed);
     }
 
-    /// Accepts such work, unless the node's load is too high for it.
+    /// Admits `work` unless the pressure is too high for its priority.
     ///
     /// # Errors
-    /// `OVERLOADED`, with advice by how long this many calls take to end.
+    /// Returns `OVERLOADED` with a retry delay based on `backlog`, the number of calls in flight.
     pub(crate) fn take_on(&self, work: Work, backlog: usize, metrics: &Metrics) -> Result<(), Failure> {
         if work.is_taken_at(self.percent()) {
             return Ok(());
@@ -75,8 +76,8 @@ impl LoadMonitor {
         Err(self.overloaded(backlog, "the node is overloaded"))
     }
 
-    /// The failure of work that the node refuses: the caller may retry when a tenth of the backlog
-    /// is done.
+    /// Returns an `OVERLOADED` failure whose retry delay is the estimated time to complete a tenth
+    /// of `backlog`.
     pub(crate) fn overloaded(&self, backlog: usize, message: &'static str) -> Failure {
         let per_second = self.per_second.load(Ordering::Relaxed);
         let wait = retry_after(backlog as u64 / 10, per_second);

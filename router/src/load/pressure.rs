@@ -1,46 +1,50 @@
-//! Computes a node's load from samples, and which work it still accepts.
+//! Computes a node's pressure and defines the order in which work is shed.
 //!
-//! Listings are refused first, then new devices, devices that resume, devices with unfinished calls,
-//! and calls on open sessions. Replies always pass.
+//! Pressure is a value from 0 to 100. It is the higher of two signals: a moving average of the
+//! runtime's scheduling lag, and the fill level of the attach queue.
+//!
+//! As pressure rises, the node first refuses listings, then new devices, returning devices, devices
+//! with unfinished calls, and finally calls. Replies are never shed.
 
 use std::time::Duration;
 
 use crate::limits;
 
-/// One look at the node.
+/// One load measurement.
 #[derive(Debug, Clone, Copy)]
 pub(crate) struct Sample {
-    /// How long a task that was due had to wait for its thread.
+    /// How long after its due time the sampling task ran.
     pub(crate) lag: Duration,
-    /// How full the fullest queue is, in percent.
+    /// Fill level of the fullest queue, in percent.
     pub(crate) fill: u32,
 }
 
-/// How hard a node is pressed: its samples, smoothed.
+/// The smoothed load of a node.
 #[derive(Debug, Default)]
 pub(crate) struct Pressure {
-    /// In percent of [`limits::MAX_LAG`].
+    /// Exponential moving average of the lag, in percent of [`limits::MAX_LAG`].
     lag: f64,
     fill: u32,
 }
 
-/// Work that a node may refuse.
+/// Classes of work that can be shed, from lowest to highest priority.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
 pub(crate) enum Work {
-    /// Lists and watches.
+    /// A list or watch request.
     Listing,
-    /// A device that was never here.
+    /// An attach by a device without a previous session.
     NewDevice,
-    /// A device that had a session.
+    /// An attach by a device that had a session.
     Returning,
-    /// A device with calls that are not finished.
+    /// An attach by a device with unfinished calls.
     Unfinished,
-    /// A call on an open session.
+    /// A call to a connected device.
     Call,
 }
 
 impl Pressure {
-    /// Takes a sample. A single late one, as after the machine slept, changes little.
+    /// Adds a sample. The lag is capped so that a single outlier, for example after the machine was
+    /// suspended, has little effect.
     pub(crate) fn sample(&mut self, sample: Sample) {
         let lag = sample.lag.min(limits::MAX_LAG);
         let elapsed = (limits::PRESSURE_SAMPLE + lag).as_secs_f64();
@@ -50,7 +54,8 @@ impl Pressure {
         self.fill = sample.fill.min(100);
     }
 
-    /// From 0, idle, to 100. A queue presses only once it is nearly full.
+    /// Returns the pressure, from 0 (idle) to 100. A queue contributes only when it is more than
+    /// 80% full.
     pub(crate) fn percent(&self) -> u32 {
         let fill = self.fill.saturating_sub(80) * 5;
         (self.lag.round() as u32).max(fill).min(100)
@@ -58,11 +63,10 @@ impl Pressure {
 }
 
 impl Work {
-    /// All kinds.
     pub(crate) const ALL: [Self; 5] =
         [Self::Listing, Self::NewDevice, Self::Returning, Self::Unfinished, Self::Call];
 
-    /// Its name in metrics.
+    /// Returns the metric label value.
     pub(crate) fn as_str(self) -> &'static str {
         match self {
             Self::Listing => "listing",
@@ -73,7 +77,7 @@ impl Work {
         }
     }
 
-    /// The pressure from which on it is refused.
+    /// Returns the pressure at and above which this work is shed.
     fn bound(self) -> u32 {
         match self {
             Self::Listing => 40,
@@ -84,21 +88,22 @@ impl Work {
         }
     }
 
-    /// True if a node under this pressure takes it on.
+    /// Returns `true` if this work is admitted at the pressure `percent`.
     pub(crate) fn is_taken_at(self, percent: u32) -> bool {
         percent < self.bound()
     }
 }
 
-/// When refused work may come again: once the backlog ahead of it has been worked off.
+/// Returns the time needed to complete `backlog` items at `per_second`, clamped to the limits for
+/// retry delays.
 pub(crate) fn retry_after(backlog: u64, per_second: u64) -> Duration {
     let seconds = backlog as f64 / per_second.max(1) as f64;
     let most = limits::MAX_RETRY_AFTER.as_secs_f64();
     Duration::from_secs_f64(seconds.min(most)).max(limits::MIN_RETRY_AFTER)
 }
 
-/// A retry time for many callers, spread so that they do not all come at once: up to half as long
-/// again by `jitter`, from 0 to 1.
+/// Lengthens `wait` by up to 50% so that callers do not retry in lockstep. `jitter` is a random
+/// number from 0 to 1.
 pub(crate) fn jittered(wait: Duration, jitter: f64) -> Duration {
     wait.mul_f64(1.0 + jitter.clamp(0.0, 1.0) / 2.0)
 }

@@ -1,4 +1,4 @@
-//! The failed attempts of a call, for its trace.
+//! Records the failed attempts of a call for tracing.
 
 use std::{fmt, time::Duration};
 
@@ -8,24 +8,21 @@ use tokio::time::Instant;
 use super::outcome::Failure;
 use crate::limits;
 
-/// The attempts of one call that failed, in their order: the first [`limits::ATTEMPTS_RECORDED`] of
-/// them.
+/// The first [`limits::ATTEMPTS_RECORDED`] failed attempts of one call, in order.
 #[derive(Default)]
 pub struct FailedAttempts(Mutex<Vec<FailedAttempt>>);
 
-/// One of them.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct FailedAttempt {
-    /// When the call was handed to a device or to a link.
+    /// When the call was handed to a device or link.
     pub began: Instant,
-    /// How long it took to fail.
     pub took: Duration,
-    /// How it failed; names the device and the node as far as they are known.
+    /// The failure, with the device and node if they are known.
     pub failure: Failure,
 }
 
 impl FailedAttempts {
-    /// The attempts that have failed so far.
+    /// Returns the attempts recorded so far.
     pub fn so_far(&self) -> Vec<FailedAttempt> {
         self.0.lock().clone()
     }

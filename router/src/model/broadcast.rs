@@ -1,4 +1,4 @@
-//! A broadcast as it enters the router, and its events. Neither depends on the caller's transport.
+//! Transport-independent types for broadcasts and their results.
 
 use std::{fmt::Debug, sync::Arc, time::Duration};
 
@@ -13,38 +13,37 @@ use super::{
     outcome::{Failure, Outcome, Reason},
 };
 
-/// The same call to many devices.
+/// A request to make the same call to every matching device.
 #[derive(Debug, Clone)]
 pub struct Broadcast {
-    /// The namespace of group and devices. Empty: `default`.
+    /// Empty means the `default` namespace.
     pub namespace: CompactString,
-    /// Whose devices are called. Empty: all that carry the labels.
+    /// The group to call. If empty, devices are selected by `labels` alone.
     pub group: CompactString,
-    /// What the devices are asked to do.
     pub action: CompactString,
-    /// Handed to each device untouched.
+    /// Passed to each device unchanged.
     pub payload: Bytes,
-    /// Its media type and metadata, handed to each device untouched.
+    /// Content type and metadata, passed to each device unchanged.
     pub headers: Headers,
-    /// Labels that a device must carry, all of them.
+    /// A device must have all of these labels.
     pub labels: Vec<(CompactString, CompactString)>,
-    /// The request id of each device's call; never empty.
+    /// The request ID for every device's call. Never empty.
     pub request_id: CompactString,
-    /// Each device's call may be executed more than once under its request id.
+    /// Whether a device may execute the call more than once under its request ID.
     pub idempotent: bool,
-    /// How long each device's call may take from when it is sent.
+    /// Timeout for each device's call, measured from when that call starts.
     pub device_timeout: Duration,
-    /// Calls that are sent in a second, at most; at least 1.
+    /// Maximum number of calls started per second. At least 1.
     pub rate_per_second: u32,
-    /// Calls in flight at once, at most; at least 1.
+    /// Maximum number of concurrent calls. At least 1.
     pub in_flight: u32,
-    /// Take the devices from a registry that is at least this new.
+    /// The registry index that this node must have applied before it lists the devices.
     pub min_index: LogIndex,
-    /// When it came to this node.
+    /// When the request arrived at this node.
     pub arrived: Instant,
-    /// When all of it must have ended.
+    /// Deadline for the broadcast as a whole.
     pub deadline: Instant,
-    /// Decides for each device whether it may be called. `None`: all may.
+    /// An optional filter that can exclude individual devices.
     pub gate: Option<Arc<dyn DeviceGate>>,
 }
 
@@ -57,43 +56,38 @@ pub trait DeviceGate: Debug + Send + Sync {
     fn cancels(&self, device_id: &str) -> Option<Failure>;
 }
 
-/// A broadcast that has begun.
+/// A broadcast in progress.
 #[derive(Debug)]
 pub struct RunningBroadcast {
-    /// The devices that it goes to.
+    /// Number of target devices.
     pub targets: u32,
-    /// The registry index at which they were taken.
+    /// The registry index at which the targets were listed.
     pub index: LogIndex,
-    /// A result for each of them in any order, then the summary. Not reading stops the sending;
-    /// dropping it cancels.
+    /// Yields one result per device, in any order, followed by the summary. A slow reader pauses
+    /// the broadcast, and dropping the receiver cancels it.
     pub events: mpsc::Receiver<BroadcastEvent>,
 }
 
-/// What happened to a broadcast.
+/// An item in the output stream of a broadcast.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub enum BroadcastEvent {
-    /// How one device's call ended.
-    Result {
-        /// The device.
-        device_id: CompactString,
-        /// How it ended.
-        result: Result<Reply, Failure>,
-    },
-    /// How all of them ended. Nothing follows.
+    /// The result of one device's call.
+    Result { device_id: CompactString, result: Result<Reply, Failure> },
+    /// The totals. Always the last event.
     Summary(Summary),
 }
 
-/// How a broadcast ended. The four counts of devices add up to `targets`.
+/// The totals of a completed broadcast. `answered` and the counts in `failed` add up to `targets`.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct Summary {
-    /// The devices that it went to.
+    /// Number of target devices.
     pub targets: u64,
-    /// Devices that answered.
+    /// Number of devices that replied.
     pub answered: u64,
-    /// Devices that did not, by the outcome of their calls, in the order of [`Outcome::ALL`].
+    /// Number of failed calls by outcome, in the order of [`Outcome::ALL`].
     pub failed: [u64; Outcome::ALL.len()],
-    /// Why they did not.
+    /// Number of failed calls by reason.
     pub reasons: Vec<(Reason, u64)>,
-    /// From its arrival until its end.
+    /// Time from the arrival of the request to the end of the broadcast.
     pub total: Duration,
 }

@@ -1,4 +1,4 @@
-//! A call as it enters the router, and its reply. Neither depends on the caller's transport.
+//! Transport-independent types for calls and replies.
 
 use std::{sync::Arc, time::Duration};
 
@@ -12,46 +12,46 @@ use super::{
     outcome::Failure,
 };
 
-/// One call.
+/// A request to run an action on one device.
 #[derive(Debug, Clone)]
 pub struct Call {
-    /// The namespace of group and device. Empty: `default`.
+    /// Empty means the `default` namespace.
     pub namespace: CompactString,
-    /// The group that the device belongs to. Empty: whichever, for a device that is named.
+    /// The group that the device must belong to. May be empty if `device_id` is set.
     pub group: CompactString,
-    /// What the device is asked to do.
     pub action: CompactString,
-    /// The device. `None`: any device of the group.
+    /// The device to call, or `None` for any device of the group.
     pub device_id: Option<CompactString>,
-    /// Handed to the device untouched.
+    /// Passed to the device unchanged.
     pub payload: Bytes,
-    /// Its media type and metadata, handed to the device untouched.
+    /// Content type and metadata, passed to the device unchanged.
     pub headers: Headers,
-    /// Labels that the device must carry, all of them.
+    /// The device must have all of these labels.
     pub labels: Vec<(CompactString, CompactString)>,
-    /// Calls with the same key go to the same device of the group while it is there and has room.
+    /// Calls with the same key go to the same device of the group, as long as it is connected and
+    /// has spare capacity.
     pub affinity_key: Option<String>,
-    /// The name of this call; never empty.
+    /// Identifies the call in logs and for deduplication. Never empty.
     pub request_id: CompactString,
-    /// The call may be executed more than once under its request id.
+    /// Whether the call may be executed more than once under its request ID.
     pub idempotent: bool,
-    /// How long to wait for a device to connect, within the deadline. Zero: not at all.
+    /// How long to wait for a matching device to connect, bounded by `deadline`. Zero disables
+    /// waiting.
     pub connect_wait: Duration,
-    /// Route by a registry that is at least this new.
+    /// The registry index that this node must have applied before it routes the call.
     pub min_index: LogIndex,
-    /// When it came to this node.
+    /// When the call arrived at this node.
     pub arrived: Instant,
-    /// When the caller gives up.
     pub deadline: Instant,
-    /// Takes the failed attempts, if the caller records them.
+    /// If set, failed attempts are recorded here.
     pub failed_attempts: Option<Arc<FailedAttempts>>,
-    /// Told when the handler runs, if the caller wants to know and this node holds the device.
+    /// If set, tracks the call's progress on the device. Works only if this node is the holder.
     pub handler_start: Option<Arc<HandlerStart>>,
 }
 
 impl Call {
-    /// A call of the default namespace to any device of a group, with an empty payload, due in 30
-    /// seconds.
+    /// Creates a call to any device of `group` in the default namespace, with an empty payload and
+    /// a 30-second timeout.
     pub fn new(group: &str, action: &str, request_id: &str) -> Self {
         let arrived = Instant::now();
         Self {
@@ -76,56 +76,55 @@ impl Call {
 }
 
 impl Call {
-    /// An attempt that began then has failed.
+    /// Records a failed attempt if the caller asked for that.
     pub(crate) fn attempt_failed(&self, began: Instant, failure: &Failure) {
         if let Some(attempts) = &self.failed_attempts {
             attempts.add(began, failure);
         }
     }
 
-    /// The labels that the device must carry.
+    /// Returns the required labels as string slices.
     pub(crate) fn labels(&self) -> impl Iterator<Item = (&str, &str)> {
         self.labels.iter().map(|(key, value)| (key.as_str(), value.as_str()))
     }
 
-    /// Its requirements for a device of its group, with its [`Self::labels`].
+    /// Returns the query for devices that match this call. `labels` must be collected from
+    /// [`Self::labels`].
     pub(crate) fn query<'a>(&'a self, labels: &'a [(&'a str, &'a str)]) -> GroupQuery<'a> {
         GroupQuery { namespace: &self.namespace, group: &self.group, action: &self.action, labels }
     }
 }
 
-/// A device's answer.
+/// A device's successful response to a call.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct Reply {
-    /// As the device's handler returned it.
     pub payload: Bytes,
-    /// Its media type and metadata, as the device's handler returned them.
+    /// Content type and metadata, as returned by the handler.
     pub headers: Headers,
-    /// The device that answered.
+    /// The device that replied.
     pub device_id: CompactString,
     /// The epoch of the session that executed the call.
     pub epoch: Epoch,
-    /// The name of the node that holds the device.
+    /// Name of the device's holder.
     pub node: CompactString,
-    /// How many times the call was routed. 1: the first route was right.
+    /// Number of attempts made, including the successful one.
     pub attempts: u32,
-    /// The registry index by which the call was routed.
+    /// The registry index at which the call was routed.
     pub index: LogIndex,
-    /// Where the time went.
     pub timings: Timings,
 }
 
-/// Where the time of a call went. Absent parts did not happen.
+/// A breakdown of a call's latency. Stages that did not occur are `None`.
 #[derive(Debug, Clone, Copy, Default, PartialEq, Eq)]
 pub struct Timings {
-    /// Waiting for room on the device, at its holder.
+    /// Time spent on the holder waiting for device capacity.
     pub queue: Option<Duration>,
-    /// To the holder and back, without what the holder measured itself.
+    /// Round trip between origin and holder, excluding the stages that the holder measured.
     pub forward: Option<Duration>,
-    /// From the choice of the device, once it had room, until the transport took the frame.
+    /// Time from the device having capacity until the transport took the frame.
     pub write: Option<Duration>,
-    /// From when the transport took the frame until the device's answer.
+    /// Time from the transport taking the frame until the reply arrived.
     pub device: Option<Duration>,
-    /// From the call's arrival at the first node until its answer.
+    /// Time from the call's arrival at the origin until its reply.
     pub total: Option<Duration>,
 }

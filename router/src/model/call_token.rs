@@ -1,24 +1,24 @@
-//! How a call is named in the whole cluster: by the node that took it, that node's incarnation, and
-//! a number of its own.
+//! Cluster-wide call identifiers.
 
 use bytes::Bytes;
 use rollcall_registry::model::ids::{Incarnation, NodeId};
 
-/// Names a call in the whole cluster.
+/// Identifies a call across the cluster. Because it includes the origin, any node can route a late
+/// result to the caller.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Hash, PartialOrd, Ord)]
 pub(crate) struct CallToken {
-    /// The node that took the call, where its caller waits.
+    /// The node on which the caller is waiting.
     pub(crate) origin: NodeId,
-    /// That node's incarnation then.
+    /// The origin's incarnation when the call was made.
     pub(crate) incarnation: Incarnation,
-    /// Which of its calls.
+    /// Distinguishes the calls of that incarnation.
     pub(crate) call: u64,
 }
 
 impl CallToken {
     const BYTES: usize = 24;
 
-    /// As a device knows it.
+    /// Encodes the token for the device protocol as three big-endian 64-bit integers.
     pub(crate) fn to_array(self) -> [u8; Self::BYTES] {
         let mut bytes = [0; Self::BYTES];
         let numbers = [self.origin.0, self.incarnation.0, self.call];
@@ -28,12 +28,12 @@ impl CallToken {
         bytes
     }
 
-    /// The same, for a message.
+    /// Like [`Self::to_array`], but returns `Bytes`.
     pub(crate) fn to_bytes(self) -> Bytes {
         Bytes::copy_from_slice(&self.to_array())
     }
 
-    /// The reverse; `None`: it is none of ours.
+    /// Decodes a token. Returns `None` if `bytes` has the wrong length.
     pub(crate) fn from_bytes(bytes: &[u8]) -> Option<Self> {
         let number = |at: usize| {
             let part: [u8; 8] = bytes.get(at..at + 8)?.try_into().ok()?;

@@ -1,4 +1,4 @@
-//! A call as a device gets it, its answer, and the receiver of that answer.
+//! Types for delivering a call to a device and routing its result back.
 
 use std::{sync::Arc, time::Duration};
 
@@ -13,100 +13,91 @@ use tokio::sync::oneshot;
 
 use super::{call_token::CallToken, handler_start::HandlerStart, headers::Headers, outcome::Failure};
 
-/// A call as its device gets it.
+/// The parts of a call that are sent to the device.
 #[derive(Debug)]
 pub(crate) struct Delivery {
-    /// Names the call in the whole cluster.
     pub(crate) token: CallToken,
-    /// The caller's group.
+    /// The group specified by the caller.
     pub(crate) group: CompactString,
-    /// The handler to run.
     pub(crate) action: CompactString,
-    /// The caller's name for the call.
     pub(crate) request_id: CompactString,
-    /// The payload.
     pub(crate) payload: Payload,
-    /// Its media type and metadata.
     pub(crate) headers: Headers,
-    /// It may run more than once under its request id.
+    /// Whether the call may be executed more than once under its request ID.
     pub(crate) idempotent: bool,
-    /// The caller wants to know when the handler runs.
+    /// Whether the agent should report when the handler starts.
     pub(crate) report_start: bool,
 }
 
-/// May a call wait until its device has room?
+/// Whether a call may wait in the queue of a device that is at capacity.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(crate) enum Queueing {
-    /// Yes.
+    /// The call is queued unless the queue is full.
     Allowed,
-    /// No: others may have room now.
+    /// The call is refused, because another device may be able to start it immediately.
     Forbidden,
-    /// Yes, even if the queue is full, so that other callers cannot starve it. Only for device
-    /// commands, of which one at a time waits for a device.
+    /// The call is queued even if the queue is full, so that other callers cannot starve it. Used
+    /// only for device commands, of which at most one waits per device.
     Reserved,
 }
 
-/// What becomes of a call that its device has, when the device's connection is lost.
+/// What happens to a call in flight when the connection or link to its device is lost.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(crate) enum OnLoss {
-    /// It waits until the device comes back and says.
+    /// Wait for the device to reconnect and report the result.
     Wait,
-    /// It ends with an unknown outcome, and its caller's node tries another device.
+    /// Fail immediately with the outcome `UNKNOWN`, so that the origin can retry.
     End,
 }
 
-/// A device's reply.
+/// A reply as the holder received it from the device.
 #[derive(Debug, Clone)]
 pub(crate) struct DeviceReply {
-    /// As the handler returned it.
     pub(crate) payload: Payload,
-    /// Its media type and metadata.
     pub(crate) headers: Headers,
-    /// The device.
     pub(crate) device_id: CompactString,
-    /// The epoch of its session.
+    /// Epoch of the session that executed the call.
     pub(crate) epoch: Epoch,
-    /// Where the time went at the holder.
     pub(crate) timings: DeviceTimings,
-    /// The node that the reply came through, if it is not the one that the call went to.
+    /// For a late result, the name of the node that relayed it.
     pub(crate) through: Option<CompactString>,
 }
 
 impl DeviceReply {
-    /// The same reply for a long stay in memory: without the buffers that its payload came in.
+    /// Detaches the reply from the transport's receive buffers so that storing it does not keep
+    /// them alive.
     pub(crate) fn compact(self) -> Self {
         Self { payload: self.payload.map(compact_bytes), headers: self.headers.compact(), ..self }
     }
 }
 
-/// Where the time of an answered call went at its holder.
+/// The stages of a call's latency that the holder measures.
 #[derive(Debug, Clone, Copy, Default, PartialEq, Eq)]
 pub(crate) struct DeviceTimings {
-    /// Waiting for room.
+    /// Time spent waiting for device capacity.
     pub(crate) queue: Duration,
-    /// Waiting for the transport.
+    /// Time spent waiting for the transport.
     pub(crate) write: Duration,
-    /// On the device.
+    /// Time from the transport taking the call until the reply arrived.
     pub(crate) device: Duration,
 }
 
-/// How a delivery ends.
 pub(crate) type DeliveryResult = Result<DeviceReply, Failure>;
 
-/// Takes the answers of many calls.
+/// Receives the results of many calls, identified by call ID.
 pub(crate) trait ResultSink: Send + Sync {
-    /// Called once per call; must not block.
+    /// Delivers the result of a call. Called once per call, and must not block.
     fn answer(&self, call_id: u64, answer: DeliveryResult);
 
-    /// The caller that wants to know when the handler runs, if there is one.
+    /// Returns the progress tracker to notify when the handler starts, if there is one.
     fn start(&self) -> Option<&Arc<HandlerStart>> {
         None
     }
 }
 
-/// A caller that also wants to know when the handler of its call runs.
+/// Wraps a [`ReplyTo`] to attach a [`HandlerStart`] to it.
 struct StartReport {
-    /// `None` once the answer has come.
+    /// `None` once the result has been sent.
     reply: Mutex<Option<ReplyTo>>,
     start: Arc<HandlerStart>,
 }
@@ -124,30 +115,28 @@ impl ResultSink for StartReport {
     }
 }
 
-/// An answer that did not come the way that its call went, because the device is on another
-/// connection by now.
+/// A result that cannot return along the route of its call, because the device reconnected or the
+/// link broke.
 #[derive(Debug)]
 pub(crate) struct LateResult {
-    /// The call.
     pub(crate) token: CallToken,
-    /// The device that answers.
+    /// The device that produced the result.
     pub(crate) device: DeviceKey,
-    /// The epoch of the session by which the call was routed.
+    /// Epoch of the session that the call was sent to.
     pub(crate) epoch: Epoch,
-    /// The answer.
     pub(crate) answer: DeliveryResult,
 }
 
-/// Where the answer of a call goes.
+/// The destination of a call's result.
 pub(crate) enum ReplyTo {
-    /// To a caller of this node.
+    /// A single local caller.
     Caller(oneshot::Sender<DeliveryResult>),
-    /// To one that takes the answers of many calls, under this name of the call.
+    /// A sink shared by many calls, and this call's ID in it.
     Sink(Arc<dyn ResultSink>, u64),
 }
 
 impl ReplyTo {
-    /// Hands the answer over. A caller that has gone away gets none.
+    /// Sends the result, or discards it if the caller is gone.
     pub(crate) fn send(self, answer: DeliveryResult) {
         match self {
             Self::Caller(sender) => drop(sender.send(answer)),
@@ -155,7 +144,7 @@ impl ReplyTo {
         }
     }
 
-    /// Adds a caller that wants to know when the handler runs, if there is one.
+    /// Attaches `start`, if given, so that the session can report the call's progress.
     pub(crate) fn with_start(self, start: Option<&Arc<HandlerStart>>) -> Self {
         match start {
             Some(start) => {
@@ -166,7 +155,7 @@ impl ReplyTo {
         }
     }
 
-    /// Who wants to know when the handler runs.
+    /// Returns the attached progress tracker, if there is one.
     pub(crate) fn start(&self) -> Option<&Arc<HandlerStart>> {
         match self {
             Self::Caller(_) => None,
@@ -175,17 +164,17 @@ impl ReplyTo {
     }
 }
 
-/// An idempotent call, as its caller names it.
+/// The deduplication key of an idempotent call.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub(crate) struct CallName {
-    /// The caller's name for the call.
     pub(crate) request_id: CompactString,
-    /// Of its action and payload: tells calls under the same request id apart.
+    /// Digest of the action and payload, used to detect a request ID that is reused for a different
+    /// call.
     pub(crate) digest: Digest,
 }
 
 impl CallName {
-    /// The name of a call with this action and these parts of a payload.
+    /// Creates the key for a call whose payload consists of `parts`.
     pub(crate) fn new<'a>(request_id: &str, action: &str, parts: impl Iterator<Item = &'a [u8]>) -> Self {
         Self { request_id: request_id.into(), digest: call_digest(action, parts) }
     }

@@ -1,4 +1,4 @@
-//! What devices say without being asked, as the node gets it.
+//! Events published by devices, and the interface through which the router hands them to the node.
 
 use std::{collections::BTreeMap, fmt, sync::Arc};
 
@@ -8,41 +8,38 @@ use rollcall_registry::model::{
     profile::Profile,
 };
 
-/// An event of a device that this node holds.
+/// An event published by a local device.
 #[derive(Debug, Clone)]
 pub struct DeviceEvent {
-    /// The device.
     pub device: DeviceKey,
-    /// The epoch of its session.
+    /// Epoch of the session that published the event.
     pub epoch: Epoch,
-    /// What the device is, with what an administrator has assigned.
+    /// The device's effective profile, including anything assigned by an administrator.
     pub profile: Arc<Profile>,
-    /// What the event is about.
     pub topic: String,
-    /// As the device sent it.
     pub payload: Bytes,
-    /// The media type of the payload.
     pub content_type: String,
 }
 
-/// Events of one device that this node received and dropped, so that their subscribers can count them as lost.
+/// Counts of one device's events that this node dropped, so that subscribers can be notified of the
+/// loss.
 #[derive(Debug, Clone)]
 pub struct DroppedEvents {
-    /// The device.
     pub device: DeviceKey,
     /// The device's groups and labels.
     pub profile: Arc<Profile>,
-    /// The number of events of each topic.
+    /// Number of dropped events by topic.
     pub by_topic: BTreeMap<String, u64>,
-    /// The number of events whose topics did not fit into `by_topic`.
+    /// Number of dropped events whose topics did not fit into `by_topic`.
     pub other_topics: u64,
 }
 
-/// Takes the events of devices.
+/// Receives the events of local devices.
 pub trait EventSink: fmt::Debug + Send + Sync {
-    /// Called for each event, in the order of its session; must not block.
+    /// Called for each event, in order within a session. Must not block.
     fn event(&self, event: DeviceEvent);
 
-    /// Called before the session's next event, or after about a second if none follows; must not block.
+    /// Reports dropped events before the session's next event, or after about a second if none
+    /// follows. Must not block.
     fn dropped(&self, events: DroppedEvents);
 }

@@ -1,29 +1,25 @@
-//! The requirements of a call for any device of a group.
+//! Borrowed types for looking up groups without allocating.
 
 use std::hash::Hash;
 
 use hashbrown::Equivalent;
 use rollcall_registry::model::ids::GroupKey;
 
-/// The requirements of a call for any device of a group.
+/// The criteria that a device must meet to receive a group call.
 #[derive(Debug, Clone, Copy)]
 pub(crate) struct GroupQuery<'a> {
-    /// The namespace.
     pub(crate) namespace: &'a str,
-    /// The group.
     pub(crate) group: &'a str,
     /// The action that the device must offer.
     pub(crate) action: &'a str,
-    /// The labels that it must carry.
+    /// The device must have all of these labels.
     pub(crate) labels: &'a [(&'a str, &'a str)],
 }
 
-/// A group's key, borrowed.
+/// A borrowed [`GroupKey`], for map lookups.
 #[derive(Hash)]
 pub(crate) struct GroupRef<'a> {
-    /// The namespace.
     pub(crate) namespace: &'a str,
-    /// The group.
     pub(crate) group: &'a str,
 }
 

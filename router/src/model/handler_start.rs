@@ -1,4 +1,4 @@
-//! How a caller inside the node follows its call to the device, and times the handler itself.
+//! Lets an in-process caller observe a call's progress and apply its own timeout to the handler.
 
 use std::{
     sync::atomic::{AtomicBool, Ordering},
@@ -14,7 +14,7 @@ use tokio::sync::Notify;
 /// [sent](Self::sent), and ends the call with [`Self::time_out`].
 #[derive(Debug, Default)]
 pub struct HandlerStart {
-    /// The most time that the device is told it has, counted from when the call is sent.
+    /// Upper bound on the timeout passed to the device, measured from when the call is sent.
     pub(crate) time_limit: Option<Duration>,
     pub(crate) sent: Flag,
     pub(crate) started: Flag,
@@ -22,7 +22,8 @@ pub struct HandlerStart {
 }
 
 impl HandlerStart {
-    /// For a call whose device stops the handler after `time_limit`, even if the deadline is later.
+    /// Creates a tracker for a call whose handler the device stops after `time_limit`, even if the
+    /// deadline is later.
     pub fn with_time_limit(time_limit: Duration) -> Self {
         Self { time_limit: Some(time_limit), ..Self::default() }
     }
@@ -35,8 +36,11 @@ impl HandlerStart {
         self.sent.wait().await;
     }
 
-    /// Resolves once the handler runs. Never, if the agent cannot say so, if it has kept the result of an earlier run, or if another
-    /// node holds the device: so wait for the call's end beside it.
+    /// Resolves once the device reports that the handler has started.
+    ///
+    /// This never resolves if the agent does not support the report, if it returns the stored
+    /// result of an earlier execution, or if another node holds the device. Always await the call's
+    /// result concurrently.
     ///
     /// # Cancel safety
     /// May be dropped and called again.
@@ -44,12 +48,13 @@ impl HandlerStart {
         self.started.wait().await;
     }
 
-    /// Ends a call of [`crate::Router::invoke_session`] with `DEADLINE`, and cancels it at the device.
+    /// Fails a call made with [`crate::Router::invoke_session`] with `DEADLINE` and cancels it on
+    /// the device.
     pub fn time_out(&self) {
         self.timed_out.set();
     }
 
-    /// The device has said that the handler runs.
+    /// Records the device's report that the handler has started.
     pub(crate) fn report(&self) {
         self.started.set();
     }

@@ -1,4 +1,4 @@
-//! How a call fails: what is known about its execution, where its time ran out, and why.
+//! Call failures: the [`Reason`], the [`Outcome`] and, for an expired deadline, the [`Stage`].
 
 use std::{borrow::Cow, fmt, ops::Deref, sync::Arc, time::Duration};
 
@@ -8,22 +8,22 @@ use thiserror::Error;
 
 pub use super::reason::{Fault, Reason};
 
-/// What is known about the execution of a call that failed.
+/// Whether the device executed a failed call.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Hash)]
 pub enum Outcome {
-    /// The device's handler never started. Calling again is safe.
+    /// The handler never started, so the call can safely be retried.
     NotExecuted,
-    /// The call was sent to the device or a link, and there is no certain answer.
+    /// The call was sent to the device or over a link, and may or may not have been executed.
     Unknown,
-    /// The handler ran; its answer is an error or could not be delivered.
+    /// The handler ran, but it returned an error or its reply could not be delivered.
     Executed,
 }
 
 impl Outcome {
-    /// All of them, in the order of their proto values.
+    /// All outcomes, in the order of their protobuf values.
     pub const ALL: [Self; 3] = [Self::NotExecuted, Self::Unknown, Self::Executed];
 
-    /// The name in error details: `NOT_EXECUTED`, `UNKNOWN`, `EXECUTED`.
+    /// Returns the name used in error details: `NOT_EXECUTED`, `UNKNOWN` or `EXECUTED`.
     pub fn as_str(self) -> &'static str {
         match self {
             Self::NotExecuted => "NOT_EXECUTED",
@@ -32,7 +32,6 @@ impl Outcome {
         }
     }
 
-    /// The proto value.
     pub fn to_proto(self) -> api::Outcome {
         match self {
             Self::NotExecuted => api::Outcome::NotExecuted,
@@ -41,7 +40,7 @@ impl Outcome {
         }
     }
 
-    /// The outcome of a proto value; one that says nothing is [`Self::Unknown`].
+    /// Converts a protobuf value. `Unspecified` becomes [`Self::Unknown`].
     pub fn from_proto(value: api::Outcome) -> Self {
         match value {
             api::Outcome::NotExecuted => Self::NotExecuted,
@@ -57,21 +56,21 @@ impl fmt::Display for Outcome {
     }
 }
 
-/// Where a call's time ran out.
+/// The stage of a call in which its deadline expired.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Hash)]
 pub enum Stage {
-    /// Waiting for a device, or for room on it.
+    /// Waiting for a device to connect or to have capacity.
     Queue,
-    /// On the way to the node that holds the device.
+    /// In transit between origin and holder.
     Forward,
     /// Waiting for the device's transport to take the frame.
     Write,
-    /// On the device.
+    /// Running on the device.
     Device,
 }
 
 impl Stage {
-    /// The name in error details: `queue`, `forward`, `write`, `device`.
+    /// Returns the name used in error details: `queue`, `forward`, `write` or `device`.
     pub fn as_str(self) -> &'static str {
         match self {
             Self::Queue => "queue",
@@ -81,7 +80,7 @@ impl Stage {
         }
     }
 
-    /// The stage of a name; `None` for any other text.
+    /// Parses a name returned by [`Self::as_str`].
     pub fn from_name(name: &str) -> Option<Self> {
         [Self::Queue, Self::Forward, Self::Write, Self::Device]
             .into_iter()
@@ -89,18 +88,19 @@ impl Stage {
     }
 }
 
-/// Why a call failed, for people, and the rule that has caused it, if one has. As small as the text
-/// alone: failures are moved much.
+/// The human-readable message of a failure, optionally with the policy rule that caused it.
+///
+/// The rule is stored here, behind a pointer, to keep [`Failure`] small, because failures are moved
+/// often.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub enum Message {
-    /// The text.
     Text(Cow<'static, str>),
-    /// The rule of the group's policy, and the text.
+    /// The name of a group policy rule, and the message.
     OfRule(Arc<(Arc<str>, String)>),
 }
 
 impl Message {
-    /// The text.
+    /// Returns the message without the rule.
     pub fn into_owned(self) -> String {
         match self {
             Self::Text(text) => text.into_owned(),
@@ -126,28 +126,28 @@ impl fmt::Display for Message {
     }
 }
 
-/// How a call failed.
+/// The error of a failed call.
 #[derive(Debug, Clone, PartialEq, Eq, Error)]
 #[error("{reason} ({outcome}): {message}")]
 pub struct Failure {
-    /// Why, for programs.
+    /// The machine-readable cause.
     pub reason: Reason,
-    /// What is known about the execution.
+    /// Whether the device executed the call.
     pub outcome: Outcome,
-    /// Why, for people. Not stable.
+    /// The human-readable cause. The wording is not stable.
     pub message: Message,
-    /// The device that was chosen, if one was.
+    /// The target device, if one had been chosen.
     pub device_id: Option<CompactString>,
     /// The node on which the call failed, if known.
     pub node: Option<CompactString>,
-    /// When calling again may help; `None` where it does not.
+    /// Suggested delay before a retry, if there is one.
     pub retry_after: Option<Duration>,
-    /// For [`Reason::Deadline`]: where the time ran out.
+    /// For [`Reason::Deadline`], the stage in which the deadline expired.
     pub stage: Option<Stage>,
 }
 
 impl Failure {
-    /// A failure that names neither device nor node.
+    /// Creates a failure without a device or node.
     pub fn new(reason: Reason, outcome: Outcome, message: impl Into<Cow<'static, str>>) -> Self {
         Self {
             reason,
@@ -160,12 +160,12 @@ impl Failure {
         }
     }
 
-    /// A failure of a call that surely was not executed.
+    /// Creates a failure for a call that was certainly not executed.
     pub fn not_executed(reason: Reason, message: impl Into<Cow<'static, str>>) -> Self {
         Self::new(reason, Outcome::NotExecuted, message)
     }
 
-    /// The deadline passed in this stage.
+    /// Creates a failure for a deadline that expired in `stage`.
     pub fn deadline(stage: Stage, outcome: Outcome) -> Self {
         let message = match stage {
             Stage::Queue => "the deadline passed before a device had room",
@@ -176,31 +176,31 @@ impl Failure {
         Self { stage: Some(stage), ..Self::new(Reason::Deadline, outcome, message) }
     }
 
-    /// The same, naming the device.
+    /// Sets the device.
     pub fn on_device(mut self, device_id: impl Into<CompactString>) -> Self {
         self.device_id = Some(device_id.into());
         self
     }
 
-    /// The same, naming the node, unless one is named already.
+    /// Sets the node unless it is already set.
     pub fn on_node(mut self, node: impl Into<CompactString>) -> Self {
         self.node.get_or_insert_with(|| node.into());
         self
     }
 
-    /// The same, with advice on when to call again.
+    /// Sets the suggested retry delay.
     pub fn retry_after(mut self, pause: Duration) -> Self {
         self.retry_after = Some(pause);
         self
     }
 
-    /// The same, caused by this rule of the group's policy.
+    /// Attributes the failure to a group policy rule.
     pub fn by_rule(mut self, rule: Arc<str>) -> Self {
         self.message = Message::OfRule(Arc::new((rule, self.message.into_owned())));
         self
     }
 
-    /// The rule of the group's policy that has caused it, if one has.
+    /// Returns the group policy rule that caused the failure, if any.
     pub fn rule(&self) -> Option<&str> {
         match &self.message {
             Message::Text(_) => None,
@@ -208,8 +208,8 @@ impl Failure {
         }
     }
 
-    /// True if the gateway may try another device: the call was certainly not executed, and the
-    /// failure is not the call's own.
+    /// Returns `true` if the gateway may try another node or device: the call was certainly not
+    /// executed, and the cause is specific to its target.
     pub fn retryable(&self) -> bool {
         self.outcome == Outcome::NotExecuted && self.reason.others_may_help()
     }

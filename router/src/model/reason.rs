@@ -1,6 +1,6 @@
-//! Why a call fails, for programs: the reasons, and what follows from each.
+//! Machine-readable failure reasons and their classification.
 //!
-//! The table from reasons to gRPC codes does not live here: it is the API's.
+//! The mapping from reasons to gRPC status codes belongs to the API layer.
 
 use std::fmt;
 
@@ -8,25 +8,24 @@ use rollcall_proto::api;
 
 macro_rules! reasons {
     ($($(#[$doc:meta])* $name:ident = $text:literal,)*) => {
-        /// Why a call failed. Additive: callers tolerate names they do not know.
+        /// Why a call failed. New reasons may be added, so callers must tolerate unknown names.
         #[derive(Debug, Clone, Copy, PartialEq, Eq, Hash)]
         pub enum Reason { $($(#[$doc])* $name,)* }
 
         impl Reason {
-            /// All of them, in the order of their proto values.
+            /// All reasons, in the order of their protobuf values.
             pub const ALL: [Self; [$(stringify!($name)),*].len()] = [$(Self::$name),*];
 
-            /// The name in error details, as in `google.rpc.ErrorInfo.reason`.
+            /// Returns the name used in error details (`google.rpc.ErrorInfo.reason`).
             pub fn as_str(self) -> &'static str {
                 match self { $(Self::$name => $text,)* }
             }
 
-            /// The proto value.
             pub fn to_proto(self) -> api::Reason {
                 match self { $(Self::$name => api::Reason::$name,)* }
             }
 
-            /// The reason of a proto value; one that says nothing is [`Self::Internal`].
+            /// Converts a protobuf value. `Unspecified` becomes [`Self::Internal`].
             pub fn from_proto(value: api::Reason) -> Self {
                 match value {
                     api::Reason::Unspecified => Self::Internal,
@@ -38,7 +37,7 @@ macro_rules! reasons {
 }
 
 reasons! {
-    /// No connected device of that namespace and group matches the labels.
+    /// No connected device matches the namespace, group and labels.
     NoDevice = "NO_DEVICE",
     /// The named device is not connected.
     NotConnected = "NOT_CONNECTED",
@@ -50,65 +49,65 @@ reasons! {
     HolderFenced = "HOLDER_FENCED",
     /// The node that holds the device is shutting down.
     HolderDraining = "HOLDER_DRAINING",
-    /// The device runs as many calls as its capacity allows.
+    /// The device is running as many calls as its capacity allows.
     DeviceBusy = "DEVICE_BUSY",
-    /// The bounded queue in front of the device is full.
+    /// The device's call queue is full.
     QueueFull = "QUEUE_FULL",
-    /// The device failed its health check and gets no calls for a while.
+    /// The device failed its health check and temporarily receives no calls.
     DeviceEjected = "DEVICE_EJECTED",
     /// An administrator disabled the device.
     DeviceDisabled = "DEVICE_DISABLED",
-    /// Devices are there, none of them offers the action.
+    /// Matching devices are connected, but none of them offers the action.
     ActionUnknown = "ACTION_UNKNOWN",
     /// The device's connection was lost with the call in flight.
     DeviceLost = "DEVICE_LOST",
     /// The device's handler reported an error.
     DeviceError = "DEVICE_ERROR",
-    /// The deadline passed; the stage says where.
+    /// The deadline expired. The failure's stage identifies where.
     Deadline = "DEADLINE",
-    /// The caller cancelled.
+    /// The caller cancelled the call.
     Cancelled = "CANCELLED",
-    /// The payload or the reply is larger than the limit.
+    /// The payload of the call or reply exceeds the size limit.
     PayloadTooLarge = "PAYLOAD_TOO_LARGE",
-    /// The request id was used before with another payload.
+    /// The request ID was already used with a different action or payload.
     RequestIdConflict = "REQUEST_ID_CONFLICT",
-    /// The call ran before, and its kept reply was evicted.
+    /// The call was already executed, but its stored reply has been evicted.
     ReplyLost = "REPLY_LOST",
-    /// The cluster has no leader that could commit the change.
+    /// The cluster has no leader to commit the change.
     NoLeader = "NO_LEADER",
-    /// The node sheds load.
+    /// The node is shedding load.
     Overloaded = "OVERLOADED",
-    /// A rate limit was hit.
+    /// A rate limit was exceeded.
     RateLimited = "RATE_LIMITED",
-    /// The caller's identity could not be established.
+    /// The caller could not be authenticated.
     Unauthenticated = "UNAUTHENTICATED",
-    /// The caller is not allowed to do this.
+    /// The caller lacks the required permission.
     PermissionDenied = "PERMISSION_DENIED",
     /// The request is malformed; the message names the field.
     InvalidArgument = "INVALID_ARGUMENT",
-    /// The node that was asked is shutting down.
+    /// The node that received the call is shutting down.
     ShuttingDown = "SHUTTING_DOWN",
-    /// A fault of the gateway itself.
+    /// An internal error in the gateway.
     Internal = "INTERNAL",
-    /// Most devices of the site were lost at once; this one, or all of them, have given no sign of
-    /// life since.
+    /// Most devices of a site disconnected at the same time, and the target device (or every
+    /// candidate) has been silent since.
     SiteLost = "SITE_LOST",
 }
 
-/// Whose problem a failed call is: it tells an operator where to look.
+/// The party responsible for a failure, which tells an operator where to investigate.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Hash)]
 pub enum Fault {
-    /// The caller's: it asks for something that does not exist or is not allowed, asks for too
-    /// much, or gave up.
+    /// The caller requested something that does not exist or is not allowed, exceeded a limit, or
+    /// cancelled.
     Caller,
-    /// The devices: away, busy, slow or failing.
+    /// The device is disconnected, busy, slow or failing.
     Device,
-    /// Rollcall: a node, a link, the cluster.
+    /// A node, a link or the cluster as a whole failed.
     Cluster,
 }
 
 impl Fault {
-    /// The name in metrics: `caller`, `device`, `cluster`.
+    /// Returns the metric label value: `caller`, `device` or `cluster`.
     pub fn as_str(self) -> &'static str {
         match self {
             Self::Caller => "caller",
@@ -119,7 +118,8 @@ impl Fault {
 }
 
 impl Reason {
-    /// Whose problem it is. A deadline is the device's: the rest of the way takes milliseconds.
+    /// Returns the responsible party. Deadlines are attributed to the device, because all other
+    /// stages take only milliseconds.
     pub fn fault(self) -> Fault {
         match self {
             Self::NoDevice
@@ -152,8 +152,8 @@ impl Reason {
         }
     }
 
-    /// True if another node or device may accept a call that failed like this before it was
-    /// executed.
+    /// Returns `true` if another node or device might accept a call that was refused for this
+    /// reason.
     pub fn others_may_help(self) -> bool {
         match self {
             Self::NotConnected
@@ -186,8 +186,8 @@ impl Reason {
         }
     }
 
-    /// True if a failure says something about the device that was called, and not only about its
-    /// caller or the node.
+    /// Returns `true` if the reason concerns the called device rather than only the caller or the
+    /// origin.
     pub fn is_about_device(self) -> bool {
         match self {
             Self::NoDevice

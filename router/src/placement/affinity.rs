@@ -1,38 +1,40 @@
-//! Which device of a group an affinity key belongs to: rendezvous hashing with bounded load.
+//! Maps an affinity key to a device using rendezvous hashing with bounded load.
 //!
-//! Each device has a score for each key; the highest wins (Thaler and Ravishankar, "Using
-//! Name-Based Mappings to Increase Hit Rates", 1998). A device that comes or goes takes only its
-//! own keys along. The scores are a contract between nodes: all of them must send a key to the same
-//! device, whatever version they run.
+//! Each (key, device) pair has a score, and the device with the highest score wins (Thaler and
+//! Ravishankar, "Using Name-Based Mappings to Increase Hit Rates", 1998). When a device joins or
+//! leaves, only the keys that it wins are remapped.
+//!
+//! The score function must never change, because nodes of different versions have to map a key to
+//! the same device.
 
 use std::collections::BinaryHeap;
 
 use crate::model::delivery::Queueing;
 
-/// Can a device be asked?
+/// Whether a device is worth trying.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(crate) enum Availability {
-    /// It may have room.
+    /// The device may have spare capacity.
     Open,
-    /// It has no room now.
+    /// The device is known to be at capacity.
     Busy,
-    /// Its holder cannot be reached.
+    /// The device's holder is unreachable.
     Away,
 }
 
-/// The next device to ask.
+/// The next device to try.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(crate) struct Step {
-    /// Its position among the members.
+    /// Index into the list of members.
     pub(crate) member: usize,
-    /// May the call wait there?
+    /// Whether the call may queue at this device.
     pub(crate) queueing: Queueing,
 }
 
-/// One call's way along the devices of its key, best first.
+/// Iterates over a group's devices in descending score order for one call.
 ///
-/// While others are left, devices without room are passed over. When the attempts or the devices
-/// are used up, the call waits at the best device that can be reached.
+/// Busy devices are skipped while alternatives remain. On the last attempt, or when the devices run
+/// out, the call queues at the highest-ranked reachable device (`home`).
 #[derive(Debug)]
 pub(crate) struct AffinitySearch {
     order: BinaryHeap<(u64, usize)>,
@@ -42,13 +44,14 @@ pub(crate) struct AffinitySearch {
 }
 
 impl AffinitySearch {
-    /// The way of `key` along these devices, with at most `attempts` steps.
+    /// Starts a search for `key` over the device IDs `members`, with at most `attempts` steps.
     pub(crate) fn new<'a>(key: &str, members: impl Iterator<Item = &'a str>, attempts: u32) -> Self {
         let scored = members.enumerate().map(|(member, device)| (score(key, device), member));
         Self { order: scored.collect(), attempts, home: None, over: false }
     }
 
-    /// The next step; `None`: there is none left, or no device can be reached.
+    /// Returns the next device to try, or `None` if the search is exhausted or no device is
+    /// reachable.
     pub(crate) fn next(&mut self, availability: impl Fn(usize) -> Availability) -> Option<Step> {
         if self.over {
             return None;
@@ -83,10 +86,11 @@ impl AffinitySearch {
     }
 }
 
-/// FNV-1a over both names, stirred by the finalizer of `SplitMix64` (Steele, Lea and Flood, 2014),
-/// without which names that differ in their last letter only would rank alike for every key.
+/// Hashes the key and device ID with FNV-1a, followed by the `SplitMix64` finalizer (Steele, Lea
+/// and Flood, 2014). Without the finalizer, IDs that differ only in their last character would rank
+/// similarly for every key.
 fn score(key: &str, device: &str) -> u64 {
-    // No name holds the byte 0xff, so that (ab, c) and (a, bc) differ.
+    // 0xff never occurs in UTF-8, so the separator distinguishes ("ab", "c") from ("a", "bc").
     let bytes = key.bytes().chain([0xff]).chain(device.bytes());
     let hash = bytes.fold(0xcbf2_9ce4_8422_2325_u64, |hash, byte| {
         (hash ^ u64::from(byte)).wrapping_mul(0x0100_0000_01b3)

@@ -1,29 +1,32 @@
-//! How many devices a node gives to which others so that all have about as many. Each node computes
-//! its part of one plan from the same counts.
+//! Plans device moves that even out the number of devices per node.
+//!
+//! Nodes do not coordinate. Each one derives its own part of the plan from the same replicated
+//! session counts.
 
 use rollcall_registry::model::ids::NodeId;
 
 use crate::limits::BALANCE_TOLERANCE_PERCENT;
 
-/// How many devices a node has, and how many it would give away.
+/// One node's part of the rebalancing plan.
 #[derive(Debug, Clone, Default, PartialEq, Eq)]
 pub struct Balance {
-    /// The devices that it holds.
+    /// Number of devices that the node holds.
     pub held: u64,
-    /// As many as each node would hold if all held the same, rounded up.
+    /// The mean number of devices per node, rounded up.
     pub share: u64,
-    /// How many devices it would give to which node. Empty: it has no more than its share, but for
-    /// [`BALANCE_TOLERANCE_PERCENT`].
+    /// Number of devices to move to each other node. Empty if `held` exceeds `share` by no more
+    /// than [`BALANCE_TOLERANCE_PERCENT`].
     pub moves: Vec<(NodeId, u64)>,
 }
 
 impl Balance {
-    /// How many it would give away altogether.
+    /// Returns the total number of devices to move.
     pub fn surplus(&self) -> u64 {
         self.moves.iter().map(|(_, devices)| devices).sum()
     }
 
-    /// Of the node `me` among those that take devices, each with what it holds.
+    /// Computes the plan for node `me`. `nodes` lists every node that accepts devices, with its
+    /// current device count.
     pub(crate) fn of(me: NodeId, nodes: &[(NodeId, u64)]) -> Self {
         let held = nodes.iter().find(|(node, _)| *node == me).map_or(0, |(_, held)| *held);
         let total: u64 = nodes.iter().map(|(_, held)| held).sum();
@@ -36,8 +39,8 @@ impl Balance {
     }
 }
 
-/// Deals a surplus to those below the share, in proportion to what they lack: other nodes that give
-/// deal the same way.
+/// Distributes `surplus` among the nodes below `share`, in proportion to their deficits. Every
+/// overloaded node uses the same proportions.
 fn deal(surplus: u64, share: u64, nodes: &[(NodeId, u64)]) -> Vec<(NodeId, u64)> {
     let mut lacks: Vec<(NodeId, u64)> =
         nodes.iter().filter(|(_, held)| *held < share).map(|(node, held)| (*node, share - held)).collect();
@@ -46,7 +49,7 @@ fn deal(surplus: u64, share: u64, nodes: &[(NodeId, u64)]) -> Vec<(NodeId, u64)>
     let part = |lack: u64| (u128::from(surplus) * u128::from(lack)).checked_div(all).unwrap_or_default();
     let parts: Vec<_> =
         lacks.iter().map(|(node, lack)| (*node, u64::try_from(part(*lack)).unwrap_or(0))).collect();
-    // What rounding left over: less than one for each.
+    // Distribute the remainder from rounding down, at most one device per node.
     let over = surplus.saturating_sub(parts.iter().map(|(_, part)| part).sum());
     let moves = parts.into_iter().zip(0..).map(|((node, part), at)| (node, part + u64::from(at < over)));
     moves.filter(|(_, part)| *part > 0).collect()
@@ -99,7 +102,7 @@ mod tests {
                 }
             }
             let share = held.iter().sum::<u64>().div_ceil(held.len() as u64);
-            // Each node that gives devices away rounds once for each node that gets some.
+            // Each pair of source and destination can add a rounding error of one.
             let most = share + share / 10 + held.len() as u64;
             prop_assert!(after.iter().all(|held| *held <= most), "{held:?} became {after:?}");
         }

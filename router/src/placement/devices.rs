@@ -1,37 +1,35 @@
-//! Which of its own devices the holder gives a group's call to: the one with the least in flight
-//! that has room.
+//! Picks the least loaded local device for a group call.
 
 use crate::limits::PICK_SAMPLE;
 
-/// How busy a device is.
+/// The load of one device.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(crate) struct Load {
-    /// Calls it has or that wait for it.
+    /// Number of running and queued calls.
     pub(crate) calls: u32,
-    /// Calls it takes at once now; at least 1.
+    /// The current limit on concurrent calls. At least 1.
     pub(crate) capacity: u32,
-    /// Its share of a group's calls, in percent of an equal device's: less during its slow start.
+    /// The device's weight in percent. Below 100 during slow start.
     pub(crate) percent: u32,
-    /// Does it take new calls at all?
     pub(crate) intake: Intake,
 }
 
-/// Does a device take new calls?
+/// Whether a device accepts new calls.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(crate) enum Intake {
-    /// Yes.
     Calls,
-    /// No: it is ejected, or its site was lost.
+    /// The device is ejected, or its site is considered lost.
     Nothing,
 }
 
 impl Load {
-    /// True if it can start a call now.
+    /// Returns `true` if the device can start a call immediately.
     pub(crate) fn has_room(self) -> bool {
         self.intake == Intake::Calls && self.calls < self.capacity
     }
 
-    /// Compares the share of capacity in use, without division.
+    /// Returns `true` if `self` has a lower utilisation than `other`. Cross-multiplies to avoid
+    /// division.
     fn is_below(self, other: Self) -> bool {
         u64::from(self.calls) * u64::from(other.capacity) < u64::from(other.calls) * u64::from(self.capacity)
     }
@@ -53,19 +51,19 @@ impl Best {
     }
 }
 
-/// Chooses among devices, visited in a rotating order so that equals take turns; `turn` is the
-/// number of this one.
+/// Picks a device and returns its position and readiness, or `None` if `devices` is empty. The
+/// caller should rotate the order of `devices` and increment `turn` for each call, so that equally
+/// loaded devices take turns.
 ///
-/// An idle device is taken at once. After [`PICK_SAMPLE`] devices the best that has room is taken;
-/// while none has room the search goes on. A device in slow start is skipped in proportion to its
-/// reduced share, unless only such devices have room. Returns the position in the iteration, and
-/// whether the device has room. `None`: there are no devices.
+/// The first idle device is picked immediately. Otherwise the search stops after [`PICK_SAMPLE`]
+/// devices, or continues until one has spare capacity. A device in slow start is skipped on a
+/// fraction of turns that matches its reduced weight, unless no other device has spare capacity.
 pub(crate) fn least_loaded(
     devices: impl Iterator<Item = (usize, Load)>,
     turn: usize,
 ) -> Option<(usize, Readiness)> {
-    // 61 and 100 have no common divisor: each hundred turns has every number once, small and large
-    // ones mixed.
+    // 61 and 100 are coprime, so every 100 turns yield each value in 0..100 once, in shuffled
+    // order.
     let share_needed = u32::try_from(turn % 100 * 61 % 100).unwrap_or(0);
     let (mut best, mut weak, mut out) = (Best::default(), Best::default(), None);
     for (seen, (position, load)) in devices.enumerate() {
@@ -84,14 +82,14 @@ pub(crate) fn least_loaded(
     with_room.or_else(without).or_else(|| out.map(|position| (position, Readiness::Ejected)))
 }
 
-/// Can a device start a call now?
+/// Whether the picked device can start a call.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(crate) enum Readiness {
-    /// Yes.
+    /// The device has spare capacity.
     Ready,
-    /// No: the call would have to wait.
+    /// No device has spare capacity, so the call would have to queue.
     Busy,
-    /// No: all devices are ejected.
+    /// No device accepts calls.
     Ejected,
 }
 

@@ -1,5 +1,5 @@
-//! The placement of whole clusters, simulated: equal devices get equal shares, whatever node they
-//! are on.
+//! A simulation test of placement across a cluster. It checks that identical devices receive equal
+//! shares of the calls, regardless of which node holds them.
 
 use std::{cmp::Reverse, collections::BinaryHeap, time::Duration};
 
@@ -14,7 +14,7 @@ use super::{
 };
 use crate::limits::PLACEMENT_ATTEMPTS;
 
-/// A node of the simulation: its devices, and what it believes of the others.
+/// A simulated node, with its devices and its estimates of the other nodes' load.
 struct Node {
     devices: Vec<Load>,
     given: Vec<u64>,
@@ -39,7 +39,7 @@ impl Node {
     }
 }
 
-/// Where a call runs: its origin, its holder, its device.
+/// The indices of a running call's origin, holder and device.
 type CallPath = (usize, usize, usize);
 
 struct World {
@@ -73,7 +73,7 @@ impl World {
         self.start + Duration::from_millis(time)
     }
 
-    /// Ends what ends until then.
+    /// Completes all calls that are due by `time`.
     fn advance(&mut self, time: u64) {
         while let Some(Reverse((due, (origin, holder, device)))) = self.running.peek().copied()
             && due <= time
@@ -145,15 +145,14 @@ proptest! {
 
     #[test]
     fn equal_devices_get_equal_shares_within_a_tenth_and_none_gets_more_than_it_takes(
-        // Few places of a node, or busy ones, are more often all taken when a call comes, which
-        // then goes elsewhere.
+        // Keep the load moderate and give each node several slots. Otherwise nodes are often full
+        // when a call arrives, which diverts it and skews the shares.
         devices in prop::collection::vec(prop_oneof![Just(0), 3..7usize], 2..6), capacity in 2..6u32, busy in 1..60u64, seed: u64,
     ) {
         let count: usize = devices.iter().sum();
         prop_assume!(count > 0);
         let mut world = World::new(&devices, capacity, seed);
-        // Calls last 20 ms on average; `busy` is the offered load in percent of what the devices
-        // can take.
+        // Calls take 20 ms on average. `busy` is the offered load in percent of total capacity.
         let places = count as u64 * u64::from(capacity);
         let (calls, mut time) = (count as u64 * 2_000, 0_u64);
         for number in 0..calls {

@@ -1,29 +1,29 @@
-//! How many calls the devices of a group have on this node, kept as they come and go.
+//! Incrementally maintained counts of the calls on each group's local devices.
 
 use std::sync::{
     Arc, OnceLock,
     atomic::{AtomicU32, AtomicU64, Ordering},
 };
 
-/// The calls on this node's devices of one group.
+/// The number of calls on this node's devices in one group.
 #[derive(Debug, Default)]
 pub(crate) struct GroupLoad(AtomicU64);
 
 impl GroupLoad {
-    /// A device that had `before` calls has `after`.
+    /// Records that a device's call count changed from `before` to `after`.
     pub(crate) fn change(&self, before: u32, after: u32) {
-        // Two's complement: adding the wrapped difference subtracts.
+        // Adding the wrapped difference also handles a decrease.
         self.0.fetch_add(u64::from(after).wrapping_sub(u64::from(before)), Ordering::Relaxed);
     }
 
-    /// The calls.
     pub(crate) fn calls(&self) -> u64 {
-        // A reader may come between two steps of a change.
+        // Concurrent updates can be applied out of order, so the sum may briefly be negative.
         u64::try_from(self.0.load(Ordering::Relaxed).cast_signed()).unwrap_or(0)
     }
 }
 
-/// What one version of a session counts in the loads of its groups. A clone starts at zero.
+/// One session's contribution to the loads of its groups. A clone starts with no groups and no
+/// calls.
 #[derive(Debug, Default)]
 pub(crate) struct GroupCount {
     groups: OnceLock<Box<[Arc<GroupLoad>]>>,
@@ -37,12 +37,12 @@ impl Clone for GroupCount {
 }
 
 impl GroupCount {
-    /// Sets the groups that it belongs to. Only the first call counts.
+    /// Sets the groups to contribute to. Only the first call has an effect.
     pub(crate) fn join(&self, groups: Box<[Arc<GroupLoad>]>) {
         drop(self.groups.set(groups));
     }
 
-    /// Sets the number of its calls.
+    /// Sets the session's call count and updates the load of each of its groups.
     pub(crate) fn set(&self, calls: u32) {
         let Some(groups) = self.groups.get() else { return };
         let before = self.calls.swap(calls, Ordering::Relaxed);

@@ -1,10 +1,13 @@
-//! Finds out whether a device's handlers are alive: calls that time out raise a suspicion, a health
-//! call decides.
+//! Outlier detection for devices whose connection works but whose handlers hang.
 //!
-//! Calls may be slow for good reasons, so timeouts alone never eject a device. Three in a row, or a
-//! cancelled call that never ends, make it *suspect*: the built-in action `rollcall.health` is
-//! called, which runs where the handlers run. Only its failure *ejects* the device; any answer,
-//! even a late one, readmits it.
+//! A call can be slow for good reasons, so timeouts alone never eject a device. Three consecutive
+//! timeouts, or a cancelled call that never returns, make the device *suspect*. The node then
+//! probes it by calling the built-in action `rollcall.health`, which runs in the same context as
+//! the other handlers.
+//!
+//! If the probe fails or times out, the device is *ejected* and receives no calls. Probing
+//! continues with exponential backoff, and any successful reply, even a late one, readmits the
+//! device.
 
 use std::time::Duration;
 
@@ -12,60 +15,58 @@ use tokio::time::Instant;
 
 use crate::limits;
 
-/// The health of a device's handlers.
+/// The health state machine of one device.
 #[derive(Debug)]
 pub(crate) struct Health {
     state: HealthState,
-    /// Calls in a row whose time ran out on the device.
+    /// Number of consecutive calls that timed out on the device.
     timeouts: u32,
-    /// When the health call that was not answered yet was sent.
+    /// When the outstanding probe was sent, if there is one.
     probed: Option<Instant>,
-    /// No health call before this.
+    /// Earliest time for the next probe.
     next_probe: Option<Instant>,
-    /// Between two health calls of an ejected device; doubles.
+    /// Delay between probes. Doubles while the device is ejected.
     pause: Duration,
     probes: u32,
-    /// The agent knows no health action: nothing can be decided.
+    /// Set if the agent does not implement the health action, which disables ejection.
     mute: bool,
 }
 
-/// The health of a device.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(crate) enum HealthState {
-    /// Nothing speaks against it.
     Well,
-    /// Its calls time out; it still gets calls.
+    /// The device is being probed, but still receives calls.
     Suspect,
-    /// It failed its health call; it gets no calls.
+    /// The device failed a probe and receives no calls.
     Ejected,
 }
 
-/// What a session has to do.
+/// An action that the session must carry out.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(crate) enum HealthAction {
-    /// Send the health call with this number.
+    /// Send a probe with this sequence number.
     Probe(u32),
-    /// The device gets no calls from now on.
+    /// Stop sending calls to the device.
     Eject,
-    /// The device gets calls again, few at first.
+    /// Readmit the device, with slow start.
     LetBack,
 }
 
-/// How a health call ended.
+/// The result of a probe.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(crate) enum ProbeResult {
-    /// It was answered.
+    /// The device replied.
     Alive,
-    /// It failed, or was stopped.
+    /// The probe failed or was cancelled.
     Failed,
-    /// It was refused: that says nothing about the handlers.
+    /// The agent refused the probe, which is inconclusive.
     Refused,
-    /// The agent does not know the action.
+    /// The agent does not implement the health action.
     Unknown,
 }
 
 impl Health {
-    /// A device that seems well.
+    /// Creates the state for a healthy device.
     pub(crate) fn new() -> Self {
         Self {
             state: HealthState::Well,
@@ -78,12 +79,11 @@ impl Health {
         }
     }
 
-    /// Its current state.
     pub(crate) fn state(&self) -> HealthState {
         self.state
     }
 
-    /// It answered a call: a handler ran to its end.
+    /// Records that a handler ran to completion, which clears any suspicion.
     pub(crate) fn answered(&mut self) {
         self.timeouts = 0;
         if self.state == HealthState::Suspect {
@@ -91,14 +91,14 @@ impl Health {
         }
     }
 
-    /// A call's time ran out while the device had it.
+    /// Records that a call timed out on the device.
     pub(crate) fn timed_out(&mut self, now: Instant) -> Option<HealthAction> {
         self.timeouts = self.timeouts.saturating_add(1);
         if self.timeouts < limits::SUSPECT_TIMEOUTS { None } else { self.suspect(now) }
     }
 
-    /// Called periodically. `unreturned`: since when the oldest cancelled call has occupied
-    /// capacity.
+    /// Advances the timers. `unreturned` is the cancellation time of the oldest cancelled call that
+    /// still occupies a slot.
     pub(crate) fn tick(&mut self, unreturned: Option<Instant>, now: Instant) -> Option<HealthAction> {
         let since = |at: Instant| now.saturating_duration_since(at);
         match self.state {
@@ -112,7 +112,7 @@ impl Health {
             HealthState::Suspect => self.probe(now),
             HealthState::Ejected => {
                 if self.probed.is_some_and(|at| since(at) >= limits::PROBE_TIMEOUT) {
-                    // It may still be answered; another one asks again.
+                    // Allow another probe. A late reply to this one still counts.
                     self.probed = None;
                 }
                 self.probe(now)
@@ -120,7 +120,7 @@ impl Health {
         }
     }
 
-    /// A health call ended.
+    /// Records the result of a probe.
     pub(crate) fn probed(&mut self, end: ProbeResult, now: Instant) -> Option<HealthAction> {
         self.probed = None;
         match (self.state, end) {

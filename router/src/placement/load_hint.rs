@@ -1,5 +1,4 @@
-//! The load of a peer's devices of one group, as this node estimates it: what the peer last said,
-//! and calls sent since.
+//! Estimates a group's load on a peer from the peer's last report plus the calls sent since.
 
 use std::time::Duration;
 
@@ -7,7 +6,7 @@ use tokio::time::Instant;
 
 use crate::limits::LOAD_HINT_FRESH;
 
-/// The load of a peer's devices of one group, as this node believes it.
+/// The estimated number of calls on one peer's devices in one group.
 #[derive(Debug, Default)]
 pub(crate) struct LoadHint {
     said: Option<(u64, Instant)>,
@@ -16,34 +15,35 @@ pub(crate) struct LoadHint {
 }
 
 impl LoadHint {
-    /// A call was sent there.
+    /// Records a call sent to the peer.
     pub(crate) fn sent(&mut self) {
         self.outstanding += 1;
         self.sent_since += 1;
     }
 
-    /// A call that went there is over.
+    /// Records the end of a call sent to the peer.
     pub(crate) fn ended(&mut self) {
         self.outstanding = self.outstanding.saturating_sub(1);
     }
 
-    /// The peer said how many calls its devices of the group have, from whichever node.
+    /// Records the peer's report of the group's call count, which includes calls from all origins.
     pub(crate) fn heard(&mut self, calls: u64, now: Instant) {
-        // No peer has more, and larger numbers would overflow later.
+        // No real count exceeds this cap, and a larger value could overflow later arithmetic.
         self.said = Some((calls.min(u32::MAX.into()), now));
         self.sent_since = 0;
     }
 
-    /// Calls on the peer's devices of the group.
+    /// Returns the estimate, which is never below this node's own outstanding calls.
     ///
-    /// An old report counts no more: a peer that was full then must be tried again.
+    /// Reports expire after [`LOAD_HINT_FRESH`], so that a peer that was once full is tried again.
     pub(crate) fn estimate(&self, now: Instant) -> u64 {
         let fresh = |at: Instant| now.saturating_duration_since(at) < LOAD_HINT_FRESH;
         let said = self.said.filter(|(_, at)| fresh(*at)).map_or(0, |(calls, _)| calls + self.sent_since);
         said.max(self.outstanding)
     }
 
-    /// True if it can be forgotten.
+    /// Returns `true` if there are no outstanding calls and no recent report, so the hint can be
+    /// evicted.
     pub(crate) fn is_idle(&self, now: Instant) -> bool {
         let age = |at: Instant| now.saturating_duration_since(at);
         self.outstanding == 0 && self.said.is_none_or(|(_, at)| age(at) > Duration::from_secs(60))

@@ -1,5 +1,13 @@
-//! Which node and which device a call goes to. Decisions only: no clock, I/O, randomness or lock in
-//! here.
+//! Load balancing: decides which node and which device receives a call.
+//!
+//! A group call is placed in two steps. The origin picks a node (`nodes`), using estimates of its
+//! peers' load (`load_hint`). That node then picks one of its own devices (`devices`), taking
+//! `health` and `slow_start` into account. A call with an affinity key skips both steps and ranks
+//! the devices directly (`affinity`). `balance` plans how to even out the number of devices per
+//! node.
+//!
+//! The logic here is deterministic and free of I/O and locks. Callers pass in the time and any
+//! random numbers.
 
 pub(crate) mod affinity;
 pub(crate) mod balance;

@@ -1,88 +1,92 @@
-//! Which node a group's call goes to: this one up to its share while it has room, else the better
-//! of two by capacity. While the nodes of this node's zone have room, none of another zone, unless
-//! they have less than their share of the devices.
+//! Picks the node for a group call.
+//!
+//! The goal is to avoid forwarding while still giving identical devices equal shares of the calls.
+//! Assuming that callers are spread evenly over the nodes, each node keeps as many of its incoming
+//! calls as its share of the group's capacity justifies, and forwards the rest to nodes with a
+//! surplus of capacity. When the local devices are full, the call goes to the less loaded of two
+//! nodes drawn by capacity.
+//!
+//! Zones apply the same rule one level up. A call stays in its zone while the zone has spare
+//! capacity, unless the zone has less than its share of the devices.
 
 use rollcall_registry::model::ids::NodeId;
 
-/// Another node that holds matching devices.
+/// A peer that holds matching devices.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(crate) struct Holder {
-    /// Which.
     pub(crate) node: NodeId,
-    /// The calls that its matching devices take at once; at least 1.
+    /// Total capacity of its matching devices. At least 1.
     pub(crate) capacity: u64,
-    /// The calls in flight on its devices, as last reported, plus those sent there since.
+    /// Estimated calls in flight on its devices: the last report plus the calls sent since.
     pub(crate) load: u64,
-    /// Is it overloaded, so that others go first?
     pub(crate) pressed: Overload,
-    /// True if it is in this node's zone.
+    /// Whether the peer is in this node's zone.
     pub(crate) is_near: bool,
 }
 
-/// Is a node overloaded?
+/// Whether a node is under pressure. Nodes that are not are preferred.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
 pub(crate) enum Overload {
-    /// It is not.
     No,
-    /// It is: others go first.
     Yes,
 }
 
-/// What this node has itself.
+/// The matching devices on this node.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(crate) struct LocalDevices {
-    /// The calls that its matching devices take at once.
+    /// Their total capacity.
     pub(crate) capacity: u64,
-    /// True if one of them can start a call now.
+    /// Whether any of them can start a call immediately.
     pub(crate) has_room: bool,
 }
 
-/// Everything that a placement depends on.
+/// The inputs to [`choose`].
 #[derive(Debug, Clone, Copy)]
 pub(crate) struct PlacementInput<'a> {
-    /// `None`: this node holds no matching device, or was tried.
+    /// `None` if this node has no matching device or has already been tried.
     pub(crate) own: Option<LocalDevices>,
-    /// The other nodes that can be reached and were not tried.
+    /// The reachable peers that have not been tried yet.
     pub(crate) holders: &'a [Holder],
-    /// Nodes that callers may come to.
+    /// Number of nodes over which callers are assumed to be spread.
     pub(crate) nodes: u64,
-    /// How many of them are in this node's zone, this one included; 0: it has no zone.
+    /// How many of `nodes` are in this node's zone, including this node, or 0 if it has no zone.
     pub(crate) near_nodes: u64,
-    /// True if other nodes were tried before.
+    /// Whether an earlier attempt of this call failed on some node.
     pub(crate) again: bool,
 }
 
-/// Where a call goes.
+/// The node chosen for a call.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(crate) enum Placement {
-    /// To a device of this node.
+    /// This node.
     Here,
-    /// To a device of another node.
+    /// A peer.
     There(NodeId),
-    /// There is no node to go to.
+    /// No candidate is available.
     Nowhere,
 }
 
-/// Numbers that cover 0 to 2^64 evenly: a Weyl sequence by the golden ratio. Independent draws
-/// would need ten times the calls for the same fairness.
+/// A low-discrepancy sequence over all `u64` values, based on the golden ratio. Independent random
+/// draws would need ten times as many calls to reach the same fairness.
 #[derive(Debug)]
 pub(crate) struct WeylSequence(std::sync::atomic::AtomicU64);
 
 impl WeylSequence {
-    /// Starts somewhere.
     pub(crate) fn new(start: u64) -> Self {
         Self(start.into())
     }
 
-    /// The next number.
     pub(crate) fn next(&self) -> u64 {
         self.0.fetch_add(0x9e37_79b9_7f4a_7c15, std::sync::atomic::Ordering::Relaxed)
     }
 }
 
 impl Holder {
-    /// True if its load is worth comparing. One call more or less is a large part of a few devices:
-    /// compared by that, nodes with few devices would get less than their share.
+    /// Returns `true` if the node is under pressure or more than half utilised.
+    ///
+    /// Loads are compared only above this threshold. On a node with few devices, a single call
+    /// changes the utilisation a lot, so always comparing would give such nodes less than their
+    /// share.
     fn is_busy(&self) -> bool {
         self.pressed == Overload::Yes || self.load * 2 > self.capacity
     }
@@ -93,14 +97,16 @@ impl Holder {
     }
 }
 
-/// Chooses where a call goes. `draw` is the next of [`WeylSequence`], `other` any random number.
+/// Chooses the node for a call. `draw` is the next value of a [`WeylSequence`], and `other` is an
+/// independent random number.
 ///
-/// A call stays in this node's zone while this node has room, or another one there whose devices
-/// are at most half busy. Between these nodes it is placed as if they were the whole cluster.
+/// A call stays in this node's zone if this node has spare capacity or another node in the zone is
+/// at most half utilised. It is then placed among those nodes as if they were the whole cluster.
 ///
-/// A zone with less than its share of the devices keeps no more than their share of the calls, as a
-/// node does: after a restart it has hardly any, and they would get all calls that come to it. A
-/// zone with more gets calls of others, so each of its nodes keeps its share of the whole cluster's.
+/// A zone with less than its share of the devices keeps only a proportional share of its calls,
+/// just as a node does. Otherwise the few devices of a zone that has just restarted would receive
+/// all of its calls. A zone with more than its share also receives calls from other zones, so its
+/// nodes compute their shares relative to the whole cluster.
 pub(crate) fn choose(input: PlacementInput<'_>, draw: u64, other: u64) -> Placement {
     if input.near_nodes == 0 {
         return choose_among(input, whole_cluster(input), |_| true, draw, other);
@@ -113,7 +119,7 @@ pub(crate) fn choose(input: PlacementInput<'_>, draw: u64, other: u64) -> Placem
         return choose_among(input, whole_cluster(input), |_| true, draw, other);
     }
     let all = near + capacity_of(input.holders, is_far);
-    // The two numbers are not counted at the same time.
+    // The two counts are sampled at different times and may be inconsistent.
     let near_nodes = input.near_nodes.min(input.nodes);
     let cluster = Pool { nodes: input.nodes, capacity: all };
     let zone = Pool { nodes: near_nodes, capacity: near };
@@ -131,11 +137,11 @@ pub(crate) fn choose(input: PlacementInput<'_>, draw: u64, other: u64) -> Placem
     }
 }
 
-/// Nodes that share out calls, each by what it has of all their devices.
+/// A set of nodes that share calls in proportion to their capacity.
 #[derive(Debug, Clone, Copy)]
 struct Pool {
     nodes: u64,
-    /// Of all devices together.
+    /// Total capacity of the matching devices on those nodes.
     capacity: u64,
 }
 
@@ -148,8 +154,8 @@ fn capacity_of(holders: &[Holder], is_choice: impl Fn(&Holder) -> bool) -> u64 {
     holders.iter().filter(|holder| is_choice(holder)).map(|holder| holder.capacity).sum()
 }
 
-/// Divides the draws: `part` of `whole` are `Ok`, the others `Err`. On both sides they cover 0 to
-/// 2^64 again.
+/// Returns `Ok` for the fraction `part / whole` of all draws and `Err` for the rest. In both cases
+/// the draw is rescaled to the full `u64` range so that it can be reused.
 fn divide(draw: u64, part: u64, whole: u64) -> Result<u64, u64> {
     if part == 0 {
         return Err(draw);
@@ -161,17 +167,17 @@ fn divide(draw: u64, part: u64, whole: u64) -> Result<u64, u64> {
     if draw < kept { Ok(scaled(draw, kept)) } else { Err(scaled(draw - kept, all - kept)) }
 }
 
-/// Chooses between this node and some of the holders.
+/// Chooses between this node and the holders that satisfy `is_choice`.
 ///
-/// With callers spread evenly over the nodes, each of them gets the same share of the calls. A node
-/// whose devices are less than that share of the group keeps as much as they are, and forwards the
-/// rest to nodes with more devices, so that no device gets more calls than an equal one elsewhere.
-/// While this node has room, that is the only reason to go elsewhere.
+/// If callers are spread evenly, every node receives the same share of the calls. A node whose
+/// share of the capacity is smaller keeps only a proportional part and forwards the rest to nodes
+/// with a surplus, so that identical devices are equally loaded. This is the only reason to forward
+/// a call while this node has spare capacity.
 ///
-/// Without room, or after another node could not take it, the better of two holders drawn by
-/// capacity is taken. Two choices are enough to spread load well, and unlike the best of all they
-/// do not send every caller to the same node between two reports (Mitzenmacher, "The Power of Two
-/// Choices in Randomized Load Balancing", 2001).
+/// If this node is full, or cannot take the retry of a failed attempt, the call goes to the better
+/// of two holders drawn by capacity. Two choices spread load well and, unlike always picking the
+/// best, do not send all callers to the same node between load reports (Mitzenmacher, "The Power of
+/// Two Choices in Randomized Load Balancing", 2001).
 fn choose_among(
     input: PlacementInput<'_>,
     pool: Pool,
@@ -198,8 +204,8 @@ fn choose_among(
     }
 }
 
-/// The better of two nodes with more than their share of the devices: the callers that come to them
-/// leave these devices room.
+/// Picks the better of two nodes, drawn by how far their capacity exceeds the pool's average. Their
+/// own callers leave that capacity unused.
 fn with_surplus(
     holders: &[Holder],
     capacity: impl Fn(&Holder) -> u64,
@@ -242,7 +248,7 @@ mod tests {
         Holder { node: NodeId(node), capacity, load, pressed: Overload::No, is_near: false }
     }
 
-    /// A holder in this node's zone.
+    /// Returns a holder in this node's zone.
     fn near(node: u64, capacity: u64, load: u64) -> Holder {
         Holder { is_near: true, ..holder(node, capacity, load) }
     }
@@ -330,7 +336,7 @@ mod tests {
     fn a_zone_with_few_devices_passes_on_what_would_be_more_than_their_share() {
         let holders = [holder(2, 45, 0), holder(3, 45, 0)];
         let own = Some(LocalDevices { capacity: 10, has_room: true });
-        // Three nodes in three zones: the share of the first is three tenths of the calls that come to it.
+        // Three nodes in three zones. The first node's share is 30% of the calls that it receives.
         let input = PlacementInput { own, near_nodes: 1, ..without_own(&holders) };
         let tenth = HIGH / 10;
         assert_eq!(choose(input, tenth * 3 - 9, 0), Placement::Here);
@@ -341,7 +347,7 @@ mod tests {
 
     #[test]
     fn equal_devices_get_equally_many_calls_in_whatever_zone_they_are() {
-        // The devices of each node, and its zone.
+        // Each node's device count and zone.
         for nodes in [[(18, 'a'), (34, 'b'), (48, 'c')], [(0, 'a'), (40, 'b'), (60, 'b')]] {
             let mut calls = [0_u64; 3];
             for (caller, (capacity, zone)) in nodes.into_iter().enumerate() {

@@ -1,29 +1,28 @@
-//! The share of its capacity that a device gets after it came back: a tenth at first, rising to all
-//! of it.
+//! Slow start for a device that has reconnected or been readmitted.
 //!
-//! "A phone that comes back gets the whole backlog and dies again": its share of a group's calls,
-//! the calls that it runs at once and those that may wait for it rise together, linearly (as
-//! Envoy's slow start does by default).
+//! A device that immediately received its entire backlog could fail again. Its weight in the group,
+//! its concurrency limit and its queue limit therefore ramp up together, linearly from 10% to 100%,
+//! as with Envoy's default slow start.
 //!
-//! A device that nobody has called yet is not held back: it has no backlog.
+//! A device that has never been called has no backlog and skips slow start.
 
 use tokio::time::Instant;
 
 use crate::limits::{MIN_SLOW_START_PERCENT, SLOW_START};
 
-/// Since when a device is being led back; `None`: it has its full share.
+/// The ramp-up state of a device. The default value means no slow start.
 #[derive(Debug, Clone, Copy, Default, PartialEq, Eq)]
 pub(crate) struct SlowStart {
     since: Option<Instant>,
 }
 
 impl SlowStart {
-    /// The device has come back now.
+    /// Begins a slow start at `now`.
     pub(crate) fn from(now: Instant) -> Self {
         Self { since: Some(now) }
     }
 
-    /// The device's share, in percent of an equal one's.
+    /// Returns the device's current weight in percent.
     pub(crate) fn percent(self, now: Instant) -> u32 {
         let Some(since) = self.since else { return 100 };
         let elapsed = now.saturating_duration_since(since).as_millis();
@@ -31,7 +30,7 @@ impl SlowStart {
         risen.clamp(MIN_SLOW_START_PERCENT, 100)
     }
 
-    /// That share of a number, rounded up: at least 1 of anything.
+    /// Scales `whole` by the current weight. Rounds up, so a non-zero value never becomes zero.
     pub(crate) fn of(self, whole: usize, now: Instant) -> usize {
         (whole * self.percent(now) as usize).div_ceil(100)
     }

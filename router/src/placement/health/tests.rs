@@ -1,8 +1,11 @@
-//! Golden script and properties of a device's health: blocks of inputs, `---`, the effects.
+//! Golden script and property tests for the health state machine. The script's inputs are:
 //!
-//! Inputs: `TIME answered`, `TIME timeout`, `TIME tick [SINCE]` (`SINCE`: a cancelled call holds
-//! its place since then), `TIME alive`, `TIME failed`, `TIME refused`, `TIME unknown` (ends of the
-//! health call). Times are milliseconds.
+//! - `TIME answered` and `TIME timeout`, for the end of an ordinary call
+//! - `TIME tick [SINCE]`, where `SINCE` is the cancellation time of a call that still occupies a
+//!   slot
+//! - `TIME alive`, `TIME failed`, `TIME refused` and `TIME unknown`, for the result of a probe
+//!
+//! Times are in milliseconds.
 
 use std::fmt::Write;
 
@@ -94,7 +97,7 @@ proptest! {
                     let since = ago.and_then(|ago| now.checked_sub(Duration::from_millis(ago)));
                     health.tick(since, now)
                 }
-                // A call that was not made cannot end.
+                // A probe that was never sent cannot have a result.
                 Input::Probed(_) if asked.is_none() => None,
                 Input::Probed(end) => health.probed(end, now),
             };
