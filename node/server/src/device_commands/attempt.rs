@@ -1,9 +1,10 @@
-//! Runs one attempt of a command: counts it, sends it when the scheduler releases it, times its
-//! handler, and records its end.
+//! Runs one attempt of a device command: counts it in the registry, sends it when the scheduler
+//! releases it, times its handler, and records its end.
 //!
-//! The timeout starts when the device has a free slot and gets the call. If it passes while the
-//! handler runs, the handler is not stopped: the next attempt is counted and keeps waiting for the
-//! same call. So the device is told that it has the time of all remaining attempts.
+//! The timeout starts when the device has a free slot and receives the call. If it expires while
+//! the handler is running, the handler is not stopped. Instead, the next attempt is counted and
+//! keeps waiting for the same call. The time limit sent to the device therefore covers all
+//! remaining attempts.
 
 use std::{collections::HashSet, pin::pin, sync::Arc, time::Duration};
 
@@ -33,13 +34,13 @@ use crate::{
     limits::{COMMAND_RETRY, MAX_COMMAND_RETRY},
 };
 
-/// The backoff after an attempt that the device surely did not run.
+/// The backoff after an attempt that the device definitely did not execute.
 const NOT_EXECUTED_RETRY: Duration = Duration::from_millis(500);
 
-/// What an attempt reports before its end.
+/// The progress that an attempt reports before it ends.
 #[derive(Debug, Clone, Copy)]
 pub(super) enum Progress {
-    /// The handler runs.
+    /// The handler has started.
     Started,
     /// The command has its final result.
     Replied,
@@ -50,12 +51,13 @@ pub(super) struct Controls {
     /// Receives a value when the attempt may be sent, and closes when it is withdrawn.
     pub(super) released: oneshot::Receiver<()>,
     pub(super) cancelled: CancellationToken,
-    /// A new rule denies the command. That ends the attempt only if the device does not have it yet.
+    /// Cancelled when a new rule denies the command. This ends the attempt only if it has not been
+    /// sent yet.
     pub(super) denied: CancellationToken,
     pub(super) progress: mpsc::UnboundedSender<(Arc<DeviceCommand>, Progress)>,
 }
 
-/// The parts of the node that attempts need.
+/// The shared dependencies of all attempts.
 pub(super) struct Attempts {
     pub(super) cluster: Registry,
     pub(super) router: Router<Registry>,
@@ -63,7 +65,7 @@ pub(super) struct Attempts {
     pub(super) limits: CallLimits,
     pub(super) writer: ChangeWriter,
     /// Commands that may have been sent and whose end is not recorded: those in flight, and those
-    /// of tasks that have panicked.
+    /// whose task panicked.
     pub(super) sent: Mutex<HashSet<DeviceCommandId>>,
 }
 
@@ -76,7 +78,7 @@ struct Counted {
 }
 
 impl Attempts {
-    /// Runs an attempt under this epoch, until the registry has recorded its end.
+    /// Runs an attempt on the session `epoch`, and returns once the registry has recorded its end.
     pub(super) async fn run(
         &self,
         command: &Arc<DeviceCommand>,
@@ -123,7 +125,7 @@ impl Attempts {
     }
 
     /// Counts an attempt before anything is sent, so that a command is never sent more often than
-    /// the registry records. `None`: the command must not be sent now.
+    /// the registry records. Returns `None` if the command must not be sent now.
     async fn count(&self, command: DeviceCommandId, epoch: Epoch, after: AttemptId) -> Option<Counted> {
         self.writer.write_surely(DeviceCommandChange::Send { command, epoch, after }).await;
         let current = self.cluster.view().device_command(command)?;
@@ -143,7 +145,7 @@ impl Attempts {
         on_start: impl Fn(),
     ) -> Result<Reply, Failure> {
         let request = &command.request;
-        // Previous versions have stored timeouts of any length.
+        // Clamp the timeout, because earlier versions stored it without a limit.
         let granted = request.timeout.map(|timeout| timeout.min(MAX_TIMEOUT));
         let timeout = granted.unwrap_or_else(|| self.policies.default_timeout(request, &self.limits));
         let mut retries_left = request.max_attempts.saturating_sub(attempt.number);
@@ -157,13 +159,14 @@ impl Attempts {
             ..command_call(command.id, request)
         });
         let mut result = pin!(self.router.invoke_session(epoch, call));
-        // Until the call is sent, the timer stands for the command's expiry.
+        // Until the call is sent, the timer tracks the command's expiry.
         let mut timer = pin!(sleep_until(expiry));
         let mut is_sent = false;
         let mut is_running = false;
         loop {
             tokio::select! {
-                // The start of a short command arrives together with its reply, and is recorded too.
+                // Poll in order: the start of a short command arrives together with its reply, and
+                // must be recorded too.
                 biased;
                 () = start.sent(), if !is_sent => {
                     is_sent = true;
@@ -193,15 +196,15 @@ impl Attempts {
         }
     }
 
-    /// Ends an attempt whose handler still runs, and counts the next one. `None`: the command has
-    /// ended, or the device has moved; a reply to the call still counts.
+    /// Ends an attempt whose handler is still running, and counts the next one. Returns `None` if
+    /// the command has ended or the device has moved. A reply to the call is accepted either way.
     async fn count_next(&self, command: &DeviceCommand, previous: Counted) -> Option<Counted> {
         let session = self.cluster.view().device(&command.device_key())?.session?;
         if session.node != self.cluster.node() {
             return None;
         }
         let failure = Failure::deadline(Stage::Device, Outcome::Unknown).on_device(command.device.clone());
-        // Written in this order, and usually in one entry.
+        // The changes are written in this order, usually in one Raft entry.
         let (_, next) = tokio::join!(
             biased;
             self.writer.write_surely(end_attempt(command.id, previous.id, failure)),
@@ -211,7 +214,7 @@ impl Attempts {
         next
     }
 
-    /// The change that records the end of an attempt, and what follows from it.
+    /// Returns the change that records the end of an attempt, and whether to retry.
     fn outcome(
         &self,
         command: DeviceCommandId,
@@ -235,8 +238,8 @@ impl Attempts {
         (DeviceCommandChange::Finish { command, result }, End::Finished)
     }
 
-    /// Ends an attempt of this node that has no task: the task has panicked, or the attempt was
-    /// counted after the task had given up. In that case it was never sent, and does not count.
+    /// Ends an attempt of this node that has no task. Either the task panicked, or the attempt was
+    /// committed after the task gave up, in which case it was never sent and does not count.
     async fn end_lost(&self, command: &DeviceCommand, attempt: AttemptId) -> End {
         let was_sent = self.sent.lock().contains(&command.id);
         let outcome = if was_sent { Outcome::Unknown } else { Outcome::NotExecuted };
@@ -262,7 +265,7 @@ fn end_attempt(command: DeviceCommandId, attempt: AttemptId, failure: Failure) -
     }
 }
 
-/// True if the handler has run, or if no further attempt would change anything.
+/// Returns whether a failure ends the command, because the handler ran or a retry cannot succeed.
 fn is_final(failure: &Failure) -> bool {
     failure.outcome == Outcome::Executed
         || failure.outcome == Outcome::NotExecuted
@@ -275,7 +278,7 @@ fn is_final(failure: &Failure) -> bool {
             )
 }
 
-/// The backoff after the attempt of this number has ended without a reply.
+/// Returns the exponential backoff after attempt number `attempt` ended without a reply.
 fn backoff(attempt: u32) -> Duration {
     COMMAND_RETRY.saturating_mul(1 << attempt.saturating_sub(1).min(16)).min(MAX_COMMAND_RETRY)
 }

@@ -1,4 +1,5 @@
-//! Writes changes of device commands to the log: those that come while an entry is in flight share the next one.
+//! Batches device command changes into Raft entries. Changes that arrive while an entry is in
+//! flight share the next entry.
 
 use rollcall_registry::{
     AdminError, Registrar, Registry,
@@ -17,27 +18,28 @@ use crate::limits::{COMMAND_CHANGE_APPLIED, COMMAND_CHANGE_RETRY, COMMAND_CHANGE
 
 type Result = std::result::Result<LogIndex, AdminError>;
 
-/// Takes changes. Cheap to clone.
+/// A handle for submitting changes to the writer task. Cheap to clone.
 #[derive(Clone)]
 pub(super) struct ChangeWriter {
     queue: mpsc::Sender<Waiting>,
 }
 
-/// A change, and who waits for its commit.
+/// A queued change, and the channel that reports its commit.
 struct Waiting {
     change: DeviceCommandChange,
     written: oneshot::Sender<Result>,
 }
 
 impl ChangeWriter {
-    /// Writes until all clones are dropped. Must be called within a Tokio runtime.
+    /// Spawns the writer task, which runs until all handles are dropped. Must be called within a
+    /// Tokio runtime.
     pub(super) fn start(cluster: Registry) -> Self {
         let (queue, changes) = mpsc::channel(COMMAND_CHANGES_QUEUED);
         tokio::spawn(critical_task(write(cluster, changes)));
         Self { queue }
     }
 
-    /// True if more changes wait than should: new commands are refused then.
+    /// Returns whether the queue is full, in which case new commands are rejected.
     pub(super) fn is_full(&self) -> bool {
         self.queue.capacity() == 0
     }
@@ -45,7 +47,7 @@ impl ChangeWriter {
     /// Commits a change, and waits until this node has applied it.
     ///
     /// # Errors
-    /// As of [`Registry::administer`].
+    /// Fails like [`Registry::administer`].
     ///
     /// # Cancel safety
     /// Dropping the future does not undo the change.
@@ -56,7 +58,8 @@ impl ChangeWriter {
         result.await.unwrap_or(Err(AdminError::Stopping))
     }
 
-    /// Commits a change that nobody else will make, however long that takes. Returns false if it was refused.
+    /// Commits a change, retrying for as long as there is no leader or the outcome is unknown.
+    /// Returns `false` if the registry rejects it.
     pub(super) async fn write_surely(&self, change: DeviceCommandChange) -> bool {
         loop {
             match self.write(change.clone()).await {
@@ -72,7 +75,7 @@ impl ChangeWriter {
         }
     }
 
-    /// Commits a change if that goes well. Nobody waits for it.
+    /// Queues a change on a best-effort basis, without waiting for its commit.
     pub(super) fn note(&self, change: DeviceCommandChange) {
         let (written, _) = oneshot::channel();
         drop(self.queue.try_send(Waiting { change, written }));
@@ -100,21 +103,22 @@ async fn write(cluster: Registry, mut queue: mpsc::Receiver<Waiting>) {
         }
         let result = commit(&cluster, entry.changes).await;
         for written in entry.written {
-            // Who has gone does not want to know.
+            // The submitter may have stopped waiting.
             let _ = written.send(result.clone());
         }
     }
 }
 
-/// Commits changes of at most [`COMMANDS_AT_ONCE`] commands as one entry, and waits until this node has
-/// applied it. A caller that has a whole batch uses this directly, and leaves the queue to others.
+/// Commits changes to at most [`COMMANDS_AT_ONCE`] commands as one entry, and waits until this node
+/// has applied it. Callers that already have a full batch use this directly, bypassing the queue.
 ///
 /// # Errors
-/// As of [`Registry::administer`].
+/// Fails like [`Registry::administer`].
 pub(super) async fn commit(cluster: &Registry, changes: Vec<DeviceCommandChange>) -> Result {
     let command = ChangeDeviceCommands { at: unix_now(), changes };
     match Box::pin(cluster.administer(Command::ChangeDeviceCommands(command))).await {
-        // It is committed, and the caller reads its effect from this replica.
+        // The entry is committed. Wait longer, because the caller reads its effect from this
+        // replica.
         Err(AdminError::Behind(index)) => {
             let applied = cluster.wait_applied(index, COMMAND_CHANGE_APPLIED).await;
             applied.map(|()| index).map_err(|_behind| AdminError::Behind(index))
@@ -123,7 +127,7 @@ pub(super) async fn commit(cluster: &Registry, changes: Vec<DeviceCommandChange>
     }
 }
 
-/// Changes that are written together.
+/// The changes of one Raft entry.
 #[derive(Default)]
 struct Entry {
     changes: Vec<DeviceCommandChange>,

@@ -1,4 +1,4 @@
-//! Follows the log, and tells this node's parts what has become of device commands.
+//! Observes the Raft log and broadcasts device command changes within this node.
 
 use std::sync::{Arc, Weak};
 
@@ -15,26 +15,27 @@ use tokio::sync::broadcast;
 
 use crate::{limits::COMMAND_CHANGES_KEPT, telemetry::metric_names::DEVICE_COMMANDS_ENDED};
 
-/// What an entry of the log means for device commands.
+/// The effect of one Raft entry on device commands.
 #[derive(Debug, Clone, Default)]
 pub(crate) struct CommandChanges {
-    /// Commands that were stored or have changed, as they are now.
+    /// The current state of the commands that were stored or changed.
     pub(crate) changed: Vec<Arc<DeviceCommand>>,
-    /// Devices with commands that have attached to this node, or changed their profiles here.
+    /// Devices with open commands that attached to this node or updated their profile here.
     pub(super) attached: Vec<DeviceKey>,
-    /// Any command may have changed: a snapshot has replaced them all.
+    /// A snapshot was installed, so any command may have changed.
     pub(crate) all: bool,
-    /// A node went down: commands that it had sent may be sent again.
+    /// A node went down, so the commands that it had in flight can be sent again.
     pub(super) node_lost: bool,
 }
 
-/// Tells them to whoever reads.
+/// Broadcasts [`CommandChanges`] to subscribers.
 pub(super) struct ChangeFeed {
     cluster: Registry,
     changes: broadcast::Sender<Arc<CommandChanges>>,
 }
 
-/// Observes the log for a [`ChangeFeed`], which has the registry that has this.
+/// The log observer of a [`ChangeFeed`]. The reference is weak to avoid a cycle through the
+/// registry.
 struct Observer(Weak<ChangeFeed>);
 
 impl ChangeFeed {
@@ -45,18 +46,18 @@ impl ChangeFeed {
         feed
     }
 
-    /// All changes from now on. Who reads too slowly learns that some were missed.
+    /// Subscribes to future changes. A slow subscriber receives a `Lagged` error.
     pub(super) fn subscribe(&self) -> broadcast::Receiver<Arc<CommandChanges>> {
         self.changes.subscribe()
     }
 
-    /// True if a device has commands that have not ended.
+    /// Returns whether `device` has open commands.
     fn has_commands(&self, device: &DeviceKey) -> bool {
         !self.cluster.view().open_device_commands(device).is_empty()
     }
 
     fn tell(&self, changes: CommandChanges) {
-        // Without a reader nobody has to know.
+        // Sending fails only if there are no subscribers.
         let _ = self.changes.send(Arc::new(changes));
     }
 }
@@ -73,7 +74,8 @@ impl ApplyObserver for Observer {
                 Event::Opened { device, session, .. } | Event::Updated { device, session, .. }
                     if session.node == me =>
                 {
-                    // Most devices have none, and thousands may attach at once.
+                    // Check the global count first: most devices have no commands, and thousands
+                    // can attach concurrently.
                     let has_any = || feed.cluster.view().device_command_counts().open > 0;
                     if *are_any.get_or_insert_with(has_any) && feed.has_commands(device) {
                         changes.attached.push(device.clone());
@@ -96,14 +98,14 @@ impl ApplyObserver for Observer {
     }
 }
 
-/// Counts a command that has ended.
+/// Increments the metric for `state` if it is a final state.
 fn count(state: DeviceCommandState) {
     if let Some(name) = name_of_end(state) {
         counter!(DEVICE_COMMANDS_ENDED, "state" => name).increment(1);
     }
 }
 
-/// The name of an end in metrics; `None`: it has not ended.
+/// Returns the metric label of a final state, or `None` for any other state.
 fn name_of_end(state: DeviceCommandState) -> Option<&'static str> {
     match state {
         DeviceCommandState::Queued | DeviceCommandState::Sent | DeviceCommandState::Running => None,

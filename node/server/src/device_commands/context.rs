@@ -23,10 +23,10 @@ pub(super) struct NodeContext {
     cluster: Registry,
     router: Router<Registry>,
     policies: Policies,
-    /// Fixed between calls of [`Self::reload_policies`], so that all commands of a queue are judged
-    /// by the same rules.
+    /// A snapshot that changes only in [`Self::reload_policies`], so that all commands of a queue
+    /// are evaluated against the same rules.
     rules: CommandRules,
-    /// The quotas that were read so far: reading one decodes a policy.
+    /// A cache of quotas, because reading one decodes a policy.
     quotas: HashMap<CompactString, Option<u64>>,
 }
 
@@ -60,7 +60,8 @@ impl Context for NodeContext {
         let session = known.session.filter(|session| session.node == self.cluster.node())?;
         let now = unix_now();
         let mut commands = view.open_device_commands(device);
-        // Each attempt for a group that the device has left would be refused, and written to the log.
+        // Skip groups that the device has left. Each such attempt would be refused, yet still be
+        // written to the log.
         commands.retain(|command| {
             command.request.expires_at > now && known.profile.belongs_to(&command.request.group)
         });

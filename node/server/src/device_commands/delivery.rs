@@ -1,4 +1,5 @@
-//! The I/O around the scheduler: feeds it the registry's changes, and runs its attempts as tasks.
+//! The I/O driver of the scheduler. It feeds the scheduler registry changes, and runs the resulting
+//! attempts as tasks.
 
 use std::{collections::HashMap, sync::Arc, time::Duration};
 
@@ -36,8 +37,8 @@ use crate::{
     limits::{COMMAND_RETRY, COMMAND_SCAN, COMMAND_SCAN_DEVICES},
 };
 
-/// The slots for attempts in flight on this node, of which a lone group can use 4,500. Each attempt
-/// takes a few KiB, beside the payload that the registry has anyway.
+/// The number of slots for attempts in flight on this node, of which a single group can use 4,500.
+/// Each attempt takes a few KiB in addition to its payload, which it shares with the registry.
 pub(crate) const COMMANDS_IN_FLIGHT: u64 = 5_120;
 /// How often an idle node checks for changed policies and publishes its usage.
 const TICK: Duration = Duration::from_millis(500);
@@ -45,28 +46,28 @@ const TICK: Duration = Duration::from_millis(500);
 /// The attempts in flight on this node, by namespace, as of the last [`TICK`].
 pub(super) type InFlight = Arc<Mutex<Vec<(CompactString, u64)>>>;
 
-/// Delivers commands for as long as the node takes calls.
+/// The task that delivers commands to this node's devices until the node drains.
 pub(super) struct Delivery {
     attempts: Arc<Attempts>,
     context: NodeContext,
     scheduler: Scheduler,
     running: HashMap<DeviceCommandId, Running>,
     tasks: JoinSet<End>,
-    /// The command of each task, which a task that panics does not return.
+    /// The command of each task, needed to clean up after a task that panics.
     commands: HashMap<task::Id, Arc<DeviceCommand>>,
     /// Unbounded, but each attempt in flight sends at most two messages.
     progress: mpsc::UnboundedReceiver<(Arc<DeviceCommand>, Progress)>,
     progress_sender: mpsc::UnboundedSender<(Arc<DeviceCommand>, Progress)>,
-    /// Rules that hold commands back and are not recorded yet: at most one for each command.
+    /// The rules that hold commands back and are not yet recorded, at most one per command.
     holds: HashMap<DeviceCommandId, Arc<str>>,
-    /// At most one task, which records some of them.
+    /// The task that is recording a batch of `holds`, if any.
     hold_writer: JoinSet<()>,
     scan: Scan,
     in_flight: InFlight,
     next_tick: Instant,
 }
 
-/// The other ends of an attempt's [`Controls`].
+/// The sending side of an attempt's [`Controls`].
 struct Running {
     release: Option<oneshot::Sender<()>>,
     cancelled: CancellationToken,
@@ -132,7 +133,7 @@ impl Delivery {
         while self.tasks.join_next().await.is_some() {}
     }
 
-    /// Does all that is due. Returns when to call it again.
+    /// Performs all work that is due, and returns when to run again.
     fn step(&mut self) -> Instant {
         while let Some(ended) = self.tasks.try_join_next_with_id() {
             self.ended(ended);
@@ -169,7 +170,7 @@ impl Delivery {
         for command in &changes.changed {
             match self.running.get(&command.id) {
                 Some(running) if command.state == DeviceCommandState::Cancelled => running.cancelled.cancel(),
-                // The end of the attempt wakes the device.
+                // The device is woken when the attempt ends.
                 Some(_) => {}
                 // Neither another node's attempt nor a recorded rule makes a command ready.
                 None if command.pending_attempt().is_some() || command.held_by.is_some() => {}
@@ -181,7 +182,8 @@ impl Delivery {
         }
     }
 
-    /// Changes were missed: scans all devices, and stops commands that were cancelled meanwhile.
+    /// Recovers from missed changes: rescans all devices, and stops commands that were cancelled in
+    /// the meantime.
     fn catch_up(&mut self) {
         self.scan.next_at = Instant::now();
         let view = self.attempts.cluster.view();
@@ -193,7 +195,7 @@ impl Delivery {
         }
     }
 
-    /// Stops the attempts that a new rule denies and that still wait for their devices.
+    /// Stops the unsent attempts that a new rule denies.
     fn withdraw_denied(&self) {
         let denied = self.commands.values().filter(|command| self.context.is_denied(command));
         denied
@@ -255,7 +257,7 @@ impl Delivery {
     }
 
     fn ended(&mut self, ended: Result<(task::Id, End), JoinError>) {
-        // The progress of this attempt must not be taken for that of the command's next one.
+        // Drain progress first, so that it is not attributed to the command's next attempt.
         while let Ok((command, progress)) = self.progress.try_recv() {
             self.progressed(&command, progress);
         }
@@ -265,7 +267,7 @@ impl Delivery {
         self.scheduler.ended(&command, end, Instant::now());
     }
 
-    /// Writes the next batch of rules that hold commands back, so that every node can name them.
+    /// Records the next batch of rules that hold commands back, so that every node can report them.
     fn record_holds(&mut self) {
         if self.holds.is_empty() || !self.hold_writer.is_empty() {
             return;

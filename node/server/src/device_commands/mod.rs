@@ -1,9 +1,20 @@
-//! Device commands: calls that the cluster keeps until their device has answered them.
+//! Device commands: durable calls that the cluster stores and retries until the device replies, the
+//! attempts run out or the command expires.
 //!
-//! The registry holds the commands and their states. `store` adds commands, and `rollout` counts and
-//! cancels those of a key. The node that holds a device's session delivers its commands: the pure
-//! `scheduler` decides which one is next, reading the node through `context`, and `delivery` feeds it
-//! the registry's `changes` and runs each `attempt`. `change_writer` batches the writes to the log.
+//! Commands and their states are replicated in the registry. Any node can accept one: `request`
+//! validates it, `store` commits it, and `rollout` counts and cancels the commands that share a
+//! key.
+//!
+//! The holder of a device's session delivers its commands:
+//!
+//! - `changes` broadcasts the registry's changes within the node.
+//! - `scheduler` decides which command is sent next. It does no I/O, and reads the node's state
+//!   through `context`.
+//! - `delivery` drives the scheduler, and runs each `attempt` as a task.
+//! - `change_writer` batches the resulting state changes into Raft entries.
+//!
+//! An attempt is committed to the log before it is sent, so a command is never sent more often than
+//! the registry records, even if a node fails.
 
 mod attempt;
 mod change_writer;
@@ -46,7 +57,7 @@ pub(crate) use changes::CommandChanges;
 pub(crate) use request::CommandRequest;
 pub(crate) use store::{StoreError, StoredCommands};
 
-/// The device commands of the cluster, as this node serves them. Cheap to clone.
+/// This node's handle to the cluster's device commands. Cheap to clone.
 #[derive(Clone)]
 pub struct DeviceCommands {
     inner: Arc<Inner>,
@@ -61,7 +72,7 @@ struct Inner {
 }
 
 impl DeviceCommands {
-    /// Follows this registry from now on. Must be called within a Tokio runtime, before the node joins.
+    /// Starts observing `cluster`. Must be called within a Tokio runtime, before the node joins.
     pub fn new(cluster: &Registry, policies: Policies) -> Self {
         let (writer, feed) = (ChangeWriter::start(cluster.clone()), ChangeFeed::observe(cluster));
         let inner =
@@ -69,7 +80,8 @@ impl DeviceCommands {
         Self { inner: Arc::new(inner) }
     }
 
-    /// Delivers commands to the devices of this node until it is `draining`. The task ends with the last attempt.
+    /// Spawns the task that delivers commands to this node's devices. Once `draining` is cancelled,
+    /// the task ends with its last attempt.
     pub fn deliver(
         &self,
         router: Router<Registry>,
@@ -83,26 +95,26 @@ impl DeviceCommands {
         tokio::spawn(critical_task(delivery.run(self.inner.feed.subscribe(), draining)))
     }
 
-    /// The commands in flight on this node, for each namespace that has some; up to half a second
-    /// old. This is the usage that the quota `commands_in_flight` limits.
+    /// Returns the number of commands in flight on this node per namespace, as of at most half a
+    /// second ago. The `commands_in_flight` quota limits this number.
     pub fn in_flight(&self) -> Vec<(CompactString, u64)> {
         self.inner.in_flight.lock().clone()
     }
 
-    /// The current rules, which may hold commands back.
+    /// Returns the current policy rules that can hold commands back.
     pub(crate) fn rules(&self) -> CommandRules {
         self.inner.policies.command_rules()
     }
 
-    /// Cancels a command, unless it has ended.
+    /// Cancels a command, unless it has already ended.
     ///
     /// # Errors
-    /// As of [`Registry::administer`].
+    /// Fails like [`Registry::administer`].
     pub(crate) async fn cancel(&self, command: DeviceCommandId) -> Result<LogIndex, AdminError> {
         self.inner.writer.write(DeviceCommandChange::Cancel(command)).await
     }
 
-    /// All changes from now on.
+    /// Subscribes to future command changes.
     pub(crate) fn changes(&self) -> broadcast::Receiver<Arc<CommandChanges>> {
         self.inner.feed.subscribe()
     }

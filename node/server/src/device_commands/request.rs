@@ -1,4 +1,4 @@
-//! What a sender asks for, and what of it can be taken. Pure.
+//! Validates a request to send device commands.
 
 use std::{collections::HashMap, net::IpAddr, time::Duration};
 
@@ -15,47 +15,46 @@ use crate::{
     },
 };
 
-/// The longest timeout of an attempt. Every agent can time it: timers in JavaScript end at 24 days.
+/// The maximum timeout of an attempt. It must be representable in every agent, and JavaScript
+/// timers overflow after 24 days.
 pub(super) const MAX_TIMEOUT: Duration = Duration::from_secs(7 * 24 * 3_600);
 
-/// A command for a device, or for each of a group. Texts that are empty are as if they were absent.
+/// A request to send a command to one device or to every device of a group. An empty string means
+/// that the field is absent.
 #[derive(Debug, Clone, Default)]
 pub(crate) struct CommandRequest {
-    /// The namespace of group and devices. Absent: `default`.
+    /// Defaults to `default`.
     pub(crate) namespace: String,
-    /// The group that the devices belong to. Required.
+    /// The target group. Required.
     pub(crate) group: String,
-    /// What they are asked to do. Required.
+    /// The action to run. Required.
     pub(crate) action: String,
-    /// The device. Absent: each device of the group.
+    /// The target device. If absent, every device of the group is targeted.
     pub(crate) device_id: String,
-    /// Passed on as it is.
     pub(crate) payload: Bytes,
-    /// Passed on as they are.
     pub(crate) headers: Headers,
-    /// Labels that the devices must carry, all of them.
+    /// Only devices that have all of these labels are targeted.
     pub(crate) labels: HashMap<String, String>,
-    /// The sender's name for the command. Absent: the node makes one.
+    /// The sender's idempotency key. If absent, the node generates one.
     pub(crate) key: String,
-    /// How long it may wait and run altogether. `None`: a day.
+    /// The total time for waiting and running. Defaults to one day.
     pub(crate) ttl: Option<Duration>,
-    /// How often it may be sent. 0: ten times.
+    /// The maximum number of attempts (0 means 10).
     pub(crate) max_attempts: u32,
-    /// How long each attempt may take. `None`: as long as a call.
+    /// The timeout of each attempt. Defaults to the timeout of a call.
     pub(crate) timeout: Option<Duration>,
-    /// Who sends it.
+    /// The name of the sender's identity.
     pub(crate) sender: String,
-    /// The address that it is sent from.
     pub(crate) sender_address: Option<IpAddr>,
-    /// Only this percentage of the devices gets it. `None`: all of them.
+    /// The percentage of matching devices to target. Defaults to all.
     pub(crate) percent: Option<f64>,
 }
 
 impl CommandRequest {
-    /// The request as the registry stores it.
+    /// Validates the request and converts it to its stored form.
     ///
     /// # Errors
-    /// The first field that is not as it must be.
+    /// Returns the first invalid field.
     pub(crate) fn check(&self, now: UnixMillis) -> Result<DeviceCommandRequest, InvalidField> {
         validate::required("group", &self.group)?;
         validate::required("action", &self.action)?;
@@ -95,7 +94,8 @@ impl CommandRequest {
             group: self.group.as_str().into(),
             action: self.action.as_str().into(),
             key: validate::request_id(self.key.clone()),
-            // It stays for long, and the message that it came in must not.
+            // Copy the payload, so that a long-lived command does not keep the request buffer
+            // alive.
             payload: Bytes::copy_from_slice(&self.payload),
             content_type: self.headers.content_type().into(),
             metadata,

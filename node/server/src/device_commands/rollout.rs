@@ -16,11 +16,11 @@ use sha2::{Digest, Sha256};
 
 use super::{DeviceCommands, change_writer};
 
-/// How often a cancellation searches for commands. A further pass finds those of a request that was
-/// still being stored.
+/// The maximum number of passes of a cancellation. Later passes find the commands of a request that
+/// was still being stored.
 const CANCEL_PASSES: usize = 4;
 
-/// The numbers of commands; see `CountCommandsResponse`.
+/// Command counts by state; see `CountCommandsResponse`.
 #[derive(Debug, Clone, Copy, Default)]
 pub(crate) struct CommandCounts {
     pub(crate) queued: u64,
@@ -71,11 +71,12 @@ impl DeviceCommands {
         counts
     }
 
-    /// Cancels the open commands that a filter selects and `may_cancel` permits, thousands in each
-    /// entry of the log.
+    /// Cancels the open commands that `filter` selects and `may_cancel` permits, in batches of
+    /// thousands per Raft entry.
     ///
     /// # Errors
-    /// As of [`rollcall_registry::Registry::administer`]. Some commands may be cancelled.
+    /// Fails like [`rollcall_registry::Registry::administer`]. Some commands may have been
+    /// cancelled by then.
     pub(crate) async fn cancel_all(
         &self,
         filter: &DeviceCommandFilter<'_>,
@@ -109,7 +110,7 @@ fn selected(view: &RegistryView, filter: &DeviceCommandFilter<'_>) -> Vec<Arc<De
     view.device_commands_after(DeviceCommandId(0), filter, usize::MAX)
 }
 
-/// Returns whether a command is in flight, or is open and its device could get it now.
+/// Returns whether a command is in flight, or is open and could be delivered now.
 fn is_active(view: &RegistryView, command: &DeviceCommand) -> bool {
     if command.state.has_ended() {
         return false;
@@ -125,8 +126,8 @@ fn is_connected(view: &RegistryView, command: &DeviceCommand) -> bool {
     })
 }
 
-/// Returns whether a device is among this percentage of the devices of a key. The hash must be the
-/// same in all versions, because different nodes may store the waves of one rollout.
+/// Returns whether `device` is within the first `percent` of the rollout `key`. The hash must be
+/// stable across versions, because different nodes may store the waves of one rollout.
 pub(super) fn is_in_wave(key: &str, device: &str, percent: f64) -> bool {
     let digest = Sha256::new().chain_update(key).chain_update([0]).chain_update(device).finalize();
     let position = u32::from_be_bytes([digest[0], digest[1], digest[2], digest[3]]);

@@ -19,33 +19,34 @@ use thiserror::Error;
 use super::{CommandRequest, DeviceCommands, rollout::is_in_wave};
 use crate::calls::InvalidField;
 
-/// Commands that are stored.
+/// The result of storing the commands of a request.
 #[derive(Debug, Clone)]
 pub(crate) struct StoredCommands {
     /// The command, if the request named a device.
     pub(crate) command: Option<Arc<DeviceCommand>>,
-    /// The key of all of them.
+    /// The key shared by all of the commands.
     pub(crate) key: CompactString,
-    /// How many devices matched, before the request's `percent` chose among them.
+    /// The number of matching devices, before `percent` is applied.
     pub(crate) devices: u64,
-    /// How many there are, those of an earlier request with the same key included.
+    /// The number of commands, including those from an earlier request with the same key.
     pub(crate) commands: u64,
-    /// How many devices have got none, because too many wait for them or another command has the key.
+    /// The number of devices that got no command, because they have too many pending or another
+    /// command uses the key.
     pub(crate) refused: u64,
-    /// The entry that stored the last one.
+    /// The index of the entry that stored the last command.
     pub(crate) index: LogIndex,
 }
 
-/// Why no command was stored.
+/// An error in storing commands.
 #[derive(Debug, Error)]
 pub(crate) enum StoreError {
-    /// A field of the request is wrong.
+    /// A request field is invalid.
     #[error(transparent)]
     Invalid(#[from] InvalidField),
-    /// The group has no such device.
+    /// The group has no such device, or the device lacks the requested labels.
     #[error("the group has no device {0}")]
     UnknownDevice(String),
-    /// As many commands wait as may.
+    /// The limit on pending commands has been reached.
     #[error("too many commands wait already")]
     Full,
     /// The commands would exceed the namespace's share of the storage.
@@ -54,31 +55,32 @@ pub(crate) enum StoreError {
          {needed} more: cancel commands, or raise the quota `command_bytes` in the namespace's policy"
     )]
     ShareExceeded { namespace: CompactString, used: u64, limit: u64, needed: u64 },
-    /// The device has a command of this key that was sent by another group, or for another action.
+    /// The device has a command with this key for another group or action.
     #[error("the device has another command of the key {0}: choose another key")]
     KeyTaken(CompactString),
-    /// A device has a command of this key, group and action with another payload.
+    /// A device has a command with this key, group and action, but another payload.
     #[error(
         "the device {device} has a command of the key {key} with another payload or content type: choose \
          another key"
     )]
     OtherPayload { device: CompactString, key: CompactString },
-    /// Too many are being stored.
+    /// The queue of changes to the log is full.
     #[error("too many commands are being stored")]
     Busy,
-    /// The registry could not be changed, or perhaps not.
+    /// The registry change failed, or its outcome is unknown.
     #[error(transparent)]
     Change(#[from] AdminError),
 }
 
 impl DeviceCommands {
-    /// Stores what is asked for. A repeat with the same key stores only what is missing.
+    /// Stores the commands of a request. A retry with the same key stores only the missing ones.
     ///
     /// # Errors
     /// See [`StoreError`].
     ///
     /// # Cancel safety
-    /// Some of the commands may be stored. A repeat with the same key stores the rest.
+    /// If the future is dropped, some commands may have been stored. A retry with the same key
+    /// stores the rest.
     pub(crate) async fn send(&self, asked: &CommandRequest) -> Result<StoredCommands, StoreError> {
         let view = self.inner.cluster.view();
         let mut request = asked.check(unix_now())?;
@@ -136,7 +138,7 @@ impl DeviceCommands {
     /// Removes the sender's address while the cluster has nodes that cannot store it.
     ///
     /// # Errors
-    /// Without the address, the command would pass a rule that denies its sender.
+    /// Fails if dropping the address would change whether a rule denies the command.
     fn drop_unsupported_address(&self, request: &mut DeviceCommandRequest) -> Result<(), AdminError> {
         let cluster = self.inner.cluster.view().feature_level();
         if cluster >= FeatureLevel::QUOTAS {
@@ -206,7 +208,7 @@ fn matching_devices(
     if matches { Ok(vec![device.device]) } else { Err(StoreError::UnknownDevice(asked.device_id.clone())) }
 }
 
-/// Whether a device has a command of a request's key.
+/// Whether a device already has a command with a request's key.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 enum Key {
     Unused,

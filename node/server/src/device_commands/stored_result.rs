@@ -11,7 +11,7 @@ use crate::{
     messages::{self, response},
 };
 
-/// A device's answer as the registry keeps it. One that is too large is given up.
+/// Encodes a reply for storage. An oversized reply is stored as a `PAYLOAD_TOO_LARGE` failure.
 pub(super) fn kept_reply(reply: Reply, command: DeviceCommandId, cluster_id: String) -> DeviceCommandResult {
     let (bytes, device) = (reply.payload.len(), reply.device_id.clone());
     let message = response(reply, command_request_id(command), cluster_id);
@@ -23,12 +23,12 @@ pub(super) fn kept_reply(reply: Reply, command: DeviceCommandId, cluster_id: Str
     kept_failure(Failure::new(Reason::PayloadTooLarge, Outcome::Executed, problem).on_device(device))
 }
 
-/// The same of a failure.
+/// Encodes a failure as a command's final result.
 pub(super) fn kept_failure(failure: Failure) -> DeviceCommandResult {
     DeviceCommandResult::Failure(encoded(failure))
 }
 
-/// A failure as a message, encoded.
+/// Encodes a failure as its protobuf message.
 pub(super) fn encoded(failure: Failure) -> Bytes {
     messages::to_proto(failure).encode_to_vec().into()
 }

@@ -8,7 +8,7 @@ use crate::field_limit;
 /// Decodes an `AttachRequest`.
 ///
 /// # Errors
-/// Describes why the frame is malformed, or that it has too many fields.
+/// Fails if the frame is malformed or has too many fields.
 #[inline]
 pub(crate) fn decode_frame(frame: Bytes) -> Result<IncomingFrame, String> {
     field_limit::check("rollcall.device.v1.AttachRequest", &frame).map_err(|error| error.to_string())?;

@@ -1,4 +1,4 @@
-//! The frames that a transport writes to a device.
+//! The outgoing half of a device connection.
 
 use std::{
     ops::ControlFlow,
@@ -14,13 +14,13 @@ use tokio_util::sync::DropGuard;
 
 use crate::access::{AccessDenied, CredentialExpiry, SessionCredential};
 
-/// Frames for the device, in order. It ends when the connection has ended, with an error if that is
-/// because of the credentials. Dropping it ends the reading, too.
+/// The stream of frames to write to a device. It ends with the connection, yielding an error if the
+/// cause is an invalid credential. Dropping it also stops the reading half.
 pub struct DeviceFrames {
     frames: OutgoingFrames,
-    /// Answers to frames that the router never saw.
+    /// Frames from access control, which bypass the router.
     answers: Option<mpsc::Receiver<Box<AttachResponse>>>,
-    /// `None`: anybody may be any device.
+    /// `None` if access control is disabled.
     expiry: Option<CredentialExpiry>,
     _gone: DropGuard,
 }
@@ -35,8 +35,8 @@ impl DeviceFrames {
         Self { frames, answers, expiry: credential.map(CredentialExpiry::new), _gone: gone }
     }
 
-    /// Hands the frames that are ready to `write`, until that returns `Break`. `None` after the last
-    /// frame of all; `Pending` if none is ready.
+    /// Passes ready frames to `write` until it returns `Break`. Returns `Pending` if no frame is
+    /// ready, and `None` at the end of the stream.
     pub fn poll_frames(
         &mut self,
         cx: &mut Context<'_>,
@@ -44,7 +44,7 @@ impl DeviceFrames {
     ) -> Poll<Option<Result<(), AccessDenied>>> {
         match self.poll_access(cx) {
             Poll::Ready(Ok(frame)) => {
-                // It is rare: the others follow with the next poll.
+                // These frames are rare, so the router's frames can wait for the next poll.
                 let _ = write(OutgoingFrame::Other(frame));
                 Poll::Ready(Some(Ok(())))
             }
@@ -58,7 +58,7 @@ impl DeviceFrames {
         self.frames.expects_more_calls()
     }
 
-    /// The next frame that is about credentials, of which the router knows nothing.
+    /// Polls for the next frame from access control.
     fn poll_access(&mut self, cx: &mut Context<'_>) -> Poll<Result<Box<AttachResponse>, AccessDenied>> {
         if let Some(Poll::Ready(Some(answer))) = self.answers.as_mut().map(|answers| answers.poll_recv(cx)) {
             return Poll::Ready(Ok(answer));

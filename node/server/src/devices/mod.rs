@@ -1,9 +1,9 @@
-//! Devices' connections of any transport: it brings frames in and takes frames out. Credentials are
-//! checked here, sessions are the router's.
+//! The transport-independent side of a device connection. It checks credentials, and leaves session
+//! management to the router.
 //!
-//! A transport tells [`DeviceBridge::connect`] whose connection it is, gives the frames that it
-//! reads to [`DeviceReader::read`], and writes those of [`DeviceFrames`]. There are two:
-//! `api::grpc::device` and `api::websocket`.
+//! A transport calls [`DeviceBridge::connect`] for each connection, passes the frames that it reads
+//! to [`DeviceReader::read`], and writes the frames from [`DeviceFrames`]. The transports are
+//! `api::grpc::device`, `api::websocket` and `api::sekiro`.
 
 mod decode;
 mod frames;
@@ -24,21 +24,21 @@ use crate::access::SessionCredential;
 #[derive(Clone)]
 pub struct DeviceBridge {
     router: Router<Registry>,
-    /// How many devices one connection may carry.
+    /// The maximum number of devices per connection.
     devices: u32,
-    /// How often they are pinged.
+    /// The ping interval.
     heartbeat: Duration,
 }
 
 impl DeviceBridge {
-    /// Hands connections to this router, which lets each carry so many devices and pings them at
-    /// this interval.
+    /// Creates a bridge whose connections carry at most `devices` devices and are pinged every
+    /// `heartbeat`.
     pub fn new(router: Router<Registry>, devices: u32, heartbeat: Duration) -> Self {
         Self { router, devices, heartbeat }
     }
 
-    /// A connection that was let in with this credential; `None`: anybody may be any device. Both
-    /// halves have to be used: the connection ends when either is dropped.
+    /// Registers a connection that authenticated with `credential` (`None` if access control is
+    /// disabled). The connection ends when either returned half is dropped.
     pub fn connect(
         &self,
         peer: Option<&Peer>,

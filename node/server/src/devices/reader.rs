@@ -1,5 +1,5 @@
-//! Takes the frames that a transport reads from a device: checks its credentials, and gives the
-//! router what they permit.
+//! The incoming half of a device connection. It checks each frame against the device's credential,
+//! and passes permitted frames to the router.
 
 use std::{
     fmt::Display,
@@ -25,31 +25,31 @@ use crate::{
 /// The reading half of a device's connection.
 pub struct DeviceReader {
     connection: DeviceConnection,
-    /// Boxed: the task that reads has it twice, and most devices are idle.
+    /// Boxed to keep idle devices small, because the reading task stores this struct twice.
     access: Option<Box<AccessCheck>>,
-    /// Cancelled once the other half is gone.
+    /// Cancelled when the writing half is dropped.
     gone: CancellationToken,
 }
 
 /// How a device's stream ended.
 enum End {
-    /// The device ended it.
+    /// The device closed the stream, or was disconnected by access control.
     Finished,
-    /// It was lost.
+    /// The connection was lost.
     Broken,
 }
 
-/// Checks the frames of a device's stream, unless anybody may be any device.
+/// Applies access control to the frames of one connection.
 pub(super) struct AccessCheck {
     access: DeviceAccess,
     answers: mpsc::Sender<Box<AttachResponse>>,
-    /// Until the device is asked for a new token.
+    /// Fires when the device should be asked for a new token.
     reauth: Option<Pin<Box<Sleep>>>,
 }
 
 impl AccessCheck {
-    /// For a connection from this address that may carry so many devices. The receiver gets answers
-    /// to frames that the router does not see.
+    /// Creates the check for a connection from `from` that may carry `devices` devices. The
+    /// returned receiver yields the frames that access control sends to the device.
     pub(super) fn new(
         credential: SessionCredential,
         from: Option<SocketAddr>,
@@ -61,8 +61,8 @@ impl AccessCheck {
         (Box::new(Self { access, answers, reauth }), receiver)
     }
 
-    /// Passes a frame on, if it may pass. A device that causes refusals faster than it reads them
-    /// loses the connection.
+    /// Appends `frame` to `frames` if it is permitted. A device that causes refusals faster than it
+    /// reads them is disconnected.
     fn filter(&mut self, frame: IncomingFrame, frames: &mut Vec<IncomingFrame>) -> ControlFlow<End> {
         let decision = match &frame {
             IncomingFrame::Result(_) => FrameDecision::Pass,
@@ -81,10 +81,10 @@ impl AccessCheck {
         ControlFlow::Continue(())
     }
 
-    /// Asks the device for a new token, if its own ends soon.
+    /// Asks the device for a new token if the current one expires soon.
     fn ask_for_token(&mut self) {
         if let Some(reauth) = self.access.reauth() {
-            // A device that does not read its frames is asked again later.
+            // If the queue is full, the request is repeated later.
             let _ = self.answers.try_send(Box::new(reauth));
         }
         self.reauth = self.access.reauth_in().map(|wait| Box::pin(sleep(wait)));
@@ -100,10 +100,12 @@ impl DeviceReader {
         Self { connection, access, gone }
     }
 
-    /// Reads until the device or the transport ends the stream; an error means that the connection
-    /// is lost. Always draining, because HTTP/2 ends a connection on which small frames pile up.
-    /// When the router ends the connection, it reads no more, and resolves once the last frames are
-    /// written.
+    /// Reads frames until the device or the transport ends the stream. An error item means that the
+    /// connection was lost.
+    ///
+    /// The stream is drained continuously, because HTTP/2 closes a connection on which small frames
+    /// pile up. If the router closes the connection, reading stops, and the future resolves once
+    /// the final frames have been written.
     pub async fn read<S, E>(mut self, mut requests: S)
     where
         S: Stream<Item = Result<IncomingFrame, E>> + Unpin,
@@ -122,7 +124,7 @@ impl DeviceReader {
                 () = self.connection.over() => return gone.await,
                 () = &mut gone => return,
             };
-            // Frames that came together are handled together.
+            // Batch the frames that have already arrived.
             let ended = loop {
                 match next {
                     Some(Ok(frame)) => match &mut self.access {
@@ -149,7 +151,7 @@ impl DeviceReader {
             if let ControlFlow::Break(()) = self.connection.received(&mut frames).await {
                 return gone.await;
             }
-            // Most devices are idle.
+            // Free the buffer, because most devices are idle.
             frames = Vec::new();
             match ended {
                 Some(End::Finished) => return self.connection.closed_by_agent(),

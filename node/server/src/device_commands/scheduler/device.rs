@@ -10,25 +10,26 @@ use tokio::time::Instant;
 
 use super::{Account, Context, Effect, End, Queue};
 
-/// The most attempts that one device has in flight. More would only delay its calls.
+/// The maximum number of attempts in flight per device. More would only delay its calls.
 const MAX_WINDOW: usize = 4;
 /// How long a handler runs alone before the next command is released. An agent reports the start
 /// before the handler's thread or process runs, so two handlers that start together would race.
 pub(super) const HEAD_START: Duration = Duration::from_millis(50);
-/// The first delay for a session that takes no calls. Usually it is about to open.
+/// The initial poll interval for a session that does not accept calls. Usually it is about to open.
 const MIN_SESSION_POLL: Duration = Duration::from_millis(10);
-/// The longest such delay: a device gets its commands within a second after it resumes its session.
+/// The maximum poll interval, so that a device receives its commands within a second of resuming
+/// its session.
 const MAX_SESSION_POLL: Duration = Duration::from_millis(500);
 
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 enum Phase {
-    /// Waits for its release.
+    /// Waiting to be released.
     Waiting,
     /// An earlier attempt has failed, so this one must be withdrawn.
     Overtaking,
     Withdrawn,
     Released,
-    /// Its handler has been running since then.
+    /// The handler has been running since this time.
     Started(Instant),
     Replied,
 }
@@ -44,25 +45,26 @@ struct Attempt {
 /// The delivery state of one device.
 #[derive(Debug, Default)]
 pub(super) struct Device {
-    /// It waits in the line of a group.
+    /// Whether the device is queued in a group's line.
     pub(super) is_in_line: bool,
-    /// The lines of rules in which it waits.
+    /// The throttled lines in which the device is queued.
     pub(super) throttled_in: Vec<Account>,
-    /// Its next turn is a retry on behalf of such a line.
+    /// Whether the device's next turn is a retry on behalf of a throttled line.
     pub(super) is_retrying: bool,
     epoch: Epoch,
     /// How often the window has doubled. It starts at one attempt, so that a device that has just
     /// attached is not flooded.
     doublings: u32,
-    /// In the order in which they began.
+    /// Oldest first.
     attempts: Vec<Attempt>,
-    /// Commands that must not be sent before then.
+    /// Commands that must not be sent before the given time.
     backoffs: Vec<(DeviceCommandId, Instant)>,
     session_poll: Duration,
 }
 
 impl Device {
-    /// Notes the device's current session, and drops the backoffs that are over.
+    /// Records the device's current session and drops expired backoffs. A new session resets the
+    /// window and all backoffs.
     pub(super) fn observe(&mut self, epoch: Epoch, now: Instant) {
         let is_same_session = std::mem::replace(&mut self.epoch, epoch) == epoch;
         self.backoffs.retain(|(_, until)| is_same_session && *until > now);
@@ -104,7 +106,7 @@ impl Device {
             .take_while(|command| self.backoffs.iter().all(|(id, _)| *id != command.id))
     }
 
-    /// The session takes no calls. Returns when to try this command again.
+    /// Backs `command` off because the session does not accept calls. Returns when to retry.
     pub(super) fn not_ready(&mut self, command: DeviceCommandId, now: Instant) -> Instant {
         self.session_poll = (self.session_poll * 2).clamp(MIN_SESSION_POLL, MAX_SESSION_POLL);
         self.backoffs.push((command, now + self.session_poll));
@@ -134,7 +136,8 @@ impl Device {
         let attempt = self.attempts.remove(at);
         let is_current = attempt.epoch == self.epoch;
         match end {
-            // An agent that does not report starts gets one command at a time in any case.
+            // Grow the window only if the agent reports starts. Other agents receive one command at
+            // a time anyway.
             End::Finished if is_current && attempt.has_started && attempt.phase == Phase::Replied => {
                 self.doublings = (self.doublings + 1).min(MAX_WINDOW.ilog2());
             }

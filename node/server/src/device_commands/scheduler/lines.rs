@@ -1,4 +1,4 @@
-//! First-in, first-out lines of devices that move at a fixed pace and take turns with each other.
+//! Paced FIFO queues of devices, called lines, which are served in turn.
 
 use std::{
     collections::{BTreeSet, HashMap, VecDeque},
@@ -12,7 +12,7 @@ use tokio::time::Instant;
 /// The interval between two commands of one line. At 1,000 per second, devices that reconnect
 /// together do not cause a second load spike.
 pub(super) const PACE: Duration = Duration::from_millis(1);
-/// How much unused time a line may catch up on: as long as a busy node may be late.
+/// How much unused time a line may catch up on. It covers the scheduling delay of a busy node.
 pub(super) const BURST: Duration = Duration::from_millis(20);
 
 #[derive(Debug)]
@@ -20,7 +20,7 @@ struct Line {
     devices: VecDeque<DeviceKey>,
     /// The earliest time of the next turn.
     next_at: Instant,
-    /// Its position in [`Lines::due`]. `None`: it is empty or blocked.
+    /// The line's key in [`Lines::due`], or `None` if it is empty or blocked.
     due_at: Option<Instant>,
 }
 
@@ -53,8 +53,9 @@ impl<K: Clone + Ord + Hash> Lines<K> {
         line.devices.push_back(device);
     }
 
-    /// Takes the first device of the line that has waited longest. A line for which `may_move`
-    /// returns false is blocked until [`Self::unblock`]. A turn is free unless it is charged.
+    /// Pops the first device of the line that has waited longest. A line for which `may_move`
+    /// returns `false` is blocked until [`Self::unblock`]. The turn counts against the line's pace
+    /// only if it is then charged.
     pub(super) fn next(
         &mut self,
         now: Instant,
@@ -101,7 +102,7 @@ impl<K: Clone + Ord + Hash> Lines<K> {
         keys.iter().for_each(|key| self.set_next_at(key, now));
     }
 
-    /// Lets the blocked lines try again, first the one whose last turn is longest ago.
+    /// Unblocks all lines. The least recently served line goes first.
     pub(super) fn unblock(&mut self) {
         for key in self.blocked.drain(..) {
             if let Some(line) = self.lines.get_mut(&key) {

@@ -1,23 +1,24 @@
-//! Decides which device command is sent next, and when. Pure: it does no I/O and reads no clock.
-//! Inputs are method calls, the registry and the policies are read through a [`Context`], and the
-//! outputs are [`Effect`]s.
+//! Decides which device command is sent next, and when.
+//!
+//! The scheduler does no I/O and reads no clock. Its inputs are method calls, it reads the registry
+//! and the policies through a [`Context`], and its outputs are [`Effect`]s.
 //!
 //! Each device has one queue: its open commands, in the order in which they were stored. A command
 //! passes through these steps:
 //!
-//! 1. **Line.** A device whose queue has a command to send waits in the line of that command's
-//!    group. Lines move at a fixed pace (`lines`), and only while the group has a free slot (`slots`).
+//! 1. **Line.** A device that has a command to send waits in the line of that command's group.
+//!    Lines move at a fixed pace (`lines`), and only while the group has a free slot (`slots`).
 //! 2. **Turn.** The scheduler walks the queue from its head. It skips a command that a rule holds
 //!    back, and every later command that the same rule matches. It stops at a command that another
-//!    node has in flight or that waits for a retry, because nothing may overtake those.
+//!    node has in flight or that is waiting for a retry, because nothing may overtake those.
 //! 3. **Attempt.** The first admitted command gets [`Effect::Begin`], and its attempt is counted in
 //!    the registry. Several attempts of a device may be counted concurrently.
-//! 4. **Release.** Attempts go to the device one after the other (`device`), each when the previous
-//!    one has replied or is known to run. If one fails, those behind it are withdrawn.
+//! 4. **Release.** Attempts are sent to the device in order (`device`), each once the previous one
+//!    has replied or is known to be running. If one fails, those behind it are withdrawn.
 //!
 //! A busy device is not polled: the released attempt waits in the router's queue. Devices that a
-//! `limit`, `breaker` or `priority` rule refuses wait in a line for that rule, so retrying costs the
-//! same for any number of devices.
+//! `limit`, `breaker` or `priority` rule refuses wait in a separate throttled line, so the cost of
+//! retrying does not depend on the number of devices.
 
 mod device;
 mod lines;
@@ -40,7 +41,8 @@ use tokio::time::Instant;
 
 use self::{device::Device, lines::Lines, slots::Slots};
 
-/// The most turns in one [`Scheduler::poll`], so that its task can read inputs in between.
+/// The maximum number of turns per [`Scheduler::poll`], so that its task can read inputs in
+/// between.
 const TURNS_PER_POLL: usize = 256;
 
 /// The scheduler's view of the registry, the sessions and the policies.
@@ -54,24 +56,25 @@ pub(super) trait Context {
     fn takes_calls(&self, epoch: Epoch) -> bool;
     /// Returns whether another node has an attempt of the command in flight.
     fn is_elsewhere(&self, command: &DeviceCommand) -> bool;
-    /// Returns whether a `deny` or `allow` rule refuses the command. Only a change of the policies
-    /// changes that.
+    /// Returns whether a `deny` or `allow` rule refuses the command. The result changes only when
+    /// the policies do.
     fn is_denied(&self, command: &DeviceCommand) -> bool;
-    /// Returns whether this `limit`, `breaker` or `priority` rule of its group matches the command.
+    /// Returns whether the `limit`, `breaker` or `priority` rule named `rule` matches the command.
     fn matches(&self, rule: &str, command: &DeviceCommand) -> bool;
-    /// Asks the rules of its group to admit the command.
+    /// Checks the command against the rules of its group.
     fn admit(&mut self, command: &DeviceCommand) -> Result<Self::Permit, Refusal>;
-    /// The namespace's quota `commands_in_flight`.
+    /// Returns the namespace's `commands_in_flight` quota.
     fn quota(&mut self, namespace: &str) -> Option<u64>;
 }
 
-/// The commands that a device could get.
+/// The commands that could be delivered to a device.
 #[derive(Debug)]
 pub(super) struct Queue {
     pub(super) epoch: Epoch,
     /// How many calls the device takes concurrently.
     pub(super) capacity: u32,
-    /// Its open commands, oldest first, without those that are overdue or of a group that it has left.
+    /// The open commands, oldest first, excluding expired ones and those of groups that the device
+    /// has left.
     pub(super) commands: Vec<Arc<DeviceCommand>>,
 }
 
@@ -82,7 +85,7 @@ pub(super) struct Refusal {
     pub(super) retry_after: Duration,
 }
 
-/// Something for the scheduler's owner to do.
+/// An action that the scheduler's owner must perform.
 #[derive(Debug)]
 pub(super) enum Effect<P> {
     /// Count an attempt, but do not send it yet. Report its end with [`Scheduler::ended`].
@@ -104,8 +107,8 @@ pub(super) enum End {
     Retry(Duration),
 }
 
-/// Names a line of devices that a rule has refused. Rules can keep separate accounts by action and
-/// by caller, so those get separate lines.
+/// The key of a throttled line. Rules can count by action and by caller, so each combination has
+/// its own line.
 #[derive(Debug, Clone, PartialEq, Eq, PartialOrd, Ord, Hash)]
 struct Account {
     group: GroupKey,
@@ -133,7 +136,7 @@ pub(super) struct Scheduler {
 }
 
 impl Scheduler {
-    /// A scheduler that shares `slots` attempts in flight among namespaces and groups.
+    /// Creates a scheduler that shares `slots` attempts in flight among namespaces and groups.
     pub(super) fn new(slots: u64) -> Self {
         Self {
             devices: HashMap::new(),
@@ -144,30 +147,31 @@ impl Scheduler {
         }
     }
 
-    /// The queue or the session of a device may have changed.
+    /// Re-evaluates a device whose queue or session may have changed.
     pub(super) fn wake(&mut self, key: &DeviceKey, context: &impl Context, now: Instant) {
         let queue = context.queue(key).filter(|queue| !queue.commands.is_empty());
         self.line_up(key, queue.as_ref(), context, now);
     }
 
-    /// The policies have changed. The owner also wakes every device that has commands.
+    /// Retries all lines after a policy change. The owner must also wake every device that has
+    /// commands.
     pub(super) fn policies_changed(&mut self, now: Instant) {
         self.ready.unblock();
         self.throttled.resume_all(now);
     }
 
-    /// The device has reported that the handler of a command runs.
+    /// Records that the handler of `command` has started.
     pub(super) fn started(&mut self, command: &DeviceCommand, now: Instant) {
         self.update(command, now, |device| device.started(command.id, now));
     }
 
-    /// A command has its result, which is not stored yet.
+    /// Records that `command` has a result, which is not stored yet.
     pub(super) fn replied(&mut self, command: &DeviceCommand, now: Instant) {
         self.update(command, now, |device| device.replied(command.id));
     }
 
-    /// An attempt has ended, and the registry has recorded that. Inputs such as this one only set a
-    /// timer, so that all effects come from [`Self::poll`].
+    /// Records that an attempt has ended and that the registry has stored its end. Like the other
+    /// inputs, this only sets a timer, so that all effects come from [`Self::poll`].
     pub(super) fn ended(&mut self, command: &DeviceCommand, end: End, now: Instant) {
         self.slots.release(&group_of(command));
         self.ready.unblock();
@@ -184,7 +188,7 @@ impl Scheduler {
         }
     }
 
-    /// Returns what is to be done now. Call it after any input, and at [`Self::next_at`].
+    /// Returns the effects that are due. Call this after every input, and at [`Self::next_at`].
     pub(super) fn poll<C: Context>(&mut self, context: &mut C, now: Instant) -> Vec<Effect<C::Permit>> {
         let mut effects = Vec::new();
         while self.timers.first().is_some_and(|(at, _)| *at <= now)
@@ -213,7 +217,7 @@ impl Scheduler {
         effects
     }
 
-    /// When [`Self::poll`] may have something to do without a further input.
+    /// Returns when [`Self::poll`] must be called if no further input arrives.
     pub(super) fn next_at(&self) -> Option<Instant> {
         let timer = self.timers.first().map(|(at, _)| *at);
         [timer, self.ready.next_at(), self.throttled.next_at()].into_iter().flatten().min()
@@ -267,7 +271,8 @@ impl Scheduler {
         let mut refused: Vec<(GroupKey, Arc<str>)> = Vec::new();
         for command in candidates {
             let group = group_of(command);
-            // A rule that has just refused an earlier command could admit this one by now.
+            // Preserve order: the rule that just refused an earlier command might admit this one by
+            // now.
             let earlier = refused.iter().find(|(of, rule)| *of == group && context.matches(rule, command));
             if let Some((_, rule)) = earlier {
                 effects.extend(held(command, rule));
@@ -278,7 +283,7 @@ impl Scheduler {
                     effects.extend(held(command, &rule));
                     refused.push((group, rule));
                     let account = Account::of(command);
-                    // Newcomers do not postpone the retry of those that wait already.
+                    // New arrivals must not postpone the retry of devices that are already waiting.
                     let postpones = is_retrying || self.throttled.is_empty(&account);
                     if !device.throttled_in.contains(&account) {
                         self.throttled.push(&account, key.clone(), now);
@@ -288,7 +293,8 @@ impl Scheduler {
                         self.throttled.set_next_at(&account, now + retry_after);
                     }
                 }
-                // The turn was that of another group, whose command is held back.
+                // This turn was granted for another group, whose command is held back, and this
+                // group has no free slot.
                 Ok(_) if !self.slots.allows(&group, context.quota(&group.namespace)) => {
                     device.is_in_line = true;
                     return self.ready.push(&group, key.clone(), now);
@@ -306,7 +312,7 @@ impl Scheduler {
         self.line_up(key, None, context, now);
     }
 
-    /// Releases or withdraws the attempts of a device that wait, and sets its next timer.
+    /// Releases or withdraws a device's waiting attempts, and sets its next timer.
     fn release<P>(&mut self, key: &DeviceKey, now: Instant, effects: &mut Vec<Effect<P>>) {
         if let Some(at) = self.devices.get_mut(key).and_then(|device| device.advance(now, effects)) {
             self.timers.insert((at, key.clone()));

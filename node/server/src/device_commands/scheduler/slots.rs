@@ -1,8 +1,8 @@
-//! Shares a node's attempts in flight among namespaces, and within a namespace among its groups.
+//! Shares a node's slots for attempts among namespaces, and within a namespace among its groups.
 //!
-//! A namespace gets its [`Share`]. A group leaves a sixteenth of what its namespace could give it,
-//! for the same reason. The first attempt of a group may also use a reserve of a fifth more slots,
-//! so that every group makes progress even when slow commands have taken all the others.
+//! A namespace is limited to its [`Share`]. Likewise, a group must leave a sixteenth of the slots
+//! available to it free for other groups. A group's first attempt may also use a reserve of 20%
+//! more slots, so that every group makes progress even when slow commands hold all the others.
 
 use std::{collections::HashMap, hash::Hash};
 

@@ -23,7 +23,7 @@ const LIMITED: &str = "limited";
 const FREE: &str = "free";
 const RETRY: Duration = Duration::from_secs(1);
 
-/// What the scheduler reads.
+/// The model state that the scheduler reads.
 #[derive(Debug, Default)]
 struct World {
     /// Epoch and capacity.
@@ -85,13 +85,13 @@ enum Stage {
     Replied,
 }
 
-/// A scheduler whose effects are checked as they come.
+/// Drives a scheduler and checks each of its effects.
 struct Simulation {
     scheduler: Scheduler,
     world: World,
     now: Instant,
     last_id: u64,
-    /// In the order in which they began.
+    /// Oldest first.
     attempts: Vec<(Arc<DeviceCommand>, Stage)>,
     /// Commands whose handlers have started in any attempt.
     started: BTreeSet<DeviceCommandId>,
