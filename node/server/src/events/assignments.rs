@@ -1,16 +1,20 @@
-//! Tracks which node has to publish the end of which sessions, so that the duty passes on if that node is dead too. Pure.
+//! Tracks which node must publish the end of which sessions, so that another node can take over if
+//! that one is dead too.
 //!
-//! The log shows a dead node as up until its lease lapses or it restarts, so it can be chosen as a publisher. Every node therefore keeps the
-//! recent assignments. If a publisher goes down soon after an assignment, other than by an orderly stop, its successor publishes the events
-//! again. The times come from the log, so a node that replays old entries after a restart does not take old assignments for recent ones.
+//! The log shows a dead node as up until its lease lapses or it restarts, so it can be chosen as a
+//! publisher. Every node therefore keeps the recent assignments. If a publisher goes down soon
+//! after an assignment, other than by a graceful stop, its successor publishes the events again.
+//! Timestamps come from the log, so a node that replays old entries after a restart does not
+//! mistake old assignments for recent ones.
 
 use std::collections::VecDeque;
 
 use rollcall_registry::model::ids::{NodeId, UnixMillis};
 
-/// A publisher that is still up after this time was alive when it was chosen: several times an election plus a lease.
+/// A publisher that is still up after this time was alive when it was chosen. The value is several
+/// times an election plus a lease.
 const CONFIRMED_AFTER_MS: u64 = 20_000;
-/// The most assignments that are kept; the oldest are forgotten first.
+/// The maximum number of assignments. The oldest are evicted first.
 const KEPT: usize = 16_384;
 
 /// The recent assignments of duties of type `T`.
@@ -22,7 +26,7 @@ pub(super) struct Assignments<T> {
 #[derive(Debug)]
 struct Assignment<T> {
     duty: T,
-    /// `None`: no node was up.
+    /// `None` if no node was up.
     publisher: Option<NodeId>,
     at: UnixMillis,
 }

@@ -1,7 +1,7 @@
-//! Divides the memory for waiting events among namespaces.
+//! Divides the memory for buffered events among namespaces.
 //!
-//! Every mailbox may hold [`SUBSCRIBER_SHARE_BYTES`](crate::limits::SUBSCRIBER_SHARE_BYTES). Only bytes beyond that are charged here, so
-//! subscribers that keep up touch no shared counter.
+//! Every mailbox may hold [`SUBSCRIBER_SHARE_BYTES`](crate::limits::SUBSCRIBER_SHARE_BYTES). Only
+//! bytes beyond that are charged here, so subscribers that keep up touch no shared counter.
 
 use std::{
     collections::BTreeMap,
@@ -24,7 +24,7 @@ pub(super) struct Budget {
 }
 
 impl Budget {
-    /// The account of a namespace.
+    /// Returns the account of `namespace`, creating it if needed.
     pub(super) fn account(&mut self, namespace: &str) -> Arc<Account> {
         self.accounts.retain(|_, account| Arc::strong_count(account) > 1);
         let new = || Arc::new(Account { used: AtomicU64::new(0), total: Arc::clone(&self.total) });
@@ -61,7 +61,7 @@ impl Account {
         is_allowed
     }
 
-    /// Returns bytes that were charged.
+    /// Releases bytes that were charged.
     pub(super) fn release(&self, bytes: usize) {
         if bytes > 0 {
             self.used.fetch_sub(bytes as u64, Relaxed);

@@ -1,15 +1,15 @@
-//! A queue of events for one reader, bounded by their number and their bytes. Pure.
+//! A FIFO queue of events, bounded by count and by bytes.
 
 use std::collections::VecDeque;
 
-/// The most that waits for a reader.
+/// The limits of a [`Buffer`].
 #[derive(Debug, Clone, Copy)]
 pub(super) struct Bounds {
     pub(super) events: usize,
     pub(super) bytes: usize,
 }
 
-/// Events that wait, each with the bytes that it counts as.
+/// Queued events, each with its accounted size.
 #[derive(Debug)]
 pub(super) struct Buffer<T> {
     events: VecDeque<(T, usize)>,
@@ -18,12 +18,11 @@ pub(super) struct Buffer<T> {
 }
 
 impl<T> Buffer<T> {
-    /// Nothing waits.
     pub(super) fn new(bounds: Bounds) -> Self {
         Self { events: VecDeque::new(), bytes: 0, bounds }
     }
 
-    /// True if an event of this size finds room.
+    /// Returns whether an event of `bytes` fits.
     pub(super) fn has_room(&self, bytes: usize) -> bool {
         self.events.len() < self.bounds.events && self.bytes + bytes <= self.bounds.bytes
     }
@@ -33,23 +32,23 @@ impl<T> Buffer<T> {
         self.events.len() >= self.bounds.events / parts || self.bytes >= self.bounds.bytes / parts
     }
 
-    /// The bytes that wait.
+    /// Returns the total size of the queued events.
     pub(super) fn bytes(&self) -> usize {
         self.bytes
     }
 
-    /// Adds an event; the caller has asked for room.
+    /// Appends an event. The caller must have checked [`Self::has_room`].
     pub(super) fn push(&mut self, event: T, bytes: usize) {
         self.bytes += bytes;
         self.events.push_back((event, bytes));
     }
 
-    /// The oldest event.
+    /// Returns the oldest event.
     pub(super) fn first(&self) -> Option<&T> {
         self.events.front().map(|(event, _)| event)
     }
 
-    /// Takes the oldest event.
+    /// Removes and returns the oldest event.
     pub(super) fn pop(&mut self) -> Option<T> {
         let (event, bytes) = self.events.pop_front()?;
         self.bytes -= bytes;

@@ -1,4 +1,5 @@
-//! Everybody who listens, as events find them: read without a lock, and replaced as a whole.
+//! An immutable snapshot of all subscriptions, used to route events. It is read without locking,
+//! and replaced as a whole when subscriptions change.
 
 use std::{
     collections::HashMap,
@@ -16,23 +17,23 @@ use super::{
     routing::{Holder, RoutingTable},
 };
 
-/// Everybody who listens.
+/// The routing table, with the local mailboxes and node outboxes that it refers to.
 #[derive(Debug, Default)]
 pub(super) struct Directory {
     pub(super) routes: RoutingTable,
     pub(super) here: HashMap<InterestId, Subscribers>,
     pub(super) nodes: HashMap<NodeId, Arc<NodeOutbox>>,
-    /// Somebody wants to know which devices come and go.
+    /// Whether any interest matches connect or disconnect events.
     pub(super) wants_presence: bool,
 }
 
 impl Directory {
-    /// Returns whether events for another node pile up because it does not read them.
+    /// Returns whether the outbox of `node` is backlogged or missing.
     pub(super) fn is_backlogged(&self, node: NodeId) -> bool {
         self.nodes.get(&node).is_none_or(|outbox| outbox.is_backlogged())
     }
 
-    /// Counts lost events for the subscribers that have an interest on a node.
+    /// Reports `events` lost events to the subscribers with `interest` on `holder`.
     pub(super) fn lose(&self, (holder, interest): (Holder, InterestId), events: u64) {
         match holder {
             Holder::Here => {
@@ -49,27 +50,27 @@ impl Directory {
     }
 }
 
-/// The subscribers of this node with one interest.
+/// The local subscribers that share one interest.
 #[derive(Debug)]
 pub(super) struct Subscribers {
-    /// They are in a queue: each event is for one of them.
+    /// Whether they form a queue, in which each event goes to only one member.
     share: bool,
     mailboxes: Vec<Arc<Mailbox>>,
     turn: AtomicUsize,
 }
 
 impl Subscribers {
-    /// Those who share begin with this turn.
+    /// `turn` is the initial round-robin position of a queue.
     pub(super) fn new(share: bool, mailboxes: Vec<Arc<Mailbox>>, turn: u32) -> Self {
         Self { share, mailboxes, turn: AtomicUsize::new(turn as usize) }
     }
 
-    /// Returns whether each event goes to more than one of them.
+    /// Returns whether each event goes to more than one subscriber.
     pub(super) fn fans_out(&self) -> bool {
         !self.share && self.mailboxes.len() > 1
     }
 
-    /// Gives them an event. Returns how many of them have lost it.
+    /// Delivers an event, and returns the number of subscribers that lost it.
     pub(super) fn deliver(&self, event: &EncodedEvent) -> u64 {
         if self.share {
             if self.by_turns().any(|mailbox| mailbox.offer(event)) {
@@ -85,7 +86,7 @@ impl Subscribers {
         lost
     }
 
-    /// Tells them of events that did not come. Returns how many that makes for all.
+    /// Reports `events` lost events to the subscribers, and returns the total over all of them.
     pub(super) fn lose(&self, events: u64) -> u64 {
         if self.share {
             self.by_turns().take(1).for_each(|mailbox| mailbox.lose(events));
@@ -95,7 +96,7 @@ impl Subscribers {
         self.mailboxes.len() as u64 * events
     }
 
-    /// The members of a queue, beginning with the one whose turn it is: first the available ones, then all.
+    /// Iterates over a queue's members in round-robin order: first the available ones, then all.
     fn by_turns(&self) -> impl Iterator<Item = &Arc<Mailbox>> {
         let first = self.turn.fetch_add(1, Ordering::Relaxed) % self.mailboxes.len().max(1);
         let all = self.mailboxes.iter().cycle().skip(first).take(self.mailboxes.len());
@@ -115,7 +116,7 @@ mod tests {
         limits::SUBSCRIBER_EVENTS,
     };
 
-    /// How many events a subscriber gets, and how many it has lost.
+    /// Drains a mailbox, and returns the numbers of delivered and lost events.
     fn read(mailbox: &Mailbox) -> (usize, u64) {
         let (mut events, mut lost) = (0, 0);
         while let Poll::Ready(Delivery { event, lost: more }) =
@@ -135,7 +136,7 @@ mod tests {
         let mut lost = 0;
         for _ in 0..SUBSCRIBER_EVENTS + 10 {
             lost += subscribers.deliver(&event);
-            // Only the first one reads.
+            // Only the first subscriber reads.
             assert_eq!(read(&mailboxes[0]), (1, 0));
         }
         assert_eq!((lost, read(&mailboxes[1])), (10, (SUBSCRIBER_EVENTS, 10)));

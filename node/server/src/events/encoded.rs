@@ -15,7 +15,7 @@ pub struct EncodedEvent {
 }
 
 impl EncodedEvent {
-    /// The event in protobuf.
+    /// Returns the protobuf encoding.
     pub fn proto(&self) -> &Bytes {
         &self.proto
     }
@@ -25,7 +25,7 @@ impl EncodedEvent {
         self.shared_json.get_or_insert_default();
     }
 
-    /// The event in JSON. `None` if another node sent invalid protobuf.
+    /// Returns the JSON encoding, or `None` if another node sent invalid protobuf.
     pub fn json(&self) -> Option<Bytes> {
         let convert = || {
             to_json(API.get_message_by_name("rollcall.v1.Event")?, self.proto.clone()).ok().map(Bytes::from)

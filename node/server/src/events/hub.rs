@@ -1,4 +1,4 @@
-//! Where events enter, and where subscribers and other nodes register.
+//! The event hub: publishes events, and registers subscribers and other nodes.
 
 use std::{fmt, sync::Arc, time::Duration};
 
@@ -31,12 +31,13 @@ use crate::{
     telemetry::metric_names::{EVENTS_LOST, EVENTS_SENT},
 };
 
-/// The least time between two updates of the queues' available members: each rebuilds the directory and is sent to all nodes.
+/// The minimum interval between updates of queue member availability. Each update rebuilds the
+/// directory and is sent to all nodes.
 const AVAILABILITY_INTERVAL: Duration = Duration::from_millis(20);
-/// How often a stopping node checks whether its events are out.
+/// How often a stopping node checks whether its events have been flushed.
 const STOP_CHECK: Duration = Duration::from_millis(10);
 
-/// The events of devices, and those who want them. Cheap to clone.
+/// Routes device events to local subscribers and to other nodes. Cheap to clone.
 #[derive(Clone)]
 pub struct EventHub {
     inner: Arc<Inner>,
@@ -45,12 +46,12 @@ pub struct EventHub {
 struct Inner {
     /// This node's name.
     node: String,
-    /// For events; made anew from the registrations when they change.
+    /// The snapshot that events are routed by, rebuilt whenever `registrations` changes.
     directory: ArcSwap<Directory>,
     registrations: Mutex<Registrations>,
     wanted: watch::Sender<Arc<WantedEvents>>,
     reached: watch::Sender<ReachedNodes>,
-    /// Notified when a node has come or gone.
+    /// Notified when a node joins, leaves, comes up or goes down.
     nodes: Notify,
     /// Notified when a member of a queue has become available or unavailable.
     availability: Arc<Notify>,
@@ -72,7 +73,7 @@ impl fmt::Debug for EventHub {
 }
 
 impl EventHub {
-    /// The hub of the node of this name. The recorder of metrics must be installed before.
+    /// Creates the hub of the node named `node`. The metrics recorder must already be installed.
     pub fn new(node: &str) -> Self {
         let lost = |cause: &'static str| counter!(EVENTS_LOST, "cause" => cause);
         Self {
@@ -95,7 +96,7 @@ impl EventHub {
         }
     }
 
-    /// Does the hub's background work. Never returns.
+    /// Runs the hub's background work. Never returns.
     pub(crate) async fn run(&self) {
         let update_queues = async {
             loop {
@@ -107,10 +108,11 @@ impl EventHub {
         tokio::join!(self.inner.wakeups.run(), update_queues);
     }
 
-    /// Subscribes to events of all nodes from now on; see [`Subscription::in_force`]. `quota` is the namespace's `quotas.subscribers`.
+    /// Subscribes to future events from all nodes; see [`Subscription::in_force`]. `quota` is the
+    /// namespace's `quotas.subscribers`.
     ///
     /// # Errors
-    /// The node or the namespace has too many subscribers.
+    /// Fails if the node or the namespace has too many subscribers.
     pub fn subscribe(
         &self,
         interest: Interest,
@@ -133,9 +135,11 @@ impl EventHub {
         (Tap(Arc::clone(&mailbox)), Subscription { hub: self.clone(), registered: None, mailbox })
     }
 
-    /// Replaces the interests of all taps in one step, so that each event is routed entirely by the old or by the new ones.
+    /// Replaces the interests of all taps atomically, so that each event is routed entirely by the
+    /// old or by the new ones.
     ///
-    /// A tap receives only the events that enter the cluster through this node. With the same tap on each node, every event is met once.
+    /// A tap receives only the events that enter the cluster through this node. If every node has
+    /// the same tap, each event reaches exactly one of them.
     pub(crate) fn set_taps(&self, taps: impl IntoIterator<Item = (Interest, Tap)>) {
         self.change(|all| all.set_taps(taps.into_iter().map(|(interest, tap)| (interest, tap.0))));
     }
@@ -152,7 +156,8 @@ impl EventHub {
         usage
     }
 
-    /// The bytes of the shared budget that the waiting events of subscribers and webhooks use, by namespace.
+    /// Returns the bytes of the shared budget that buffered subscriber and webhook events use, by
+    /// namespace.
     pub fn waiting_bytes_by_namespace(&self) -> Vec<(CompactString, u64)> {
         self.inner.budget.lock().usage()
     }
@@ -161,17 +166,18 @@ impl EventHub {
         self.change(|all| all.remove(interest, mailbox));
     }
 
-    /// Another node wants these events of this node's devices, in this outbox.
+    /// Replaces the interests of another node. Matching local events are added to `outbox`.
     pub(crate) fn node_wants(&self, node: NodeId, outbox: &Arc<NodeOutbox>, claims: Vec<Claim>) {
         self.change(|all| all.set_node(node, Arc::clone(outbox), claims));
     }
 
-    /// The stream of another node has ended.
+    /// Removes the interests of another node after its relay stream has ended.
     pub(crate) fn node_left(&self, node: NodeId, outbox: &Arc<NodeOutbox>) {
         self.change(|all| all.remove_node(node, outbox));
     }
 
-    /// Changes the registrations, and what follows from them.
+    /// Applies `change` to the registrations, then rebuilds the directory and the interest list
+    /// sent to other nodes.
     fn change<T>(&self, change: impl FnOnce(&mut Registrations) -> T) -> T {
         let mut registrations = self.inner.registrations.lock();
         let value = change(&mut registrations);
@@ -190,12 +196,12 @@ impl EventHub {
         value
     }
 
-    /// Gives an event of this node's devices to everybody who wants it. Never waits.
+    /// Publishes an event of a local device to all matching subscribers. Never blocks.
     pub(super) fn publish(&self, event: Occurrence) {
         self.publish_of(event, &self.inner.node);
     }
 
-    /// The same for a device that was held by a node of this name.
+    /// Like [`Self::publish`], for a device whose holder was `node`.
     pub(super) fn publish_of(&self, event: Occurrence, node: &str) {
         let directory = self.inner.directory.load();
         let is_backlogged = |node| directory.is_backlogged(node);
@@ -234,12 +240,12 @@ impl EventHub {
         }
     }
 
-    /// An event came from another node, for subscribers with these interests.
+    /// Delivers an event relayed from another node to the subscribers with `interests`.
     pub(crate) fn relayed(&self, interests: impl IntoIterator<Item = InterestId>, event: Bytes) {
         self.deliver(&self.inner.directory.load(), interests, event);
     }
 
-    /// Another node has lost events for subscribers with this interest.
+    /// Reports that another node dropped `events` events for `interest`.
     pub(crate) fn lost(&self, interest: InterestId, events: u64) {
         match self.inner.directory.load().here.get(&interest) {
             Some(subscribers) => {
@@ -249,7 +255,8 @@ impl EventHub {
         }
     }
 
-    /// Events arrived for an interest that no subscriber of this node has any more. If it was a queue, its other members have lost them.
+    /// Handles events for an interest that no longer has local subscribers. If it was a queue, they
+    /// are reported as lost to a remaining member.
     fn lose_for_departed(&self, interest: InterestId, events: u64) {
         let queue = self.inner.registrations.lock().departed_queue(interest).cloned();
         if let Some(queue) = queue {
@@ -267,7 +274,8 @@ impl EventHub {
         }
     }
 
-    /// A guard for a task that will publish events: [`Self::published`] waits until it is dropped.
+    /// Returns a guard for a task that will publish events. [`Self::published`] waits until it is
+    /// dropped.
     pub(super) fn publisher(&self) -> Arc<()> {
         Arc::clone(&self.inner.publishers)
     }
@@ -279,7 +287,7 @@ impl EventHub {
         }
     }
 
-    /// Resolves once all events are published, and none waits for another node.
+    /// Resolves once all events are published and all node outboxes are empty.
     pub(crate) async fn flushed(&self) {
         self.published().await;
         while self.inner.directory.load().nodes.values().any(|outbox| !outbox.is_empty()) {
@@ -294,12 +302,12 @@ impl EventHub {
         }
     }
 
-    /// What subscribers of this node want from other nodes.
+    /// Watches the interest list that this node sends to other nodes.
     pub(crate) fn wanted(&self) -> watch::Receiver<Arc<WantedEvents>> {
         self.inner.wanted.subscribe()
     }
 
-    /// What another node knows of that; `None`: it is gone.
+    /// Records which version of the interest list `node` has acknowledged. `None` removes the node.
     pub(crate) fn reached(&self, node: NodeId, reach: Option<Reach>) {
         self.inner.reached.send_modify(|nodes| match reach {
             Some(reach) => nodes.set(node, reach),
@@ -310,11 +318,11 @@ impl EventHub {
     pub(super) async fn in_force(&self) {
         let version = self.inner.wanted.borrow().version;
         let mut reached = self.inner.reached.subscribe();
-        // A node that does not answer in time is told later.
+        // On timeout, carry on: a slow node receives the list later.
         let _ = timeout(SUBSCRIBE_TIMEOUT, reached.wait_for(|nodes| nodes.know(version))).await;
     }
 
-    /// True if somebody wants to know which devices come and go.
+    /// Returns whether any interest matches connect or disconnect events.
     pub(super) fn wants_presence(&self) -> bool {
         self.inner.directory.load().wants_presence
     }
@@ -323,12 +331,12 @@ impl EventHub {
         self.inner.sent.increment(1);
     }
 
-    /// A node has come or gone.
+    /// Signals that the set of live nodes may have changed.
     pub(super) fn nodes_changed(&self) {
         self.inner.nodes.notify_one();
     }
 
-    /// Resolves once a node has come or gone. For one task.
+    /// Resolves when the set of live nodes may have changed. Only one task may wait on this.
     pub(crate) async fn next_change_of_nodes(&self) {
         self.inner.nodes.notified().await;
     }

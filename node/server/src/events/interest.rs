@@ -1,4 +1,4 @@
-//! Which events a subscriber wants.
+//! Subscription filters.
 
 use std::sync::Arc;
 
@@ -7,49 +7,51 @@ use rollcall_registry::model::profile::Profile;
 
 use super::presence::{CONNECTED, DISCONNECTED};
 
-/// The events that a subscriber wants. Those with equal interests and a queue share the events.
+/// Selects the events of a subscriber. Subscribers with equal interests and a `queue` share the
+/// events among them.
 #[derive(Debug, Clone, Default, PartialEq, Eq, PartialOrd, Ord)]
 pub struct Interest {
     /// The namespace of the devices.
     pub namespace: CompactString,
-    /// Their group. Empty: any.
+    /// The devices' group. Empty matches any group.
     pub group: CompactString,
-    /// Labels that they carry, sorted by key.
+    /// The labels that a device must have, sorted by key.
     pub labels: Vec<(CompactString, CompactString)>,
-    /// The topic, or its beginning followed by `*`. Empty: any.
+    /// A topic, or a prefix followed by `*`. Empty matches any topic.
     pub topic: CompactString,
-    /// The queue by which subscribers share the events. Empty: each gets all of them.
+    /// The name of the queue. If empty, each subscriber receives every event.
     pub queue: CompactString,
-    /// Where the devices are.
+    /// The nodes whose devices are included.
     pub scope: Scope,
     /// Sorted. A device is excluded if all of its groups are among these. Only for [`Scope::Node`].
     pub except_groups: Arc<[CompactString]>,
 }
 
-/// The nodes whose devices are meant.
+/// The nodes whose devices an interest covers.
 #[derive(Debug, Clone, Copy, Default, PartialEq, Eq, PartialOrd, Ord)]
 pub enum Scope {
-    /// All of the cluster.
+    /// All nodes.
     #[default]
     Cluster,
-    /// This node alone.
+    /// Only this node.
     Node,
 }
 
 impl Interest {
-    /// Returns whether it is about a device of its namespace and group.
+    /// Returns whether `device` matches the labels and is not excluded. The caller checks the
+    /// namespace and group.
     pub(super) fn includes(&self, device: &Profile) -> bool {
         let is_excepted = |group| self.except_groups.binary_search(group).is_ok();
         let is_excluded = !device.groups.is_empty() && device.groups.iter().all(is_excepted);
         !is_excluded && device.carries(self.labels.iter().map(|(key, value)| (key.as_str(), value.as_str())))
     }
 
-    /// True if it is about devices that come or go.
+    /// Returns whether the topic filter matches connect or disconnect events.
     pub(super) fn is_about_presence(&self) -> bool {
         self.is_about(CONNECTED) || self.is_about(DISCONNECTED)
     }
 
-    /// True if it is about events of this topic.
+    /// Returns whether the topic filter matches `topic`.
     pub(super) fn is_about(&self, topic: &str) -> bool {
         match self.topic.strip_suffix('*') {
             Some(beginning) => topic.starts_with(beginning),

@@ -1,4 +1,4 @@
-//! The events that wait for one subscriber, and how many it has lost.
+//! A subscriber's buffered events and its count of lost events.
 
 use std::{
     mem,
@@ -20,23 +20,24 @@ use super::{
 };
 use crate::limits::{SUBSCRIBER_BYTES, SUBSCRIBER_EVENTS, SUBSCRIBER_SHARE_BYTES};
 
-/// The events for a subscriber. Nobody waits for it: an event finds room or is lost.
+/// The bounded event buffer of one subscriber. Publishers never block: an event that does not fit
+/// is lost.
 #[derive(Debug)]
 pub(super) struct Mailbox {
     contents: Mutex<Contents>,
     links: Links,
-    /// Set when the mailbox is half full, cleared when it is empty. The other half takes the events that other nodes send before they
-    /// learn of it.
+    /// Set when the mailbox is half full, and cleared when it is empty. The other half absorbs the
+    /// events that other nodes send before the change reaches them.
     is_behind: AtomicBool,
     /// The subscriber's stream is about to end.
     is_leaving: AtomicBool,
 }
 
-/// What a mailbox shares with the rest of its hub.
+/// The state that a mailbox shares with its hub.
 #[derive(Debug, Default)]
 pub(super) struct Links {
     pub(super) account: Arc<Account>,
-    /// `None`: the reader is always woken directly.
+    /// If `None`, the reader is always woken directly.
     pub(super) wakeups: Option<Arc<Wakeups>>,
     /// For a member of a queue: notified when [`Mailbox::is_available`] changes.
     pub(super) availability: Option<Arc<Notify>>,
@@ -44,9 +45,9 @@ pub(super) struct Links {
 
 #[derive(Debug)]
 struct Contents {
-    /// Each with the number of events that were lost before it.
+    /// Each event with the number of events lost immediately before it.
     events: Buffer<(u64, EncodedEvent)>,
-    /// Events that were lost since the last one that found room.
+    /// The number of events lost since the last buffered one.
     lost: u64,
     /// Wakes the subscriber's stream.
     waker: Option<Waker>,
@@ -58,14 +59,13 @@ fn charged(bytes: usize) -> usize {
 }
 
 impl Mailbox {
-    /// An empty one.
     pub(super) fn new(links: Links) -> Self {
         let events = Buffer::new(Bounds { events: SUBSCRIBER_EVENTS, bytes: SUBSCRIBER_BYTES });
         let contents = Mutex::new(Contents { events, lost: 0, waker: None });
         Self { contents, links, is_behind: AtomicBool::new(false), is_leaving: AtomicBool::new(false) }
     }
 
-    /// Adds an event. `false`: it has no room.
+    /// Adds an event. Returns `false` if it does not fit.
     pub(super) fn offer(&self, event: &EncodedEvent) -> bool {
         let bytes = event.proto().len();
         let waker = {
@@ -88,7 +88,7 @@ impl Mailbox {
         true
     }
 
-    /// Counts events that did not come.
+    /// Records `events` lost events, and wakes the reader.
     pub(super) fn lose(&self, events: u64) {
         let waker = {
             let mut contents = self.contents.lock();
@@ -98,7 +98,7 @@ impl Mailbox {
         self.wake(waker);
     }
 
-    /// The next event, or how many were lost behind the last one.
+    /// Polls for the next event, or for the number of events lost after the last one.
     pub(super) fn poll_next(&self, cx: &Context<'_>) -> Poll<Delivery> {
         let mut contents = self.contents.lock();
         let before = contents.events.bytes();
@@ -127,7 +127,7 @@ impl Mailbox {
         self.announce_availability();
     }
 
-    /// Called with `contents` locked.
+    /// Must be called with `contents` locked.
     fn set_behind(&self, is_behind: bool) {
         if self.is_behind.load(Relaxed) != is_behind {
             self.is_behind.store(is_behind, Relaxed);

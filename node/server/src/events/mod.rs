@@ -1,10 +1,17 @@
-//! Events of devices: who wants which, and what waits for whom. No transport in here.
+//! Routing and buffering of device events, independent of any transport.
 //!
-//! An event enters at the node that holds its device. That node knows the interests of its own subscribers and those of
-//! all other nodes, which tell them (`api/grpc/events/relay`, `lifecycle/event_followers`). Each node that wants an event gets
-//! it once. Every queue is bounded: what finds no room is lost, its reader is told how many were, and no device waits.
+//! An event enters the cluster at the holder of its device. Every node sends the interests of its
+//! subscribers to all other nodes (`api/grpc/events/relay`, `lifecycle/event_followers`), so the
+//! holder can match the event locally. It encodes the event once, adds it to the mailbox of each
+//! matching local subscriber, and sends one copy to each other node that has a match.
 //!
-//! The invariant for each subscriber or queue, unless a process crashes or a connection breaks: emitted = delivered + counted as lost.
+//! Subscribers that name the same queue share the events: each event goes to one member, chosen
+//! round-robin across the cluster.
+//!
+//! Every buffer is bounded, and a device never waits for a subscriber. An event that does not fit
+//! is dropped, and the subscriber receives the number of dropped events with its next delivery.
+//! Unless a process crashes or a connection breaks, this invariant holds for each subscriber or
+//! queue: emitted = delivered + counted as lost.
 
 mod assignments;
 mod budget;

@@ -1,4 +1,4 @@
-//! The events that wait for another node, and how many its subscribers have lost.
+//! Buffers the events to relay to another node, and counts those that its subscribers lose.
 
 use std::{
     collections::BTreeMap,
@@ -15,7 +15,8 @@ use super::{
 };
 use crate::limits::{RELAY_BYTES, RELAY_EVENTS, RELAY_MESSAGE_BYTES, RELAY_MESSAGE_EVENTS};
 
-/// The events for the subscribers of another node. Nobody waits for it: an event finds room or is lost.
+/// The bounded event buffer for another node. Publishers never block: an event that does not fit is
+/// lost.
 #[derive(Debug)]
 pub(crate) struct NodeOutbox {
     contents: Mutex<Contents>,
@@ -24,33 +25,34 @@ pub(crate) struct NodeOutbox {
 #[derive(Debug)]
 struct Contents {
     events: Buffer<Waiting>,
-    /// Events that were lost since the last one that found room.
+    /// The events lost since the last buffered one.
     lost: Losses,
     /// Wakes the stream to the node.
     waker: Option<Waker>,
 }
 
-/// How many events were lost, by interest.
+/// Counts of lost events, by interest.
 type Losses = BTreeMap<InterestId, u64>;
 
-/// An event that has found room.
+/// A buffered event.
 #[derive(Debug)]
 struct Waiting {
-    /// Events that were lost before it.
+    /// The events lost immediately before this one.
     lost: Losses,
     interests: Vec<InterestId>,
     event: Bytes,
 }
 
 impl Waiting {
-    /// The bytes that it counts as: a short event may be for a thousand interests, and come after losses of as many.
+    /// Returns the accounted size. It includes the bookkeeping, because a short event can have a
+    /// thousand interests and as many loss counts.
     fn bytes(&self) -> usize {
         let losses = self.lost.len() * size_of::<(InterestId, u64)>();
         self.event.len() + size_of_val(self.interests.as_slice()) + losses
     }
 }
 
-/// The next events for a node, and how many were lost before the first of them.
+/// The content of one relay message: events, and the losses that precede the first of them.
 #[derive(Debug, Default, PartialEq, Eq)]
 pub(crate) struct Relayed {
     pub(crate) events: Vec<(Vec<InterestId>, Bytes)>,
@@ -58,13 +60,12 @@ pub(crate) struct Relayed {
 }
 
 impl NodeOutbox {
-    /// An empty one.
     pub(crate) fn new() -> Self {
         let events = Buffer::new(Bounds { events: RELAY_EVENTS, bytes: RELAY_BYTES });
         Self { contents: Mutex::new(Contents { events, lost: BTreeMap::new(), waker: None }) }
     }
 
-    /// Adds an event for these interests. `false`: it was lost.
+    /// Adds an event for `interests`. Returns `false` if it was dropped.
     pub(super) fn add(&self, interests: Vec<InterestId>, event: &Bytes) -> bool {
         let (has_room, waker) = {
             let mut contents = self.contents.lock();
@@ -99,18 +100,20 @@ impl NodeOutbox {
         }
     }
 
-    /// Returns whether so much waits that queues should prefer other nodes: about as much as in a mailbox that is behind.
+    /// Returns whether queues should prefer other nodes. The threshold is about that of a mailbox
+    /// that is behind.
     pub(super) fn is_backlogged(&self) -> bool {
         self.contents.lock().events.is_filled_to(8)
     }
 
-    /// Returns whether neither events nor losses wait.
+    /// Returns whether there are no events or losses to send.
     pub(super) fn is_empty(&self) -> bool {
         let contents = self.contents.lock();
         contents.events.first().is_none() && contents.lost.is_empty()
     }
 
-    /// What is next, as much as fits into one message. It ends where events were lost: the next one tells how many.
+    /// Polls for as many events as fit in one message. A batch ends at a loss, which the next batch
+    /// reports.
     pub(crate) fn poll_next(&self, cx: &Context<'_>) -> Poll<Relayed> {
         let mut contents = self.contents.lock();
         let (mut relayed, mut bytes) = (Relayed::default(), 0);
@@ -140,7 +143,7 @@ mod tests {
 
     const EVENT: Bytes = Bytes::from_static(b"event");
 
-    /// The next message: how many events it has, and which were lost before them.
+    /// Returns the number of events in the next message, and the losses before them.
     fn next(outbox: &NodeOutbox) -> Option<(usize, Losses)> {
         match outbox.poll_next(&Context::from_waker(Waker::noop())) {
             Poll::Ready(Relayed { events, lost }) => Some((events.len(), lost)),

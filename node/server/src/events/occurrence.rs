@@ -1,4 +1,4 @@
-//! An event as it happened, and as all subscribers get it.
+//! An event before encoding, and its conversion to the message that subscribers receive.
 
 use std::sync::Arc;
 
@@ -17,7 +17,7 @@ use rollcall_registry::{
 };
 use rollcall_router::DeviceEvent;
 
-/// Something that a device has said, or that has happened to it.
+/// An event that a device emitted, or a connect or disconnect event about it.
 #[derive(Debug, Clone)]
 pub(super) struct Occurrence {
     pub(super) device: DeviceKey,
@@ -38,8 +38,8 @@ impl From<DeviceEvent> for Occurrence {
 }
 
 impl Occurrence {
-    /// The message for subscribers, of a device that this node held. It is encoded once for all of them. That copies the payload,
-    /// which otherwise would keep the whole buffer that it came in.
+    /// Encodes the event once for all subscribers. `node` is the device's holder. Encoding copies
+    /// the payload, which would otherwise keep its whole receive buffer alive.
     pub(super) fn encode(self, node: &str) -> Bytes {
         self.encode_at(node, wall_clock().into())
     }

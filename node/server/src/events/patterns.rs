@@ -1,4 +1,5 @@
-//! Validates the topic and group filters of subscriptions, watches and webhooks: a pattern works or is refused.
+//! Validates the topic and group filters of subscriptions, watches and webhooks. Unsupported
+//! patterns are rejected, because they would silently match nothing.
 
 use rollcall_registry::RegistryView;
 use rollcall_session::RESERVED_TOPICS;
@@ -9,10 +10,10 @@ use super::{
 };
 use crate::calls::{InvalidField, validate};
 
-/// Checks a topic filter: a name, or a prefix followed by `*`.
+/// Validates a topic filter: a name, or a prefix followed by `*`.
 ///
 /// # Errors
-/// The filter is too long, has another kind of wildcard, or can match no event.
+/// Fails if the filter is too long, has another kind of wildcard, or cannot match any event.
 pub(crate) fn check_topic(field: &'static str, topic: &str) -> Result<(), InvalidField> {
     validate::name(field, topic)?;
     let prefix = topic.strip_suffix('*').unwrap_or(topic);
@@ -30,15 +31,17 @@ pub(crate) fn check_topic(field: &'static str, topic: &str) -> Result<(), Invali
     Ok(())
 }
 
-/// The group that a filter names; empty for all groups, which `*` also stands for.
+/// Normalises a group filter. Both `*` and the empty string mean all groups, and yield an empty
+/// string.
 pub(crate) fn group_filter(group: &str) -> &str {
     if group == "*" { "" } else { group }
 }
 
-/// Checks a namespace and the result of [`group_filter`]. A name with `*` is accepted only if devices really have it.
+/// Validates a namespace and the result of [`group_filter`]. A name that contains `*` is accepted
+/// only if devices actually use it.
 ///
 /// # Errors
-/// A name is too long, or is a pattern.
+/// Fails if a name is too long or is a pattern.
 pub(crate) fn check_scope(view: &RegistryView, namespace: &str, group: &str) -> Result<(), InvalidField> {
     validate::name("namespace", namespace)?;
     validate::name("group", group)?;

@@ -1,7 +1,8 @@
-//! Publishes `rollcall.connected` and `rollcall.disconnected`, once in the cluster.
+//! Publishes the `rollcall.connected` and `rollcall.disconnected` events, once per cluster.
 //!
-//! A session's holder publishes its beginning and its end. If the holder is down or about to stop, the first of the other nodes publishes
-//! the end. If that node turns out to be dead too, the duty passes on; see `Assignments`.
+//! A session's holder publishes its start and its end. If the holder is down or draining, the
+//! remaining node with the lowest ID publishes the end. If that node turns out to be dead too, the
+//! next one takes over; see `Assignments`.
 
 use std::{
     sync::{Arc, Weak},
@@ -30,8 +31,8 @@ use tokio::{
 use super::{EventHub, assignments::Assignments, occurrence::Occurrence};
 use crate::limits::{LOST_SESSIONS_AT_ONCE, LOST_SESSIONS_PAUSE};
 
-/// How long a node that has just registered waits before it publishes lost sessions: its webhooks start, and the subscribers of other
-/// nodes reach it, within this time.
+/// How long a newly registered node waits before it publishes lost sessions. This gives its
+/// webhooks time to start, and other nodes time to send their interests.
 const STARTUP_DELAY: Duration = Duration::from_secs(2);
 
 /// The topic of a device's new session.
@@ -39,11 +40,11 @@ pub const CONNECTED: &str = "rollcall.connected";
 /// The topic of a session's end.
 pub const DISCONNECTED: &str = "rollcall.disconnected";
 
-/// Tells it as long as it lives.
+/// Publishes presence events until it is dropped.
 pub(crate) struct Presence {
     hub: EventHub,
     cluster: Registry,
-    /// Remembers why sessions have ended.
+    /// Provides the exact reason why a session ended.
     router: Router<Registry>,
     runtime: Handle,
     assignments: Mutex<Assignments<Ends>>,
@@ -54,7 +55,7 @@ pub(crate) struct Presence {
 /// Ended sessions that one node has to publish.
 #[derive(Debug, Clone)]
 enum Ends {
-    /// All sessions of the node that this entry took down.
+    /// All sessions of the node that `entry` marked as down.
     OfNode { entry: LogIndex, sessions: u64, reason: DisconnectReason },
     /// One session that its publisher did not close itself.
     One { device: DeviceKey, session: SessionRef, profile: Arc<Profile>, reason: DisconnectReason },
@@ -64,16 +65,17 @@ enum Ends {
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 enum Timing {
     Prompt,
-    /// Seconds later. Devices that are back by then are left out, because `rollcall.disconnected` would follow their new
-    /// `rollcall.connected`.
+    /// Seconds later. Devices that have reconnected by then are skipped, because
+    /// `rollcall.disconnected` would follow their new `rollcall.connected`.
     Late,
 }
 
-/// Follows the log for a [`Presence`], which has the registry that has this.
+/// The log observer of a [`Presence`]. The reference is weak to avoid a cycle through the registry.
 struct Observer(Weak<Presence>);
 
 impl Presence {
-    /// For this hub. The router must have observed the log before. Must be called within a Tokio runtime.
+    /// Starts publishing presence events to `hub`. `router` must already observe the log, so that
+    /// it handles each entry first. Must be called within a Tokio runtime.
     pub(crate) fn observe(hub: EventHub, cluster: &Registry, router: Router<Registry>) -> Arc<Self> {
         let presence = Arc::new(Self {
             hub,
@@ -87,7 +89,8 @@ impl Presence {
         presence
     }
 
-    /// True if this process is a node of the cluster at the entry that is being applied, and does not read the past.
+    /// Returns whether this incarnation is up as of the entry being applied, that is, whether it
+    /// has finished replaying old entries.
     fn is_up(&self) -> bool {
         let (view, incarnation) = (self.cluster.view(), self.cluster.incarnation());
         view.node(self.cluster.node()).is_some_and(|me| me.up && me.incarnation == incarnation)
@@ -174,8 +177,8 @@ impl Presence {
         }
     }
 
-    /// Tells of all sessions that this entry has ended with their node, a few at a time: many subscribers read slower than a node can
-    /// be lost.
+    /// Publishes the end of all sessions that `entry` closed along with their node. The events are
+    /// paced, because a burst of them would overflow many subscribers.
     async fn tell_lost(&self, entry: LogIndex, sessions: u64, reason: DisconnectReason, timing: Timing) {
         let Some(cluster) = self.cluster.view().cluster_id() else { return };
         let before = Cursor { cluster, index: LogIndex(entry.0.saturating_sub(1)), position: u32::MAX };
@@ -216,7 +219,7 @@ impl Presence {
         let mut assignments = self.assignments.lock();
         let mut inherited = assignments.take_unconfirmed(node, at);
         if stopped {
-            // It finished publishing before it announced its stop.
+            // A node that stops gracefully finishes publishing first.
             inherited.clear();
         }
         if stopped && publisher.is_none() {
@@ -235,7 +238,8 @@ impl Presence {
         }
     }
 
-    /// The first node that comes up publishes the sessions that ended while none was.
+    /// Handles a node coming up. The first one publishes the sessions that ended while no node was
+    /// up.
     fn node_up(self: &Arc<Self>, node: NodeId) {
         let unassigned = self.assignments.lock().take_unassigned();
         if node == self.cluster.node() && self.is_up() {
@@ -243,7 +247,8 @@ impl Presence {
         }
     }
 
-    /// Records this process's registration if the entry is one. Comes first, because the entry also ends the previous incarnation.
+    /// Records this process's registration if the entry contains it. Must run first, because the
+    /// same entry ends the previous incarnation.
     fn note_registration(&self, events: &[Event]) {
         if let Some(Event::NodeUp { node, incarnation }) = events.last()
             && *node == self.cluster.node()
@@ -312,8 +317,9 @@ impl ApplyObserver for Observer {
     }
 }
 
-/// The node that speaks for the sessions of one that is down or about to stop. All nodes find the same one at the same entry: the
-/// first of the others that stay, else of those that are up, else the node itself.
+/// Returns the node that publishes for the node `of`, which is down or draining. All nodes compute
+/// the same result at the same entry: the lowest ID among the other nodes that are up, preferring
+/// those that are not draining, or else `of` itself if it is up.
 fn successor(nodes: &[Arc<NodeView>], of: NodeId) -> Option<NodeId> {
     let up = || nodes.iter().filter(|node| node.up);
     let others = || up().filter(|node| node.id != of);
@@ -321,12 +327,12 @@ fn successor(nodes: &[Arc<NodeView>], of: NodeId) -> Option<NodeId> {
     first.or_else(|| others().map(|node| node.id).min()).or_else(|| up().map(|node| node.id).min())
 }
 
-/// Returns whether a node other than `node` is up and not about to stop.
+/// Returns whether a node other than `node` is up and not draining.
 pub(crate) fn another_node_serves(view: &RegistryView, node: NodeId) -> bool {
     view.nodes().iter().any(|other| other.id != node && other.up && !other.draining)
 }
 
-/// Why a session has ended, as far as the log knows.
+/// Maps the log's close cause to a disconnect reason.
 pub(crate) fn disconnect_reason(cause: CloseCause) -> DisconnectReason {
     match cause {
         CloseCause::Asked => DisconnectReason::Closed,

@@ -1,34 +1,32 @@
-//! Which other nodes know what this node's subscribers want. Pure.
+//! Tracks which version of this node's interest list each other node has acknowledged.
 
 use std::collections::HashMap;
 
 use rollcall_registry::model::ids::NodeId;
 
-/// What another node knows.
+/// The acknowledgement state of another node.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(crate) enum Reach {
-    /// The list of this version, and none before 1.
+    /// The node has acknowledged this version. Versions start at 1, so 0 means none.
     Knows(u64),
-    /// Nothing: it cannot be reached, or is too old for events.
+    /// The node is unreachable, or runs a version without events.
     Unreachable,
 }
 
-/// All other nodes that are up.
+/// The state of every other node that is up.
 #[derive(Debug, Default)]
 pub(super) struct ReachedNodes(HashMap<NodeId, Reach>);
 
 impl ReachedNodes {
-    /// A node knows more, or less, than before.
     pub(super) fn set(&mut self, node: NodeId, reach: Reach) {
         self.0.insert(node, reach);
     }
 
-    /// A node is gone.
     pub(super) fn remove(&mut self, node: NodeId) {
         self.0.remove(&node);
     }
 
-    /// True if every node that can be reached knows the list of this version.
+    /// Returns whether every reachable node has acknowledged at least `version`.
     pub(super) fn know(&self, version: u64) -> bool {
         self.0.values().all(|reach| match reach {
             Reach::Knows(known) => *known >= version,

@@ -1,4 +1,5 @@
-//! Who has which interests, on this node and on others. The directory that events are routed by is made of it.
+//! The mutable set of interests of local subscribers and other nodes, from which the routing
+//! directory is built.
 
 use std::{
     collections::{BTreeMap, VecDeque},
@@ -17,7 +18,8 @@ use super::{
 };
 use crate::limits::SUBSCRIBERS;
 
-/// Queues that are remembered after their last member on this node has left. Other nodes stop sending for one within a round trip.
+/// The number of queues that are remembered after their last local member has left. Other nodes
+/// stop sending events for such a queue within a round trip.
 const DEPARTED_QUEUES: usize = 64;
 
 /// The node, or the namespace's share of it, has no capacity for another subscriber.
@@ -32,16 +34,16 @@ pub enum TooManySubscribers {
          operator raise `quotas.subscribers` in the namespace's policy"
     )]
     Namespace {
-        /// The namespace.
+        /// The subscriber's namespace.
         namespace: CompactString,
-        /// Its subscribers on this node.
+        /// The namespace's number of subscribers on this node.
         used: u64,
-        /// How many it may have.
+        /// The namespace's limit on this node.
         limit: u64,
     },
 }
 
-/// All interests. Changed under the hub's lock.
+/// All registered interests, guarded by the hub's lock.
 #[derive(Debug, Default)]
 pub(super) struct Registrations {
     here: BTreeMap<Interest, (InterestId, Vec<Arc<Mailbox>>)>,
@@ -50,19 +52,19 @@ pub(super) struct Registrations {
     last_id: u64,
 }
 
-/// What this node's subscribers want from other nodes.
+/// The interest list that this node sends to other nodes.
 #[derive(Debug, Clone, Default, PartialEq, Eq)]
 pub(crate) struct WantedEvents {
-    /// Rises with each change.
+    /// Incremented on each change.
     pub(crate) version: u64,
     pub(crate) claims: Vec<Claim>,
 }
 
 impl Registrations {
-    /// Adds a subscriber of this node, within its namespace's `quota` or fair share.
+    /// Adds a local subscriber, within its namespace's `quota` or fair share.
     ///
     /// # Errors
-    /// There are too many.
+    /// Fails if the node or the namespace has too many subscribers.
     pub(super) fn add(
         &mut self,
         interest: Interest,
@@ -124,19 +126,19 @@ impl Registrations {
         self.here.remove(interest);
     }
 
-    /// Another node wants events. Its former stream, if there is one, gets none from now on.
+    /// Sets the interests of another node. Its previous outbox, if any, receives no further events.
     pub(super) fn set_node(&mut self, node: NodeId, outbox: Arc<NodeOutbox>, claims: Vec<Claim>) {
         self.nodes.insert(node, (outbox, claims));
     }
 
-    /// The stream to another node has ended.
+    /// Removes a node's interests, unless a newer stream has replaced `outbox`.
     pub(super) fn remove_node(&mut self, node: NodeId, outbox: &Arc<NodeOutbox>) {
         if self.nodes.get(&node).is_some_and(|(known, _)| Arc::ptr_eq(known, outbox)) {
             self.nodes.remove(&node);
         }
     }
 
-    /// What other nodes are to be told.
+    /// Returns the claims to send to other nodes.
     pub(super) fn wanted(&self) -> Vec<Claim> {
         self.claims().filter(|claim| claim.interest.scope == Scope::Cluster).collect()
     }
@@ -150,8 +152,9 @@ impl Registrations {
         })
     }
 
-    /// The directory as of now. Its turns begin by chance: each subscription makes a new one, and where that happens more often than
-    /// events come, the first subscriber of a queue would get them all.
+    /// Builds the current directory. Round-robin positions start at random, because every
+    /// subscription rebuilds the directory. If that happened more often than events arrive, a fixed
+    /// start would give all events to a queue's first member.
     pub(super) fn directory(&self) -> Directory {
         let here: Vec<_> = self.claims().map(|claim| (Holder::Here, claim)).collect();
         let there = self
@@ -224,7 +227,8 @@ mod tests {
         let there = Claim { id: InterestId(7), interest: interest("door", "q"), subscribers: 1 };
         registrations.set_node(NodeId(2), Arc::new(NodeOutbox::new()), vec![there]);
         let mut elsewhere = 0;
-        // That one of three gets none of these by chance is less likely than 1 in 10^17.
+        // The probability that one of three members receives none of these events is below 1 in
+        // 10^17.
         for _ in 0..100 {
             let directory = registrations.directory();
             let listeners = directory.routes.listeners("", "door", &Profile::unknown(), |_| false);

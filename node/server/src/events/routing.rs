@@ -1,4 +1,4 @@
-//! Decides who gets an event. Pure: interests and an event in, listeners out.
+//! Matches events against interests, and selects the node that receives each event of a queue.
 
 use std::{
     collections::{BTreeMap, HashMap},
@@ -14,39 +14,39 @@ use smallvec::SmallVec;
 
 use super::Interest;
 
-/// Names an interest on the node whose subscribers have it.
+/// Identifies an interest within the node whose subscribers have it.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Hash)]
 pub(crate) struct InterestId(pub(crate) u64);
 
-/// An interest that subscribers of one node have.
+/// An interest of one node's subscribers, as advertised to the cluster.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub(crate) struct Claim {
     pub(crate) id: InterestId,
     pub(crate) interest: Interest,
-    /// How many of them are available as members of a queue; 1 without one.
+    /// The number of available queue members, or 1 if the interest has no queue.
     pub(crate) subscribers: u32,
 }
 
 /// A node with subscribers.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(super) enum Holder {
-    /// This one.
+    /// This node.
     Here,
-    /// Another one.
+    /// Another node.
     Node(NodeId),
 }
 
-/// The interests that an event meets, by node. Built for each event, so the usual sizes are inline.
+/// The interests that match an event, by node. It is built for each event, so typical sizes are
+/// stored inline.
 #[derive(Debug, Default, PartialEq, Eq)]
 pub(super) struct Listeners {
-    /// Of this node's subscribers.
+    /// The interests of local subscribers.
     pub(super) here: SmallVec<[InterestId; 4]>,
-    /// Of other nodes'.
+    /// The interests of other nodes.
     pub(super) nodes: SmallVec<[(NodeId, Vec<InterestId>); 4]>,
 }
 
 impl Listeners {
-    /// True if nobody wants the event.
     pub(super) fn is_empty(&self) -> bool {
         self.here.is_empty() && self.nodes.is_empty()
     }
@@ -60,7 +60,7 @@ impl Listeners {
     }
 }
 
-/// All interests, by namespace and group. The group without a name stands for any.
+/// All interests, indexed by namespace and group. The empty group name matches any group.
 #[derive(Debug, Default)]
 pub(super) struct RoutingTable {
     namespaces: HashMap<CompactString, HashMap<CompactString, Vec<Route>>>,
@@ -71,7 +71,7 @@ pub(super) struct RoutingTable {
 struct Route {
     interest: Interest,
     claimed: Vec<Claimed>,
-    /// Counts the events of a queue, which its subscribers get by turns.
+    /// The round-robin counter of a queue.
     turn: AtomicU64,
 }
 
@@ -83,7 +83,8 @@ struct Claimed {
 }
 
 impl RoutingTable {
-    /// A table of the claims of all nodes. Its queues begin with this turn.
+    /// Builds the table from the claims of all nodes. `turn` is the initial round-robin position of
+    /// its queues.
     pub(super) fn new<'a>(claims: impl IntoIterator<Item = (Holder, &'a Claim)>, turn: u32) -> Self {
         let mut by_interest: BTreeMap<&Interest, Vec<Claimed>> = BTreeMap::new();
         for (holder, claim) in claims {
@@ -99,7 +100,8 @@ impl RoutingTable {
         table
     }
 
-    /// Who gets an event of this topic, of a device with this profile. Queues avoid the nodes for which `is_backlogged` holds.
+    /// Returns the receivers of an event with `topic` from `device`. Queues avoid the nodes for
+    /// which `is_backlogged` returns `true`.
     pub(super) fn listeners(
         &self,
         namespace: &str,
@@ -116,8 +118,9 @@ impl RoutingTable {
         listeners
     }
 
-    /// Who would have got these events, and how many of them. Events whose topic was not recorded count for every topic filter that a
-    /// device can match.
+    /// Returns the interests that would have received the `dropped` events, each with its number of
+    /// lost events. Events whose topic was not recorded count for every topic filter that a
+    /// device's event can match.
     pub(super) fn losers(
         &self,
         dropped: &DroppedEvents,
@@ -139,7 +142,7 @@ impl RoutingTable {
         losers
     }
 
-    /// A node that has a member of this queue.
+    /// Selects a node that has a member of `queue`.
     pub(super) fn member_of(
         &self,
         queue: &Interest,
@@ -171,7 +174,8 @@ impl Route {
         self.next_in_turn(is_backlogged).map_or(&[], slice::from_ref)
     }
 
-    /// The node whose turn it is: each as often as it has available members. If no node has one, all take equal turns.
+    /// Selects the next node by round-robin, weighted by its number of available members. If no
+    /// node has any, all have equal weight.
     fn next_in_turn(&self, is_backlogged: impl Fn(NodeId) -> bool) -> Option<&Claimed> {
         let weight = |claimed: &Claimed| match claimed.holder {
             Holder::Node(node) if is_backlogged(node) => 0,

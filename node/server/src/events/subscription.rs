@@ -1,4 +1,4 @@
-//! A subscriber's end of its subscription.
+//! The receiving side of a subscription.
 
 use std::{
     future::poll_fn,
@@ -11,19 +11,19 @@ use rollcall_proto::api;
 
 use super::{EncodedEvent, EventHub, Interest, mailbox::Mailbox};
 
-/// What a subscriber gets next.
+/// The next item of a subscription: an event, a count of lost events, or both.
 #[derive(Debug, Clone, Default)]
 pub struct Delivery {
-    /// The event. `None`: events were lost, and none came after them so far.
+    /// `None` if events were lost and no later event has arrived yet.
     pub event: Option<EncodedEvent>,
     /// How many events were lost before this one.
     pub lost: u64,
 }
 
 impl Delivery {
-    /// The event, for those who look into it.
+    /// Decodes the event, if there is one.
     pub fn decode(&self) -> Option<api::Event> {
-        // This node, or another one, has encoded it.
+        // Decoding is not expected to fail, because a node encoded the event.
         api::Event::decode(self.event.as_ref()?.proto().clone()).ok()
     }
 }
@@ -32,7 +32,7 @@ impl Delivery {
 #[derive(Debug, Clone)]
 pub(crate) struct Tap(pub(super) Arc<Mailbox>);
 
-/// A subscription. Dropping it ends it.
+/// An open subscription. Dropping it unsubscribes.
 #[derive(Debug)]
 pub struct Subscription {
     pub(super) hub: EventHub,
@@ -50,13 +50,13 @@ pub(super) struct Registered {
 }
 
 impl Subscription {
-    /// Waits until all nodes that can be reached know of the subscription, for
-    /// [`SUBSCRIBE_TIMEOUT`](crate::limits::SUBSCRIBE_TIMEOUT) at most.
+    /// Waits until all reachable nodes have acknowledged the subscription, for at most
+    /// [`SUBSCRIBE_TIMEOUT`](crate::limits::SUBSCRIBE_TIMEOUT).
     pub async fn in_force(&self) {
         self.hub.in_force().await;
     }
 
-    /// Ends it: what waits can still be read, and nothing is added.
+    /// Unsubscribes. Buffered events can still be read.
     pub fn end(&self) {
         if let Some(Registered { interest, .. }) = &self.registered {
             self.hub.unsubscribe(interest, &self.mailbox);
@@ -68,7 +68,8 @@ impl Subscription {
         self.mailbox.leave_queue();
     }
 
-    /// Empties the mailbox. Returns the number of events that waited, plus those whose loss has not been reported.
+    /// Empties the mailbox. Returns the number of buffered events plus the number of unreported
+    /// lost events.
     pub(crate) fn discard(&self) -> u64 {
         let (context, mut events) = (Context::from_waker(Waker::noop()), 0);
         while let Poll::Ready(Delivery { event, lost }) = self.mailbox.poll_next(&context) {
@@ -77,15 +78,15 @@ impl Subscription {
         events
     }
 
-    /// The next event, or how many were lost.
+    /// Waits for the next event or count of lost events.
     ///
     /// # Cancel safety
-    /// Nothing is lost by dropping the future.
+    /// Dropping the future loses no events.
     pub async fn next(&mut self) -> Delivery {
         poll_fn(|cx| self.poll_next(cx)).await
     }
 
-    /// The same for streams.
+    /// The polling form of [`Self::next`].
     pub(crate) fn poll_next(&mut self, cx: &Context<'_>) -> Poll<Delivery> {
         let next = self.mailbox.poll_next(cx);
         if let Poll::Ready(Delivery { event: Some(_), .. }) = next {

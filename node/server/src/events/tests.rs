@@ -1,4 +1,5 @@
-//! Events on their way from a device to subscribers, through hubs of two nodes. The stream between them is played.
+//! Tests of event delivery through the hubs of two nodes, with a simulated relay stream between
+//! them.
 
 use std::{
     sync::Arc,
@@ -33,7 +34,7 @@ fn say(hub: &EventHub, topic: &str) {
     });
 }
 
-/// What a subscriber has got so far.
+/// Returns the events that a subscriber has received so far.
 fn heard(subscription: &mut Subscription) -> Vec<api::Event> {
     let mut events = Vec::new();
     while let Poll::Ready(delivery) = subscription.poll_next(&Context::from_waker(Waker::noop())) {
@@ -43,7 +44,7 @@ fn heard(subscription: &mut Subscription) -> Vec<api::Event> {
     events
 }
 
-/// A stream by which the second node follows the first.
+/// A simulated relay stream from the first node to the second.
 struct Relay<'a> {
     from: &'a EventHub,
     to: &'a EventHub,
@@ -56,7 +57,7 @@ impl Relay<'_> {
         self.from.node_wants(NodeId(2), &self.outbox, wanted);
     }
 
-    /// Passes on what waits. Returns the number of events.
+    /// Relays the buffered events, and returns their number.
     fn carry(&self) -> usize {
         let relayed = match self.outbox.poll_next(&Context::from_waker(Waker::noop())) {
             Poll::Ready(relayed) => relayed,
@@ -190,7 +191,7 @@ async fn a_hanging_member_of_a_queue_gets_no_share_until_it_reads_again() {
     assert_eq!((heard(&mut idle).len(), heard(&mut hanging).len()), (5, 5));
 }
 
-/// A step in the life of two nodes.
+/// One step of a two-node simulation.
 #[derive(Debug, Clone)]
 enum Step {
     Emit {

@@ -1,8 +1,9 @@
-//! Keeps a crowd of subscribers from delaying calls.
+//! Paces subscriber wakeups, so that a large fan-out does not delay calls.
 //!
-//! The runtime serves tasks in order, so a call would wait at each of its steps behind all the subscribers that one event has woken. With
-//! many subscribers, their wakers go into a queue instead, and one task wakes a few at a time and yields in between. A subscriber that is
-//! woken later finds more events, which it writes together.
+//! The runtime runs tasks in order, so each step of a call would wait behind all the subscribers
+//! that one event has woken. With many subscribers, their wakers are queued instead, and one task
+//! wakes a few at a time and yields in between. A subscriber that is woken later finds more events,
+//! and writes them as one batch.
 
 use std::{
     mem,
@@ -15,10 +16,10 @@ use tokio::{sync::Notify, task::yield_now};
 
 /// Up to this many subscribers are woken directly: serving all of them takes well under a millisecond.
 const DIRECT_SUBSCRIBERS: usize = 16;
-/// Subscribers that are woken between two yields.
+/// The number of subscribers woken between two yields.
 const WAKEUPS_PER_TURN: usize = 4;
 
-/// The subscribers that wait to be woken: at most one entry for each.
+/// The queue of subscribers to wake, with at most one entry for each.
 #[derive(Debug, Default)]
 pub(super) struct Wakeups {
     is_crowded: AtomicBool,
@@ -32,7 +33,7 @@ impl Wakeups {
         self.is_crowded.store(count > DIRECT_SUBSCRIBERS, Relaxed);
     }
 
-    /// Wakes a subscriber, immediately or in its turn.
+    /// Wakes a subscriber immediately, or queues the wakeup if there are many subscribers.
     pub(super) fn wake(&self, waker: Waker) {
         if !self.is_crowded.load(Relaxed) {
             return waker.wake();
