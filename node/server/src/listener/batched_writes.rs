@@ -1,5 +1,8 @@
-//! Joins the writes of an HTTP/2 connection. h2 writes and flushes each frame with 256 bytes of data or more by itself, so that every
-//! reply, and every 16 KiB of a large one, would cost a system call, a packet and a wake-up of the client.
+//! Coalesces the writes of an HTTP/2 connection.
+//!
+//! h2 writes and flushes every frame with at least 256 bytes of data separately. Without batching,
+//! each reply, and each 16 KiB of a large one, would cost a system call, a packet and a client
+//! wakeup.
 
 use std::{
     io::{self, IoSlice},
@@ -17,19 +20,21 @@ use tokio::io::{AsyncRead, AsyncWrite, ReadBuf};
 
 use crate::limits::BATCHED_WRITE_BYTES;
 
-/// A connection whose writes wait for [`Self::poll_send`], or until they fill a packet. A flush alone sends nothing. Clones are the
-/// same connection.
+/// A connection that buffers writes until [`Self::poll_send`] is called or the buffer is full.
+/// Flushing alone sends nothing. Clones share the connection.
 pub(super) struct BatchedWrites<T>(Arc<Mutex<Batch<T>>>);
 
 struct Batch<T> {
     io: T,
-    /// Once this is set nothing waits any more: such a connection may be upgraded, and then nobody would send for it.
+    /// Disables buffering. An HTTP/1.1 connection may be upgraded, after which nothing would call
+    /// `poll_send`.
     is_http1: Arc<AtomicBool>,
-    /// At most [`BATCHED_WRITE_BYTES`]. It has no memory while the connection is idle.
+    /// The buffer, of at most [`BATCHED_WRITE_BYTES`]. It is deallocated while the connection is
+    /// idle.
     waiting: BytesMut,
-    /// The bytes that were written since all were sent.
+    /// The number of bytes written in the current batch.
     written: usize,
-    /// The same of the batch before: the next one will be as long.
+    /// The size of the previous batch, used to preallocate the next one.
     expected: usize,
 }
 
@@ -44,7 +49,7 @@ impl<T: AsyncWrite + Unpin> BatchedWrites<T> {
         Self(Arc::new(Mutex::new(Batch { io, is_http1, waiting: BytesMut::new(), written: 0, expected: 0 })))
     }
 
-    /// Sends and flushes all that was written.
+    /// Sends and flushes all buffered data.
     pub(super) fn poll_send(&self, cx: &mut Context<'_>) -> Poll<io::Result<()>> {
         self.0.lock().poll_send(cx)
     }
@@ -83,9 +88,10 @@ impl<T: AsyncWrite + Unpin> Batch<T> {
         }
     }
 
-    /// Writes what waits, and behind it the parts, without a copy. Returns how many bytes of the parts went out.
+    /// Writes the buffer followed by `parts` in one vectored write. Returns how many bytes of
+    /// `parts` were written.
     fn poll_write_waiting(&mut self, cx: &mut Context<'_>, parts: &[IoSlice<'_>]) -> Poll<io::Result<usize>> {
-        // h2 has two parts at most: heads of frames, and data.
+        // h2 passes at most two slices: frame headers and data.
         let mut parts = parts.iter().copied().filter(|part| !part.is_empty());
         let mut next = || parts.next().unwrap_or(IoSlice::new(&[]));
         let all = [IoSlice::new(&self.waiting), next(), next()];

@@ -1,8 +1,11 @@
-//! The task of a connection. In one turn it reads the requests that have come, polls the streams that it runs itself, and sends all that
-//! they wrote together.
+//! The task that drives one connection together with its *inline* streams.
 //!
-//! hyper would give each HTTP/2 stream a task of its own. Then calls that came in one packet reach their device in several, from
-//! several threads, and so do their replies. Only methods that never hold their thread for long run *inline*.
+//! By default, hyper spawns a task for each HTTP/2 stream. Calls that arrive in one packet would
+//! then be handled on several threads and reach their device in several packets, as would their
+//! replies. This task polls selected streams itself. In one turn it reads the available requests,
+//! polls those streams, and sends all their output together.
+//!
+//! Only methods that never occupy their thread for long may run inline.
 
 use std::{
     panic::AssertUnwindSafe,
@@ -27,18 +30,18 @@ use tower::BoxError;
 use super::batched_writes::BatchedWrites;
 use crate::limits::TURN_ROUNDS;
 
-/// A stream that runs inline. A panic ends this stream alone, as it would in a task of its own: also one while it is dropped at its end,
-/// which `Fuse` does within the last poll.
+/// A stream that runs inline. A panic ends only this stream, as it would in a separate task. That
+/// includes a panic in its destructor, because `Fuse` drops the future within the final poll.
 type InlineStream = CatchUnwind<AssertUnwindSafe<Fuse<BoxFuture<'static, ()>>>>;
 
-/// hyper's future of the connection is to be polled.
+/// State bit: hyper's connection future needs polling.
 const CONNECTION: u8 = 1;
-/// The inline streams are to be polled.
+/// State bit: the inline streams need polling.
 const STREAMS: u8 = 2;
-/// The task has its turn: it will see the other bits without being woken.
+/// State bit: the task is running, and will check the other bits without being woken.
 const RUNNING: u8 = 4;
 
-/// Starts the streams of one connection, for hyper. Cheap to clone.
+/// The executor with which hyper starts the streams of one connection. Cheap to clone.
 #[derive(Clone, Default)]
 pub(super) struct StreamExecutor(Arc<Shared>);
 
@@ -47,7 +50,7 @@ struct Shared {
     bits: AtomicU8,
     task: AtomicWaker,
     is_next_inline: AtomicBool,
-    /// Streams that hyper has begun while it was polled.
+    /// The inline streams that hyper started during its current poll.
     begun: Mutex<Vec<InlineStream>>,
 }
 
@@ -59,8 +62,9 @@ impl Shared {
 }
 
 impl StreamExecutor {
-    /// Says where the next stream runs. hyper calls its service with a request, and then its executor, which sees no request. A future
-    /// that comes between the two, the tunnel of a `CONNECT`, runs in either place.
+    /// Sets whether the next stream runs inline. The executor cannot see requests, so the service
+    /// sets this just before hyper calls the executor. The only future that can be spawned in
+    /// between, a `CONNECT` tunnel, may run in either place.
     pub(super) fn set_next_inline(&self, is_inline: bool) {
         self.0.is_next_inline.store(is_inline, Ordering::Relaxed);
     }
@@ -80,7 +84,8 @@ impl<F: Future<Output = ()> + Send + 'static> hyper::rt::Executor<F> for StreamE
     }
 }
 
-/// Wakes a part of the task. The parts wake each other all the time, and tokio would wake another thread for a task that wakes itself.
+/// Wakes one part of the task by setting its bit. The parts wake each other constantly, and Tokio
+/// would wake another worker thread each time the task woke itself.
 struct BitWaker {
     shared: Arc<Shared>,
     bit: u8,
@@ -98,9 +103,9 @@ impl Wake for BitWaker {
     }
 }
 
-/// Resolves once the connection has ended, and so have its inline streams.
+/// A future that resolves once the connection and all its inline streams have ended.
 pub(super) struct ConnectionTask<C, T> {
-    /// hyper's future and what it writes to; `None` once it has ended.
+    /// hyper's connection future and its socket, or `None` once the connection has ended.
     connection: Option<(Pin<Box<C>>, BatchedWrites<T>)>,
     connection_waker: Waker,
     streams: FuturesUnordered<InlineStream>,
@@ -113,7 +118,7 @@ where
     C: Future<Output = Result<(), BoxError>>,
     T: AsyncWrite + Unpin,
 {
-    /// For a connection that hyper serves over `io`, with this executor.
+    /// Wraps a `connection` that hyper serves over `io` with `executor`.
     pub(super) fn new(connection: C, io: BatchedWrites<T>, executor: StreamExecutor) -> Self {
         executor.0.bits.store(CONNECTION, Ordering::Release);
         Self {
@@ -125,7 +130,7 @@ where
         }
     }
 
-    /// hyper's future, to be changed; `None` once it has ended.
+    /// Returns hyper's connection future, unless it has ended, and schedules it to be polled again.
     pub(super) fn connection(&mut self) -> Option<Pin<&mut C>> {
         self.connection_waker.wake_by_ref();
         self.connection.as_mut().map(|(connection, _)| connection.as_mut())
@@ -147,15 +152,18 @@ where
         }
     }
 
-    /// Returns whether any stream was polled. If the connection has used up tokio's budget, they get the next turn: tokio wakes the
-    /// connection later than that. A client that sends faster than the node reads would otherwise get no reply meanwhile.
+    /// Polls the inline streams, and returns whether it did.
+    ///
+    /// If the connection has used up Tokio's cooperative budget, the streams get the next turn,
+    /// which comes before Tokio's deferred wakeup of the connection. Otherwise, a client that sends
+    /// faster than the node reads would starve its own replies.
     fn poll_streams(&mut self) -> bool {
         if !coop::has_budget_remaining() || !self.shared.take(STREAMS) {
             return false;
         }
         let mut cx = Context::from_waker(&self.streams_waker);
         while let Poll::Ready(Some(_ended)) = self.streams.poll_next_unpin(&mut cx) {
-            // The others would be polled in vain.
+            // Without budget, the remaining streams could make no progress.
             if !coop::has_budget_remaining() {
                 self.streams_waker.wake_by_ref();
                 break;
@@ -164,7 +172,7 @@ where
         true
     }
 
-    /// Sends what this turn has written, even if it has used up its budget.
+    /// Sends the output of this turn, regardless of the cooperative budget.
     fn send(&mut self) {
         let Some((_, io)) = &self.connection else { return };
         let sending = pin!(coop::unconstrained(poll_fn(|cx| io.poll_send(cx))));
@@ -173,7 +181,7 @@ where
         }
     }
 
-    /// Closes the connection. Its streams learn of that, and end by themselves.
+    /// Closes the connection. Its streams detect this and end by themselves.
     fn end(&mut self, result: Result<(), BoxError>) {
         if let (Some(_closed), Err(error)) = (self.connection.take(), result) {
             tracing::debug!(%error, "a connection failed");

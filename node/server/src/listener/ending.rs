@@ -1,5 +1,7 @@
-//! How a connection ends without losing requests. HTTP/2 tells its client to open another one. HTTP/1.1
-//! can only say so in a response: an idle connection that is closed may break the next request.
+//! Closes connections without losing requests.
+//!
+//! HTTP/2 announces a close with `GOAWAY`. HTTP/1.1 can announce it only in a response, so closing
+//! an idle connection races with the client's next request.
 
 use std::{
     future::Future,
@@ -14,17 +16,17 @@ use tokio_util::sync::CancellationToken;
 
 use super::unread_body::Unread;
 
-/// When a connection is to end. Cheap to clone.
+/// The conditions under which a connection starts to close. Cheap to clone.
 #[derive(Debug, Clone)]
 pub(crate) struct Ending {
-    /// Its server ends all connections.
+    /// Cancelled when the server closes all connections.
     pub(crate) stop: CancellationToken,
-    /// It reaches its age; `None`: it has no limit.
+    /// When the connection reaches its maximum age, if it has one.
     pub(crate) retires_at: Option<Instant>,
 }
 
 impl Ending {
-    /// Resolves when the connection is to end.
+    /// Resolves when the connection should start to close.
     pub(crate) async fn begun(&self) {
         let Some(age) = self.retires_at else { return self.stop.cancelled().await };
         tokio::select! {
@@ -33,14 +35,15 @@ impl Ending {
         }
     }
 
-    /// True from then on.
+    /// Returns whether the connection should be closing.
     pub(crate) fn has_begun(&self) -> bool {
         self.stop.is_cancelled() || self.retires_at.is_some_and(|age| age <= Instant::now())
     }
 }
 
 pin_project! {
-    /// A response that is the last one of its connection if that is to end, or if the request's body is unread.
+    /// A response future that adds `connection: close` if the connection is closing or the request
+    /// body is unread.
     pub(crate) struct LastResponse<F> {
         #[pin]
         response: F,
@@ -50,7 +53,7 @@ pin_project! {
 }
 
 impl<F> LastResponse<F> {
-    /// `None`: the connection has another way to say so.
+    /// `ending` and `unread` are `None` for HTTP/2, which does not use the header.
     pub(super) fn new(response: F, ending: Option<Ending>, unread: Option<Unread>) -> Self {
         Self { response, ending, unread }
     }

@@ -1,4 +1,5 @@
-//! Lets an HTTP/1.1 connection wait for its next request for longer than the headers of one may take. hyper has one time for both.
+//! Separates the idle timeout of an HTTP/1.1 connection from the timeout for request headers. hyper
+//! uses a single timeout for both.
 
 use std::{
     future::Future,
@@ -14,22 +15,23 @@ use std::{
 use hyper::rt::{Sleep, Timer};
 use rollcall_transport::ConnectionBudget;
 
-/// The clock of one connection.
+/// The hyper timer of one connection.
 #[derive(Debug)]
 pub(super) struct HeaderTimer {
     timeout: Duration,
     budget: ConnectionBudget,
-    /// Set by hyper's first question, which it asks of HTTP/1.1 alone. Further ones are about later requests.
+    /// Set by hyper's first call, which it makes only for HTTP/1.1. Later calls are for subsequent
+    /// requests.
     is_http1: Arc<AtomicBool>,
 }
 
 impl HeaderTimer {
-    /// Headers may take this time after their first byte.
+    /// Creates a timer that allows `timeout` for headers, counted from their first byte.
     pub(super) fn new(timeout: Duration, budget: ConnectionBudget) -> Self {
         Self { timeout, budget, is_http1: Arc::default() }
     }
 
-    /// Becomes true if the connection speaks HTTP/1.1.
+    /// Returns a flag that is set once the connection is known to use HTTP/1.1.
     pub(super) fn is_http1(&self) -> Arc<AtomicBool> {
         Arc::clone(&self.is_http1)
     }
@@ -40,9 +42,9 @@ impl Timer for HeaderTimer {
         self.sleep_until(Instant::now() + duration)
     }
 
-    /// hyper asks for this when it begins to wait for headers.
+    /// hyper calls this when it starts to wait for headers.
     fn sleep_until(&self, deadline: Instant) -> Pin<Box<dyn Sleep>> {
-        // The bytes of the last request do not count for the next one.
+        // Reset the flag, so that the previous request's bytes do not start the header timeout.
         self.budget.has_received();
         let is_idle = self.is_http1.swap(true, Relaxed);
         let sleep = match is_idle {
@@ -58,10 +60,10 @@ impl Timer for HeaderTimer {
     }
 }
 
-/// The time for one request's headers.
+/// Runs the idle timeout until the first byte arrives, and then the header timeout.
 struct HeaderSleep {
     sleep: Pin<Box<tokio::time::Sleep>>,
-    /// `None`: the headers have begun.
+    /// `None` once the headers have started to arrive.
     idle: Option<ConnectionBudget>,
     timeout: Duration,
 }

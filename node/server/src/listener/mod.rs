@@ -1,5 +1,5 @@
-//! The HTTP/1.1 and HTTP/2 server of every port, with its limits for each connection. It serves any
-//! tower service and knows no front.
+//! The HTTP/1.1 and HTTP/2 server behind every port, with per-connection limits. It serves any
+//! tower service, and does not depend on the API front ends.
 
 mod batched_writes;
 mod connection_task;

@@ -1,4 +1,4 @@
-//! Reads the body of a request: in time, and within its size and the memory of its connection.
+//! Reads request bodies subject to a timeout, a size limit and the connection's memory budget.
 
 use std::time::Duration;
 
@@ -17,22 +17,22 @@ use crate::{
     telemetry::metric_names::{REQUESTS_TOO_SLOW, TOO_HEAVY},
 };
 
-/// Why a body was not read to its end.
+/// An error in reading a request body.
 #[derive(Debug, Clone, PartialEq, Eq, Error)]
 pub(crate) enum BodyError {
-    /// It is too large.
+    /// The body exceeds the size limit.
     #[error("the request has more than the {most} bytes that are allowed")]
     TooLarge {
-        /// How many bytes are allowed.
+        /// The limit in bytes.
         most: usize,
     },
-    /// A client that sends byte by byte would hold memory for ever.
+    /// The read timeout expired. Without it, a slow client could hold memory indefinitely.
     #[error("the request came too slowly to be waited for")]
     TooSlow,
-    /// There is no room for the rest of it.
+    /// The connection's memory budget is exhausted.
     #[error("the half sent requests of this connection need more room than `connection_bytes` allows")]
     NoRoom,
-    /// The client is gone, or does not keep to HTTP.
+    /// The client disconnected or violated HTTP.
     #[error("the request broke off: {0}")]
     Broken(String),
 }
@@ -50,33 +50,33 @@ impl From<BodyError> for Failure {
     }
 }
 
-/// The body of a request while it arrives.
+/// A request body that is being received.
 pub(crate) struct RequestBody {
     body: Body,
-    /// How long a message may take, beside the time for its bytes.
+    /// The base timeout of a message. Large messages get additional time.
     timeout: Duration,
-    /// The memory that it takes.
+    /// Charges the incomplete message to the connection.
     arriving: PartialRequest,
-    /// When the present message began; `None`: it has not.
+    /// When the current message started to arrive, if it has.
     begun: Option<Instant>,
-    /// How much of it has come.
+    /// The number of bytes received for the current message.
     bytes: usize,
-    /// How much of it will come at least, as far as that is known.
+    /// A lower bound on the message's size, from `content-length`.
     declared: usize,
 }
 
 impl RequestBody {
-    /// The body of a request on this connection.
     pub(crate) fn new(body: Body, timeout: Duration, connection: ConnectionBudget) -> Self {
         Self { body, timeout, arriving: PartialRequest::new(connection), begun: None, bytes: 0, declared: 0 }
     }
 
-    /// All of it, as one message of at most so many bytes.
+    /// Reads the whole body, which may have at most `most` bytes.
     pub(crate) async fn whole(mut self, most: usize) -> Result<Bytes, BodyError> {
         self.read(most).await
     }
 
-    /// The same. It counts as half sent until this is dropped. A body that came in one part is not copied.
+    /// Like [`Self::whole`], but the bytes stay charged to the connection until `self` is dropped.
+    /// A body that arrives in one chunk is not copied.
     pub(crate) async fn read(&mut self, most: usize) -> Result<Bytes, BodyError> {
         let declared = usize::try_from(self.body.size_hint().lower()).unwrap_or(usize::MAX);
         if declared > most {
@@ -98,7 +98,8 @@ impl RequestBody {
         Ok(if joined.is_empty() { first } else { joined.freeze() })
     }
 
-    /// The next part of a message that has at most so many bytes; `None` at the end of the body.
+    /// Returns the next chunk of a message of at most `most` bytes, or `None` at the end of the
+    /// body.
     pub(crate) async fn next(&mut self, most: usize) -> Result<Option<Bytes>, BodyError> {
         loop {
             let frame = match self.begun {
@@ -114,7 +115,7 @@ impl RequestBody {
             };
             let frame = frame.transpose().map_err(|error| BodyError::Broken(error.to_string()))?;
             let Some(frame) = frame else { return Ok(None) };
-            // Trailers say nothing here.
+            // Skip trailers and empty chunks.
             let Some(part) = frame.into_data().ok().filter(|part| !part.is_empty()) else { continue };
             self.keep(self.bytes + part.len())?;
             if self.bytes > most {
@@ -124,9 +125,10 @@ impl RequestBody {
         }
     }
 
-    /// Notes how many bytes of an incomplete message are held. The next one begins with its first byte.
+    /// Records that `bytes` of an incomplete message are buffered. A message's timeout starts with
+    /// its first byte.
     pub(crate) fn keep(&mut self, bytes: usize) -> Result<(), BodyError> {
-        // Fewer than before: a message was taken, and the next one has a time of its own.
+        // A decrease means that a message was consumed, so restart the timeout.
         if bytes < self.bytes {
             self.begun = None;
         }
@@ -151,7 +153,7 @@ mod tests {
 
     const TIMEOUT: Duration = Duration::from_secs(10);
 
-    /// A body whose parts come with a pause of a second before each, and that then stays open.
+    /// Returns a body that yields one chunk per second and then stalls.
     fn endless(parts: Vec<&'static [u8]>) -> RequestBody {
         let parts = stream::iter(parts).then(async |part| {
             tokio::time::sleep(Duration::from_secs(1)).await;
@@ -188,7 +190,7 @@ mod tests {
     #[tokio::test(start_paused = true)]
     async fn each_message_of_a_stream_has_a_time_of_its_own() {
         let mut body = endless(vec![b"abc"; 60]);
-        // The end of one and the beginning of the next come together, all the time.
+        // Each chunk holds the end of one message and the start of the next.
         for _ in 0..60 {
             assert!(body.next(9).await.is_ok());
             body.keep(1).unwrap();

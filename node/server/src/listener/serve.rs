@@ -1,5 +1,6 @@
-//! The server of every listener: HTTP/1.1 and HTTP/2 with any tower service, upgrades included, and with limits for each connection. It
-//! ends connections gracefully, at their age and when the node stops.
+//! The accept loop of every listener. It serves a tower service over HTTP/1.1 and HTTP/2, supports
+//! upgrades, and applies per-connection limits. Connections are closed gracefully when they reach
+//! their maximum age or the node stops.
 
 use std::{
     convert::Infallible,
@@ -38,19 +39,19 @@ use crate::{
 /// How a listener serves its connections.
 #[derive(Debug, Clone, Copy)]
 pub(crate) struct ServerOptions {
-    /// What one connection may do, and in what time.
+    /// Per-connection limits and timeouts.
     pub(crate) limits: ConnectionLimits,
-    /// Requests at once on an HTTP/2 connection; `None`: any number.
+    /// The maximum number of concurrent HTTP/2 streams, or `None` for no limit.
     pub(crate) streams: Option<u32>,
-    /// The largest HTTP/2 frame.
+    /// The maximum HTTP/2 frame size.
     pub(crate) frame_bytes: u32,
-    /// Bytes of an HTTP/2 stream that may wait to be sent before its body is asked for more; `None`: hyper's 400 KiB.
+    /// The send buffer size of an HTTP/2 stream, or `None` for hyper's default of 400 KiB.
     pub(crate) unsent_bytes: Option<u32>,
     /// The paths of the methods whose HTTP/2 streams run in the task of their connection.
     pub(crate) inline: &'static [&'static str],
-    /// How long an HTTP/1.1 connection may wait for its next request.
+    /// The idle timeout of an HTTP/1.1 connection.
     pub(crate) idle: Duration,
-    /// The age at which a connection is asked to end, a tenth more or less; `None`: it may last.
+    /// The age at which a connection is asked to close, with 10% jitter, or `None` for no limit.
     pub(crate) max_age: Option<Duration>,
 }
 
@@ -72,8 +73,8 @@ impl FastPath for Infallible {
     }
 }
 
-/// Serves the connections of a listener until `stop`. Then it accepts no new ones, asks the present ones to end, and resolves once all
-/// are closed, those included that speak another protocol by now.
+/// Serves connections until `stop` is cancelled. Then stops accepting, asks the open connections to
+/// close, and resolves once all have closed, including upgraded ones.
 pub(crate) async fn serve<S, B>(
     incoming: Incoming,
     service: S,
@@ -110,7 +111,7 @@ struct Server<S, F> {
     service: Arc<S>,
     fast_path: Option<Arc<F>>,
     options: ServerOptions,
-    /// Cancelled when the connections are to end.
+    /// Cancelled when the connections should close.
     ending: CancellationToken,
 }
 
@@ -134,7 +135,8 @@ where
             () = self.accept(&mut incoming, &open) => {}
         }
         incoming.close();
-        // Connections that are still in their handshake have not sent a request.
+        // Briefly keep accepting the connections that are still in their handshake, since they have
+        // not sent their request yet.
         let _ = timeout(LAST_OPENED, self.accept(&mut incoming, &open)).await;
         drop((incoming, open));
         self.ending.cancel();
@@ -145,7 +147,7 @@ where
         while let Some(connection) = incoming.next_connection().await {
             let connection = connection.holding(open.clone());
             let connection = match self.options.max_age {
-                // Connections that were opened together do not end together.
+                // Add jitter, so that connections opened together do not close together.
                 Some(age) => connection.retiring(age.mul_f64(rand::random_range(0.9..1.1)), RETIRED_GRACE),
                 None => connection,
             };
@@ -156,11 +158,11 @@ where
         }
     }
 
-    /// Serves a connection by the fast path, until that hands it over to hyper.
+    /// Serves a connection on the fast path, until that hands it over to hyper.
     async fn serve_fast(self: Arc<Self>, connection: Connection, fast_path: Arc<F>) {
         let ending = self.ending_of(&connection);
         if let Some(connection) = fast_path.serve_connection(connection, ending, self.options.idle).await {
-            // In a task of its own, which needs no memory for calls.
+            // Spawn a new task, to free the memory of the fast path's future.
             tokio::spawn(self.serve(connection));
         }
     }
@@ -169,7 +171,7 @@ where
         Ending { stop: self.ending.clone(), retires_at: connection.peer().retires_at }
     }
 
-    /// Serves a connection by hyper.
+    /// Serves a connection with hyper.
     fn serve(&self, connection: Connection) -> impl Future<Output = ()> + Send + use<S, B, F> {
         let (peer, ending) = (connection.peer().clone(), self.ending_of(&connection));
         let timer = HeaderTimer::new(self.options.limits.request_timeout, peer.budget.clone());
@@ -192,9 +194,9 @@ where
                 () = ending.begun() => {}
             }
             let pause = match is_http1.load(Relaxed) {
-                // Clients that are busy hear of it by a response.
+                // Give a busy client time to receive `connection: close` in a response.
                 true => HTTP1_ENDING,
-                // It was opened a moment ago, and its first request is on its way.
+                // The connection is new, and its first request is probably in transit.
                 false if !budget.has_received() => LAST_OPENED,
                 false => Duration::ZERO,
             };
@@ -211,7 +213,7 @@ where
 fn builder(options: &ServerOptions, executor: StreamExecutor, timer: HeaderTimer) -> Builder<StreamExecutor> {
     let limits = &options.limits;
     let mut builder = Builder::new(executor);
-    // The timer cuts this short once a request has begun.
+    // `HeaderTimer` shortens the idle timeout once a request has started.
     builder
         .http1()
         .timer(timer)
@@ -235,7 +237,8 @@ fn builder(options: &ServerOptions, executor: StreamExecutor, timer: HeaderTimer
     builder
 }
 
-/// The service of one connection: tells each request whose it is, and the client when it ends.
+/// The service of one connection. It adds the [`Peer`] to each request, and `connection: close` to
+/// the last HTTP/1.1 response.
 struct PeerService<S> {
     service: Arc<S>,
     peer: Peer,

@@ -1,8 +1,9 @@
 //! Detects responses that are sent before an HTTP/1.1 request's body has been read.
 //!
-//! hyper closes such a connection after the response, because the rest of the body stands before the
-//! next request. The response must then say `connection: close` (RFC 9112, section 9.6). Otherwise
-//! the client sends its next call into a closed connection and cannot know whether that call ran.
+//! hyper closes such a connection after the response, because the rest of the body precedes the
+//! next request. The response must then include `connection: close` (RFC 9112, section 9.6).
+//! Otherwise the client would send its next call on a closed connection, and could not tell whether
+//! that call ran.
 
 use std::{
     pin::Pin,

@@ -1,4 +1,7 @@
-//! Decides when events are sent together, when again, and when they are given up. Pure: events, results, the time and random numbers in.
+//! The batching and retry policy of a webhook: when events are sent, retried, split or dropped.
+//!
+//! This is a sans-I/O state machine. The caller supplies events, request results, the time and
+//! random numbers.
 
 use std::{collections::VecDeque, time::Duration};
 
@@ -13,7 +16,7 @@ use crate::limits::{
     WEBHOOK_BATCH_WAIT,
 };
 
-/// The pauses after failures.
+/// The backoff after failed requests.
 const BACKOFF: Backoff =
     Backoff { min: MIN_WEBHOOK_PAUSE, max: MAX_WEBHOOK_PAUSE, jitter: Backoff::HALF_RANDOM };
 
@@ -22,40 +25,44 @@ const MAX_RETRY_AFTER: Duration = Duration::from_secs(3_600);
 /// How long batches stay small after a 413. The server's limit may be raised meanwhile.
 const SIZE_LIMIT_LASTS: Duration = Duration::from_secs(600);
 
-/// The next events for a webhook. Once a request is made of them, it stays the same until the server accepts it, it is split, or it is
-/// given up; further events wait in the subscription, which is bounded.
+/// The next events to post to a webhook.
+///
+/// Once a request has been built, its content stays fixed until the server accepts it, it is split,
+/// or it is dropped. Meanwhile, further events wait in the bounded subscription.
 #[derive(Debug, Default)]
 pub(super) struct Batch {
-    /// Each in JSON.
+    /// The events, encoded as JSON.
     events: VecDeque<Bytes>,
     bytes: usize,
-    /// How many were lost before or between these.
+    /// The number of events lost before or between these.
     lost: u64,
-    /// When the first of them came.
+    /// When the first event or loss was added.
     since: Option<Instant>,
     /// How many of the events are in the current request, if there is one.
     in_request: Option<usize>,
     /// How often the current request has failed.
     attempts: u32,
-    /// No more events will come, so the present ones do not wait for any.
+    /// No more events will arrive, so the batch is sent without delay.
     is_last: bool,
     server: Server,
 }
 
-/// What is known about the server from earlier requests.
+/// The state of the receiving server, derived from earlier requests.
 #[derive(Debug, Default)]
 struct Server {
-    /// How often it has failed in a row.
+    /// The number of consecutive failures.
     failures: u32,
     backoff_until: Option<Instant>,
-    /// From its `Retry-After`.
+    /// The earliest retry time according to `Retry-After`.
     retry_at: Option<Instant>,
-    /// Half the bytes of events that it refused as too large, and until when that applies.
+    /// Half the size of the events that the server rejected as too large, and when that limit
+    /// expires.
     size_limit: Option<(usize, Instant)>,
 }
 
 impl Batch {
-    /// Adds an event, or only events that were lost. Only while [`Self::takes_more`].
+    /// Adds an event, a count of lost events, or both. May be called only while
+    /// [`Self::takes_more`] is true.
     pub(super) fn add(&mut self, event: Option<Bytes>, lost: u64, now: Instant) {
         self.since.get_or_insert(now);
         self.lost += lost;
@@ -63,12 +70,12 @@ impl Batch {
         self.events.extend(event);
     }
 
-    /// How many events it has.
+    /// Returns the number of events in the batch.
     pub(super) fn count(&self) -> u64 {
         self.events.len() as u64
     }
 
-    /// How many lost events it has to report.
+    /// Returns the number of lost events that have yet to be reported.
     pub(super) fn lost(&self) -> u64 {
         self.lost
     }
@@ -80,7 +87,7 @@ impl Batch {
         Some(ready).max(self.server.backoff_until).max(self.server.retry_at)
     }
 
-    /// False once it is full, or was sent.
+    /// Returns whether events can be added: the batch is not full and has no request in progress.
     pub(super) fn takes_more(&self) -> bool {
         self.in_request.is_none() && self.events.len() < WEBHOOK_BATCH_EVENTS && self.bytes < self.max_bytes()
     }
@@ -111,7 +118,7 @@ impl Batch {
         count as u64
     }
 
-    /// The server has accepted the request.
+    /// Records that the server accepted the request.
     pub(super) fn delivered(&mut self, now: Instant) {
         self.end_request();
         self.lost = 0;
@@ -120,11 +127,12 @@ impl Batch {
         self.server = Server { size_limit, ..Server::default() };
     }
 
-    /// The server has not accepted the request. Returns how many events are given up; `None`: they will be sent again.
+    /// Records a failed request. Returns the number of dropped events, or `None` if they will be
+    /// retried.
     pub(super) fn failed(&mut self, rejection: &Rejection, now: Instant, random: f64) -> Option<u64> {
         self.server.retry_at = rejection.retry_after.map(|delay| now + delay.min(MAX_RETRY_AFTER));
         match self.in_request.filter(|_| rejection.is_too_large) {
-            // The server is healthy, so neither case backs off.
+            // A 413 shows that the server is healthy, so neither of these two cases backs off.
             Some(1) => {}
             Some(count @ 2..) => {
                 let bytes: usize = self.events.iter().take(count).map(Bytes::len).sum();
@@ -147,22 +155,23 @@ impl Batch {
         Some(given_up)
     }
 
-    /// The webhook has another URL or secret: the current request gets all its attempts again, without delay.
+    /// Resets the attempts and the backoff after the webhook's URL or secret has changed.
     pub(super) fn change_server(&mut self) {
         (self.server, self.attempts) = (Server::default(), 0);
     }
 
-    /// No more events will come, and time is short: restarts the backoff. `Retry-After` still applies.
+    /// Prepares for shutdown: stops waiting for more events and resets the backoff. `Retry-After`
+    /// still applies.
     pub(super) fn hurry(&mut self) {
         self.is_last = true;
         (self.server.failures, self.server.backoff_until) = (0, None);
     }
 
-    /// The body of the current request: the events as the API has them in JSON, and who sends them.
+    /// Builds the JSON body of the current request: its source, the loss count and the events.
     pub(super) fn body(&self, node: &str, (namespace, group): (&str, &str)) -> Bytes {
         let head = json!({ "namespace": namespace, "group": group, "node": node, "lost": self.lost });
         let mut body = head.to_string().into_bytes();
-        // The events are members of the same object.
+        // Remove the closing brace, to append the events to the same object.
         body.pop();
         body.reserve(self.bytes + self.events.len() + 16);
         body.extend_from_slice(br#","events":["#);
@@ -270,7 +279,7 @@ mod tests {
     }
 
     proptest! {
-        /// The server refuses bodies above `limit`, and fails or is replaced now and then.
+        /// The server rejects bodies above `limit`, and occasionally fails or is replaced.
         #[test]
         fn every_event_that_fits_arrives_once_and_in_order_and_the_others_are_counted(
             sizes in prop::collection::vec(1..400_usize, 0..40),

@@ -1,6 +1,7 @@
-//! Has a poster for each policy with a webhook, and follows changes of the policies.
+//! Runs a [`Poster`] for each policy with a webhook, and applies policy changes.
 //!
-//! A poster and its queue live as long as the policy has any webhook. A new URL or secret is passed to the poster, and a new topic to the hub.
+//! A poster and its queue live as long as the policy has any webhook. A new URL or secret is passed
+//! to the poster, and a new topic to the hub.
 
 use std::{
     collections::{BTreeMap, VecDeque},
@@ -35,13 +36,14 @@ use crate::{
     limits::{STORED_RULES_LOOK, WEBHOOK_TIMEOUT, WEBHOOKS},
 };
 
-/// The least time between two changes that are followed: each decodes all policies, and one request may store thousands.
+/// The minimum interval between reloads. Each reload decodes all policies, and one request can
+/// store thousands.
 const CHANGE_INTERVAL: Duration = Duration::from_millis(10);
 
-/// The webhooks of policies, also those without a URL.
+/// The webhooks by policy, including those without a URL.
 type StoredWebhooks = BTreeMap<GroupKey, Webhook>;
 
-/// The webhooks of these policies.
+/// Extracts the webhooks from the stored policies.
 pub(super) fn read(stored: &GroupPolicies) -> StoredWebhooks {
     let webhook = |(key, policy): (GroupKey, GroupPolicy)| {
         Some((key.clone(), policy.to_api(&key.namespace, &key.group).webhook?))
@@ -49,7 +51,8 @@ pub(super) fn read(stored: &GroupPolicies) -> StoredWebhooks {
     stored.iter().filter_map(webhook).collect()
 }
 
-/// Posts events as the policies say until `stop` brings a deadline, and then the waiting events until that deadline.
+/// Posts events according to the policies until `stop` delivers a deadline, and then flushes the
+/// buffered events until that deadline.
 pub(super) async fn keep_posting(
     targets: WebhookTargets,
     node: String,
@@ -79,7 +82,7 @@ pub(super) async fn keep_posting(
     while posters.tasks.join_next().await.is_some() {}
 }
 
-/// The posters that run.
+/// The set of running posters.
 struct Posters {
     targets: WebhookTargets,
     /// Created for the first webhook, because it loads the system's CAs.
@@ -88,7 +91,7 @@ struct Posters {
     events: EventHub,
     running: BTreeMap<GroupKey, Running>,
     tasks: JoinSet<(GroupKey, u64)>,
-    /// The losses of the latest removed webhooks, for the next webhook of the same policy.
+    /// The unreported losses of recently removed webhooks, to be reported by their replacements.
     unreported: VecDeque<(GroupKey, u64)>,
 }
 
@@ -107,7 +110,7 @@ impl Posters {
                 let before = std::mem::replace(&mut webhooks, read(&stored));
                 known = stored;
                 if before != webhooks {
-                    // A removed webhook gets the time of one request for its last events.
+                    // A removed webhook gets one request timeout to flush its events.
                     self.apply(&webhooks, Instant::now() + WEBHOOK_TIMEOUT);
                 }
                 sleep(CHANGE_INTERVAL).await;
@@ -135,7 +138,8 @@ impl Posters {
         });
     }
 
-    /// Starts, changes and ends posters. Those that end may post until `deadline`.
+    /// Starts, updates and stops posters to match `stored`. Stopped posters may flush until
+    /// `deadline`.
     fn apply(&mut self, stored: &StoredWebhooks, deadline: Instant) {
         let mut previous = std::mem::take(&mut self.running);
         let mut taps = Vec::new();
@@ -175,8 +179,8 @@ impl Posters {
     }
 }
 
-/// The webhooks that a node serves. Concurrent requests to different nodes can store more than [`WEBHOOKS`]; then the namespaces with the
-/// most webhooks lose theirs.
+/// Selects the webhooks to serve. Concurrent requests to different nodes can store more than
+/// [`WEBHOOKS`], in which case the excess is taken from the namespaces that have the most.
 fn select(stored: &StoredWebhooks) -> Vec<(&GroupKey, &Webhook)> {
     let mut counts: BTreeMap<&CompactString, usize> = BTreeMap::new();
     let mut posting: Vec<_> = stored.iter().filter(|(_, webhook)| posts(webhook)).collect();
@@ -189,7 +193,8 @@ fn select(stored: &StoredWebhooks) -> Vec<(&GroupKey, &Webhook)> {
     posting
 }
 
-/// The events of a policy's webhook. That of a whole namespace leaves out the groups that have their own.
+/// Returns the interest of a policy's webhook. A namespace-wide webhook excludes the groups that
+/// have their own.
 fn interest(policy: &GroupKey, webhook: &Webhook, stored: &StoredWebhooks) -> Interest {
     let GroupKey { namespace, group } = policy.clone();
     let groups = stored.range(policy..).skip(1).map(|(other, _)| other);

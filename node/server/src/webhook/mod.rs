@@ -1,8 +1,10 @@
-//! Webhooks: posts events of devices, in signed batches, to the address that a group's policy names.
+//! Webhooks: posts device events in signed batches to the URL in a group's policy.
 //!
-//! Each node posts what its own devices say. `follow` has a `poster` for each policy with a webhook; `batch` decides what is
-//! sent when, `sender` makes the requests. URLs and secrets come from the node's operator (`targets`), so that a policy can
-//! neither reach nor forge anything.
+//! Each node posts the events of its own devices. `follow` runs a `poster` for each policy with a
+//! webhook. `batch` decides what is sent and when, and `sender` makes the HTTP requests.
+//!
+//! The allowed URLs and the secrets come from the node's configuration (`targets`). The author of a
+//! policy therefore cannot reach arbitrary hosts or forge signatures.
 
 mod batch;
 mod follow;
@@ -27,35 +29,37 @@ pub(crate) use quota::{WebhookChange, check_count};
 pub use signature::InvalidSecret;
 pub use targets::WebhookTargets;
 
-/// Events are being posted.
+/// A handle to the task that posts webhook events.
 pub(crate) struct Posting {
-    /// Takes the deadline for the events that still wait.
+    /// Sends the deadline for flushing buffered events.
     stop: oneshot::Sender<Instant>,
     task: JoinHandle<()>,
 }
 
 impl Posting {
-    /// Posts events of the devices of the node named `node` from now on, as the policies say.
+    /// Starts posting the events of this node's devices. `node` is this node's name.
     pub(crate) fn start(targets: WebhookTargets, node: String, events: EventHub, cluster: Registry) -> Self {
         let (stop, stopped) = oneshot::channel();
         let posting = follow::keep_posting(targets, node, events, cluster, stopped);
         Self { stop, task: tokio::spawn(critical_task(posting)) }
     }
 
-    /// Posts the waiting events until `deadline` at the latest, and logs how many the servers have not accepted.
+    /// Flushes buffered events until `deadline` at the latest, and logs how many were not
+    /// delivered.
     pub(crate) async fn finish(self, deadline: Instant) {
-        // The task ends only after this, or by a panic, which has ended the process.
+        // Errors can be ignored: the task ends only after this signal, or by a panic that ends the
+        // process.
         let _ = self.stop.send(deadline);
         let _ = self.task.await;
     }
 }
 
-/// True if a policy with this webhook has events posted.
+/// Returns whether `webhook` is enabled, that is, has a URL.
 fn posts(webhook: &Webhook) -> bool {
     !webhook.url.is_empty()
 }
 
-/// The number of policies that have events posted, by namespace. Decodes all policies.
+/// Returns the number of enabled webhooks by namespace. This decodes all policies.
 pub fn usage(view: &RegistryView) -> Vec<(CompactString, u64)> {
     let mut usage = BTreeMap::new();
     let stored = view.all_group_policies(follow::read).unwrap_or_default();

@@ -1,6 +1,6 @@
-//! The file of `webhook_namespaces`: the allowed URLs and the secrets of single namespaces.
+//! Parses the `webhook_namespaces` file, which holds per-namespace allowed URLs and secrets.
 //!
-//! No error quotes a value of the file, because any of them may be a secret.
+//! Errors never quote a value from the file, because any of them may be a secret.
 
 use std::{collections::BTreeMap, io, path::PathBuf, sync::Arc};
 
@@ -29,15 +29,15 @@ pub(super) type Namespaces = BTreeMap<String, Namespace>;
 /// The settings of one namespace.
 #[derive(Debug)]
 pub(super) struct Namespace {
-    /// `None`: those of `webhook_allow`.
+    /// If `None`, `webhook_allow` applies.
     pub(super) allowed: Option<AllowedAddresses>,
-    /// `None`: those of `webhook_secret`.
+    /// If `None`, `webhook_secret` applies.
     pub(super) secrets: Option<Arc<Secrets>>,
     /// Values of the `Authorization` header, by name.
     pub(super) authorization: BTreeMap<String, HeaderValue>,
 }
 
-/// A namespace as it is written.
+/// The TOML table of a namespace.
 #[derive(Deserialize)]
 #[serde(deny_unknown_fields)]
 struct Table {

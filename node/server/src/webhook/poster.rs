@@ -1,4 +1,4 @@
-//! Posts the events of one policy, until it is told to stop.
+//! The task that posts the events of one policy's webhook.
 
 use futures::FutureExt;
 use metrics::{Counter, counter};
@@ -16,11 +16,12 @@ use crate::{
     telemetry::metric_names::{WEBHOOK_BATCHES, WEBHOOK_EVENTS_LOST},
 };
 
-/// What a poster is to do.
+/// A poster's current configuration.
 #[derive(Debug, Clone)]
 pub(super) struct Order {
     pub(super) webhook: Webhook,
-    /// Set once no more events arrive: the poster ends when it has posted the waiting ones, or at this time.
+    /// Set once no more events will arrive. The poster then ends when it has flushed its events, or
+    /// at this time.
     pub(super) deadline: Option<Instant>,
     /// The total of the events that earlier webhooks of the policy lost and could not report.
     pub(super) inherited_losses: u64,
@@ -28,7 +29,7 @@ pub(super) struct Order {
 
 /// Posts events of one policy.
 pub(super) struct Poster {
-    /// The policy; the group without a name stands for all groups of the namespace.
+    /// The policy's key. An empty group stands for all groups of the namespace.
     pub(super) policy: GroupKey,
     pub(super) orders: watch::Receiver<Order>,
     pub(super) events: Subscription,
@@ -39,8 +40,8 @@ pub(super) struct Poster {
 }
 
 impl Poster {
-    /// Posts events until its order has a deadline, then the waiting ones. Returns the policy, and the number of lost events that the
-    /// server was not told of.
+    /// Posts events until its order has a deadline, and then flushes. Returns the policy's key, and
+    /// the number of lost events that were not reported to the server.
     pub(super) async fn run(mut self) -> (GroupKey, u64) {
         let (mut batch, counters) = (Batch::default(), Counters::new());
         let mut orders = self.orders.clone();
@@ -84,7 +85,8 @@ impl Poster {
                 continue;
             }
             if let Some(deadline) = order.deadline {
-                // A count of lost events alone does not keep a node running, nor does a webhook that this node may not use.
+                // Do not delay shutdown just to report a loss count, or for a webhook that this
+                // node may not use.
                 let is_worthwhile =
                     batch.count() > 0 && self.targets.resolve(&self.policy.namespace, &order.webhook).is_ok();
                 let Some(due) = due.filter(|due| is_worthwhile && *due < deadline) else { return };
@@ -142,10 +144,10 @@ impl Poster {
     }
 }
 
-/// Adds what the subscription has brought.
+/// Adds a delivery to the batch.
 fn take(delivery: &Delivery, batch: &mut Batch, counters: &Counters) {
     counters.lost.increment(delivery.lost);
-    // This node has encoded the event, so it converts.
+    // The conversion to JSON cannot fail, because this node encoded the event.
     batch.add(delivery.event.as_ref().and_then(EncodedEvent::json), delivery.lost, Instant::now());
 }
 
@@ -154,12 +156,12 @@ fn server(webhook: &Webhook) -> String {
     WebhookUrl::parse(&webhook.url).map(|url| url.server().to_owned()).unwrap_or_default()
 }
 
-/// A name for a batch that no other has.
+/// Generates a unique `webhook-id`.
 fn new_id() -> String {
     format!("{:032x}", rand::random::<u128>())
 }
 
-/// What becomes of batches and events.
+/// The metrics of batches and lost events.
 struct Counters {
     delivered: Counter,
     failed: Counter,

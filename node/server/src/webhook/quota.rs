@@ -1,4 +1,4 @@
-//! Divides the cluster's [`WEBHOOKS`] among namespaces. Pure.
+//! Divides the cluster's limit of [`WEBHOOKS`] among namespaces.
 
 use std::collections::BTreeMap;
 
@@ -11,18 +11,18 @@ use crate::{calls::InvalidField, limits::WEBHOOKS};
 
 /// A change of one policy's webhook.
 pub(crate) struct WebhookChange<'a> {
-    /// Where the policy is in the request.
+    /// The policy's field path in the request, for error messages.
     pub(crate) place: &'a str,
     pub(crate) namespace: &'a str,
     /// The webhook before and after the change.
     pub(crate) webhooks: [Option<Webhook>; 2],
 }
 
-/// Refuses changes after which a namespace that gains webhooks would exceed its share. `usage` returns the present numbers, and `quota`
-/// a namespace's `quotas.webhooks` after the changes.
+/// Checks that no namespace that gains webhooks exceeds its share. `usage` returns the current
+/// counts, and `quota` returns a namespace's `quotas.webhooks` after the changes.
 ///
 /// # Errors
-/// There would be too many. The error names the namespace's last policy that gets one.
+/// Fails if a namespace would have too many. The error names its last policy that gains a webhook.
 pub(crate) fn check_count<'a>(
     usage: impl FnOnce() -> Vec<(CompactString, u64)>,
     quota: impl Fn(&str) -> Option<u64>,
@@ -63,7 +63,8 @@ mod tests {
 
     use super::*;
 
-    /// Returns whether `red` may add and remove so many webhooks, and turn off that of its namespace for one group.
+    /// Returns whether `red` may add `added` webhooks, remove `removed`, and disable its
+    /// namespace's webhook for one group.
     fn allows(usage: &[(&str, u64)], quota: Option<u64>, added: usize, removed: usize) -> bool {
         let posting = Some(Webhook { url: "https://hooks.test/in".into(), ..Webhook::default() });
         let changes = iter::repeat_n([None, posting.clone()], added)

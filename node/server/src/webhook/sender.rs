@@ -1,4 +1,4 @@
-//! Makes the requests of webhooks.
+//! The HTTP client for webhooks.
 
 use std::time::{Duration, SystemTime};
 
@@ -22,7 +22,7 @@ const BODY_TIMEOUT: Duration = Duration::from_millis(100);
 /// Why a server has not accepted a batch.
 #[derive(Debug)]
 pub(super) struct Rejection {
-    /// For the log.
+    /// A description for the log.
     pub(super) problem: String,
     /// The status was 413.
     pub(super) is_too_large: bool,
@@ -38,22 +38,22 @@ impl From<String> for Rejection {
 
 /// Sends signed batches. Cheap to clone.
 ///
-/// It connects to the server that a URL names and to no other: it knows no proxy, and follows no redirection.
+/// It connects only to the server in the URL: it uses no proxy and follows no redirects.
 #[derive(Clone)]
 pub(super) struct WebhookSender {
     client: Client<Connector, Full<Bytes>>,
 }
 
 impl WebhookSender {
-    /// Trusts the system's CAs.
+    /// Creates a sender that trusts the system's CAs.
     pub(super) fn new() -> Self {
         Self { client: Client::builder(TokioExecutor::new()).build(Connector::system().for_web()) }
     }
 
-    /// Posts a batch. Its id stays the same when it is sent again.
+    /// Posts a batch. `id` must stay the same across retries.
     ///
     /// # Errors
-    /// No 2xx status arrived in time. The response's body never matters.
+    /// Fails unless a 2xx status arrives in time. The response body is ignored.
     pub(super) async fn send(&self, target: &Target, id: &str, body: Bytes) -> Result<(), Rejection> {
         let time = unix_now().0 / 1_000;
         let mut request = Request::post(target.url.uri().clone())

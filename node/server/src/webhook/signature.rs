@@ -1,6 +1,7 @@
-//! The signature of a batch, by which its receiver knows that it comes from the cluster, and is new.
+//! Signs batches, so that a receiver can verify their origin and reject replays.
 //!
-//! It is that of <https://www.standardwebhooks.com>, whose libraries check it in most languages.
+//! The scheme is that of <https://www.standardwebhooks.com>, which has verification libraries for
+//! most languages.
 
 use std::{fmt::Write, io, ops::RangeInclusive, path::PathBuf};
 
@@ -12,16 +13,16 @@ use thiserror::Error;
 use crate::limits::WEBHOOK_SECRETS;
 
 const SETTING: &str = "webhook_secret";
-/// What may stand before a secret, so that people and scanners know it for one.
+/// An optional prefix that makes a secret recognisable to people and secret scanners.
 const PREFIX: &str = "whsec_";
-/// The bytes of a secret.
+/// The allowed length of a decoded secret.
 const SECRET_BYTES: RangeInclusive<usize> = 24..=64;
 
-/// A file with a secret, or with several: one a line.
+/// A file with one secret per line.
 #[derive(Debug, Clone)]
 pub(super) struct SecretFile(pub(super) PathBuf);
 
-/// A file with secrets for webhooks cannot be used.
+/// A file with webhook secrets is unreadable or invalid.
 #[derive(Debug, Clone, PartialEq, Eq, Error)]
 #[error("the file of `{setting}`, {}: {problem}", .path.display())]
 pub struct InvalidSecret {
@@ -30,12 +31,13 @@ pub struct InvalidSecret {
     pub(super) problem: String,
 }
 
-/// The secrets that count now. While one replaces another, batches are signed by both.
+/// The active signing secrets. During a rotation, batches are signed with both the old and the new
+/// one.
 #[derive(Debug)]
 pub(super) struct Secrets(Vec<hmac::Key>);
 
 impl Secrets {
-    /// Reads the text of a file.
+    /// Parses secrets, one per line.
     pub(super) fn read(text: &[u8]) -> Result<Self, &'static str> {
         let text = std::str::from_utf8(text).map_err(|_| "it is no text")?;
         let secret = |line: &str| {
@@ -51,7 +53,7 @@ impl Secrets {
         Ok(Self(secrets.iter().map(|secret| hmac::Key::new(hmac::HMAC_SHA256, secret)).collect()))
     }
 
-    /// The header `webhook-signature` of a batch with this id, sent at this Unix time.
+    /// Returns the `webhook-signature` header for the batch `id`, sent at the Unix time `time`.
     pub(super) fn sign(&self, id: &str, time: u64, body: &[u8]) -> String {
         let mut header = String::new();
         for secret in &self.0 {
@@ -59,7 +61,7 @@ impl Secrets {
             signed.update(format!("{id}.{time}.").as_bytes());
             signed.update(body);
             let space = if header.is_empty() { "" } else { " " };
-            // Writing to a text cannot fail.
+            // Writing to a `String` cannot fail.
             let _ = write!(header, "{space}v1,{}", STANDARD.encode(signed.sign()));
         }
         header
@@ -94,7 +96,7 @@ mod tests {
 
     #[test]
     fn a_batch_is_signed_as_the_standards_libraries_check_it() {
-        // From the standard's own tests.
+        // A test vector from the Standard Webhooks project.
         let secret = "whsec_MfKQ9r8GKYqrTwjUPD8ILPZIo2LaLaSw";
         let sign = |text: &str| {
             let secrets = Secrets::read(text.as_bytes()).expect(text);

@@ -1,4 +1,5 @@
-//! Decides, from the node's settings alone, where a namespace's webhooks may post and with which secrets.
+//! Resolves where a namespace's webhooks may post, and with which secrets, from the node's
+//! configuration alone.
 
 use std::{sync::Arc, time::Duration};
 
@@ -26,7 +27,8 @@ use crate::{
 /// How often the files with secrets are read again.
 const RELOAD_INTERVAL: Duration = Duration::from_secs(1);
 
-/// The URLs and secrets that this node's operator gives to each namespace. Cheap to clone.
+/// The webhook URLs and secrets that this node's configuration grants to each namespace. Cheap to
+/// clone.
 #[derive(Clone)]
 pub struct WebhookTargets(Arc<Inner>);
 
@@ -37,7 +39,7 @@ struct Inner {
     admission: Mutex<()>,
 }
 
-/// Everything that a request to a webhook needs.
+/// The URL and credentials of a webhook request.
 pub(super) struct Target {
     pub(super) url: WebhookUrl,
     pub(super) secrets: Arc<Secrets>,
@@ -45,10 +47,10 @@ pub(super) struct Target {
 }
 
 impl WebhookTargets {
-    /// Reads the files that the settings name.
+    /// Loads the files that `settings` names.
     ///
     /// # Errors
-    /// A file cannot be read or is invalid.
+    /// Fails if a file is unreadable or invalid.
     pub fn load(settings: &WebhookSettings) -> Result<Self, InvalidSecret> {
         let secret = settings.secret.clone().map(SecretFile).map(Reloading::load).transpose()?;
         let namespaces = settings.namespaces.clone().map(|path| NamespacesFile {
@@ -61,7 +63,7 @@ impl WebhookTargets {
         Ok(Self(Arc::new(Inner { allowed, secret, namespaces, admission: Mutex::new(()) })))
     }
 
-    /// Reads the files again whenever they change. Returns only if there are none.
+    /// Reloads the files whenever they change. Returns only if no file is configured.
     pub(super) async fn keep_fresh(&self) {
         while self.0.secret.is_some() || self.0.namespaces.is_some() {
             sleep(RELOAD_INTERVAL).await;
@@ -72,7 +74,7 @@ impl WebhookTargets {
                     inner.namespaces.as_ref().map(Reloading::refresh),
                 ]
             };
-            // It fails only while the runtime shuts down.
+            // The blocking task fails only during runtime shutdown.
             let results = spawn_blocking(refresh).await.unwrap_or_default();
             for error in results.into_iter().flatten().filter_map(Result::err) {
                 tracing::warn!(%error, "the former secrets of webhooks stay in use");
@@ -80,12 +82,12 @@ impl WebhookTargets {
         }
     }
 
-    /// Checks a webhook that is to be stored through this node.
+    /// Validates a webhook before this node stores it.
     ///
     /// # Errors
-    /// The first invalid field.
+    /// Returns the first invalid field.
     pub(crate) fn check(&self, namespace: &str, webhook: &Webhook) -> Result<(), InvalidField> {
-        // An empty one turns off that of the namespace.
+        // An empty webhook disables the namespace's webhook for this group.
         if *webhook == Webhook::default() {
             return Ok(());
         }
@@ -105,10 +107,10 @@ impl WebhookTargets {
         if has_webhook { Some(self.0.admission.lock().await) } else { None }
     }
 
-    /// The target of a namespace's webhook under the current settings.
+    /// Resolves a namespace's webhook under the current configuration.
     ///
     /// # Errors
-    /// The settings do not give its URL or its secret to the namespace.
+    /// Fails if the configuration does not grant the URL or the secret to the namespace.
     pub(super) fn resolve(&self, namespace: &str, webhook: &Webhook) -> Result<Target, InvalidField> {
         let url =
             WebhookUrl::parse(&webhook.url).map_err(|problem| InvalidField::new("webhook.url", problem))?;

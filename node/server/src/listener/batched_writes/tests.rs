@@ -4,13 +4,14 @@ use proptest::prelude::*;
 
 use super::*;
 
-/// A socket that notes each write.
+/// A mock socket that records each write.
 #[derive(Default)]
 struct Socket {
     writes: Vec<Vec<u8>>,
-    /// Where the parts of the last write were in memory.
+    /// The memory addresses of the slices of the last write.
     addresses: Vec<usize>,
-    /// How many bytes each of the next writes takes, 0 for none yet; later ones take all.
+    /// How many bytes each upcoming write accepts (0 means `Pending`). Later writes accept
+    /// everything.
     rooms: VecDeque<usize>,
     is_flushed: bool,
 }
@@ -56,7 +57,7 @@ fn connection(is_http1: bool) -> BatchedWrites<Socket> {
     BatchedWrites::new(Socket::default(), Arc::new(is_http1.into()))
 }
 
-/// Writes a head and data to their end and flushes them, as h2 does.
+/// Writes `head` and `data` in full and flushes, as h2 does.
 fn write(io: &mut BatchedWrites<Socket>, head: &[u8], data: &[u8]) {
     let mut both = Buf::chain(head, data);
     while both.has_remaining() {
@@ -93,7 +94,7 @@ fn a_write_that_does_not_fit_goes_out_behind_the_others_without_a_copy() {
     write(&mut io, b"two", &large);
     assert_eq!(writes(&io), [[b"onetwo", &large[..]].concat()]);
     assert_eq!(io.0.lock().io.addresses.last(), Some(&large.as_ptr().addr()));
-    // TLS keeps what it has not flushed.
+    // TLS buffers data until it is flushed.
     assert!(io.poll_send(&mut cx()).is_ready() && io.0.lock().io.is_flushed);
 }
 

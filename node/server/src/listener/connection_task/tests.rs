@@ -1,4 +1,5 @@
-//! hyper at both ends of a connection in memory. Time stands still, so a time-out means that all tasks wait.
+//! Tests with hyper at both ends of an in-memory connection. Time is paused, so a timeout means
+//! that all tasks are blocked.
 
 use std::{convert::Infallible, io, sync::atomic::AtomicUsize, time::Duration};
 
@@ -21,7 +22,7 @@ use tokio::{
 use super::*;
 
 const A_WHILE: Duration = Duration::from_secs(1);
-/// More than h2 joins with other frames.
+/// Larger than the frames that h2 coalesces by itself.
 const REPLY_BYTES: usize = 1_000;
 
 /// Counts writes.
@@ -61,7 +62,7 @@ struct Testbed {
     permits: Arc<Semaphore>,
 }
 
-/// Answers with the id of the task that it runs in.
+/// Responds with the ID of the task that it runs in.
 async fn answer(path: String, permits: Arc<Semaphore>) -> Result<Response<Full<Bytes>>, Infallible> {
     match path.as_str() {
         "/wait" => permits.acquire().await.unwrap().forget(),
@@ -79,7 +80,8 @@ async fn answer(path: String, permits: Arc<Semaphore>) -> Result<Response<Full<B
 }
 
 impl Testbed {
-    /// All streams run inline, but those of `/apart`. The connection holds so many bytes that nobody has read.
+    /// Starts a connection that buffers `buffer` unread bytes. All streams run inline, except those
+    /// for `/apart`.
     async fn start(buffer: usize) -> Self {
         let (near, far) = tokio::io::duplex(buffer);
         let (writes, permits) = (Arc::<AtomicUsize>::default(), Arc::new(Semaphore::new(0)));
@@ -99,7 +101,7 @@ impl Testbed {
         Self { requests, client: tokio::spawn(connection), server, writes, permits }
     }
 
-    /// The id of the task that has answered.
+    /// Sends a request, and returns the ID of the task that handled it.
     fn get(&self, path: &str) -> JoinHandle<hyper::Result<String>> {
         let request = Request::get(format!("http://node{path}")).body(Empty::new()).unwrap();
         let response = self.requests.clone().send_request(request);
@@ -109,7 +111,8 @@ impl Testbed {
         })
     }
 
-    /// So many requests wait, and are then answered at the same time. Returns how many writes that took.
+    /// Completes `requests` pending requests simultaneously, and returns the number of writes that
+    /// this took.
     async fn answer_together(&self, requests: usize) -> usize {
         let replies: Vec<_> = (0..requests).map(|_| self.get("/wait")).collect();
         sleep(A_WHILE).await;
