@@ -68,7 +68,7 @@ impl ChangeWriter {
                 Err(
                     error @ (AdminError::Record(_) | AdminError::AboveLevel { .. } | AdminError::Refused(_)),
                 ) => {
-                    tracing::warn!(%error, "a device command is not changed");
+                    tracing::warn!(%error, "failed to update a device command");
                     return false;
                 }
             }

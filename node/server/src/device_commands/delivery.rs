@@ -277,7 +277,8 @@ impl Delivery {
         let cluster = self.attempts.cluster.clone();
         self.hold_writer.spawn(async move {
             if let Err(error) = change_writer::commit(&cluster, changes).await {
-                tracing::debug!(%error, "rules that hold device commands back are recorded at their next refusal");
+                tracing::debug!(%error, "failed to record the rules that hold device commands back; \
+                    retrying at their next refusal");
             }
         });
     }

@@ -75,15 +75,18 @@ impl CommandRequest {
         if self.percent.is_some() && !self.device_id.is_empty() {
             return Err(InvalidField::new(
                 "percent",
-                "chooses among the devices of a group: omit `device_id`",
+                "cannot be combined with `device_id`, because it selects among the devices of a group",
             ));
         }
         let ttl = self.ttl.unwrap_or(COMMAND_TTL);
         if !(MIN_COMMAND_TTL..=MAX_COMMAND_TTL).contains(&ttl) {
-            return Err(InvalidField::new("ttl", "must be a second to 30 days"));
+            return Err(InvalidField::new("ttl", "must be between 1 s and 30 days"));
         }
         if self.max_attempts > MAX_COMMAND_ATTEMPTS {
-            return Err(InvalidField::new("max_attempts", format!("must be 1 to {MAX_COMMAND_ATTEMPTS}")));
+            return Err(InvalidField::new(
+                "max_attempts",
+                format!("must be between 1 and {MAX_COMMAND_ATTEMPTS}"),
+            ));
         }
         let metadata = self.headers.metadata();
         let mut metadata: Vec<(CompactString, CompactString)> =

@@ -44,10 +44,12 @@ pub(crate) enum StoreError {
     #[error(transparent)]
     Invalid(#[from] InvalidField),
     /// The group has no such device, or the device lacks the requested labels.
-    #[error("the group has no device {0}")]
+    #[error("the group has no device {0} that matches the request")]
     UnknownDevice(String),
     /// The limit on pending commands has been reached.
-    #[error("too many commands wait already")]
+    #[error(
+        "too many commands are pending for the device or in the cluster: cancel some, or wait for them to end"
+    )]
     Full,
     /// The commands would exceed the namespace's share of the storage.
     #[error(
@@ -56,16 +58,16 @@ pub(crate) enum StoreError {
     )]
     ShareExceeded { namespace: CompactString, used: u64, limit: u64, needed: u64 },
     /// The device has a command with this key for another group or action.
-    #[error("the device has another command of the key {0}: choose another key")]
+    #[error("the device has a command with the key {0} for another group or action: choose another key")]
     KeyTaken(CompactString),
     /// A device has a command with this key, group and action, but another payload.
     #[error(
-        "the device {device} has a command of the key {key} with another payload or content type: choose \
-         another key"
+        "device {device} has a command with the key {key} and another payload or content type: \
+         choose another key"
     )]
     OtherPayload { device: CompactString, key: CompactString },
     /// The queue of changes to the log is full.
-    #[error("too many commands are being stored")]
+    #[error("too many commands are being stored: retry later")]
     Busy,
     /// The registry change failed, or its outcome is unknown.
     #[error(transparent)]
@@ -166,8 +168,8 @@ fn check_timeout(view: &RegistryView, request: &DeviceCommandRequest) -> Result<
         Some(max) if timeout > max => {
             let [timeout, max] = [timeout, max].map(humantime::format_duration);
             let problem = format!(
-                "{timeout} is longer than the `max_timeout` of the group's policy, {max}: ask for less, or \
-                 raise that limit"
+                "{timeout} is longer than the `max_timeout` of the group's policy, {max}: use a \
+                 shorter timeout, or raise that limit"
             );
             Err(InvalidField::new("timeout", problem))
         }

@@ -137,7 +137,7 @@ impl DeviceReader {
                     },
                     None => break Some(End::Finished),
                     Some(Err(error)) => {
-                        tracing::debug!(%error, "a device's stream broke");
+                        tracing::debug!(%error, "failed to read from a device's stream");
                         break Some(End::Broken);
                     }
                 }

@@ -20,12 +20,13 @@ pub(crate) fn check_topic(field: &'static str, topic: &str) -> Result<(), Invali
     // The wildcards of MQTT and NATS.
     let is_wildcard = |part: &str| matches!(part, "+" | "#" | ">");
     if prefix.contains('*') || prefix.split(['/', '.']).any(is_wildcard) {
-        let problem = "has an unsupported wildcard: the only one is a `*` at the end, as in `door.*`";
+        let problem = "has an unsupported wildcard: only a trailing `*` is supported, as in `door.*`";
         return Err(InvalidField::new(field, problem));
     }
     let interest = Interest { topic: topic.into(), ..Interest::default() };
     if topic.starts_with(RESERVED_TOPICS) && !interest.is_about_presence() {
-        let problem = format!("matches no event: the topics of nodes are `{CONNECTED}` and `{DISCONNECTED}`");
+        let problem =
+            format!("matches no event: the only built-in topics are `{CONNECTED}` and `{DISCONNECTED}`");
         return Err(InvalidField::new(field, problem));
     }
     Ok(())

@@ -184,7 +184,8 @@ impl Presence {
         let before = Cursor { cluster, index: LogIndex(entry.0.saturating_sub(1)), position: u32::MAX };
         let untold = move |told: u64, error: WatchError| {
             let count = sessions - told;
-            tracing::warn!(%error, count, "subscribers are not told which devices were lost with a node");
+            tracing::warn!(%error, count, "failed to publish disconnect events for the devices of a \
+                lost node");
         };
         let mut changes = match self.cluster.watch(Some(before)) {
             Ok(changes) => changes,

@@ -26,7 +26,8 @@ const DEPARTED_QUEUES: usize = 64;
 #[derive(Debug, Clone, PartialEq, Eq, Error)]
 pub enum TooManySubscribers {
     /// All capacity is in use.
-    #[error("this node has {most} subscribers of events already; ask another one", most = SUBSCRIBERS)]
+    #[error("this node has reached its limit of {most} event subscribers; use \
+        another node", most = SUBSCRIBERS)]
     Node,
     /// The namespace has reached its quota or fair share.
     #[error(

@@ -184,7 +184,7 @@ where
     /// Closes the connection. Its streams detect this and end by themselves.
     fn end(&mut self, result: Result<(), BoxError>) {
         if let (Some(_closed), Err(error)) = (self.connection.take(), result) {
-            tracing::debug!(%error, "a connection failed");
+            tracing::debug!(%error, "connection failed");
         }
     }
 }

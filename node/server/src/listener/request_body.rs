@@ -21,19 +21,22 @@ use crate::{
 #[derive(Debug, Clone, PartialEq, Eq, Error)]
 pub(crate) enum BodyError {
     /// The body exceeds the size limit.
-    #[error("the request has more than the {most} bytes that are allowed")]
+    #[error("the request body exceeds the limit of {most} bytes")]
     TooLarge {
         /// The limit in bytes.
         most: usize,
     },
     /// The read timeout expired. Without it, a slow client could hold memory indefinitely.
-    #[error("the request came too slowly to be waited for")]
+    #[error("timed out reading the request: it arrived too slowly (see `request_timeout`)")]
     TooSlow,
     /// The connection's memory budget is exhausted.
-    #[error("the half sent requests of this connection need more room than `connection_bytes` allows")]
+    #[error(
+        "the partially received requests on this connection exceed `connection_bytes`: send fewer \
+         large requests concurrently"
+    )]
     NoRoom,
     /// The client disconnected or violated HTTP.
-    #[error("the request broke off: {0}")]
+    #[error("failed to read the request body: {0}")]
     Broken(String),
 }
 

@@ -188,7 +188,7 @@ fn select(stored: &StoredWebhooks) -> Vec<(&GroupKey, &Webhook)> {
         *counts.entry(&policy.namespace).and_modify(|count| *count += 1).or_default()
     });
     for (policy, _) in posting.drain(WEBHOOKS.min(posting.len())..) {
-        warn_of_unused(policy, &format!("{WEBHOOKS} policies have one already"));
+        warn_of_unused(policy, &format!("the cluster has reached its limit of {WEBHOOKS} webhooks"));
     }
     posting
 }
@@ -204,7 +204,7 @@ fn interest(policy: &GroupKey, webhook: &Webhook, stored: &StoredWebhooks) -> In
 }
 
 fn warn_of_unused(GroupKey { namespace, group }: &GroupKey, problem: &str) {
-    tracing::warn!(%namespace, %group, problem, "this node posts no events to the webhook of the policy");
+    tracing::warn!(%namespace, %group, problem, "the policy's webhook is disabled on this node");
 }
 
 #[cfg(test)]

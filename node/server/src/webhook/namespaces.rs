@@ -49,7 +49,7 @@ struct Table {
 
 impl NamespacesFile {
     fn read(&self, text: &[u8]) -> Result<Namespaces, String> {
-        let text = std::str::from_utf8(text).map_err(|_| "it is not UTF-8")?;
+        let text = std::str::from_utf8(text).map_err(|_| "the file is not UTF-8")?;
         let tables: BTreeMap<String, Table> = toml::from_str(text).map_err(|error| {
             let before = error.span().and_then(|span| text.get(..span.start)).unwrap_or_default();
             format!(

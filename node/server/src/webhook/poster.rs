@@ -59,7 +59,7 @@ impl Poster {
             counters.lost.increment(lost);
             let (GroupKey { namespace, group }, server) =
                 (&self.policy, server(&self.orders.borrow().webhook));
-            tracing::warn!(%namespace, %group, server, lost, "a webhook has ended before its server took the last events");
+            tracing::warn!(%namespace, %group, server, lost, "webhook stopped with undelivered events");
         }
         (self.policy, lost + batch.lost())
     }
@@ -134,13 +134,14 @@ impl Poster {
         let given_up = batch.failed(&rejection, Instant::now(), rand::random());
         let (counter, what_follows) = match given_up {
             None if rejection.is_too_large => (&counters.failed, "sending smaller batches"),
-            None => (&counters.failed, "trying again"),
-            Some(_) => (&counters.given_up, "giving up these events"),
+            None => (&counters.failed, "retrying"),
+            Some(_) => (&counters.given_up, "dropping these events"),
         };
         counter.increment(1);
         counters.lost.increment(given_up.unwrap_or_default());
         let (server, problem) = (server(webhook), rejection.problem);
-        tracing::warn!(%namespace, %group, server, problem, "a webhook has not taken events: {what_follows}");
+        tracing::warn!(%namespace, %group, server, problem, "failed to post events to a webhook: \
+            {what_follows}");
     }
 }
 

@@ -48,8 +48,9 @@ pub(crate) fn check_count<'a>(
         let limit = Share { capacity: WEBHOOKS as u64, total_used, used, quota: quota(namespace) }.limit();
         if used > limit {
             let problem = format!(
-                "namespace `{namespace}` would have {used} webhooks, and its limit is {limit} of the cluster's {WEBHOOKS}; one policy \
-                 may be for all groups of a namespace, and an operator can raise `quotas.webhooks` in the namespace's policy"
+                "namespace `{namespace}` would have {used} webhooks, and its limit is {limit} of \
+                 the cluster's {WEBHOOKS}: use one policy for all groups of the namespace, or have \
+                 an operator raise `quotas.webhooks` in the namespace's policy"
             );
             return Err(InvalidField::new("webhook", problem).within(place));
         }

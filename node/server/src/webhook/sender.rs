@@ -68,15 +68,15 @@ impl WebhookSender {
         let request = request.body(Full::new(body)).map_err(|error| error.to_string())?;
         let response = timeout(WEBHOOK_TIMEOUT, self.client.request(request)).await;
         let response =
-            response.map_err(|_| "no answer in time".to_owned())?.map_err(|error| innermost(&error))?;
+            response.map_err(|_| "the request timed out".to_owned())?.map_err(|error| innermost(&error))?;
         let (head, body) = response.into_parts();
         let _ = timeout(BODY_TIMEOUT, Limited::new(body, WEBHOOK_ANSWER_BYTES).collect()).await;
         let problem = match head.status {
             status if status.is_success() => return Ok(()),
             status if status.is_redirection() => {
-                format!("the answer is {status}, and redirections are not followed")
+                format!("the server responded with {status}, and redirects are not followed")
             }
-            status => format!("the answer is {status}"),
+            status => format!("the server responded with {status}"),
         };
         let retry_after =
             head.headers.get(header::RETRY_AFTER).and_then(|value| retry_after(value, wall_clock()));

@@ -24,7 +24,7 @@ pub(super) struct SecretFile(pub(super) PathBuf);
 
 /// A file with webhook secrets is unreadable or invalid.
 #[derive(Debug, Clone, PartialEq, Eq, Error)]
-#[error("the file of `{setting}`, {}: {problem}", .path.display())]
+#[error("failed to load the `{setting}` file {}: {problem}", .path.display())]
 pub struct InvalidSecret {
     pub(super) setting: &'static str,
     pub(super) path: PathBuf,
@@ -39,16 +39,17 @@ pub(super) struct Secrets(Vec<hmac::Key>);
 impl Secrets {
     /// Parses secrets, one per line.
     pub(super) fn read(text: &[u8]) -> Result<Self, &'static str> {
-        let text = std::str::from_utf8(text).map_err(|_| "it is no text")?;
+        let text = std::str::from_utf8(text).map_err(|_| "the file is not UTF-8")?;
         let secret = |line: &str| {
             let bytes = STANDARD.decode(line.strip_prefix(PREFIX).unwrap_or(line)).ok();
             bytes.filter(|bytes| SECRET_BYTES.contains(&bytes.len()))
         };
         let lines = text.lines().map(str::trim).filter(|line| !line.is_empty());
         let secrets: Option<Vec<_>> = lines.map(secret).collect();
-        let secrets = secrets.ok_or("a secret is 24 to 64 random bytes in base64, after `whsec_`")?;
+        let secrets = secrets
+            .ok_or("a secret must be 24 to 64 random bytes in base64, optionally prefixed with `whsec_`")?;
         if !(1..=WEBHOOK_SECRETS).contains(&secrets.len()) {
-            return Err("it must have one secret, or up to four, each on a line");
+            return Err("expected one to four secrets, one per line");
         }
         Ok(Self(secrets.iter().map(|secret| hmac::Key::new(hmac::HMAC_SHA256, secret)).collect()))
     }

@@ -77,7 +77,7 @@ impl WebhookTargets {
             // The blocking task fails only during runtime shutdown.
             let results = spawn_blocking(refresh).await.unwrap_or_default();
             for error in results.into_iter().flatten().filter_map(Result::err) {
-                tracing::warn!(%error, "the former secrets of webhooks stay in use");
+                tracing::warn!(%error, "failed to reload webhook secrets; keeping the previous ones");
             }
         }
     }
@@ -94,7 +94,7 @@ impl WebhookTargets {
         check_topic("webhook.topic", &webhook.topic)?;
         validate::name("webhook.authorization_secret", &webhook.authorization_secret)?;
         if webhook.url.is_empty() {
-            let problem = "is missing: a topic alone posts nothing, and `webhook = {}` turns posting off";
+            let problem = "is missing: set a URL, or use `webhook = {}` to disable the webhook";
             return Err(InvalidField::new("webhook.url", problem));
         }
         self.resolve(namespace, webhook).map(drop)
@@ -123,15 +123,17 @@ impl WebhookTargets {
         let secrets = own.and_then(|own| own.secrets.clone());
         let secrets = secrets.or_else(|| self.0.secret.as_ref().map(Reloading::current));
         let Some(secrets) = secrets.filter(|_| allowed.allows(&url)) else {
-            let problem =
-                format!("is below no address that {setting} on this node: its operator must add one");
+            let problem = format!(
+                "does not start with any URL that {setting} on this node: ask the node's operator to add it"
+            );
             return Err(InvalidField::new("webhook.url", problem));
         };
         let name = webhook.authorization_secret.as_str();
         let authorization = own.and_then(|own| own.authorization.get(name)).filter(|_| !name.is_empty());
         if authorization.is_none() && !name.is_empty() {
             let problem = format!(
-                "names no secret that `webhook_namespaces` has for namespace `{namespace}` on this node: its operator must add one"
+                "is not defined in `webhook_namespaces` for namespace `{namespace}` on this node: \
+                 ask the node's operator to add it"
             );
             return Err(InvalidField::new("webhook.authorization_secret", problem));
         }

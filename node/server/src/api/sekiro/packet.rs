@@ -312,7 +312,7 @@ mod tests {
             ("474554", "sekiro01"),
             ("73656b69726f3031 ffffffff", "invalid length"),
             ("73656b69726f3031 00000005", "invalid length"),
-            ("73656b69726f3031 00000007 10 ffffffff 01 ff", "within its headers"),
+            ("73656b69726f3031 00000007 10 ffffffff 01 ff", "truncated or invalid headers"),
         ] {
             let error = codec().decode(&mut hex(wrong)).unwrap_err().to_string();
             assert!(error.contains(why), "{error}");

@@ -148,7 +148,7 @@ mod tests {
     async fn a_message_that_is_no_frame_is_a_fault_with_its_reason() {
         for (message, code, text) in [
             (Message::Text("hello".into()), CloseCode::ProtocolError, "binary"),
-            (Message::Binary(vec![7; 9].into()), CloseCode::ProtocolError, "no frame"),
+            (Message::Binary(vec![7; 9].into()), CloseCode::ProtocolError, "failed to decode a frame"),
         ] {
             let (next, fault) = read(Ok(message)).await;
             let fault = fault.unwrap();
