@@ -1,4 +1,4 @@
-//! Which call comes next: one to the same action each time, to several by their shares, or as they were recorded.
+//! Chooses the next call: at random by weight, or in recorded order.
 
 use std::sync::Arc;
 
@@ -10,39 +10,40 @@ use rollcall_server::limits::{MAX_PAYLOAD_BYTES, NAME_BYTES};
 
 use super::{distribution::Sizes, limits::IN_FLIGHT_BYTES};
 
-/// Calls that are alike but for the sizes of their payloads.
+/// A template for calls that differ only in payload size.
 #[derive(Debug, Clone)]
 pub struct CallKind {
     request: InvokeRequest,
-    /// The sizes of random payloads. `None`: the request has its payload.
+    /// The size distribution of random payloads, or `None` to use the payload of `request`.
     sizes: Option<Sizes>,
     share: f64,
 }
 
-/// The calls of a measurement.
+/// The set of calls that a test sends.
 #[derive(Debug, Clone)]
 pub struct CallMix {
     kinds: Arc<[(Arc<str>, CallKind)]>,
     order: Order,
-    /// Random bytes; payloads are parts of it.
+    /// Random bytes from which payloads are sliced.
     filler: Bytes,
-    /// Nodes route all calls by a registry that is at least this new.
+    /// The minimum registry index that nodes must have applied before they route a call.
     pub min_index: u64,
 }
 
 #[derive(Debug, Clone, Copy)]
 enum Order {
-    /// By chance; the shares have this sum.
+    /// Weighted random choice. Holds the sum of all shares.
     ByShare(f64),
-    /// Each after the other, and again from the first on.
+    /// Round-robin.
     InTurn,
 }
 
 impl CallKind {
-    /// Calls like this request; `share` says how many of all calls, compared with other kinds.
+    /// Creates a template from `request`. `share` is its weight relative to the other kinds.
     ///
     /// # Errors
-    /// No node would take it.
+    /// Fails if a name or the payload size exceeds the nodes' limits, or if `share` is not
+    /// positive.
     pub fn new(request: InvokeRequest, sizes: Option<Sizes>, share: f64) -> Result<Self, String> {
         for (what, name) in [("group", &request.group), ("action", &request.action)] {
             if name.is_empty() || name.len() > NAME_BYTES {
@@ -65,7 +66,7 @@ impl CallKind {
         self.sizes.as_ref().map_or(self.request.payload.len(), Sizes::largest)
     }
 
-    /// Group and action, and the namespace if it is not the usual one.
+    /// Returns `group/action`, prefixed with the namespace unless that is the default one.
     fn target(&self) -> String {
         let InvokeRequest { namespace, group, action, .. } = &self.request;
         match namespace_or_default(namespace) {
@@ -76,13 +77,13 @@ impl CallKind {
 }
 
 impl CallMix {
-    /// Calls that are drawn by their shares.
+    /// Creates a mix that draws from `kinds` at random, weighted by their shares.
     pub fn by_share(kinds: Vec<CallKind>) -> Self {
         let sum = kinds.iter().map(|kind| kind.share).sum();
         Self::new(kinds, Order::ByShare(sum))
     }
 
-    /// Calls in this order, again and again.
+    /// Creates a mix that cycles through `kinds` in order.
     pub fn in_turn(kinds: Vec<CallKind>) -> Self {
         Self::new(kinds, Order::InTurn)
     }
@@ -95,7 +96,7 @@ impl CallMix {
         Self { kinds, order, filler: filler.into(), min_index: 0 }
     }
 
-    /// What is called: each target once.
+    /// Returns the distinct targets, sorted.
     pub fn targets(&self) -> Vec<&str> {
         let mut targets: Vec<&str> = self.kinds.iter().map(|(target, _)| &**target).collect();
         targets.sort_unstable();
@@ -103,17 +104,17 @@ impl CallMix {
         targets
     }
 
-    /// True if any call has a payload.
+    /// Returns whether any call has a payload.
     pub fn has_payloads(&self) -> bool {
         self.kinds.iter().any(|(_, kind)| kind.largest() > 0)
     }
 
-    /// True if every call has a timeout of its own.
+    /// Returns whether every call sets its own timeout.
     pub fn has_own_timeouts(&self) -> bool {
         self.kinds.iter().all(|(_, kind)| kind.request.timeout.is_some())
     }
 
-    /// The actions of a group that are called.
+    /// Returns the distinct actions that the mix calls in a group.
     pub fn actions_of(&self, namespace: &str, group: &str) -> Vec<String> {
         let is_of_it = |request: &&InvokeRequest| {
             request.group == group && namespace_or_default(&request.namespace) == namespace
@@ -125,13 +126,15 @@ impl CallMix {
         actions
     }
 
-    /// The most calls in flight whose payloads, and replies of the same size, fit into memory.
+    /// Returns how many calls can be in flight within the memory budget, assuming replies as large
+    /// as the payloads.
     pub fn most_in_flight(&self) -> usize {
         let largest = self.kinds.iter().map(|(_, kind)| kind.largest()).max().unwrap_or_default();
         (IN_FLIGHT_BYTES / largest.max(1)).max(1)
     }
 
-    /// The call of this number, by two random numbers from 0 to 1; `None`: there are none.
+    /// Builds call `number` and returns it with its target, or `None` if the mix is empty. `random`
+    /// holds two numbers from 0 to 1, which select the kind and the payload size.
     pub fn call(&self, number: u64, random: [f64; 2]) -> Option<(Arc<str>, InvokeRequest)> {
         let at = match self.order {
             Order::InTurn => usize::try_from(number % self.kinds.len().max(1) as u64).ok()?,
@@ -141,7 +144,7 @@ impl CallMix {
                     left -= kind.share;
                     left < 0.0
                 });
-                // A sum of fractions may be a little too large.
+                // Rounding can leave `left` non-negative, in which case the last kind is used.
                 drawn.unwrap_or(self.kinds.len().checked_sub(1)?)
             }
         };

@@ -1,4 +1,4 @@
-//! Curves as SVG. They need no script: the browser shows the words of the place under the pointer.
+//! Renders line charts as SVG. Tooltips are `title` elements, so no script is needed.
 
 use std::fmt::Write;
 
@@ -6,24 +6,25 @@ use super::page::escape;
 
 const WIDTH: f64 = 760.0;
 const HEIGHT: f64 = 200.0;
-/// Room for the words of the scale.
+/// The left margin, which holds the y-axis labels.
 const LEFT: f64 = 70.0;
 const BELOW: f64 = 22.0;
 const ABOVE: f64 = 8.0;
 
-/// A line through points, from left to right, with a gap where there is no value.
+/// A series of points from left to right. A missing value leaves a gap in the line.
 pub(crate) struct Curve {
     pub(crate) name: &'static str,
-    /// The class that gives it its colour.
+    /// The CSS class that sets the colour.
     pub(crate) class: &'static str,
-    /// From 0 to 1 across, and a value from 0 on.
+    /// Each point's x position, from 0 to 1, and its non-negative value.
     pub(crate) points: Vec<(f64, Option<f64>)>,
 }
 
-/// Words at a place from 0 to 1 across.
+/// A label at an x position from 0 to 1.
 pub(crate) type Mark = (f64, String);
 
-/// A chart: its curves on one scale, `show` for the words of that, marks below, and notes under the pointer.
+/// Renders `curves` on a common y-axis whose labels are formatted by `show`. `marks` label the
+/// x-axis, and `notes` are tooltips.
 pub(crate) fn chart(
     title: &str,
     curves: &[Curve],
@@ -36,7 +37,7 @@ pub(crate) fn chart(
     let across = |part: f64| LEFT + part * (WIDTH - LEFT);
     let up = |value: f64| ABOVE + (1.0 - value / top) * (HEIGHT - ABOVE);
     let mut svg = String::new();
-    // Writing to a string cannot fail.
+    // Writing to a `String` cannot fail.
     let _ = write!(svg, "<figure><figcaption>{}", escape(title));
     for curve in curves {
         let _ = write!(svg, " <span class=\"{}\">{}</span>", curve.class, escape(curve.name));
@@ -55,7 +56,7 @@ pub(crate) fn chart(
         let (mut line, mut step) = (String::new(), 'M');
         for (part, value) in &curve.points {
             if let Some(value) = value {
-                // A line of no length is a dot.
+                // The zero-length segment draws an isolated point as a dot.
                 let _ = write!(line, "{step}{:.1} {:.1}h0", across(*part), up(*value));
             }
             step = if value.is_some() { 'L' } else { 'M' };
@@ -73,7 +74,7 @@ pub(crate) fn chart(
     svg + "</svg></figure>\n"
 }
 
-/// The next larger number of the form 1, 2 or 5 and zeros.
+/// Rounds up to 1, 2 or 5 times a power of ten.
 fn round_up(value: f64) -> f64 {
     if value <= 0.0 {
         return 1.0;

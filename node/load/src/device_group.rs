@@ -1,4 +1,4 @@
-//! What simulated devices are like: by flags, or as an entry of a file.
+//! The configuration of simulated devices, from flags or from a `[[devices]]` entry of a load file.
 
 use clap::Args;
 use rollcall_server::{
@@ -14,22 +14,23 @@ use super::{
 
 /// The heading of these flags in `--help`.
 pub const HEADING: &str = "Simulated devices";
-/// Connections of a group if nobody says otherwise and there are devices enough: so each of a few nodes gets some.
+/// The default minimum number of connections per group, so that every node of a small cluster gets
+/// some.
 const FEW_CONNECTIONS: u32 = 8;
-/// Calls that each device takes at once if nobody says otherwise.
+/// The default number of concurrent calls per device.
 const CAPACITY: u32 = 8;
 
-/// Devices of one group that are alike.
+/// A set of identical simulated devices in one group.
 #[derive(Debug, Clone, PartialEq, Args, Deserialize)]
 #[serde(deny_unknown_fields)]
 pub struct DeviceGroup {
     #[arg(skip)]
     pub group: String,
-    /// Empty in a file: the one of its calls that name none.
+    /// If a file omits it, the namespace of the command line applies.
     #[arg(skip)]
     #[serde(default)]
     pub namespace: String,
-    /// The actions that they offer. None: those that are called.
+    /// The actions that the devices offer. If empty, they offer the actions that the test calls.
     #[arg(skip)]
     #[serde(default)]
     pub actions: Vec<String>,
@@ -70,10 +71,10 @@ fn capacity() -> u32 {
 }
 
 impl DeviceGroup {
-    /// Finds what no node would take.
+    /// Validates the configuration against the limits of nodes and agents.
     ///
     /// # Errors
-    /// The first problem.
+    /// Describes the first invalid field.
     pub fn check(&self) -> Result<(), String> {
         let Self { count, capacity, fail_percent, network_loss_percent, connections, .. } = self;
         for name in self.actions.iter().chain([&self.group, &self.namespace]) {
@@ -109,7 +110,7 @@ impl DeviceGroup {
         Ok(())
     }
 
-    /// The flags that describe the devices, each with whether it differs from its default.
+    /// Returns each device flag and whether it differs from its default.
     pub fn flags(&self) -> [(&'static str, bool); 8] {
         [
             ("--service-time", self.service_time.is_some()),
@@ -123,13 +124,13 @@ impl DeviceGroup {
         ]
     }
 
-    /// How many connections the devices have.
+    /// Returns the number of connections that the devices share.
     pub fn connections(&self) -> u32 {
         let few = FEW_CONNECTIONS.max(self.count.div_ceil(DEVICES_OF_CONNECTION)).min(self.count);
         self.connections.unwrap_or(few)
     }
 
-    /// How many devices each connection has.
+    /// Returns the number of devices on each connection.
     pub fn shares(&self) -> impl Iterator<Item = u32> {
         let (count, connections) = (self.count, self.connections().max(1));
         (0..connections).map(move |number| count / connections + u32::from(number < count % connections))

@@ -1,13 +1,13 @@
-//! The ids of simulated devices, and the name of the machine in them.
+//! Generates the ids of simulated devices.
 
 use super::device_group::DeviceGroup;
 
-/// The name of this machine.
+/// Returns this machine's host name.
 pub fn host_name() -> String {
     rustix::system::uname().nodename().to_string_lossy().into_owned()
 }
 
-/// The ids that one process gives its devices: a prefix, and a number from 1 on.
+/// The device ids of one process: a prefix followed by a number from 1 to `count`.
 #[derive(Debug, Clone)]
 pub struct DeviceIds {
     prefix: String,
@@ -15,20 +15,20 @@ pub struct DeviceIds {
 }
 
 impl DeviceIds {
-    /// The ids of all devices of these groups.
+    /// Allocates an id for every device in `groups`.
     pub fn new(prefix: String, groups: &[DeviceGroup]) -> Self {
         Self { prefix, count: groups.iter().map(|group| u64::from(group.count)).sum() }
     }
 
-    /// The id of this number.
+    /// Returns the id of device `number`, counting from 1.
     pub fn id(&self, number: u64) -> String {
         format!("{}{number}", self.prefix)
     }
 
-    /// True if this process attaches a device of this id.
+    /// Returns whether `id` is one of this process's devices.
     pub fn contains(&self, id: &str) -> bool {
         let number = id.strip_prefix(self.prefix.as_str()).and_then(|number| number.parse::<u64>().ok());
-        // `+1` and `01` are numbers, too.
+        // Compare with the canonical form, because `+1` and `01` also parse as numbers.
         number.is_some_and(|number| (1..=self.count).contains(&number) && self.id(number) == id)
     }
 }

@@ -1,4 +1,5 @@
-//! Simulated devices: agents of the library that take their time, fail now and then, and leave and come back as phones do.
+//! Simulated devices: real agents whose handlers have a configurable service time and failure rate,
+//! and which can disconnect and reconnect like mobile devices.
 
 use std::{
     sync::{
@@ -27,7 +28,7 @@ use super::{
     report::DeviceFigures,
 };
 
-/// Where simulated devices connect, and as whom.
+/// The addresses, credentials and ids with which simulated devices connect.
 #[derive(Debug, Clone)]
 pub struct Place {
     /// The URLs of the nodes' device listeners.
@@ -36,7 +37,8 @@ pub struct Place {
     pub ids: DeviceIds,
 }
 
-/// Running devices. They vanish when this is dropped; [`Fleet::leave`] says goodbye.
+/// The running simulated devices. Dropping the fleet stops them abruptly; [`Fleet::leave`] detaches
+/// them cleanly.
 pub struct Fleet {
     connections: JoinSet<()>,
     counts: Arc<Counts>,
@@ -44,25 +46,25 @@ pub struct Fleet {
     devices: u64,
 }
 
-/// What all devices have done.
+/// Counters shared by all devices.
 #[derive(Default)]
 struct Counts {
-    /// Devices that have been attached once.
+    /// The number of devices that have attached at least once.
     attached: AtomicU64,
     calls: AtomicU64,
     failed: AtomicU64,
     departures: AtomicU64,
     network_losses: AtomicU64,
-    /// Why a device is not attached, for people.
+    /// The most recent reason why a device failed to attach.
     problem: Mutex<Option<String>>,
-    /// A device was refused for good.
+    /// Whether any device was refused permanently.
     has_stopped: AtomicBool,
 }
 
-/// What devices of a group do with a call.
+/// The call handler shared by the devices of a group.
 struct Behaviour {
     group: DeviceGroup,
-    /// Random bytes; replies are parts of it.
+    /// Random bytes from which replies are sliced.
     filler: Bytes,
     counts: Arc<Counts>,
 }
@@ -76,7 +78,7 @@ struct Connection {
 }
 
 impl Fleet {
-    /// Starts to connect all devices, some hundred connections a second.
+    /// Starts connecting all devices, at [`CONNECTIONS_PER_SECOND`].
     pub fn start(place: Place, groups: Vec<DeviceGroup>) -> Self {
         let (place, counts, stop) = (Arc::new(place), Arc::<Counts>::default(), CancellationToken::new());
         let mut fleet = Self { connections: JoinSet::new(), counts, stop, devices: 0 };
@@ -102,10 +104,11 @@ impl Fleet {
         fleet
     }
 
-    /// Waits until each device has been attached, and shows how many are.
+    /// Waits until every device has attached, periodically passing the number attached to `show`.
     ///
     /// # Errors
-    /// Some are not in time, or one never will be; why one is not.
+    /// Fails on timeout or if a device is refused permanently. The message includes one device's
+    /// reason.
     pub async fn attached(&self, show: impl Fn(u64)) -> Result<(), String> {
         let opened = Duration::from_secs_f64(self.connections.len() as f64 / CONNECTIONS_PER_SECOND);
         let attached = || self.counts.attached.load(Relaxed);
@@ -115,7 +118,7 @@ impl Fleet {
                 show(attached());
             }
         };
-        // What is missing then is said below.
+        // A timeout is reported below, with the number of attached devices.
         let _ = timeout(ATTACH_TIMEOUT + opened, settled).await;
         if attached() == self.devices {
             return Ok(());
@@ -125,7 +128,7 @@ impl Fleet {
         Err(format!("{} of {} simulated devices are attached: {problem}", attached(), self.devices))
     }
 
-    /// What the devices have done until now.
+    /// Returns the devices' statistics so far.
     pub fn figures(&self) -> DeviceFigures {
         DeviceFigures {
             devices: self.devices,
@@ -140,7 +143,7 @@ impl Fleet {
     /// Detaches all devices.
     pub async fn leave(mut self) {
         self.stop.cancel();
-        // Those that take longer vanish.
+        // Connections that take longer are dropped.
         let _ = timeout(LEAVE_TIMEOUT, async { while self.connections.join_next().await.is_some() {} }).await;
     }
 }
@@ -166,7 +169,7 @@ impl Connection {
                 network.lose();
                 Some(site)
             } else {
-                // This cancels their calls, and detaches them.
+                // Dropping the site cancels the devices' calls and detaches them.
                 drop(site);
                 None
             };
@@ -203,7 +206,7 @@ impl Connection {
         })
     }
 
-    /// Counts the devices as they are attached for the first time.
+    /// Waits for each device's first attach or permanent refusal, and counts it.
     async fn note_attached(&self, site: &SiteHandle) {
         let counts = &self.behaviour.counts;
         for id in &self.ids {
@@ -223,7 +226,7 @@ impl Connection {
     }
 }
 
-/// Why a device is not attached, for people.
+/// Describes why a device is not attached, if its state gives a reason.
 pub fn problem_of(state: &AgentState) -> Option<String> {
     match state {
         AgentState::Refused { message, .. } => Some(message.clone()),
@@ -233,7 +236,7 @@ pub fn problem_of(state: &AgentState) -> Option<String> {
     }
 }
 
-/// True in so many percent of the cases.
+/// Returns `true` with a probability of `percent` percent.
 fn is_drawn(percent: f64) -> bool {
     rand::random::<f64>() * 100.0 < percent
 }

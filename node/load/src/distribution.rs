@@ -1,4 +1,8 @@
-//! Sizes and times that differ from one call to the next, in one small grammar.
+//! Random distributions of sizes and durations.
+//!
+//! Both use the same syntax: a constant (`20ms`), a uniform range (`10ms..50ms`), an exponential
+//! distribution (`exp:20ms`), or a list of percentiles (`p50=10ms,p99=200ms`). Values are drawn by
+//! passing a uniform random number to the distribution's quantile function.
 
 use std::{fmt, str::FromStr, time::Duration};
 
@@ -7,20 +11,19 @@ use serde::Deserialize;
 
 use super::limits::LONGEST_TIME;
 
-/// How many times its mean an exponential value is at most: one in 22,000 would be larger.
+/// Exponential values are capped at this multiple of the mean, which affects one value in 22,000.
 const MOST_MEANS: f64 = 10.0;
 
-/// The grammar, for errors.
+/// The syntax, as shown in error messages.
 const GRAMMAR: &str = "VALUE, FROM..TO, exp:MEAN or p50=VALUE,p99=VALUE";
 
-/// How values are spread.
 #[derive(Debug, Clone, PartialEq)]
 enum Distribution {
-    /// Evenly between two values, which may be the same.
+    /// Uniform between two values, which may be equal.
     Between(f64, f64),
-    /// Exponentially, with this mean.
+    /// Exponential with this mean.
     Exponential(f64),
-    /// Parts of all values, from 0 on, with the largest value of each. Between them the values rise evenly.
+    /// Pairs of a quantile (0 to 1) and its value, interpolated linearly starting from (0, 0).
     Percentiles(Vec<(f64, f64)>),
 }
 
@@ -42,7 +45,7 @@ impl Distribution {
         Ok(Self::Between(from, to))
     }
 
-    /// The value that this part of all values, from 0 to 1, does not exceed.
+    /// Returns the value at the quantile `part`, from 0 to 1.
     fn at(&self, part: f64) -> f64 {
         match self {
             Self::Between(from, to) => from + (to - from) * part,
@@ -62,7 +65,7 @@ impl Distribution {
     }
 }
 
-/// Reads `p50=10ms,p99=200ms`.
+/// Parses a list of percentiles such as `p50=10ms,p99=200ms`.
 fn percentiles(text: &str, value: impl Fn(&str) -> Result<f64, String>) -> Result<Distribution, String> {
     let mut points: Vec<(f64, f64)> = Vec::new();
     for point in text.split(',') {
@@ -79,7 +82,7 @@ fn percentiles(text: &str, value: impl Fn(&str) -> Result<f64, String>) -> Resul
     Ok(Distribution::Percentiles(points))
 }
 
-/// Sizes in bytes.
+/// A distribution of sizes in bytes.
 #[derive(Debug, Clone, PartialEq, Deserialize)]
 #[serde(try_from = "String")]
 pub struct Sizes {
@@ -87,7 +90,7 @@ pub struct Sizes {
     bytes: Distribution,
 }
 
-/// Times, up to a day.
+/// A distribution of durations, capped at one day.
 #[derive(Debug, Clone, PartialEq, Deserialize)]
 #[serde(try_from = "String")]
 pub struct Times {
@@ -96,19 +99,19 @@ pub struct Times {
 }
 
 impl Sizes {
-    /// The size for a random number from 0 to 1.
+    /// Draws a size, given a uniform random number from 0 to 1.
     pub fn draw(&self, random: f64) -> usize {
         self.bytes.at(random).round() as usize
     }
 
-    /// The largest one.
+    /// Returns the largest size that can be drawn.
     pub fn largest(&self) -> usize {
         self.draw(1.0)
     }
 }
 
 impl Times {
-    /// The time for a random number from 0 to 1.
+    /// Draws a duration, given a uniform random number from 0 to 1.
     pub fn draw(&self, random: f64) -> Duration {
         Duration::try_from_secs_f64(self.seconds.at(random)).unwrap_or(LONGEST_TIME).min(LONGEST_TIME)
     }

@@ -1,4 +1,4 @@
-//! What a measurement is expected to show, such as `p99<50ms` or `failed<0.1%`.
+//! Thresholds that a report must meet, such as `p99<50ms` or `failed<0.1%`.
 
 use std::{str::FromStr, time::Duration};
 
@@ -6,47 +6,47 @@ use serde::Serialize;
 
 use super::report::Report;
 
-/// One expectation.
+/// An upper or lower bound on one metric of a report.
 #[derive(Debug, Clone, PartialEq)]
 pub struct Expectation {
     text: String,
     figure: Figure,
     is_below: bool,
-    /// In the figure's unit: seconds, a part from 0 to 1, or a number.
+    /// In the metric's unit: seconds, a fraction from 0 to 1, a count or a rate.
     bound: f64,
 }
 
-/// What is looked at.
+/// The metric that an expectation checks.
 #[derive(Debug, Clone, Copy, PartialEq)]
 enum Figure {
-    /// The time that this part of the answered calls did not exceed.
+    /// The latency of successful calls at this quantile.
     Percentile(f64),
-    /// The mean time of answered calls.
+    /// The mean latency of successful calls.
     Mean,
-    /// The part of all calls that failed.
+    /// The fraction of calls that failed.
     FailedPart,
-    /// How many calls failed.
+    /// The number of calls that failed.
     Failed,
-    /// The part of all calls that got a fallback reply.
+    /// The fraction of calls that got a fallback reply.
     FallbackPart,
-    /// How many calls got a fallback reply.
+    /// The number of calls that got a fallback reply.
     Fallbacks,
-    /// Answered calls each second.
+    /// Successful calls per second.
     Rate,
 }
 
-/// Whether a measurement is as expected.
+/// The result of checking an expectation.
 #[derive(Debug, Clone, PartialEq, Serialize)]
 pub struct Verdict {
-    /// The expectation.
+    /// The expectation as the user wrote it.
     pub expected: String,
-    /// What was found, for people.
+    /// The measured value, formatted for display.
     pub found: String,
     pub is_met: bool,
 }
 
 impl Expectation {
-    /// Compares a measurement with the expectation. Without answered calls no time is as expected.
+    /// Checks `report` against the expectation. A latency expectation fails if no call succeeded.
     pub fn judge(&self, report: &Report) -> Verdict {
         let latencies = &report.calls.latencies;
         let time = |time: Option<Duration>| time.map(|time| (time.as_secs_f64(), in_words(time)));
@@ -61,7 +61,7 @@ impl Expectation {
             Figure::Fallbacks => count(report.calls.fallbacks),
             Figure::Rate => Some((report.rate(), format!("{:.1}", report.rate()))),
         };
-        // What nobody has called says nothing.
+        // A test without any completed call meets no expectation.
         let found = found.filter(|_| report.calls.ended() > 0);
         let is_met = found
             .as_ref()
@@ -118,7 +118,7 @@ fn seconds(text: &str) -> Result<f64, String> {
     Ok(time.as_secs_f64())
 }
 
-/// A latency for people, with three or more digits.
+/// Formats a latency in milliseconds or seconds, with about three significant digits.
 pub fn in_words(time: Duration) -> String {
     let millis = time.as_secs_f64() * 1_000.0;
     match millis {
@@ -133,7 +133,7 @@ mod tests {
     use super::*;
     use crate::measured::{EndedCall, Reply};
 
-    /// 998 calls of 1 to 998 ms and two that were not sent, in 10 s.
+    /// A 10 s report with 998 calls that took 1 to 998 ms, and two that were not sent.
     fn report() -> Report {
         let mut report = Report { seconds: 10.0, ..Report::default() };
         for number in 1..=998 {

@@ -1,8 +1,8 @@
-//! Catches Ctrl-C, SIGTERM and the end of the terminal (SIGHUP), also between two waits.
+//! Catches SIGINT, SIGTERM and SIGHUP, including signals that arrive while nothing is waiting.
 
 use tokio::signal::unix::{Signal, SignalKind, signal};
 
-/// The signals that ask to stop.
+/// Handlers for the signals that request a stop.
 #[derive(Debug)]
 pub struct Interrupt {
     interrupt: Signal,
@@ -11,7 +11,7 @@ pub struct Interrupt {
 }
 
 impl Interrupt {
-    /// From now on the signals no longer end the process.
+    /// Installs the handlers, after which these signals no longer terminate the process.
     pub fn catch() -> anyhow::Result<Self> {
         Ok(Self {
             interrupt: signal(SignalKind::interrupt())?,
@@ -20,7 +20,7 @@ impl Interrupt {
         })
     }
 
-    /// Waits for one of them.
+    /// Waits for the next signal.
     pub async fn caught(&mut self) {
         tokio::select! {
             _ = self.interrupt.recv() => {}

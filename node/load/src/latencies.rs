@@ -1,34 +1,35 @@
-//! How long calls took: a table from which percentiles are read, and which is exact when two are joined.
+//! Latency histograms that can be serialised and merged without further loss of precision.
 
 use std::time::Duration;
 
 use hdrhistogram::Histogram;
 use serde::{Deserialize, Serialize};
 
-/// The digits of a whole measurement: percentiles are a thousandth off at most.
+/// Significant digits of the histograms for a whole test, for an error of at most 0.1%.
 const WHOLE_DIGITS: u8 = 3;
-/// The digits of its parts, of which there may be many: a hundredth off at most.
+/// Significant digits of the many per-target and per-interval histograms, for an error of at most
+/// 1%.
 const PART_DIGITS: u8 = 2;
-/// The longest time that is told apart: more than any call may take.
+/// Latencies are clamped to this value, which exceeds any call timeout.
 const MOST_MICROS: u64 = 100 * 3_600 * 1_000_000;
 
-/// How many calls took how long, in microseconds.
+/// An HDR histogram of latencies in microseconds.
 #[derive(Debug, Clone, PartialEq, Serialize, Deserialize)]
 #[serde(into = "Stored", from = "Stored")]
 pub struct Latencies {
     digits: u8,
-    /// `None`: there are no calls.
+    /// `None` until the first value is recorded.
     counts: Option<Histogram<u64>>,
 }
 
-/// As files have them: each time in microseconds, with its calls.
+/// The serialised form: pairs of a latency in microseconds and its number of calls.
 #[derive(Serialize, Deserialize)]
 struct Stored {
     digits: u8,
     calls_by_us: Vec<(u64, u64)>,
 }
 
-/// Those of a part of a measurement.
+/// Creates a low-precision histogram, for one target or interval.
 impl Default for Latencies {
     fn default() -> Self {
         Self { digits: PART_DIGITS, counts: None }
@@ -36,12 +37,12 @@ impl Default for Latencies {
 }
 
 impl Latencies {
-    /// Those of a whole measurement.
+    /// Creates a high-precision histogram, for a whole test.
     pub fn of_whole() -> Self {
         Self { digits: WHOLE_DIGITS, counts: None }
     }
 
-    /// Adds a call.
+    /// Records one latency.
     pub fn add(&mut self, took: Duration) {
         self.add_micros(u64::try_from(took.as_micros()).unwrap_or(u64::MAX), 1);
     }
@@ -51,12 +52,12 @@ impl Latencies {
             self.counts = Histogram::new(self.digits).ok();
         }
         if let Some(counts) = &mut self.counts {
-            // Up to this time the table grows.
+            // The histogram grows as needed, and the clamp bounds its size.
             let _ = counts.record_n(micros.min(MOST_MICROS), calls);
         }
     }
 
-    /// Adds the calls of another table.
+    /// Merges `other` into this histogram.
     pub fn join(&mut self, other: &Self) {
         other.by_micros().for_each(|(micros, calls)| self.add_micros(micros, calls));
     }
@@ -66,13 +67,13 @@ impl Latencies {
         recorded.map(|value| (value.value_iterated_to(), value.count_at_value()))
     }
 
-    /// The time that this part of the calls, from 0 to 1, did not exceed; `None`: there are no calls.
+    /// Returns the latency at the quantile `part` (0 to 1), or `None` if the histogram is empty.
     pub fn percentile(&self, part: f64) -> Option<Duration> {
         let counts = self.counts.as_ref()?;
         Some(Duration::from_micros(counts.value_at_quantile(part)))
     }
 
-    /// The mean time; `None`: there are no calls.
+    /// Returns the mean latency, or `None` if the histogram is empty.
     pub fn mean(&self) -> Option<Duration> {
         Some(Duration::from_micros(self.counts.as_ref()?.mean() as u64))
     }

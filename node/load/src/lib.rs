@@ -1,9 +1,27 @@
-//! Load for a cluster: `rollcall bench`.
+//! The load generator behind `rollcall bench`.
 //!
-//! Most of it decides and computes, without I/O: which call comes next and when (`call_mix`, `schedule`), what was measured (`measured`,
-//! `report`) and what that means (`expectation`, `summary`, `page`). `run` makes the calls by a `caller`, `pace` keeps their time, and
-//! `devices` simulates who answers them, `machines` and `team` find others that measure at the same time. No node uses any of
-//! this; the project's own benchmarks keep time by it.
+//! # Running a test
+//!
+//! A `call_mix` chooses what each call contains, and a `schedule` determines when it is due. `pace`
+//! emits the due times from a dedicated thread, and `run` sends each call through a `caller` over
+//! gRPC or HTTP. `devices` optionally simulates the devices that reply.
+//!
+//! A test with a rate is open-loop: calls become due whether or not earlier calls have completed,
+//! and latency is measured from the due time rather than from the time of sending. A stalled
+//! cluster therefore shows up in the percentiles instead of slowing the test down (this avoids
+//! coordinated omission). Without a rate the test is closed-loop, with a fixed number of calls in
+//! flight.
+//!
+//! # Results
+//!
+//! `measured` aggregates completed calls into counters and histograms of bounded size, which a
+//! `report` stores in a form that can be merged. `expectation` checks a report against thresholds,
+//! and `summary` and `page` render it as text and HTML. These modules perform no I/O.
+//!
+//! In a distributed test, `machines` and `team` let several processes find each other through the
+//! cluster under test, agree on a start time and exchange their reports.
+//!
+//! Nodes do not use this crate. The project's own benchmarks use its pacing.
 
 pub mod call_mix;
 pub mod caller;

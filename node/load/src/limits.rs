@@ -1,75 +1,86 @@
-//! All limits of `rollcall bench`, each with its reason.
+//! Limits and timeouts of `rollcall bench`.
 
 use std::time::Duration;
 
-/// Calls a second that need no `--yes`: a cluster on one small machine takes several times as many beside its usual work.
+/// The highest rate, in calls per second, that does not require `--yes`. A cluster on one small
+/// machine can handle several times this on top of its usual load.
 pub const CALM_RATE: f64 = 1_000.0;
-/// Calls in flight without a rate that need no `--yes`. Each may be followed by another within half a millisecond.
+/// The highest closed-loop concurrency that does not require `--yes`. Each slot can complete a call
+/// every half millisecond.
 pub const CALM_IN_FLIGHT: usize = 8;
-/// Simulated devices that need no `--yes`: each is a record that stays for a day.
+/// The most simulated devices that do not require `--yes`. Each leaves a record that is kept for a
+/// day.
 pub const CALM_DEVICES: u64 = 1_000;
 
-/// The highest rate: one machine sends less.
+/// The maximum rate, which is more than one machine can send.
 pub const RATE: f64 = 1_000_000.0;
-/// The most calls in flight: a task and some KiB each.
+/// The maximum number of calls in flight. Each costs a task and a few KiB.
 pub const IN_FLIGHT: usize = 100_000;
-/// Calls in flight at a rate, unless `--in-flight` says otherwise: a second of 10,000 calls, each of which takes that long.
+/// The default of `--in-flight` in an open-loop test: enough for 10,000 calls per second that each
+/// take a second.
 pub const IN_FLIGHT_AT_RATE: usize = 10_000;
-/// The same by HTTP, where each has a connection.
+/// The default of `--in-flight` in an open-loop test over HTTP, where each call needs a connection.
 pub const IN_FLIGHT_BY_HTTP: usize = 500;
-/// Bytes of the payloads that calls in flight may have together, and of their replies.
+/// The memory budget for the payloads of calls in flight, and likewise for their replies.
 pub const IN_FLIGHT_BYTES: usize = 1024 * 1024 * 1024;
-/// Connections to each node: a node's own limits are lower.
+/// The maximum number of connections to each node. A node's own limits are lower.
 pub const CONNECTIONS: u16 = 1_000;
-/// Open files beside connections.
+/// File descriptors reserved for uses other than connections.
 pub const OTHER_FILES: u64 = 100;
 
-/// How long after its end a measurement still sends calls that found no room before.
+/// How long after its scheduled end a test may still send calls that were delayed by the in-flight
+/// limit.
 pub const CATCH_UP: Duration = Duration::from_secs(1);
-/// How long a due call may be on its way to be sent, at an interrupt: a busy machine needs that. Older ones found no room.
+/// On an interrupt, unsent calls that became due within this period are not counted as failures,
+/// because a busy machine can take this long to send them. Older ones were blocked by the in-flight
+/// limit.
 pub const SENDING: Duration = Duration::from_millis(100);
-/// Due calls that wait for a task: those of a few milliseconds at the highest rate.
+/// The capacity of the channel of due calls: a few milliseconds' worth at the maximum rate.
 pub const DUE_CALLS: usize = 4_096;
-/// The longest sleep of the thread that knows when calls are due: it ends so soon after an interrupt.
+/// The longest sleep of the pacing thread, which bounds how long it outlives an interrupt.
 pub const PACE_SLEEP: Duration = Duration::from_millis(100);
-/// Ended calls that wait to be counted.
+/// The capacity of the channel of completed calls.
 pub const ENDED_CALLS: usize = 16_384;
-/// Ended calls that are counted in one step.
+/// The maximum number of completed calls recorded in one batch.
 pub const ENDED_BATCH: usize = 1_024;
-/// How often the progress is shown.
+/// How often progress is updated.
 pub const SHOWN: Duration = Duration::from_millis(250);
 
-/// Actions of groups with figures of their own, in a file of calls and in a replay; further ones count together.
+/// The maximum number of targets (group and action) with separate statistics. Further targets are
+/// aggregated.
 pub const TARGETS: usize = 1_000;
-/// Reasons of failures that are counted apart: nodes have about thirty.
+/// The maximum number of failure reasons counted separately. Nodes report about thirty.
 pub const REASONS: usize = 100;
-/// Moments of a measurement with figures of their own: as many as a curve on a screen can show.
+/// The maximum number of intervals in a time series, which is about what a chart can show.
 pub const MOMENTS: usize = 300;
-/// The largest file that is read, of any kind: it is in memory as a whole.
+/// The maximum size of any input file. Files are read into memory whole.
 pub const FILE_BYTES: u64 = 256 * 1024 * 1024;
 
-/// Simulated devices of one process: some KiB each.
+/// The maximum number of simulated devices per process. Each costs a few KiB.
 pub const DEVICES: u32 = 200_000;
-/// Simulated devices that share a connection, unless `--device-connections` says otherwise. Nodes take 1,024 on each by default.
+/// The default maximum number of simulated devices per connection. Nodes accept 1,024 by default.
 pub const DEVICES_OF_CONNECTION: u32 = 500;
-/// Connections of simulated devices that are opened in a second: no storm for the nodes.
+/// The rate at which simulated devices open connections, to avoid a connection storm.
 pub const CONNECTIONS_PER_SECOND: f64 = 500.0;
-/// How long all simulated devices may take to attach, beside the time in which their connections are opened.
+/// The timeout for all simulated devices to attach, in addition to the time taken to open their
+/// connections.
 pub const ATTACH_TIMEOUT: Duration = Duration::from_secs(30);
-/// How long they may take to leave.
+/// The timeout for simulated devices to detach.
 pub const LEAVE_TIMEOUT: Duration = Duration::from_secs(2);
-/// The longest time that a simulated device takes, stays or is away.
+/// The cap on a simulated device's service, online and offline times.
 pub const LONGEST_TIME: Duration = Duration::from_secs(24 * 3_600);
 
-/// Machines that measure together.
+/// The maximum number of machines in a distributed test.
 pub const MACHINES: u64 = 100;
-/// How long after all of them are there they begin: each has to hear of it.
+/// The delay between the last machine joining and the start, so that every machine receives the
+/// start time first.
 pub const BEGIN_DELAY: Duration = Duration::from_secs(2);
-/// How far their clocks may be apart.
+/// The maximum clock skew between machines.
 pub const CLOCKS_APART: Duration = Duration::from_millis(500);
-/// How long a machine may be away from the cluster, and how long one waits for others to ask or to take its report.
+/// How long a machine may be disconnected from the cluster, and how long a machine waits for others
+/// to join or to fetch its report.
 pub const MACHINE_AWAY: Duration = Duration::from_secs(10);
-/// How much later than this machine another one may be done.
+/// How long to wait for another machine's report after this machine has finished.
 pub const REPORT_TIMEOUT: Duration = Duration::from_secs(600);
 
 const _: () = assert!(IN_FLIGHT_AT_RATE <= IN_FLIGHT);

@@ -1,4 +1,4 @@
-//! A file that says what is called, and which devices are simulated.
+//! Parses the TOML file of `rollcall bench --file`, which describes calls and simulated devices.
 
 use std::{collections::HashMap, time::Duration};
 
@@ -8,7 +8,6 @@ use serde::{Deserialize, Deserializer, de::Error};
 
 use super::{call_mix::CallKind, device_group::DeviceGroup, distribution::Sizes, limits::DEVICES};
 
-/// The file, in TOML.
 #[derive(Debug, Deserialize)]
 #[serde(deny_unknown_fields)]
 struct LoadFile {
@@ -18,7 +17,7 @@ struct LoadFile {
     devices: Vec<DeviceGroup>,
 }
 
-/// Calls that are alike: `[[calls]]`.
+/// One `[[calls]]` entry.
 #[derive(Debug, Deserialize)]
 #[serde(deny_unknown_fields)]
 struct Calls {
@@ -41,7 +40,7 @@ struct Calls {
     timeout: Option<Duration>,
     #[serde(default)]
     idempotent: bool,
-    /// How many of all calls, compared with the other entries.
+    /// The entry's weight relative to the other entries.
     #[serde(default = "one")]
     share: f64,
 }
@@ -56,10 +55,10 @@ fn duration<'de, D: Deserializer<'de>>(source: D) -> Result<Option<Duration>, D:
     duration.map(Some).map_err(|_| D::Error::custom(format!("`{text}` is not a duration such as 5s")))
 }
 
-/// Reads a file. Entries that name no namespace are of this one.
+/// Parses a load file. Entries without a namespace get `namespace`.
 ///
 /// # Errors
-/// The first problem, with its place.
+/// Describes the first problem and where it is in the file.
 pub fn read(text: &str, namespace: &str) -> Result<(Vec<CallKind>, Vec<DeviceGroup>), String> {
     let mut file: LoadFile = toml::from_str(text).map_err(|error| error.to_string())?;
     let of_calls = file.calls.iter_mut().map(|calls| &mut calls.namespace);

@@ -1,5 +1,10 @@
-//! Several machines that measure together. They find each other in the cluster that they measure: each is a device of one group, which
-//! gathers the others, and gives them its report.
+//! Coordinates a distributed test through the cluster under test.
+//!
+//! Each machine attaches as a device in the group `rollcall-bench` and lists that group until
+//! enough machines are present. The machine with the smallest id is the coordinator: all machines
+//! call its `begin` action, which replies with the members and the start time once the team is
+//! complete. After the test, each machine calls the `report` action of every other member and
+//! merges the reports, so all of them print the same result.
 
 use std::{collections::HashSet, sync::Arc, time::Duration};
 
@@ -25,30 +30,31 @@ use super::{
     team::{Gathering, Team, now},
 };
 
-/// The group of these devices.
+/// The group that the machines join.
 const GROUP: &str = "rollcall-bench";
-/// Answers once all machines have asked, with the [`Team`].
+/// The action that replies with the [`Team`] once all machines have called it.
 const BEGIN: &str = "begin";
-/// Gives the report, once there is one.
+/// The action that replies with a machine's report once its test has finished.
 const REPORT: &str = "report";
 
-/// This machine among those that measure together.
+/// This machine's membership in a distributed test.
 pub struct Machines {
     agent: AgentHandle,
     client: Client,
     name: String,
     team: Team,
     report: watch::Sender<Option<Bytes>>,
-    /// The machines that have it.
+    /// The names of the machines that have fetched this machine's report.
     taken_by: watch::Sender<HashSet<Bytes>>,
 }
 
 impl Machines {
-    /// Joins the others, and waits until there are `count` with this one. Shows how many there are, and for whom it waits.
-    /// Returns when all of them begin, as the time since 1970.
+    /// Joins the test and waits until `count` machines, including this one, are present. Progress
+    /// messages are passed to `show`. Returns the start time, as a duration since the Unix epoch.
     ///
     /// # Errors
-    /// These credentials may not join or see them, no node lets a device in, or the clocks differ; why.
+    /// Fails if the credentials may not attach to, list or call the group, if no node accepts the
+    /// device, or if the clocks differ too much.
     pub async fn join(
         count: usize,
         place: Place,
@@ -84,7 +90,8 @@ impl Machines {
                 shown = present.len();
                 show(format!("{shown} of {count} machines are there"));
             }
-            // One that is gone is listed until its session has ended, and others may measure together in this cluster, too.
+            // The list may include a dead machine whose session has not ended yet, or machines of
+            // another test, so the coordinator decides who takes part.
             let first =
                 present.iter().min().filter(|_| present.len() >= count && present.contains(&machines.name));
             if let Some(first) = first {
@@ -107,10 +114,10 @@ impl Machines {
         }
     }
 
-    /// Gives this machine's report to the others, and makes one of all.
+    /// Publishes this machine's report, fetches those of the others and merges them.
     ///
     /// # Errors
-    /// A machine is gone, or its report does not fit the others.
+    /// Fails if a machine is unreachable or its report cannot be merged.
     pub async fn exchange(self, report: Report) -> Result<Report, String> {
         let own = serde_json::to_vec(&report).map_err(|error| error.to_string())?;
         self.report.send_replace(Some(own.into()));
@@ -123,7 +130,7 @@ impl Machines {
         }
         let (mut taken_by, others) = (self.taken_by.subscribe(), self.others().count());
         let all_have_it = taken_by.wait_for(|taken_by| taken_by.len() >= others);
-        // One that is gone by now does not want it.
+        // Time out, because a machine that has died will never fetch the report.
         let _ = timeout(MACHINE_AWAY, all_have_it).await;
         self.agent.shutdown_within(MACHINE_AWAY).await;
         merge(reports)
@@ -137,7 +144,8 @@ impl Machines {
         let end = Instant::now() + REPORT_TIMEOUT;
         loop {
             match self.ask(machine, REPORT, REPORT_TIMEOUT).await {
-                // A cluster has a longest time for a call, and refuses some while others still measure.
+                // The cluster caps call timeouts, and may shed calls while other machines are still
+                // generating load.
                 Err(error) if is_passing(&error) && Instant::now() < end => sleep(SHOWN).await,
                 answer => return answer,
             }
@@ -159,7 +167,7 @@ impl Machines {
     }
 }
 
-/// The machines that are there.
+/// Lists the ids of the connected machines.
 async fn present(registry: &mut RegistryServiceClient<AuthorizedChannel>) -> Result<Vec<String>, Status> {
     let request = ListDevicesRequest {
         group: GROUP.to_owned(),
@@ -171,17 +179,17 @@ async fn present(registry: &mut RegistryServiceClient<AuthorizedChannel>) -> Res
     Ok(listed.devices.into_iter().map(|device| device.device_id).collect())
 }
 
-/// True if a machine that did not give its report may still do so.
+/// Returns whether fetching a report should be retried after `error`.
 fn is_passing(error: &CallError) -> bool {
     error.reason == Reason::Deadline || error.code == Code::ResourceExhausted
 }
 
-/// True if asking again does not help.
+/// Returns whether an error is permanent.
 fn is_final(code: Code) -> bool {
     matches!(code, Code::PermissionDenied | Code::Unauthenticated | Code::InvalidArgument)
 }
 
-/// The device by which the others know this machine.
+/// Starts the agent that represents this machine in the cluster.
 fn start(
     name: &str,
     place: Place,

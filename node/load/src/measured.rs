@@ -1,4 +1,4 @@
-//! What was measured: each call is counted once, when it has ended.
+//! Aggregates the results of a test. Each call is recorded once, when it completes.
 
 use std::{collections::BTreeMap, sync::Arc, time::Duration};
 
@@ -10,50 +10,50 @@ use super::{
     moments::Moments,
 };
 
-/// The reason of calls that were due and found no room: the limit of calls in flight was reached.
+/// The failure reason of calls that were due but never sent because of the in-flight limit.
 const NOT_SENT: &str = "NOT_SENT";
-/// The name under which targets and reasons beyond their bounds are counted.
+/// The name under which targets and reasons are aggregated once their number exceeds the limit.
 const OTHER: &str = "_other";
 
-/// A call that has ended.
+/// A completed call.
 #[derive(Debug, Clone)]
 pub struct EndedCall {
-    /// What was called.
+    /// The group and action that were called.
     pub target: Arc<str>,
-    /// When it was due, from the start on.
+    /// The call's due time, relative to the start of the test.
     pub due: Duration,
-    /// How long after that it was sent.
+    /// The time from `due` until the call was sent.
     pub late: Duration,
-    /// How long after it was due it ended.
+    /// The time from `due` until the call completed.
     pub took: Duration,
-    /// The bytes of its payload.
+    /// The size of the request payload.
     pub bytes: usize,
     pub result: Result<Reply, CallFailure>,
 }
 
-/// What the tool keeps of an answer.
+/// The parts of a reply that the statistics need.
 #[derive(Debug, Clone, Copy, Default, PartialEq, Eq)]
 pub struct Reply {
-    /// The bytes of the reply.
+    /// The size of the reply payload.
     pub bytes: usize,
-    /// How long the call took by its first node.
+    /// The call's total time as measured by the origin node.
     pub in_cluster: Option<Duration>,
-    /// How much of that the device took, with the way there and back.
+    /// The part of `in_cluster` spent on the device, including the round trip to it.
     pub at_device: Option<Duration>,
     /// A `fallback` rule supplied the reply, not a device of the called group.
     pub is_fallback: bool,
 }
 
-/// Why there is no answer.
+/// The reason and outcome of a failed call.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct CallFailure {
-    /// The name of the reason, or of the gRPC code if no node gave one.
+    /// The reason's name, or the gRPC code's name if no node gave a reason.
     pub reason: String,
-    /// What is known of the execution, such as `NOT_EXECUTED`.
+    /// Whether the device ran the call, such as `NOT_EXECUTED`.
     pub outcome: String,
 }
 
-/// Failures of one kind.
+/// The number of failures with one reason and outcome.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 pub struct FailureCount {
     pub reason: String,
@@ -61,18 +61,18 @@ pub struct FailureCount {
     pub calls: u64,
 }
 
-/// The calls of a part: to one target, or of one moment.
+/// Statistics for a subset of the calls: one target or one interval.
 #[derive(Debug, Clone, Default, PartialEq, Serialize, Deserialize)]
 pub struct Part {
     pub answered: u64,
     pub failed: u64,
     #[serde(default)]
     pub fallbacks: u64,
-    /// Of those that were answered, from when they were due.
+    /// Latencies of successful calls, measured from their due times.
     pub latencies: Latencies,
 }
 
-/// All calls of a measurement.
+/// Statistics for all calls of a test.
 #[derive(Debug, Clone, PartialEq, Serialize, Deserialize)]
 pub struct Measured {
     pub answered: u64,
@@ -82,16 +82,16 @@ pub struct Measured {
     pub failures: Vec<FailureCount>,
     pub sent_bytes: u64,
     pub received_bytes: u64,
-    /// Of calls that were answered, from when they were due.
+    /// Latencies of successful calls, measured from their due times.
     pub latencies: Latencies,
-    /// The part of it that the first node saw.
+    /// Latencies as measured by the origin node.
     pub in_cluster: Latencies,
-    /// The part of that at the device, with the way there and back.
+    /// Time spent on the device, including the round trip to it.
     pub at_device: Latencies,
-    /// How long after they were due calls were sent.
+    /// The delay between each call's due time and its sending.
     pub late: Latencies,
     pub targets: BTreeMap<String, Part>,
-    /// By when the calls were due.
+    /// The time series, by due time.
     pub moments: Moments,
 }
 
@@ -125,7 +125,7 @@ impl Part {
         }
     }
 
-    /// Adds the calls of another part.
+    /// Merges `other` into these statistics.
     pub fn join(&mut self, other: &Self) {
         self.answered += other.answered;
         self.failed += other.failed;
@@ -135,7 +135,7 @@ impl Part {
 }
 
 impl Measured {
-    /// Counts a call. `start` is when the first call was due, in seconds since 1970.
+    /// Records a call. `start` is the start of the test in Unix seconds.
     pub fn add(&mut self, call: &EndedCall, start: u64) {
         self.sent_bytes += call.bytes as u64;
         self.late.add(call.late);
@@ -154,7 +154,7 @@ impl Measured {
         self.moments.part(start + call.due.as_secs()).add(call);
     }
 
-    /// Counts calls that were due in this second since 1970 and found no room.
+    /// Records `calls` calls that were due in the Unix second `second` but never sent.
     pub fn add_not_sent(&mut self, second: u64, calls: u64) {
         if calls > 0 {
             self.add_failures(NOT_SENT, "NOT_EXECUTED", calls);
@@ -162,7 +162,7 @@ impl Measured {
         }
     }
 
-    /// Adds the calls of another measurement.
+    /// Merges `other` into these statistics.
     pub fn join(&mut self, other: &Self) {
         self.answered += other.answered;
         self.fallbacks += other.fallbacks;
@@ -183,12 +183,12 @@ impl Measured {
         self.moments.join(&other.moments);
     }
 
-    /// How many calls failed.
+    /// Returns the number of failed calls.
     pub fn failed(&self) -> u64 {
         self.failures.iter().map(|failure| failure.calls).sum()
     }
 
-    /// How many calls ended.
+    /// Returns the number of completed calls, whatever their result.
     pub fn ended(&self) -> u64 {
         self.answered + self.fallbacks + self.failed()
     }

@@ -1,4 +1,5 @@
-//! The calls of each moment of a measurement, by the wall clock, so that what several machines measured fits together.
+//! A time series of call statistics. Intervals are aligned to the wall clock, so that the series of
+//! several machines can be merged.
 
 use std::collections::BTreeMap;
 
@@ -6,13 +7,14 @@ use serde::{Deserialize, Serialize};
 
 use super::{limits::MOMENTS, measured::Part};
 
-/// Parts of a measurement, each as long as the others. They begin as short as a second and double whenever there are too many.
+/// Statistics per interval. All intervals have the same length, which starts at one second and
+/// doubles whenever their number would exceed [`MOMENTS`].
 #[derive(Debug, Clone, PartialEq, Serialize, Deserialize)]
 #[serde(try_from = "Stored")]
 pub struct Moments {
-    /// How long each is.
+    /// The interval length, a power of two.
     seconds: u64,
-    /// By its begin in seconds since 1970, which is a multiple of its length.
+    /// Keyed by the interval's start in Unix seconds, which is a multiple of its length.
     parts: BTreeMap<u64, Part>,
 }
 
@@ -40,17 +42,17 @@ impl Default for Moments {
 }
 
 impl Moments {
-    /// How long each is, in seconds.
+    /// Returns the interval length in seconds.
     pub fn seconds(&self) -> u64 {
         self.seconds
     }
 
-    /// Their begins in seconds since 1970, and their calls.
+    /// Iterates over the intervals' start times, in Unix seconds, and their statistics.
     pub fn iter(&self) -> impl Iterator<Item = (u64, &Part)> {
         self.parts.iter().map(|(at, part)| (*at, part))
     }
 
-    /// The part that has this second.
+    /// Returns the interval that contains `second`, creating it if necessary.
     pub fn part(&mut self, second: u64) -> &mut Part {
         while self.parts.len() >= MOMENTS && !self.parts.contains_key(&self.begin_of(second)) {
             self.double();
@@ -59,7 +61,7 @@ impl Moments {
         self.parts.entry(begin).or_default()
     }
 
-    /// The same with a part for each moment between two seconds: those in which no call was due are empty.
+    /// Adds an empty interval wherever one is missing between the seconds `from` and `until`.
     pub fn without_gaps(mut self, from: u64, until: u64) -> Self {
         let mut second = from;
         while second < until {
@@ -69,7 +71,7 @@ impl Moments {
         self
     }
 
-    /// Adds the calls of others.
+    /// Merges `other` into this series, at the coarser of the two resolutions.
     pub fn join(&mut self, other: &Self) {
         while self.seconds < other.seconds {
             self.double();
@@ -120,7 +122,7 @@ mod tests {
         let moments = of([101, 104]).without_gaps(100, 106);
         assert_eq!((begins(&moments), failed(&moments)), ((100..106).collect(), 2));
         assert!(begins(&Moments::default().without_gaps(7, 7)).is_empty());
-        // What a file says is believed, however long it is.
+        // A report file can claim any duration.
         let endless = of([5]).without_gaps(0, u64::MAX);
         assert!(endless.iter().count() <= MOMENTS && failed(&endless) == 1, "{} s", endless.seconds());
     }

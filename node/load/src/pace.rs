@@ -1,4 +1,5 @@
-//! Says when each call is due. On a thread of its own: the timers of tokio are a millisecond late.
+//! Emits each call's due time when it arrives. This runs on a dedicated thread, because tokio's
+//! timers fire about a millisecond late.
 
 use std::{
     io, thread,
@@ -12,10 +13,11 @@ use super::{
     schedule::Schedule,
 };
 
-/// Starts to say when calls are due, each by the time since `begun`. It waits for a reader that falls behind, and ends with it.
+/// Starts a thread that sends each due time, relative to `begun`, when it is reached. The thread
+/// blocks if the receiver falls behind, and exits when the receiver is dropped.
 ///
 /// # Errors
-/// The system has no thread.
+/// Fails if the thread cannot be spawned.
 pub fn start(schedule: Schedule, begun: Instant) -> io::Result<mpsc::Receiver<Duration>> {
     let (sender, due_calls) = mpsc::channel(DUE_CALLS);
     thread::Builder::new().name("pace".to_owned()).spawn(move || {
@@ -28,7 +30,7 @@ pub fn start(schedule: Schedule, begun: Instant) -> io::Result<mpsc::Receiver<Du
     Ok(due_calls)
 }
 
-/// Sleeps until then. False if nobody reads any more.
+/// Sleeps until `until`. Returns `false` if the receiver is dropped in the meantime.
 fn wait(until: Instant, sender: &mpsc::Sender<Duration>) -> bool {
     loop {
         let left = until.saturating_duration_since(Instant::now());

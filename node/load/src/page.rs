@@ -1,5 +1,5 @@
-//! The report as one HTML file with curves. It needs nothing from elsewhere and runs no script; all that users, nodes and devices have said
-//! is escaped.
+//! Renders a report as a self-contained HTML page with charts. The page runs no script, and all
+//! strings from users, nodes and devices are escaped.
 
 use std::{borrow::Cow, fmt::Write, time::Duration};
 
@@ -14,9 +14,10 @@ use super::{
 };
 
 const STYLE: &str = include_str!("page.css");
-/// Marks below a curve.
+/// The number of divisions on the time axis.
 const MARKS: f64 = 6.0;
-/// The parts of all calls at which their times are drawn: each mark leaves a tenth of the calls of the one before.
+/// The quantiles labelled on the latency distribution's x-axis, which is logarithmic: each step
+/// covers a tenth of the remaining calls.
 const PARTS: [(f64, &str); 6] = [
     (0.0, "0 %"),
     (0.9, "90 %"),
@@ -25,15 +26,15 @@ const PARTS: [(f64, &str); 6] = [
     (0.9999, "99.99 %"),
     (0.99999, "99.999 %"),
 ];
-/// Points between two of these marks.
+/// The number of points drawn between two labelled quantiles.
 const STEPS: u32 = 20;
 
-/// Writes the page.
+/// Renders `report` and `verdicts` as an HTML document.
 pub fn page(report: &Report, verdicts: &[Verdict]) -> String {
     let title = format!("Calls to cluster {}", report.cluster_id);
     let mut body = format!("<h1>{}</h1>\n", escape(&title));
     for line in &report.load {
-        // Writing to a string cannot fail.
+        // Writing to a `String` cannot fail.
         let _ = writeln!(body, "<p class=\"soft\">{}</p>", escape(line));
     }
     for sentence in sentences(report) {
@@ -50,7 +51,7 @@ pub fn page(report: &Report, verdicts: &[Verdict]) -> String {
     )
 }
 
-/// Text as a browser shows it, in an element or in the value of an attribute.
+/// Escapes text for use in an HTML element or attribute value.
 pub fn escape(text: &str) -> Cow<'_, str> {
     let text = control::escape(text);
     if !text.contains(['&', '<', '>', '"', '\'']) {
@@ -70,13 +71,13 @@ fn table_element(table: &Table) -> String {
     format!("<table>\n{}{rows}</table>\n", row(&mut table.header.iter().copied(), "th"))
 }
 
-/// What became of the calls of each moment.
+/// Renders the charts of throughput and latency over time.
 fn by_time(report: &Report) -> String {
     let (start, end) = (report.start as f64, report.start as f64 + report.seconds);
-    // In a moment without calls the cluster, or this tool, stood still.
+    // Show intervals without calls, since they mean that the cluster or the load generator stalled.
     let all = report.calls.moments.clone().without_gaps(report.start, end.ceil() as u64);
     let length = all.seconds() as f64;
-    // Of the first and the last moment, only a part may lie within the measurement.
+    // The first and last intervals may lie only partly within the test.
     let moments: Vec<(f64, f64, &Part)> = all
         .iter()
         .map(|(at, part)| {
@@ -125,7 +126,7 @@ fn note(at: f64, part: &Part) -> String {
     })
 }
 
-/// The time that each part of the answered calls did not exceed. The slowest calls take most of the room.
+/// Renders the latency distribution, with most of the width given to the tail.
 fn by_part(report: &Report) -> String {
     let last = PARTS.len() as f64 - 1.0;
     let places = (0..=STEPS * (PARTS.len() as u32 - 1)).map(|step| f64::from(step) / f64::from(STEPS));
@@ -212,7 +213,7 @@ mod tests {
         for second in 1..4 {
             assert!(page.contains(&format!("<title>{second} s: 0 answered, 0 failed</title>")), "{page}");
         }
-        // The times of the first and the last second are dots, and no line connects them.
+        // The latencies of the first and last second are dots, with no line between them.
         let medians = page.split("<path class=\"calm\" d=\"").nth(1).unwrap().split('"').next().unwrap();
         assert_eq!((medians.matches('M').count(), medians.matches('L').count()), (2, 0), "{medians}");
     }

@@ -1,4 +1,4 @@
-//! Calls that `rollcall calls tail` has printed, to be made again.
+//! Parses the output of `rollcall calls tail` for `rollcall bench --replay`.
 
 use std::time::{Duration, SystemTime};
 
@@ -9,18 +9,18 @@ use serde_json::Value;
 
 use super::call_mix::CallKind;
 
-/// Recorded calls in the order in which they began.
+/// Recorded calls, ordered by start time.
 #[derive(Debug)]
 pub struct Recording {
     pub calls: Vec<CallKind>,
-    /// When each began, from the first on.
+    /// Each call's start time, relative to the first call.
     pub times: Vec<Duration>,
 }
 
-/// Reads a record: one JSON object a line.
+/// Parses a recording with one JSON object per line.
 ///
 /// # Errors
-/// The first problem, with its line.
+/// Describes the first problem and its line number.
 pub fn read(text: &str) -> Result<Recording, String> {
     let mut calls = Vec::new();
     for (number, line) in (1..).zip(text.lines()).filter(|(_, line)| !line.trim().is_empty()) {
@@ -32,10 +32,10 @@ pub fn read(text: &str) -> Result<Recording, String> {
     Ok(Recording { times, calls: calls.into_iter().map(|(_, call)| call).collect() })
 }
 
-/// Reads a call, and when it began.
+/// Parses one line into a call and its start time.
 fn read_call(line: &str) -> Result<(SystemTime, CallKind), String> {
     let mut value: Value = serde_json::from_str(line).map_err(|error| error.to_string())?;
-    // The command adds who has kept the call.
+    // `rollcall calls tail` adds the `node` field, which is not part of `SampledCall`.
     if let Value::Object(fields) = &mut value {
         fields.remove("node");
     }
@@ -48,7 +48,8 @@ fn read_call(line: &str) -> Result<(SystemTime, CallKind), String> {
     let took = call.elapsed.and_then(|took| Duration::try_from(took).ok()).unwrap_or_default();
     let mut request = call.request.ok_or("the call has no `request`")?;
     request.metadata.retain(|_, value| value != MASK);
-    // Under its old name an idempotent call would get its old answer, and the old index may be that of another cluster.
+    // With its original request id, an idempotent call would get the cached reply. The original
+    // index may belong to another cluster.
     let request = InvokeRequest { request_id: String::new(), min_index: 0, ..request };
     Ok((ended.checked_sub(took).unwrap_or(ended), CallKind::new(request, None, 1.0)?))
 }
@@ -61,7 +62,7 @@ mod tests {
     use super::*;
     use crate::call_mix::CallMix;
 
-    /// A line as the command prints it.
+    /// Builds a line in the format of `rollcall calls tail`.
     fn line(action: &str, ended_ms: u64, took_ms: u64) -> String {
         let request = InvokeRequest {
             group: "sign".into(),

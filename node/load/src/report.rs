@@ -1,4 +1,4 @@
-//! The report of a measurement: what files have, and what is joined when several machines have measured together.
+//! The report of a test: its JSON format, and the merging of reports from several machines.
 
 use std::{
     collections::BTreeSet,
@@ -11,67 +11,69 @@ use serde::{Deserialize, Serialize};
 
 use super::measured::Measured;
 
-/// What to do with reports that do not belong together.
+/// The hint for reports that cannot be merged.
 const SIDE_BY_SIDE: &str = "`rollcall bench compare` shows two reports side by side";
-/// The end of the year 9999, in seconds since 1970: later times have no text.
+/// The end of the year 9999 in Unix seconds. Later times cannot be formatted.
 const LAST_SECOND: u64 = 253_402_300_799;
 
-/// A measurement, with all that is said about it.
+/// The complete results of a test.
 #[derive(Debug, Clone, Default, PartialEq, Serialize, Deserialize)]
 pub struct Report {
-    /// What was asked for, in words; a line for each machine that was asked for something else.
+    /// Descriptions of the requested load. Machines that ran the same load share a line.
     pub load: BTreeSet<String>,
-    /// How many processes have measured.
+    /// The number of processes that sent calls.
     pub callers: u32,
     pub cluster_id: String,
-    /// When the first call was due, in seconds since 1970.
+    /// The due time of the first call, in Unix seconds.
     pub start: u64,
-    /// How long calls were due, in seconds.
+    /// The duration of the test, excluding the warm-up.
     pub seconds: f64,
-    /// Calls that were in flight when somebody ended the measurement.
+    /// The number of calls still in flight when the test was interrupted.
     pub unfinished: u64,
-    /// Calls that were answered between the begin and the end, whenever they were due. `None`: an older version has not counted them.
+    /// The number of calls that succeeded between the start and the end, regardless of their due
+    /// times. `None` in reports from older versions.
     pub answered_by_end: Option<u64>,
     pub calls: Measured,
-    /// The nodes by their own account, with what others called meanwhile. Empty: it is not known.
+    /// The nodes' own statistics, which include other callers' traffic. Empty if unavailable.
     pub nodes: Vec<NodeFigures>,
-    /// What simulated devices have done. `None`: there were none.
+    /// Statistics of the simulated devices, if there were any.
     pub devices: Option<DeviceFigures>,
 }
 
-/// What a node counted.
+/// One node's statistics during a test.
 #[derive(Debug, Clone, Default, PartialEq, Serialize, Deserialize)]
 pub struct NodeFigures {
     pub node: String,
-    /// Why its figures are not known. Empty: they are.
+    /// The reason why the statistics are unavailable, or empty.
     pub problem: String,
-    /// Calls that entered through the node, each second.
+    /// The rate of calls that this node received as their origin.
     pub calls_per_second: f64,
     pub failures_per_second: f64,
-    /// The longest p99 of its intervals.
+    /// The highest p99 latency among the node's intervals.
     pub p99_us: u32,
-    /// Connected devices at the end.
+    /// The number of connected devices at the end.
     pub devices: u32,
 }
 
-/// What simulated devices have done.
+/// Statistics of the simulated devices.
 #[derive(Debug, Clone, Copy, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub struct DeviceFigures {
     pub devices: u64,
     pub connections: u64,
-    /// Calls that they took.
+    /// The number of calls received.
     pub calls: u64,
-    /// Those that they failed on purpose.
+    /// The number of calls failed deliberately.
     pub failed: u64,
-    /// How often a connection was given up, to come back later.
+    /// The number of simulated disconnects.
     pub departures: u64,
-    /// How many of these times its network was lost.
+    /// The number of `departures` that simulated a network loss.
     #[serde(default)]
     pub network_losses: u64,
 }
 
 impl Report {
-    /// Answered calls each second. Answers that came after the end say nothing of what the cluster does in a second.
+    /// Returns the successful calls per second. Replies that arrived after the end are excluded,
+    /// because they would overstate the throughput.
     pub fn rate(&self) -> f64 {
         if self.seconds > 0.0 { self.answered_by_end() as f64 / self.seconds } else { 0.0 }
     }
@@ -80,17 +82,17 @@ impl Report {
         self.answered_by_end.unwrap_or(self.calls.answered)
     }
 
-    /// The part of the calls that failed, from 0 to 1.
+    /// Returns the fraction of calls that failed.
     pub fn failed_part(&self) -> f64 {
         self.calls.failed() as f64 / self.calls.ended().max(1) as f64
     }
 
-    /// The part of the calls that got a fallback reply, from 0 to 1.
+    /// Returns the fraction of calls that got a fallback reply.
     pub fn fallback_part(&self) -> f64 {
         self.calls.fallbacks as f64 / self.calls.ended().max(1) as f64
     }
 
-    /// Adds what another process has measured at the same time in the same cluster.
+    /// Merges the report of another process that tested the same cluster at the same time.
     fn join(&mut self, other: Self) {
         let end = self.end().max(other.end());
         self.answered_by_end = Some(self.answered_by_end() + other.answered_by_end());
@@ -100,7 +102,8 @@ impl Report {
         self.callers += other.callers;
         self.unfinished += other.unfinished;
         self.calls.join(&other.calls);
-        // All were asked for the same nodes at about the same time.
+        // All processes queried the same nodes at about the same time, so keep the more complete
+        // list.
         if self.nodes.len() < other.nodes.len() {
             self.nodes = other.nodes;
         }
@@ -114,17 +117,17 @@ impl Report {
         self.start as f64 + self.seconds
     }
 
-    /// When it was measured, for people.
+    /// Formats the test's duration and start time.
     fn time_in_words(&self) -> String {
         let start = UNIX_EPOCH + Duration::from_secs(self.start.min(LAST_SECOND));
         format!("{:.1} s from {}", self.seconds, format_rfc3339_seconds(start))
     }
 }
 
-/// Makes one report of those of several processes, each with its name.
+/// Merges the reports of several processes. Each is paired with a name for error messages.
 ///
 /// # Errors
-/// Two of them do not belong together: they are of two clusters, or of two times.
+/// Fails if the reports are from different clusters or do not overlap in time.
 pub fn merge(reports: Vec<(String, Report)>) -> Result<Report, String> {
     let last = reports.iter().max_by_key(|(_, report)| report.start);
     let first = reports.iter().min_by(|(_, one), (_, other)| one.end().total_cmp(&other.end()));
@@ -164,11 +167,12 @@ impl DeviceFigures {
     }
 }
 
-/// What the nodes counted in the last `elapsed`: in those of their intervals that surely lie within it. Empty if there is none.
+/// Computes each node's statistics over the intervals that certainly lie within the last `elapsed`.
+/// Returns an empty list if there is no such interval.
 pub fn node_figures(activity: &GetActivityResponse, elapsed: Duration) -> Vec<NodeFigures> {
     let interval = activity.interval.and_then(|interval| Duration::try_from(interval).ok());
     let interval = interval.filter(|interval| !interval.is_zero()).unwrap_or(Duration::MAX);
-    // The newest one may have ended nearly a whole interval ago.
+    // The newest interval may have ended almost a whole interval ago.
     let within = (elapsed.as_secs_f64() / interval.as_secs_f64()).floor() as usize;
     let count = within.saturating_sub(1);
     if count == 0 {
@@ -205,7 +209,7 @@ mod tests {
         Report { load, callers: 1, cluster_id: "c".into(), start, seconds, calls, ..Report::default() }
     }
 
-    /// Reports with the names `1.json`, `2.json` and so on.
+    /// Merges reports named `1.json`, `2.json` and so on.
     fn merged<const N: usize>(reports: [Report; N]) -> Result<Report, String> {
         merge((1..).map(|number| format!("{number}.json")).zip(reports).collect())
     }
@@ -215,7 +219,7 @@ mod tests {
         let joined = merged([report(1_000, 10.0), report(1_002, 10.0)]).unwrap();
         assert_eq!((joined.start, joined.seconds, joined.callers, joined.load.len()), (1_000, 12.0, 2, 1));
         assert_eq!((joined.calls.ended(), joined.failed_part()), (2, 1.0));
-        // A single one may be empty.
+        // A single report may have zero duration.
         assert_eq!(merged([report(1_000, 0.0)]), Ok(report(1_000, 0.0)));
     }
 
@@ -224,7 +228,7 @@ mod tests {
         let other = Report { cluster_id: "d".into(), ..report(1_000, 10.0) };
         let said = merged([report(1_000, 10.0), other]).unwrap_err();
         assert!(said.starts_with("1.json and 2.json are of two clusters: c and d;"), "{said}");
-        // Whatever their order.
+        // The order of the reports does not matter.
         for starts in [[1_000, 1_005, 1_011], [1_011, 1_000, 1_005], [1_005, 1_011, 1_000]] {
             let said = merged(starts.map(|start| report(start, 10.0))).unwrap_err();
             let name = |start: u64| starts.iter().position(|one| *one == start).map(|at| at + 1).unwrap();

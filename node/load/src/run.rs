@@ -1,4 +1,9 @@
-//! Makes the calls of a measurement, and counts them as they end.
+//! Sends the calls of a test and records them as they complete.
+//!
+//! One task takes due times from `pace`, acquires a slot under the in-flight limit and spawns each
+//! call. Completed calls return over a channel to [`run`], which aggregates them. Calls are sent in
+//! schedule order, so any that never get a slot are the last ones in the schedule; they are
+//! recorded as `NOT_SENT` failures.
 
 use std::{
     io,
@@ -25,43 +30,43 @@ use super::{
 };
 use crate::interrupt::Interrupt;
 
-/// When calls are made.
+/// Determines when calls are sent.
 #[derive(Debug, Clone)]
 pub enum Drive {
-    /// When they are due, whether earlier ones have been answered or not.
+    /// Open loop: on a schedule, whether or not earlier calls have completed.
     Open(Schedule),
-    /// As soon as an earlier one has ended, for so long.
+    /// Closed loop: as soon as an earlier call completes, for this duration.
     Closed(Duration),
 }
 
-/// What is to be done.
+/// The calls of a test and their timing.
 pub struct Load {
     pub drive: Drive,
     pub calls: CallMix,
-    /// The most calls in flight.
+    /// The maximum number of calls in flight.
     pub in_flight: usize,
-    /// Calls that are due earlier than this are made and not counted.
+    /// Calls that are due during this initial period are sent but not recorded.
     pub warm_up: Duration,
-    /// When to begin at the earliest, as the time since 1970.
+    /// The earliest start time, as a duration since the Unix epoch.
     pub begin: Duration,
 }
 
-/// What was done.
+/// The results of [`run`].
 #[derive(Debug, Default)]
 pub struct Run {
     pub calls: Measured,
-    /// When the first counted call was due, in seconds since 1970.
+    /// The due time of the first recorded call, in Unix seconds.
     pub start: u64,
-    /// How long counted calls were due.
+    /// The duration of the test, excluding the warm-up.
     pub length: Duration,
-    /// Calls that were answered within that time, those of the warm-up included.
+    /// The number of calls that succeeded within `length`, including those sent during the warm-up.
     pub answered_by_end: u64,
-    /// Calls that were still in flight at an interrupt.
+    /// The number of calls still in flight when the test was interrupted.
     pub unfinished: u64,
     pub is_interrupted: bool,
 }
 
-/// What is shown while calls are made.
+/// A snapshot of a running test, for the progress display.
 pub struct Progress<'a> {
     pub calls: &'a Measured,
     pub in_flight: u64,
@@ -69,7 +74,7 @@ pub struct Progress<'a> {
 }
 
 impl Load {
-    /// How long calls are made, those that do not count included.
+    /// Returns the duration of the test, including the warm-up.
     pub fn length(&self) -> Duration {
         match &self.drive {
             Drive::Open(schedule) => schedule.length(),
@@ -78,10 +83,11 @@ impl Load {
     }
 }
 
-/// Makes all calls and waits until they have ended, or somebody interrupts.
+/// Sends all calls and waits until they have completed or a signal arrives. Calls `show`
+/// periodically with the progress.
 ///
 /// # Errors
-/// The system has no thread.
+/// Fails if the pacing thread cannot be spawned.
 pub async fn run(
     load: Load,
     caller: Caller,
@@ -97,7 +103,7 @@ pub async fn run(
     };
     let sender =
         Sender { load: Arc::clone(&load), caller: Arc::new(caller), sent: Arc::clone(&sent), begun, ended };
-    // Calls that are in flight are cancelled when this is dropped.
+    // Dropping the set cancels the calls in flight.
     let mut sending = JoinSet::new();
     sending.spawn(sender.run(due_calls));
 
@@ -119,7 +125,7 @@ pub async fn run(
                 show(&Progress { calls: &counts.run.calls, in_flight, elapsed: begun.elapsed() });
             }
             () = interrupt.caught() => {
-                // From here on no call is sent, so that each is counted once.
+                // Stop sending before counting, so that each call is counted exactly once.
                 sending.shutdown().await;
                 while let Ok(call) = ended_calls.try_recv() {
                     counts.add(call);
@@ -134,11 +140,11 @@ pub async fn run(
     Ok(counts.run)
 }
 
-/// Counts calls from the warm-up on.
+/// Records the calls that are due after the warm-up.
 struct Counts {
     run: Run,
     warm_up: Duration,
-    /// All calls that have ended.
+    /// The number of completed calls, including those of the warm-up.
     ended: u64,
 }
 
@@ -155,7 +161,7 @@ impl Counts {
         }
     }
 
-    /// Ends the measurement after this time. Calls that were due by then and found no room are part of it.
+    /// Ends the test after `elapsed`. Calls that were due by then but never sent count as failures.
     fn interrupted(mut self, drive: &Drive, sent: u64, elapsed: Duration) -> Run {
         self.run.length = self.run.length.min(elapsed.saturating_sub(self.warm_up));
         self.run.unfinished = sent.saturating_sub(self.ended);
@@ -166,7 +172,8 @@ impl Counts {
         self.run
     }
 
-    /// Counts the calls of a schedule that were due before `until` and never sent: they are the last ones.
+    /// Records the calls that were due before `until` but never sent, which are those from number
+    /// `sent` on.
     fn add_not_sent(&mut self, schedule: &Schedule, sent: u64, until: Duration) {
         let mut counted = sent.max(schedule.due_before(self.warm_up));
         for second in 0..=self.run.length.as_secs() {
@@ -178,8 +185,8 @@ impl Counts {
     }
 }
 
-/// Waits until `begin`, and so that calls begin to count with a second of the wall clock. Returns that second since 1970, and when to
-/// begin.
+/// Sleeps until at least `begin`, timed so that the warm-up ends on a whole second of the wall
+/// clock. Returns that second as Unix time, and the instant at which sending starts.
 async fn next_second(begin: Duration, warm_up: Duration) -> (u64, Instant) {
     let now = SystemTime::now().duration_since(UNIX_EPOCH).unwrap_or_default();
     let start = (now.max(begin) + warm_up).as_secs() + 1;
@@ -187,7 +194,7 @@ async fn next_second(begin: Duration, warm_up: Duration) -> (u64, Instant) {
     (start, Instant::now())
 }
 
-/// Sends calls.
+/// The task that sends the calls.
 struct Sender {
     load: Arc<Load>,
     caller: Arc<Caller>,
@@ -197,11 +204,11 @@ struct Sender {
 }
 
 impl Sender {
-    /// Sends all calls, and waits for them.
+    /// Sends all calls and waits for them to complete.
     async fn run(self, mut due_calls: Option<mpsc::Receiver<Duration>>) {
         let room = Arc::new(Semaphore::new(self.load.in_flight));
         let end = self.begun + self.load.length();
-        // What was due may catch up for a moment.
+        // Allow overdue calls a short time to catch up.
         let last = end + CATCH_UP;
         let mut running = JoinSet::new();
         for number in 0.. {
@@ -229,7 +236,7 @@ impl Sender {
                 let result = caller.call(number, request).await;
                 let took = due_at.elapsed();
                 drop(place);
-                // Nobody counts any more after an interrupt.
+                // The receiver is gone after an interrupt.
                 let _ = ended.send(EndedCall { target, due, late, took, bytes, result }).await;
             });
             while running.try_join_next().is_some() {}
@@ -243,12 +250,12 @@ mod tests {
     use super::*;
     use crate::measured::{CallFailure, Reply};
 
-    /// Ten calls a second, for a second of warm-up and three that count.
+    /// Ten calls per second, for a one-second warm-up and three recorded seconds.
     fn schedule() -> Schedule {
         Schedule::constant(10.0, Duration::from_secs(4))
     }
 
-    /// The first so many of them, each answered after a millisecond.
+    /// Records the first `count` calls, each successful after one millisecond.
     fn answered(count: u64) -> Counts {
         let run = Run { start: 100, length: Duration::from_secs(3), ..Run::default() };
         let mut counts = Counts { run, warm_up: Duration::from_secs(1), ended: 0 };
@@ -279,11 +286,11 @@ mod tests {
     #[test]
     fn an_interrupt_loses_no_call_that_was_due_and_found_no_room() {
         let drive = Drive::Open(schedule());
-        // Two of 22 calls are in flight, and the next ones wait since 2.2 s.
+        // Two of 22 calls are in flight, and the following ones have been waiting since 2.2 s.
         let run = answered(20).interrupted(&drive, 22, Duration::from_millis(3_350));
         assert_eq!((run.length.as_millis(), run.unfinished, run.calls.failed()), (2_350, 2, 11));
         assert_eq!(moments(&run), [(100, 10, 0), (101, 0, 8), (102, 0, 3)]);
-        // The call of 2.0 s was on its way.
+        // The call due at 2.0 s was about to be sent.
         let run = answered(20).interrupted(&drive, 20, Duration::from_millis(2_010));
         assert_eq!((run.length.as_millis(), run.unfinished, run.calls.failed()), (1_010, 0, 0));
         let run = answered(5).interrupted(&drive, 5, Duration::from_millis(900));

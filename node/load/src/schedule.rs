@@ -1,8 +1,9 @@
-//! When calls are due: at a constant rate, or as they were recorded. Whether earlier ones have been answered changes nothing.
+//! Open-loop schedules: calls are due at a constant rate or at recorded times, regardless of
+//! whether earlier calls have completed.
 
 use std::{sync::Arc, time::Duration};
 
-/// When each call of a measurement is due, from its start.
+/// The due time of each call, relative to the start of the test.
 #[derive(Debug, Clone)]
 pub struct Schedule {
     pace: Pace,
@@ -11,29 +12,29 @@ pub struct Schedule {
 
 #[derive(Debug, Clone)]
 enum Pace {
-    /// So many a second.
+    /// Calls per second.
     Constant(f64),
-    /// At these times, each divided by a speed.
+    /// Recorded times, and the speed factor by which they are divided.
     Recorded(Arc<[Duration]>, f64),
 }
 
 impl Schedule {
-    /// So many calls a second.
+    /// Creates a schedule with a constant rate.
     pub fn constant(per_second: f64, length: Duration) -> Self {
         Self { pace: Pace::Constant(per_second), length }
     }
 
-    /// Calls that were recorded: their times from the first on, in order. A `speed` of 2 needs half of the time. The length is
-    /// that of the record, or `most` if that is shorter.
+    /// Creates a schedule from sorted `times`, relative to the first call. A `speed` of 2 replays
+    /// them in half the time. The schedule is as long as the recording, but no longer than `most`.
     pub fn recorded(times: Arc<[Duration]>, speed: f64, most: Option<Duration>) -> Self {
         let last = times.last().map_or(Duration::ZERO, |last| last.div_f64(speed));
-        // The last call is due before the end.
+        // The schedule's end is exclusive, so extend it past the last call.
         let whole = last + Duration::from_millis(1);
         let length = most.map_or(whole, |most| most.min(whole));
         Self { pace: Pace::Recorded(times, speed), length }
     }
 
-    /// When the call of this number is due; `None`: there is none.
+    /// Returns the due time of call `number`, or `None` if it is past the end.
     pub fn due(&self, number: u64) -> Option<Duration> {
         let due = match &self.pace {
             Pace::Constant(per_second) => Duration::try_from_secs_f64(number as f64 / per_second).ok()?,
@@ -42,14 +43,14 @@ impl Schedule {
         (due < self.length).then_some(due)
     }
 
-    /// How many calls are due before this time.
+    /// Returns the number of calls due before `time`.
     pub fn due_before(&self, time: Duration) -> u64 {
         let is_before = |number| self.due(number).is_some_and(|due| due < time);
         let mut count = match &self.pace {
             Pace::Constant(per_second) => (time.min(self.length).as_secs_f64() * per_second) as u64,
             Pace::Recorded(times, speed) => times.partition_point(|at| at.div_f64(*speed) < time) as u64,
         };
-        // The product may be a little off, and the record longer than what is played.
+        // Correct the estimate for rounding, and for a recording that is longer than the schedule.
         while count > 0 && !is_before(count - 1) {
             count -= 1;
         }
@@ -59,12 +60,11 @@ impl Schedule {
         count
     }
 
-    /// How long calls are due.
     pub fn length(&self) -> Duration {
         self.length
     }
 
-    /// The most calls that are due within a second.
+    /// Returns the highest number of calls due within any one second.
     pub fn busiest_second(&self) -> f64 {
         match &self.pace {
             Pace::Constant(per_second) => *per_second,
@@ -73,7 +73,7 @@ impl Schedule {
     }
 }
 
-/// The most of these times, which are in order, that lie within so long a time.
+/// Returns the highest number of the sorted `times` within any window of `length`.
 fn most_within(times: &[Duration], length: Duration) -> usize {
     let (mut first, mut most) = (0, 0);
     for (at, time) in times.iter().enumerate() {

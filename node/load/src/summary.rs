@@ -1,4 +1,4 @@
-//! What a report says to people, as sentences and tables, and its main figures for programs. How they are shown is not decided here.
+//! Summarises a report as sentences, tables and key metrics, independently of the output format.
 
 use std::time::Duration;
 
@@ -11,25 +11,26 @@ use super::{
     report::Report,
 };
 
-/// Calls that were sent later than this after they were due show that the measuring machine is too slow.
+/// If the p99 delay between due time and sending exceeds this, the summary warns that the load
+/// generator fell behind.
 const LATE: Duration = Duration::from_millis(5);
 
-/// A table of texts.
 #[derive(Debug, Clone, PartialEq)]
 pub struct Table {
     pub header: Vec<&'static str>,
     pub rows: Vec<Vec<String>>,
 }
 
-/// A figure that reports are compared by. Its name for people has its unit.
+/// A key metric for comparing reports. `name` is for display and includes the unit; `key` is the
+/// JSON field.
 pub struct Figure {
     pub name: &'static str,
     pub key: &'static str,
-    /// `None`: no call was answered.
+    /// `None` if no call succeeded.
     pub value: Option<f64>,
 }
 
-/// The main figures.
+/// Returns the key metrics of a report.
 pub fn figures(report: &Report) -> Vec<Figure> {
     let calls = &report.calls;
     let millis = |time: Option<Duration>| time.map(|time| time.as_secs_f64() * 1_000.0);
@@ -50,10 +51,11 @@ pub fn figures(report: &Report) -> Vec<Figure> {
     figures.into_iter().map(|(name, key, value)| Figure { name, key, value }).collect()
 }
 
-/// The report for programs: the main figures, the expectations, and all that `rollcall bench merge` reads.
+/// Converts a report to JSON: the key metrics, the verdicts, and the raw data that
+/// `rollcall bench merge` reads.
 ///
 /// # Errors
-/// None that is known.
+/// Fails only if serialisation fails, which is not expected.
 pub fn as_json(report: &Report, verdicts: &[Verdict]) -> Result<Value, serde_json::Error> {
     let mut summary = Map::new();
     summary.insert("calls".into(), report.calls.ended().into());
@@ -67,7 +69,7 @@ pub fn as_json(report: &Report, verdicts: &[Verdict]) -> Result<Value, serde_jso
     Ok(value)
 }
 
-/// What was measured, in a sentence each.
+/// Returns the summary lines that precede the tables.
 pub fn sentences(report: &Report) -> Vec<String> {
     let calls = &report.calls;
     let (ended, failed) = (calls.ended(), calls.failed());
@@ -115,7 +117,7 @@ pub fn sentences(report: &Report) -> Vec<String> {
     said
 }
 
-/// All tables that have something to say.
+/// Returns the non-empty tables of a report.
 pub fn tables(report: &Report, verdicts: &[Verdict]) -> Vec<Table> {
     let all = [latencies(report), failures(report), targets(report), nodes(report), expectations(verdicts)];
     all.into_iter().filter(|table| !table.rows.is_empty()).collect()
@@ -147,7 +149,7 @@ fn failures(report: &Report) -> Table {
     Table { header: vec!["failure", "outcome", "calls", "of all"], rows: rows.collect() }
 }
 
-/// By what was called, if that is more than one action.
+/// Builds the per-target table, which is empty unless there are several targets.
 fn targets(report: &Report) -> Table {
     let targets = report.calls.targets.iter().filter(|_| report.calls.targets.len() > 1);
     let has_fallbacks = report.calls.fallbacks > 0;
@@ -197,7 +199,7 @@ fn expectations(verdicts: &[Verdict]) -> Table {
     Table { header: vec!["expected", "found", ""], rows: rows.collect() }
 }
 
-/// Two reports side by side.
+/// Builds a table that compares the key metrics of two reports.
 pub fn comparison(first: &Report, second: &Report) -> Table {
     let shown = |value: Option<f64>| value.map(|value| format!("{value:.3}")).unwrap_or_default();
     let rows = figures(first).into_iter().zip(figures(second)).map(|(one, other)| {
@@ -207,7 +209,7 @@ pub fn comparison(first: &Report, second: &Report) -> Table {
     Table { header: vec!["figure", "first", "second", "change"], rows: rows.collect() }
 }
 
-/// The change from one value to another in percent; `None`: there is nothing to compare with.
+/// Returns the relative change in percent, or `None` if a value is missing or `from` is zero.
 pub fn change(from: Option<f64>, to: Option<f64>) -> Option<f64> {
     let (from, to) = (from.filter(|from| *from > 0.0)?, to?);
     Some((to / from - 1.0) * 100.0)

@@ -1,4 +1,4 @@
-//! Which cluster is to be loaded, and whether that wants a word of confirmation.
+//! Identifies the cluster under test, and decides whether the planned load requires `--yes`.
 
 use std::net::SocketAddr;
 
@@ -6,36 +6,36 @@ use rollcall_proto::api::Node;
 
 use super::limits::{CALM_DEVICES, CALM_IN_FLIGHT, CALM_RATE};
 
-/// A cluster, as far as the caller may know it.
+/// The cluster under test, as far as the caller's permissions reveal it.
 #[derive(Debug, Clone, Default)]
 pub struct TargetCluster {
     pub id: String,
-    /// It has no access rules.
+    /// Whether the cluster has no access rules.
     pub is_open: bool,
-    /// Empty: the caller may not know them.
+    /// Empty if the caller may not list the nodes.
     pub nodes: Vec<Node>,
 }
 
-/// How much a measurement asks of a cluster.
+/// The load that a test puts on a cluster.
 #[derive(Debug, Clone, Copy, Default)]
 pub struct Demand {
-    /// The calls of the busiest second. `None`: as many as are answered.
+    /// The peak rate in calls per second, or `None` for a closed-loop test.
     pub rate: Option<f64>,
-    /// Calls in flight; 0: there are no calls.
+    /// The limit on calls in flight, or 0 if no calls are sent.
     pub in_flight: usize,
-    /// Simulated devices.
+    /// The number of simulated devices.
     pub devices: u64,
-    /// Connected devices of others, in groups that simulated ones join.
+    /// The number of other connected devices in the groups that simulated devices join.
     pub neighbours: u64,
 }
 
 impl TargetCluster {
-    /// True for a cluster like that of `rollcall dev`: anybody may do anything there, and all its nodes tell others to reach them
-    /// on this machine. So nobody elsewhere uses it.
+    /// Returns whether this is a local development cluster like that of `rollcall dev`: it has no
+    /// access rules and advertises only loopback addresses, so no other machine can be using it.
     pub fn is_for_trials(&self) -> bool {
         let is_local =
             |address: &str| address.parse().is_ok_and(|address: SocketAddr| address.ip().is_loopback());
-        // A node need not tell where devices connect.
+        // Advertising a device address is optional.
         let is_local = |node: &Node| {
             is_local(&node.peer_addr)
                 && is_local(&node.api_addr)
@@ -44,7 +44,7 @@ impl TargetCluster {
         self.is_open && !self.nodes.is_empty() && self.nodes.iter().all(is_local)
     }
 
-    /// Why a measurement should be confirmed, for people; `None`: it need not.
+    /// Returns the reason why `demand` requires confirmation, or `None` if it does not.
     pub fn objection(&self, demand: Demand) -> Option<String> {
         let Demand { rate, in_flight, devices, neighbours } = demand;
         if self.is_for_trials() {

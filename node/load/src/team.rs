@@ -1,4 +1,5 @@
-//! Which machines measure together, and when they begin. One of them decides it for all: it gathers those that ask.
+//! The coordinator's side of a distributed test: admits machines until the team is complete, then
+//! fixes the start time.
 
 use std::{
     collections::BTreeSet,
@@ -10,19 +11,20 @@ use tokio::sync::watch;
 
 use super::limits::{BEGIN_DELAY, CLOCKS_APART};
 
-/// Machines that measure together.
+/// The members of a distributed test and their start time.
 #[derive(Debug, Clone, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub(crate) struct Team {
-    /// When they begin, in milliseconds since 1970; 0 as long as some are missing.
+    /// The start time in Unix milliseconds, or 0 while the team is incomplete.
     begin: u64,
     pub(crate) machines: BTreeSet<String>,
 }
 
 impl Team {
-    /// When they begin, as the time since 1970.
+    /// Returns the start time as a duration since the Unix epoch.
     ///
     /// # Errors
-    /// They have begun, or their clocks differ; which.
+    /// Fails if the start time has passed, or is further ahead than the allowed clock skew
+    /// explains.
     pub(crate) fn begin(&self, now: Duration) -> Result<Duration, String> {
         let begin = Duration::from_millis(self.begin);
         if begin < now {
@@ -35,14 +37,14 @@ impl Team {
     }
 }
 
-/// Gathers machines until there are enough: this one, which keeps a place for itself, and others.
+/// Admits machines until there are `count`. One slot is reserved for the coordinator, `own`.
 pub(crate) struct Gathering {
     own: String,
     count: usize,
     team: watch::Sender<Team>,
 }
 
-/// A machine that waits for others. One that gives up makes room.
+/// A guard that frees a machine's slot if it stops waiting before the team is complete.
 struct Waiting<'a> {
     gathering: &'a Gathering,
     name: &'a str,
@@ -53,7 +55,8 @@ impl Gathering {
         Self { own: own.to_owned(), count, team: watch::Sender::default() }
     }
 
-    /// Waits until all are there. `None`: they are, without this one.
+    /// Adds `name` to the team and waits until the team is complete. Returns `None` if it was
+    /// completed without this machine.
     pub(crate) async fn join(&self, name: &str) -> Option<Team> {
         let mut seen = self.team.subscribe();
         let _waiting = Waiting { gathering: self, name };
@@ -77,7 +80,7 @@ impl Drop for Waiting<'_> {
     }
 }
 
-/// The time since 1970.
+/// Returns the time since the Unix epoch.
 pub(crate) fn now() -> Duration {
     SystemTime::now().duration_since(UNIX_EPOCH).unwrap_or_default()
 }

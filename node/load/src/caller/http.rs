@@ -1,4 +1,4 @@
-//! Calls by HTTP/1.1, as `docs/calling/http.md` describes them.
+//! Sends calls over HTTP/1.1, as described in `docs/calling/http.md`.
 
 use std::{fmt::Write, time::Duration};
 
@@ -16,22 +16,23 @@ use tokio::time::timeout;
 use super::{Route, in_turn};
 use crate::measured::{CallFailure, Reply};
 
-/// What a name in a path, a query or a header may have as it is.
+/// The characters to percent-encode in paths, queries and headers: all but alphanumerics, `-`, `.`
+/// and `_`.
 const PLAIN: &AsciiSet = &NON_ALPHANUMERIC.remove(b'-').remove(b'.').remove(b'_');
 
 /// The metadata `rollcall-fallback` as a response header.
 const FALLBACK_HEADER: &str = "rollcall-meta-rollcall-fallback";
 
-/// Makes calls, each on a connection that no other call uses meanwhile.
+/// Sends calls over a connection pool. Each call in flight has a connection to itself.
 pub struct HttpCaller {
     client: Client<Connector, Full<Bytes>>,
     nodes: Vec<String>,
-    /// Read once: a measurement ends before most tokens do.
+    /// Read only once, since most tokens outlive a test.
     authorization: Option<HeaderValue>,
     timeout: Duration,
 }
 
-/// What the tool reads of the object that says why there is no answer.
+/// The fields of an error response that the load generator uses.
 #[derive(Deserialize)]
 struct FailureBody {
     #[serde(default)]
@@ -80,7 +81,7 @@ impl HttpCaller {
         let plain = |text: &str| utf8_percent_encode(text, PLAIN).to_string();
         let node = node.trim_end_matches('/');
         let mut url = format!("{node}/v1/groups/{}/actions/{}", plain(&call.group), plain(&call.action));
-        // Writing to a string cannot fail.
+        // Writing to a `String` cannot fail.
         let _ = write!(url, "?timeout={}us&idempotent={}", timeout.as_micros(), call.idempotent);
         let fields = [
             ("namespace", &call.namespace),
@@ -118,7 +119,7 @@ fn failure(reason: &str, outcome: &str) -> CallFailure {
     CallFailure { reason: reason.to_owned(), outcome: outcome.to_owned() }
 }
 
-/// Reads a response. What has no outcome was said by a proxy, and the call may have run.
+/// Parses a response. An error without an outcome came from a proxy, so the call may have run.
 fn read(status: StatusCode, headers: &HeaderMap, body: &[u8]) -> Result<Reply, CallFailure> {
     if status == StatusCode::OK {
         let timings = headers.get("server-timing").and_then(|value| value.to_str().ok()).unwrap_or_default();
@@ -139,7 +140,8 @@ fn read(status: StatusCode, headers: &HeaderMap, body: &[u8]) -> Result<Reply, C
     ))
 }
 
-/// A time in a header such as `device;dur=0.251, total;dur=0.703`.
+/// Extracts the duration `name` from a `Server-Timing` header such as
+/// `device;dur=0.251, total;dur=0.703`.
 fn timing(header: &str, name: &str) -> Option<Duration> {
     let times = header.split(',').filter_map(|part| part.trim().split_once(";dur="));
     let (_, millis) = times.into_iter().find(|(known, _)| *known == name)?;

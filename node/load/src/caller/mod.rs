@@ -1,4 +1,4 @@
-//! Makes calls as services do: one by one by gRPC, many on streams, or by HTTP.
+//! Sends calls over unary gRPC, gRPC streams or HTTP.
 
 mod http;
 
@@ -18,7 +18,7 @@ use rollcall_server::{
 use self::http::HttpCaller;
 use super::measured::{CallFailure, Reply};
 
-/// How calls are made.
+/// The API through which calls are sent.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, ValueEnum)]
 pub enum Transport {
     /// Each call by itself, by gRPC
@@ -29,20 +29,21 @@ pub enum Transport {
     Http,
 }
 
-/// The nodes that calls go through, and how.
+/// The nodes to send calls through, and the connection settings.
 #[derive(Debug, Clone)]
 pub struct Route {
-    /// The API addresses of the nodes; at least one.
+    /// The nodes' API addresses. Must not be empty.
     pub addresses: Vec<String>,
     pub access: Access,
     pub transport: Transport,
-    /// Connections to each node, at least one. By HTTP there are as many as calls in flight.
+    /// The number of gRPC connections to each node, at least 1. HTTP uses one connection per call
+    /// in flight instead.
     pub connections: u16,
-    /// How long a call may take that does not say so itself.
+    /// The timeout for calls that do not set their own.
     pub timeout: Duration,
 }
 
-/// Makes calls through all nodes by turns. None is sent again after a failure.
+/// Sends calls through the nodes round-robin. Failed calls are never retried.
 pub enum Caller {
     Unary(Vec<Client>),
     Stream(Vec<CallStream>),
@@ -50,10 +51,10 @@ pub enum Caller {
 }
 
 impl Route {
-    /// The clients of the connections, which are not opened yet.
+    /// Builds one client per connection, without connecting yet.
     ///
     /// # Errors
-    /// An address is malformed.
+    /// Fails if an address is malformed.
     pub fn clients(&self) -> Result<Vec<Client>, BuildError> {
         let client = Client::builder(self.addresses.clone())
             .access(self.access.clone())
@@ -65,10 +66,10 @@ impl Route {
 }
 
 impl Caller {
-    /// Opens the streams, if there are any. Other connections are opened by the first calls.
+    /// Creates a caller. Streams are opened immediately; other connections are opened on first use.
     ///
     /// # Errors
-    /// No node can be reached.
+    /// Fails if a stream cannot be opened.
     pub async fn open(route: Route, clients: Vec<Client>) -> Result<Self, CallError> {
         match route.transport {
             Transport::Unary => Ok(Self::Unary(clients)),
@@ -76,7 +77,7 @@ impl Caller {
             Transport::Stream => {
                 let mut streams = Vec::new();
                 for client in clients {
-                    // Each goes through the next node.
+                    // The client opens each new stream to the next node.
                     for _ in &route.addresses {
                         streams.push(client.stream(STREAM_CREDITS_MAX).await?);
                     }
@@ -86,13 +87,13 @@ impl Caller {
         }
     }
 
-    /// Makes a call. Its number decides which connection takes it.
+    /// Sends a call on the connection selected by `number`.
     ///
     /// # Errors
-    /// Why there is no answer.
+    /// Returns the reason and outcome if the call fails.
     ///
     /// # Cancel safety
-    /// Dropping the future cancels the call at the device.
+    /// Dropping the future cancels the call on the device.
     pub async fn call(&self, number: u64, request: InvokeRequest) -> Result<Reply, CallFailure> {
         let answered = match self {
             Self::Unary(clients) => in_turn(clients, number).invoke(request).await,
@@ -103,7 +104,7 @@ impl Caller {
     }
 }
 
-/// One of several, by turns.
+/// Selects an element round-robin. `all` must not be empty.
 fn in_turn<T>(all: &[T], number: u64) -> &T {
     &all[(number % all.len() as u64) as usize]
 }
