@@ -47,16 +47,16 @@ impl CallKind {
     pub fn new(request: InvokeRequest, sizes: Option<Sizes>, share: f64) -> Result<Self, String> {
         for (what, name) in [("group", &request.group), ("action", &request.action)] {
             if name.is_empty() || name.len() > NAME_BYTES {
-                return Err(format!("{what} `{name}`: a name has 1 to {NAME_BYTES} bytes"));
+                return Err(format!("{what} `{name}` must be 1 to {NAME_BYTES} bytes long"));
             }
         }
         if !share.is_finite() || share <= 0.0 {
-            return Err(format!("share {share}: a share is more than 0, such as 1"));
+            return Err(format!("share must be greater than 0, got {share}"));
         }
         let kind = Self { request, sizes, share };
         match kind.largest() {
             bytes if bytes > MAX_PAYLOAD_BYTES => {
-                Err(format!("a payload of {bytes} bytes: nodes take {MAX_PAYLOAD_BYTES} at most"))
+                Err(format!("a payload of {bytes} bytes exceeds the limit of {MAX_PAYLOAD_BYTES}"))
             }
             _ => Ok(kind),
         }

@@ -34,34 +34,38 @@ pub struct DeviceGroup {
     #[arg(skip)]
     #[serde(default)]
     pub actions: Vec<String>,
-    /// Simulate so many devices, which join the group and answer its calls
+    /// Number of simulated devices that join the group and reply to its calls
     #[arg(long = "devices", value_name = "COUNT", default_value_t = 0, hide_default_value = true, help_heading = HEADING)]
     pub count: u32,
-    /// How long they take for a call, such as 20ms, 10ms..50ms, exp:20ms or p50=10ms,p99=200ms [default: no time]
+    /// Time a device takes per call, such as 20ms, 10ms..50ms, exp:20ms or p50=10ms,p99=200ms
+    /// [default: no delay]
     #[arg(long, value_name = "TIMES", requires = "count", help_heading = HEADING)]
     pub service_time: Option<Times>,
-    /// The sizes of their replies, such as 4KiB, 1KiB..64KiB, exp:4KiB or p50=1KiB,p99=1MiB [default: the payload comes back]
+    /// Size of the replies, such as 4KiB, 1KiB..64KiB, exp:4KiB or p50=1KiB,p99=1MiB [default: echo
+    /// the payload]
     #[arg(long, value_name = "SIZES", requires = "count", help_heading = HEADING)]
     pub reply_size: Option<Sizes>,
-    /// How many percent of the calls they fail
+    /// Percentage of calls that the devices fail
     #[arg(long, value_name = "PERCENT", default_value_t = 0.0, hide_default_value = true, requires = "count", help_heading = HEADING)]
     #[serde(default)]
     pub fail_percent: f64,
-    /// How long a connection lasts before its devices leave, such as exp:10m [default: for ever]
+    /// Time a connection stays up before its devices disconnect, such as exp:10m [default: never
+    /// disconnect]
     #[arg(long, value_name = "TIMES", requires = "count", help_heading = HEADING)]
     pub online: Option<Times>,
-    /// How long its devices are away then [default: they come back at once]
+    /// Time the devices stay disconnected [default: reconnect immediately]
     #[arg(long, value_name = "TIMES", requires = "online", help_heading = HEADING)]
     pub offline: Option<Times>,
-    /// In how many percent of their departures the devices lose their network, and leave without a word
+    /// Percentage of disconnects that are a silent network loss instead of a clean detach
     #[arg(long, value_name = "PERCENT", default_value_t = 0.0, hide_default_value = true, requires = "online", help_heading = HEADING)]
     #[serde(default)]
     pub network_loss_percent: f64,
-    /// Calls that each device takes at once
+    /// Maximum concurrent calls per device
     #[arg(long, value_name = "CALLS", default_value_t = CAPACITY, requires = "count", help_heading = HEADING)]
     #[serde(default = "capacity")]
     pub capacity: u32,
-    /// Connections that they share; as many as devices: each has its own [default: 8, or one for each 500 devices]
+    /// Number of connections that the devices share; set it to --devices for one each [default: 8,
+    /// or one per 500 devices if that is more]
     #[arg(long = "device-connections", value_name = "COUNT", requires = "count", help_heading = HEADING)]
     pub connections: Option<u32>,
 }
@@ -79,33 +83,36 @@ impl DeviceGroup {
         let Self { count, capacity, fail_percent, network_loss_percent, connections, .. } = self;
         for name in self.actions.iter().chain([&self.group, &self.namespace]) {
             if name.is_empty() || name.len() > NAME_BYTES {
-                return Err(format!("`{name}`: a name has 1 to {NAME_BYTES} bytes"));
+                return Err(format!("name `{name}` must be 1 to {NAME_BYTES} bytes long"));
             }
         }
         validate::literal("group", &self.group, || false).map_err(|invalid| invalid.to_string())?;
         if !(1..=DEVICES).contains(count) {
-            return Err(format!("{count} devices: one process simulates 1 to {DEVICES}"));
+            return Err(format!("cannot simulate {count} devices: the count must be 1 to {DEVICES}"));
         }
         if !(1..=rollcall_agent::limits::CAPACITY).contains(capacity) {
-            return Err(format!("a capacity of {capacity}: it is 1 to {}", rollcall_agent::limits::CAPACITY));
+            return Err(format!(
+                "capacity must be 1 to {}, got {capacity}",
+                rollcall_agent::limits::CAPACITY
+            ));
         }
         let reply = self.reply_size.as_ref().map_or(0, Sizes::largest);
         if reply > MAX_PAYLOAD_BYTES {
-            return Err(format!("a reply of {reply} bytes: nodes take {MAX_PAYLOAD_BYTES} at most"));
+            return Err(format!("a reply of {reply} bytes exceeds the limit of {MAX_PAYLOAD_BYTES}"));
         }
         for percent in [fail_percent, network_loss_percent] {
             if !(0.0..=100.0).contains(percent) {
-                return Err(format!("{percent} percent: it is 0 to 100"));
+                return Err(format!("a percentage must be 0 to 100, got {percent}"));
             }
         }
         if connections.is_some_and(|connections| connections == 0 || connections > *count) {
-            return Err(format!("connections of {count} devices: 1 to {count}"));
+            return Err(format!("{count} devices can use 1 to {count} connections"));
         }
         if self.offline.is_some() && self.online.is_none() {
-            return Err("`offline` without `online`: they never leave".to_owned());
+            return Err("`offline` has no effect without `online`".to_owned());
         }
         if *network_loss_percent > 0.0 && self.online.is_none() {
-            return Err("`network_loss_percent` without `online`: they never leave".to_owned());
+            return Err("`network_loss_percent` has no effect without `online`".to_owned());
         }
         Ok(())
     }

@@ -124,8 +124,8 @@ impl Fleet {
             return Ok(());
         }
         let problem = self.counts.problem.lock().clone();
-        let problem = problem.unwrap_or_else(|| "no node has answered the others".to_owned());
-        Err(format!("{} of {} simulated devices are attached: {problem}", attached(), self.devices))
+        let problem = problem.unwrap_or_else(|| "no node responded to the others".to_owned());
+        Err(format!("only {} of {} simulated devices are attached: {problem}", attached(), self.devices))
     }
 
     /// Returns the devices' statistics so far.

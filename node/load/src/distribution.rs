@@ -40,7 +40,7 @@ impl Distribution {
             None => (value(text)?, value(text)?),
         };
         if from > to {
-            return Err(format!("`{text}` begins above its end"));
+            return Err(format!("the range `{text}` starts above its end"));
         }
         Ok(Self::Between(from, to))
     }
@@ -75,7 +75,9 @@ fn percentiles(text: &str, value: impl Fn(&str) -> Result<f64, String>) -> Resul
         let point = (percent / 100.0, value(at)?);
         let before = points.last().copied().unwrap_or((-1.0, 0.0));
         if !(0.0..=1.0).contains(&point.0) || point.0 <= before.0 || point.1 < before.1 {
-            return Err(format!("`{text}`: percentiles and their values rise, from p0 to p100"));
+            return Err(format!(
+                "`{text}`: percentiles must rise within p0 to p100, and their values must not fall"
+            ));
         }
         points.push(point);
     }
@@ -124,7 +126,7 @@ impl FromStr for Sizes {
         let bytes = |text: &str| {
             let size = text.trim().parse::<ByteSize>();
             size.map(|size| size.as_u64() as f64)
-                .map_err(|_| format!("`{text}` is not a size such as 4KiB: {GRAMMAR}"))
+                .map_err(|_| format!("`{text}` is not a size such as 4KiB; expected {GRAMMAR}"))
         };
         Ok(Self { text: text.to_owned(), bytes: Distribution::parse(text, bytes)? })
     }
@@ -137,7 +139,7 @@ impl FromStr for Times {
         let seconds = |text: &str| {
             let time = humantime::parse_duration(text.trim());
             time.map(|time| time.min(LONGEST_TIME).as_secs_f64())
-                .map_err(|_| format!("`{text}` is not a time such as 20ms: {GRAMMAR}"))
+                .map_err(|_| format!("`{text}` is not a duration such as 20ms; expected {GRAMMAR}"))
         };
         Ok(Self { text: text.to_owned(), seconds: Distribution::parse(text, seconds)? })
     }

@@ -98,7 +98,8 @@ impl FromStr for Expectation {
                 let percent = name.strip_prefix('p').and_then(|percent| percent.parse::<f64>().ok());
                 let percent = percent.filter(|percent| (0.0..=100.0).contains(percent)).ok_or_else(|| {
                     format!(
-                        "`{name}` is not measured; there are p50, p99.9 and so on, mean, max, failed, fallbacks and rate"
+                        "unknown metric `{name}`: expected a percentile such as p99, or mean, max, failed, \
+                         fallbacks or rate"
                     )
                 })?;
                 (Figure::Percentile(percent / 100.0), seconds(bound)?)
@@ -114,7 +115,8 @@ fn number(text: &str) -> Result<f64, String> {
 }
 
 fn seconds(text: &str) -> Result<f64, String> {
-    let time = humantime::parse_duration(text).map_err(|_| format!("`{text}` is not a time such as 50ms"))?;
+    let time =
+        humantime::parse_duration(text).map_err(|_| format!("`{text}` is not a duration such as 50ms"))?;
     Ok(time.as_secs_f64())
 }
 
@@ -181,7 +183,7 @@ mod tests {
     fn a_mistake_is_named() {
         for (text, expected) in [
             ("p99", "`p99` is not of the form"),
-            ("p99<50", "`50` is not a time such as 50ms"),
+            ("p99<50", "`50` is not a duration such as 50ms"),
             ("p101<1s", "`p101` is not measured"),
             ("errors<1", "`errors` is not measured"),
             ("failed<few", "`few` is not a number"),

@@ -74,10 +74,10 @@ pub fn read(text: &str, namespace: &str) -> Result<(Vec<CallKind>, Vec<DeviceGro
     }
     let devices: u64 = file.devices.iter().map(|devices| u64::from(devices.count)).sum();
     if devices > u64::from(DEVICES) {
-        return Err(format!("{devices} devices in all [[devices]]: one process simulates up to {DEVICES}"));
+        return Err(format!("[[devices]] has {devices} devices in total, but the limit is {DEVICES}"));
     }
     if calls.is_empty() && file.devices.is_empty() {
-        return Err("it has neither [[calls]] nor [[devices]]".to_owned());
+        return Err("the file has neither [[calls]] nor [[devices]]".to_owned());
     }
     Ok((calls, file.devices))
 }
@@ -85,7 +85,7 @@ pub fn read(text: &str, namespace: &str) -> Result<(Vec<CallKind>, Vec<DeviceGro
 impl Calls {
     fn kind(self) -> Result<CallKind, String> {
         if self.payload_size.is_some() && !self.payload.is_empty() {
-            return Err("it has `payload` and `payload_size`: only one of them is possible".to_owned());
+            return Err("`payload` and `payload_size` are mutually exclusive".to_owned());
         }
         validate::literal("group", &self.group, || false).map_err(|invalid| invalid.to_string())?;
         let request = InvokeRequest {

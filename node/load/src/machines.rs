@@ -68,7 +68,8 @@ impl Machines {
         let mut state = agent.state();
         let attached = state.wait_for(|state| state.is_attached() || state.stopped().is_some());
         if !matches!(timeout(ATTACH_TIMEOUT, attached).await, Ok(Ok(state)) if state.is_attached()) {
-            let problem = problem_of(&agent.state().borrow()).unwrap_or_else(|| "no node answers".to_owned());
+            let problem =
+                problem_of(&agent.state().borrow()).unwrap_or_else(|| "no node responded".to_owned());
             return Err(format!("{name} cannot join the group {GROUP}: {problem}"));
         }
         let mut machines = Self { agent, client, name, team: Team::default(), report, taken_by };
@@ -78,17 +79,17 @@ impl Machines {
                 Ok(present) => present,
                 Err(status) if is_final(status.code()) => {
                     let why = status.message();
-                    return Err(format!("the devices of the group {GROUP} cannot be listed: {why}"));
+                    return Err(format!("cannot list the devices of group {GROUP}: {why}"));
                 }
                 Err(status) => {
-                    show(format!("looking for the others: {}", status.message()));
+                    show(format!("looking for the other machines: {}", status.message()));
                     sleep(SHOWN).await;
                     continue;
                 }
             };
             if present.len() != shown {
                 shown = present.len();
-                show(format!("{shown} of {count} machines are there"));
+                show(format!("{shown} of {count} machines have joined"));
             }
             // The list may include a dead machine whose session has not ended yet, or machines of
             // another test, so the coordinator decides who takes part.
@@ -102,10 +103,10 @@ impl Machines {
                         let begin = machines.team.begin(now());
                         return begin
                             .map(|begin| (machines, begin))
-                            .map_err(|why| format!("{first} begins: {why}"));
+                            .map_err(|why| format!("invalid start time from {first}: {why}"));
                     }
                     Err(error) if is_final(error.code) => {
-                        return Err(format!("{first} cannot be asked: {error}"));
+                        return Err(format!("cannot call {first}: {error}"));
                     }
                     Err(error) => show(format!("waiting for {first}: {error}")),
                 }
@@ -124,9 +125,12 @@ impl Machines {
         let mut reports = vec![(self.name.clone(), report)];
         for other in self.others() {
             let report = Box::pin(self.report_of(other)).await;
-            let report = report.map_err(|error| format!("{other} does not answer: {error}"))?;
+            let report = report.map_err(|error| format!("cannot fetch the report of {other}: {error}"))?;
             let report = serde_json::from_slice(&report);
-            reports.push((other.clone(), report.map_err(|error| format!("the report of {other}: {error}"))?));
+            reports.push((
+                other.clone(),
+                report.map_err(|error| format!("invalid report from {other}: {error}"))?,
+            ));
         }
         let (mut taken_by, others) = (self.taken_by.subscribe(), self.others().count());
         let all_have_it = taken_by.wait_for(|taken_by| taken_by.len() >= others);
@@ -202,7 +206,7 @@ fn start(
         let gathering = Arc::clone(&gathering);
         async move {
             let team = gathering.join(std::str::from_utf8(&call.payload)?).await;
-            let team = team.ok_or_else(|| HandlerError::new("it measures with others"))?;
+            let team = team.ok_or_else(|| HandlerError::new("this machine has joined another test"))?;
             Ok::<_, HandlerError>(Reply::from(serde_json::to_vec(&team)?))
         }
     };
@@ -213,7 +217,7 @@ fn start(
             taken_by.send_modify(|taken_by| {
                 taken_by.insert(call.payload);
             });
-            report.map(Reply::from).ok_or_else(|| HandlerError::new("there is no report"))
+            report.map(Reply::from).ok_or_else(|| HandlerError::new("the test ended without a report"))
         }
     };
     Agent::builder(place.servers)

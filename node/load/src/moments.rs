@@ -29,7 +29,7 @@ impl TryFrom<Stored> for Moments {
 
     fn try_from(Stored { seconds, parts }: Stored) -> Result<Self, String> {
         if !seconds.is_power_of_two() || parts.len() > MOMENTS {
-            return Err(format!("{} moments of {seconds} s", parts.len()));
+            return Err(format!("invalid time series: {} intervals of {seconds} s", parts.len()));
         }
         Ok(Self { seconds, parts })
     }

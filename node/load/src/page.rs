@@ -31,7 +31,7 @@ const STEPS: u32 = 20;
 
 /// Renders `report` and `verdicts` as an HTML document.
 pub fn page(report: &Report, verdicts: &[Verdict]) -> String {
-    let title = format!("Calls to cluster {}", report.cluster_id);
+    let title = format!("Load test of cluster {}", report.cluster_id);
     let mut body = format!("<h1>{}</h1>\n", escape(&title));
     for line in &report.load {
         // Writing to a `String` cannot fail.
@@ -110,16 +110,16 @@ fn by_time(report: &Report) -> String {
     let times = [
         curve("p50", "calm", &percentile(0.5)),
         curve("p99", "usual", &percentile(0.99)),
-        curve("longest", "high", &percentile(1.0)),
+        curve("max", "high", &percentile(1.0)),
     ];
-    chart("Calls a second, by when they were due", &calls, |value| format!("{value}"), &marks, &notes)
-        + &chart("Time of a call", &times, millis, &marks, &notes)
+    chart("Calls per second, by scheduled time", &calls, |value| format!("{value}"), &marks, &notes)
+        + &chart("Latency over time", &times, millis, &marks, &notes)
 }
 
 fn note(at: f64, part: &Part) -> String {
     let Part { answered, failed, fallbacks, latencies } = part;
     let fallbacks = if *fallbacks > 0 { format!(", {fallbacks} fallback replies") } else { String::new() };
-    let times = [("p50", 0.5), ("p99", 0.99), ("longest", 1.0)];
+    let times = [("p50", 0.5), ("p99", 0.99), ("max", 1.0)];
     let times = times.into_iter().filter_map(|(name, part)| Some((name, latencies.percentile(part)?)));
     times.fold(format!("{at:.0} s: {answered} answered, {failed} failed{fallbacks}"), |text, (name, time)| {
         text + &format!(", {name} {}", in_words(time))
@@ -132,9 +132,9 @@ fn by_part(report: &Report) -> String {
     let places = (0..=STEPS * (PARTS.len() as u32 - 1)).map(|step| f64::from(step) / f64::from(STEPS));
     let places: Vec<f64> = places.collect();
     let curves = [
-        ("from when it was due", "usual", &report.calls.latencies),
+        ("end to end", "usual", &report.calls.latencies),
         ("in the cluster", "high", &report.calls.in_cluster),
-        ("at the device", "calm", &report.calls.at_device),
+        ("on the device", "calm", &report.calls.at_device),
     ];
     let curves = curves.map(|(name, class, latencies)| {
         let points = places.iter().filter_map(|place| {
@@ -150,7 +150,7 @@ fn by_part(report: &Report) -> String {
         Some((at as f64 / last, format!("{words} of the calls took {} or less", in_words(time))))
     });
     let notes: Vec<Mark> = notes.collect();
-    chart("Time of a call, by the part of all calls that took no longer", &curves, millis, &marks, &notes)
+    chart("Latency by percentile", &curves, millis, &marks, &notes)
 }
 
 fn millis(value: f64) -> String {

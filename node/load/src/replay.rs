@@ -27,7 +27,7 @@ pub fn read(text: &str) -> Result<Recording, String> {
         calls.push(read_call(line).map_err(|problem| format!("line {number}: {problem}"))?);
     }
     calls.sort_by_key(|(began, _)| *began);
-    let first = calls.first().map(|(began, _)| *began).ok_or("it has no calls")?;
+    let first = calls.first().map(|(began, _)| *began).ok_or("the file has no calls")?;
     let times = calls.iter().map(|(began, _)| began.duration_since(first).unwrap_or_default()).collect();
     Ok(Recording { times, calls: calls.into_iter().map(|(_, call)| call).collect() })
 }
@@ -39,11 +39,12 @@ fn read_call(line: &str) -> Result<(SystemTime, CallKind), String> {
     if let Value::Object(fields) = &mut value {
         fields.remove("node");
     }
-    let message =
-        API.get_message_by_name("rollcall.v1.SampledCall").ok_or("this program does not know the message")?;
+    let message = API
+        .get_message_by_name("rollcall.v1.SampledCall")
+        .ok_or("the descriptor of `SampledCall` is missing")?;
     let call = DynamicMessage::deserialize(message, value);
     let call = call.and_then(|call| call.transcode_to::<SampledCall>().map_err(serde::de::Error::custom));
-    let call = call.map_err(|error| format!("no call of `rollcall calls tail`: {error}"))?;
+    let call = call.map_err(|error| format!("not a call from `rollcall calls tail`: {error}"))?;
     let ended = call.time.and_then(|time| SystemTime::try_from(time).ok()).ok_or("the call has no `time`")?;
     let took = call.elapsed.and_then(|took| Duration::try_from(took).ok()).unwrap_or_default();
     let mut request = call.request.ok_or("the call has no `request`")?;
@@ -103,7 +104,7 @@ mod tests {
     fn a_problem_is_named_with_its_line() {
         let good = line("x", 1_000, 1);
         for (text, expected) in [
-            (String::new(), "it has no calls"),
+            (String::new(), "the file has no calls"),
             (format!("{good}\nnothing"), "line 2: expected"),
             (format!("{good}\n{{\"group\": \"a\"}}"), "line 2: no call of"),
             (good.replace("\"time\"", "\"rule\""), "line 1: the call has no `time`"),

@@ -145,7 +145,7 @@ pub fn merge(reports: Vec<(String, Report)>) -> Result<Report, String> {
     for (name, report) in reports {
         if report.cluster_id != joined.cluster_id {
             return Err(format!(
-                "{first_name} and {name} are of two clusters: {} and {}; {SIDE_BY_SIDE}",
+                "{first_name} and {name} are from different clusters: {} and {}; {SIDE_BY_SIDE}",
                 joined.cluster_id, report.cluster_id
             ));
         }
@@ -227,7 +227,7 @@ mod tests {
     fn reports_that_do_not_belong_together_are_named() {
         let other = Report { cluster_id: "d".into(), ..report(1_000, 10.0) };
         let said = merged([report(1_000, 10.0), other]).unwrap_err();
-        assert!(said.starts_with("1.json and 2.json are of two clusters: c and d;"), "{said}");
+        assert!(said.starts_with("1.json and 2.json are from different clusters: c and d;"), "{said}");
         // The order of the reports does not matter.
         for starts in [[1_000, 1_005, 1_011], [1_011, 1_000, 1_005], [1_005, 1_011, 1_000]] {
             let said = merged(starts.map(|start| report(start, 10.0))).unwrap_err();

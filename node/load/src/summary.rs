@@ -36,7 +36,7 @@ pub fn figures(report: &Report) -> Vec<Figure> {
     let millis = |time: Option<Duration>| time.map(|time| time.as_secs_f64() * 1_000.0);
     let at = |latencies: &Latencies, part| millis(latencies.percentile(part));
     let figures = [
-        ("answered a second", "calls_per_second", Some(report.rate())),
+        ("replies per second", "calls_per_second", Some(report.rate())),
         ("failed, %", "failed_percent", Some(report.failed_part() * 100.0)),
         ("fallback replies, %", "fallback_percent", Some(report.fallback_part() * 100.0)),
         ("mean, ms", "mean_ms", millis(calls.latencies.mean())),
@@ -46,7 +46,7 @@ pub fn figures(report: &Report) -> Vec<Figure> {
         ("p99.9, ms", "p99_9_ms", at(&calls.latencies, 0.999)),
         ("max, ms", "max_ms", at(&calls.latencies, 1.0)),
         ("p99 in the cluster, ms", "p99_in_cluster_ms", at(&calls.in_cluster, 0.99)),
-        ("p99 at the device, ms", "p99_at_device_ms", at(&calls.at_device, 0.99)),
+        ("p99 on the device, ms", "p99_at_device_ms", at(&calls.at_device, 0.99)),
     ];
     figures.into_iter().map(|(name, key, value)| Figure { name, key, value }).collect()
 }
@@ -74,7 +74,7 @@ pub fn sentences(report: &Report) -> Vec<String> {
     let calls = &report.calls;
     let (ended, failed) = (calls.ended(), calls.failed());
     let mut said = vec![format!(
-        "{ended} calls in {:.1} s, {:.1} answered a second: {} answered, {failed} failed ({:.3} %)",
+        "{ended} calls in {:.1} s, {:.1} replies per second: {} answered, {failed} failed ({:.3} %)",
         report.seconds,
         report.rate(),
         calls.answered,
@@ -89,28 +89,29 @@ pub fn sentences(report: &Report) -> Vec<String> {
     }
     if calls.sent_bytes + calls.received_bytes > 0 {
         let (sent, received) = (ByteSize(calls.sent_bytes), ByteSize(calls.received_bytes));
-        said.push(format!("payloads: {sent} to devices, {received} back"));
+        said.push(format!("payloads: {sent} sent, {received} received"));
     }
     if report.callers > 1 {
-        said.push(format!("measured by {} processes together", report.callers));
+        said.push(format!("combined results of {} processes", report.callers));
     }
     if report.unfinished > 0 {
-        said.push(format!("{} calls were in flight when the measurement was ended", report.unfinished));
+        said.push(format!("{} calls were in flight when the test was interrupted", report.unfinished));
     }
     if let Some(late) = calls.late.percentile(0.99).filter(|late| *late > LATE) {
         let late = in_words(late);
         said.push(format!(
-            "1 % of the calls were sent {late} or more after they were due: too few may be in flight, or this machine is too slow"
+            "1 % of the calls were sent at least {late} behind schedule: --in-flight may be too low, or this \
+             machine too slow"
         ));
     }
     if let Some(devices) = report.devices {
         let lost = match devices.network_losses {
             0 => String::new(),
-            losses => format!(", {losses} of them after a loss of its network"),
+            losses => format!(", {losses} of them by network loss"),
         };
         said.push(format!(
-            "{} simulated devices on {} connections took {} calls and failed {} of them on purpose; {} times a connection ended and \
-             came back{lost}",
+            "{} simulated devices on {} connections received {} calls and deliberately failed {}; \
+             {} simulated disconnects{lost}",
             devices.devices, devices.connections, devices.calls, devices.failed, devices.departures
         ));
     }
@@ -126,16 +127,16 @@ pub fn tables(report: &Report, verdicts: &[Verdict]) -> Vec<Table> {
 fn latencies(report: &Report) -> Table {
     let calls = &report.calls;
     let rows = [
-        ("from when it was due", &calls.latencies),
-        ("of it in the cluster", &calls.in_cluster),
-        ("of that at the device", &calls.at_device),
+        ("end to end", &calls.latencies),
+        ("in the cluster", &calls.in_cluster),
+        ("on the device", &calls.at_device),
     ];
     let rows = rows.into_iter().filter_map(|(name, latencies)| {
         let times = [0.5, 0.9, 0.99, 0.999, 1.0].map(|part| latencies.percentile(part).map(in_words));
         let times: Option<Vec<_>> = times.into_iter().collect();
         Some([vec![name.to_owned()], times?].concat())
     });
-    Table { header: vec!["time of a call", "p50", "p90", "p99", "p99.9", "max"], rows: rows.collect() }
+    Table { header: vec!["latency", "p50", "p90", "p99", "p99.9", "max"], rows: rows.collect() }
 }
 
 fn failures(report: &Report) -> Table {
@@ -146,7 +147,7 @@ fn failures(report: &Report) -> Table {
         let part = format!("{:.3} %", failure.calls as f64 / all * 100.0);
         vec![failure.reason, failure.outcome, failure.calls.to_string(), part]
     });
-    Table { header: vec!["failure", "outcome", "calls", "of all"], rows: rows.collect() }
+    Table { header: vec!["failure", "outcome", "calls", "share"], rows: rows.collect() }
 }
 
 /// Builds the per-target table, which is empty unless there are several targets.
@@ -160,7 +161,7 @@ fn targets(report: &Report) -> Table {
         row.extend(has_fallbacks.then(|| part.fallbacks.to_string()));
         row
     });
-    let mut header = vec!["called", "answered", "failed", "p50", "p99", "max"];
+    let mut header = vec!["target", "answered", "failed", "p50", "p99", "max"];
     header.extend(has_fallbacks.then_some("fallbacks"));
     Table { header, rows: rows.collect() }
 }
@@ -187,7 +188,7 @@ fn nodes(report: &Report) -> Table {
             String::new(),
         ]
     });
-    let header = vec!["node, by its own account", "calls/s", "failures/s", "p99", "devices", ""];
+    let header = vec!["node (all callers)", "calls/s", "failures/s", "p99", "devices", ""];
     Table { header, rows: rows.collect() }
 }
 

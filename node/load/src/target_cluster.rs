@@ -52,16 +52,19 @@ impl TargetCluster {
         }
         if neighbours > 0 {
             return Some(format!(
-                "{neighbours} devices are connected in these groups, and simulated devices would answer the calls that are meant for them"
+                "{neighbours} devices are connected in these groups, and simulated devices would take calls \
+                 meant for them"
             ));
         }
         if devices > CALM_DEVICES {
-            return Some(format!("these are more than {CALM_DEVICES} simulated devices"));
+            return Some(format!("the test uses more than {CALM_DEVICES} simulated devices"));
         }
         match rate {
-            Some(rate) if rate > CALM_RATE => Some(format!("this is more than {CALM_RATE} calls a second")),
+            Some(rate) if rate > CALM_RATE => {
+                Some(format!("the test sends more than {CALM_RATE} calls per second"))
+            }
             None if in_flight > CALM_IN_FLIGHT => {
-                Some(format!("this is more than {CALM_IN_FLIGHT} calls in flight, without a rate"))
+                Some(format!("the test keeps more than {CALM_IN_FLIGHT} calls in flight without --rate"))
             }
             _ => None,
         }

@@ -28,7 +28,7 @@ impl Team {
     pub(crate) fn begin(&self, now: Duration) -> Result<Duration, String> {
         let begin = Duration::from_millis(self.begin);
         if begin < now {
-            return Err(format!("they have begun {:.1?} ago, or clocks differ", now - begin));
+            return Err(format!("the test started {:.1?} ago, or the clocks differ", now - begin));
         }
         if begin > now + BEGIN_DELAY + CLOCKS_APART {
             return Err(format!("clocks differ by {:.1?}", begin - now - BEGIN_DELAY));

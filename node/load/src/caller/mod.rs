@@ -21,11 +21,11 @@ use super::measured::{CallFailure, Reply};
 /// The API through which calls are sent.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, ValueEnum)]
 pub enum Transport {
-    /// Each call by itself, by gRPC
+    /// One gRPC request per call
     Unary,
-    /// Many calls on a stream, by gRPC
+    /// Many calls multiplexed on a gRPC stream
     Stream,
-    /// Each call by itself, by HTTP/1.1
+    /// One HTTP/1.1 request per call
     Http,
 }
 
