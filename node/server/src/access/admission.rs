@@ -59,34 +59,34 @@ pub struct Admitted {
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Error)]
 pub enum AccessDenied {
     /// Covers every authentication failure, so that an attacker learns nothing by guessing.
-    #[error("this needs credentials that are accepted here")]
+    #[error("authentication failed: missing or invalid credentials")]
     Unauthenticated,
     /// The device's key was revoked. Reported only to a device that proved it held the last
     /// session, so that it stops retrying.
-    #[error("this needs credentials that are accepted here")]
+    #[error("authentication failed: missing or invalid credentials")]
     KeyRevoked,
     /// The access rules deny the request. Does not reveal whether the target exists.
-    #[error("this is not permitted")]
+    #[error("this request is not permitted by the access rules")]
     NotPermitted,
     /// The identity has reached its connection limit on this node. Another node may accept it.
-    #[error("these credentials have as many connections to this node as `identity_connections` allows")]
+    #[error("too many connections to this node with these credentials (limited by `identity_connections`)")]
     TooManyConnections,
     /// A cross-origin browser request has no bearer token, the only credential accepted from it.
     #[error(
-        "a page of this origin counts by its bearer token alone: show one, or add the origin to `allowed_origins`"
+        "cross-origin request denied: send a bearer token, or add the page's origin to `allowed_origins`"
     )]
     ForeignPage,
     /// A plaintext request names an unknown host, which could be DNS rebinding. See [`Origins`].
     #[error(
-        "without TLS and a token, the `Host` of a request must be an IP, `localhost` or a known name: add `http://NAME:*` to \
-         `allowed_origins`"
+        "unknown `Host`: without TLS or a token, it must be an IP address, `localhost` or a configured \
+         name; add `http://NAME:*` to `allowed_origins`"
     )]
     UnknownHost,
     /// The connection has too many concurrent requests for methods that need no credentials.
-    #[error("this connection has as many requests without credentials as it may")]
+    #[error("too many concurrent unauthenticated requests on this connection")]
     TooManyAnonymousRequests,
     /// The caller exceeded `caller_rate`, and may retry after the given delay.
-    #[error("this caller reads or changes things faster than `caller_rate` allows")]
+    #[error("rate limit exceeded: this caller sends more API requests per second than `caller_rate` allows")]
     TooFast(Duration),
     /// The credential expired, was revoked or had its permissions changed during a streaming
     /// response.
@@ -98,7 +98,8 @@ pub enum AccessDenied {
 }
 
 /// The message that callers and devices receive when their credential stops being valid.
-pub(super) const CREDENTIAL_ENDED: &str = "the credentials, or what they permit, have changed: come again";
+pub(super) const CREDENTIAL_ENDED: &str =
+    "the credentials have expired or their permissions have changed: reconnect";
 
 /// The parts of a request that admission depends on.
 #[derive(Clone, Copy)]
@@ -243,7 +244,7 @@ impl Head<'_> {
 
     fn unauthenticated(&self, unknown: CredentialError) -> AccessDenied {
         let (from, what) = (self.address().map(tracing::field::display), self.method);
-        tracing::debug!(from, what, %unknown, "credentials were not accepted");
+        tracing::debug!(from, what, %unknown, "authentication failed");
         self.refused("", unknown.why());
         if unknown == CredentialError::KeyRevoked {
             AccessDenied::KeyRevoked

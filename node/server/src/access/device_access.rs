@@ -144,7 +144,7 @@ fn groups(profile: Option<&Profile>) -> Box<[Box<str>]> {
 fn refusal(slot: u32) -> AttachResponse {
     let refused = AttachRefused {
         code: CloseCode::Forbidden.into(),
-        message: "the credentials do not permit this device".to_owned(),
+        message: "the credentials do not permit this device ID, namespace or set of groups".to_owned(),
         ..Default::default()
     };
     AttachResponse { slot, frame: Some(attach_response::Frame::AttachRefused(refused)) }

@@ -23,10 +23,10 @@ pub enum AccessError {
     #[error("cannot read {path}: {cause}")]
     Unreadable { path: PathBuf, cause: io::Error },
     /// The file is not valid TOML or does not match the schema.
-    #[error("the file of `access` is malformed: {0}")]
+    #[error("malformed `access` rules: {0}")]
     Malformed(String),
     /// An entry has an invalid value.
-    #[error("the file of `access`: {0}")]
+    #[error("invalid `access` rules: {0}")]
     Entry(String),
 }
 
@@ -154,21 +154,22 @@ impl IssuerEntry {
             return Ok(Keys::File(&self.keys));
         }
         let problem =
-            |what: &str| AccessError::Entry(format!("issuer `{}`: the URL of `keys` {what}", self.name));
+            |what: &str| AccessError::Entry(format!("issuer `{}`: the `keys` URL {what}", self.name));
         let uri: Uri = self.keys.parse().map_err(|_| problem("is malformed"))?;
         let is_here = matches!(uri.host(), Some("localhost" | "127.0.0.1" | "[::1]"));
         match uri.scheme_str() {
             Some("https") => Ok(Keys::Url(&self.keys)),
             // Plain HTTP is safe on loopback, for example to a sidecar proxy.
             Some("http") if is_here => Ok(Keys::Url(&self.keys)),
-            _ => Err(problem("is not https: a machine on the way could make tokens")),
+            _ => Err(problem("must use https: over plain HTTP, an attacker could substitute the keys")),
         }
     }
 }
 
 impl StaticToken {
     fn read(written: TokenEntry) -> Result<Self, AccessError> {
-        let problem = || AccessError::Entry(format!("token `{}`: sha256 has 64 hex digits", written.name));
+        let problem =
+            || AccessError::Entry(format!("token `{}`: `sha256` must be 64 hex digits", written.name));
         let text = written.sha256.as_bytes();
         if text.len() != 64 || !text.iter().all(u8::is_ascii_hexdigit) {
             return Err(problem());

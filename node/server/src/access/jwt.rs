@@ -135,7 +135,7 @@ struct RawKeySet {
 /// Fails if `text` is not a key set or contains no such key.
 pub(super) fn usable_keys(text: &[u8]) -> Result<Vec<Key>, String> {
     let set: RawKeySet = serde_json::from_slice(&as_utf8(text.to_vec()))
-        .map_err(|error| format!("`keys` is no JSON Web Key Set: {error}"))?;
+        .map_err(|error| format!("`keys` is not a JSON Web Key Set: {error}"))?;
     let keys = set.keys.into_iter().filter_map(|key| Key::read(&serde_json::from_value(key).ok()?));
     let keys: Vec<Key> = keys.collect();
     if keys.is_empty() { Err("`keys` has no key for EdDSA, ES256 or RS256".to_owned()) } else { Ok(keys) }

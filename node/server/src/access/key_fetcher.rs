@@ -50,7 +50,7 @@ impl AccessControl {
                         tracing::warn!(
                             url = remote.url,
                             problem,
-                            "cannot fetch a key set; keeping the former one"
+                            "failed to fetch a JWT key set; keeping the previous keys"
                         );
                     }
                 }
@@ -108,14 +108,14 @@ async fn fetch(remote: &RemoteKeySet) -> Result<Bytes, String> {
         let client = Client::builder(TokioExecutor::new()).build::<_, Empty<Bytes>>(connector.for_web());
         let answer = client.get(uri).await.map_err(|error| innermost(&error))?;
         if !answer.status().is_success() {
-            return Err(format!("the answer is {}", answer.status()));
+            return Err(format!("the server responded with {}", answer.status()));
         }
         let most = usize::try_from(ACCESS_FILE_BYTES).unwrap_or(usize::MAX);
         let body =
             Limited::new(answer.into_body(), most).collect().await.map_err(|error| error.to_string())?;
         Ok(body.to_bytes())
     };
-    let keys = timeout(KEYS_FETCH_TIMEOUT, ask).await.map_err(|_| "no answer in time".to_owned())??;
+    let keys = timeout(KEYS_FETCH_TIMEOUT, ask).await.map_err(|_| "the request timed out".to_owned())??;
     usable_keys(&keys)?;
     Ok(keys)
 }

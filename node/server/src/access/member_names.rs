@@ -16,7 +16,7 @@ pub(crate) fn problem(field: &str, entry: &str) -> Option<String> {
         return None;
     }
     let forms: Vec<String> = KINDS.iter().map(|(kind, form)| format!("{kind}{form}")).collect();
-    Some(format!("`{entry}` in `{field}` names nobody: write {}", forms.join(", ")))
+    Some(format!("`{entry}` in `{field}` matches no identity: use one of {}", forms.join(", ")))
 }
 
 /// Returns the bare name that an unmatchable entry was probably meant to refer to, or `None` if

@@ -50,7 +50,7 @@ impl OriginPattern {
         };
         let (host, is_below) = host.strip_prefix("*.").map_or((host, false), |below| (below, true));
         if host.is_empty() || host.contains(|letter: char| "*/?#@ ".contains(letter)) {
-            return Err("the host is malformed: a name, an IP, or `*.` and a name; nothing follows the port");
+            return Err("the host must be a name, an IP address or `*.NAME`, without a path");
         }
         Ok(Self { scheme: scheme.to_owned(), host: host.to_ascii_lowercase(), is_below, port })
     }

@@ -17,7 +17,7 @@ impl Pattern {
         let (beginning, is_open) =
             text.strip_suffix('*').map_or((text, false), |beginning| (beginning, true));
         if text.is_empty() || beginning.contains('*') {
-            let problem = "is no pattern: a name, or a beginning followed by one `*`";
+            let problem = "is not a valid pattern: use a name, or a prefix followed by one `*`";
             return Err(AccessError::Entry(format!("`{text}` {problem}")));
         }
         Ok(match (beginning, is_open) {

@@ -48,23 +48,23 @@ pub(super) struct Role {
 pub(super) enum CredentialError {
     #[error("no credentials")]
     Nothing,
-    #[error("expired")]
+    #[error("the credential has expired")]
     Expired,
-    #[error("a token of nobody, or one that does not hold")]
+    #[error("unknown or invalid token")]
     Token,
-    #[error("a token by a key that its issuer does not show")]
+    #[error("the token's signing key is not in any issuer's key set")]
     Key,
-    #[error("a certificate without a common name")]
+    #[error("the certificate has no common name")]
     Nameless,
-    #[error("revoked")]
+    #[error("the identity is revoked")]
     Revoked,
-    #[error("a certificate that ended, or whose authority is trusted no more")]
+    #[error("the certificate has expired or its CA is no longer trusted")]
     Authority,
-    #[error("a token of a device whose key the cluster does not know")]
+    #[error("the device has no enrolled key")]
     NoKey,
-    #[error("a token by a key that was taken back from the device")]
+    #[error("the device's key was revoked")]
     KeyRevoked,
-    #[error("after many that were wrong on this connection, not looked at")]
+    #[error("not verified: too many failed attempts on this connection")]
     Unseen,
 }
 

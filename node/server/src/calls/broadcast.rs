@@ -71,7 +71,7 @@ impl BroadcastReplies {
 
     /// Ends the broadcast with an unknown outcome, because some devices may have executed the call.
     fn node_stops(&mut self) -> Failure {
-        let message = "the node stops; devices without a result may have executed the call";
+        let message = "the node is shutting down; devices without a result may have executed the call";
         self.cut_off(Failure::new(Reason::ShuttingDown, Outcome::Unknown, message))
     }
 

@@ -115,9 +115,9 @@ impl Drop for CallsInFlight {
     }
 }
 
-const CALLER_RATE: &str = "this caller calls faster than `caller_rate` allows";
-const CALLER_IN_FLIGHT: &str = "this caller has as many calls in flight as `caller_in_flight` allows";
-const GROUP_RATE: &str = "the group is called faster than `group_rate` allows";
+const CALLER_RATE: &str = "rate limit exceeded: this caller makes more calls than `caller_rate` allows";
+const CALLER_IN_FLIGHT: &str = "this caller has too many calls in flight (limited by `caller_in_flight`)";
+const GROUP_RATE: &str = "rate limit exceeded: the group receives more calls than `group_rate` allows";
 
 fn refusal(limit: &'static str, message: &'static str, pause: Duration) -> Failure {
     counter!(RATE_LIMITED, "limit" => limit).increment(1);

@@ -15,7 +15,7 @@ use crate::{limits::IN_FLIGHT_RETRY_AFTER, telemetry::metric_names::TOO_HEAVY};
 pub(super) fn hold_request(connection: &ConnectionBudget, payload: Bytes) -> Result<Bytes, Failure> {
     connection.hold_request(payload).map_err(|_over_limit| {
         counter!(TOO_HEAVY, "what" => "call").increment(1);
-        let message = "this connection has as much in flight or unread as `connection_bytes` allows";
+        let message = "this connection has too much data in flight or unread (limited by `connection_bytes`)";
         Failure::not_executed(Reason::RateLimited, message).retry_after(IN_FLIGHT_RETRY_AFTER)
     })
 }
@@ -34,6 +34,6 @@ pub(super) fn hold_reply(connection: &ConnectionBudget, reply: &mut Reply) -> Re
 pub(crate) fn unread_response(outcome: Outcome) -> Failure {
     counter!(TOO_HEAVY, "what" => "answer").increment(1);
     let message =
-        "the answer was given up: this connection has not read twice what `connection_bytes` allows";
+        "the response was discarded: unread data on this connection exceeds twice `connection_bytes`";
     Failure::new(Reason::ReplyLost, outcome, message)
 }

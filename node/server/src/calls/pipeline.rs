@@ -77,7 +77,7 @@ impl CallPipeline {
         let is_ruled = !self.ruled.is_empty() && self.ruled.contains_key(&tag);
         let is_answered = || self.answered.iter().any(|(answered, _)| *answered == tag);
         if is_ruled || self.calls.contains(tag) || is_answered() {
-            let invalid = InvalidField::new("tag", "a call with this tag is in flight");
+            let invalid = InvalidField::new("tag", "a call with this tag is already in flight");
             return Err(self.service.refuse(context.arrival, invalid));
         }
         match self.service.admit(request, context, &mut self.in_flight) {

@@ -400,7 +400,7 @@ fn not_permitted(context: CallContext<'_>, group: &str, action: &str) -> Failure
     let what = format!("invoke {action} of {group}");
     let (who, from) = (&context.identity.name, context.address);
     audit::refused(&Refused { who, from, what: &what, why: "not permitted" });
-    Failure::not_executed(Reason::PermissionDenied, "this is not permitted")
+    Failure::not_executed(Reason::PermissionDenied, "this request is not permitted by the access rules")
 }
 
 /// Redacts a failure for `caller`. Without cluster-wide `invoke`, a caller must not learn whether a

@@ -67,7 +67,7 @@ pub fn broadcast(
 ) -> Result<Broadcast, InvalidField> {
     name("group", &request.group)?;
     if request.group.is_empty() && request.labels.is_empty() {
-        return Err(InvalidField::new("group", "is required, or labels are"));
+        return Err(InvalidField::new("group", "is required unless `labels` is set"));
     }
     required("action", &request.action)?;
     name("namespace", &request.namespace)?;
@@ -124,7 +124,7 @@ pub fn plain(field: &'static str, text: &str, is_old: impl FnOnce() -> bool) -> 
     if !has_control(text) || is_old() {
         return Ok(());
     }
-    Err(InvalidField::new(field, format!("`{}` has a control character; names are plain text", escape(text))))
+    Err(InvalidField::new(field, format!("`{}` has a control character, which is not allowed", escape(text))))
 }
 
 /// Validates a name that selects exactly one group or namespace. A `*` is accepted only in a name

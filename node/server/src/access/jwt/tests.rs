@@ -59,7 +59,7 @@ fn a_key_set_is_taken_as_people_save_it() {
     };
     assert!(good(format!("\u{feff}{}\r\n", keys())));
     let pem = usable_keys(b"-----BEGIN PUBLIC KEY-----").err().unwrap();
-    assert!(pem.contains("no JSON Web Key Set"), "{pem}");
+    assert!(pem.contains("not a JSON Web Key Set"), "{pem}");
 }
 
 #[test]

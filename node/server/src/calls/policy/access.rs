@@ -65,5 +65,5 @@ pub(super) fn refused(rule: &Rule<Scope>) -> Failure {
 
 /// Returns the failure for a cancelled call. The outcome is unknown, as a device may have the call.
 fn cut_off(rule: &Rule<Scope>) -> Failure {
-    rule.fails(Outcome::Unknown, Reason::PermissionDenied, "has ended this call")
+    rule.fails(Outcome::Unknown, Reason::PermissionDenied, "cancelled this call")
 }

@@ -36,14 +36,14 @@ impl BreakerTerms {
     pub(super) fn read(rule: &api::BreakerRule) -> Result<Self, InvalidField> {
         let held_open = rule.open;
         if !(1..=100).contains(&rule.failure_percent) && (rule.failure_percent != 0 || held_open.is_none()) {
-            return Err(InvalidField::new("failure_percent", "must be 1 to 100"));
+            return Err(InvalidField::new("failure_percent", "must be between 1 and 100"));
         }
         let time = |field: &'static str, given, default: Duration, least: Duration, most: Duration| {
             let Some(given): Option<prost_types::Duration> = given else { return Ok(default) };
             let time = from_proto(given).filter(|time| (least..=most).contains(time));
             time.ok_or_else(|| {
                 let show = humantime::format_duration;
-                InvalidField::new(field, format!("must be {} to {}", show(least), show(most)))
+                InvalidField::new(field, format!("must be between {} and {}", show(least), show(most)))
             })
         };
         let second = Duration::from_secs(1);

@@ -82,7 +82,7 @@ impl Chain {
         for (policy, rule) in own.rules.iter().map(|rule| (own, rule)).chain(inherited) {
             if let Err(invalid) = chain.get_or_insert_with(Self::default).add(rule, counter(policy, rule)) {
                 let (namespace, group, rule) = (&policy.namespace, &policy.group, &rule.name);
-                tracing::warn!(namespace, group, rule, %invalid, "this version does not follow a rule for calls");
+                tracing::warn!(namespace, group, rule, %invalid, "ignoring a policy rule that this version does not support");
             }
         }
         chain
@@ -162,7 +162,7 @@ pub fn check_rules(policy: &GroupPolicy) -> Result<(), InvalidField> {
         let place = format!("rules[{at}]");
         check_name(&rule.name).map_err(|invalid| invalid.within(&place))?;
         if !names.insert(&rule.name) {
-            let problem = format!("`{}` is the name of an earlier rule", rule.name);
+            let problem = format!("`{}` is already used by another rule", rule.name);
             return Err(InvalidField::new("name", problem).within(&place));
         }
         chain.add(rule, Counter::noop()).map_err(|invalid| invalid.within(&place))?;
@@ -173,10 +173,10 @@ pub fn check_rules(policy: &GroupPolicy) -> Result<(), InvalidField> {
 fn check_name(name: &str) -> Result<(), InvalidField> {
     let is_plain = |byte: u8| byte.is_ascii_alphanumeric() || b"-_.".contains(&byte);
     if name.is_empty() {
-        return Err(InvalidField::new("name", "is required: failures and metrics name the rule"));
+        return Err(InvalidField::new("name", "is required to identify the rule in failures and metrics"));
     }
     if name.len() > RULE_NAME_BYTES || !name.bytes().all(is_plain) {
-        let problem = format!("must have up to {RULE_NAME_BYTES} letters, digits, `-`, `_` and `.`");
+        let problem = format!("must be at most {RULE_NAME_BYTES} letters, digits, `-`, `_` or `.`");
         return Err(InvalidField::new("name", problem));
     }
     Ok(())
@@ -207,8 +207,8 @@ mod tests {
             CallMatch { addresses: vec!["10.0.0.0/8".into(), "here".into()], ..Default::default() };
         let bad = [
             (vec![deny("")], "rules[0].name: is required"),
-            (vec![deny("a b")], "rules[0].name: must have up to"),
-            (vec![deny("a"), deny("a")], "rules[1].name: `a` is the name of an earlier rule"),
+            (vec![deny("a b")], "rules[0].name: must be at most"),
+            (vec![deny("a"), deny("a")], "rules[1].name: `a` is already used by another rule"),
             (vec![deny("a"), limit("b", 0)], "rules[1].limit.per_second: is required"),
             (vec![PolicyRule { kind: None, ..deny("a") }], "rules[0].kind: is required: one of deny"),
             (

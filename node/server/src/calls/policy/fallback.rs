@@ -39,19 +39,19 @@ impl Fallback {
         let reasons = written.reasons.iter().enumerate().map(|(at, name)| {
             let known = Reason::ALL.into_iter().find(|reason| reason.as_str() == name);
             known.ok_or_else(|| {
-                let problem = format!("`{name}` is no reason of a failed call, such as NO_DEVICE");
+                let problem = format!("`{name}` is not a failure reason (for example, NO_DEVICE)");
                 InvalidField::new(format!("reasons[{at}]"), problem)
             })
         });
         let source = match &written.source {
-            None => return Err(InvalidField::new("answer", "is required, or `group` is")),
+            None => return Err(InvalidField::new("answer", "is required unless `group` is set")),
             Some(fallback_rule::Source::Group(group)) => {
                 validate::required("group", group)?;
                 Source::Group(group.into())
             }
             Some(fallback_rule::Source::Answer(answer)) => {
                 if !answer.text.is_empty() && !answer.payload.is_empty() {
-                    return Err(InvalidField::new("answer.payload", "cannot stand beside `text`"));
+                    return Err(InvalidField::new("answer.payload", "cannot be combined with `text`"));
                 }
                 let text = || Bytes::copy_from_slice(answer.text.as_bytes());
                 let payload = if answer.payload.is_empty() { text() } else { answer.payload.clone() };

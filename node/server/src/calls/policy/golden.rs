@@ -151,7 +151,7 @@ impl Script {
     }
 
     fn say(&mut self, effect: std::fmt::Arguments<'_>) {
-        writeln!(self.effects, "{effect}").expect("a string takes all");
+        writeln!(self.effects, "{effect}").expect("writing to a string cannot fail");
     }
 
     fn read(&mut self, rules: &str) -> Arc<Chain> {

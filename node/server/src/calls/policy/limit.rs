@@ -37,7 +37,7 @@ impl Limit {
     pub(super) fn read(rule: &api::LimitRule) -> Result<Self, InvalidField> {
         let api::LimitRule { per_second, in_flight, each_caller, each_action } = *rule;
         if per_second == 0 && in_flight == 0 {
-            return Err(InvalidField::new("per_second", "is required, or `in_flight` is"));
+            return Err(InvalidField::new("per_second", "is required unless `in_flight` is set"));
         }
         Ok(Self { per_second, in_flight, each_caller, each_action })
     }

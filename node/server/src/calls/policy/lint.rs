@@ -59,8 +59,10 @@ fn check_steering(steer: &SteerRule) -> Result<(), InvalidField> {
 fn check_conditions(when: &CallMatch) -> Result<(), InvalidField> {
     for (at, caller) in when.callers.iter().enumerate() {
         let has_no_name = caller.split_once(':').is_some_and(|(_, name)| name.is_empty());
-        let no_name =
-            || has_no_name.then(|| format!("`{}` names nobody: add a name, or `*` for all", escape(caller)));
+        let no_name = || {
+            has_no_name
+                .then(|| format!("`{}` matches no identity: add a name, or `*` for all", escape(caller)))
+        };
         if let Some(problem) = caller_name_problem("callers", &escape(caller)).or_else(no_name) {
             return Err(InvalidField::new(format!("callers[{at}]"), problem));
         }

@@ -39,7 +39,8 @@ impl CallMatcher {
         let networks = when.addresses.iter().enumerate().map(|(at, text)| {
             let network = text.parse().or_else(|_| text.parse::<IpAddr>().map(IpNet::from));
             network.map(without_mapping).map_err(|_| {
-                let problem = format!("`{text}` is neither an address nor a network such as 10.0.0.0/8");
+                let problem =
+                    format!("`{text}` is neither an IP address nor a CIDR range such as 10.0.0.0/8");
                 InvalidField::new(format!("addresses[{at}]"), problem)
             })
         });
@@ -47,7 +48,7 @@ impl CallMatcher {
             NamePattern::read(value, || format!("metadata.{key}")).map(|pattern| (key.clone(), pattern))
         });
         if when.percent.is_none() && !when.percent_by.is_empty() {
-            return Err(InvalidField::new("percent_by", "means nothing without `percent`"));
+            return Err(InvalidField::new("percent_by", "requires `percent`"));
         }
         Ok(Self {
             callers: patterns("callers", &when.callers)?,
@@ -165,7 +166,7 @@ struct Share {
 impl Share {
     fn read(percent: f64, by: &str, rule: &str) -> Result<Self, InvalidField> {
         if !(0.0..=100.0).contains(&percent) {
-            return Err(InvalidField::new("percent", "must be 0 to 100"));
+            return Err(InvalidField::new("percent", "must be between 0 and 100"));
         }
         Ok(Self { part: percent / 100.0, by: by.to_owned(), rule: rule.to_owned() })
     }

@@ -303,7 +303,7 @@ impl RuledCall {
         if let Some(rule) = chain.priorities.iter().find(|rule| rule.when.matches(view))
             && rule.does.is_refused_at(pressure())
         {
-            let message = "gives this call a low priority, and the node is under pressure";
+            let message = "gives this call low priority, and the node is under heavy load";
             let failure = rule.fails(not_executed, Reason::Overloaded, message);
             return Err(failure.retry_after(LOW_PRIORITY_RETRY_AFTER));
         }
@@ -312,7 +312,7 @@ impl RuledCall {
             let action = if rule.does.each_action { ["\0", view.action] } else { [""; 2] };
             let breaker = states.breakers.get(&account(call, &rule.name, &action), states.since(now));
             let passage = breaker.begin(&rule.does, states.since(now)).map_err(|pause| {
-                let message = "makes no calls for a while: too many have failed by the fault of devices";
+                let message = "refused this call: its circuit breaker is open";
                 rule.fails(not_executed, Reason::DeviceEjected, message).retry_after(pause)
             })?;
             breakers.push((at, breaker, passage));
@@ -331,7 +331,11 @@ impl RuledCall {
             limit::begin_all(&usages, states.nodes.load(Relaxed), states.now_ns(now))
         {
             let rule = matching.collect::<Vec<_>>()[at];
-            let failure = rule.fails(Outcome::NotExecuted, Reason::RateLimited, "allows no more calls now");
+            let failure = rule.fails(
+                Outcome::NotExecuted,
+                Reason::RateLimited,
+                "refused this call: its limit is reached",
+            );
             return Err(failure.retry_after(retry_after));
         }
         self.usages = usages;
@@ -348,7 +352,7 @@ impl RuledCall {
                 tracing::warn!(
                     group = &*self.group,
                     rule = &*rule.name,
-                    "calls fail by the fault of devices: a breaker has opened"
+                    "circuit breaker opened after too many device failures"
                 );
             }
         }

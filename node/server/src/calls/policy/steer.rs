@@ -16,7 +16,7 @@ impl Steering {
             return Err(InvalidField::new("labels", "is required"));
         }
         if let Some(key) = rule.labels.keys().find(|key| bare(key).is_empty()) {
-            return Err(InvalidField::new("labels", format!("`{key}` names no label")));
+            return Err(InvalidField::new("labels", format!("`{key}` has an empty label key")));
         }
         let labels = rule.labels.clone().into_iter().collect();
         validate::labels(&labels)?;
