@@ -1,4 +1,4 @@
-//! The settings of calls: deadlines, sizes, rates, and which calls are logged and traced.
+//! Settings for calls: timeouts, payload size, rate limits, the access log and tracing.
 
 use std::time::Duration;
 
@@ -9,69 +9,56 @@ use crate::{
 };
 
 settings! {
-    /// The deadline of calls that set none.
     Usual DEFAULT_TIMEOUT = "default_timeout", "DURATION", Text("30s"),
         "Deadline of a call that sets none",
         "devices may take 20 s; a call without a deadline would hold its memory for ever";
-    /// The longest deadline.
     Advanced MAX_TIMEOUT = "max_timeout", "DURATION", Text("5m"),
         "The longest deadline of a call; longer ones are shortened to it",
         "bounds how long a forgotten call holds its memory";
-    /// The largest payload.
     Usual MAX_PAYLOAD = "max_payload", "SIZE", Bytes(rollcall_router::limits::PAYLOAD_BYTES),
         "The largest payload of a call or reply. The same on all nodes",
         "thirty times the half megabyte that devices usually return";
-    /// How fast one caller may call.
     Advanced CALLER_RATE = "caller_rate", "PER_SECOND", Text("0"),
         "Calls per second that this node accepts from one caller, a second's worth of them at once; and as many other requests (reads, \
          watches, administration). More are RATE_LIMITED. A broadcast is one call. 0: no limit",
         "what calls cost is bounded by the devices' capacities; set it where teams share a cluster. With access open all callers count as one";
-    /// How many calls one caller may have in flight.
     Advanced CALLER_IN_FLIGHT = "caller_in_flight", "COUNT", Text("0"),
         "Calls that one caller may have in flight on this node; more are RATE_LIMITED. A broadcast is one call. 0: no limit",
         "the streams of a connection are bounded, and only its owner knows how many connections a caller needs";
-    /// How fast one group may be called.
     Advanced GROUP_RATE = "group_rate", "PER_SECOND", Text("0"),
         "Calls per second that this node accepts for one group, a second's worth of them at once; more are RATE_LIMITED. A call that names \
          a device and no group does not count. 0: no limit",
         "only you know how many calls a group should get";
-    /// How many calls are logged.
     Advanced ACCESS_LOG_RATE = "access_log_rate", "PER_SECOND", Text("10"),
         "How many failed and slow calls are logged per second; each line says how many were left out. 0: none",
         "enough to see what fails, too little to fill a disk";
-    /// Which calls are slow.
     Advanced SLOW_CALL = "slow_call", "DURATION", Text("30s"),
         "Calls that take this long are logged even if they succeed",
         "as long as a call without a deadline of its own may take";
-    /// Where traces go.
     Advanced OTLP_ENDPOINT = "otlp_endpoint", "URL", Text(""),
         "Collector that gets traces of calls, by OTLP over gRPC: http://HOST:PORT or https://HOST:PORT; empty: no traces",
         "few have a collector, and a trace costs more than a call";
-    /// Which calls are traced.
     Advanced TRACE_SAMPLE = "trace_sample", "SHARE", Text("0.01"),
         "With `otlp_endpoint`: the share of calls that are traced, 0 to 1. If a caller sends a `traceparent`, that decides for its call",
         "enough to see where time goes, and no burden";
 }
 
-/// The bounds of calls.
+/// Timeouts and size limits for calls.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub struct CallLimits {
-    /// The deadline of calls that set none; at most `max_timeout`.
+    /// The timeout of calls that set none. At most `max_timeout`.
     pub default_timeout: Duration,
-    /// The longest deadline.
+    /// The upper bound on any call's timeout.
     pub max_timeout: Duration,
-    /// The largest payload of a call or reply.
+    /// The maximum payload size of a call or reply.
     pub max_payload_bytes: usize,
 }
 
-/// How many calls this node accepts. 0: no limit.
+/// Per-node limits on calls. 0 means unlimited.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Default)]
 pub struct RateLimits {
-    /// Per second, from one caller.
     pub caller_per_second: u32,
-    /// At once, from one caller.
     pub caller_in_flight: u32,
-    /// Per second, for one group.
     pub group_per_second: u32,
 }
 
@@ -109,7 +96,7 @@ pub(super) fn access_log(layers: &Layers) -> Result<AccessLog, ConfigError> {
     })
 }
 
-/// `None`: no calls are traced.
+/// Parses the trace settings. Returns `None` if tracing is disabled.
 pub(super) fn traces(layers: &Layers) -> Result<Option<TraceSettings>, ConfigError> {
     let sample = layers.parsed(&table::TRACE_SAMPLE, |text| {
         let share = text.parse().ok().filter(|share| (0.0..=1.0).contains(share));

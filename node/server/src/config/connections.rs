@@ -1,4 +1,4 @@
-//! The settings of what one connection may do, and in what time.
+//! Settings for per-connection limits and timeouts.
 
 use std::time::Duration;
 
@@ -9,62 +9,54 @@ use crate::limits::{
 };
 
 settings! {
-    /// Connections of one identity.
     Advanced IDENTITY_CONNECTIONS = "identity_connections", "COUNT", Text("20000"),
         "Connections to the API and device listeners together that may use the same credentials (a token, or a certificate's name); \
          requests on more are refused. 0: no limit",
         "as `address_connections`: a fleet may share one token; raise it where more of its devices connect to one node";
-    /// Memory of one connection.
     Advanced CONNECTION_BYTES = "connection_bytes", "SIZE", Text("auto"),
         "Bytes of payloads in flight and unread replies that one caller's connection may hold on this node: at the limit it starts no more \
          calls, at twice the limit further replies are given up. Requests that are still arriving have the same limit apart. Payloads below \
          4 KiB do not count. auto: sixteen calls of `max_payload`",
         "five hundred of the half megabytes that devices usually return, and no caller alone takes all memory";
-    /// Requests of one connection.
     Advanced CONNECTION_STREAMS = "connection_streams", "COUNT", Text("10000"),
         "Requests in progress on one caller's connection, streams included; the client holds further ones back",
         "more calls than that belong on an `InvokeStream`, which carries as many";
-    /// Devices of one connection.
     Advanced CONNECTION_DEVICES = "connection_devices", "COUNT", Count(rollcall_router::limits::SLOTS_PER_CONNECTION),
         "Devices on one connection; more are refused",
         "a site controller with a large site behind it";
-    /// The largest headers.
     Advanced MAX_HEADERS = "max_headers", "SIZE", Text("32KiB"),
         "The largest headers of a request on any listener, names and values and 32 bytes for each; larger ones are refused",
         "a call's metadata has up to 8 KiB, three times that in percent-encoding, and a token some 4 KiB";
-    /// How long a handshake may take.
     Advanced HANDSHAKE_TIMEOUT (formerly "handshake_patience") = "handshake_timeout", "DURATION", Text("10s"),
         "How long a connection to any listener may take for its TLS handshake, and again for its first bytes after it; then it is closed",
         "three round trips of a bad mobile network, with losses";
-    /// How long a request may take to arrive.
     Advanced REQUEST_TIMEOUT (formerly "request_patience") = "request_timeout", "DURATION", Text("10s"),
         "How long a request to the API or peer listener, or a message of an `InvokeStream`, may take to arrive, beside the time for its \
          bytes at 16 KiB a second; on the HTTP listener, how long the headers may take",
         "callers have a better network than a bad mobile one";
-    /// How long a device's connection may take to attach.
     Advanced ATTACH_TIMEOUT (formerly "attach_patience") = "attach_timeout", "DURATION", Text("10s"),
         "How long a device's connection may take from its first bytes until it opens its stream `Attach`; then it is closed",
         "agents open it at once, and a bad mobile network needs a few round trips";
 }
 
-/// What one connection may do.
+/// Per-connection limits and timeouts.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub struct ConnectionLimits {
-    /// Connections that may use the same credentials; 0: no limit.
+    /// The maximum number of connections with the same credentials. 0 means unlimited.
     pub of_identity: u32,
-    /// Bytes of requests and replies that a caller's connection may hold.
+    /// The memory budget for requests and replies on a caller's connection.
     pub bytes: usize,
-    /// Requests in progress on a caller's connection.
+    /// The maximum number of concurrent requests on a caller's connection.
     pub streams: u32,
-    /// Devices on a device connection.
+    /// The maximum number of devices on a device connection.
     pub devices: u32,
-    /// The largest headers of a request, names and values and 32 bytes for each.
+    /// The maximum size of a request's headers, counting names, values and 32 bytes per header.
     pub headers_bytes: u32,
-    /// How long a TLS handshake may take, and again the first bytes after it.
+    /// The timeout for the TLS handshake, and separately for the first bytes after it.
     pub handshake_timeout: Duration,
-    /// How long a device's connection may take until it opens its stream.
+    /// The time that a device connection has to open its `Attach` stream.
     pub attach_timeout: Duration,
-    /// How long a request may take to arrive, beside the time for its bytes.
+    /// The timeout for receiving a request, before the allowance for its size is added.
     pub request_timeout: Duration,
 }
 
@@ -98,7 +90,7 @@ fn bytes(text: &str, message_bytes: usize) -> Result<usize, BadValue> {
 
 fn headers_bytes(text: &str) -> Result<u32, BadValue> {
     let bytes = value::size_bytes(text, MIN_HEADERS_BYTES, MAX_HEADERS_BYTES, "8KiB to 1MiB")?;
-    // The largest value that is allowed fits.
+    // `MAX_HEADERS_BYTES` fits in a `u32`.
     Ok(u32::try_from(bytes).unwrap_or(u32::MAX))
 }
 

@@ -1,4 +1,4 @@
-//! Errors of the configuration: each names the setting, its source, the problem and the allowed values.
+//! Configuration errors. Each names the setting, its source, the problem and the allowed values.
 
 use std::{fmt, io, path::PathBuf};
 
@@ -6,78 +6,58 @@ use thiserror::Error;
 
 use super::Source;
 
-/// A value that is not allowed for its setting.
+/// A value that failed to parse or is out of range.
 #[derive(Debug, Clone, PartialEq, Eq, Error)]
 #[error("{problem} (allowed: {allowed})")]
 pub struct BadValue {
-    /// What is wrong with the value.
     pub problem: String,
-    /// The values that are allowed.
+    /// A description of the allowed values.
     pub allowed: &'static str,
 }
 
 impl BadValue {
-    /// A problem, and the values that are allowed.
     pub fn new(problem: impl Into<String>, allowed: &'static str) -> Self {
         Self { problem: problem.into(), allowed }
     }
 }
 
-/// A problem of the configuration.
+/// An error in loading or validating the configuration.
 #[derive(Debug, Error)]
 pub enum ConfigError {
     /// The configuration file cannot be read.
     #[error("cannot read the configuration file {path}: {cause}")]
-    Unreadable {
-        /// The file.
-        path: PathBuf,
-        /// The cause.
-        cause: io::Error,
-    },
-    /// The configuration file is not TOML.
+    Unreadable { path: PathBuf, cause: io::Error },
+    /// The configuration file is not valid TOML.
     #[error("the configuration file {path} is not valid TOML: {problem}")]
     NotToml {
-        /// The file.
         path: PathBuf,
-        /// The error of the parser, with the line.
+        /// The parser's error, including the line number.
         problem: String,
     },
-    /// There is no setting of this name.
+    /// A file key or environment variable matches no setting.
     #[error("unknown setting `{name}` in {place}{}", hint(.nearest))]
     Unknown {
-        /// The name, as it was written.
         name: String,
-        /// Where it was written.
+        /// The file's path, or `the environment`.
         place: String,
-        /// The most similar name, spelled in the same way.
+        /// The most similar valid key or variable name.
         nearest: Option<String>,
     },
-    /// A value is not allowed.
+    /// A setting has an invalid value.
     #[error("{key} = `{value}` from {origin}: {bad}")]
-    Value {
-        /// The setting.
-        key: &'static str,
-        /// The value, as it was written.
-        value: String,
-        /// Where it was written.
-        origin: Source,
-        /// What is wrong.
-        bad: BadValue,
-    },
-    /// Two settings exclude each other.
+    Value { key: &'static str, value: String, origin: Source, bad: BadValue },
+    /// The values of two settings are incompatible.
     #[error("{left} does not go with {right}: {rule}")]
     Conflict {
-        /// One setting.
         left: Box<Written>,
-        /// The other setting.
         right: Box<Written>,
-        /// The rule they break.
+        /// The constraint that they violate.
         rule: &'static str,
     },
 }
 
 impl ConfigError {
-    /// The settings that the error is about.
+    /// Returns the keys of the settings that the error refers to.
     pub(super) fn keys(&self) -> Vec<&'static str> {
         match self {
             Self::Value { key, .. } => vec![key],
@@ -87,14 +67,11 @@ impl ConfigError {
     }
 }
 
-/// A value and its source, for error messages.
+/// A setting's value and source, formatted for error messages.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct Written {
-    /// The setting.
     pub key: &'static str,
-    /// Its value.
     pub value: String,
-    /// Where it was written.
     pub origin: Source,
 }
 

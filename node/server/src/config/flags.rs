@@ -1,4 +1,4 @@
-//! The settings as command line flags.
+//! Generates a command-line flag for each setting.
 
 use std::path::PathBuf;
 
@@ -6,21 +6,21 @@ use clap::{Arg, ArgAction, ArgMatches, Args, Command, FromArgMatches};
 
 use super::table::{self, Audience, CONFIG_VARIABLE, Setting};
 
-/// The settings that were given as flags.
+/// The settings given on the command line.
 #[derive(Debug, Clone, Default)]
 pub struct SettingFlags {
-    /// The configuration file.
+    /// The value of `--config`.
     pub config: Option<PathBuf>,
-    /// The settings and their values as written.
+    /// Each given setting and its unparsed value.
     pub given: Vec<(&'static Setting, String)>,
 }
 
 const CONFIG: &str = "config";
 
-/// The headings under which `--help` shows the settings.
+/// The `--help` headings for usual and advanced settings.
 pub const HEADINGS: [&str; 2] = ["Settings", "Advanced settings"];
 
-/// The placeholder of settings that are on or off.
+/// The placeholder that identifies a boolean setting.
 const YES_OR_NO: &str = "true|false";
 
 impl SettingFlags {
@@ -51,7 +51,7 @@ impl Args for SettingFlags {
             .value_name("PATH")
             .value_parser(clap::value_parser!(PathBuf))
             .help(format!("TOML file with settings [env: {CONFIG_VARIABLE}]"));
-        // Help shows headings in the order of their first flag.
+        // clap orders headings by their first flag, so add the usual settings first.
         let [usual, advanced] = [Audience::Usual, Audience::Advanced]
             .map(|audience| table::ALL.iter().filter(move |setting| setting.audience == audience));
         command.arg(config).args(usual.chain(advanced).map(|setting| flag(setting)))

@@ -1,4 +1,5 @@
-//! Layers of settings: flags override variables, these the file, and that the defaults. Each value keeps its source.
+//! Merges the configuration sources. In order of precedence, they are flags, environment variables,
+//! the configuration file and the defaults.
 
 use std::{
     collections::BTreeMap,
@@ -17,21 +18,19 @@ use super::{
     value::whole_path,
 };
 
-/// Where a value came from.
+/// The source of a setting's value.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub enum Source {
-    /// The default.
     Default,
-    /// A configuration file.
     File(PathBuf),
-    /// A variable of this name.
+    /// The environment variable with this name.
     Variable(String),
-    /// A flag of this name.
+    /// The flag with this name, without the leading dashes.
     Flag(String),
 }
 
 impl Source {
-    /// The kind of source in one word.
+    /// Returns the kind of source as a single word.
     pub fn kind(&self) -> &'static str {
         match self {
             Self::Default => "default",
@@ -53,17 +52,16 @@ impl fmt::Display for Source {
     }
 }
 
-/// The variables and the host name that settings come from; tests make their own.
+/// The process environment that settings depend on. Tests construct their own.
 #[derive(Debug, Clone, Default)]
 pub struct Environment {
-    /// The environment's variables.
     pub variables: Vec<(String, String)>,
-    /// The machine's host name.
     pub hostname: String,
 }
 
 impl Environment {
-    /// Those of this process. Variables whose names are not UTF-8 cannot name a setting and are left out.
+    /// Captures this process's environment. Variables with non-UTF-8 names cannot be settings and
+    /// are skipped.
     pub fn of_process() -> Self {
         let variables = std::env::vars_os()
             .filter_map(|(name, value)| {
@@ -74,29 +72,27 @@ impl Environment {
         Self { variables, hostname }
     }
 
-    /// The value of a variable; `None` if it is missing or empty.
+    /// Returns the value of a variable, or `None` if it is unset or empty.
     pub fn variable(&self, name: &str) -> Option<&str> {
         let (_, value) = self.variables.iter().find(|(known, _)| known == name)?;
         trimmed(value)
     }
 }
 
-/// The value without the line breaks that manifests and files put at its end. An empty variable counts as not set.
+/// Strips the trailing newlines that manifests and files often add. Treats empty values as unset.
 fn trimmed(value: &str) -> Option<&str> {
     Some(value.trim_end_matches(['\r', '\n'])).filter(|value| !value.is_empty())
 }
 
-/// A setting's value, not parsed yet, and its source.
+/// The unparsed effective value of a setting, and its source.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct Effective {
-    /// The value as it was written.
     pub text: String,
-    /// Where it was written.
     pub source: Source,
 }
 
 impl Effective {
-    /// The value for logs and listings: a URL without the name and password that may be in it.
+    /// Returns the value for logs and listings, with any user name and password in a URL masked.
     pub fn shown(&self) -> String {
         let url =
             self.text.split_once("://").and_then(|(scheme, rest)| Some((scheme, rest.rsplit_once('@')?.1)));
@@ -104,23 +100,25 @@ impl Effective {
     }
 }
 
-/// The value of every setting with its source, not parsed yet.
+/// The unparsed effective values of all settings.
 #[derive(Debug, Clone)]
 pub struct Layers {
     values: BTreeMap<&'static str, Effective>,
 }
 
 impl Layers {
-    /// Gathers all layers.
+    /// Merges all sources.
     ///
     /// # Errors
-    /// The file cannot be read, or it or the environment names an unknown setting.
+    /// Fails if the configuration file is unreadable or malformed, or if it or the environment
+    /// contains an unknown setting.
     pub fn gather(flags: &SettingFlags, environment: &Environment) -> Result<Self, ConfigError> {
         let (layers, problems) = Self::gather_lenient(flags, environment);
         problems.into_iter().next().map_or(Ok(layers), Err)
     }
 
-    /// Gathers all layers as far as they can be read, and returns the problems beside them.
+    /// Like [`Self::gather`], but skips what is invalid and returns all errors alongside the
+    /// result.
     pub fn gather_lenient(flags: &SettingFlags, environment: &Environment) -> (Self, Vec<ConfigError>) {
         let (mut layers, mut problems) = (Self { values: BTreeMap::new() }, Vec::new());
         let config =
@@ -136,10 +134,11 @@ impl Layers {
         (layers, problems)
     }
 
-    /// The defaults, overridden by a configuration file with this text. Reads no file.
+    /// Merges the defaults with `text`, the contents of a configuration file. `path` is only used
+    /// as the source of its values.
     ///
     /// # Errors
-    /// The text is not TOML, or names an unknown setting.
+    /// Fails if `text` is not valid TOML or contains an unknown setting.
     pub fn of_file(path: &Path, text: &str, environment: &Environment) -> Result<Self, ConfigError> {
         let (mut layers, mut problems) = (Self { values: BTreeMap::new() }, Vec::new());
         layers.add_text(path, text, &mut problems);
@@ -147,16 +146,16 @@ impl Layers {
         problems.into_iter().next().map_or(Ok(layers), Err)
     }
 
-    /// Resets a setting to its default. Returns true if it had another value.
+    /// Resets a setting to its default. Returns whether its value changed.
     pub(super) fn reset(&mut self, key: &str, environment: &Environment) -> bool {
         let before = self.values.get(key).map(|value| value.text.clone());
-        // Some defaults follow from other settings.
+        // Recompute all defaults, because some are derived from other settings.
         self.values.retain(|known, value| *known != key && value.source != Source::Default);
         self.add_defaults(environment);
         self.values.get(key).map(|value| &value.text) != before.as_ref()
     }
 
-    /// A setting's value.
+    /// Returns the effective value of `setting`.
     pub fn get(&self, setting: &Setting) -> Effective {
         self.values
             .get(setting.key)
@@ -164,10 +163,10 @@ impl Layers {
             .unwrap_or(Effective { text: String::new(), source: Source::Default })
     }
 
-    /// A setting's value, parsed.
+    /// Parses the effective value of `setting`.
     ///
     /// # Errors
-    /// The error of `parse`, with the key and the source.
+    /// Returns the error of `parse`, annotated with the setting's key, value and source.
     pub fn parsed<T>(
         &self,
         setting: &'static Setting,
@@ -207,7 +206,7 @@ impl Layers {
         };
         let source = Source::File(path.to_owned());
         let mut values: Vec<_> = table.into_iter().collect();
-        // Present names last: if a file has a setting by its former name, too, the present one holds.
+        // Apply current names last, so that they override deprecated aliases.
         values.sort_by_key(|(name, _)| table::find(name).is_some_and(|setting| setting.key == name));
         for (name, value) in values {
             let Some(setting) = table::find(&name) else {
@@ -228,7 +227,7 @@ impl Layers {
 
     fn add_variables(&mut self, environment: &Environment, problems: &mut Vec<ConfigError>) {
         let mut variables: Vec<_> = environment.variables.iter().collect();
-        // As in a file.
+        // Apply current names last, so that they override deprecated aliases.
         variables.sort_by_key(|(name, _)| {
             table::find_variable(name).is_some_and(|setting| setting.variable() == *name)
         });
@@ -271,7 +270,7 @@ impl Layers {
     }
 }
 
-/// A value of a file, as it would be written in a variable.
+/// Converts a TOML value to the string form used by flags and environment variables.
 fn written(value: &toml::Value) -> Result<String, BadValue> {
     const ALLOWED: &str = "a string, a number, true, false, or a list of strings";
     match value {
@@ -293,11 +292,12 @@ fn written(value: &toml::Value) -> Result<String, BadValue> {
     }
 }
 
-/// True for variables with our prefix that are not settings: those of the commands, of agents and their handlers, and those that
-/// Kubernetes sets for each Service.
+/// Returns whether a `ROLLCALL_` variable belongs to something other than the settings: the CLI,
+/// the agent and its handlers, or a Kubernetes Service.
 ///
-/// A Service named `rollcall` or `rollcall-api` gives every pod `ROLLCALL_PORT=tcp://…`, `ROLLCALL_API_SERVICE_HOST=…`
-/// and so on: <https://kubernetes.io/docs/concepts/services-networking/service/#environment-variables>.
+/// A Service named `rollcall` or `rollcall-api` gives every pod `ROLLCALL_PORT=tcp://…`,
+/// `ROLLCALL_API_SERVICE_HOST=…` and so on. See
+/// <https://kubernetes.io/docs/concepts/services-networking/service/#environment-variables>.
 fn is_no_setting(name: &str, text: &str) -> bool {
     let of_service = name.ends_with("_SERVICE_HOST")
         || name.ends_with("_SERVICE_PORT")
@@ -312,7 +312,7 @@ fn is_no_setting(name: &str, text: &str) -> bool {
     of_command || of_agent || of_service
 }
 
-/// Names with more typing errors than this get no suggestion.
+/// The maximum edit distance for a "did you mean" suggestion.
 const MAX_EDITS: usize = 3;
 
 fn unknown(name: String, place: String, spelling: impl Fn(&Setting) -> String) -> ConfigError {

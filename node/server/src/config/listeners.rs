@@ -1,73 +1,58 @@
-//! The settings of the listeners, and of the addresses that others are told.
+//! Settings for listen addresses and advertised addresses.
 
 use std::net::SocketAddr;
 
 use super::{BadValue, ConfigError, HostPort, Layers, settings::conflict, table, table::settings, value};
 
 settings! {
-    /// The API listener.
     Usual API_ADDR = "api_addr", "IP:PORT", Text("0.0.0.0:7400"),
         "Listener for callers: gRPC API, health, reflection",
         "reachable from other pods and machines";
-    /// The device listener.
     Usual DEVICE_ADDR = "device_addr", "IP:PORT", Text("0.0.0.0:7401"),
         "Listener for devices",
         "reachable from where devices connect";
-    /// The peer listener.
     Usual PEER_ADDR = "peer_addr", "IP:PORT", Text("0.0.0.0:7402"),
         "Listener for the cluster's other nodes",
         "reachable from the other nodes; never expose it further";
-    /// The HTTP listener.
     Usual HTTP_ADDR = "http_addr", "IP:PORT", Text("0.0.0.0:7403"),
         "Listener for /livez, /readyz and /metrics",
         "reachable by the kubelet and by Prometheus";
-    /// The listener for Sekiro's clients.
     Advanced SEKIRO_ADDR = "sekiro_addr", "IP:PORT", Text(""),
         "Listener for devices and callers that speak the protocols of Sekiro, such as 0.0.0.0:5612; empty: none",
         "only fleets that move from there need it";
-    /// Where callers reach the API listener.
     Advanced ADVERTISE_API_ADDR = "advertise_api_addr", "HOST:PORT", Advertised(&API_ADDR),
         "Address at which callers reach the API listener, as told to others; resolved at each dial",
         "right on one machine and where host names resolve";
-    /// Where devices reach the device listener.
     Usual ADVERTISE_DEVICE_ADDR = "advertise_device_addr", "HOST:PORT", Text(""),
         "Address at which devices reach the device listener from outside; empty: devices keep to their own list of servers",
         "a pod's name means nothing to a phone";
-    /// Where peers reach the peer listener.
     Usual ADVERTISE_PEER_ADDR = "advertise_peer_addr", "HOST:PORT", Advertised(&PEER_ADDR),
         "Address at which the other nodes reach the peer listener; resolved at each dial",
         "right on one machine and where host names resolve";
-    /// Where the HTTP listener is reached.
     Advanced ADVERTISE_HTTP_ADDR = "advertise_http_addr", "HOST:PORT", Advertised(&HTTP_ADDR),
         "Address of the HTTP listener, as told to others",
         "right on one machine and where host names resolve";
 }
 
-/// The addresses that the listeners are bound to. Port 0 lets the system choose.
+/// The addresses to bind. Port 0 lets the operating system choose a port.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub struct Listeners {
-    /// For callers.
     pub api: SocketAddr,
-    /// For devices.
     pub device: SocketAddr,
-    /// For peers.
     pub peer: SocketAddr,
-    /// For health and metrics.
+    /// Serves health probes and metrics.
     pub http: SocketAddr,
-    /// For Sekiro's clients; `None`: there is no such listener.
+    /// `None` disables the Sekiro listener.
     pub sekiro: Option<SocketAddr>,
 }
 
-/// The addresses that others are told. Port 0 stands for the port that the listener gets.
+/// The addresses advertised to clients and peers. Port 0 is replaced by the listener's bound port.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct Addresses {
-    /// For callers.
     pub api: HostPort,
-    /// For devices; `None`: they keep to their own list.
+    /// If `None`, devices use only their own list of servers.
     pub device: Option<HostPort>,
-    /// For peers.
     pub peer: HostPort,
-    /// For health and metrics.
     pub http: HostPort,
 }
 

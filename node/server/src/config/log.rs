@@ -1,33 +1,30 @@
-//! The settings of logs.
+//! Settings for logging.
 
 use super::{BadValue, ConfigError, Layers, table, table::settings};
 
 settings! {
-    /// What is logged.
     Usual LOG_LEVEL = "log_level", "FILTER", Text("info"),
         "What is logged: error, warn, info, debug, trace, or a filter such as info,rollcall_router=debug",
         "one line for each change of the node's state, none for each call";
-    /// How it is logged.
     Usual LOG_FORMAT = "log_format", "text|json", Text("text"),
         "Format of the log lines on stderr",
         "people read them first; collectors want json";
 }
 
-/// Which lines are logged, and their format.
+/// The log filter and output format.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct LogSettings {
-    /// A filter that `tracing_subscriber::EnvFilter` takes.
+    /// A filter in the syntax of `tracing_subscriber::EnvFilter`.
     pub filter: String,
-    /// The format of the lines.
     pub format: LogFormat,
 }
 
 /// The format of log lines.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub enum LogFormat {
-    /// For people.
+    /// Human-readable text.
     Text,
-    /// One JSON object a line.
+    /// One JSON object per line.
     Json,
 }
 

@@ -1,6 +1,14 @@
-//! The node's settings: the table of them, their sources, and [`Settings`] with the checked values.
+//! Node configuration.
 //!
-//! Nothing here opens a socket or a data folder; the only file that it reads is the configuration file.
+//! Every setting is declared once, with the `settings!` macro in the module that reads it, and is
+//! listed in [`table`]. Flags, environment variables, `--help`, the settings reference and the Helm
+//! chart's schema are all generated from those declarations.
+//!
+//! Loading has two stages. [`Layers`] merges flags, environment variables, the configuration file
+//! and the defaults into strings that remember their source. [`Settings::from_layers`] then parses
+//! and cross-checks them, so that each error can name the setting and where it was set.
+//!
+//! The only I/O in this module is reading the configuration file.
 
 mod calls;
 mod connections;

@@ -1,4 +1,4 @@
-//! Reads the settings again with the flags that this process was started with.
+//! Reloads the settings, reusing the flags that the process was started with.
 
 use std::sync::OnceLock;
 
@@ -6,16 +6,16 @@ use super::{ConfigError, Environment, SettingFlags, Settings, validate};
 
 static FLAGS: OnceLock<SettingFlags> = OnceLock::new();
 
-/// Remembers the flags that this process was started with.
+/// Stores the process's flags for later reloads.
 pub fn remember_flags(flags: SettingFlags) {
-    // A process starts once.
+    // The flags never change, so later calls can be ignored.
     let _ = FLAGS.set(flags);
 }
 
-/// Reads file and variables again. `None` if [`remember_flags`] was not called, as in tests.
+/// Loads the settings again. Returns `None` if [`remember_flags`] was not called, as in tests.
 ///
 /// # Errors
-/// All problems.
+/// Returns all configuration errors.
 pub fn reload() -> Option<Result<Settings, Vec<ConfigError>>> {
     FLAGS.get().map(|flags| validate(flags, &Environment::of_process()))
 }

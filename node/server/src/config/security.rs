@@ -1,4 +1,4 @@
-//! The settings of certificates, access rules, limits on addresses, and proxies.
+//! Settings for TLS, access rules, per-address limits and trusted proxies.
 
 use std::path::PathBuf;
 
@@ -14,139 +14,117 @@ use crate::{
 };
 
 settings! {
-    /// The certificate of the API, device and HTTP listeners.
     Usual TLS_CERT = "tls_cert", "PATH", Text(""),
         "PEM file with the certificate of the API, device and HTTP listeners, followed by its intermediate certificates; read again when \
          it changes",
         "only you can issue it";
-    /// Its key.
     Usual TLS_KEY = "tls_key", "PATH", Text(""),
         "PEM file with the private key of `tls_cert`",
         "as `tls_cert`";
-    /// The authorities of callers and devices.
     Usual CLIENT_CA = "client_ca", "PATH", Text(""),
         "PEM file with the authorities whose certificates callers and devices may show; empty: they are not asked for one",
         "tokens work without";
-    /// The certificate for the other nodes.
     Usual PEER_CERT = "peer_cert", "PATH", Text(""),
         "PEM file with this node's certificate for the other nodes: for servers and clients, with the host of `advertise_peer_addr` among \
          its names",
         "only you can issue it";
-    /// Its key.
     Usual PEER_KEY = "peer_key", "PATH", Text(""),
         "PEM file with the private key of `peer_cert`",
         "as `peer_cert`";
-    /// The cluster's own authority.
     Usual PEER_CA = "peer_ca", "PATH", Text(""),
         "PEM file with the authority that issues the certificates of this cluster's nodes, and of nobody else",
         "as `peer_cert`";
-    /// The access rules.
     Usual ACCESS = "access", "PATH|open", Text(""),
         "TOML file with the access rules; everything that they do not allow is denied. Read again when it changes. `open`: anybody may do \
          anything",
         "only you know them; without them a node does not start, unless `insecure` is set";
-    /// True if the node may be open to anybody.
     Usual INSECURE = "insecure", "true|false", Text("false"),
         "Start without certificates, in plain text, and without access rules, open to anybody; for trials only",
         "nothing is open by accident";
-    /// Web pages that may use the node.
     Usual ALLOWED_ORIGINS = "allowed_origins", "ORIGIN,...", Text(""),
         "Web pages that may call and be devices from a browser: their origins, separated by commas, such as `https://*.example.com` or \
          `http://localhost:*`. A request of any other page counts by its bearer token alone, and the page cannot read the response",
         "browsers send requests of every page, with the certificate and from the address of their user";
-    /// Connections of one address.
     Advanced ADDRESS_CONNECTIONS = "address_connections", "COUNT", Text("20000"),
         "Connections that one address (IPv4, or IPv6 network /64) may have to the API and device listeners together; more are closed at \
          once. 0: no limit",
         "twenty sites of 1,000 devices behind one address translator are honest; raise it for more, or behind a proxy that hides addresses";
-    /// How fast an address may open them.
     Advanced ADDRESS_RATE = "address_rate", "PER_SECOND", Text("2000"),
         "Connections per second that one address may open, ten seconds' worth of them at once; more are closed at once. 0: no limit",
         "all devices of a site come back together after an outage; those that `connect_rate` does not accept at once wait or come again";
-    /// TLS handshakes of one address.
     Advanced ADDRESS_HANDSHAKES = "address_handshakes", "COUNT", Text("4000"),
         "TLS handshakes that one address may have in progress on the API and device listeners together; more connections are closed at \
          once. 0: no limit",
         "two seconds' worth of `address_rate`, and a fifth of what a listener holds before the newest handshakes replace the oldest";
-    /// Connections of one address to the peer listener.
     Advanced PEER_CONNECTIONS = "peer_connections", "COUNT", Text("1000"),
         "Connections that one address may have to the peer listener, and open per second; more are closed at once. 0: no limit",
         "a node has less than ten to each other one; raise it for more than a hundred nodes behind one address";
-    /// Connections of one address to the HTTP listener.
     Advanced HTTP_CONNECTIONS = "http_connections", "COUNT", Text("1000"),
         "As `peer_connections`, for the HTTP listener",
         "probes and scrapers have a few each, and an attacker leaves the open files that devices need";
-    /// Proxies in front of the device listener.
     Advanced DEVICE_TRUSTED_PROXIES = "device_trusted_proxies", "NETWORK,...", Text(""),
         "Networks (CIDR, separated by commas) of the proxies in front of the device listener. Each of their connections must name its \
          client by PROXY protocol v2, and limits and logs use that address; from anybody else such a header is refused. Empty: no proxies",
         "an address that anybody may claim is worth nothing";
-    /// Proxies in front of the API listener.
     Advanced API_TRUSTED_PROXIES = "api_trusted_proxies", "NETWORK,...", Text(""),
         "As `device_trusted_proxies`, for the API listener",
         "callers usually connect directly";
 }
 
-/// Certificates, access rules, limits on addresses, and proxies.
+/// TLS, access rules, per-address limits and trusted proxies.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct SecuritySettings {
-    /// The certificate of the API, device and HTTP listeners.
+    /// The certificate and key of the API, device and HTTP listeners.
     pub listeners: Option<IdentityFiles>,
-    /// The authorities whose certificates callers and devices may show.
+    /// The CAs that client certificates of callers and devices are verified against.
     pub client_ca: Option<PathBuf>,
-    /// The certificate for the other nodes.
+    /// The files for mutual TLS between nodes.
     pub peers: Option<PeerFiles>,
-    /// Where the access rules come from.
     pub access: AccessSource,
-    /// Decides if the node may start without certificates or access rules.
     pub insecure: InsecureMode,
-    /// The web pages that may use the node.
+    /// The trusted browser origins.
     pub allowed_origins: Vec<OriginPattern>,
-    /// Limits of one address on the API and device listeners together.
+    /// Per-address limits, shared by the API and device listeners.
     pub addresses: AddressLimits,
-    /// Limits of one address on the peer listener.
+    /// Per-address limits on the peer listener.
     pub peer_addresses: AddressLimits,
-    /// Limits of one address on the HTTP listener.
+    /// Per-address limits on the HTTP listener.
     pub http_addresses: AddressLimits,
-    /// The proxies that name the clients of their connections.
     pub proxies: Proxies,
 }
 
-/// The networks of the proxies in front of the listeners; empty: there are none.
+/// The networks of the proxies that are trusted to send a PROXY protocol header, by listener.
 #[derive(Debug, Clone, Default, PartialEq, Eq)]
 pub struct Proxies {
-    /// In front of the API listener.
     pub api: Vec<IpNet>,
-    /// In front of the device listener.
     pub device: Vec<IpNet>,
 }
 
-/// The certificate files for the other nodes.
+/// The files for mutual TLS between nodes.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct PeerFiles {
-    /// This node's certificate.
+    /// This node's certificate and key.
     pub identity: IdentityFiles,
-    /// The cluster's own authority.
+    /// The CA that is dedicated to this cluster's nodes.
     pub ca: PathBuf,
 }
 
-/// Where the access rules come from.
+/// The source of the access rules.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub enum AccessSource {
-    /// Nowhere: anybody may do anything if the node may be insecure, and it does not start otherwise.
+    /// Not configured. The node starts only in insecure mode, and then allows every request.
     Unset,
-    /// There are none, on purpose: anybody may do anything.
+    /// Access control is explicitly disabled.
     Open,
-    /// This file.
     File(PathBuf),
 }
 
-/// Decides if a node may start without certificates or access rules.
+/// Whether a node may start without TLS or access rules.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub enum InsecureMode {
-    /// The node does not start.
+    /// The node refuses to start.
     Refused,
-    /// It starts, and logs a warning.
+    /// The node starts and logs a warning.
     Allowed,
 }
 
@@ -195,7 +173,7 @@ impl SecuritySettings {
     }
 }
 
-/// One number for connections at once and per second: for listeners with few connections.
+/// Uses one setting for all three per-address limits, for listeners with few connections.
 fn few(layers: &Layers, setting: &'static Setting) -> Result<AddressLimits, ConfigError> {
     let count = layers.parsed(setting, value::up_to_a_million)?;
     Ok(AddressLimits { connections: count, per_second: count, handshakes: count })
@@ -217,7 +195,7 @@ fn optional_path(text: &str) -> Result<Option<PathBuf>, BadValue> {
     if text.is_empty() { Ok(None) } else { value::path(text).map(Some) }
 }
 
-/// Networks, separated by commas.
+/// Parses a comma-separated list of CIDR ranges.
 pub(super) fn networks(text: &str) -> Result<Vec<IpNet>, BadValue> {
     const ALLOWED: &str =
         "up to 64 networks, separated by commas, such as 10.0.0.0/8,192.0.2.1/32,2001:db8::/32";
@@ -236,7 +214,7 @@ pub(super) fn networks(text: &str) -> Result<Vec<IpNet>, BadValue> {
     items.into_iter().map(network).collect()
 }
 
-/// Patterns of origins, separated by commas.
+/// Parses a comma-separated list of origin patterns.
 fn origins(text: &str) -> Result<Vec<OriginPattern>, BadValue> {
     const ALLOWED: &str = "up to 64 origins, separated by commas, such as https://app.example.com,https://*.example.com,http://localhost:*";
     let items: Vec<_> = text.split(',').map(str::trim).filter(|item| !item.is_empty()).collect();

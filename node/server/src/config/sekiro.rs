@@ -1,4 +1,4 @@
-//! The settings of the listener for Sekiro's clients. Its address is with those of the other listeners.
+//! Settings for the Sekiro-compatible listener. Its address is declared in `listeners`.
 
 use std::collections::HashMap;
 
@@ -8,33 +8,29 @@ use rollcall_router::limits::CAPACITY;
 use super::{BadValue, ConfigError, Layers, security, table, table::settings, value};
 
 settings! {
-    /// True if clients without TLS may use the listener.
     Advanced SEKIRO_PLAIN_TEXT = "sekiro_plain_text", "true|false", Text("false"),
         "With certificates: accept clients without TLS on `sekiro_addr`, too. Sekiro's own clients have no TLS",
         "others on the way can read and change plain text";
-    /// How many calls its devices get at once.
     Advanced SEKIRO_CAPACITY = "sekiro_capacity", "COUNT,GROUP=COUNT,...", Text("15"),
         "Calls that a device on `sekiro_addr` gets at once, and other numbers for some groups, such as `15,frida=1`. A device that gets one \
          at a time gets no other message meanwhile: scripts in Frida lose messages that come together",
         "as many threads as Sekiro's client for Java has";
-    /// Proxies in front of it.
     Advanced SEKIRO_TRUSTED_PROXIES = "sekiro_trusted_proxies", "NETWORK,...", Text(""),
         "As `device_trusted_proxies`, for `sekiro_addr`",
         "clients usually connect directly";
 }
 
-/// The settings of the listener for Sekiro's clients.
+/// The configuration of the Sekiro-compatible listener.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct SekiroSettings {
-    /// With certificates: clients without TLS are accepted, too.
+    /// Whether plaintext clients are accepted even though TLS is configured.
     pub plain_text: bool,
-    /// How many calls its devices get at once.
     pub capacity: GroupCapacity,
-    /// The proxies in front of it.
+    /// The networks of the trusted proxies.
     pub proxies: Vec<IpNet>,
 }
 
-/// How many calls a device gets at once, by its group.
+/// The number of concurrent calls per device: a default, and overrides by group.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct GroupCapacity {
     default: u32,
@@ -52,7 +48,7 @@ impl SekiroSettings {
 }
 
 impl GroupCapacity {
-    /// The capacity of a device of this group.
+    /// Returns the capacity of a device in `group`.
     pub fn of(&self, group: &str) -> u32 {
         self.groups.get(group).copied().unwrap_or(self.default)
     }

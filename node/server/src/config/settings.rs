@@ -1,4 +1,4 @@
-//! All settings of a node as one checked value, and those that belong to no other module.
+//! The validated [`Settings`] of a node, and the declarations of the cluster and session settings.
 
 use std::{path::PathBuf, sync::LazyLock, time::Duration};
 
@@ -16,195 +16,160 @@ use crate::{
 };
 
 settings! {
-    /// The node's stable name.
     Usual NAME = "name", "NAME", Hostname,
         "The node's stable name, unique in the cluster",
         "a StatefulSet's pods and most machines have stable host names";
-    /// The data folder.
     Usual DATA_DIR = "data_dir", "PATH", Text("/var/lib/rollcall"),
         "Folder for the node's identity, log and snapshots; one node at a time",
         "where packages and containers keep a service's state";
-    /// The peers of the cluster.
     Usual JOIN = "join", "HOST:PORT,...", Text(""),
         "Peer addresses of the cluster's nodes, the same list on each of them",
         "a node that is a member already needs none";
-    /// How many founders a new cluster has.
     Usual BOOTSTRAP_EXPECT = "bootstrap_expect", "COUNT", Text("0"),
         "Found a new cluster once this many nodes of `join` see each other with empty data folders; 1: found it alone, 0: only join one",
         "founding a second cluster by accident is worse than waiting for the first";
-    /// How many nodes vote.
     Usual VOTERS = "voters", "COUNT", Text("3"),
         "How many nodes vote, 3 or 5; the others are learners with the full replica. The same on all nodes",
         "with 3 any one may be lost; with 5 any two, and each change waits for three disks";
-    /// Where the node may fail together with others.
     Usual ZONE = "zone", "NAME", Variable("POD_ZONE"),
         "The zone of this node, such as an availability zone or a rack. Voters are spread over the zones, and calls to a group stay in \
          the zone of the node that takes them, up to the share of the devices there. Empty: none",
         "only you know which machines fail together; the chart says it by that variable";
-    /// How long calls in flight may take when the node stops.
     Usual DRAIN_GRACE = "drain_grace", "DURATION", Text("30s"),
         "How long calls in flight may still take when the node stops",
         "the default deadline, and Kubernetes' default grace";
-    /// True if the node has pages for operators.
     Advanced CONSOLE = "console", "true|false", Text("true"),
         "Serve the console, pages for operators, at `/console/` on the API port",
         "the pages hold no data: they ask for it with the credentials of their user, as every caller does";
-    /// Which nodes stay learners.
     Advanced NEVER_VOTES = "never_votes", "true|false", Text("false"),
         "Keep this node a learner even while a voter is missing, unless an operator promotes it",
         "any node is better than a missing vote; set it for nodes that come and go";
-    /// When a learner counts as gone.
     Advanced LEARNER_TTL = "learner_ttl", "DURATION", Text("10m"),
         "After how long a learner that is down is removed from the cluster; it joins as a new node when it comes back. 0s: never. \
          One that has been up for so long may vote in place of a voter of another zone. The same on all nodes",
         "longer than a restart, and an autoscaler leaves nothing behind";
-    /// True if a voter that has lost its disk needs no operator.
     Advanced REPLACE_LOST_DISK = "replace_lost_disk", "true|false", Variable("POD_REPLACE_LOST_DISK"),
         "If this node starts with an empty data directory, it replaces the voter of the same name once that one is down. \
          Empty: false, except with `leave_on_stop = always`",
         "an empty directory may be a volume that failed to mount; the chart sets the variable if scale-downs delete volumes";
-    /// Which nodes leave for good when they stop.
     Advanced LEAVE_ON_STOP = "leave_on_stop", "never|learners|always", Text("never"),
         "Which nodes leave the cluster for good when they stop. `learners`: a learner leaves, and joins as a new node with a copy of \
          everything when it starts again. `always`: every node leaves, for nodes whose disk goes with them",
         "a restart should not cost a copy; where learners are scaled up and down, nobody should wait for those that are gone";
-    /// The newest feature level.
     Advanced MAX_FEATURE_LEVEL = "max_feature_level", "LEVEL", Text("newest"),
         "The newest feature level that this node takes part in, a number or `newest`. The cluster's level rises once all members allow \
          it, and never falls: hold it back on one node while you may still return to the former version",
         "the features of a version are used once every node runs it";
-    /// Which devices may attach at first.
     Advanced REGISTRATION = "registration", "open|known", Text("open"),
         "Which devices may attach to a cluster that this node founds: `open`: any, `known`: those that have a record. Read only at the \
          founding; later `rollcall devices policy --registration` changes it",
         "a first device attaches without preparation";
-    /// What a node serves that has lost its cluster.
     Advanced ISOLATION = "isolation", "fence|serve_local|serve_all", Text("serve_local"),
         "Which calls a node serves after it has lost contact with its cluster. `fence`: none. `serve_local`: those of its own callers, to \
          devices that it has just heard from. `serve_all`: those that come through other nodes as well. It accepts no new devices in \
          any case. The same on all nodes",
         "a device that still speaks to its node is there, and callers beside it need it";
-    /// How long a caller's connection lasts.
     Advanced MAX_CONNECTION_AGE = "max_connection_age", "DURATION", Text("30m"),
         "How long a caller's connection lasts, a tenth more or less; then the node asks the caller to open another one, and open calls \
          end as usual. 0s: no limit",
         "callers spread over nodes that joined or came back within half an hour, and hardly notice";
-    /// The devices' heartbeat.
     Advanced HEARTBEAT_INTERVAL = "heartbeat_interval", "DURATION", Duration(rollcall_router::limits::HEARTBEAT_INTERVAL),
         "How often this node checks that a device is there; a device that is silent for two intervals is lost",
         "finds a dead device in 10 s at a few bytes a second each";
-    /// The heartbeat of devices by WebSocket.
     Advanced WEBSOCKET_HEARTBEAT = "websocket_heartbeat", "DURATION", Text("auto"),
         "The same for devices by WebSocket, which may also come back to their calls for longer: by two of the intervals that this one is \
          longer. auto: 20s, or `heartbeat_interval` if that is longer",
         "a busy page may take seconds to answer, a phone's battery lasts longer, and proxies end connections that are idle for a minute";
-    /// How long a lost device may come back to its calls.
     Advanced RESUME_WINDOW = "resume_window", "DURATION", Text("auto"),
         "How long a device whose connection is lost may come back to its session and its calls in flight. auto: two heartbeats and 2.2s, \
          at least 10s. The same on all nodes",
         "a device notices the loss after two heartbeats at the latest, and then needs a moment to come back";
-    /// How many devices may attach.
     Advanced CONNECT_RATE = "connect_rate", "PER_SECOND", Count(rollcall_router::limits::CONNECTS_PER_SECOND),
         "How many device connections this node accepts per second, and how many devices may attach. Further connections wait for up to \
          3 s, or are closed if too many wait; further devices are told when to come again",
         "10,000 devices of a lost node are back on two others within the resume window, and calls hardly notice; at twice the rate, on two \
          cores that all share, the calls' p99 was five times as long";
-    /// Which nodes move surplus devices by themselves.
     Advanced REBALANCE = "rebalance", "off|auto", Text("off"),
         "`auto`: after nodes have joined or come back, this node moves devices beyond its share to other nodes. `off`: only `rollcall \
          rebalance` does",
         "a move costs each device a connection, and the operator knows when that is cheap";
-    /// How fast they move.
     Advanced REBALANCE_RATE = "rebalance_rate", "PER_SECOND", Text("100"),
         "How many devices per second this node moves with `rebalance = auto`, at most `connect_rate`",
         "10,000 devices in less than two minutes, and the nodes that take them hardly notice";
 }
 
-/// The settings of `rollcall serve`.
+/// The validated settings of `rollcall serve`. See [`table`] for each one's help text.
 #[derive(Debug, Clone)]
 pub struct Settings {
-    /// The node's stable name.
     pub name: String,
-    /// The data folder.
     pub data_dir: PathBuf,
-    /// Peer addresses of the cluster, without duplicates; empty for a member, and for a node that founds a cluster alone.
+    /// The peer addresses to join, without duplicates. May be empty for an existing member or a
+    /// node that bootstraps alone.
     pub join: Vec<HostPort>,
-    /// How many founders a new cluster has; 0: this node only joins.
+    /// The number of nodes that bootstrap a new cluster. 0 means that this node only joins.
     pub bootstrap_expect: usize,
-    /// Which devices may attach to a cluster that this node founds.
+    /// The initial registration mode of a cluster that this node bootstraps.
     pub registration: RegistrationMode,
-    /// Which calls the node serves after it has lost contact with its cluster.
+    /// The calls that the node serves after losing contact with its cluster.
     pub isolation: Isolation,
-    /// How many nodes vote.
+    /// The desired number of voters.
     pub voters: usize,
-    /// The zone of this node; empty: none.
+    /// Empty if the node has no zone.
     pub zone: String,
-    /// True if this node stays a learner while a voter is missing.
+    /// Whether this node remains a learner even when the cluster lacks a voter.
     pub never_votes: bool,
-    /// True if this node replaces a voter of its name that has lost its disk.
+    /// Whether this node may replace a voter of the same name that has lost its disk.
     pub replace_lost_disk: bool,
-    /// Which nodes leave the cluster for good when they stop.
     pub leave_on_stop: LeaveOnStop,
-    /// After how long a learner that is down is removed; zero: never.
+    /// How long a learner may be down before it is removed. Zero disables removal.
     pub learner_ttl: Duration,
-    /// The newest feature level that this node takes part in.
     pub max_feature_level: FeatureLevel,
-    /// The addresses that the listeners are bound to.
     pub listen: Listeners,
-    /// The addresses that others are told.
     pub advertise: Addresses,
-    /// Certificates, access rules and limits on addresses.
     pub security: SecuritySettings,
-    /// The bounds of calls.
     pub calls: CallLimits,
-    /// How many calls this node accepts.
     pub rates: RateLimits,
-    /// What one connection may do.
     pub connections: ConnectionLimits,
-    /// True if the API port serves the console.
+    /// Whether the API listener serves the web console.
     pub console: bool,
-    /// The listener for Sekiro's clients.
     pub sekiro: SekiroSettings,
-    /// Where events may be posted; `None`: nowhere.
     pub webhooks: WebhookSettings,
-    /// How long a caller's connection lasts, a tenth more or less; `None`: no limit.
+    /// The lifetime of a caller's connection, before ±10% jitter. `None` means unlimited.
     pub max_connection_age: Option<Duration>,
-    /// How often this node checks that a device is there.
+    /// The interval between heartbeats to each device.
     pub heartbeat_interval: Duration,
-    /// The same for devices by WebSocket.
+    /// The heartbeat interval for devices connected over WebSocket.
     pub websocket_heartbeat: Duration,
-    /// How long a device whose connection is lost may come back to its session.
+    /// How long a detached session can be resumed.
     pub resume_window: Duration,
-    /// How many devices may attach per second.
+    /// The maximum number of device attachments per second.
     pub connect_rate: u32,
-    /// How many surplus devices per second this node moves by itself; `None`: only when an operator says so.
+    /// The rate of automatic rebalancing in devices per second, or `None` if it is disabled.
     pub rebalance: Option<u32>,
-    /// How long calls in flight may take when the node stops.
+    /// How long shutdown waits for calls in flight.
     pub drain_grace: Duration,
-    /// Which calls are logged.
     pub access_log: AccessLog,
-    /// Which calls are traced, and the collector for them; `None`: none.
+    /// `None` if tracing is disabled.
     pub traces: Option<TraceSettings>,
-    /// What is logged, and how.
     pub log: LogSettings,
 }
 
-/// Which nodes leave the cluster for good when they stop.
+/// The nodes that permanently leave the cluster when they stop.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub enum LeaveOnStop {
-    /// None: a node that stops is expected back.
+    /// No node leaves. A stopped node is expected to return.
     Never,
-    /// Learners.
+    /// Only learners leave.
     Learners,
-    /// Every node: its disk goes with it.
+    /// Every node leaves. Intended for nodes with ephemeral storage.
     Always,
 }
 
 impl Settings {
-    /// Parses and checks the layers.
+    /// Parses and validates all settings.
     ///
     /// # Errors
-    /// The first value that is not allowed, or the first pair of values that exclude each other.
+    /// Returns the first invalid value or conflict between two settings.
     pub fn from_layers(layers: &Layers) -> Result<Self, ConfigError> {
         let heartbeat_interval = layers.parsed(&table::HEARTBEAT_INTERVAL, heartbeat)?;
         let calls = CallLimits::from_layers(layers)?;
@@ -248,7 +213,7 @@ impl Settings {
         Ok(settings)
     }
 
-    /// Rules between settings.
+    /// Checks the constraints between settings.
     fn agree(&self, layers: &Layers) -> Result<(), ConfigError> {
         if self.resume_window < RouterConfig::min_resume_window(self.heartbeat_interval) {
             return Err(conflict(
@@ -375,7 +340,7 @@ fn resume_window(text: &str, heartbeat_interval: Duration) -> Result<Duration, B
     value::duration(text, Duration::from_secs(1), Duration::from_secs(3_600), "auto, or 1s to 1h")
 }
 
-/// How many surplus devices per second the node moves by itself. `None`: none.
+/// Parses the rate of automatic rebalancing. Returns `None` if it is disabled.
 fn rebalance(layers: &Layers) -> Result<Option<u32>, ConfigError> {
     let rate = layers.parsed(&table::REBALANCE_RATE, value::one_to_a_million)?;
     let auto = layers.parsed(&table::REBALANCE, |text| match text {
@@ -390,7 +355,7 @@ fn drain_grace(text: &str) -> Result<Duration, BadValue> {
     value::duration(text, Duration::ZERO, Duration::from_secs(3_600), "0s to 1h")
 }
 
-/// The error for two settings that exclude each other.
+/// Builds the error for two settings whose values violate `rule`.
 pub(super) fn conflict(
     layers: &Layers,
     left: &'static table::Setting,

@@ -1,81 +1,84 @@
-//! The one table of settings: flags, variables, file keys, help, the documentation and the chart's schema follow from it.
+//! The table of all settings, from which flags, environment variables, file keys, help texts, the
+//! settings reference and the Helm chart's schema are generated.
 //!
-//! Each setting is declared in the module that reads it. The table is our own, not a library's, because the origin of each value and unknown
-//! keys are reported from it, too.
+//! Each setting is declared in the module that reads it. The table is used instead of a
+//! configuration library because it also has to report unknown keys and the source of each value.
 
 use std::time::Duration;
 
 use super::{calls, connections, listeners, log, security, sekiro, webhook};
 
-/// A setting of `rollcall serve`.
+/// The declaration of one setting of `rollcall serve`.
 #[derive(Debug)]
 pub struct Setting {
-    /// Its name in the file. The flag is `--key-name`, the variable `ROLLCALL_KEY_NAME`.
+    /// The key in the configuration file. For `key_name`, the flag is `--key-name` and the
+    /// environment variable is `ROLLCALL_KEY_NAME`.
     pub key: &'static str,
-    /// Names that it had in former versions: they work as file key, variable and flag.
+    /// Deprecated aliases, which still work as file keys, variables and flags.
     pub former_keys: &'static [&'static str],
-    /// Who needs it.
     pub audience: Audience,
-    /// The placeholder for the value in help.
+    /// The value placeholder in `--help`.
     pub metavar: &'static str,
-    /// The default value.
     pub default: DefaultValue,
-    /// Its effect, in one line.
+    /// The description in `--help` and the settings reference. It becomes a Markdown table cell, so
+    /// it must not contain a newline or `|`.
     pub help: &'static str,
-    /// The reason for the default.
+    /// The rationale for the default, shown in the settings reference.
     pub reason: &'static str,
 }
 
-/// Who needs a setting.
+/// The section of the help and reference in which a setting is listed.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub enum Audience {
-    /// Most operators.
+    /// Needed in most deployments.
     Usual,
-    /// Few operators: help and documentation show it after the others.
+    /// Rarely needed, and listed after the usual settings.
     Advanced,
 }
 
-/// A default value.
+/// The default value of a setting.
 #[derive(Debug, Clone, Copy)]
 pub enum DefaultValue {
-    /// A fixed text.
+    /// A literal value.
     Text(&'static str),
-    /// A duration, by the constant that the router has for it.
+    /// A duration taken from a constant in the code.
     Duration(Duration),
-    /// A size in bytes, likewise.
+    /// A size in bytes taken from a constant in the code.
     Bytes(usize),
-    /// A number, likewise.
+    /// A number taken from a constant in the code.
     Count(u32),
     /// The machine's host name.
     Hostname,
-    /// What a variable says that is no setting's own; without it empty. Versions that do not know the setting start with it all the same.
+    /// The value of an environment variable, or empty if it is unset. The variable has no
+    /// `ROLLCALL_` prefix, so older versions that lack the setting still start when it is set.
     Variable(&'static str),
-    /// The listener's address if it is bound to one IP, else the host name with its port.
+    /// The listener's address if it is bound to a specific IP, otherwise the host name and its
+    /// port.
     Advertised(&'static Setting),
 }
 
 impl Setting {
-    /// `--key-name` without the dashes in front.
+    /// Returns the flag's name without the leading dashes.
     pub fn flag(&self) -> String {
         flag(self.key)
     }
 
-    /// The flags of its former names.
+    /// Returns the flag names of the deprecated aliases.
     pub fn former_flags(&self) -> impl Iterator<Item = String> {
         self.former_keys.iter().map(|key| flag(key))
     }
 
-    /// `ROLLCALL_KEY_NAME`.
+    /// Returns the name of the environment variable.
     pub fn variable(&self) -> String {
         variable(self.key)
     }
 
-    /// True if this key is a former name of the setting.
+    /// Returns whether `key` is a deprecated alias of this setting.
     fn was_called(&self, key: &str) -> bool {
         self.former_keys.contains(&key)
     }
 
-    /// The default, as help and documentation show it.
+    /// Formats the default for `--help` and the settings reference.
     pub fn default_shown(&self) -> String {
         match self.default {
             DefaultValue::Text("") => "empty".into(),
@@ -92,26 +95,27 @@ impl Setting {
     }
 }
 
-/// The prefix of the settings' variables.
+/// The prefix of all settings' environment variables.
 pub const VARIABLE_PREFIX: &str = "ROLLCALL_";
 
-/// The variable that names the configuration file, as `--config` does.
+/// The environment variable equivalent to `--config`.
 pub const CONFIG_VARIABLE: &str = "ROLLCALL_CONFIG";
 
-/// The variable that names the nodes that the commands ask, as `--addr` does.
+/// The environment variable equivalent to the CLI's `--addr`.
 pub const ADDR_VARIABLE: &str = "ROLLCALL_ADDR";
 
-/// Variables of the commands that ask nodes; these are not settings.
+/// The environment variables of the CLI's client commands, which are not settings.
 pub const COMMAND_VARIABLES: [&str; 5] =
     [ADDR_VARIABLE, "ROLLCALL_CA", "ROLLCALL_CERT", "ROLLCALL_KEY", "ROLLCALL_TOKEN_FILE"];
 
-/// Set by `rollcall dev` for its nodes: they stop when their standard input ends.
+/// Set by `rollcall dev` to make its nodes stop when their standard input closes.
 pub const LIFELINE_VARIABLE: &str = "ROLLCALL_STOP_WITH_STDIN";
 
-/// The prefix of the variables of `rollcall-agent`.
+/// The prefix of the environment variables of `rollcall-agent`.
 pub const AGENT_VARIABLE_PREFIX: &str = "ROLLCALL_AGENT_";
 
-/// Variables that the agent's `exec:` handlers set for the programs that they start, which may be `rollcall` itself.
+/// The variables that the agent's `exec:` handlers pass to their child processes. A child may be
+/// `rollcall` itself, which must not reject them as unknown settings.
 pub const HANDLER_VARIABLES: [&str; 6] = [
     "ROLLCALL_ACTION",
     "ROLLCALL_REQUEST_ID",
@@ -121,18 +125,23 @@ pub const HANDLER_VARIABLES: [&str; 6] = [
     "ROLLCALL_CONTENT_TYPE",
 ];
 
-/// The prefix of the variables with which a handler gets the metadata of its call.
+/// The prefix of the variables that pass call metadata to an `exec:` handler.
 pub const METADATA_VARIABLE_PREFIX: &str = "ROLLCALL_METADATA";
 
-/// Declares settings beside the code that reads them. Each has: audience, Rust name, key, placeholder in help, default, effect, and the reason for
-/// the default. `formerly` lists former keys, which go on working.
+/// Declares settings next to the code that reads them. Each entry has the form:
+///
+/// ```text
+/// Audience RUST_NAME (formerly "alias") = "key", "METAVAR", default, "help", "reason";
+/// ```
+///
+/// The `formerly` part is optional and lists deprecated keys that keep working.
 macro_rules! settings {
     ($(
         $(#[$doc:meta])*
         $audience:ident $name:ident $((formerly $($former:literal),+))? =
             $key:literal, $metavar:literal, $default:expr, $help:literal, $reason:literal;
     )*) => {
-        /// The settings that this module reads; [`table`](crate::config::table) has those of all modules.
+        /// This module's settings. [`table`](crate::config::table) re-exports those of all modules.
         pub(in crate::config) mod keys {
             #[allow(unused_imports)]
             use crate::config::table::{Audience, DefaultValue::{Advertised, Bytes, Count, Duration, Hostname, Text, Variable}, Setting};
@@ -148,7 +157,7 @@ macro_rules! settings {
             };)*
         }
 
-        /// The same as a list.
+        /// This module's settings in declaration order.
         pub(in crate::config) const DECLARED: &[&crate::config::table::Setting] = &[$(&keys::$name),*];
     };
 }
@@ -171,7 +180,7 @@ const PARTS: [&[&Setting]; 8] = [
     log::DECLARED,
 ];
 
-/// All settings.
+/// All settings, in the order of the help and reference.
 pub static ALL: &[&Setting] = &joined();
 
 const COUNT: usize = {
@@ -198,12 +207,12 @@ const fn joined() -> [&'static Setting; COUNT] {
     all
 }
 
-/// The setting of this key, or that had it in a former version.
+/// Looks up a setting by its key or a deprecated alias.
 pub fn find(key: &str) -> Option<&'static Setting> {
     ALL.iter().copied().find(|setting| setting.key == key || setting.was_called(key))
 }
 
-/// The setting of this variable, or that had it in a former version.
+/// Looks up a setting by its environment variable or that of a deprecated alias.
 pub(super) fn find_variable(name: &str) -> Option<&'static Setting> {
     let is_named = |setting: &&Setting| {
         variable(setting.key) == name || setting.former_keys.iter().any(|key| variable(key) == name)
@@ -211,7 +220,7 @@ pub(super) fn find_variable(name: &str) -> Option<&'static Setting> {
     ALL.iter().copied().find(is_named)
 }
 
-/// A size as people write it, such as `16MiB`.
+/// Formats a size, in `MiB` if that is exact and otherwise in bytes.
 fn size(bytes: usize) -> String {
     const MIB: usize = 1024 * 1024;
     if bytes.is_multiple_of(MIB) { format!("{}MiB", bytes / MIB) } else { format!("{bytes}B") }

@@ -1,11 +1,12 @@
-//! Checks all settings and reports every problem, not only the first.
+//! Validates the configuration and reports all errors rather than only the first.
 
 use super::{ConfigError, Environment, Layers, SettingFlags, Settings};
 
-/// Checks all layers. After each problem it continues with the default of that setting.
+/// Loads and validates the settings. After each error, the offending setting is reset to its
+/// default and validation continues.
 ///
 /// # Errors
-/// All problems, without those that only follow from others.
+/// Returns all errors, except those caused by such a reset.
 pub fn validate(flags: &SettingFlags, environment: &Environment) -> Result<Settings, Vec<ConfigError>> {
     let (mut layers, mut problems) = Layers::gather_lenient(flags, environment);
     let mut reset = Vec::new();

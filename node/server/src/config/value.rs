@@ -1,4 +1,4 @@
-//! Parsers for values: durations, sizes, addresses, lists. Their errors name the allowed values.
+//! Parsers for setting values. Every error describes the allowed values.
 
 use std::{
     fmt,
@@ -9,22 +9,22 @@ use std::{
 
 use super::BadValue;
 
-/// A host, by name or IP, and a port; resolved at each dial.
+/// A host name or IP address, and a port. Names are resolved on every connection attempt.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct HostPort {
     /// A DNS name, an IPv4 address, or an IPv6 address without brackets.
     pub host: String,
-    /// Not 0, except before a listener on port 0 is bound.
+    /// 0 stands for the port of a listener that is not yet bound.
     pub port: u16,
 }
 
 impl HostPort {
     const ALLOWED: &str = "host:port, IPv6 in brackets";
 
-    /// Reads `host:port`.
+    /// Parses `host:port`.
     ///
     /// # Errors
-    /// A part is missing or wrong.
+    /// Fails if the host or port is missing or malformed.
     pub fn parse(text: &str) -> Result<Self, BadValue> {
         let bad = |problem: &str| BadValue::new(format!("`{text}`: {problem}"), Self::ALLOWED);
         if text.contains(|letter: char| letter.is_whitespace() || letter == '/') {
@@ -43,9 +43,10 @@ impl HostPort {
         Ok(Self { host: host.to_owned(), port })
     }
 
-    /// The address of a listener as others are told it: the bound one if that is a single IP, else the host name with the port.
+    /// Derives a listener's default advertised address: its own address if it binds a specific IP,
+    /// otherwise `hostname` with its port.
     ///
-    /// Empty if the listener's address cannot be parsed; the error of that setting then says why.
+    /// Returns an empty string if `listener` is malformed, which is reported for that setting.
     pub(super) fn advertised(listener: &str, hostname: &str) -> String {
         let Ok(bound) = listener.parse::<SocketAddr>() else { return String::new() };
         if bound.ip().is_unspecified() {
@@ -66,23 +67,23 @@ impl fmt::Display for HostPort {
     }
 }
 
-/// `true` or `false`.
+/// Parses `true` or `false`.
 pub(super) fn truth(text: &str) -> Result<bool, BadValue> {
     text.parse().map_err(|_| BadValue::new("neither true nor false", "true, false"))
 }
 
-/// A listener's address. Port 0 lets the system choose.
+/// Parses a listen address. Port 0 lets the operating system choose a port.
 pub fn socket(text: &str) -> Result<SocketAddr, BadValue> {
     text.parse()
         .map_err(|_| BadValue::new("not an IP and a port", "ip:port, such as 0.0.0.0:7400 or [::]:7400"))
 }
 
-/// `host:port`, or nothing.
+/// Parses `host:port`, or an empty string as `None`.
 pub(super) fn optional_host_port(text: &str) -> Result<Option<HostPort>, BadValue> {
     if text.is_empty() { Ok(None) } else { HostPort::parse(text).map(Some) }
 }
 
-/// `host:port` several times, by commas. Empty: none.
+/// Parses a comma-separated list of distinct `host:port` addresses, which may be empty.
 pub(super) fn host_ports(text: &str) -> Result<Vec<HostPort>, BadValue> {
     let items = text.split(',').map(str::trim).filter(|item| !item.is_empty());
     let all = items.map(HostPort::parse).collect::<Result<Vec<_>, _>>()?;
@@ -97,21 +98,20 @@ pub(super) fn host_ports(text: &str) -> Result<Vec<HostPort>, BadValue> {
     Ok(all)
 }
 
-/// A number of nodes.
+/// Parses the number of nodes that bootstrap a cluster.
 pub(super) fn count(text: &str) -> Result<usize, BadValue> {
     const ALLOWED: &str = "0 to 9";
     let count: usize = text.parse().map_err(|_| BadValue::new("not a whole number", ALLOWED))?;
     if count > 9 { Err(BadValue::new("more founders than a quorum should have", ALLOWED)) } else { Ok(count) }
 }
 
-/// A node's name.
 pub(super) fn node_name(text: &str) -> Result<String, BadValue> {
     const ALLOWED: &str = "1 to 128 letters, digits, `-`, `_` and `.`";
     let fits = (1..=128).contains(&text.len());
     if fits && is_plain(text) { Ok(text.to_owned()) } else { Err(BadValue::new("not a node name", ALLOWED)) }
 }
 
-/// The name of a zone, or nothing. Each label value of Kubernetes is one.
+/// Parses a zone name, which may be empty. Every Kubernetes label value is accepted.
 pub(super) fn zone(text: &str) -> Result<String, BadValue> {
     const ALLOWED: &str = "up to 64 letters, digits, `-`, `_` and `.`";
     let fits = text.len() <= 64 && is_plain(text);
@@ -122,7 +122,7 @@ fn is_plain(name: &str) -> bool {
     name.bytes().all(|byte| byte.is_ascii_alphanumeric() || b"-_.".contains(&byte))
 }
 
-/// A path, not empty.
+/// Parses a non-empty path.
 pub(super) fn path(text: &str) -> Result<PathBuf, BadValue> {
     if text.is_empty() {
         return Err(BadValue::new("empty", "a folder"));
@@ -130,7 +130,8 @@ pub(super) fn path(text: &str) -> Result<PathBuf, BadValue> {
     whole_path(Path::new(text)).map(PathBuf::from)
 }
 
-/// A path as it is. `~` is refused rather than expanded: a folder that is really called so would be another one from then on.
+/// Rejects a path that starts with an unexpanded `~`. Expanding it instead would change the meaning
+/// of an existing directory with that name.
 pub fn whole_path(path: &Path) -> Result<&Path, BadValue> {
     let first = path.components().next().map(Component::as_os_str).unwrap_or_default();
     let is_home =
@@ -144,7 +145,7 @@ pub fn whole_path(path: &Path) -> Result<&Path, BadValue> {
     Ok(path)
 }
 
-/// A duration between bounds, such as `30s`.
+/// Parses a duration such as `30s` in the range `least..=most`.
 pub(super) fn duration(
     text: &str,
     least: Duration,
@@ -159,7 +160,7 @@ pub(super) fn duration(
     Ok(duration)
 }
 
-/// A size between bounds, such as `16MiB`, in bytes.
+/// Parses a size such as `16MiB` in the range `least..=most` bytes.
 pub(super) fn size_bytes(
     text: &str,
     least: usize,
@@ -173,14 +174,12 @@ pub(super) fn size_bytes(
         .ok_or_else(|| BadValue::new("out of bounds", allowed))
 }
 
-/// A count of at least one and at most a million.
 pub(super) fn one_to_a_million(text: &str) -> Result<u32, BadValue> {
     const ALLOWED: &str = "1 to 1000000";
     let count = text.parse().map_err(|_| BadValue::new("not a whole number", ALLOWED))?;
     if (1..=1_000_000).contains(&count) { Ok(count) } else { Err(BadValue::new("out of range", ALLOWED)) }
 }
 
-/// A count of at most a million.
 pub(super) fn up_to_a_million(text: &str) -> Result<u32, BadValue> {
     const ALLOWED: &str = "0 to 1000000";
     let count = text.parse().map_err(|_| BadValue::new("not a whole number", ALLOWED))?;

@@ -1,4 +1,4 @@
-//! The settings of webhooks: where events may be posted, and the secret that signs them.
+//! Settings for webhooks: the allowed URLs and the signing secrets.
 
 use std::path::PathBuf;
 
@@ -11,31 +11,28 @@ use super::{
 use crate::limits::WEBHOOK_PREFIXES;
 
 settings! {
-    /// Where webhooks may be.
     Advanced WEBHOOK_ALLOW = "webhook_allow", "URL,...", Text(""),
         "URLs, separated by commas, below which the policies of groups may have a webhook for events, such as \
          `https://hooks.example.com/rollcall`. Empty: nowhere. The same on all nodes",
         "whoever may change a policy must not reach what only this machine reaches";
-    /// The secret that signs what they get.
     Advanced WEBHOOK_SECRET = "webhook_secret", "PATH", Text(""),
         "File with the secret by which webhooks know what comes from this cluster: `whsec_` and 24 to 64 random bytes in base64. While it \
          is replaced, both on a line each. Read again when it changes",
         "only you can make it; `webhook_allow` needs it";
-    /// Addresses and secrets of single namespaces.
     Advanced WEBHOOK_NAMESPACES = "webhook_namespaces", "PATH", Text(""),
         "TOML file that gives namespaces their own allowed URLs, signing secrets and `Authorization` headers for webhooks. Read again \
          when it changes. The same on all nodes",
         "without it, all namespaces share `webhook_allow` and `webhook_secret`";
 }
 
-/// Where events may be posted, and what signs them. By default nowhere.
+/// The allowed webhook URLs and the files with their secrets. By default, no URL is allowed.
 #[derive(Debug, Clone, Default, PartialEq, Eq)]
 pub struct WebhookSettings {
-    /// The URLs below which webhooks may be, in namespaces without a list of their own.
+    /// The allowed URL prefixes for namespaces without their own list.
     pub allowed: AllowedAddresses,
-    /// The file of the secret, for namespaces without one of their own.
+    /// The signing secret file for namespaces without their own secret.
     pub secret: Option<PathBuf>,
-    /// The file with the settings of single namespaces.
+    /// The file with per-namespace overrides.
     pub namespaces: Option<PathBuf>,
 }
 
@@ -55,7 +52,7 @@ impl WebhookSettings {
         Ok(Self { allowed, secret, namespaces })
     }
 
-    /// The files that hold secrets.
+    /// Returns the configured files that contain secrets.
     pub fn files(&self) -> impl Iterator<Item = &PathBuf> {
         self.secret.iter().chain(&self.namespaces)
     }

@@ -1,23 +1,25 @@
-//! Which addresses webhooks may have: those below one that the node's operator allows.
+//! Restricts webhook URLs to the prefixes that the node's operator allows, which prevents
+//! server-side request forgery through group policies.
 //!
-//! A URL is compared, and its server resolved, as it was parsed once: nobody can write one that is read in two ways.
+//! A URL is parsed once, and that result is used both for the check and for the request, so the two
+//! cannot interpret it differently.
 
 use http::Uri;
 
 use crate::limits::WEBHOOK_URL_BYTES;
 
-/// Stands for the path and query of a URL that a caller may not read.
+/// Replaces the path and query of a URL that the caller may not read.
 const REDACTED: &str = "<redacted>";
 
-/// An `http:` or `https:` URL without a user and a fragment.
+/// An `http:` or `https:` URL without user information or a fragment.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct WebhookUrl(Uri);
 
 impl WebhookUrl {
-    /// Reads a URL.
+    /// Parses and validates a URL.
     ///
     /// # Errors
-    /// The problem, to be read after the name of a field.
+    /// Returns a description of the problem, worded to follow a field name.
     pub fn parse(text: &str) -> Result<Self, &'static str> {
         const FORM: &str = "must be of the form https://HOST:PORT/PATH";
         if text.len() > WEBHOOK_URL_BYTES {
@@ -44,7 +46,7 @@ impl WebhookUrl {
         &self.0
     }
 
-    /// Its host and port, for logs: the rest may be a secret.
+    /// Returns the host and port. Only these are safe to log, as the path may contain a secret.
     pub(crate) fn server(&self) -> &str {
         self.0.authority().map_or("", |authority| authority.as_str())
     }
@@ -53,7 +55,8 @@ impl WebhookUrl {
         self.0.port_u16().unwrap_or(if self.0.scheme_str() == Some("https") { 443 } else { 80 })
     }
 
-    /// True if it has the same server as the other, and the same path or one below that.
+    /// Returns whether this URL has the same origin as `other`, and a path equal to or under its
+    /// path.
     fn is_below(&self, other: &Self) -> bool {
         let host = |url: &Self| url.0.host().unwrap_or_default().to_ascii_lowercase();
         let has_server =
@@ -65,7 +68,7 @@ impl WebhookUrl {
     }
 }
 
-/// A stored URL without its path and query, either of which may hold a token.
+/// Removes the path and query from a stored URL, because either may contain a token.
 pub(crate) fn redacted(text: &str) -> String {
     match WebhookUrl::parse(text) {
         _ if text.is_empty() => String::new(),
@@ -75,16 +78,16 @@ pub(crate) fn redacted(text: &str) -> String {
     }
 }
 
-/// True if a server may take a path for another one than it seems to be.
+/// Returns whether a server could normalize `path` to a location outside its apparent prefix.
 fn leaves_its_path(path: &str) -> bool {
     let path = path.to_ascii_lowercase().replace("%2e", ".");
     path.contains('\\')
         || ["%2f", "%5c"].iter().any(|slash| path.contains(slash))
-        // Some servers cut off what follows a `;` before they look at the dots.
+        // Some servers strip `;` parameters before resolving dot segments.
         || path.split('/').any(|part| matches!(part.split(';').next(), Some("." | "..")))
 }
 
-/// The URLs below which webhooks may have theirs; by default there are none.
+/// The allowed prefixes of webhook URLs. The default allows none.
 #[derive(Debug, Clone, Default, PartialEq, Eq)]
 pub struct AllowedAddresses(Vec<WebhookUrl>);
 
@@ -92,7 +95,7 @@ impl AllowedAddresses {
     /// Parses an operator's list of prefixes.
     ///
     /// # Errors
-    /// The position of the first invalid one, and its problem.
+    /// Returns the index of the first invalid prefix and its problem.
     pub fn parse<'a>(prefixes: impl IntoIterator<Item = &'a str>) -> Result<Self, (usize, &'static str)> {
         let prefix = |(at, text): (usize, &str)| match WebhookUrl::parse(text) {
             Ok(_) if text.contains('?') => Err((at, "must have no query: it is the beginning of others")),
@@ -101,12 +104,11 @@ impl AllowedAddresses {
         prefixes.into_iter().enumerate().map(prefix).collect::<Result<_, _>>().map(Self)
     }
 
-    /// All that are below one of these.
     pub fn new(prefixes: Vec<WebhookUrl>) -> Self {
         Self(prefixes)
     }
 
-    /// True if no webhook is allowed.
+    /// Returns whether no URL is allowed.
     pub fn is_empty(&self) -> bool {
         self.0.is_empty()
     }
@@ -116,7 +118,7 @@ impl AllowedAddresses {
         self.0.iter().any(|url| other.allows(url)) || other.0.iter().any(|url| self.allows(url))
     }
 
-    /// True if a webhook may have this URL.
+    /// Returns whether `url` is under one of the prefixes.
     pub fn allows(&self, url: &WebhookUrl) -> bool {
         self.0.iter().any(|prefix| url.is_below(prefix))
     }
