@@ -1,8 +1,8 @@
-//! What errors say.
+//! Helpers for error chains.
 
 use std::error::Error;
 
-/// The innermost cause, which says most: the outer ones only tell that there was an error.
+/// Returns the message of the root cause. The outer errors of HTTP clients are usually generic.
 pub fn innermost(error: &dyn Error) -> String {
     let mut deepest = error;
     while let Some(cause) = deepest.source() {

@@ -1,5 +1,5 @@
-//! The descriptors of the API: by them its messages are read and written in JSON and in files, and
-//! programs ask a node what it offers.
+//! Protobuf descriptors of the public API, used for JSON transcoding, policy files and gRPC
+//! reflection.
 
 use std::sync::LazyLock;
 
@@ -10,24 +10,24 @@ use prost_types::FileDescriptorSet;
 use rollcall_proto::FILE_DESCRIPTOR_SET;
 use serde_json::Serializer;
 
-/// The services and messages of the API.
+/// The descriptor pool of `rollcall.v1`.
 pub static API: LazyLock<DescriptorPool> = LazyLock::new(|| {
-    // They are compiled in; that they build is tested.
+    // The descriptors are embedded at build time, and a test verifies that they load.
     DescriptorPool::from_file_descriptor_set(api_files()).unwrap_or_default()
 });
 
-/// The files of the API, and what they import.
+/// Returns the file descriptors of `rollcall.v1` and its imports.
 pub(crate) fn api_files() -> FileDescriptorSet {
     let mut all = FileDescriptorSet::decode(FILE_DESCRIPTOR_SET).unwrap_or_default();
     all.file.retain(|file| file.package() == "rollcall.v1" || file.package().starts_with("google."));
     all
 }
 
-/// A message in protobuf as JSON. Its fields have the names of the protos, which all parsers of
-/// protobuf's JSON accept.
+/// Converts an encoded protobuf message to JSON. Fields keep their `.proto` names, which every
+/// conforming parser accepts.
 ///
 /// # Errors
-/// It is none.
+/// Fails if `proto` is not a valid encoding of `message`.
 pub fn to_json(message: MessageDescriptor, proto: Bytes) -> Result<Vec<u8>, String> {
     let read = DynamicMessage::decode(message, proto).map_err(|error| error.to_string())?;
     let mut json = Vec::new();

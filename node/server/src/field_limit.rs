@@ -13,8 +13,9 @@ use rollcall_proto::{
 };
 use thiserror::Error;
 
-/// The most fields of one message, nested ones included. The largest valid messages stay below it:
-/// a packet of 10,000 calls, and the three lists of calls of a device with the highest capacity.
+/// The maximum number of fields in a message, including nested ones. The largest valid messages
+/// stay below it: a packet of 10,000 calls, and the three call lists of a device with the maximum
+/// capacity.
 pub(crate) const MAX_FIELDS: usize = 500_000;
 /// The same as prost's recursion limit.
 const MAX_DEPTH: u32 = 100;
@@ -22,7 +23,7 @@ const MAX_DEPTH: u32 = 100;
 static TYPES: LazyLock<DescriptorPool> =
     LazyLock::new(|| DescriptorPool::decode(FILE_DESCRIPTOR_SET).unwrap_or_default());
 
-/// Why a message is not decoded.
+/// The reason for rejecting a message before decoding it.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Error)]
 pub(crate) enum FieldLimitError {
     #[error("the message has more than {MAX_FIELDS} fields and list elements")]

@@ -1,10 +1,13 @@
-//! Plays golden scripts: blocks of inputs, `---`, and the effects that they must have. A line that begins with `#` is a comment.
-//! `UPDATE_GOLDEN=1` writes the effects anew.
+//! A runner for golden test scripts.
+//!
+//! A script consists of blocks separated by blank lines. Each block has input lines, `---`, and the
+//! expected output. Input lines that start with `#` are comments. Set `UPDATE_GOLDEN=1` to rewrite
+//! the expected output.
 
 use std::{env, fs, path::Path};
 
-/// Plays the scripts of a folder of this crate. `begin` starts one: what it gives takes an input and returns its effects, each with an end of
-/// line.
+/// Runs every script in `folder`, which is relative to the crate root. For each script, `begin`
+/// creates an interpreter that maps an input line to zero or more newline-terminated output lines.
 pub(crate) fn play<R: FnMut(&str) -> String>(folder: &str, begin: impl Fn() -> R) {
     let folder = Path::new(env!("CARGO_MANIFEST_DIR")).join(folder);
     let update = env::var_os("UPDATE_GOLDEN").is_some();

@@ -16,7 +16,7 @@ use tokio::task::yield_now;
 
 use crate::limits::IN_FLIGHT_RETRY_AFTER;
 
-/// The most input of one step. The decoder also ends a step after 32 KiB of output.
+/// The maximum input per step. The decoder also ends a step after 32 KiB of output.
 const STEP_BYTES: usize = 2 * 1024;
 
 /// The value of the headers that list the accepted codings.
@@ -64,7 +64,7 @@ impl Coding {
     }
 }
 
-/// Why a message could not be decompressed.
+/// The reason that a message could not be decompressed.
 #[derive(Debug, Error)]
 pub(crate) enum DecompressError {
     #[error("a message is marked as compressed, but the request headers name no compression")]
@@ -161,7 +161,7 @@ pub(crate) mod tests {
         let memory = allocation_counter::measure(|| {
             assert!(matches!(decompress(&message, 4_096), Err(DecompressError::TooLarge(4_096))));
         });
-        // The decoder has about 270 KiB of buffers of its own.
+        // The decoder's internal buffers take about 270 KiB.
         assert!(memory.bytes_max < 512 * 1024, "{memory:?}");
 
         let budget = ConnectionBudget::new(Some(128 * 1024));

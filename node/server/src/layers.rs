@@ -1,22 +1,24 @@
-//! Checks the import directions: between modules by the table in `lib.rs`, and between the fronts.
+//! Tests that enforce the import directions between modules, as listed in `lib.rs`, and between the
+//! API front ends.
 
 use std::{
     fs,
     path::{Path, PathBuf},
 };
 
-/// The fronts in `api`. None imports another, and no shared module of `api` imports one.
+/// The front ends in `api`. They must not import each other, and shared modules must not import
+/// them.
 const FRONTS: [&str; 6] = ["console", "grpc", "http", "probes", "sekiro", "websocket"];
-/// The modules of `api` that combine the fronts.
+/// The modules of `api` that combine the front ends, and so may import them.
 const ABOVE_FRONTS: [&str; 2] = ["port", "routes"];
 
-/// The rows of the table in `lib.rs`, top first.
+/// Parses the rows of the table in `lib.rs`, top first.
 fn layers() -> Vec<Vec<&'static str>> {
     let rows = include_str!("lib.rs").lines().filter_map(|line| line.strip_prefix("//! | `"));
     rows.filter_map(|row| row.split_once("` |")).map(|(modules, _)| modules.split("`, `").collect()).collect()
 }
 
-/// True if the module `from` may import the path `to`.
+/// Returns whether the module `from` may import the path `to`.
 fn is_allowed(layers: &[Vec<&str>], from: &[String], to: &[String]) -> bool {
     let depth = |module: &String| layers.iter().position(|layer| layer.contains(&module.as_str()));
     match (from, to) {
@@ -59,7 +61,7 @@ fn expand(text: &str) -> Vec<Vec<String>> {
     paths
 }
 
-/// The paths from the crate root that the code of `module` names by `crate::` or `super::`.
+/// Returns the absolute paths of everything that `module` refers to through `crate::` or `super::`.
 fn imports(module: &[String], source: &str) -> Vec<Vec<String>> {
     let lines = source.lines().map(|line| line.split("//").next().unwrap_or_default());
     let code = lines.collect::<Vec<_>>().join("\n");

@@ -1,24 +1,30 @@
 //! The Rollcall server: everything that `rollcall serve` runs.
 //!
-//! Calls are routed by `rollcall-router`; `rollcall-registry` knows the devices and which node holds
-//! them. The CLI is in `rollcall-node`.
+//! A node has four main listeners: for callers, devices, other nodes, and health probes and
+//! metrics. This crate implements their protocols, authenticates requests, and applies limits and
+//! group policies. It passes calls to `rollcall-router`, which delivers them to a local device or
+//! forwards them to the device's holder. `rollcall-registry` provides the Raft-replicated record of
+//! devices and their holders. The CLI is in `rollcall-node`.
+//!
+//! To follow a node from startup to shutdown, begin with [`lifecycle`]. To follow a call, begin
+//! with [`calls`].
 //!
 //! # Import directions
-//! A module imports only from the rows below its own; the test in `layers.rs` reads this table.
+//! A module imports only from the rows below its own. The test in `layers.rs` reads this table.
 //!
 //! | modules | purpose |
 //! |---|---|
 //! | `lifecycle` | starts, wires and stops a node |
-//! | `api` | the fronts: gRPC, HTTP, WebSocket, Sekiro, console |
+//! | `api` | front ends: gRPC, HTTP, WebSocket, Sekiro, console |
 //! | `health`, `namespace_usage` | readiness, drain control, diagnostics, usage reports |
 //! | `webhook`, `device_commands` | deliver events and stored commands |
 //! | `events`, `devices` | the event hub; device connections of any transport |
 //! | `calls`, `listener`, `security`, `logging` | calls and group policies; the HTTP server; certificates; the log |
-//! | `config`, `policy_file` | settings, and files of group policies |
+//! | `config`, `policy_file` | settings and group policy files |
 //! | `access` | authentication and authorization |
 //! | `telemetry` | metrics and traces |
 //!
-//! The other modules are shared, and import none of these.
+//! The remaining modules are shared utilities, and import none of these.
 
 pub mod access;
 pub mod api;

@@ -1,4 +1,4 @@
-//! The log of a node: what is logged, and how that is changed while the node runs.
+//! Sets up the process's logger and changes its filter at runtime.
 
 use std::{
     io::{self, IsTerminal},
@@ -14,30 +14,30 @@ use crate::{
     limits::LOG_LINES,
 };
 
-/// Why there is no log.
+/// An error in installing or reconfiguring the logger.
 #[derive(Debug, Error)]
 pub enum LoggingError {
-    /// The filter is not one.
+    /// The filter has a syntax error.
     #[error("log_level: {0}")]
     Filter(#[from] ParseError),
-    /// The filter names a level or a target that is none.
+    /// The filter names an invalid level or target.
     #[error("{0}")]
     Value(#[from] BadValue),
-    /// A subscriber is installed already.
+    /// A global subscriber is already installed.
     #[error("cannot install the log: {0}")]
     Installed(#[from] tracing_subscriber::util::TryInitError),
-    /// There is no log whose filter could be changed.
+    /// No logger has been installed.
     #[error("this process has no log")]
     None,
-    /// The log is gone.
+    /// The subscriber could not be reloaded.
     #[error("cannot change the log: {0}")]
     Gone(#[from] reload::Error),
 }
 
-/// Installs the log of this process.
+/// Installs the global logger, which writes to stderr.
 ///
 /// # Errors
-/// See [`LoggingError`].
+/// Fails if the filter is invalid or a logger is already installed.
 pub fn install(settings: &LogSettings) -> Result<LogGuard, LoggingError> {
     let filter = parse(&settings.filter)?;
     let style = match settings.format {
@@ -62,14 +62,14 @@ pub fn install(settings: &LogSettings) -> Result<LogGuard, LoggingError> {
         }
     };
     let control = Control { filter: Mutex::new(settings.filter.clone()), change };
-    // A second log of a process was refused above.
+    // This cannot fail, because `try_init` above rejects a second logger.
     drop(CONTROL.set(control));
     Ok(guard)
 }
 
 type Change = Box<dyn Fn(EnvFilter) -> Result<(), reload::Error> + Send + Sync>;
 
-/// What changes the filter of this process' log.
+/// The current filter and a handle for replacing it.
 struct Control {
     filter: Mutex<String>,
     change: Change,
@@ -77,7 +77,7 @@ struct Control {
 
 static CONTROL: OnceLock<Control> = OnceLock::new();
 
-/// What this process logs, as it was last told; empty: it has no log.
+/// Returns the current log filter, or an empty string if no logger is installed.
 pub fn filter() -> String {
     let control = CONTROL.get();
     control
@@ -85,10 +85,10 @@ pub fn filter() -> String {
         .unwrap_or_default()
 }
 
-/// Changes what this process logs from now on.
+/// Replaces the log filter.
 ///
 /// # Errors
-/// See [`LoggingError`].
+/// Fails if the filter is invalid or no logger is installed.
 pub fn set_filter(filter: &str) -> Result<(), LoggingError> {
     let filter = config::log_filter(filter)?;
     let parsed = parse(&filter)?;
@@ -103,9 +103,11 @@ fn parse(filter: &str) -> Result<EnvFilter, ParseError> {
     EnvFilter::builder().parse(directives(filter))
 }
 
-/// `info` alone leaves out openraft's inner steps, and its ten lines a second about a node that it
-/// cannot reach: the registry logs once that the node is down. The audit log stays on whatever the
-/// filter is, so that nobody can hide an act by changing the filter first.
+/// Expands `filter` into the directives to install.
+///
+/// A plain `info` silences openraft, which logs ten lines per second about an unreachable node that
+/// the registry already reports once. The audit log is always enabled, so that nobody can hide an
+/// action by changing the filter first.
 fn directives(filter: &str) -> String {
     let filter = if filter == "info" { "info,openraft=error" } else { filter };
     let aliases = filter.split(',').filter_map(aliased);
@@ -113,7 +115,7 @@ fn directives(filter: &str) -> String {
     format!("{},audit=info", directives.join(","))
 }
 
-/// Other names for log targets: this package's name, and the paths of modules in released versions.
+/// Aliases for log targets: this package's name, and module paths from earlier releases.
 const TARGET_ALIASES: [(&str, &str); 6] = [
     ("rollcall_server", "rollcall_node"),
     ("rollcall_node::devices", "rollcall_node::api::websocket"),
@@ -123,7 +125,7 @@ const TARGET_ALIASES: [(&str, &str); 6] = [
     ("rollcall_node::sekiro", "rollcall_node::api::sekiro"),
 ];
 
-/// The same directive for the target that its own target is an alias of.
+/// If `directive` names an aliased target, returns the same directive for the actual target.
 fn aliased(directive: &str) -> Option<String> {
     let mut aliases = TARGET_ALIASES.iter();
     aliases.find_map(|(alias, target)| Some(format!("{target}{}", directive.strip_prefix(alias)?)))
@@ -133,7 +135,7 @@ fn aliased(directive: &str) -> Option<String> {
 mod tests {
     use super::*;
 
-    /// True if a filter enables debug lines of a target.
+    /// Evaluates whether a filter enables debug logging for a target.
     macro_rules! enables {
         ($filter:expr, $target:expr) => {{
             let subscriber = tracing_subscriber::fmt().with_env_filter(parse($filter).unwrap()).finish();

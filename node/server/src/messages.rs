@@ -1,15 +1,15 @@
-//! Results of calls and etags in the terms of `rollcall.v1`, for the API and for the stored results
-//! of device commands.
+//! Converts call results and etags to `rollcall.v1` messages, for the API and for the stored
+//! results of device commands.
 
 use rollcall_proto::api::{self, InvokeResponse};
 use rollcall_registry::model::ids::Etag;
 use rollcall_router::{Failure, Outcome, Reason, Reply, Timings};
 use tonic::Code;
 
-/// The kind of a failed call.
+/// Maps a failure to its gRPC status code.
 ///
-/// UNAVAILABLE stands only with [`Outcome::NotExecuted`], because stock clients and meshes retry it
-/// by themselves.
+/// `UNAVAILABLE` is used only with [`Outcome::NotExecuted`], because stock clients and service
+/// meshes retry it automatically.
 pub fn code(reason: Reason, outcome: Outcome) -> Code {
     match reason {
         Reason::HolderUnreachable
@@ -43,7 +43,7 @@ pub fn code(reason: Reason, outcome: Outcome) -> Code {
     }
 }
 
-/// A code as gRPC spells it.
+/// Returns the canonical name of a gRPC status code.
 pub fn code_name(code: Code) -> &'static str {
     match code {
         Code::Ok => "OK",
@@ -66,12 +66,12 @@ pub fn code_name(code: Code) -> &'static str {
     }
 }
 
-/// The name of the code that ends a call; without a failure, that of a reply.
+/// Returns the name of the status code for `failure`, or `OK` if there is none.
 pub fn name_of_end(failure: Option<&Failure>) -> &'static str {
     code_name(failure.map_or(Code::Ok, |failure| code(failure.reason, failure.outcome)))
 }
 
-/// A failed call, as a stream carries it.
+/// Converts a failure to the message used in streams.
 pub fn to_proto(failure: Failure) -> api::Failure {
     let rule = failure.rule().unwrap_or_default().to_owned();
     api::Failure {
@@ -115,7 +115,7 @@ fn timings(timings: &Timings) -> api::Timings {
     }
 }
 
-/// An etag in messages.
+/// Formats an etag for the API.
 pub(crate) fn etag(etag: Etag) -> String {
     format!("{:016x}", etag.0)
 }

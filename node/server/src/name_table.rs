@@ -1,4 +1,4 @@
-//! A bounded table of values by name, for names that anybody may make up.
+//! A bounded map keyed by untrusted names.
 
 use std::{
     collections::HashMap,
@@ -13,10 +13,10 @@ const SHARDS: usize = 16;
 
 type Shard<T> = RwLock<HashMap<CompactString, Arc<T>>>;
 
-/// Values by name: a bounded table, in shards so that calls of different names seldom meet.
+/// A bounded map from names to values, sharded to reduce lock contention.
 ///
-/// When it is full, values that are idle are forgotten. If there are none, all further names share
-/// one value, so that names that are made up cannot be used to evade a limit.
+/// When a shard is full, its idle entries are evicted. If none is idle, further names share one
+/// overflow value, so inventing names neither exhausts memory nor evades a limit.
 #[derive(Debug)]
 pub(crate) struct NameTable<T> {
     shards: Box<[Shard<T>]>,
@@ -35,7 +35,8 @@ impl<T: Default> NameTable<T> {
         }
     }
 
-    /// The value of a name. `is_idle` tells which ones may be forgotten.
+    /// Returns the value for `name`, creating it if needed. `is_idle` selects the entries that may
+    /// be evicted.
     pub(crate) fn get(&self, name: &str, is_idle: impl Fn(&T) -> bool) -> Arc<T> {
         let shard = &self.shards[self.hasher.hash_one(name) as usize % SHARDS];
         if let Some(known) = shard.read().get(name) {

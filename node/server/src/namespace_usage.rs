@@ -24,7 +24,8 @@ use crate::{
 
 /// How often the gauges are updated.
 const GAUGE_INTERVAL: Duration = Duration::from_secs(5);
-/// The most namespaces with gauges. Each has up to twelve series, and callers choose the names.
+/// The maximum number of namespaces with gauges. Each has up to twelve series, and callers choose
+/// the names.
 const NAMESPACES_SHOWN: usize = 200;
 
 /// Reads the usage from the modules that own the resources. Cheap to clone.
@@ -36,7 +37,7 @@ pub struct NamespaceUsage {
     pub(crate) policies: Policies,
 }
 
-/// One shared resource at one moment.
+/// A snapshot of one shared resource.
 struct Resource {
     /// The name of its field in [`Quotas`].
     name: &'static str,
@@ -57,7 +58,7 @@ impl Resource {
 }
 
 impl NamespaceUsage {
-    /// The usage and the limit of each resource for one namespace.
+    /// Returns the usage and limit of each resource for one namespace.
     pub(crate) fn of(&self, namespace: &str) -> Vec<ResourceUsage> {
         let quotas = self.view.quotas(namespace);
         self.resources().iter().map(|resource| resource.usage(namespace, &quotas)).collect()

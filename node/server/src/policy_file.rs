@@ -1,4 +1,5 @@
-//! Files of group policies: TOML or JSON, with the fields of the API's message `GroupPolicy`.
+//! Reads and writes group policy files: TOML or JSON with the fields of the API's `GroupPolicy`
+//! message, and human-readable durations and sizes.
 
 use bytesize::ByteSize;
 use prost::Message;
@@ -13,10 +14,11 @@ use serde_json::{Map, Value, json};
 
 use crate::descriptors::API;
 
-/// The name that stands for all groups of a namespace, in files and commands. The API uses the empty name.
+/// The name for all groups of a namespace in files and CLI commands. The API uses the empty name.
 const ALL_GROUPS: &str = "*";
 
-/// The API's name for a group as people write it. A group that is really named `*` is written `\*`.
+/// Converts a group name from file and CLI syntax to the API's. A group that is literally named `*`
+/// is written `\*`.
 pub fn read_group(written: &str) -> &str {
     if written == ALL_GROUPS {
         return "";
@@ -24,7 +26,7 @@ pub fn read_group(written: &str) -> &str {
     written.strip_prefix('\\').filter(|name| needs_escape(name)).unwrap_or(written)
 }
 
-/// The reverse of [`read_group`].
+/// The inverse of [`read_group`].
 pub fn write_group(name: &str) -> String {
     match name {
         "" => ALL_GROUPS.to_owned(),
@@ -37,7 +39,7 @@ fn needs_escape(name: &str) -> bool {
     name.trim_start_matches('\\') == ALL_GROUPS
 }
 
-/// The file.
+/// The top-level schema of a policy file.
 #[derive(Debug, Deserialize)]
 #[serde(deny_unknown_fields)]
 struct PolicyFile {
@@ -45,10 +47,10 @@ struct PolicyFile {
     policies: Vec<Value>,
 }
 
-/// Reads the policies of a file.
+/// Parses a policy file, as JSON if it starts with `{` and otherwise as TOML.
 ///
 /// # Errors
-/// The first problem, with its place.
+/// Returns the first problem, with its location in the file.
 pub fn read(text: &str) -> Result<Vec<GroupPolicy>, String> {
     let file: PolicyFile = if text.trim_start().starts_with('{') {
         serde_json::from_str(text).map_err(|error| error.to_string())?
@@ -59,10 +61,10 @@ pub fn read(text: &str) -> Result<Vec<GroupPolicy>, String> {
     policies.map(|(at, policy)| read_policy(policy, &format!("policies[{at}]"))).collect()
 }
 
-/// Writes policies as [`read`] reads them. Etags are left out.
+/// Formats policies for [`read`], omitting their etags.
 ///
-/// The result is TOML, unless that would contain characters which are unsafe to print. Not every TOML
-/// string can escape them, so the result is JSON then.
+/// The output is TOML unless it would contain characters that are unsafe to print. Not every kind
+/// of TOML string can escape those, so the output is JSON in that case.
 pub fn write(policies: &[GroupPolicy]) -> Result<String, String> {
     let policies: Vec<Value> = policies.iter().map(as_written).collect::<Result<_, _>>()?;
     let file = json!({ "policies": policies });
@@ -70,7 +72,7 @@ pub fn write(policies: &[GroupPolicy]) -> Result<String, String> {
     Ok(if escape_lines(&toml) == toml { toml } else { escape_json(&format!("{file:#}")).into_owned() })
 }
 
-/// A policy with its values as a file has them.
+/// Converts a policy to the values used in a policy file.
 pub fn as_written(policy: &GroupPolicy) -> Result<Value, String> {
     let group = if policy.group.is_empty() { String::new() } else { write_group(&policy.group) };
     let mut written = to_json(&GroupPolicy { group, etag: String::new(), ..policy.clone() })?;
@@ -84,17 +86,18 @@ pub fn as_written(policy: &GroupPolicy) -> Result<Value, String> {
     Ok(written)
 }
 
-/// The quotas that are set, by field name.
+/// Returns the quotas that are set, by field name.
 pub fn quota_values(quotas: &Quotas) -> Vec<(String, u64)> {
     let Ok(Value::Object(fields)) = message_to_json("Quotas", quotas) else { return Vec::new() };
-    // The JSON of protobuf has 64-bit integers as strings.
+    // Protobuf's JSON mapping encodes 64-bit integers as strings.
     fields.into_iter().filter_map(|(name, value)| Some((name, value.as_str()?.parse().ok()?))).collect()
 }
 
-/// `quotas` with some of them replaced. Each change is a field name and a value as in a file, or `none`.
+/// Applies `changes` to `quotas`. Each change is a field name and either a value in file syntax or
+/// `none`, which clears the quota.
 ///
 /// # Errors
-/// A name is unknown, or a value is invalid.
+/// Fails if a name is unknown or a value is invalid.
 pub fn change_quotas(quotas: &Quotas, changes: &[(String, String)]) -> Result<Quotas, String> {
     let message = descriptor("Quotas")?;
     let mut values: Map<_, _> =
@@ -113,13 +116,13 @@ fn is_size(field: &str) -> bool {
     field.ends_with("_bytes")
 }
 
-/// Sizes get the largest unit that is exact, so that they are read back unchanged.
+/// Formats a quota. Sizes use the largest unit that is exact, so that they round-trip.
 pub fn write_amount(field: &str, amount: u64) -> Value {
     let units = [("GiB", 1 << 30), ("MiB", 1 << 20), ("KiB", 1 << 10)];
     let is_exact = |(_, bytes): &(&str, u64)| is_size(field) && amount > 0 && amount.is_multiple_of(*bytes);
     match units.into_iter().find(is_exact) {
         Some((unit, bytes)) => format!("{}{unit}", amount / bytes).into(),
-        // TOML has no larger integers.
+        // TOML integers are limited to `i64`.
         None if i64::try_from(amount).is_err() => amount.to_string().into(),
         None => amount.into(),
     }
@@ -131,19 +134,20 @@ fn read_amount(field: &str, value: &Value) -> Option<u64> {
     text.parse().ok().or_else(size)
 }
 
-/// The fields that a file has a say in: all that this program knows. A newer node may know more.
+/// Returns the mask of the fields that a file controls: all that this version supports. Fields that
+/// only a newer node has are left unchanged.
 pub fn fields() -> Result<FieldMask, String> {
     Ok(FieldMask {
         paths: descriptor("GroupPolicy")?.fields().map(|field| field.name().to_owned()).collect(),
     })
 }
 
-/// A policy in the JSON of the API.
+/// Converts a policy to the API's JSON form.
 pub fn to_json(policy: &GroupPolicy) -> Result<Value, String> {
     message_to_json("GroupPolicy", policy)
 }
 
-/// A message of the API, by its name, in JSON.
+/// Converts the `rollcall.v1` message of type `name` to JSON.
 pub fn message_to_json(name: &str, message: &impl Message) -> Result<Value, String> {
     let read = DynamicMessage::decode(descriptor(name)?, message.encode_to_vec().as_slice());
     let options = SerializeOptions::new().use_proto_field_name(true);
@@ -151,8 +155,8 @@ pub fn message_to_json(name: &str, message: &impl Message) -> Result<Value, Stri
     json.serialize_with_options(serde_json::value::Serializer, &options).map_err(|error| error.to_string())
 }
 
-/// Refuses an empty list in the conditions of an `allow` or `deny`. Protobuf cannot tell it from an
-/// absent one, so a generated list that happens to be empty would match every call.
+/// Rejects an empty list in the conditions of an `allow` or `deny`. Protobuf cannot distinguish it
+/// from an absent one, so a generated list that happens to be empty would match every call.
 fn check_empty_lists(policy: &Value, place: &str) -> Result<(), String> {
     let rules = policy["rules"].as_array().into_iter().flatten().enumerate();
     for (at, rule) in rules.filter(|(_, rule)| !rule["allow"].is_null() || !rule["deny"].is_null()) {
@@ -187,8 +191,8 @@ fn descriptor(name: &str) -> Result<MessageDescriptor, String> {
     message.ok_or_else(|| format!("this program does not know the message {name}"))
 }
 
-/// Checks names and types of fields, so that a problem is named with its place, and takes durations
-/// and sizes as people write them.
+/// Checks field names and types so that errors can name their location, and converts human-readable
+/// durations and sizes to protobuf's JSON form.
 fn check_message(message: &MessageDescriptor, value: &mut Value, place: &str) -> Result<(), String> {
     let Value::Object(fields) = value else {
         return Err(format!("{place} is a table with {}", names(message)));
@@ -258,7 +262,7 @@ fn check_value(kind: &Kind, value: &mut Value, place: &str) -> Result<(), String
             )
         }
         Kind::Double => (value.is_number(), "a number"),
-        // Of bytes, the text is base64.
+        // Bytes are written as base64 strings.
         Kind::String | Kind::Bytes => (value.is_string(), "a text: \"...\""),
         _ => (true, ""),
     };

@@ -1,10 +1,13 @@
-//! Limits by name: how fast callers and groups are served, and how much of theirs is in flight.
+//! Rate and concurrency limits keyed by name, such as a caller or group.
 //!
-//! Rates follow the generic cell rate algorithm (ITU-T I.371, annex A), which needs one number for
-//! each name. The crate `governor` has the same algorithm, but tables without a bound, which
-//! made-up names would fill, and it does not count what is in flight. Connections have limits of
-//! their own in `rollcall-transport`, where the open ones of an address and its handshakes count
-//! together.
+//! Rates use the generic cell rate algorithm (GCRA; ITU-T I.371, annex A), whose only state is a
+//! theoretical arrival time. Each request advances that time by `1 / rate`, and is refused if this
+//! would put it more than the burst duration ahead of the clock. The state fits in one atomic, so
+//! charging a request is lock-free.
+//!
+//! The `governor` crate implements the same algorithm, but it does not count requests in flight,
+//! and its tables are unbounded, so untrusted names could exhaust memory. Per-address connection
+//! limits are separate, in `rollcall-transport`.
 
 use std::{
     sync::{
@@ -21,19 +24,19 @@ use crate::{
     name_table::NameTable,
 };
 
-/// The rate of one name so far. Times are nanoseconds since a common beginning.
+/// The state of one rate limit. All times are nanoseconds since a common instant.
 #[derive(Debug, Default)]
 pub(crate) struct Rate {
-    /// When the rate is paid off: the algorithm's theoretical arrival time.
+    /// The theoretical arrival time, at which the full burst is available again.
     due_ns: AtomicU64,
 }
 
 impl Rate {
-    /// Counts one of so many a second; of 0, any number may be. What the rate allows in the time
-    /// `burst` may come at once.
+    /// Charges one request, limited to `per_second` (0 means unlimited). Up to `burst` worth of
+    /// requests may arrive together.
     ///
     /// # Errors
-    /// It is one too many; the next one may be after this time.
+    /// Returns the delay before a retry if the rate is exceeded.
     pub(crate) fn take(&self, per_second: u32, burst: Duration, now_ns: u64) -> Result<(), Duration> {
         let Some(distance) = Duration::from_secs(1).checked_div(per_second) else { return Ok(()) };
         let next = |due_ns| advance(due_ns, distance, burst, now_ns);
@@ -54,7 +57,8 @@ impl Rate {
         let _ = self.due_ns.fetch_update(Relaxed, Relaxed, previous);
     }
 
-    /// Counts what was done elsewhere: it is over, allowed or not. At most so much is remembered.
+    /// Unconditionally charges `count` requests that another node admitted. The resulting debt is
+    /// capped at `most`.
     pub(crate) fn charge(&self, count: u32, per_second: u32, most: Duration, now_ns: u64) {
         let Some(distance) = Duration::from_secs(1).checked_div(per_second) else { return };
         let (cost_ns, most_ns) = (nanoseconds(distance.saturating_mul(count)), nanoseconds(most));
@@ -67,7 +71,7 @@ impl Rate {
     }
 }
 
-/// The theoretical arrival time after one more request, or the delay until the request conforms.
+/// Returns the theoretical arrival time after one more request, or the delay until it conforms.
 fn advance(due_ns: u64, distance: Duration, burst: Duration, now_ns: u64) -> Result<u64, Duration> {
     let due_ns = due_ns.max(now_ns).saturating_add(nanoseconds(distance));
     match (due_ns - now_ns).saturating_sub(nanoseconds(burst)) {
@@ -76,7 +80,7 @@ fn advance(due_ns: u64, distance: Duration, burst: Duration, now_ns: u64) -> Res
     }
 }
 
-/// What one name has used of its limits.
+/// One name's rate state and number of requests in flight.
 #[derive(Debug, Default)]
 pub(crate) struct NameUsage {
     rate: Rate,
@@ -84,10 +88,10 @@ pub(crate) struct NameUsage {
 }
 
 impl NameUsage {
-    /// One more is in flight, of so many at most; of 0, any number may be.
+    /// Adds a request in flight, limited to `most` (0 means unlimited).
     ///
     /// # Errors
-    /// There are as many already.
+    /// Fails if the limit has been reached.
     pub(crate) fn begin(&self, most: u32) -> Result<(), ()> {
         let next = |count: u32| (most == 0 || count < most).then(|| count.saturating_add(1));
         self.in_flight.fetch_update(Relaxed, Relaxed, next).map(drop).map_err(drop)
@@ -98,13 +102,13 @@ impl NameUsage {
         self.rate.refund(per_second);
     }
 
-    /// So many of them have ended.
+    /// Releases `count` requests in flight.
     pub(crate) fn end(&self, count: u32) {
         self.in_flight.fetch_sub(count, Relaxed);
     }
 }
 
-/// The usage of many names.
+/// A bounded table of usage by name.
 #[derive(Debug)]
 pub(crate) struct RateLimiter {
     began: Instant,
@@ -118,15 +122,15 @@ impl Default for RateLimiter {
 }
 
 impl RateLimiter {
-    /// The usage of a name. One that has paid off its rate and has nothing in flight may be forgotten.
+    /// Returns the usage of `name`. Entries without debt or requests in flight may be evicted.
     pub(crate) fn usage(&self, name: &str) -> Arc<NameUsage> {
         self.names.get(name, |usage| usage.rate.is_paid_off(self.now_ns()))
     }
 
-    /// Counts one of so many a second against a usage of this table; of 0, any number may be.
+    /// Charges one request to `usage`, limited to `per_second` (0 means unlimited).
     ///
     /// # Errors
-    /// It is one too many; the next one may be after this time.
+    /// Returns the delay before a retry if the rate is exceeded.
     pub(crate) fn take(&self, usage: &NameUsage, per_second: u32) -> Result<(), Duration> {
         usage.rate.take(per_second, RATE_BURST, self.now_ns())
     }

@@ -12,7 +12,7 @@ const GROWTH: u32 = 10;
 /// The allowed increase in cost per unit of input. Linear code measures about 1, sorting and
 /// doubling buffers up to 2, and quadratic code [`GROWTH`].
 const TOLERANCE: u32 = 4;
-/// The minimum of this many measurements counts, which discards interrupts and cold caches.
+/// The number of measurements. Taking their minimum discards interrupts and cold caches.
 const SAMPLES: usize = 5;
 /// Costs below these values are too small to compare.
 const CPU_NOISE: Duration = Duration::from_micros(200);
