@@ -1,4 +1,9 @@
-//! Stops a node on request of `rollcall drain` or `rollcall prestop`: once the other voters are a quorum without it, or at once.
+//! Coordinates a safe shutdown for `rollcall drain` and `rollcall prestop`.
+//!
+//! A voter may stop only while the other voters are healthy and caught up, so that the cluster
+//! keeps its quorum. It polls them until they are, and then commits its drain to the registry. That
+//! commit is conditional, so that of several voters stopping at the same time, only one proceeds.
+//! Learners never have to wait.
 
 use std::{
     sync::{
@@ -28,7 +33,7 @@ use crate::{
     limits::{CLUSTER_STOPS_AFTER, QUORUM_CHECK_INTERVAL},
 };
 
-/// Stops the node. Cheap to clone.
+/// A handle for draining and stopping the node. Cheap to clone.
 #[derive(Clone)]
 pub struct DrainControl {
     pub(crate) cluster: Registry,
@@ -36,16 +41,17 @@ pub struct DrainControl {
     pub(crate) stop: CancellationToken,
     pub(crate) connector: Connector,
     pub(crate) requests: StopRequests,
-    /// No voter stops while there are fewer voters than this. Set where nodes lose their disk when they stop, and come back as learners.
+    /// No voter stops while the cluster has fewer voters than this. Nonzero if nodes lose their
+    /// disk when they stop, and so rejoin as learners.
     pub(crate) voters_least: usize,
     pub(crate) leave_on_stop: LeaveOnStop,
 }
 
-/// Counts the requests that wait until this node may stop. The other nodes ask for it.
+/// Counts the pending requests to stop this node, which other voters can query.
 #[derive(Debug, Clone, Default)]
 pub(crate) struct StopRequests(Arc<AtomicUsize>);
 
-/// One request to stop, until it is dropped.
+/// A guard that counts as one pending stop request.
 struct StopRequest(StopRequests);
 
 impl StopRequests {
@@ -61,25 +67,27 @@ impl Drop for StopRequest {
     }
 }
 
-/// The result of a check whether the node may stop.
+/// The result of checking whether the node may stop.
 enum QuorumCheck {
-    /// It may, and the cluster knows that it drains.
+    /// The node may stop, and its drain has been announced to the cluster.
     MayStop,
-    /// It has to wait.
     Wait {
         reasons: Vec<String>,
-        /// True if no other voter stays that it could wait for.
+        /// Whether all other voters are down or stopping too.
         is_last: bool,
     },
 }
 
 impl DrainControl {
-    /// Waits until the cluster keeps its quorum without this node, and tells the cluster that this node drains; it is then no longer ready.
-    /// `waiting` gets the reasons after each check. A learner need not wait for others. If all voters are to stop and none comes back, the
-    /// whole cluster is being stopped, and this node waits no longer.
+    /// Waits until the cluster can keep its quorum without this node, then announces the drain and
+    /// marks the node as not ready. After each failed check, `waiting` receives the reasons.
+    ///
+    /// If all voters are down or stopping for `CLUSTER_STOPS_AFTER`, the whole cluster is assumed
+    /// to be shutting down, and the wait ends.
     ///
     /// # Cancel safety
-    /// If the future is dropped, the node goes on, unless the cluster was told at that moment.
+    /// Dropping the future leaves the node running normally, unless the drain was being announced
+    /// at that moment.
     pub async fn wait_for_quorum(&self, waiting: impl FnMut(&[String])) {
         self.wait(None, waiting).await;
     }
@@ -90,7 +98,7 @@ impl DrainControl {
         self.wait(Some(ScaleDown::begin(self.cluster.clone())), waiting).await;
     }
 
-    /// Releases votes at shutdown, if the node was stopped without its turn in a scale-down.
+    /// Releases votes at shutdown if the node was stopped without waiting its turn in a scale-down.
     pub(crate) async fn release_votes(&self) {
         if self.leave_on_stop != LeaveOnStop::Always {
             ScaleDown::begin(self.cluster.clone()).finish().await;
@@ -114,17 +122,17 @@ impl DrainControl {
         self.progress.send_modify(|progress| progress.draining = true);
     }
 
-    /// True while a request waits until this node may stop, and once it drains.
+    /// Returns whether a stop request is pending or the node is already draining.
     pub fn is_requested(&self) -> bool {
         self.requests.0.load(Ordering::Relaxed) > 0 || self.progress.borrow().draining
     }
 
-    /// Drains and stops the node, as SIGTERM does.
+    /// Drains and stops the node, like SIGTERM.
     pub fn stop_node(&self) {
         self.stop.cancel();
     }
 
-    /// Drains and stops the node after `pause`, unless a signal has done so before.
+    /// Drains and stops the node after `pause`, unless it has been stopped by then.
     pub fn stop_node_after(&self, pause: Duration) {
         let stop = self.stop.clone();
         tokio::spawn(async move {
@@ -135,14 +143,15 @@ impl DrainControl {
         });
     }
 
-    /// Checks the other voters, and tells the cluster that this node drains if they are a quorum without it.
+    /// Checks the other voters and, if they form a healthy quorum, announces this node's drain.
     async fn check(&self, mut scale_down: Option<&mut ScaleDown>) -> QuorumCheck {
         let status = self.cluster.status();
         if self.progress.borrow().draining {
             return QuorumCheck::MayStop;
         }
         if !status.voters.contains(&status.node) {
-            // Told of it, the leader gives it no vote at the last moment.
+            // Announce the drain so that the leader does not promote this learner at the last
+            // moment.
             Box::pin(self.cluster.start_draining()).await;
             return QuorumCheck::MayStop;
         }
@@ -151,7 +160,7 @@ impl DrainControl {
         let incarnations = others.iter().map(|node| (node.id, node.incarnation)).collect();
         let seen = join_all(others.iter().map(|node| other_voter(&self.connector, node))).await;
         let mut voters_least = self.voters_least;
-        // These nodes take their votes with them when they stop.
+        // These nodes leave the cluster when they stop, so no votes need to be released.
         if let Some(scale_down) = scale_down.take_if(|_| self.leave_on_stop == LeaveOnStop::Always) {
             voters_least -= scale_down.count_removed_pods(voters_least).await;
         }
@@ -165,8 +174,9 @@ impl DrainControl {
         }
         let mut reasons = waits_for(status.applied.0, &seen);
         if let Some(scale_down) = scale_down.filter(|scale_down| scale_down.applies()) {
-            // All pods also terminate when a rollback both scales down and replaces the others, so
-            // waiting only ends early if no voter answers: an uninstall has cut off the network.
+            // All pods also terminate when a rollback scales down and replaces the rest. So stop
+            // waiting early only if no voter responds, which means that an uninstall has cut off
+            // the network.
             is_last &= seen.iter().all(|other| other.answer.is_none());
             let waiting = others.iter().zip(&seen).filter(|(_, seen)| seen.is_stop_requested());
             let waiting: Vec<_> = waiting.map(|(node, _)| node.id).collect();

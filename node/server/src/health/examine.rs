@@ -1,4 +1,4 @@
-//! Measures the node's environment: its disk, its open files, and the names that it has to resolve.
+//! Diagnostics of the node's environment: disk latency and space, open files and DNS.
 
 use std::{
     fs, io,
@@ -17,41 +17,39 @@ use tokio::{net::lookup_host, time::timeout};
 
 use crate::limits::{FSYNC_BYTES, FSYNC_TRIES, NAME_TIMEOUT};
 
-/// The disk of a data folder.
+/// Measurements of the file system that holds the data directory.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub struct Disk {
-    /// How long flushing a small write took: the median of [`FSYNC_TRIES`].
+    /// The median time of [`FSYNC_TRIES`] small synchronous writes.
     pub fsync: Duration,
-    /// The free space.
     pub free_bytes: u64,
-    /// The size.
+    /// The total size of the file system.
     pub bytes: u64,
 }
 
-/// The open files of the process.
+/// The process's file descriptor usage.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub struct OpenFiles {
-    /// How many are open, sockets included.
+    /// The number of open descriptors, including sockets.
     pub open: u64,
-    /// How many may be open; `None`: no limit.
+    /// The soft limit, or `None` if unlimited.
     pub limit: Option<u64>,
 }
 
-/// The result of resolving a name.
+/// The result of a DNS lookup.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct NameFound {
-    /// `host:port`.
+    /// The `host:port` that was looked up.
     pub name: String,
-    /// Why it cannot be resolved.
+    /// `None` if the lookup succeeded.
     pub error: Option<String>,
-    /// How long the answer took.
     pub took: Duration,
 }
 
-/// Measures the disk by writing and flushing a file without a name in this folder.
+/// Measures the disk by writing and syncing an anonymous temporary file in `folder`.
 ///
 /// # Errors
-/// The file system refused it.
+/// Fails on any I/O error.
 pub async fn disk(folder: PathBuf) -> io::Result<Disk> {
     let measured = tokio::task::spawn_blocking(move || measure(&folder)).await;
     measured.unwrap_or_else(|panic| Err(io::Error::other(panic)))
@@ -76,13 +74,13 @@ fn measure(folder: &Path) -> io::Result<Disk> {
     })
 }
 
-/// The open files of this process; other systems than Linux show 0.
+/// Returns the process's file descriptor usage. The count is 0 on systems other than Linux.
 pub fn open_files() -> OpenFiles {
     let open = fs::read_dir("/proc/self/fd").map_or(0, |entries| entries.count() as u64);
     OpenFiles { open, limit: getrlimit(Resource::Nofile).current }
 }
 
-/// Resolves these `host:port` side by side.
+/// Resolves the given `host:port` addresses concurrently.
 pub async fn names(names: impl IntoIterator<Item = String>) -> Vec<NameFound> {
     join_all(names.into_iter().map(find)).await
 }

@@ -1,4 +1,5 @@
-//! Whether this node can serve, stop and start again: readiness, drain control and diagnostics.
+//! Determines whether this node can serve, stop safely and start again: readiness, drain control
+//! and diagnostics.
 
 pub(crate) mod drain_control;
 pub mod examine;

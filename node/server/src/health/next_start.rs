@@ -1,5 +1,5 @@
-//! Checks what the next start of a node with these settings would find: errors, and certificates that expire soon. Reads files and changes
-//! nothing.
+//! Predicts whether a node would start with the given settings, and finds certificates that expire
+//! soon. It reads the configured files but modifies nothing.
 
 use std::{
     net::{IpAddr, TcpListener},
@@ -16,17 +16,17 @@ use crate::{
     webhook::WebhookTargets,
 };
 
-/// The findings about the next start, as text for people.
+/// Human-readable findings about the next start.
 #[derive(Debug, Clone, Default, PartialEq, Eq)]
 pub struct NextStart {
-    /// Errors that stop it, and mistakes.
+    /// Errors that would prevent the start, and definite misconfigurations.
     pub problems: Vec<String>,
     /// Certificates that expire within [`EXPIRES_SOON`].
     pub warnings: Vec<String>,
 }
 
 impl NextStart {
-    /// Checks the files that the settings name.
+    /// Checks the certificates, access rules, webhook secrets, data directory and listen addresses.
     pub fn look(settings: &Settings, now: SystemTime) -> Self {
         let certificates = Certificates::load(settings);
         let listeners = certificates.as_ref().ok().and_then(|loaded| loaded.services.clone());
@@ -49,14 +49,14 @@ impl NextStart {
         }
         found.problems.extend(access.err().map(|error| error.to_string()));
         found.problems.extend(WebhookTargets::load(&settings.webhooks).err().map(|error| error.to_string()));
-        // A start reaches these checks only after those above have passed.
+        // A real start reaches these checks only if the earlier ones pass.
         if found.problems.is_empty() {
             found.problems.extend(folder(settings).into_iter().chain(addresses(settings)));
         }
         found
     }
 
-    /// Notes an expiry, if it is soon.
+    /// Records a problem if `what` has expired, or a warning if it expires soon.
     fn note_expiry(&mut self, what: &str, end: SystemTime, now: SystemTime) {
         match ends_soon(end, now) {
             Some(Ends::Ended) => self.problems.push(format!("{what} has expired: nobody accepts it")),
@@ -66,16 +66,16 @@ impl NextStart {
     }
 }
 
-/// An expiry that is soon, or past.
+/// An imminent or past expiry.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub enum Ends {
-    /// It is past.
+    /// Already expired.
     Ended,
-    /// It is in this many whole days.
+    /// Expires in this many whole days.
     In(u64),
 }
 
-/// `None` if the expiry is later than [`EXPIRES_SOON`].
+/// Classifies the expiry time `end`. Returns `None` if it is more than [`EXPIRES_SOON`] away.
 pub fn ends_soon(end: SystemTime, now: SystemTime) -> Option<Ends> {
     match end.duration_since(now) {
         Err(_) => Some(Ends::Ended),
@@ -84,7 +84,7 @@ pub fn ends_soon(end: SystemTime, now: SystemTime) -> Option<Ends> {
     }
 }
 
-/// A warning if the file of `access` has no effect, because other access rules are stored in the cluster.
+/// Returns a warning if the access rules in `file` are overridden by different `stored` rules.
 pub fn without_effect(file: &Path, stored: &str) -> Option<String> {
     let written = rollcall_transport::read_text(file).unwrap_or_default();
     let differs = !stored.is_empty() && written.trim() != stored.trim();
@@ -92,7 +92,7 @@ pub fn without_effect(file: &Path, stored: &str) -> Option<String> {
     differs.then(|| format!("the file of `access`, {}, {what}", file.display()))
 }
 
-/// The error message for a node that has no cluster to found or join.
+/// Returns the error message for a node that has no cluster to bootstrap or join.
 pub(crate) fn no_cluster_message(data_dir: &str) -> String {
     format!(
         "{data_dir} belongs to no cluster yet, and no cluster to join is set: use --join HOST:PORT,... to join one, add \
@@ -101,7 +101,7 @@ pub(crate) fn no_cluster_message(data_dir: &str) -> String {
     )
 }
 
-/// Why this node cannot use the data folder.
+/// Returns the reason that this node cannot start from its data directory, if any.
 fn folder(settings: &Settings) -> Option<String> {
     let data_dir = settings.data_dir.display();
     if settings.data_dir.exists() && !settings.data_dir.is_dir() {
@@ -119,7 +119,7 @@ fn folder(settings: &Settings) -> Option<String> {
     is_nowhere.then(|| no_cluster_message(&data_dir.to_string()))
 }
 
-/// Listeners whose address does not belong to this machine.
+/// Returns an error for each listener whose IP address cannot be bound on this machine.
 fn addresses(settings: &Settings) -> Vec<String> {
     let listen = &settings.listen;
     let all = [
@@ -129,7 +129,7 @@ fn addresses(settings: &Settings) -> Vec<String> {
         ("http_addr", listen.http),
     ];
     let all = all.into_iter().chain(listen.sekiro.map(|address| ("sekiro_addr", address)));
-    // Port 0: the node itself may be running on the real one.
+    // Bind port 0, because a running node may be using the configured port.
     let problem = |ip: IpAddr| TcpListener::bind((ip, 0)).err();
     all.filter_map(|(key, address)| Some(format!("{key} = `{address}`: {}", problem(address.ip())?)))
         .collect()

@@ -1,4 +1,4 @@
-//! Asks another node about the cluster and itself, at its peer listener.
+//! Queries another node's status through its peer listener.
 
 use rollcall_proto::api::{
     GetClusterRequest, GetClusterResponse, cluster_service_client::ClusterServiceClient,
@@ -9,7 +9,8 @@ use tonic::transport::Endpoint;
 
 use crate::limits::PEER_QUESTION;
 
-/// The answer of the node at this `host:port`; `None` if there was none within [`PEER_QUESTION`].
+/// Calls `GetCluster` on the node at `peer_addr`. Returns `None` on any error or after
+/// [`PEER_QUESTION`].
 pub(crate) async fn ask(connector: &Connector, peer_addr: &str) -> Option<GetClusterResponse> {
     let asked = async {
         let endpoint = Endpoint::from_shared(connector.url(peer_addr)).ok()?;

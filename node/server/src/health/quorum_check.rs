@@ -1,47 +1,46 @@
-//! Decides whether a voter may stop now: only while the other voters are a quorum without it and have applied what it has. No I/O.
+//! Decides whether a voter can stop safely, which requires all other voters to be healthy and
+//! caught up. Performs no I/O.
 
 use crate::limits::MAX_QUORUM_CHECK_LAG;
 
-/// Another voter, from the registry and from its own answer.
+/// The state of another voter, combined from the registry and a direct query.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct OtherVoter {
-    /// Its name.
     pub name: String,
-    /// True if its lease holds, according to the registry.
+    /// Whether its lease is valid according to the registry.
     pub up: bool,
-    /// True if it is about to stop.
     pub draining: bool,
-    /// Its answer; `None` if it does not answer.
+    /// `None` if the voter did not respond.
     pub answer: Option<VoterStatus>,
 }
 
 impl OtherVoter {
-    /// True if it has answered that it waits for its turn to stop.
+    /// Returns whether the voter reported that it is waiting for its turn to stop.
     pub(super) fn is_stop_requested(&self) -> bool {
         self.answer.is_some_and(|answer| answer.stop_requested)
     }
 }
 
-/// A voter's own answer.
+/// The status that a voter reports about itself.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub struct VoterStatus {
-    /// True if it is ready for calls.
     pub ready: bool,
-    /// True if it knows a leader with a quorum.
+    /// Whether it has a leader that is in contact with a quorum.
     pub has_quorum: bool,
-    /// The last log index that it has applied.
+    /// Its last applied log index.
     pub applied: u64,
-    /// True if it was asked to stop as well, and waits.
+    /// Whether it is also waiting to stop.
     pub stop_requested: bool,
 }
 
-/// The reasons why a voter that has applied `applied` has to wait before it stops, one for each other voter with a problem.
+/// Returns one reason to wait for each unhealthy voter in `others`. `applied` is the last applied
+/// log index of the voter that wants to stop.
 pub fn waits_for(applied: u64, others: &[OtherVoter]) -> Vec<String> {
     others.iter().filter_map(|other| Some(format!("{} {}", other.name, problem(applied, other)?))).collect()
 }
 
-/// True if no other voter stays up, and at least one has stopped or left already: each of the others is down or about to stop. Then either all
-/// nodes are being restarted and one comes back soon, or the whole cluster is being stopped.
+/// Returns whether all other voters are down or stopping, and at least one has already stopped or
+/// left. Either a rolling restart will bring one back soon, or the whole cluster is shutting down.
 pub(super) fn nobody_stays(others: &[OtherVoter], has_one_left: bool) -> bool {
     let has_stopped = |other: &OtherVoter| !other.up || other.answer.is_none();
     let is_to_stop = |other: &OtherVoter| other.draining || other.is_stop_requested();

@@ -1,4 +1,12 @@
-//! Decides whether the node is ready for calls. [`judge`] has no I/O; a task observes the cluster for it.
+//! Decides whether the node is ready for calls.
+//!
+//! A background task periodically collects an [`Observation`] and passes it to the pure function
+//! [`judge`]. To become ready, a node must have joined its cluster, have a leader and a valid
+//! lease, keep up with the log, and have a working disk.
+//!
+//! Losing the leader is treated specially. If a peer still has one, this node is partitioned and
+//! should receive no traffic. If no peer has one, the cluster has lost its quorum. The node then
+//! stays ready in a degraded state, because routing calls does not need a quorum.
 
 use std::{fmt, time::Duration};
 
@@ -17,24 +25,23 @@ use crate::{
 };
 
 /// How long after joining a node waits for the feature level to rise. The bound lets a new cluster
-/// serve calls although one of its founders failed before it registered.
+/// serve calls even if one of its initial nodes failed before it registered.
 const LEVEL_WAIT: Duration = Duration::from_secs(5);
 
-/// The readiness of the node for calls.
+/// The node's readiness for calls. Each list holds human-readable reasons.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub enum Readiness {
-    /// It is not ready, for these reasons.
     NotReady(Vec<String>),
-    /// It is not ready: it was, and has lost contact with a leader that a peer still has.
+    /// Not ready: the node was ready, but has lost contact with a leader that a peer still has.
     CutOff(Vec<String>),
-    /// It is ready.
     Ready,
-    /// It is ready although no node knows a leader: calls go on from replicas, and no other node is better.
+    /// Ready although no node has a leader. Calls are routed from the local replica, and no other
+    /// node would do better.
     Degraded(Vec<String>),
 }
 
 impl Readiness {
-    /// True if the node may get calls.
+    /// Returns whether the node should receive calls.
     pub fn is_ready(&self) -> bool {
         match self {
             Self::NotReady(_) | Self::CutOff(_) => false,
@@ -42,7 +49,7 @@ impl Readiness {
         }
     }
 
-    /// True if the node only lacks a leader, so that it is ready as soon as no other node has one either.
+    /// Returns whether the node becomes `Degraded`, rather than not ready, if no node has a leader.
     fn may_degrade(&self) -> bool {
         match self {
             Self::NotReady(_) => false,
@@ -61,31 +68,32 @@ impl fmt::Display for Readiness {
     }
 }
 
-/// The facts that readiness depends on.
+/// The inputs to the readiness decision.
 #[derive(Debug, Clone, Default)]
 pub struct Observation {
     /// The node has joined its cluster and registered.
     pub joined: bool,
     /// The node is shutting down.
     pub draining: bool,
-    /// The leader has heard from a quorum recently.
+    /// The leader has recently been in contact with a quorum.
     pub has_quorum: bool,
     /// This node's lease is valid.
     pub lease_held: bool,
-    /// Log entries that this node has and has not applied yet.
+    /// The number of log entries that are stored but not yet applied.
     pub apply_lag: u64,
-    /// How long the present write to the log has taken.
+    /// How long the current log write has been in progress.
     pub writing_for: Duration,
-    /// A peer has a leader; only asked when this node has none.
+    /// A peer has a leader. Only queried when this node has none.
     pub peer_has_leader: bool,
     /// The feature level is about to rise. Until then, the cluster may refuse policies and commands.
     pub level_pending: bool,
 }
 
-/// Decides the readiness: strict to become ready, lenient to stay ready.
+/// Computes the next readiness state. Becoming ready is stricter than staying ready.
 ///
-/// A node that was ready stays ready without a leader unless a peer still has one: when the quorum is lost, taking out every node would end
-/// the calls that need no quorum. The first node to notice the loss is not ready until its peers have noticed, too.
+/// A ready node that loses its leader stays ready unless a peer still has one. Otherwise, losing
+/// the quorum would take every node out of service, and stop calls that need no quorum. The first
+/// node to detect the loss is not ready until its peers have detected it too.
 pub fn judge(before: &Readiness, seen: &Observation) -> Readiness {
     let mut reasons = Vec::new();
     let mut add = |holds: bool, reason: String| {
@@ -112,14 +120,15 @@ pub fn judge(before: &Readiness, seen: &Observation) -> Readiness {
     }
 }
 
-/// The steps of the node's life that readiness depends on.
+/// The lifecycle milestones that affect readiness.
 #[derive(Debug, Clone, Copy, Default, PartialEq, Eq)]
 pub(crate) struct Progress {
     pub(crate) joined: bool,
     pub(crate) draining: bool,
 }
 
-/// Updates the readiness every [`READINESS_INTERVAL`], and at once when `progress` changes, until `stop`.
+/// Updates `readiness` every [`READINESS_INTERVAL`] and whenever `progress` changes, until `stop`
+/// is cancelled.
 pub(crate) async fn keep_judging(
     cluster: Registry,
     connector: Connector,
@@ -175,15 +184,15 @@ async fn observe(
     }
 }
 
-/// True if every member that has registered supports a higher level than the cluster has. The others
-/// are starting, and the leader raises the level once they have registered.
+/// Returns whether all registered members support a higher feature level than the cluster's. Any
+/// other members are still starting, and the leader raises the level once they have registered.
 fn level_may_rise(view: &RegistryView) -> bool {
     let nodes = view.nodes();
     let registered = nodes.iter().filter(|node| node.incarnation.0 != 0);
     registered.map(|node| node.feature_level).min().is_some_and(|common| common > view.feature_level())
 }
 
-/// Asks all other nodes side by side; true as soon as one answers that it has a leader.
+/// Queries all other nodes concurrently, and returns true as soon as one reports a leader.
 async fn a_peer_has_leader(cluster: &Registry, connector: &Connector) -> bool {
     use futures::{StreamExt, stream::FuturesUnordered};
     let this = cluster.node();

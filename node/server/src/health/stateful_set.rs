@@ -15,7 +15,7 @@ use tokio::{
 /// How long a pod's name must be missing before the pod counts as removed. A recreated pod has its
 /// name again within seconds, unless it waits for a machine or a volume.
 pub(super) const GONE_AFTER: Duration = Duration::from_secs(20);
-/// A lookup that takes longer counts as unanswered.
+/// The timeout of a DNS lookup. A timeout does not count as a missing name.
 const LOOKUP_TIMEOUT: Duration = Duration::from_secs(2);
 
 /// A pod of a StatefulSet, identified by its DNS name.
@@ -40,25 +40,25 @@ impl<'a> Pod<'a> {
         (service.split('.').nth(2)? == "svc").then_some(pod)
     }
 
-    /// True if both pods belong to the same StatefulSet.
+    /// Returns whether both pods belong to the same StatefulSet.
     pub fn is_sibling_of(&self, other: &Pod<'_>) -> bool {
         self.set == other.set && self.service == other.service
     }
 
-    /// The DNS name of another pod of the same StatefulSet.
+    /// Returns the DNS name of the pod with `ordinal` in the same StatefulSet.
     pub(super) fn sibling_host(&self, ordinal: usize) -> String {
         format!("{}-{ordinal}.{}", self.set, self.service)
     }
 }
 
-/// Tells pods that were removed from pods that are being recreated.
+/// Distinguishes pods that were removed from pods that are being recreated.
 #[derive(Debug, Default)]
 pub(super) struct MissingPods {
     since: BTreeMap<String, Instant>,
 }
 
 impl MissingPods {
-    /// Looks up `hosts`, and returns those that every call for [`GONE_AFTER`] has found missing.
+    /// Looks up `hosts`, and returns those that have been missing continuously for [`GONE_AFTER`].
     pub(super) async fn gone(&mut self, hosts: Vec<String>) -> Vec<String> {
         let lookups = hosts.into_iter().map(|host| async { name_is_missing(&host).await.then_some(host) });
         let mut missing: Vec<String> = join_all(lookups).await.into_iter().flatten().collect();
@@ -70,8 +70,7 @@ impl MissingPods {
     }
 }
 
-/// True if a name server answers that `host` does not exist. False if it exists, or if no server
-/// answers.
+/// Returns whether a name server reports that `host` does not exist. A failed lookup returns false.
 pub async fn name_is_missing(host: &str) -> bool {
     // The trailing dot disables the search list.
     let lookup = timeout(LOOKUP_TIMEOUT, lookup_host((format!("{host}."), 0))).await;

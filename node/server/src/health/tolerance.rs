@@ -1,8 +1,8 @@
-//! The failure tolerance of the cluster.
+//! Computes the cluster's failure tolerance.
 
 use rollcall_registry::{ClusterStatus, RegistryView};
 
-/// How many more voters may fail before the quorum is lost, given the voters that are up now.
+/// Returns how many more voters can fail before the quorum is lost.
 pub fn failure_tolerance(status: &ClusterStatus, view: &RegistryView) -> usize {
     // Without a quorum no voter can be recorded as down, so the view is outdated.
     if !status.has_quorum {

@@ -1,4 +1,5 @@
-//! `rebalance = auto`: moves devices beyond this node's share to other nodes, once no nodes come or go.
+//! Implements `rebalance = auto`, which moves surplus devices to other nodes whenever the set of
+//! nodes is stable.
 
 use rollcall_registry::{
     Registrar, Registry,
@@ -10,7 +11,7 @@ use tokio::time::{MissedTickBehavior, interval, sleep};
 
 use crate::limits::BALANCE_LOOK;
 
-/// Moves surplus devices at this rate, for as long as the node runs.
+/// Periodically moves surplus devices, at `per_second` devices per second. Never returns.
 pub(super) async fn rebalance_forever(cluster: Registry, router: Router<Registry>, per_second: u32) {
     let mut calm = Calm::default();
     let mut looks = interval(BALANCE_LOOK);
@@ -35,14 +36,15 @@ pub(super) async fn rebalance_forever(cluster: Registry, router: Router<Registry
     }
 }
 
-/// Detects that nodes come or go. Meanwhile devices move anyway, and the shares still change.
+/// Detects changes in the set of nodes. Rebalancing during one is pointless, because devices are
+/// moving anyway and each node's share is still changing.
 #[derive(Debug, Default)]
 struct Calm {
     seen: Vec<(NodeId, Incarnation, bool, bool)>,
 }
 
 impl Calm {
-    /// True if all nodes are as they were at the last call.
+    /// Returns whether no node has changed since the previous call.
     fn since_the_last_look<'a>(&mut self, nodes: impl Iterator<Item = &'a NodeView>) -> bool {
         let now: Vec<_> = nodes.map(|node| (node.id, node.incarnation, node.up, node.draining)).collect();
         let calm = now == self.seen;

@@ -1,4 +1,4 @@
-//! Checks at the start that warn of later trouble. None of them stops the start.
+//! Startup checks for likely operational problems. They only log warnings.
 
 use std::{os::unix::fs::PermissionsExt, path::PathBuf, time::SystemTime};
 
@@ -15,9 +15,9 @@ use crate::{
 const OTHERS_READ: u32 = 0o006;
 const OTHERS_WRITE: u32 = 0o002;
 
-/// Warns of a limit on open files that is too low for a gateway.
+/// Warns if the open file limit is too low for a gateway.
 pub(super) fn warn_of_file_limit() {
-    // `None` is no limit.
+    // `None` means unlimited.
     let Some(limit) = examine::open_files().limit else { return };
     if limit < MIN_OPEN_FILES {
         tracing::warn!(
@@ -29,7 +29,7 @@ pub(super) fn warn_of_file_limit() {
     }
 }
 
-/// Warns of a disk whose flushes are slow: every change of the registry waits for one.
+/// Warns if fsync is slow, since every registry change waits for one.
 pub(super) async fn warn_of_slow_disk(data_dir: PathBuf) {
     match examine::disk(data_dir).await {
         Ok(disk) if disk.fsync > FSYNC_SLOW => tracing::warn!(
@@ -41,7 +41,8 @@ pub(super) async fn warn_of_slow_disk(data_dir: PathBuf) {
     }
 }
 
-/// Warns of names in the join list that cannot be resolved, or only slowly: each new connection to a node resolves them.
+/// Warns about `join` addresses that resolve slowly or not at all. Every new connection to a peer
+/// performs a lookup.
 pub(super) async fn warn_of_names(join: Vec<String>) {
     for found in examine::names(join).await {
         if let Some(error) = found.error {
@@ -56,7 +57,7 @@ pub(super) async fn warn_of_names(join: Vec<String>) {
     }
 }
 
-/// Warns of nodes whose clocks differ from this node's: records expire by them, and people compare logs by them.
+/// Warns about clock skew between nodes, which affects record expiry and the comparison of logs.
 pub(super) async fn warn_of_clocks(cluster: &Registry, connector: &Connector) {
     let this = cluster.node();
     let others: Vec<_> =
@@ -78,7 +79,7 @@ pub(super) async fn warn_of_clocks(cluster: &Registry, connector: &Connector) {
     }
 }
 
-/// Warns of keys that everybody on the machine may read, and of access rules that everybody may write.
+/// Warns about world-accessible keys and secrets, and about world-writable access rules.
 pub(super) fn warn_of_exposed_files(settings: &Settings) {
     let security = &settings.security;
     let webhooks = settings.webhooks.files().map(|path| (path, OTHERS_READ));

@@ -1,4 +1,4 @@
-//! How the life of a node ends.
+//! The ways in which a node can exit.
 
 use std::io;
 
@@ -11,53 +11,50 @@ use crate::{
     webhook::InvalidSecret,
 };
 
-/// Why a node did not start, or had to stop.
+/// The reason that a node failed to start or had to stop.
 #[derive(Debug, Error)]
 pub enum ServeError {
-    /// A port cannot be used.
+    /// A listener could not be opened.
     #[error(transparent)]
     Listen(#[from] ListenError),
     /// Certificates or access rules are missing or invalid.
     #[error(transparent)]
     Security(#[from] SecurityError),
-    /// The data folder cannot be used.
+    /// The registry could not be opened from the data directory.
     #[error("cannot start: {0}")]
     Start(StartError),
-    /// The data folder belongs to no cluster, and there is none to found or join.
+    /// The node is not a member of a cluster, and is not configured to bootstrap or join one.
     #[error("{}", no_cluster_message(data_dir))]
-    Nowhere {
-        /// The data folder.
-        data_dir: String,
-    },
+    Nowhere { data_dir: String },
     /// The cluster did not accept the node.
     #[error("cannot become a member of the cluster: {0}")]
     Join(String),
-    /// The node had to stop.
+    /// A fatal error occurred after the node had joined.
     #[error("the node had to stop: {0}")]
     Fatal(String),
-    /// Traces cannot be exported.
+    /// The trace exporter could not be created.
     #[error(transparent)]
     Traces(#[from] TraceError),
-    /// Events could not be signed for webhooks.
+    /// The webhook secrets are unreadable or invalid.
     #[error(transparent)]
     Webhooks(#[from] InvalidSecret),
-    /// The system refused a basic operation.
+    /// A system call failed.
     #[error("cannot serve: {0}")]
     System(#[from] io::Error),
 }
 
 impl ServeError {
-    /// True if the node was a member when it failed.
+    /// Returns whether the node had joined its cluster before it failed.
     pub fn was_serving(&self) -> bool {
         matches!(self, Self::Fatal(_))
     }
 }
 
-/// Why a node ended without an error.
+/// The reason for a clean exit.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub enum Ended {
-    /// It was told to stop.
+    /// The node was asked to stop.
     Stopped,
-    /// It was removed from its cluster; the text is for people.
+    /// The node was removed from its cluster. Contains a human-readable explanation.
     Removed(String),
 }

@@ -1,5 +1,9 @@
-//! Tells other nodes what this node's subscribers want, and takes the events that they send: one stream to each node that is up,
-//! while there are subscribers.
+//! Receives the events of other nodes for this node's subscribers.
+//!
+//! While there are subscribers, the node keeps one bidirectional stream to each other node that is
+//! up. It sends its versioned list of subscriptions whenever that changes, and receives the
+//! matching events, counts of dropped events, and acknowledgements of the list's version. A failed
+//! stream is reopened with exponential backoff.
 
 use std::{collections::HashMap, sync::Arc, time::Duration};
 
@@ -38,20 +42,22 @@ use crate::{
     security::request_to_peer,
 };
 
-/// The pauses after streams that have broken.
+/// The backoff for reopening a failed stream.
 const BACKOFF: Backoff =
     Backoff { min: RELAY_BACKOFF_MIN, max: RELAY_BACKOFF_MAX, jitter: Backoff::HALF_RANDOM };
 
-/// How long the stream of a node that went down is still read: its last events may arrive after the log's entry.
+/// How long a stream is still read after its node is marked down. The node's last events may arrive
+/// after that Raft entry.
 const LAST_EVENTS: Duration = Duration::from_secs(2);
-/// How long a stopping node waits for its subscribers to move. Their streams end after 2.5 s at most, unless they do not read.
+/// How long a stopping node waits for its subscribers to move. Their streams end within 2.5 s
+/// unless they have stopped reading.
 const SUBSCRIBERS_MOVE: Duration = Duration::from_secs(4);
 
-/// One life of another node.
+/// Identifies one incarnation of another node, with its peer address.
 type Life = (NodeId, Incarnation, String);
 
-/// Has the events of this node's devices told, and those of other nodes taken, until the task is aborted. To be called before the node
-/// joins its cluster.
+/// Spawns the task that publishes local events and receives remote ones until it is aborted. Must
+/// be called before the node joins its cluster.
 pub(super) fn start(
     hub: EventHub,
     cluster: &Registry,
@@ -66,10 +72,11 @@ pub(super) fn start(
     }))
 }
 
-/// Lets a stopping node's subscribers move to other nodes, and sends those nodes its last events, until `deadline` at the latest.
+/// Waits, until `deadline` at the latest, for a stopping node's subscribers to move to other nodes
+/// and for its last events to be relayed.
 pub(super) async fn hand_over(hub: &EventHub, cluster: &Registry, deadline: Instant) {
     if another_node_serves(cluster.view(), cluster.node()) {
-        // Those that stay get the end of their stream when the node has drained.
+        // The streams of any remaining subscribers end once the node has drained.
         let _ = timeout_at(deadline.min(Instant::now() + SUBSCRIBERS_MOVE), hub.subscribers_gone()).await;
     }
     if timeout_at(deadline, hub.flushed()).await.is_err() {
@@ -82,7 +89,7 @@ async fn follow_nodes(hub: EventHub, cluster: Registry, connector: Connector) {
     loop {
         let mut nodes = cluster.view().nodes();
         nodes.retain(|node| node.up && node.id != cluster.node() && !node.addresses.peer.is_empty());
-        // A node that is no member yet would follow itself.
+        // Until it has an ID, the node cannot exclude itself from the list.
         if cluster.node() != NodeId(0) {
             followed.review(&nodes, &cluster, &connector);
         }
@@ -90,7 +97,7 @@ async fn follow_nodes(hub: EventHub, cluster: Registry, connector: Connector) {
     }
 }
 
-/// The tasks that follow a node each.
+/// The follower tasks, one per other node.
 struct Followed {
     hub: EventHub,
     /// Dropping a guard ends its task.
@@ -98,7 +105,7 @@ struct Followed {
 }
 
 impl Followed {
-    /// Begins to follow new nodes, and those that have registered anew; forgets those that are gone.
+    /// Starts a follower for each new node incarnation, and stops those of incarnations that ended.
     fn review(&mut self, nodes: &[Arc<NodeView>], cluster: &Registry, connector: &Connector) {
         let life = |node: &NodeView| (node.id, node.incarnation, node.addresses.peer.clone());
         let (hub, mut gone) = (self.hub.clone(), Vec::new());
@@ -128,13 +135,13 @@ impl Followed {
     }
 }
 
-/// Follows one node.
+/// Maintains the event stream from one node.
 struct Follower {
     hub: EventHub,
     cluster: Registry,
     connector: Connector,
     node: Arc<NodeView>,
-    /// Cancelled when this life of the node has ended.
+    /// Cancelled when this incarnation of the node has ended.
     gone: CancellationToken,
 }
 
@@ -150,7 +157,7 @@ impl Follower {
         }
     }
 
-    /// Records what the node knows, unless that belongs to its next life by now.
+    /// Records the node's reachability, unless a newer incarnation may own that state by now.
     fn reached(&self, reach: Reach) {
         if !self.gone.is_cancelled() {
             self.hub.reached(self.node.id, Some(reach));
@@ -167,10 +174,11 @@ impl Follower {
             .keep_alive_while_idle(true);
         let channel = endpoint.connect_with_connector_lazy(self.connector.clone().within(RELAY_DIAL_TIMEOUT));
         let (mut wanted, mut failures) = (self.hub.wanted(), 0);
-        // The hub lives as long as this.
+        // `wait_for` cannot fail, because `self` keeps the hub alive.
         while wanted.wait_for(|wanted| !wanted.claims.is_empty()).await.is_ok() && !self.gone.is_cancelled() {
             let Err(status) = self.follow(channel.clone(), wanted.clone(), &mut failures).await else {
-                // Whoever subscribes meanwhile waits for the next stream: the node is not unreachable.
+                // After a clean end the node is still reachable, so new subscribers wait for the
+                // next stream.
                 sleep(RELAY_BACKOFF_MIN).await;
                 continue;
             };
@@ -181,7 +189,7 @@ impl Follower {
         }
     }
 
-    /// One stream: ends in good order when nobody here wants events any more, or the node is gone.
+    /// Runs one stream. It ends cleanly when there are no more subscribers or the node is gone.
     async fn follow(
         &self,
         channel: Channel,
@@ -214,13 +222,14 @@ impl Follower {
     }
 }
 
-/// How long a node is left alone after a stream that has broken, and as many `failures` before.
+/// Returns the delay before reopening a stream that failed with `status`, after `failures` earlier
+/// failures.
 fn pause_after(status: &Status, failures: u32, random: f64) -> Duration {
-    // It was too old for events.
+    // `Unimplemented` means that the node's version does not support events.
     if status.code() == Code::Unimplemented { RELAY_OLD_NODE_PAUSE } else { BACKOFF.pause(failures, random) }
 }
 
-/// The newest list of what subscribers want, whenever the transport takes one. Ends when nobody wants anything.
+/// Yields the latest list of subscriptions after each change, and ends when the list is empty.
 fn lists(mut wanted: watch::Receiver<Arc<WantedEvents>>) -> impl Stream<Item = RelayRequest> + Send {
     wanted.mark_changed();
     stream::unfold(wanted, |mut wanted| async move {

@@ -1,30 +1,33 @@
-//! The limit on open files, and the reserve that connections do not use. So an attacker with many connections cannot stop the node's log,
-//! and operators still get in.
+//! Manages the open file limit. Some descriptors are reserved, so that a connection flood can
+//! neither stop the node from writing its Raft log nor lock out operators.
 
 use rustix::process::{Resource, Rlimit, getrlimit, setrlimit};
 
 use crate::limits::OPEN_FILES_RESERVED;
 
-/// Raises the soft limit on open files to the hard one: the usual 1,024 is for programs that use `select`.
+/// Raises the soft limit on open files to the hard limit. The usual soft limit of 1,024 only exists
+/// for programs that use `select`.
 pub fn raise_file_limit() {
     let limit = getrlimit(Resource::Nofile);
-    // If the system refuses, the start warns of a low limit.
+    // If this fails, a startup check warns about the low limit.
     let _ = setrlimit(Resource::Nofile, Rlimit { current: limit.maximum, ..limit });
 }
 
-/// How many files may be open before a listener closes new connections at once; `None`: no limit.
+/// The number of open files at which each listener starts closing new connections immediately.
+/// `None` means unlimited.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(super) struct FileShares {
-    /// For devices: leaves the whole reserve.
+    /// For devices. Leaves the whole reserve free.
     pub(super) devices: Option<u64>,
-    /// For callers: leaves three quarters of the reserve, so that an operator gets in after devices have used their part.
+    /// For callers. Leaves three quarters of the reserve free, so operators can still connect after
+    /// devices have reached their limit.
     pub(super) services: Option<u64>,
-    /// For peers, health and metrics: leaves half of the reserve for the node's own log and snapshots.
+    /// For peers, probes and metrics. Leaves half of the reserve for the Raft log and snapshots.
     pub(super) inner: Option<u64>,
 }
 
 impl FileShares {
-    /// For the limit of this process.
+    /// Computes the shares from this process's soft limit.
     pub(super) fn of_process() -> Self {
         Self::of(getrlimit(Resource::Nofile).current)
     }

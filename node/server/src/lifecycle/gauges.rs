@@ -1,4 +1,4 @@
-//! Updates the gauges: metrics that are read from the node rather than counted.
+//! Background tasks that periodically sample the node's state into gauges.
 
 use std::path::PathBuf;
 
@@ -11,7 +11,7 @@ use crate::{
     telemetry::{ClusterGauges, RegistryFigures, show_process, show_process_start},
 };
 
-/// Updates the gauges of the cluster, for as long as the node runs.
+/// Updates the cluster gauges until the task is aborted.
 pub(super) async fn keep_gauges_of_cluster(cluster: Registry) {
     let mut gauges = ClusterGauges::default();
     let mut ticks = interval(READINESS_INTERVAL);
@@ -31,7 +31,7 @@ pub(super) async fn keep_gauges_of_cluster(cluster: Registry) {
     }
 }
 
-/// Updates the gauges of the process and its disk, for as long as the node runs.
+/// Updates the process and disk gauges until the task is aborted.
 pub(super) async fn keep_gauges_of_process(data_dir: PathBuf) {
     show_process_start();
     let mut ticks = interval(PROCESS_SHOWN);

@@ -1,10 +1,12 @@
-//! `leave_on_stop`: removes a node that stops from its cluster, so that nobody waits for it.
+//! Implements `leave_on_stop`, which removes a stopping node from its cluster so that the other
+//! nodes do not wait for it to return.
 
 use rollcall_registry::{Registrar, Registry, model::node::Promotion};
 
 use crate::{config::LeaveOnStop, limits::LEAVE_TIMEOUT};
 
-/// Leaves the cluster if the setting says so. A learner that an operator has demoted stays a member until the operator removes it.
+/// Leaves the cluster if `who` includes this node. With `Learners`, a node that an operator has
+/// demoted remains a member until the operator removes it.
 pub(super) async fn leave_if_configured(cluster: &Registry, who: LeaveOnStop) {
     let status = cluster.status();
     let is_spare =

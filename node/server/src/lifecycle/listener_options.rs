@@ -1,4 +1,4 @@
-//! How each of the listeners accepts connections: certificates, limits and time-outs.
+//! Builds each listener's TLS configuration, limits and timeouts from the settings.
 
 use std::sync::Arc;
 
@@ -8,31 +8,27 @@ use rollcall_transport::{AddressLimiter, ListenerOptions, ServerTls, TrustedProx
 use super::files::FileShares;
 use crate::{config::Settings, security::Certificates};
 
-/// For the HTTP listener.
 pub(super) fn for_http(settings: &Settings, certificates: &Certificates) -> ListenerOptions {
     let files = FileShares::of_process().inner;
     let limiter = AddressLimiter::new(settings.security.http_addresses);
     ListenerOptions { files, ..common(settings, certificates.pages.as_ref(), limiter) }
 }
 
-/// For the peer listener.
 pub(super) fn for_peers(settings: &Settings, certificates: &Certificates) -> ListenerOptions {
     let files = FileShares::of_process().inner;
     let limiter = AddressLimiter::new(settings.security.peer_addresses);
     ListenerOptions { files, ..common(settings, certificates.peers.as_ref(), limiter) }
 }
 
-/// For the listeners that callers and devices use.
+/// The options of the listeners for callers and devices.
 pub(super) struct Services {
-    /// For the API listener.
     pub(super) callers: ListenerOptions,
-    /// For the device listener.
     pub(super) devices: ListenerOptions,
-    /// For Sekiro's callers and devices.
     pub(super) sekiro: ListenerOptions,
 }
 
-/// For callers and devices. An address has one limit for all of these listeners together.
+/// Builds the options of the API, device and Sekiro listeners, which share their per-address
+/// limits.
 pub(super) fn for_callers_and_devices(settings: &Settings, certificates: &Certificates) -> Services {
     let (security, connections) = (&settings.security, settings.connections);
     let (limiter, files) = (AddressLimiter::new(security.addresses), FileShares::of_process());

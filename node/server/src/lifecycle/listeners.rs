@@ -1,6 +1,8 @@
-//! The ports and the socket for `rollcall prestop`. All are bound first, so that an address in use is found before anything else starts.
+//! Binds the node's ports and the `rollcall prestop` socket.
 //!
-//! The API and device ports do not listen until the node is a member: callers and devices are refused at once, and try another node.
+//! Everything is bound up front, so that an unavailable address is detected before anything else
+//! starts. The API and device ports only start listening once the node has joined. Until then,
+//! clients get an immediate connection refusal and try another node.
 
 use std::{io, net::SocketAddr};
 
@@ -18,21 +20,19 @@ use crate::{
 #[derive(Debug, Error)]
 #[error("cannot listen on {address} for {audience}: {cause} (set by `{}`, --{} or {})", .setting.key, .setting.flag(), .setting.variable())]
 pub struct ListenError {
-    /// Who connects to it.
+    /// The kind of client that the listener serves.
     pub audience: &'static str,
-    /// Its address.
     pub address: SocketAddr,
-    /// The setting of the address.
+    /// The setting that configures `address`.
     pub setting: &'static Setting,
-    /// The cause.
     pub cause: io::Error,
 }
 
-/// A port that is bound but does not listen yet.
+/// A port that is bound but not yet listening.
 #[derive(Debug)]
 pub struct Port {
     socket: TcpSocket,
-    /// Its address; the port is never 0.
+    /// The bound address. Its port is never 0.
     pub address: SocketAddr,
     audience: &'static str,
     setting: &'static Setting,
@@ -55,38 +55,35 @@ impl Port {
         Ok(Self { socket, address, audience, setting })
     }
 
-    /// Starts to listen.
+    /// Starts listening.
     ///
     /// # Errors
-    /// Another process listens there by now.
+    /// Fails if another process has started listening on the address since it was bound.
     pub fn listen(self) -> Result<TcpListener, ListenError> {
         let Self { socket, address, audience, setting } = self;
         socket.listen(LISTEN_BACKLOG).map_err(|cause| ListenError { audience, address, setting, cause })
     }
 }
 
-/// The ports.
+/// All of the node's bound sockets.
 #[derive(Debug)]
 pub struct Bound {
-    /// For services.
     pub api: Port,
-    /// For devices.
     pub device: Port,
-    /// For peers.
     pub peer: Port,
-    /// For health and metrics.
+    /// Serves health probes and metrics.
     pub http: Port,
-    /// For Sekiro's clients; `None`: they are not served.
+    /// `None` if the Sekiro listener is disabled.
     pub sekiro: Option<Port>,
-    /// For `rollcall prestop`.
+    /// The local socket for `rollcall prestop`.
     pub prestop: UnixListener,
 }
 
 impl Bound {
-    /// Binds all of them.
+    /// Binds all configured addresses.
     ///
     /// # Errors
-    /// The first that cannot be bound.
+    /// Returns the first address that cannot be bound.
     pub fn bind(listen: &Listeners) -> Result<Self, ListenError> {
         let api = Port::bind(listen.api, "services", &table::API_ADDR)?;
         let device = Port::bind(listen.device, "devices", &table::DEVICE_ADDR)?;
@@ -103,7 +100,7 @@ impl Bound {
         Ok(Self { api, device, peer, http, sekiro, prestop })
     }
 
-    /// The addresses that others are told, with the ports that the system chose.
+    /// Returns the addresses to advertise, with port 0 replaced by the bound port.
     pub fn advertised(&self, addresses: &Addresses) -> Advertised {
         let with_port = |address: &HostPort, port: &Port| {
             let chosen = if address.port == 0 { port.address.port() } else { address.port };

@@ -1,5 +1,5 @@
-//! Keeps the policies of groups up to date: tells other nodes what calls have used of limits, and ends
-//! calls that a new rule denies.
+//! The background work for group policies: reports this node's usage of `limit` rules to the other
+//! nodes, and cancels calls that a new `deny` rule matches.
 
 use std::{collections::HashMap, sync::Arc};
 
@@ -18,10 +18,10 @@ use crate::{
     security::request_to_peer,
 };
 
-/// Reports that wait for one node: more than its answer may take, and older ones are of no use.
+/// The number of reports queued per node. It covers a slow response, and older reports are useless.
 const REPORTS_QUEUED: usize = 8;
 
-/// Runs as long as the node.
+/// Runs the upkeep every `USAGE_INTERVAL` until the task is aborted.
 pub(super) async fn keep_up(policies: Policies, cluster: Registry, connector: Connector) {
     let mut ticks = interval(USAGE_INTERVAL);
     ticks.set_missed_tick_behavior(MissedTickBehavior::Delay);
@@ -40,7 +40,8 @@ pub(super) async fn keep_up(policies: Policies, cluster: Registry, connector: Co
             incarnation: cluster.incarnation().0,
             number: last.number + 1,
         };
-        // After the last call has ended, and after a restart, the others hear that none is in flight.
+        // Send one empty report after the last call ends and after a restart, so that the other
+        // nodes release this node's calls in flight.
         let is_like_last = report.usages.is_empty() && last.usages.is_empty();
         if !is_like_last || report.incarnation != last.incarnation {
             nodes.retain(|node| node.id != cluster.node());
@@ -50,7 +51,7 @@ pub(super) async fn keep_up(policies: Policies, cluster: Registry, connector: Co
     }
 }
 
-/// The tasks that send reports, by node and its address.
+/// The channels to the tasks that send reports, by node ID and peer address.
 struct Peers {
     cluster: Registry,
     connector: Connector,
@@ -69,13 +70,13 @@ impl Peers {
                 tokio::spawn(send(cluster.clone(), connector.clone(), address, receiver));
                 reports
             });
-            // A node that takes none for so long counts its own calls alone.
+            // If the queue is full, drop the report. That node then counts only its own calls.
             let _ = reports.try_send(report.clone());
         }
     }
 }
 
-/// Sends reports to one node until no more come. Lost ones are not sent again.
+/// Sends reports to one node until the channel closes. Failed reports are not retried.
 async fn send(
     cluster: Registry,
     connector: Connector,

@@ -1,10 +1,12 @@
-//! The local socket by which `rollcall prestop` learns when this node may be stopped.
+//! The local socket through which `rollcall prestop` waits until this node can be stopped safely.
 //!
-//! The node writes the reasons why it has to wait, a line whenever they change. The last line is [`GO`]: the cluster knows that the node
-//! drains, and the supervisor should stop it now. Closing the connection before that cancels the request.
+//! The node writes a line with its reasons for waiting whenever they change. The final line is
+//! [`GO`], which means that the drain has been announced and the supervisor should stop the node. A
+//! client cancels its request by closing the connection before then.
 //!
-//! The socket has an abstract name (unix(7)): it needs no writable folder, ends with its process, and cannot be reached from outside, not even
-//! through the proxy of a service mesh.
+//! The socket is in the abstract namespace (see `unix(7)`). It needs no writable directory,
+//! disappears with the process, and is unreachable over the network, even through a service mesh
+//! proxy.
 
 use std::{
     ffi::OsString, io, net::SocketAddr, os::unix::ffi::OsStringExt, path::PathBuf, sync::Arc, time::Duration,
@@ -23,17 +25,18 @@ use crate::{
     limits::{PRESTOP_CLIENTS, STOP_EXPECTED_WITHIN},
 };
 
-/// The last line.
+/// The final line, which signals that the node can be stopped.
 pub const GO: &str = "go";
 /// The name of the request in the audit log.
 const WHAT: &str = "prestop";
 
-/// The name of the socket of the node whose HTTP listener has this address, which no other node on this machine can have.
+/// Returns the socket's name. It is derived from the HTTP listener's address, which is unique among
+/// the nodes on a machine.
 pub fn name(http: SocketAddr) -> PathBuf {
     OsString::from_vec(format!("\0rollcall/{http}").into_bytes()).into()
 }
 
-/// Answers the connections of the socket until it is dropped.
+/// Accepts and serves connections until the future is dropped.
 pub(super) async fn serve(socket: UnixListener, drain_control: DrainControl) {
     let clients = Arc::new(Semaphore::new(PRESTOP_CLIENTS));
     while let Ok(permit) = Arc::clone(&clients).acquire_owned().await {
@@ -53,7 +56,7 @@ pub(super) async fn serve(socket: UnixListener, drain_control: DrainControl) {
     }
 }
 
-/// True for users that may stop this node: its own, and root.
+/// Returns whether `user` may stop this node, which only root and the node's own user may.
 fn is_permitted(user: u32) -> bool {
     user == 0 || user == rustix::process::geteuid().as_raw()
 }
@@ -65,7 +68,7 @@ async fn answer(client: UnixStream, drain_control: DrainControl) {
         audit::refused_here(user, WHAT);
         return drop(client.write_all(b"only root and the node's own user may stop it\n").await);
     }
-    // Confirms the request at once; the next line may take as long as a commit.
+    // Acknowledge the request immediately, since the next line may have to wait for a commit.
     if client.write_all(b"\n").await.is_err() {
         return;
     }
@@ -86,7 +89,7 @@ async fn answer(client: UnixStream, drain_control: DrainControl) {
         let waits_for = tokio::select! {
             () = &mut may_stop => break,
             Some(reasons) = changed.recv() => reasons,
-            // The client never sends anything: the connection has ended.
+            // The client never writes, so a completed read means that it has disconnected.
             _ = closed.read_u8() => return gave_up(user),
         };
         if client.write_all(format!("{waits_for}\n").as_bytes()).await.is_err() {
@@ -109,7 +112,7 @@ fn gave_up(user: u32) {
 /// Opens the socket.
 ///
 /// # Errors
-/// Another process has the name, or the system does not support such sockets.
+/// Fails if the name is in use or the system does not support abstract sockets.
 pub(super) fn open(http: SocketAddr) -> io::Result<UnixListener> {
     UnixListener::bind(name(http))
 }

@@ -1,4 +1,4 @@
-//! Runs a node from start to end: bind ports, open the data folder, join, serve, drain, stop.
+//! Runs a node from startup to shutdown. The parent module describes the phases.
 
 use std::{sync::Arc, time::Duration};
 
@@ -54,10 +54,11 @@ use crate::{
     webhook::{Posting, WebhookTargets},
 };
 
-/// Runs a node until `stop` is cancelled and it has drained, until it is removed from its cluster, or until it must stop.
+/// Runs a node until it has drained after `stop` is cancelled, is removed from its cluster, or hits
+/// a fatal error.
 ///
 /// # Errors
-/// Why it did not start, or had to stop.
+/// Fails if the node cannot start or has to stop.
 pub async fn serve(
     settings: Settings,
     metrics: PrometheusHandle,
@@ -122,14 +123,14 @@ fn router_config(settings: &Settings, certificates: &Certificates, events: &Even
     }
 }
 
-/// The ports that listen once the node is a member.
+/// The ports that start listening once the node has joined.
 struct ServicePorts {
     api: Port,
     device: Port,
     sekiro: Option<Port>,
 }
 
-/// A node whose peer and HTTP listeners serve.
+/// A started node, whose peer and HTTP listeners are already serving.
 struct Node {
     settings: Arc<Settings>,
     cluster: Registry,
@@ -138,7 +139,7 @@ struct Node {
     webhooks: WebhookTargets,
     policies: Policies,
     commands: DeviceCommands,
-    /// Sends device commands.
+    /// The task that delivers device commands.
     delivery: Vec<Running>,
     certificates: Certificates,
     access: AccessControl,
@@ -147,11 +148,11 @@ struct Node {
     readiness: watch::Receiver<Readiness>,
     drain_control: DrainControl,
     others: OtherNodes,
-    /// Stops accepting devices.
+    /// Cancelled to stop accepting devices.
     close_devices: CancellationToken,
-    /// Ends the API: connections when the node drains, streams after that.
+    /// Closes API connections when draining starts, and the remaining streams when it ends.
     close_api: DrainSignals,
-    /// Ends everything else.
+    /// Cancelled to stop the peer listener and the background tasks.
     close_rest: CancellationToken,
     servers: Vec<Running>,
     peers: Vec<Running>,
@@ -242,7 +243,7 @@ impl Node {
         let http = incoming(http.listen()?, "pages", listener_options::for_http(&settings, &certificates))?;
         let http = serve_pages(http, pages, settings.connections);
         let others = OtherNodes::new(cluster.clone(), certificates.connector.clone());
-        // Nodes ask each other about the cluster by the same service as callers.
+        // Peers query each other's status through the same service that callers use.
         let asked = ClusterApi {
             cluster: cluster.clone(),
             router: router.clone(),
@@ -288,7 +289,8 @@ impl Node {
         })
     }
 
-    /// Joins the cluster and serves until the node is told to stop, and drains then; after a fatal error it stops at once.
+    /// Joins the cluster, serves until asked to stop, and then drains. A fatal error skips the
+    /// drain.
     async fn run(mut self) -> Result<Ended, ServeError> {
         let (cluster, stop) = (self.cluster.clone(), self.drain_control.stop.clone());
         let events = self.events.clone();
@@ -308,29 +310,29 @@ impl Node {
         };
         let grace = if ended.is_ok() { self.settings.drain_grace } else { Duration::ZERO };
         let deadline = Instant::now() + grace;
-        // Events get a moment even if calls have used the whole grace period.
+        // Leave some time for events even if calls have used the whole grace period.
         let events_deadline = || deadline.max(Instant::now() + CLOSE_GRACE);
         if ended.is_ok() {
             self.drain().await;
             event_followers::hand_over(&events, &cluster, events_deadline()).await;
-            // The last answers of devices are written while the node is a member.
+            // Commit the last device command results while the node is still a member.
             close(std::mem::take(&mut self.delivery), COMMANDS_SETTLE).await;
-            // Boxed: it holds a whole change of the membership.
+            // Boxed because the future of a membership change is large.
             Box::pin(leave_if_configured(&self.cluster, self.settings.leave_on_stop)).await;
             Box::pin(self.drain_control.release_votes()).await;
         }
         self.leave().await;
-        // The last node of a cluster publishes the ends of its sessions after it has left.
+        // The last node of a cluster publishes its own disconnect events after it has left.
         let _ = timeout_at(events_deadline(), events.published()).await;
         posting.finish(events_deadline()).await;
         match ended {
-            // Not an error: a supervisor must not restart a removed node.
+            // Exit cleanly, because a supervisor must not restart a removed node.
             Err(_) if cluster.was_removed() => Ok(Ended::Removed(cluster.fatal().await.to_string())),
             ended => ended,
         }
     }
 
-    /// The error for a fatal reason. Before the node is a member it means that the cluster refused it.
+    /// Wraps a fatal error. Before the node has joined, it means that the cluster refused the node.
     fn stopped_by(&self, reason: String) -> ServeError {
         if self.progress.borrow().joined { ServeError::Fatal(reason) } else { ServeError::Join(reason) }
     }
@@ -394,7 +396,8 @@ impl Node {
         std::future::pending().await
     }
 
-    /// Accepts no new devices or callers, sends the present ones to other nodes, lets calls in flight end, and closes sessions.
+    /// Stops accepting devices and callers, sends the connected ones to other nodes, waits for
+    /// calls in flight, and closes the sessions.
     async fn drain(&self) {
         self.progress.send_modify(|progress| progress.draining = true);
         tracing::info!(
@@ -405,7 +408,8 @@ impl Node {
         self.close_api.draining.cancel();
         let drained = self.router.drain(self.settings.drain_grace);
         tokio::pin!(drained);
-        // Devices are told at once: a cluster without a leader must not delay that, nor the end.
+        // Announce concurrently, so that a leaderless cluster delays neither the drain nor the
+        // exit.
         tokio::select! {
             () = &mut drained => return,
             () = self.announce_drain() => {}
@@ -413,14 +417,15 @@ impl Node {
         drained.await;
     }
 
-    /// Tells the cluster that this node drains, and hands leadership over early, so that the others do not follow a node that is about to stop.
+    /// Announces the drain to the cluster, and transfers leadership early so that the cluster
+    /// avoids an election when this node stops.
     async fn announce_drain(&self) {
         Box::pin(self.cluster.start_draining()).await;
         let status = self.cluster.status();
         if status.leader != Some(status.node) || status.voters.len() < 2 {
             return;
         }
-        // Boxed: it holds a whole change of the membership.
+        // Boxed because the future of a membership change is large.
         let handed =
             Box::pin(self.cluster.change_membership(&MembershipChange::TransferLeadership(None))).await;
         match handed {
@@ -449,7 +454,7 @@ impl Node {
     }
 }
 
-/// Waits until the servers have stopped, and aborts those that still have connections after the grace.
+/// Waits up to `grace` for the servers to finish, then aborts those that are still running.
 async fn close(servers: Vec<Running>, grace: Duration) {
     let handles: Vec<_> = servers.iter().map(|server| server.abort_handle()).collect();
     if timeout(grace, join_all(servers)).await.is_err() {

@@ -1,4 +1,4 @@
-//! The servers: the services of each listener, and the limits of its connections.
+//! Assembles the services, middleware and connection limits of each listener.
 
 use std::sync::Arc;
 
@@ -57,13 +57,13 @@ use crate::{
     webhook::WebhookTargets,
 };
 
-/// The method by which nodes ask each other about the cluster.
+/// The only public API method that is also served on the peer listener.
 const GET_CLUSTER: &str = "/rollcall.v1.ClusterService/GetCluster";
 
-/// A running server.
+/// The task of a running server.
 pub(super) type Running = JoinHandle<()>;
 
-/// The parts that the API server needs.
+/// The dependencies of the API server.
 pub(super) struct Api {
     pub(super) cluster: Registry,
     pub(super) router: Router<Registry>,
@@ -75,15 +75,15 @@ pub(super) struct Api {
     pub(super) traces: Traces,
     pub(super) drain_control: DrainControl,
     pub(super) readiness: watch::Receiver<Readiness>,
-    /// Answer for themselves.
+    /// The client for querying other nodes.
     pub(super) others: OtherNodes,
-    /// Ends connections, then streams.
+    /// Closes connections when draining starts, and the remaining streams when it ends.
     pub(super) closing: DrainSignals,
-    /// Checks credentials.
     pub(super) access: AccessLayer,
 }
 
-/// Serves callers until the node drains, then until their connections have ended. Other listeners may make calls by the same service.
+/// Spawns the API server, which runs until the node drains and its connections have closed. Also
+/// returns the call service, for other listeners to share.
 pub(super) fn serve_api(incoming: Incoming, api: Api) -> (Running, CallService) {
     let (calls, max_age) = (api.settings.calls, api.settings.max_connection_age);
     let message_bytes = calls.max_payload_bytes + MESSAGE_OVERHEAD_BYTES;
@@ -180,7 +180,7 @@ pub(super) fn serve_api(incoming: Incoming, api: Api) -> (Running, CallService) 
     (tokio::spawn(critical_task(serving)), calls)
 }
 
-/// Serves devices until `stop`, then until their connections have ended.
+/// Spawns the device server, which runs until `stop` is cancelled and its connections have closed.
 pub(super) fn serve_devices(
     incoming: Incoming,
     (router, cluster): (Router<Registry>, Registry),
@@ -209,7 +209,7 @@ pub(super) fn serve_devices(
     tokio::spawn(critical_task(serve(incoming, port, options, stop)))
 }
 
-/// Serves peers until `stop`, then until their connections have ended.
+/// Spawns the peer server, which runs until `stop` is cancelled and its connections have closed.
 pub(super) fn serve_peers(
     incoming: Incoming,
     cluster: &Registry,
@@ -226,12 +226,13 @@ pub(super) fn serve_peers(
     let relay = EventRelayApi { cluster: cluster.clone(), hub: events };
     let relay = EventRelayServiceServer::new(relay).max_decoding_message_size(RELAY_LIST_BYTES);
     let routes = routes.add_service(relay);
-    // Only this method: a node's certificate outlives its membership, and must not allow administration.
+    // Expose only this method. A node's certificate outlives its membership, so it must not grant
+    // administrative access.
     let routes = routes.add_service(SingleMethod::new(ClusterServiceServer::new(asked), GET_CLUSTER));
     let names = PeerNames { view: cluster.view().clone() };
     let layers = (InterceptorLayer::new(names), ReadTimeoutLayer::new(limits.request_timeout));
     let grpc = layers.layer(routes.prepare());
-    // A link is not inline: its writer yields to the tasks that fill its packet.
+    // Links do not run inline, because a link's writer yields to the tasks that fill its packets.
     let options = ServerOptions {
         limits: *limits,
         streams: None,
@@ -245,9 +246,10 @@ pub(super) fn serve_peers(
     tokio::spawn(critical_task(serve(incoming, port, options, stop)))
 }
 
-/// Serves health and metrics until the task is aborted.
+/// Spawns the server for health probes and metrics, which runs until it is aborted.
 pub(super) fn serve_pages(incoming: Incoming, pages: Pages, limits: ConnectionLimits) -> Running {
-    // Scrapers and probers that leave connections behind would fill their address's share.
+    // Use a short idle timeout, or connections leaked by scrapers would exhaust their address's
+    // limit.
     let idle = limits.request_timeout;
     let options = ServerOptions {
         limits,

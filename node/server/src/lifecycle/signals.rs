@@ -1,17 +1,18 @@
-//! Stops the node on SIGTERM and SIGINT, where a second signal ends the process at once; and the nodes of `rollcall dev` when that ends.
+//! Triggers shutdown on SIGTERM or SIGINT and, for the nodes of `rollcall dev`, when the parent
+//! process exits.
 
 use std::{io, thread};
 
 use tokio::signal::unix::{SignalKind, signal};
 use tokio_util::sync::CancellationToken;
 
-/// The exit code of a process that a second signal ended: 128 and SIGINT's number, as shells have it.
+/// The exit code after a second signal: 128 plus SIGINT, following shell convention.
 const INTERRUPTED: i32 = 130;
 
-/// A token that the first signal cancels.
+/// Returns a token that the first SIGTERM or SIGINT cancels. A second signal exits immediately.
 ///
 /// # Errors
-/// The handlers cannot be installed.
+/// Fails if the signal handlers cannot be installed.
 pub fn stop_on_signals() -> io::Result<CancellationToken> {
     let mut terminate = signal(SignalKind::terminate())?;
     let mut interrupt = signal(SignalKind::interrupt())?;
@@ -33,12 +34,13 @@ pub fn stop_on_signals() -> io::Result<CancellationToken> {
     Ok(stop)
 }
 
-/// Cancels `stop` when the standard input ends, because the process at its other end has ended.
+/// Cancels `stop` when standard input closes, which indicates that the parent process has exited.
 ///
 /// # Errors
-/// The system refused a thread.
+/// Fails if the reader thread cannot be spawned.
 pub fn stop_with_stdin(stop: CancellationToken) -> io::Result<()> {
-    // Not a task: at its end the runtime would wait for a read that may never return.
+    // Use a plain thread, because the runtime would wait at shutdown for a read that may never
+    // return.
     let read = move || {
         let _ = io::copy(&mut io::stdin().lock(), &mut io::sink());
         tracing::warn!("the process that started this node has ended; stopping");

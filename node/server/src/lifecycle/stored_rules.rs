@@ -1,4 +1,5 @@
-//! Follows the access rules that are stored in the cluster, and revoked device keys, so that changes apply on this node within a moment.
+//! Polls the registry for stored access rules and revoked device keys, and applies them to this
+//! node.
 
 use std::sync::Arc;
 
@@ -8,7 +9,8 @@ use tokio_util::sync::CancellationToken;
 
 use crate::{access::AccessControl, limits::STORED_RULES_LOOK, security::refresh_access};
 
-/// Passes the stored rules to the access control, now and after each change, until `stop`. Returns at once if anybody may do anything.
+/// Applies the stored rules and key revocations to `access` until `stop` is cancelled. Returns
+/// immediately if access control is disabled.
 pub(super) async fn follow(view: RegistryView, access: AccessControl, stop: CancellationToken) {
     if access.is_open() {
         return;
@@ -26,7 +28,7 @@ pub(super) async fn follow(view: RegistryView, access: AccessControl, stop: Canc
             known = etag;
             access.store(stored.map(|rules| Arc::clone(&rules.text)));
             let access = access.clone();
-            // It reads files. If it panics, nothing changes until the next change of the rules.
+            // The reload reads files. If it panics, the previous rules remain in effect.
             let _ = tokio::task::spawn_blocking(move || refresh_access(&access)).await;
         }
         tokio::select! {

@@ -1,4 +1,5 @@
-//! The certificates of a node: one for callers, devices and the HTTP listener, one for peers.
+//! Loads a node's access rules and its two certificates: one for the API, device and HTTP
+//! listeners, and one for peers.
 
 use std::{sync::Arc, time::SystemTime};
 
@@ -12,54 +13,54 @@ use crate::{
     config::{AccessSource, InsecureMode, PeerFiles, SecuritySettings, Settings},
 };
 
-/// Why a node does not start with its certificates and access rules.
+/// An error in the TLS or access control configuration that prevents the node from starting.
 #[derive(Debug, Error)]
 pub enum SecurityError {
-    /// There are no certificates, and nothing allows that.
+    /// A certificate is not configured, and `insecure` is not set.
     #[error(
         "{what} would be plain text: set {settings}, or for trials only `insecure = true` (--insecure); \
          `rollcall tls init` makes certificates for trials"
     )]
     Plain {
-        /// What would be plain text.
+        /// The traffic that would be unencrypted.
         what: &'static str,
-        /// The settings that secure it.
+        /// The settings that enable TLS for it.
         settings: &'static str,
     },
-    /// There are no access rules, and nothing allows that.
+    /// No access rules are configured, and `insecure` is not set.
     #[error(
         "anybody could do anything: set `access` to a file with access rules, or for trials only to `open`"
     )]
     Open,
-    /// The access rules.
+    /// The access rules are unreadable or invalid.
     #[error(transparent)]
     Access(#[from] AccessError),
-    /// A certificate, a key or an authority.
+    /// A certificate, key or CA file is unreadable or invalid.
     #[error(transparent)]
     Tls(#[from] TlsError),
-    /// The other nodes would refuse this node's certificate.
+    /// Other nodes would reject this node's peer certificate.
     #[error("the other nodes would refuse `peer_cert`: {0}")]
     Peer(String),
 }
 
-/// The certificates of a node; `None` where it speaks plain text.
+/// The TLS configuration of each listener. `None` means plaintext.
 #[derive(Debug, Clone)]
 pub struct Certificates {
-    /// The certificates of the API and device listeners.
+    /// For the API and device listeners.
     pub(crate) services: Option<Arc<ServerTls>>,
-    /// The certificates of the HTTP listener.
+    /// For the HTTP listener, which never requests client certificates.
     pub(crate) pages: Option<Arc<ServerTls>>,
-    /// The certificates of the peer listener.
+    /// For the peer listener, which requires mutual TLS.
     pub(crate) peers: Option<Arc<ServerTls>>,
     /// Opens connections to peers.
     pub(crate) connector: Connector,
 }
 
 impl Certificates {
-    /// Reads all files.
+    /// Loads all certificates, keys and CAs.
     ///
     /// # Errors
-    /// A file is invalid or missing, or a listener would be plain text without `insecure`.
+    /// Fails if a file is missing or invalid, or if a listener lacks TLS and `insecure` is not set.
     pub fn load(settings: &Settings) -> Result<Self, SecurityError> {
         let security = &settings.security;
         refuse_plain(security)?;
@@ -80,22 +81,22 @@ impl Certificates {
         Ok(Self { services, pages, peers, connector })
     }
 
-    /// When the certificate of each listener, or its last client authority, expires.
+    /// Returns, for each listener, when its certificate or its last client CA expires.
     pub(crate) fn ends(&self) -> impl Iterator<Item = (&'static str, SystemTime)> {
         self.all().map(|(listener, tls)| (listener, tls.current().expires()))
     }
 
-    /// The certificates of each listener, with its name in metrics and logs.
+    /// Iterates over the TLS-enabled listeners, with their names in metrics and logs.
     pub(super) fn all(&self) -> impl Iterator<Item = (&'static str, &Arc<ServerTls>)> {
         let named = [("services", &self.services), ("pages", &self.pages), ("peers", &self.peers)];
         named.into_iter().filter_map(|(name, tls)| Some((name, tls.as_ref()?)))
     }
 }
 
-/// Loads the access rules. Callers and devices are identified by the certificates that these listeners accept.
+/// Loads the access rules. Client certificates are checked against the CAs that `listeners` trusts.
 ///
 /// # Errors
-/// The rules are invalid, or there are none without `insecure`.
+/// Fails if the rules are invalid, or if there are none and `insecure` is not set.
 pub fn access(
     settings: &Settings,
     listeners: Option<Arc<ServerTls>>,
@@ -150,7 +151,7 @@ fn refuse_plain(security: &SecuritySettings) -> Result<(), SecurityError> {
     Ok(())
 }
 
-/// Checks the node's own certificate as the other nodes will, so that the error comes at the start.
+/// Checks the node's peer certificate as other nodes will, so that a mistake fails at startup.
 fn check_own(own: &ServerTls, host: &str) -> Result<(), SecurityError> {
     let certificate = &own.current().certificate;
     if !certificate.is_for_servers {

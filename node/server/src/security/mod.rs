@@ -1,4 +1,5 @@
-//! The certificates of listeners and of connections to peers, their renewal, and the check that a peer is the node that it claims to be.
+//! TLS for listeners and peer connections: loading and reloading certificates, and verifying that a
+//! peer is the node that it claims to be.
 
 mod certificates;
 mod peer_names;

@@ -1,5 +1,6 @@
-//! Checks that a peer is the node that it claims to be: its certificate must have that node's name or host. So a stolen certificate of one node
-//! cannot impersonate another. Requests of other clusters go to the audit log.
+//! Verifies that a peer's certificate covers the name or host of the node that it claims to be, so
+//! that one node's stolen certificate cannot impersonate another. Also audits requests from other
+//! clusters.
 
 use rollcall_registry::{
     model::ids::{ClusterId, NodeId},
@@ -11,15 +12,15 @@ use tonic::{Request, Status, metadata::MetadataMap, service::Interceptor};
 use super::sender::{CLUSTER_ID, SOURCE_ID};
 use crate::access::audit::{self, Refused};
 
-/// Checks each request of a peer that the registry knows. A peer that is not known yet, or sends no id, is about to join; its certificate of the
-/// cluster's authority is enough.
+/// An interceptor that checks requests from registered nodes. A peer that is unknown or sends no ID
+/// is about to join, and only needs a certificate from the cluster's CA.
 #[derive(Debug, Clone)]
 pub(crate) struct PeerNames {
     pub(crate) view: RegistryView,
 }
 
 impl PeerNames {
-    /// True if the sender claims to belong to another cluster.
+    /// Returns whether the sender claims to belong to another cluster.
     fn is_foreign(&self, metadata: &MetadataMap) -> bool {
         let (Some(ours), Some(theirs)) = (self.view.cluster_id(), metadata.get(CLUSTER_ID)) else {
             return false;
@@ -39,7 +40,8 @@ impl Interceptor for PeerNames {
             audit::refused(&Refused { who: &who, from, what, why });
         };
         if self.is_foreign(request.metadata()) {
-            // Only logged here: the service refuses it with an error that the sender understands.
+            // Only audit it here. The service refuses it with an error that the sender can
+            // interpret.
             refused("speak with this cluster", "another cluster's node");
         }
         let source = request.metadata().get(SOURCE_ID).and_then(|id| id.to_str().ok()?.parse().ok());

@@ -1,4 +1,5 @@
-//! Reloads changed certificates and access rules regularly and at SIGHUP, and shows when certificates expire.
+//! Reloads certificates and access rules periodically and on SIGHUP, and exports certificate expiry
+//! times as metrics.
 
 use std::{io, sync::Arc, time::UNIX_EPOCH};
 
@@ -14,10 +15,11 @@ use super::Certificates;
 use crate::{access::AccessControl, limits::CERTIFICATES_INTERVAL, telemetry::metric_names};
 
 impl Certificates {
-    /// Reloads changed files until `stop`. Open connections stay, unless their client's authority is no longer trusted.
+    /// Spawns the tasks that reload changed files and fetch key sets until `stop` is cancelled.
+    /// Existing connections are unaffected, unless their client's CA is no longer trusted.
     ///
     /// # Errors
-    /// The signal's handler cannot be installed.
+    /// Fails if the SIGHUP handler cannot be installed.
     pub(crate) fn keep_fresh(self, access: AccessControl, stop: CancellationToken) -> io::Result<()> {
         let mut hangups = signal(SignalKind::hangup())?;
         self.show();
@@ -33,7 +35,7 @@ impl Certificates {
                     () = stop.cancelled() => return,
                 }
                 let (certificates, access) = (self.clone(), access.clone());
-                // If it panics, the files are read again at the next tick.
+                // After a panic, the next tick tries again.
                 let _ = tokio::task::spawn_blocking(move || {
                     certificates.refresh(&access);
                     refresh_access(&access);
@@ -66,7 +68,7 @@ impl Certificates {
     }
 }
 
-/// Reloads the access rules if their files have changed. Blocks on the disk.
+/// Reloads the access rules if they have changed, and logs the result. Performs blocking file I/O.
 pub(crate) fn refresh_access(access: &AccessControl) {
     let result = match access.refresh() {
         Ok(Reloaded::Unchanged) => return,

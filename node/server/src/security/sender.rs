@@ -1,4 +1,4 @@
-//! The headers by which a node names itself in its requests to other nodes.
+//! The headers that identify the sender of a request between nodes.
 
 use rollcall_registry::{Registrar, Registry};
 use tonic::{
@@ -6,12 +6,12 @@ use tonic::{
     metadata::{MetadataMap, MetadataValue},
 };
 
-/// The header with the sender's id in every request between nodes.
+/// The header that carries the sender's node ID.
 pub(crate) const SOURCE_ID: &str = "rollcall-source-id";
-/// The header with the sender's cluster, in hex digits.
+/// The header that carries the sender's cluster ID in hex.
 pub(crate) const CLUSTER_ID: &str = "rollcall-cluster-id";
 
-/// A request of this node to another one.
+/// Wraps `message` in a request with this node's identifying headers.
 pub(crate) fn request_to_peer<T>(cluster: &Registry, message: T) -> Request<T> {
     let mut request = Request::new(message);
     for (name, value) in [(CLUSTER_ID, cluster_id(cluster)), (SOURCE_ID, cluster.node().to_string())] {
@@ -22,8 +22,7 @@ pub(crate) fn request_to_peer<T>(cluster: &Registry, message: T) -> Request<T> {
     request
 }
 
-/// Refuses the request of a node of another cluster: an address of this one may have belonged to
-/// that one.
+/// Rejects a request from another cluster, which may have used this node's address before.
 #[allow(clippy::result_large_err)]
 pub(crate) fn check_cluster(cluster: &Registry, metadata: &MetadataMap) -> Result<(), Status> {
     let theirs = metadata.get(CLUSTER_ID).and_then(|id| id.to_str().ok());
@@ -33,7 +32,7 @@ pub(crate) fn check_cluster(cluster: &Registry, metadata: &MetadataMap) -> Resul
     Err(Status::failed_precondition("the sender belongs to another cluster"))
 }
 
-/// Empty before the cluster is founded.
+/// Returns the cluster ID, or an empty string before the cluster is bootstrapped.
 fn cluster_id(cluster: &Registry) -> String {
     cluster.view().cluster_id().map(|id| id.to_string()).unwrap_or_default()
 }

@@ -1,6 +1,8 @@
-//! Counters of calls by group, and a log of the calls that failed or were slow. Callers choose the
-//! group's name, so the number of groups that are counted apart is bounded, and so is the number of
-//! lines. Names that no device has take no place from groups that exist.
+//! Per-group call counters, and the access log of failed and slow calls.
+//!
+//! Callers choose group names, so both the number of metric series and the log rate are bounded.
+//! Groups without devices have a separate, smaller allowance, so that invented names cannot crowd
+//! out real groups.
 
 use std::{
     sync::{Arc, PoisonError, RwLock},
@@ -14,36 +16,33 @@ use rollcall_router::{Failure, Fault};
 use super::{log_rate::LogRate, metric_names::GROUP_CALLS};
 use crate::limits::{GROUPS_OF_NOBODY_SHOWN, GROUPS_SHOWN};
 
-/// The name under which groups beyond the bound are counted.
+/// The label value for groups beyond the cardinality limit.
 const OTHER: &str = "_other";
 
-/// A call that has ended.
+/// A completed call.
 #[derive(Debug, Clone, Copy)]
 pub struct EndedCall<'a> {
-    /// The group that it named; may be empty for a device that is named.
+    /// Empty if the request named no group or was refused before it was decoded.
     pub group: &'a str,
-    /// The action.
     pub action: &'a str,
-    /// Its name.
     pub request_id: &'a str,
-    /// How long it took at this node.
+    /// The time from arrival to completion, as measured on this node.
     pub elapsed: Duration,
-    /// The device, if one is known.
     pub device_id: Option<&'a str>,
-    /// Why it failed; `None`: it was answered.
+    /// `None` if the call succeeded.
     pub failure: Option<&'a Failure>,
 }
 
-/// The settings of the log of calls.
+/// The configuration of the access log.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub struct AccessLog {
-    /// How many lines there may be in a second; 0: none at all.
+    /// The rate limit of the log. 0 disables it.
     pub lines_per_second: u32,
-    /// Calls that take longer are logged though they did not fail.
+    /// Successful calls are logged if they take at least this long.
     pub slow: Duration,
 }
 
-/// The counters. Cheap to clone.
+/// Records completed calls in metrics and the access log. Cheap to clone.
 #[derive(Clone)]
 pub struct CallStats {
     inner: Arc<Inner>,
@@ -56,24 +55,24 @@ struct Inner {
     other: Group,
 }
 
-/// The groups that are counted apart.
+/// The groups that have dedicated counters.
 #[derive(Default)]
 struct Groups {
     by_name: HashMap<String, Arc<Group>>,
-    /// How many of them did not exist when they were called first.
+    /// The number of entries whose group had no devices when it was first called.
     without_devices: usize,
 }
 
 impl CallStats {
-    /// Nothing has been called yet. Install the recorder first.
+    /// Creates the counters. The metrics recorder must already be installed.
     pub fn new(log: AccessLog) -> Self {
         let lines = LogRate::new(log.lines_per_second);
         let (groups, other) = (RwLock::default(), Group::new(OTHER));
         Self { inner: Arc::new(Inner { log, lines, groups, other }) }
     }
 
-    /// A call has ended. `exists` says whether any device belongs to its group; it is asked of
-    /// groups that were not counted yet.
+    /// Records a routed call. `exists` returns whether the group has any devices, and is only
+    /// called for groups without dedicated counters.
     pub fn ended(&self, call: &EndedCall<'_>, exists: impl FnOnce() -> bool) {
         self.count(call.group, call.failure.map(|failure| failure.reason.fault()), exists);
         if call.failure.is_some() || call.elapsed >= self.inner.log.slow {
@@ -81,8 +80,8 @@ impl CallStats {
         }
     }
 
-    /// A call was refused before it was routed. Its group's name was not checked, and is not
-    /// counted.
+    /// Logs a call that was refused before routing. It is not counted by group, because the group's
+    /// name has not been validated.
     pub fn refused(&self, call: &EndedCall<'_>) {
         self.log(call);
     }
@@ -96,7 +95,7 @@ impl CallStats {
         self.add(group, exists()).as_deref().unwrap_or(&self.inner.other).count(fault);
     }
 
-    /// Adds a group that was not called before; `None`: there are as many as are counted apart.
+    /// Creates dedicated counters for `group`. Returns `None` if the limit has been reached.
     fn add(&self, group: &str, exists: bool) -> Option<Arc<Group>> {
         let mut groups = self.inner.groups.write().unwrap_or_else(PoisonError::into_inner);
         if let Some(added) = groups.by_name.get(group) {
@@ -120,7 +119,7 @@ impl CallStats {
     fn log(&self, call: &EndedCall<'_>) {
         let Some(not_logged) = self.inner.lines.next() else { return };
         let EndedCall { group, action, request_id, elapsed, device_id, failure } = *call;
-        // As JSON, a number of 128 bits would be a text.
+        // A `u128` would appear as a string in JSON logs.
         let elapsed_ms = u64::try_from(elapsed.as_millis()).unwrap_or(u64::MAX);
         let device = device_id.unwrap_or_default();
         match failure {

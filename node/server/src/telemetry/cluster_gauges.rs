@@ -1,4 +1,4 @@
-//! The cluster as this node sees it, as metrics.
+//! Exports this node's view of the cluster as metrics.
 
 use std::time::Duration;
 
@@ -7,41 +7,38 @@ use rollcall_registry::{ClusterStatus, view::DeviceCommandCounts};
 
 use super::metric_names::*;
 
-/// Figures of the registry beside the cluster's status.
+/// The exported values that are not part of `ClusterStatus`.
 #[derive(Debug, Clone, Copy)]
 pub struct RegistryFigures {
-    /// How many voters may still be lost.
+    /// The number of voters that can fail before the quorum is lost.
     pub failure_tolerance: usize,
-    /// How long this node's lease holds.
     pub lease_remaining: Duration,
-    /// Devices that the registry knows.
+    /// The number of device records.
     pub devices: u64,
-    /// Sessions of all nodes.
+    /// The number of sessions on all nodes.
     pub sessions: u64,
-    /// Device commands.
     pub commands: DeviceCommandCounts,
 }
 
-/// The cluster's gauges, and the leader that was seen last.
+/// Updates the cluster gauges, and remembers the last term and leader to count leader changes.
 #[derive(Debug, Default)]
 pub struct ClusterGauges {
     led_by: Option<(u64, u64)>,
 }
 
 impl ClusterGauges {
-    /// Sets the gauges. A leader that came and went between two calls is not counted; its successor
-    /// is.
+    /// Sets the gauges. A leader whose whole term falls between two calls is not counted.
     pub fn show(&mut self, status: &ClusterStatus, beside: RegistryFigures) {
         let flag = |on: bool| f64::from(u8::from(on));
         let leader = status.leader.map(|leader| (status.term, leader.0));
         if leader.is_some() && leader != self.led_by {
-            // The first leader after the start is no change.
+            // The first leader seen after startup is not a change.
             if self.led_by.is_some() {
                 counter!(LEADER_CHANGES).increment(1);
             }
             self.led_by = leader;
         }
-        // Raft remembers its last leader until another one is elected, which takes a quorum.
+        // Raft reports its last leader until a new one is elected, so also require a quorum.
         gauge!(HAS_LEADER).set(flag(status.has_quorum && status.leader.is_some()));
         gauge!(IS_LEADER).set(flag(status.has_quorum && status.leader == Some(status.node)));
         gauge!(IS_LEARNER).set(flag(status.learners.contains(&status.node)));

@@ -1,4 +1,4 @@
-//! Counts and times every RPC of a listener by go-grpc-middleware's names.
+//! Tower middleware that counts and times RPCs, using the metric names of go-grpc-middleware.
 
 use std::{
     collections::HashMap,
@@ -23,7 +23,7 @@ use super::{
     metric_names::{GRPC_HANDLED, GRPC_RECEIVED, GRPC_SECONDS, GRPC_SENT, GRPC_STARTED},
 };
 
-/// The gRPC codes by number, as go-grpc-middleware spells them.
+/// The gRPC status codes by number, spelled as in go-grpc-middleware.
 const CODES: [&str; 17] = [
     "OK",
     "Canceled",
@@ -47,7 +47,8 @@ const OK: usize = 0;
 const CANCELED: usize = 1;
 const UNKNOWN: usize = 2;
 
-/// Handles of one method's metrics; made once, because looking one up costs ten times its use.
+/// One method's metric handles. They are cached because a lookup costs ten times as much as an
+/// update.
 struct Method {
     started: Counter,
     received: Counter,
@@ -78,8 +79,7 @@ impl Method {
     }
 }
 
-/// Counts and times RPCs. Paths that no known service has count as `other`, so that callers cannot
-/// make series.
+/// Counts and times RPCs. Unknown paths are labelled `other`, so callers cannot create new series.
 #[derive(Clone)]
 pub struct GrpcMetricsLayer {
     methods: Arc<Methods>,
@@ -91,9 +91,11 @@ struct Methods {
 }
 
 impl GrpcMetricsLayer {
-    /// Knows the methods of these services, by their descriptors. Install the recorder first.
+    /// Registers metrics for every method of `services`, as found in the encoded `descriptors`. The
+    /// metrics recorder must already be installed.
     pub fn new(descriptors: &[u8], services: &[&str]) -> Self {
-        // The descriptors are our own, compiled in; without them everything would count as `other`.
+        // The descriptors are embedded at build time. If decoding failed, all RPCs would count as
+        // `other`.
         let descriptors = FileDescriptorSet::decode(descriptors).unwrap_or_default();
         let mut by_path = HashMap::new();
         for file in &descriptors.file {
@@ -113,7 +115,7 @@ impl GrpcMetricsLayer {
         Self { methods: Arc::new(Methods { by_path, other }) }
     }
 
-    /// The metrics of the method with this path, for a service that counts its RPCs itself.
+    /// Returns the metrics of the method at `path`, for a service that bypasses this layer.
     pub fn method(&self, path: &str) -> MethodMetrics {
         MethodMetrics(Arc::clone(self.methods.of(path)))
     }
@@ -124,7 +126,7 @@ impl GrpcMetricsLayer {
 pub struct MethodMetrics(Arc<Method>);
 
 impl MethodMetrics {
-    /// An RPC has begun.
+    /// Records the start of an RPC.
     pub fn start(&self) -> Meter {
         Meter::start(Arc::clone(&self.0))
     }
@@ -153,7 +155,7 @@ impl<S> Layer<S> for GrpcMetricsLayer {
     }
 }
 
-/// A service behind a [`GrpcMetricsLayer`].
+/// A service wrapped by [`GrpcMetricsLayer`].
 #[derive(Clone)]
 pub struct Metered<S> {
     inner: S,
@@ -181,7 +183,7 @@ where
     }
 }
 
-/// One RPC; counts as cancelled if it is dropped before its status is known.
+/// Measures one RPC, which counts as cancelled if this is dropped before a status is recorded.
 pub struct Meter {
     method: Arc<Method>,
     started: Instant,
@@ -194,17 +196,17 @@ impl Meter {
         Self { method, started: Instant::now(), ended: false }
     }
 
-    /// Its request is complete.
+    /// Counts a received request message.
     pub fn received(&self) {
         self.method.received.increment(1);
     }
 
-    /// Its response was handed over.
+    /// Counts a sent response message.
     pub fn sent(&self) {
         self.method.sent.increment(1);
     }
 
-    /// It has ended with this status.
+    /// Records the RPC's status and duration. Later calls have no effect.
     pub fn end_with(&mut self, code: Code) {
         self.end(code as usize);
     }
@@ -218,7 +220,7 @@ impl Meter {
         self.method.seconds.record(self.started.elapsed());
     }
 
-    /// Ends with the status among these headers, if there is one.
+    /// Records the status in `headers`, if they contain one.
     fn end_by(&mut self, headers: &HeaderMap) {
         if let Some(status) = headers.get("grpc-status") {
             let code = status.to_str().ok().and_then(|text| text.parse().ok());
@@ -234,7 +236,7 @@ impl Drop for Meter {
 }
 
 pin_project! {
-    /// An RPC before its response.
+    /// The response future of [`Metered`].
     pub struct Metering<F> {
         #[pin]
         inner: F,
@@ -261,7 +263,7 @@ where
 }
 
 pin_project! {
-    /// A response's body, until its trailers have the status.
+    /// A response body that counts its messages and records the status from its trailers.
     pub struct MeteredBody<A> {
         #[pin]
         inner: A,
@@ -309,7 +311,7 @@ impl<A: Body<Data = Bytes>> Body for MeteredBody<A> {
 }
 
 pin_project! {
-    /// A request's body, whose messages are counted.
+    /// A request body that counts its messages.
     pub struct ReceivedBody<B> {
         #[pin]
         inner: B,

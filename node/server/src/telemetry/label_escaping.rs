@@ -1,8 +1,8 @@
 //! Keeps label values with backslashes distinct on the metrics page.
 //!
-//! The Prometheus exporter treats a backslash in a label value as an escape that is already there.
-//! It renders `a\` and `a\\` identically, and a duplicate series can make a scrape fail. Doubling
-//! every backslash beforehand makes the exporter's escaping exact, for all metrics.
+//! The Prometheus exporter treats a backslash in a label value as an existing escape. It renders
+//! `a\` and `a\\` identically, and a duplicate series can make a scrape fail. Doubling every
+//! backslash beforehand makes the exporter's escaping exact for all metrics.
 
 use std::borrow::Cow;
 

@@ -1,4 +1,4 @@
-//! A limit for lines of a log.
+//! Rate limiting for log lines.
 
 use std::sync::atomic::{AtomicU64, Ordering::Relaxed};
 
@@ -9,7 +9,7 @@ use crate::{
     rate_limit::{Rate, nanoseconds},
 };
 
-/// Lines of a log: so many a second, and those that were left out are counted.
+/// Limits the rate of a log, and counts the suppressed lines.
 #[derive(Debug)]
 pub(super) struct LogRate {
     per_second: u32,
@@ -19,12 +19,13 @@ pub(super) struct LogRate {
 }
 
 impl LogRate {
-    /// So many lines a second; 0: none at all.
+    /// Allows `per_second` lines per second. 0 suppresses all lines.
     pub(super) fn new(per_second: u32) -> Self {
         Self { per_second, began: Instant::now(), rate: Rate::default(), left_out: AtomicU64::new(0) }
     }
 
-    /// How many lines were left out before this one. `None`: leave this one out, too.
+    /// Returns `None` if the next line must be suppressed, or else the number of lines suppressed
+    /// since the previous one.
     pub(super) fn next(&self) -> Option<u64> {
         self.next_at(nanoseconds(self.began.elapsed()))
     }

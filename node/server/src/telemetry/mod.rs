@@ -1,4 +1,5 @@
-//! Metrics, traces and the access log: installed once a process, never in the way of the data.
+//! Metrics, traces and the access log. Recording never waits for I/O: when a queue is full,
+//! telemetry is dropped rather than delaying calls.
 
 mod call_stats;
 mod cluster_gauges;

@@ -1,5 +1,5 @@
-//! The process' own metrics, by the names that Prometheus' client libraries give them. From Linux'
-//! /proc; elsewhere most are missing.
+//! Process metrics, named as in the Prometheus client libraries. Most are read from `/proc`, and so
+//! are only available on Linux.
 
 use std::{fs, path::Path, time::SystemTime};
 
@@ -11,18 +11,16 @@ use rustix::{
 
 use super::metric_names::*;
 
-/// The kernel's unit of CPU time: `USER_HZ`, which is part of Linux' interface and 100 on every
-/// machine.
+/// `USER_HZ`, the unit of CPU time in `/proc`, which the Linux ABI fixes at 100.
 const TICKS_PER_SECOND: u64 = 100;
 
-/// Sets the start time of the process to now.
+/// Records the current time as the process's start time.
 pub fn show_start() {
     let since = SystemTime::now().duration_since(SystemTime::UNIX_EPOCH).unwrap_or_default();
     gauge!(PROCESS_START).set(since.as_secs_f64());
 }
 
-/// Sets the metrics of the process, of the runtime that this is called in, and of the data folder's
-/// disk.
+/// Updates the metrics of the process, the current Tokio runtime and the data directory's disk.
 pub fn show(data_dir: &Path) {
     if let Some(memory) = fs::read_to_string("/proc/self/status").ok().as_deref().map(Status::read) {
         gauge!(PROCESS_RESIDENT).set(memory.resident_bytes as f64);
@@ -53,7 +51,7 @@ pub fn show(data_dir: &Path) {
 fn show_heap() {
     use tikv_jemalloc_ctl::{epoch, stats::allocated};
 
-    // The allocator's counts are as old as their epoch.
+    // jemalloc refreshes its statistics only when the epoch advances.
     if epoch::advance().is_ok()
         && let Ok(heap) = allocated::read()
     {
@@ -61,7 +59,7 @@ fn show_heap() {
     }
 }
 
-/// The figures in `/proc/self/status`.
+/// The values read from `/proc/self/status`.
 #[derive(Debug, Default, PartialEq, Eq)]
 struct Status {
     resident_bytes: u64,
@@ -84,8 +82,8 @@ impl Status {
     }
 }
 
-/// User and system time out of `/proc/self/stat`; the name before them may hold spaces and
-/// brackets.
+/// Parses the sum of user and system time from `/proc/self/stat`. The process name before them can
+/// contain spaces and parentheses.
 fn cpu_ticks(stat: &str) -> Option<u64> {
     let (_, after_name) = stat.rsplit_once(')')?;
     let mut fields = after_name.split_whitespace().skip(11);

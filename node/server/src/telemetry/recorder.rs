@@ -1,4 +1,4 @@
-//! The recorder behind all metrics, rendered for Prometheus by the HTTP listener.
+//! The global metrics recorder, which the HTTP listener renders for Prometheus.
 
 use std::sync::{Mutex, PoisonError};
 
@@ -10,15 +10,15 @@ use thiserror::Error;
 use super::{label_escaping::EscapeLabels, metric_names::LOG_LINES_DROPPED};
 use crate::limits::{COUNT_BUCKETS, METRICS_UPKEEP, SECONDS_BUCKETS};
 
-/// Why there are no metrics.
+/// The metrics recorder could not be installed.
 #[derive(Debug, Error)]
 #[error("cannot install the metrics recorder: {0}")]
 pub struct RecorderError(#[from] BuildError);
 
-/// Installs the recorder of this process, or finds the one that is installed.
+/// Installs the global recorder and returns its handle. Later calls return the same handle.
 ///
 /// # Errors
-/// Another recorder is installed.
+/// Fails if a different recorder is already installed.
 pub fn install() -> Result<PrometheusHandle, RecorderError> {
     static INSTALLED: Mutex<Option<PrometheusHandle>> = Mutex::new(None);
     let mut installed = INSTALLED.lock().unwrap_or_else(PoisonError::into_inner);
@@ -35,7 +35,7 @@ pub fn install() -> Result<PrometheusHandle, RecorderError> {
     Ok(installed.insert(handle).clone())
 }
 
-/// Folds histograms and counts dropped log lines, until it is dropped.
+/// Periodically compacts histograms and updates the count of dropped log lines. Never returns.
 pub async fn keep_up(handle: PrometheusHandle, dropped: Option<ErrorCounter>) {
     let mut ticks = tokio::time::interval(METRICS_UPKEEP);
     loop {

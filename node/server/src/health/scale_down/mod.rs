@@ -35,12 +35,12 @@ use super::stateful_set::{GONE_AFTER, MissingPods, Pod};
 /// How long a voter waits for pods with higher ordinals to begin terminating too. Their kubelets
 /// receive the deletions of one scale-down at slightly different times.
 const SETTLE: Duration = Duration::from_secs(2);
-/// The time for [`ScaleDown::finish`]. The chart allows 15 s beyond the drain.
+/// The timeout of [`ScaleDown::finish`]. The Helm chart allows 15 s beyond the drain.
 const FINISH_TIMEOUT: Duration = Duration::from_secs(5);
 /// The delay before [`ScaleDown::finish`] checks the voters again.
 const FINISH_INTERVAL: Duration = Duration::from_millis(100);
 
-/// The termination of this node's pod.
+/// The scale-down state of this node's terminating pod.
 pub(super) struct ScaleDown {
     cluster: Registry,
     began: Instant,
@@ -58,13 +58,13 @@ impl ScaleDown {
         Self { cluster, began: Instant::now(), missing: MissingPods::default() }
     }
 
-    /// True if this node is a voter in a pod of a StatefulSet.
+    /// Returns whether this node is a voter in a pod of a StatefulSet.
     pub(super) fn applies(&self) -> bool {
         self.voters().is_some()
     }
 
-    /// Makes the next step. Returns the reason why this node may not take its turn yet, if any.
-    /// `stop_requested` lists the other voters that wait for their turn.
+    /// Takes the next step. Returns the reason that this node may not stop yet, if any.
+    /// `stop_requested` lists the other voters that are waiting for their turn.
     pub(super) async fn step(&mut self, stop_requested: &[NodeId]) -> Option<String> {
         let (voters, me) = self.voters()?;
         let down = voters.iter().filter(|voter| !voter.node.up);
@@ -93,8 +93,8 @@ impl ScaleDown {
         }
     }
 
-    /// For nodes that leave the cluster when they stop: how many of the first `replicas` pods have
-    /// no vote and were not recreated, so that waiting for them is pointless.
+    /// Counts the pods among the first `replicas` that are not voters and were not recreated. Nodes
+    /// that leave the cluster when they stop must not wait for those.
     pub(super) async fn count_removed_pods(&mut self, replicas: usize) -> usize {
         let Some((voters, me)) = self.voters() else { return 0 };
         let Some(own) = Pod::of(&voters[me].node.addresses.peer) else { return 0 };
@@ -130,7 +130,8 @@ impl ScaleDown {
         }
     }
 
-    /// Of two pods that stop together, the later one to announce its drain sees the other's.
+    /// Commits this node's drain, so that of two pods that stop together, the later one sees the
+    /// other's.
     async fn announce_drain(&self) {
         let is_draining = || {
             let me = self.cluster.view().node(self.cluster.status().node);
@@ -160,7 +161,8 @@ impl ScaleDown {
         }
     }
 
-    /// The voters sorted by ordinal, after those of other StatefulSets, and this node's position.
+    /// Returns the voters and this node's position among them. They are sorted by ordinal, with
+    /// those outside this StatefulSet first.
     fn voters(&self) -> Option<(Vec<Voter>, usize)> {
         let status = self.cluster.status();
         let own = self.cluster.view().node(status.node)?;
@@ -189,7 +191,7 @@ impl ScaleDown {
 }
 
 impl Voter {
-    /// Its DNS name, if it belongs to this node's StatefulSet.
+    /// Returns the voter's DNS name if it belongs to this node's StatefulSet.
     fn host(&self) -> Option<String> {
         self.ordinal.and(Pod::of(&self.node.addresses.peer)).map(|pod| pod.host.to_owned())
     }

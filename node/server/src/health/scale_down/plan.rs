@@ -1,4 +1,4 @@
-//! Decides the next step of a terminating voter. Pure; the parent module explains the rules.
+//! Decides the next step of a terminating voter, without I/O. The parent module explains the rules.
 
 /// The state of a voter, as the terminating voter sees it.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Hash)]
@@ -13,7 +13,7 @@ pub(super) enum VoterState {
     Gone,
 }
 
-/// What the terminating voter does next. The numbers are positions in the list of voters.
+/// The terminating voter's next action. The numbers are positions in the list of voters.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(super) enum Step {
     /// Make this voter a learner. It may be the terminating voter itself.
@@ -34,7 +34,8 @@ pub(super) fn next_step(voters: &[VoterState], me: usize, is_overdue: bool) -> S
     let leaving = voters[1..].iter().rev().take_while(|state| matches!(state, Stopping | Gone)).count();
     let first_leaving = count - leaving;
 
-    // A voter that will return must not reduce the cluster to two voters, which both are needed.
+    // A voter that will return must not shrink the cluster to two voters, since its own restart
+    // would then break the quorum.
     let may_release_others = me >= first_leaving || count > 3;
     let gone = (first_leaving..count).rev().find(|position| voters[*position] == Gone);
     if let Some(gone) = gone.filter(|_| may_release_others) {

@@ -1,4 +1,4 @@
-//! The one span of a broadcast: from its arrival to its summary, or to whatever ended it before.
+//! The span of a broadcast, from its arrival to its summary or early end.
 
 use std::time::SystemTime;
 
@@ -10,8 +10,8 @@ use super::{
     spans::{Part, is_servers_fault, of_call, of_failure, of_rpc},
 };
 
-/// A broadcast that is recorded. Its span is exported when this is dropped; unless it was told an
-/// end, the caller has left.
+/// The trace state of a sampled broadcast. The span is exported on drop, and counts as cancelled by
+/// the caller if no result was recorded.
 #[derive(Debug)]
 pub struct BroadcastTrace {
     recording: Recording,
@@ -35,7 +35,7 @@ impl BroadcastTrace {
         Self { recording, method, parent, span, call, began, end: None }
     }
 
-    /// All of its devices' calls have ended.
+    /// Records the summary of a completed broadcast.
     pub fn summed_up(&mut self, summary: &Summary) {
         let count =
             |key: &'static str, count: u64| KeyValue::new(key, i64::try_from(count).unwrap_or(i64::MAX));
@@ -49,7 +49,7 @@ impl BroadcastTrace {
         ]));
     }
 
-    /// It ended otherwise.
+    /// Records the failure that ended the broadcast early.
     pub fn failed(&mut self, failure: &Failure) {
         self.end = Some(Err(failure.clone()));
     }

@@ -1,5 +1,4 @@
-//! The trace that a call belongs to, as callers and devices name it: W3C Trace Context's
-//! `traceparent`.
+//! Parses and formats the W3C Trace Context `traceparent` header.
 //!
 //! See <https://www.w3.org/TR/trace-context-1/#traceparent-header>.
 
@@ -7,31 +6,29 @@ use std::fmt;
 
 use opentelemetry::{SpanId, TraceFlags, TraceId};
 
-/// The key of metadata and of gRPC headers.
+/// The name of the trace context in call metadata and transport headers.
 pub const TRACEPARENT: &str = "traceparent";
-/// The vendors' part of it; passed on as it is.
+/// The name of the vendor-specific trace state, which is forwarded unchanged.
 pub const TRACESTATE: &str = "tracestate";
 
-/// A place in a trace.
+/// The contents of a `traceparent`.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub struct TraceContext {
-    /// The trace.
     pub trace: TraceId,
-    /// The span that what follows is a part of.
+    /// The parent span for downstream work.
     pub span: SpanId,
-    /// True if the trace is recorded.
     pub is_sampled: bool,
 }
 
 impl TraceContext {
-    /// Reads a `traceparent`. `None`: it is none, and then it is as if it were absent.
+    /// Parses a `traceparent`. Returns `None` if it is invalid, and must then be treated as absent.
     pub fn parse(text: &str) -> Option<Self> {
         let (version, rest) = hex(text, 2)?;
         let (trace, rest) = hex(rest.strip_prefix('-')?, 32)?;
         let (span, rest) = hex(rest.strip_prefix('-')?, 16)?;
         let (flags, rest) = hex(rest.strip_prefix('-')?, 2)?;
-        // A later version may say more behind a dash; the first one may not, and there is none of
-        // 255.
+        // Versions above 0 may append fields after a dash. Version 255 and all-zero IDs are
+        // invalid.
         let ends_well = rest.is_empty() || (version != 0 && rest.starts_with('-'));
         let is_one = version != 0xff && trace != 0 && span != 0 && ends_well;
         is_one.then(|| Self {
@@ -41,7 +38,7 @@ impl TraceContext {
         })
     }
 
-    /// The flags, as OpenTelemetry has them.
+    /// Returns the trace flags in OpenTelemetry's representation.
     pub fn flags(&self) -> TraceFlags {
         TraceFlags::default().with_sampled(self.is_sampled)
     }
@@ -53,7 +50,7 @@ impl fmt::Display for TraceContext {
     }
 }
 
-/// A number of so many lower-case hexadecimal digits, and the text after it.
+/// Parses `digits` lower-case hex digits, and returns their value and the remaining text.
 fn hex(text: &str, digits: usize) -> Option<(u128, &str)> {
     let (number, rest) = text.split_at_checked(digits)?;
     let small = number.bytes().all(|byte| byte.is_ascii_digit() || (b'a'..=b'f').contains(&byte));

@@ -1,4 +1,5 @@
-//! The way of spans out of the node: a bounded queue, batches, a collector that may be gone.
+//! Exports spans in batches from a bounded queue. If the collector is unavailable, they are
+//! dropped.
 
 use std::time::Duration;
 
@@ -23,25 +24,25 @@ use crate::{
     telemetry::metric_names::TRACES_DROPPED,
 };
 
-/// Why spans cannot be exported.
+/// The trace exporter could not be created.
 #[derive(Debug, Error)]
 pub enum TraceError {
-    /// The endpoint is no URL.
+    /// The endpoint is not a valid URL.
     #[error("otlp_endpoint: `{0}` is no URL")]
     Endpoint(String),
-    /// The exporter refused its settings.
+    /// The exporter rejected its configuration.
     #[error("otlp_endpoint: {0}")]
     Exporter(#[from] ExporterBuildError),
 }
 
-/// Exports what [`Traces`] record, until they are all gone.
+/// The export task, which runs until all [`Traces`] handles are dropped.
 #[derive(Debug)]
 pub struct Exporting {
     task: JoinHandle<()>,
 }
 
 impl Exporting {
-    /// Waits a moment for what was recorded to be exported. Drop all [`Traces`] first.
+    /// Waits up to `TRACE_EXPORT_TIMEOUT` for the remaining spans. Drop all [`Traces`] first.
     pub async fn finish(self) {
         let abort = self.task.abort_handle();
         if timeout(TRACE_EXPORT_TIMEOUT, self.task).await.is_err() {
@@ -50,11 +51,11 @@ impl Exporting {
     }
 }
 
-/// Begins to record and to export. Must be called within a Tokio runtime; connects when there is
-/// something to export.
+/// Spawns the export task, which connects to the collector on first use. Must be called within a
+/// Tokio runtime.
 ///
 /// # Errors
-/// The endpoint is no URL.
+/// Fails if the endpoint is not a valid URL or the exporter cannot be built.
 pub fn start(settings: &TraceSettings, node: &str) -> Result<(Traces, Exporting), TraceError> {
     let connector = Connector::system();
     let endpoint = Endpoint::from_shared(connector.url(&settings.endpoint))
@@ -89,13 +90,13 @@ async fn export(exporter: SpanExporter, mut spans: mpsc::Receiver<SpanData>) {
         };
         if let Some(error) = error {
             metrics::counter!(TRACES_DROPPED).increment(recorded);
-            // Said now and then: a collector that is gone is gone for every batch.
+            // Log at most once a minute, because an unavailable collector fails every batch.
             if Instant::now() >= quiet_until {
                 tracing::warn!(error, spans = recorded, "traces cannot be exported and are dropped");
                 quiet_until = Instant::now() + Duration::from_secs(60);
             }
         }
-        // More spans go into one batch, and few batches to a collector that is gone.
+        // Waiting yields larger batches, and fewer requests to an unavailable collector.
         if spans.len() < TRACE_BATCH {
             tokio::time::sleep(TRACE_PAUSE).await;
         }

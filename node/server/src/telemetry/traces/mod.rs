@@ -1,10 +1,11 @@
-//! Traces of calls, by OpenTelemetry: one span for each call, one for its delivery, and below that
-//! one for each attempt where it took several.
+//! OpenTelemetry tracing of calls.
 //!
-//! Both are made where the call entered: the reply says which node held the device and where the
-//! time went, so that nothing of traces travels between nodes. The device gets the delivery's span
-//! as `traceparent` of the call's metadata. A broadcast is one span, whatever it reaches, and that
-//! is what its devices get.
+//! A traced call produces a server span, a child span for its delivery and, if the delivery took
+//! several attempts, one span per attempt below that. The origin node builds all of them after the
+//! call has ended, from the holder and timings in the reply, so no spans travel between nodes. The
+//! device receives the delivery span as `traceparent` in the call's metadata.
+//!
+//! A broadcast produces a single span, which all of its devices receive as their `traceparent`.
 
 mod broadcast;
 mod context;
@@ -27,27 +28,27 @@ pub use export::{Exporting, TraceError, start};
 
 use super::metric_names::TRACES_DROPPED;
 
-/// Where traces are exported to, and which.
+/// The trace collector and sampling rate.
 #[derive(Debug, Clone, PartialEq)]
 pub struct TraceSettings {
-    /// Where a collector takes OTLP over gRPC.
+    /// The URL of an OTLP/gRPC collector.
     pub endpoint: String,
-    /// The share of calls without a trace of their caller that is recorded: 0 to 1.
+    /// The fraction of calls to trace, from 0 to 1, among those without a `traceparent`.
     pub sample: f64,
 }
 
-/// The method by which calls come, as their transport names it.
+/// Describes the API method that carried a call, for its span.
 #[derive(Debug)]
 pub struct Method {
-    /// The RPC system, by OpenTelemetry's names.
+    /// The value of the `rpc.system` attribute.
     pub system: &'static str,
     /// The method's full name.
     pub name: &'static str,
-    /// The status that ends a call; without a failure, that of a reply.
+    /// Maps a failure, or `None` for success, to the transport's status name.
     pub status: fn(Option<&Failure>) -> &'static str,
 }
 
-/// Records calls. Cheap to clone; by default it records none.
+/// Samples and records traces. Cheap to clone. The default value records nothing.
 #[derive(Debug, Clone, Default)]
 pub struct Traces {
     recording: Option<Recording>,
@@ -59,30 +60,29 @@ struct Recording {
     spans: mpsc::Sender<SpanData>,
 }
 
-/// A call that is recorded, from its arrival to its end.
+/// The trace state of a sampled call.
 #[derive(Debug, Clone)]
 pub struct CallTrace {
-    /// The method by which it came.
     method: &'static Method,
-    /// The caller's span. `None`: the trace begins here.
+    /// The caller's span, or `None` if the trace starts here.
     parent: Option<SpanId>,
-    /// The call's own.
+    /// The call's server span.
     call: TraceContext,
-    /// Its hop's.
+    /// The delivery span.
     hop: SpanId,
     began: SystemTime,
     failed: Arc<FailedAttempts>,
 }
 
 impl CallTrace {
-    /// Where the call is to note what it tries in vain.
+    /// Returns the list in which the router records the call's failed attempts.
     pub fn failed_attempts(&self) -> Arc<FailedAttempts> {
         Arc::clone(&self.failed)
     }
 }
 
 impl Traces {
-    /// Begins a call that arrived then. If it is recorded, its headers lead the device to it.
+    /// Starts tracing a call if it is sampled, and sets `traceparent` in `headers` for the device.
     pub fn begin(
         &self,
         method: &'static Method,
@@ -95,8 +95,8 @@ impl Traces {
         Some(CallTrace { method, parent, call, hop, began: ago(arrived.elapsed()), failed: Arc::default() })
     }
 
-    /// Begins a broadcast. If it is recorded, its headers lead its
-    /// devices to it.
+    /// Starts tracing a broadcast if it is sampled, and sets `traceparent` in `headers` for its
+    /// devices.
     pub fn begin_broadcast(
         &self,
         method: &'static Method,
@@ -109,7 +109,8 @@ impl Traces {
         Some(BroadcastTrace::new(recording.clone(), method, parent, span, call))
     }
 
-    /// A call has ended. Never waits: what the exporter has no room for is dropped and counted.
+    /// Queues the spans of a completed call. If the export queue is full, they are dropped and
+    /// counted.
     pub fn end(&self, trace: &CallTrace, call: &CallFacts, result: &Result<Reply, Failure>) {
         let Some(recording) = &self.recording else { return };
         spans::of(trace, call, result).into_iter().for_each(|span| recording.export(span));
@@ -117,7 +118,7 @@ impl Traces {
 }
 
 impl Recording {
-    /// A new span under its caller's, if that is known. `None`: it is not recorded.
+    /// Makes the sampling decision. If sampled, returns the caller's span, if any, and a new child.
     fn span(&self, headers: &Headers) -> Option<(Option<SpanId>, TraceContext)> {
         let caller = headers.get(TRACEPARENT).and_then(TraceContext::parse);
         let is_sampled =
@@ -143,7 +144,8 @@ fn ago(since: Duration) -> SystemTime {
     now.checked_sub(since).unwrap_or(now)
 }
 
-/// Takes the trace that a transport's headers name into a call's own, unless these name one.
+/// Copies the trace context from the transport's headers into the call's metadata, unless the
+/// metadata already has one.
 pub fn adopt<'a>(transport: impl Fn(&'static str) -> Option<&'a str>, call: &mut Headers) {
     if call.get(TRACEPARENT).is_some() {
         return;

@@ -1,4 +1,5 @@
-//! The spans of a call, by OpenTelemetry's conventions for RPC (1.44) where there are any.
+//! Builds the spans of a call, following OpenTelemetry's RPC semantic conventions (1.44) where they
+//! apply.
 
 use std::{
     borrow::Cow,
@@ -14,11 +15,11 @@ use rollcall_router::{CallFacts, FailedAttempt, Failure, Reason, Reply, Timings}
 
 use super::{CallTrace, Method, TraceContext, new_span};
 
-/// When a span began and how long it took.
+/// The start time and duration of a span.
 type When = (SystemTime, Duration);
 
-/// The spans of a call that has ended: one, a second if it was handed to a device or a node, and
-/// below that one for each attempt if there were several.
+/// Builds the spans of a completed call: the server span, a delivery span if the call was handed to
+/// a device or node, and one span per attempt if there were several.
 pub(super) fn of(trace: &CallTrace, call: &CallFacts, result: &Result<Reply, Failure>) -> Vec<SpanData> {
     let when = (trace.began, call.arrived.elapsed());
     let failed = trace.failed.so_far();
@@ -71,9 +72,9 @@ pub(super) fn of(trace: &CallTrace, call: &CallFacts, result: &Result<Reply, Fai
     spans
 }
 
-/// When the last hop began and how long it took: as long as the reply says, to the end of the call.
-/// What came before it was spent at this node, waiting for a device or on routes that were wrong.
-/// Of a call that failed only the whole is known.
+/// Estimates the timing of the last hop, which ends with the call and lasts as long as the reply's
+/// timings add up to. Earlier time was spent on this node, waiting for a device or on stale routes.
+/// A failed call has no timings, so its whole duration is used.
 fn hop_of((began, took): When, result: &Result<Reply, Failure>) -> When {
     let Ok(reply) = result else { return (began, took) };
     let Timings { queue, forward, write, device, total: _ } = reply.timings;
@@ -81,8 +82,7 @@ fn hop_of((began, took): When, result: &Result<Reply, Failure>) -> When {
     (began + (took - hop), hop)
 }
 
-/// The method by which it came, and the status that ended it. `rpc.system` is the former name of
-/// `rpc.system.name`.
+/// Returns the RPC attributes. `rpc.system` is the deprecated name of `rpc.system.name`.
 pub(super) fn of_rpc(method: &Method, failure: Option<&Failure>) -> Vec<KeyValue> {
     let status = (method.status)(failure);
     let mut rpc = vec![
@@ -97,9 +97,9 @@ pub(super) fn of_rpc(method: &Method, failure: Option<&Failure>) -> Vec<KeyValue
     rpc
 }
 
-/// True if a failure is an error on the server's side: its status is one of those that the
-/// conventions name for that, or ABORTED, which stands here for an UNAVAILABLE that must not be
-/// retried. Faults of the caller, and refusals because of load, never are.
+/// Returns whether a failure marks the server span as an error. That applies to the statuses that
+/// the conventions list, and to `ABORTED`, which replaces `UNAVAILABLE` for calls that are unsafe
+/// to retry. Caller errors and load shedding never do.
 pub(super) fn is_servers_fault(failure: &Failure) -> bool {
     match failure.reason {
         Reason::StaleRoute
@@ -132,12 +132,12 @@ pub(super) fn is_servers_fault(failure: &Failure) -> bool {
     }
 }
 
-/// Of a span on the client's side, where each failure is an error.
+/// Returns the `error.type` attribute of a client span, where every failure is an error.
 fn error_type(failure: &Failure) -> KeyValue {
     KeyValue::new("error.type", failure.reason.as_str())
 }
 
-/// The attributes of the call itself.
+/// Returns the attributes that identify the call.
 pub(super) fn of_call(call: &CallFacts) -> Vec<KeyValue> {
     vec![
         KeyValue::new("rollcall.group", call.group.to_string()),
@@ -146,7 +146,7 @@ pub(super) fn of_call(call: &CallFacts) -> Vec<KeyValue> {
     ]
 }
 
-/// One span of a trace.
+/// The identity and status of a span, without its timing and attributes.
 pub(super) struct Part<'a> {
     pub(super) name: &'static str,
     pub(super) kind: SpanKind,
@@ -156,7 +156,7 @@ pub(super) struct Part<'a> {
 }
 
 impl Part<'_> {
-    /// The span that began then and took so long.
+    /// Completes the span with its timing and attributes.
     pub(super) fn span(self, (began, took): When, attributes: Vec<KeyValue>) -> SpanData {
         let (context, state) = (self.context, TraceState::NONE);
         SpanData {
@@ -177,7 +177,7 @@ impl Part<'_> {
     }
 }
 
-/// How it ended.
+/// Returns the attributes that describe the call's result.
 fn of_end(result: &Result<Reply, Failure>) -> Vec<KeyValue> {
     match result {
         Ok(reply) => vec![KeyValue::new("rollcall.attempts", i64::from(reply.attempts))],
@@ -185,7 +185,7 @@ fn of_end(result: &Result<Reply, Failure>) -> Vec<KeyValue> {
     }
 }
 
-/// How it failed.
+/// Returns the attributes that describe a failure.
 pub(super) fn of_failure(failure: &Failure) -> Vec<KeyValue> {
     vec![
         KeyValue::new("rollcall.reason", failure.reason.as_str()),
@@ -198,7 +198,8 @@ fn text(key: &'static str, value: &str) -> KeyValue {
     KeyValue::new(key, value.to_owned())
 }
 
-/// Where it was delivered, and where the time went there; or where it failed.
+/// Returns the attributes for the node and device that handled the call, and the timings of a
+/// reply.
 fn place(result: &Result<Reply, Failure>) -> Vec<KeyValue> {
     match result {
         Ok(reply) => {
@@ -220,7 +221,7 @@ fn place(result: &Result<Reply, Failure>) -> Vec<KeyValue> {
     }
 }
 
-/// Where an attempt failed, as far as it is known.
+/// Returns the attributes for the device, node and stage of a failure, as far as they are known.
 fn place_of_failure(failure: &Failure) -> Vec<KeyValue> {
     let device = failure.device_id.as_deref().map(|device| text("rollcall.device_id", device));
     let node = failure.node.as_deref().map(|node| text("rollcall.node", node));
