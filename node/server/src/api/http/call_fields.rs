@@ -154,7 +154,7 @@ mod tests {
     #[test]
     fn what_is_no_parameter_is_refused_by_name() {
         for (query, expected) in [
-            ("device=phone-1", "query: `device` is unknown; there are"),
+            ("device=phone-1", "query: `device` is unknown; valid parameters are"),
             ("group=sign", "query: `group` must be given in the path"),
             ("timeout=5", "timeout: `5` is not a duration such as 5s or 500ms"),
             ("timeout=5s&timeout=6s", "query: `timeout` appears more than once"),
@@ -162,7 +162,7 @@ mod tests {
             ("min_index=-1", "min_index: `-1` is not a whole number"),
             ("device_id=", "device_id: must not be empty"),
             ("timeout=5s&device_id", "device_id: must not be empty"),
-            ("device_id=%ff", "query: is not UTF-8"),
+            ("device_id=%ff", "query: is not valid percent-encoded UTF-8"),
         ] {
             let said = read(query).expect_err(query);
             assert!(said.starts_with(expected), "{said}");

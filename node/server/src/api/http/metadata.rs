@@ -148,7 +148,7 @@ mod tests {
 
     #[test]
     fn a_malformed_list_is_refused() {
-        for (list, problem) in [("a=1,2", "%2C"), ("a=1,a=2", "twice"), ("a=%ff", "UTF-8")] {
+        for (list, problem) in [("a=1,2", "%2C"), ("a=1,a=2", "more than once"), ("a=%ff", "UTF-8")] {
             let error = read(&headers(&[(LIST, list)])).unwrap_err().to_string();
             assert!(error.contains(problem), "{list}: {error}");
         }

@@ -69,15 +69,14 @@
      * @param {Handler} handler must call `resolve` or `reject` with its result
      */
     registerAction(name, handler) {
-      if (typeof name !== 'string' || typeof handler !== 'function') throw new Error('registerAction requires a name and a function');
+      if (typeof name !== 'string' || typeof handler !== 'function') {
+        throw new Error('registerAction requires a name and a function');
+      }
       this.handlers.set(name, handler);
       return this;
     }
 
-    /**
-     * A no-op for scripts written for older clients, which split long replies. This client does
-     * not.
-     */
+    /** A no-op, kept for scripts written for older clients that split long replies. */
     encodeWithBase64() {}
 
     connect() {

@@ -152,7 +152,7 @@ async fn what_is_wrong_with_a_request_is_said() {
             404,
             "/v1/groups/GROUP/actions/ACTION",
         ),
-        ("/rollcall.peer.v1.RaftService/Append", "application/json", "", 404, "nothing here"),
+        ("/rollcall.peer.v1.RaftService/Append", "application/json", "", 404, "unknown path"),
     ] {
         let (code, _, said) = ask(router.clone(), path, kind, body).await;
         let said: Value = serde_json::from_slice(&said).unwrap();
