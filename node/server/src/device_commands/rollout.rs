@@ -93,7 +93,8 @@ impl DeviceCommands {
             if commands.is_empty() {
                 break;
             }
-            // Newest first: cancelling a running command frees a slot, which the next in line would take.
+            // Newest first: cancelling a running command frees a slot, which the next in line would
+            // take.
             for batch in commands.rchunks(COMMANDS_AT_ONCE) {
                 let changes = batch.iter().map(|command| DeviceCommandChange::Cancel(command.id)).collect();
                 done.index = change_writer::commit(cluster, changes).await?;

@@ -225,7 +225,8 @@ struct Tally<'a> {
     commands: usize,
     /// The last of them.
     last: Option<Arc<DeviceCommand>>,
-    /// A device has the key for another group or action, which the sender may not be allowed to see.
+    /// A device has the key for another group or action, which the sender may not be allowed to
+    /// see.
     is_taken: bool,
     /// A device that has the key with another payload.
     other_payload: Option<CompactString>,

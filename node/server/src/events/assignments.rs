@@ -50,7 +50,8 @@ impl<T> Assignments<T> {
         self.recent.push_back(Assignment { duty, publisher, at });
     }
 
-    /// Removes the assignments of a node that went down at `at`. Returns the duties that it may not have fulfilled.
+    /// Removes the assignments of a node that went down at `at`. Returns the duties that it may not
+    /// have fulfilled.
     pub(super) fn take_unconfirmed(&mut self, node: NodeId, at: UnixMillis) -> Vec<T> {
         let own = self.take(Some(node)).filter(|assignment| !assignment.is_confirmed(at));
         own.map(|assignment| assignment.duty).collect()

@@ -46,7 +46,8 @@ pub(super) struct Account {
 }
 
 impl Account {
-    /// Charges `bytes` if the namespace's fair share allows it. Concurrent callers can exceed the share by one event each.
+    /// Charges `bytes` if the namespace's fair share allows it. Concurrent callers can exceed the
+    /// share by one event each.
     pub(super) fn try_charge(&self, bytes: usize) -> bool {
         if bytes == 0 {
             return true;

@@ -128,7 +128,8 @@ impl EventHub {
         Ok(Subscription { hub: self.clone(), registered: Some(registered), mailbox })
     }
 
-    /// Creates a tap and its reader. It receives events once [`Self::set_taps`] has given it an interest.
+    /// Creates a tap and its reader. It receives events once [`Self::set_taps`] has given it an
+    /// interest.
     pub(crate) fn new_tap(&self, namespace: &str) -> (Tap, Subscription) {
         let account = self.inner.budget.lock().account(namespace);
         let mailbox = Arc::new(Mailbox::new(Links { account, ..Links::default() }));
@@ -264,7 +265,7 @@ impl EventHub {
         }
     }
 
-    /// Reports events that a departed member of a queue did not receive to a remaining member, on any node.
+    /// Reports the events lost by a departed queue member to a remaining member, on any node.
     pub(super) fn lose_in_queue(&self, queue: &Interest, events: u64) {
         let directory = self.inner.directory.load();
         if events > 0

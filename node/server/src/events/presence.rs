@@ -96,7 +96,8 @@ impl Presence {
         view.node(self.cluster.node()).is_some_and(|me| me.up && me.incarnation == incarnation)
     }
 
-    /// Handles the end of a single session. `proposer` is the node whose batch closed it, if a batch did.
+    /// Handles the end of a single session. `proposer` is the node whose batch closed it, if a
+    /// batch did.
     fn closed(
         &self,
         (device, session, profile): (&DeviceKey, &SessionRef, &Arc<Profile>),
@@ -184,8 +185,7 @@ impl Presence {
         let before = Cursor { cluster, index: LogIndex(entry.0.saturating_sub(1)), position: u32::MAX };
         let untold = move |told: u64, error: WatchError| {
             let count = sessions - told;
-            tracing::warn!(%error, count, "failed to publish disconnect events for the devices of a \
-                lost node");
+            tracing::warn!(%error, count, "failed to publish the disconnect events of a lost node");
         };
         let mut changes = match self.cluster.watch(Some(before)) {
             Ok(changes) => changes,
@@ -208,7 +208,8 @@ impl Presence {
         }
     }
 
-    /// Assigns the sessions of a node that went down, and its unconfirmed duties, to its successor. Runs during replay too.
+    /// Assigns the sessions of a node that went down, and its unconfirmed duties, to its successor.
+    /// Runs during replay too.
     fn node_down(self: &Arc<Self>, down: &Down, entry: LogIndex) {
         let Down { node, incarnation, sessions, at, stopped } = *down;
         let view = self.cluster.view();

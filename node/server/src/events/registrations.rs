@@ -26,8 +26,10 @@ const DEPARTED_QUEUES: usize = 64;
 #[derive(Debug, Clone, PartialEq, Eq, Error)]
 pub enum TooManySubscribers {
     /// All capacity is in use.
-    #[error("this node has reached its limit of {most} event subscribers; use \
-        another node", most = SUBSCRIBERS)]
+    #[error(
+        "this node has reached its limit of {most} event subscribers; use another node",
+        most = SUBSCRIBERS
+    )]
     Node,
     /// The namespace has reached its quota or fair share.
     #[error(
@@ -87,7 +89,8 @@ impl Registrations {
         Ok(())
     }
 
-    /// Replaces all taps. They are limited by the number of webhooks, and do not count as subscribers.
+    /// Replaces all taps. They are limited by the number of webhooks, and do not count as
+    /// subscribers.
     pub(super) fn set_taps(&mut self, taps: impl IntoIterator<Item = (Interest, Arc<Mailbox>)>) {
         self.here.retain(|interest, _| interest.scope != Scope::Node);
         for (interest, mailbox) in taps {
@@ -95,7 +98,8 @@ impl Registrations {
         }
     }
 
-    /// The namespace and the number of subscribers of each interest, in the order of the namespaces.
+    /// The namespace and the number of subscribers of each interest, in the order of the
+    /// namespaces.
     pub(super) fn subscribers(&self) -> impl Iterator<Item = (&CompactString, u64)> {
         let subscribed = self.here.iter().filter(|(interest, _)| interest.scope == Scope::Cluster);
         subscribed.map(|(interest, (_, mailboxes))| (&interest.namespace, mailboxes.len() as u64))

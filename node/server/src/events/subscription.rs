@@ -28,7 +28,8 @@ impl Delivery {
     }
 }
 
-/// The receiving end of a subscription to events that enter through this node; see [`EventHub::set_taps`].
+/// The receiving end of a subscription to events that enter through this node; see
+/// [`EventHub::set_taps`].
 #[derive(Debug, Clone)]
 pub(crate) struct Tap(pub(super) Arc<Mailbox>);
 

@@ -20,7 +20,8 @@ use crate::limits::{
 const BACKOFF: Backoff =
     Backoff { min: MIN_WEBHOOK_PAUSE, max: MAX_WEBHOOK_PAUSE, jitter: Backoff::HALF_RANDOM };
 
-/// The longest `Retry-After` that is honoured, so that one wrong header cannot silence a webhook for days.
+/// The longest `Retry-After` that is honoured, so that one wrong header cannot silence a webhook
+/// for days.
 const MAX_RETRY_AFTER: Duration = Duration::from_secs(3_600);
 /// How long batches stay small after a 413. The server's limit may be raised meanwhile.
 const SIZE_LIMIT_LASTS: Duration = Duration::from_secs(600);
@@ -96,7 +97,8 @@ impl Batch {
         self.server.size_limit.map_or(WEBHOOK_BATCH_BYTES, |(bytes, _)| bytes)
     }
 
-    /// Chooses the events of the next request, unless one is being retried. Returns whether the request is new.
+    /// Chooses the events of the next request, unless one is being retried. Returns whether the
+    /// request is new.
     pub(super) fn begin_request(&mut self) -> bool {
         if self.in_request.is_some() {
             return false;

@@ -69,7 +69,8 @@ pub fn usage(view: &RegistryView) -> Vec<(CompactString, u64)> {
     usage.into_iter().collect()
 }
 
-/// Removes everything that may be a secret from a policy's webhook, for a caller that may only read the policy.
+/// Removes everything that may be a secret from a policy's webhook, for a caller that may only read
+/// the policy.
 pub(crate) fn redact(policy: &mut GroupPolicy) {
     if let Some(webhook) = &mut policy.webhook {
         webhook.url = crate::config::webhook_address::redacted(&webhook.url);

@@ -92,7 +92,8 @@ impl NamespacesFile {
         Ok(Namespace { allowed, secrets: secrets.map(Arc::new), authorization })
     }
 
-    /// Parses a namespace's prefixes. Overlaps are refused: an exception within another list could be evaded by spelling a path differently.
+    /// Parses a namespace's prefixes. Overlaps are refused: an exception within another list could
+    /// be evaded by spelling a path differently.
     fn addresses(&self, prefixes: &[String], others: &Namespaces) -> Result<AllowedAddresses, String> {
         if prefixes.len() > WEBHOOK_PREFIXES {
             return Err(format!(

@@ -102,7 +102,8 @@ impl Poster {
         }
     }
 
-    /// Adopts the newest order. A request in flight has finished by now, so a batch that the previous URL accepted is not sent again.
+    /// Adopts the newest order. A request in flight has finished by now, so a batch that the
+    /// previous URL accepted is not sent again.
     fn follow(&mut self, order: &mut Order, batch: &mut Batch) {
         let newest = self.orders.borrow_and_update();
         let (old, new) = (&order.webhook, &newest.webhook);
@@ -140,8 +141,10 @@ impl Poster {
         counter.increment(1);
         counters.lost.increment(given_up.unwrap_or_default());
         let (server, problem) = (server(webhook), rejection.problem);
-        tracing::warn!(%namespace, %group, server, problem, "failed to post events to a webhook: \
-            {what_follows}");
+        tracing::warn!(
+            %namespace, %group, server, problem,
+            "failed to post events to a webhook: {what_follows}"
+        );
     }
 }
 

@@ -100,8 +100,9 @@ impl WebhookTargets {
         self.resolve(namespace, webhook).map(drop)
     }
 
-    /// Waits until no other request to this node stores webhooks, if one of `policies` has a webhook. Without this, concurrent requests
-    /// would all pass the quota check before any is stored.
+    /// Waits until no other request to this node stores webhooks, if one of `policies` has a
+    /// webhook. Without this, concurrent requests would all pass the quota check before any is
+    /// stored.
     pub(crate) async fn admit(&self, policies: &[GroupPolicy]) -> Option<MutexGuard<'_, ()>> {
         let has_webhook = policies.iter().any(|policy| policy.webhook.as_ref().is_some_and(posts));
         if has_webhook { Some(self.0.admission.lock().await) } else { None }

@@ -113,7 +113,8 @@ pub(super) async fn authorize_device<T: Sync>(
     let Some(affected) = affected else {
         return Err(refuse(request.extensions(), &who, &format!("change the device {device}")));
     };
-    // Older nodes cannot apply the condition. Until they are upgraded, only the check above applies.
+    // Older nodes cannot apply the condition. Until they are upgraded, only the check above
+    // applies.
     let is_enforceable = view.feature_level() >= FeatureLevel::QUOTAS;
     Ok(if is_enforceable { Scope::Groups(device, affected) } else { Scope::Namespace })
 }

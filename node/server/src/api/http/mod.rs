@@ -1,4 +1,5 @@
-//! Calls as plain HTTP requests: the request body is the payload, and the response body is the reply.
+//! Calls as plain HTTP requests: the request body is the payload, and the response body is the
+//! reply.
 
 mod call_connection;
 mod call_fields;

@@ -32,7 +32,8 @@ pub(super) fn is_valid(text: &str) -> bool {
     validate(text).is_ok()
 }
 
-/// The keys, with their quotes, and the values of an object as written. `None` if `text` is not one.
+/// The keys, with their quotes, and the values of an object as written. `None` if `text` is not
+/// one.
 pub(super) fn members(text: &str) -> Option<impl Iterator<Item = (&str, &str)>> {
     let mut reader = Reader::of_object(text)?;
     reader.at += 1;
@@ -76,7 +77,8 @@ pub(super) fn unquote(quoted: &str) -> Cow<'_, [u8]> {
     decoded.map_or(content.as_bytes().into(), Cow::Owned)
 }
 
-/// The content of a string, in which a lone surrogate stays an escape, or any other value as written.
+/// The content of a string, in which a lone surrogate stays an escape, or any other value as
+/// written.
 pub(super) fn to_text(value: &str) -> String {
     let content = value.starts_with('"').then(|| text::from_wtf8(&unquote(value)));
     content.flatten().unwrap_or_else(|| value.to_owned())

@@ -16,7 +16,8 @@ pub(super) const LARGE: usize = usize::MAX;
 static JOBS: LazyLock<Semaphore> =
     LazyLock::new(|| Semaphore::new(available_parallelism().map_or(1, |cpus| cpus.get().div_ceil(2))));
 
-/// Runs `work`, whose cost is linear in `bytes`: inline if that is small, or else on a blocking thread.
+/// Runs `work`, whose cost is linear in `bytes`: inline if that is small, or else on a blocking
+/// thread.
 pub(super) async fn run<T: Send + 'static>(bytes: usize, work: impl FnOnce() -> T + Send + 'static) -> T {
     if bytes <= JSON_AT_ONCE_BYTES {
         // Many small jobs from one read buffer must yield to other tasks, too.

@@ -178,7 +178,8 @@ fn unescape(escaped: &str, charset: Charset) -> Result<Cow<'_, str>, CharsetErro
     let spaced = escaped.replace('+', " ");
     let mut rest = spaced.as_str();
     while !rest.is_empty() {
-        // Unescaped ASCII is decoded along with the escapes: it may be the second byte of a character.
+        // Unescaped ASCII is decoded along with the escapes: it may be the second byte of a
+        // character.
         let (ascii, others) = rest.split_at(rest.bytes().take_while(u8::is_ascii).count());
         let (decoded, others) = others.split_at(others.bytes().take_while(|byte| !byte.is_ascii()).count());
         text.push_str(&charset.decode_exactly(&Cow::from(percent_decode_str(ascii)))?);

@@ -69,7 +69,8 @@ impl Charset {
     ///
     /// Sekiro reads them as UTF-8 whatever the label says, and some HTTP libraries add a label to a
     /// form that is already escaped. So UTF-8 wins where it cannot be a coincidence. That excludes
-    /// forms with only two-byte sequences under a multi-byte charset: many GBK characters look like one.
+    /// forms with only two-byte sequences under a multi-byte charset: many GBK characters look like
+    /// one.
     pub(super) fn for_escapes_in(self, form: &str) -> Self {
         if self == Self::utf8() {
             return self;

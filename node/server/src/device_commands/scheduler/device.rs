@@ -153,8 +153,8 @@ impl Device {
         }
     }
 
-    /// Withdraws the attempts that would overtake a failed one, and releases the next attempt if all
-    /// before it have replied or had their head start. Returns when to call this again.
+    /// Withdraws the attempts that would overtake a failed one, and releases the next attempt if
+    /// all before it have replied or had their head start. Returns when to call this again.
     pub(super) fn advance<P>(&mut self, now: Instant, effects: &mut Vec<Effect<P>>) -> Option<Instant> {
         for attempt in self.attempts.iter_mut().filter(|attempt| attempt.phase == Phase::Overtaking) {
             attempt.phase = Phase::Withdrawn;

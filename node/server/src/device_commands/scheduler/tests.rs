@@ -1,4 +1,5 @@
-//! Properties and examples of the scheduler, against a model of the registry, the rules and the devices.
+//! Properties and examples of the scheduler, against a model of the registry, the rules and the
+//! devices.
 
 use std::collections::BTreeMap;
 

@@ -25,7 +25,8 @@ pub(super) async fn to_proto(message: MessageDescriptor, json: Bytes) -> Result<
         if json.len() > MAX_FIELDS && json.iter().filter(|byte| **byte == b',').count() >= MAX_FIELDS {
             return Err(FieldLimitError::TooManyFields.to_string());
         }
-        // Windows editors start a file with a byte-order mark, which RFC 8259 allows parsers to ignore.
+        // Windows editors start a file with a byte-order mark, which RFC 8259 allows parsers to
+        // ignore.
         let mut reader = Deserializer::from_slice(json.strip_prefix("\u{feff}".as_bytes()).unwrap_or(&json));
         let read = DynamicMessage::deserialize(message, &mut reader).map_err(|error| error.to_string())?;
         reader.end().map_err(|error| error.to_string())?;

@@ -66,7 +66,8 @@ impl Connect {
             Ok(response) => response,
             Err(Refused(status, problem)) => {
                 let refusal = match status {
-                    // Connect clients read the code from the body, and would infer this one from the status.
+                    // Connect clients read the code from the body, and would infer this one from
+                    // the status.
                     StatusCode::NOT_FOUND => Refusal::unimplemented(problem),
                     _ => Refusal::not_executed(Reason::InvalidArgument, problem),
                 };

@@ -285,8 +285,9 @@ impl Change {
         let policy = before.replace(&new, replaced).and_then(quotas::without_empty).map_err(invalid)?;
         check_size(&policy.to_api(namespace, group))?;
         let present = (view.feature_level() >= FeatureLevel::OPEN_GROUP_POLICIES).then(|| before.etag());
-        // A request that changes nothing here must not pass its etag on: if this replica is behind, the
-        // log would accept the outdated policy, including fields that the author may not change.
+        // A request that changes nothing here must not pass its etag on: if this replica is behind,
+        // the log would accept the outdated policy, including fields that the author may not
+        // change.
         let expect = read_etag(&wanted.etag)?.filter(|_| before != policy).or(present);
         let change = Self { group: GroupKey::new(namespace, group), before, policy, expect };
         validate::plain("group", &wanted.group, || {

@@ -119,8 +119,11 @@ impl Devices {
             }
             // The binary protocol has no way to report the error to the client.
             Err(denied) => {
-                tracing::debug!(device = registration.device_id(), %denied, "denied access to a \
-                    Sekiro device")
+                tracing::debug!(
+                    device = registration.device_id(),
+                    %denied,
+                    "denied access to a Sekiro device"
+                );
             }
         }
     }

@@ -38,7 +38,8 @@ impl DeviceReply {
         }
     }
 
-    /// Copies the data out of the connection's read buffer, all of which it would otherwise keep alive.
+    /// Copies the data out of the connection's read buffer, all of which it would otherwise keep
+    /// alive.
     pub(super) fn detached(self) -> Self {
         match self {
             Self::Packet { content_type, data } => {
@@ -48,7 +49,8 @@ impl DeviceReply {
         }
     }
 
-    /// Like [`Self::into_result`], for one part of a streamed reply: an envelope without data is empty.
+    /// Like [`Self::into_result`], for one part of a streamed reply: an envelope without data is
+    /// empty.
     pub(super) fn into_part(self) -> Result<Content, String> {
         let is_envelope =
             matches!(&self, Self::Packet { content_type, .. } if content_type == envelope::CONTENT_TYPE);

@@ -38,7 +38,8 @@ struct Sorter<'a> {
     tracked: usize,
 }
 
-/// A decoded key, and where its member and the following comma are, counted from the object's start.
+/// A decoded key, and where its member and the following comma are, counted from the object's
+/// start.
 type Member<'a> = (Cow<'a, [u8]>, Range<usize>);
 
 impl Sorter<'_> {

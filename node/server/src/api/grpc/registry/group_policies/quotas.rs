@@ -26,8 +26,8 @@ use crate::{
 /// The number of the field `GroupPolicy.quotas`.
 const QUOTAS: u32 = 8;
 
-/// The fields that `author`'s request replaces. An update mask that covers `quotas` among other fields
-/// does not remove them, unless the author administers the cluster.
+/// The fields that `author`'s request replaces. An update mask that covers `quotas` among other
+/// fields does not remove them, unless the author administers the cluster.
 pub(super) fn replaceable_by(
     author: &Identity,
     asked: &ReplacedFields,
@@ -70,7 +70,8 @@ pub(super) fn check_policy_shares(changes: &[&Change], view: &RegistryView) -> R
     for change in changes {
         by_namespace.entry(&change.group.namespace).or_default().push(change);
     }
-    // Each namespace is checked as if all others were stored first, so any order of storing succeeds.
+    // Each namespace is checked as if all others were stored first, so any order of storing
+    // succeeds.
     let total_after =
         (view.group_policies() + changes.iter().filter(|change| change.is_new()).count()) as u64;
     for (namespace, changes) in by_namespace {
