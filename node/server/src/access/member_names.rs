@@ -55,7 +55,9 @@ mod tests {
         ] {
             let said = problem("revoked", entry).expect(entry);
             assert!(
-                said.starts_with(&format!("`{entry}` in `revoked` names nobody: write certificate:NAME")),
+                said.starts_with(&format!(
+                    "`{entry}` in `revoked` matches no identity: use one of certificate:NAME"
+                )),
                 "{said}"
             );
         }

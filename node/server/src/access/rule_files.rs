@@ -243,7 +243,7 @@ mod tests {
             let (who, refused) = judged(rules(revoked));
             assert_eq!(who, None, "{revoked}");
             assert!(
-                refused.unwrap().contains("in `revoked` names nobody: write certificate:NAME"),
+                refused.unwrap().contains("in `revoked` matches no identity: use one of certificate:NAME"),
                 "{revoked}"
             );
         }

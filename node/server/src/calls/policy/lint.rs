@@ -96,9 +96,15 @@ mod tests {
             ("copy.group = 'new*'", "rules[0].copy.group: `new*` is a pattern"),
             ("steer.labels.v = '1*'", "rules[0].steer.labels: `1*` is a pattern"),
             ("steer.labels = { v = '1', '!v' = '1' }", "rules[0].steer.labels: no device can"),
-            ("deny = {}, when.callers = ['token:']", "rules[0].when.callers[0]: `token:` names nobody"),
+            (
+                "deny = {}, when.callers = ['token:']",
+                "rules[0].when.callers[0]: `token:` matches no identity",
+            ),
             ("fallback.group = '*'", "rules[0].fallback.group: `*` is a pattern"),
-            ("deny = {}, when.callers = ['shop']", "rules[0].when.callers[0]: `shop` in `callers` names"),
+            (
+                "deny = {}, when.callers = ['shop']",
+                "rules[0].when.callers[0]: `shop` in `callers` matches no",
+            ),
             ("deny = {}, when.metadata = { 'x-*' = '1' }", "rules[0].when.metadata: `x-*` is a pattern"),
             ("deny = {}, when.metadata = { a = '1', A = '2' }", "rules[0].when.metadata: `A` and `a` are"),
             ("deny = {}, when = { percent = 5, percent_by = '*' }", "rules[0].when.percent_by: `*` is"),
