@@ -10,37 +10,54 @@ use crate::{
 
 settings! {
     Usual DEFAULT_TIMEOUT = "default_timeout", "DURATION", Text("30s"),
-        "Deadline of a call that sets none",
-        "devices may take 20 s; a call without a deadline would hold its memory for ever";
+        "Timeout of a call whose caller sets none. A group policy can override it",
+        "Devices may take 20 s to reply, and a call without a deadline could hold memory forever";
+
     Advanced MAX_TIMEOUT = "max_timeout", "DURATION", Text("5m"),
-        "The longest deadline of a call; longer ones are shortened to it",
-        "bounds how long a forgotten call holds its memory";
+        "Maximum timeout of a call. Longer timeouts are shortened to this value, so raise it for \
+         long-running actions",
+        "Bounds how long an abandoned call holds memory";
+
     Usual MAX_PAYLOAD = "max_payload", "SIZE", Bytes(rollcall_router::limits::PAYLOAD_BYTES),
-        "The largest payload of a call or reply. The same on all nodes",
-        "thirty times the half megabyte that devices usually return";
+        "Maximum payload size of a call or reply. Must be the same on all nodes",
+        "About thirty times the typical device reply of half a megabyte";
+
     Advanced CALLER_RATE = "caller_rate", "PER_SECOND", Text("0"),
-        "Calls per second that this node accepts from one caller, a second's worth of them at once; and as many other requests (reads, \
-         watches, administration). More are RATE_LIMITED. A broadcast is one call. 0: no limit",
-        "what calls cost is bounded by the devices' capacities; set it where teams share a cluster. With access open all callers count as one";
+        "Maximum calls per second that this node accepts from one caller, with a burst of one second's \
+         worth. The same limit applies separately to other requests (reads, watches and administration). \
+         Excess requests fail with RATE_LIMITED. A broadcast counts as one call. Set it if several teams \
+         share a cluster. 0 means unlimited",
+        "Device capacity already bounds the cost of calls. With `access = open`, all callers count as one";
+
     Advanced CALLER_IN_FLIGHT = "caller_in_flight", "COUNT", Text("0"),
-        "Calls that one caller may have in flight on this node; more are RATE_LIMITED. A broadcast is one call. 0: no limit",
-        "the streams of a connection are bounded, and only its owner knows how many connections a caller needs";
+        "Maximum concurrent calls from one caller on this node. Excess calls fail with RATE_LIMITED. A \
+         broadcast counts as one call. 0 means unlimited",
+        "Streams per connection are already limited, and the right total depends on the caller";
+
     Advanced GROUP_RATE = "group_rate", "PER_SECOND", Text("0"),
-        "Calls per second that this node accepts for one group, a second's worth of them at once; more are RATE_LIMITED. A call that names \
-         a device and no group does not count. 0: no limit",
-        "only you know how many calls a group should get";
+        "Maximum calls per second that this node accepts for one group, with a burst of one second's \
+         worth. Excess calls fail with RATE_LIMITED. A broadcast that names no group is not counted. 0 \
+         means unlimited",
+        "The right rate depends on the group's devices";
+
     Advanced ACCESS_LOG_RATE = "access_log_rate", "PER_SECOND", Text("10"),
-        "How many failed and slow calls are logged per second; each line says how many were left out. 0: none",
-        "enough to see what fails, too little to fill a disk";
+        "Maximum number of failed and slow calls to log per second. Each line reports how many were \
+         skipped before it. 0 disables the access log",
+        "Enough to diagnose failures without filling a disk";
+
     Advanced SLOW_CALL = "slow_call", "DURATION", Text("30s"),
-        "Calls that take this long are logged even if they succeed",
-        "as long as a call without a deadline of its own may take";
+        "Log calls that take at least this long, even if they succeed. Lower it to investigate latency",
+        "Matches `default_timeout`";
+
     Advanced OTLP_ENDPOINT = "otlp_endpoint", "URL", Text(""),
-        "Collector that gets traces of calls, by OTLP over gRPC: http://HOST:PORT or https://HOST:PORT; empty: no traces",
-        "few have a collector, and a trace costs more than a call";
+        "OpenTelemetry collector that receives call traces over OTLP/gRPC, as http://HOST:PORT or \
+         https://HOST:PORT. Empty disables tracing",
+        "Tracing needs a collector, and recording a trace costs more than the call itself";
+
     Advanced TRACE_SAMPLE = "trace_sample", "SHARE", Text("0.01"),
-        "With `otlp_endpoint`: the share of calls that are traced, 0 to 1. If a caller sends a `traceparent`, that decides for its call",
-        "enough to see where time goes, and no burden";
+        "Fraction of calls to trace, from 0 to 1, if `otlp_endpoint` is set. If a caller sends a \
+         `traceparent`, its sampling flag applies instead",
+        "Shows where time is spent at negligible cost";
 }
 
 /// Timeouts and size limits for calls.
@@ -72,7 +89,7 @@ impl CallLimits {
             })?,
         };
         if limits.default_timeout > limits.max_timeout {
-            let rule = "the default must not be longer than the maximum";
+            let rule = "`default_timeout` must not exceed `max_timeout`";
             return Err(conflict(layers, &table::DEFAULT_TIMEOUT, &table::MAX_TIMEOUT, rule));
         }
         Ok(limits)
@@ -100,12 +117,12 @@ pub(super) fn access_log(layers: &Layers) -> Result<AccessLog, ConfigError> {
 pub(super) fn traces(layers: &Layers) -> Result<Option<TraceSettings>, ConfigError> {
     let sample = layers.parsed(&table::TRACE_SAMPLE, |text| {
         let share = text.parse().ok().filter(|share| (0.0..=1.0).contains(share));
-        share.ok_or_else(|| BadValue::new("not a share", "0 to 1, such as 0.01"))
+        share.ok_or_else(|| BadValue::new("not a fraction", "0 to 1, such as 0.01"))
     })?;
     let endpoint = layers.parsed(&table::OTLP_ENDPOINT, |text| match text {
         "" => Ok(None),
         _ if text.contains('@') => Err(BadValue::new(
-            "a name and password in the URL would show up in logs and listings",
+            "the URL must not contain a user name or password, which could appear in logs",
             "http://HOST:PORT or https://HOST:PORT",
         )),
         _ if text.starts_with("http://") || text.starts_with("https://") => Ok(Some(text.to_owned())),
@@ -121,5 +138,5 @@ fn call_timeout(text: &str) -> Result<Duration, BadValue> {
 fn access_log_rate(text: &str) -> Result<u32, BadValue> {
     const ALLOWED: &str = "0 to 100000";
     let rate = text.parse().map_err(|_| BadValue::new("not a whole number", ALLOWED))?;
-    if rate <= 100_000 { Ok(rate) } else { Err(BadValue::new("out of bounds", ALLOWED)) }
+    if rate <= 100_000 { Ok(rate) } else { Err(BadValue::new("out of range", ALLOWED)) }
 }

@@ -10,33 +10,48 @@ use crate::limits::{
 
 settings! {
     Advanced IDENTITY_CONNECTIONS = "identity_connections", "COUNT", Text("20000"),
-        "Connections to the API and device listeners together that may use the same credentials (a token, or a certificate's name); \
-         requests on more are refused. 0: no limit",
-        "as `address_connections`: a fleet may share one token; raise it where more of its devices connect to one node";
+        "Maximum connections with the same credentials (a token or certificate name) to the API and device \
+         listeners combined. Requests on further connections are refused. Raise it if more devices than \
+         this share a token on one node. 0 means unlimited",
+        "Matches `address_connections`, because a whole fleet may share one token";
+
     Advanced CONNECTION_BYTES = "connection_bytes", "SIZE", Text("auto"),
-        "Bytes of payloads in flight and unread replies that one caller's connection may hold on this node: at the limit it starts no more \
-         calls, at twice the limit further replies are given up. Requests that are still arriving have the same limit apart. Payloads below \
-         4 KiB do not count. auto: sixteen calls of `max_payload`",
-        "five hundred of the half megabytes that devices usually return, and no caller alone takes all memory";
+        "Memory budget of one caller's connection for payloads in flight and unread replies. At the limit, \
+         new calls are refused; at twice the limit, further replies are discarded. Partially received \
+         requests have a separate budget of the same size. Payloads under 4 KiB are not counted. `auto` \
+         allows sixteen calls of `max_payload`",
+        "Holds about 500 typical replies of half a megabyte, while keeping one caller from using all \
+         memory";
+
     Advanced CONNECTION_STREAMS = "connection_streams", "COUNT", Text("10000"),
-        "Requests in progress on one caller's connection, streams included; the client holds further ones back",
-        "more calls than that belong on an `InvokeStream`, which carries as many";
+        "Maximum concurrent requests, including streams, on one caller's connection. Clients queue further \
+         requests",
+        "Callers that need more should use `InvokeStream`, which carries as many calls on a single stream";
+
     Advanced CONNECTION_DEVICES = "connection_devices", "COUNT", Count(rollcall_router::limits::SLOTS_PER_CONNECTION),
-        "Devices on one connection; more are refused",
-        "a site controller with a large site behind it";
+        "Maximum number of devices on one connection. Further devices are refused",
+        "Enough for a site controller that serves a large site";
+
     Advanced MAX_HEADERS = "max_headers", "SIZE", Text("32KiB"),
-        "The largest headers of a request on any listener, names and values and 32 bytes for each; larger ones are refused",
-        "a call's metadata has up to 8 KiB, three times that in percent-encoding, and a token some 4 KiB";
+        "Maximum size of a request's headers on any listener, counting names, values and 32 bytes per \
+         header. Larger requests are refused. Raise it if you use very large tokens",
+        "Call metadata takes up to 8 KiB, or three times that when percent-encoded, and a token about 4 \
+         KiB";
+
     Advanced HANDSHAKE_TIMEOUT (formerly "handshake_patience") = "handshake_timeout", "DURATION", Text("10s"),
-        "How long a connection to any listener may take for its TLS handshake, and again for its first bytes after it; then it is closed",
-        "three round trips of a bad mobile network, with losses";
+        "Timeout for the TLS handshake on any listener, and separately for the first bytes after it. The \
+         connection is closed when it expires. Raise it for very slow networks",
+        "Allows three round trips, with packet loss, on a poor mobile network";
+
     Advanced REQUEST_TIMEOUT (formerly "request_patience") = "request_timeout", "DURATION", Text("10s"),
-        "How long a request to the API or peer listener, or a message of an `InvokeStream`, may take to arrive, beside the time for its \
-         bytes at 16 KiB a second; on the HTTP listener, how long the headers may take",
-        "callers have a better network than a bad mobile one";
+        "Timeout for receiving a request on the API or peer listener, or one message of an `InvokeStream`, \
+         plus one second per 16 KiB of its size. On the HTTP listener, it applies to the request headers",
+        "Callers are expected to have a better network than a poor mobile one";
+
     Advanced ATTACH_TIMEOUT (formerly "attach_patience") = "attach_timeout", "DURATION", Text("10s"),
-        "How long a device's connection may take from its first bytes until it opens its stream `Attach`; then it is closed",
-        "agents open it at once, and a bad mobile network needs a few round trips";
+        "Time that a device connection has from its first bytes until it opens its `Attach` stream. The \
+         connection is closed when it expires",
+        "Agents open the stream immediately, which takes a few round trips on a poor mobile network";
 }
 
 /// Per-connection limits and timeouts.
@@ -74,7 +89,7 @@ impl ConnectionLimits {
             request_timeout: layers.parsed(&table::REQUEST_TIMEOUT, timeout)?,
         };
         if limits.bytes < 2 * message_bytes {
-            let rule = "a call with the largest payload and its reply must fit";
+            let rule = "`connection_bytes` must hold a call and a reply of `max_payload` each";
             return Err(conflict(layers, &table::CONNECTION_BYTES, &table::MAX_PAYLOAD, rule));
         }
         Ok(limits)

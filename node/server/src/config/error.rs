@@ -47,7 +47,7 @@ pub enum ConfigError {
     #[error("{key} = `{value}` from {origin}: {bad}")]
     Value { key: &'static str, value: String, origin: Source, bad: BadValue },
     /// The values of two settings are incompatible.
-    #[error("{left} does not go with {right}: {rule}")]
+    #[error("{left} conflicts with {right}: {rule}")]
     Conflict {
         left: Box<Written>,
         right: Box<Written>,

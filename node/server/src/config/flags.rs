@@ -50,7 +50,7 @@ impl Args for SettingFlags {
             .long(CONFIG)
             .value_name("PATH")
             .value_parser(clap::value_parser!(PathBuf))
-            .help(format!("TOML file with settings [env: {CONFIG_VARIABLE}]"));
+            .help(format!("Read settings from this TOML file [env: {CONFIG_VARIABLE}]"));
         // clap orders headings by their first flag, so add the usual settings first.
         let [usual, advanced] = [Audience::Usual, Audience::Advanced]
             .map(|audience| table::ALL.iter().filter(move |setting| setting.audience == audience));

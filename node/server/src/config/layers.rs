@@ -287,8 +287,8 @@ fn written(value: &toml::Value) -> Result<String, BadValue> {
                 .collect();
             Ok(items?.join(","))
         }
-        toml::Value::Table(_) => Err(BadValue::new("settings are not grouped in tables", ALLOWED)),
-        toml::Value::Datetime(_) => Err(BadValue::new("a date is not expected".to_owned(), ALLOWED)),
+        toml::Value::Table(_) => Err(BadValue::new("settings cannot be nested in tables", ALLOWED)),
+        toml::Value::Datetime(_) => Err(BadValue::new("no setting takes a date".to_owned(), ALLOWED)),
     }
 }
 

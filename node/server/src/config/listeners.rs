@@ -6,32 +6,44 @@ use super::{BadValue, ConfigError, HostPort, Layers, settings::conflict, table, 
 
 settings! {
     Usual API_ADDR = "api_addr", "IP:PORT", Text("0.0.0.0:7400"),
-        "Listener for callers: gRPC API, health, reflection",
-        "reachable from other pods and machines";
+        "Listen address for callers: the gRPC and HTTP APIs, gRPC health checks and reflection",
+        "Reachable from other pods and machines";
+
     Usual DEVICE_ADDR = "device_addr", "IP:PORT", Text("0.0.0.0:7401"),
-        "Listener for devices",
-        "reachable from where devices connect";
+        "Listen address for devices",
+        "Reachable from the networks that devices connect from";
+
     Usual PEER_ADDR = "peer_addr", "IP:PORT", Text("0.0.0.0:7402"),
-        "Listener for the cluster's other nodes",
-        "reachable from the other nodes; never expose it further";
+        "Listen address for traffic between nodes. Never expose it outside the cluster",
+        "Reachable from the other nodes";
+
     Usual HTTP_ADDR = "http_addr", "IP:PORT", Text("0.0.0.0:7403"),
-        "Listener for /livez, /readyz and /metrics",
-        "reachable by the kubelet and by Prometheus";
+        "Listen address for /livez, /readyz and /metrics",
+        "Reachable by the kubelet and Prometheus";
+
     Advanced SEKIRO_ADDR = "sekiro_addr", "IP:PORT", Text(""),
-        "Listener for devices and callers that speak the protocols of Sekiro, such as 0.0.0.0:5612; empty: none",
-        "only fleets that move from there need it";
+        "Listen address for devices and callers that use the Sekiro protocols, such as 0.0.0.0:5612. Empty \
+         disables the listener",
+        "Only needed when migrating from Sekiro";
+
     Advanced ADVERTISE_API_ADDR = "advertise_api_addr", "HOST:PORT", Advertised(&API_ADDR),
-        "Address at which callers reach the API listener, as told to others; resolved at each dial",
-        "right on one machine and where host names resolve";
+        "Address of the API listener that this node advertises to callers. Set it if the default is not \
+         reachable, for example behind NAT. Names are resolved on every connection attempt",
+        "Works on a single machine and wherever host names resolve";
+
     Usual ADVERTISE_DEVICE_ADDR = "advertise_device_addr", "HOST:PORT", Text(""),
-        "Address at which devices reach the device listener from outside; empty: devices keep to their own list of servers",
-        "a pod's name means nothing to a phone";
+        "External address of the device listener that this node advertises to devices. Set it if devices \
+         can reach individual nodes. If empty, devices use only their own list of servers",
+        "Internal names, such as those of pods, usually do not resolve for devices";
+
     Usual ADVERTISE_PEER_ADDR = "advertise_peer_addr", "HOST:PORT", Advertised(&PEER_ADDR),
-        "Address at which the other nodes reach the peer listener; resolved at each dial",
-        "right on one machine and where host names resolve";
+        "Address that the other nodes use to reach this node's peer listener. Set it if the default is not \
+         reachable from them. Names are resolved on every connection attempt",
+        "Works on a single machine and wherever host names resolve";
+
     Advanced ADVERTISE_HTTP_ADDR = "advertise_http_addr", "HOST:PORT", Advertised(&HTTP_ADDR),
-        "Address of the HTTP listener, as told to others",
-        "right on one machine and where host names resolve";
+        "Address of the HTTP listener that this node advertises to others",
+        "Works on a single machine and wherever host names resolve";
 }
 
 /// The addresses to bind. Port 0 lets the operating system choose a port.
@@ -75,7 +87,7 @@ impl Listeners {
         for (at, (left, address)) in all.iter().enumerate() {
             let same = all[..at].iter().find(|(_, other)| other == address && address.port() != 0);
             if let Some((right, _)) = same {
-                return Err(conflict(layers, left, right, "each listener needs an address of its own"));
+                return Err(conflict(layers, left, right, "each listener needs a distinct address"));
             }
         }
         Ok(listeners)

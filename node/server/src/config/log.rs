@@ -4,11 +4,12 @@ use super::{BadValue, ConfigError, Layers, table, table::settings};
 
 settings! {
     Usual LOG_LEVEL = "log_level", "FILTER", Text("info"),
-        "What is logged: error, warn, info, debug, trace, or a filter such as info,rollcall_router=debug",
-        "one line for each change of the node's state, none for each call";
+        "Log level (error, warn, info, debug or trace), or a filter such as info,rollcall_router=debug",
+        "Logs each change of the node's state, but not each call";
+
     Usual LOG_FORMAT = "log_format", "text|json", Text("text"),
-        "Format of the log lines on stderr",
-        "people read them first; collectors want json";
+        "Format of the log on stderr. Use json for log collectors",
+        "Text is easier to read in a terminal";
 }
 
 /// The log filter and output format.

@@ -15,60 +15,89 @@ use crate::{
 
 settings! {
     Usual TLS_CERT = "tls_cert", "PATH", Text(""),
-        "PEM file with the certificate of the API, device and HTTP listeners, followed by its intermediate certificates; read again when \
-         it changes",
-        "only you can issue it";
+        "PEM file with the TLS certificate of the API, device and HTTP listeners, followed by any \
+         intermediate certificates. Reloaded when it changes",
+        "Must be issued for your host names. Required unless `insecure` is set";
+
     Usual TLS_KEY = "tls_key", "PATH", Text(""),
-        "PEM file with the private key of `tls_cert`",
-        "as `tls_cert`";
+        "PEM file with the private key for `tls_cert`",
+        "See `tls_cert`";
+
     Usual CLIENT_CA = "client_ca", "PATH", Text(""),
-        "PEM file with the authorities whose certificates callers and devices may show; empty: they are not asked for one",
-        "tokens work without";
+        "PEM file with the CA certificates that verify client certificates of callers and devices. If \
+         empty, clients are not asked for a certificate",
+        "Token authentication does not need client certificates";
+
     Usual PEER_CERT = "peer_cert", "PATH", Text(""),
-        "PEM file with this node's certificate for the other nodes: for servers and clients, with the host of `advertise_peer_addr` among \
-         its names",
-        "only you can issue it";
+        "PEM file with this node's certificate for mutual TLS between nodes. It must allow server and \
+         client authentication, and list the host of `advertise_peer_addr` as a subject alternative name",
+        "Must be issued for your nodes. Required unless `insecure` is set";
+
     Usual PEER_KEY = "peer_key", "PATH", Text(""),
-        "PEM file with the private key of `peer_cert`",
-        "as `peer_cert`";
+        "PEM file with the private key for `peer_cert`",
+        "See `peer_cert`";
+
     Usual PEER_CA = "peer_ca", "PATH", Text(""),
-        "PEM file with the authority that issues the certificates of this cluster's nodes, and of nobody else",
-        "as `peer_cert`";
+        "PEM file with the CA that issues the `peer_cert` of each node. Use a dedicated CA that issues no \
+         other certificates",
+        "See `peer_cert`";
+
     Usual ACCESS = "access", "PATH|open", Text(""),
-        "TOML file with the access rules; everything that they do not allow is denied. Read again when it changes. `open`: anybody may do \
-         anything",
-        "only you know them; without them a node does not start, unless `insecure` is set";
+        "TOML file with the access rules. Anything that they do not allow is denied. Reloaded when it \
+         changes. `open` disables access control and allows every request",
+        "The rules depend on your callers and devices. Without them, a node starts only if `insecure` is \
+         set";
+
     Usual INSECURE = "insecure", "true|false", Text("false"),
-        "Start without certificates, in plain text, and without access rules, open to anybody; for trials only",
-        "nothing is open by accident";
+        "Allow the node to start without TLS certificates and without access rules, so that traffic is \
+         unencrypted and every request is allowed. For trials only",
+        "A node must never be open by accident";
+
     Usual ALLOWED_ORIGINS = "allowed_origins", "ORIGIN,...", Text(""),
-        "Web pages that may call and be devices from a browser: their origins, separated by commas, such as `https://*.example.com` or \
-         `http://localhost:*`. A request of any other page counts by its bearer token alone, and the page cannot read the response",
-        "browsers send requests of every page, with the certificate and from the address of their user";
+        "Comma-separated origins of the web pages that may act as callers or devices from a browser, such \
+         as `https://*.example.com` or `http://localhost:*`. Requests from other pages are authenticated \
+         by bearer token only, and the page cannot read the response",
+        "Any web page can make a browser send requests from its user's network, with the user's client \
+         certificate";
+
     Advanced ADDRESS_CONNECTIONS = "address_connections", "COUNT", Text("20000"),
-        "Connections that one address (IPv4, or IPv6 network /64) may have to the API and device listeners together; more are closed at \
-         once. 0: no limit",
-        "twenty sites of 1,000 devices behind one address translator are honest; raise it for more, or behind a proxy that hides addresses";
+        "Maximum connections from one client address (an IPv4 address or IPv6 /64) to the API and device \
+         listeners combined. Excess connections are closed immediately. Raise it for larger sites behind \
+         NAT, or behind a proxy that hides client addresses. 0 means unlimited",
+        "Allows twenty sites of 1,000 devices behind one NAT gateway";
+
     Advanced ADDRESS_RATE = "address_rate", "PER_SECOND", Text("2000"),
-        "Connections per second that one address may open, ten seconds' worth of them at once; more are closed at once. 0: no limit",
-        "all devices of a site come back together after an outage; those that `connect_rate` does not accept at once wait or come again";
+        "Maximum new connections per second from one client address, with a burst of ten seconds' worth. \
+         Excess connections are closed immediately. 0 means unlimited",
+        "All devices of a site reconnect together after an outage. Those beyond `connect_rate` wait or \
+         retry";
+
     Advanced ADDRESS_HANDSHAKES = "address_handshakes", "COUNT", Text("4000"),
-        "TLS handshakes that one address may have in progress on the API and device listeners together; more connections are closed at \
-         once. 0: no limit",
-        "two seconds' worth of `address_rate`, and a fifth of what a listener holds before the newest handshakes replace the oldest";
+        "Maximum concurrent TLS handshakes from one client address on the API and device listeners \
+         combined. Excess connections are closed immediately. 0 means unlimited",
+        "Two seconds' worth of `address_rate`, and a fifth of the handshakes that a listener holds before \
+         it evicts the oldest";
+
     Advanced PEER_CONNECTIONS = "peer_connections", "COUNT", Text("1000"),
-        "Connections that one address may have to the peer listener, and open per second; more are closed at once. 0: no limit",
-        "a node has less than ten to each other one; raise it for more than a hundred nodes behind one address";
+        "Maximum connections from one address to the peer listener, and also the maximum new connections \
+         per second. Excess connections are closed immediately. Raise it if more than a hundred nodes \
+         share an address. 0 means unlimited",
+        "A node opens fewer than ten connections to each other node";
+
     Advanced HTTP_CONNECTIONS = "http_connections", "COUNT", Text("1000"),
-        "As `peer_connections`, for the HTTP listener",
-        "probes and scrapers have a few each, and an attacker leaves the open files that devices need";
+        "Like `peer_connections`, but for the HTTP listener",
+        "Probes and scrapers need only a few each, and an attacker must not exhaust the file descriptors \
+         that devices need";
+
     Advanced DEVICE_TRUSTED_PROXIES = "device_trusted_proxies", "NETWORK,...", Text(""),
-        "Networks (CIDR, separated by commas) of the proxies in front of the device listener. Each of their connections must name its \
-         client by PROXY protocol v2, and limits and logs use that address; from anybody else such a header is refused. Empty: no proxies",
-        "an address that anybody may claim is worth nothing";
+        "Comma-separated CIDR ranges of the proxies in front of the device listener. Their connections \
+         must send a PROXY protocol v2 header, whose client address is then used for limits and logs. The \
+         header is refused from any other address. Empty means no proxies",
+        "Accepting the header from anyone would let clients spoof their address";
+
     Advanced API_TRUSTED_PROXIES = "api_trusted_proxies", "NETWORK,...", Text(""),
-        "As `device_trusted_proxies`, for the API listener",
-        "callers usually connect directly";
+        "Like `device_trusted_proxies`, but for the API listener",
+        "Callers usually connect directly";
 }
 
 /// TLS, access rules, per-address limits and trusted proxies.
@@ -137,16 +166,11 @@ impl SecuritySettings {
             (Some(identity), Some(ca)) => Some(PeerFiles { identity, ca }),
             (None, None) => None,
             _ => {
-                return Err(conflict(
-                    layers,
-                    &table::PEER_CERT,
-                    &table::PEER_CA,
-                    "peers need both, or neither",
-                ));
+                return Err(conflict(layers, &table::PEER_CERT, &table::PEER_CA, "set both or neither"));
             }
         };
         if client_ca.is_some() && listeners.is_none() {
-            let rule = "a listener needs a certificate of its own to ask clients for theirs";
+            let rule = "client certificates require TLS: also set `tls_cert` and `tls_key`";
             return Err(conflict(layers, &table::CLIENT_CA, &table::TLS_CERT, rule));
         }
         let insecure = layers.parsed(&table::INSECURE, insecure)?;
@@ -187,7 +211,7 @@ fn identity(
     match (layers.parsed(certificate, optional_path)?, layers.parsed(key, optional_path)?) {
         (Some(certificate), Some(key)) => Ok(Some(IdentityFiles { certificate, key })),
         (None, None) => Ok(None),
-        _ => Err(conflict(layers, certificate, key, "a certificate and its key go together")),
+        _ => Err(conflict(layers, certificate, key, "a certificate and its key must be set together")),
     }
 }
 
@@ -203,13 +227,15 @@ pub(super) fn networks(text: &str) -> Result<Vec<IpNet>, BadValue> {
         let network: Result<IpNet, _> = item.parse();
         match network {
             Ok(network) if network == network.trunc() => Ok(network),
-            Ok(_) => Err(BadValue::new(format!("`{item}` has bits beyond its prefix"), ALLOWED)),
-            Err(_) => Err(BadValue::new(format!("`{item}` is not a network"), ALLOWED)),
+            Ok(_) => {
+                Err(BadValue::new(format!("`{item}` has host bits set beyond its prefix length"), ALLOWED))
+            }
+            Err(_) => Err(BadValue::new(format!("`{item}` is not a network in CIDR notation"), ALLOWED)),
         }
     };
     let items: Vec<_> = text.split(',').map(str::trim).filter(|item| !item.is_empty()).collect();
     if items.len() > MAX_NETWORKS {
-        return Err(BadValue::new("too many", ALLOWED));
+        return Err(BadValue::new("too many entries", ALLOWED));
     }
     items.into_iter().map(network).collect()
 }
@@ -219,7 +245,7 @@ fn origins(text: &str) -> Result<Vec<OriginPattern>, BadValue> {
     const ALLOWED: &str = "up to 64 origins, separated by commas, such as https://app.example.com,https://*.example.com,http://localhost:*";
     let items: Vec<_> = text.split(',').map(str::trim).filter(|item| !item.is_empty()).collect();
     if items.len() > MAX_ORIGINS {
-        return Err(BadValue::new("too many", ALLOWED));
+        return Err(BadValue::new("too many entries", ALLOWED));
     }
     let origin = |item: &str| {
         OriginPattern::parse(item).map_err(|problem| BadValue::new(format!("`{item}`: {problem}"), ALLOWED))

@@ -9,15 +9,19 @@ use super::{BadValue, ConfigError, Layers, security, table, table::settings, val
 
 settings! {
     Advanced SEKIRO_PLAIN_TEXT = "sekiro_plain_text", "true|false", Text("false"),
-        "With certificates: accept clients without TLS on `sekiro_addr`, too. Sekiro's own clients have no TLS",
-        "others on the way can read and change plain text";
+        "Accept plaintext clients on `sekiro_addr` even if TLS is configured. Needed for Sekiro's own \
+         clients, which do not support TLS",
+        "Plaintext traffic can be read and modified in transit";
+
     Advanced SEKIRO_CAPACITY = "sekiro_capacity", "COUNT,GROUP=COUNT,...", Text("15"),
-        "Calls that a device on `sekiro_addr` gets at once, and other numbers for some groups, such as `15,frida=1`. A device that gets one \
-         at a time gets no other message meanwhile: scripts in Frida lose messages that come together",
-        "as many threads as Sekiro's client for Java has";
+        "Concurrent calls per device on `sekiro_addr`, optionally followed by overrides for groups, such \
+         as `15,frida=1`. A device with capacity 1 receives no other message during a call; use this for \
+         Frida scripts, which lose messages that arrive together",
+        "Matches the number of threads in Sekiro's Java client";
+
     Advanced SEKIRO_TRUSTED_PROXIES = "sekiro_trusted_proxies", "NETWORK,...", Text(""),
-        "As `device_trusted_proxies`, for `sekiro_addr`",
-        "clients usually connect directly";
+        "Like `device_trusted_proxies`, but for `sekiro_addr`",
+        "Sekiro clients usually connect directly";
 }
 
 /// The configuration of the Sekiro-compatible listener.
@@ -57,16 +61,16 @@ impl GroupCapacity {
         const ALLOWED: &str = "1 to 65536, then GROUP=COUNT for some groups, separated by commas";
         let count = |text: &str| {
             let count = text.trim().parse().ok().filter(|count| (1..=CAPACITY).contains(count));
-            count.ok_or_else(|| BadValue::new(format!("`{text}` is no such number"), ALLOWED))
+            count.ok_or_else(|| BadValue::new(format!("`{text}` is not a valid capacity"), ALLOWED))
         };
         let (default, rest) = text.split_once(',').unwrap_or((text, ""));
         let mut capacity = Self { default: count(default)?, groups: HashMap::new() };
         for item in rest.split(',').filter(|item| !item.trim().is_empty()) {
             let (group, number) = item
                 .rsplit_once('=')
-                .ok_or_else(|| BadValue::new(format!("`{item}` names no group"), ALLOWED))?;
+                .ok_or_else(|| BadValue::new(format!("`{item}` is not of the form GROUP=COUNT"), ALLOWED))?;
             if capacity.groups.insert(group.trim().to_owned(), count(number)?).is_some() {
-                return Err(BadValue::new(format!("`{}` is there twice", group.trim()), ALLOWED));
+                return Err(BadValue::new(format!("`{}` is listed twice", group.trim()), ALLOWED));
             }
         }
         Ok(capacity)

@@ -17,85 +17,127 @@ use crate::{
 
 settings! {
     Usual NAME = "name", "NAME", Hostname,
-        "The node's stable name, unique in the cluster",
-        "a StatefulSet's pods and most machines have stable host names";
+        "Name of this node. It must be unique in the cluster and stay the same across restarts",
+        "StatefulSet pods and most machines have stable host names";
+
     Usual DATA_DIR = "data_dir", "PATH", Text("/var/lib/rollcall"),
-        "Folder for the node's identity, log and snapshots; one node at a time",
-        "where packages and containers keep a service's state";
+        "Directory for the node's identity, Raft log and snapshots. Each node needs its own, on persistent \
+         storage",
+        "The conventional location for a service's state in packages and containers";
+
     Usual JOIN = "join", "HOST:PORT,...", Text(""),
-        "Peer addresses of the cluster's nodes, the same list on each of them",
-        "a node that is a member already needs none";
+        "Comma-separated peer addresses of the cluster's nodes. Use the same list on every node",
+        "A node that is already a member does not need the list";
+
     Usual BOOTSTRAP_EXPECT = "bootstrap_expect", "COUNT", Text("0"),
-        "Found a new cluster once this many nodes of `join` see each other with empty data folders; 1: found it alone, 0: only join one",
-        "founding a second cluster by accident is worse than waiting for the first";
+        "Create a new cluster once this many nodes listed in `join` can reach each other and have empty \
+         data directories. 1 creates a single-node cluster; 0 only joins an existing cluster",
+        "Creating a second cluster by accident is worse than waiting for the first";
+
     Usual VOTERS = "voters", "COUNT", Text("3"),
-        "How many nodes vote, 3 or 5; the others are learners with the full replica. The same on all nodes",
-        "with 3 any one may be lost; with 5 any two, and each change waits for three disks";
+        "Number of Raft voters, 3 or 5. Additional nodes are learners, which hold a full replica but do \
+         not vote. Must be the same on all nodes",
+        "Three voters tolerate the loss of one node. Five tolerate two, but every change then waits for \
+         three disks";
+
     Usual ZONE = "zone", "NAME", Variable("POD_ZONE"),
-        "The zone of this node, such as an availability zone or a rack. Voters are spread over the zones, and calls to a group stay in \
-         the zone of the node that takes them, up to the share of the devices there. Empty: none",
-        "only you know which machines fail together; the chart says it by that variable";
+        "Failure domain of this node, such as an availability zone or rack. Voters are spread across \
+         zones, and group calls prefer devices in the receiving node's zone, up to that zone's share of \
+         the devices. Empty means no zone",
+        "Failure domains depend on your infrastructure. The Helm chart sets the variable";
+
     Usual DRAIN_GRACE = "drain_grace", "DURATION", Text("30s"),
-        "How long calls in flight may still take when the node stops",
-        "the default deadline, and Kubernetes' default grace";
+        "How long a stopping node waits for calls in flight to finish. Raise it if your calls take longer",
+        "Matches `default_timeout` and the default termination grace period of Kubernetes";
+
     Advanced CONSOLE = "console", "true|false", Text("true"),
-        "Serve the console, pages for operators, at `/console/` on the API port",
-        "the pages hold no data: they ask for it with the credentials of their user, as every caller does";
+        "Serve the web console at `/console/` on the API port",
+        "The console's static files contain no data. It calls the API with its user's credentials, like \
+         any other caller";
+
     Advanced NEVER_VOTES = "never_votes", "true|false", Text("false"),
-        "Keep this node a learner even while a voter is missing, unless an operator promotes it",
-        "any node is better than a missing vote; set it for nodes that come and go";
+        "Keep this node a learner even when the cluster is short of a voter, unless an operator promotes \
+         it. Set it on short-lived or autoscaled nodes",
+        "Promoting any node is better than running with too few voters";
+
     Advanced LEARNER_TTL = "learner_ttl", "DURATION", Text("10m"),
-        "After how long a learner that is down is removed from the cluster; it joins as a new node when it comes back. 0s: never. \
-         One that has been up for so long may vote in place of a voter of another zone. The same on all nodes",
-        "longer than a restart, and an autoscaler leaves nothing behind";
+        "How long a learner may be down before it is removed from the cluster; if it returns, it joins as \
+         a new node. A learner that has been up for this long may also replace a voter from another zone. \
+         0s disables removal. Must be the same on all nodes",
+        "Longer than a restart, and short enough to clean up after an autoscaler";
+
     Advanced REPLACE_LOST_DISK = "replace_lost_disk", "true|false", Variable("POD_REPLACE_LOST_DISK"),
-        "If this node starts with an empty data directory, it replaces the voter of the same name once that one is down. \
-         Empty: false, except with `leave_on_stop = always`",
-        "an empty directory may be a volume that failed to mount; the chart sets the variable if scale-downs delete volumes";
+        "If this node starts with an empty data directory, let it replace the voter of the same name once \
+         that voter is down. Empty means false. Implied by `leave_on_stop = always`",
+        "An empty directory may be a volume that failed to mount. The Helm chart sets the variable if \
+         scale-downs delete volumes";
+
     Advanced LEAVE_ON_STOP = "leave_on_stop", "never|learners|always", Text("never"),
-        "Which nodes leave the cluster for good when they stop. `learners`: a learner leaves, and joins as a new node with a copy of \
-         everything when it starts again. `always`: every node leaves, for nodes whose disk goes with them",
-        "a restart should not cost a copy; where learners are scaled up and down, nobody should wait for those that are gone";
+        "Which nodes permanently leave the cluster when they stop. With `learners`, a learner leaves, and \
+         at its next start joins as a new node and copies the whole registry; use this if you autoscale \
+         learners. With `always`, every node leaves; use this for nodes with ephemeral disks",
+        "An ordinary restart should not require a full copy of the registry";
+
     Advanced MAX_FEATURE_LEVEL = "max_feature_level", "LEVEL", Text("newest"),
-        "The newest feature level that this node takes part in, a number or `newest`. The cluster's level rises once all members allow \
-         it, and never falls: hold it back on one node while you may still return to the former version",
-        "the features of a version are used once every node runs it";
+        "Highest feature level that this node accepts: a number or `newest`. The cluster's level rises \
+         once all members accept it, and never falls. Pin it on one node during an upgrade to keep the \
+         option of rolling back",
+        "A version's features become available as soon as every node runs it";
+
     Advanced REGISTRATION = "registration", "open|known", Text("open"),
-        "Which devices may attach to a cluster that this node founds: `open`: any, `known`: those that have a record. Read only at the \
-         founding; later `rollcall devices policy --registration` changes it",
-        "a first device attaches without preparation";
+        "Which devices may attach to a new cluster: `open` admits any device, `known` only those that \
+         already have a record. Applies only when this node bootstraps the cluster; change it later with \
+         `rollcall devices policy --registration`",
+        "The first device can attach without being registered in advance";
+
     Advanced ISOLATION = "isolation", "fence|serve_local|serve_all", Text("serve_local"),
-        "Which calls a node serves after it has lost contact with its cluster. `fence`: none. `serve_local`: those of its own callers, to \
-         devices that it has just heard from. `serve_all`: those that come through other nodes as well. It accepts no new devices in \
-         any case. The same on all nodes",
-        "a device that still speaks to its node is there, and callers beside it need it";
+        "Which calls a node serves after losing contact with its cluster. `fence` serves none. \
+         `serve_local` serves its own callers' calls to devices that it has recently received data from. \
+         `serve_all` also serves calls forwarded by other nodes. An isolated node never accepts new \
+         devices. Must be the same on all nodes",
+        "A device that still talks to its node is reachable, and local callers still need it";
+
     Advanced MAX_CONNECTION_AGE = "max_connection_age", "DURATION", Text("30m"),
-        "How long a caller's connection lasts, a tenth more or less; then the node asks the caller to open another one, and open calls \
-         end as usual. 0s: no limit",
-        "callers spread over nodes that joined or came back within half an hour, and hardly notice";
+        "Lifetime of a caller's connection, with 10% jitter. The node then asks the caller to reconnect, \
+         and calls in flight finish normally. Lower it to spread callers over new nodes sooner. 0s means \
+         unlimited",
+        "Callers spread to new or restarted nodes within half an hour, with little disruption";
+
     Advanced HEARTBEAT_INTERVAL = "heartbeat_interval", "DURATION", Duration(rollcall_router::limits::HEARTBEAT_INTERVAL),
-        "How often this node checks that a device is there; a device that is silent for two intervals is lost",
-        "finds a dead device in 10 s at a few bytes a second each";
+        "Interval between heartbeats to each device. A device that is silent for two intervals is \
+         considered disconnected. Raise it to save battery and bandwidth; lower it to detect failures \
+         sooner",
+        "Detects a dead device within 10 s and costs a few bytes per second per device";
+
     Advanced WEBSOCKET_HEARTBEAT = "websocket_heartbeat", "DURATION", Text("auto"),
-        "The same for devices by WebSocket, which may also come back to their calls for longer: by two of the intervals that this one is \
-         longer. auto: 20s, or `heartbeat_interval` if that is longer",
-        "a busy page may take seconds to answer, a phone's battery lasts longer, and proxies end connections that are idle for a minute";
+        "Heartbeat interval for devices connected over WebSocket. Their resume window is extended by twice \
+         the difference from `heartbeat_interval`. `auto` means 20s, or `heartbeat_interval` if that is \
+         longer",
+        "A busy browser page can take seconds to respond and fewer heartbeats save battery, but proxies \
+         close connections that are idle for a minute";
+
     Advanced RESUME_WINDOW = "resume_window", "DURATION", Text("auto"),
-        "How long a device whose connection is lost may come back to its session and its calls in flight. auto: two heartbeats and 2.2s, \
-         at least 10s. The same on all nodes",
-        "a device notices the loss after two heartbeats at the latest, and then needs a moment to come back";
+        "How long a disconnected device has to reconnect and resume its session and calls in flight. Raise \
+         it for devices on unreliable networks. `auto` means two heartbeat intervals plus 2.2s, and at \
+         least 10s. Must be the same on all nodes",
+        "A device takes up to two heartbeats to detect a lost connection, and then needs time to reconnect";
+
     Advanced CONNECT_RATE = "connect_rate", "PER_SECOND", Count(rollcall_router::limits::CONNECTS_PER_SECOND),
-        "How many device connections this node accepts per second, and how many devices may attach. Further connections wait for up to \
-         3 s, or are closed if too many wait; further devices are told when to come again",
-        "10,000 devices of a lost node are back on two others within the resume window, and calls hardly notice; at twice the rate, on two \
-         cores that all share, the calls' p99 was five times as long";
+        "Maximum number of new device connections per second on this node, and of device attachments per \
+         second. Excess connections wait for up to 3 s, or are closed if too many are waiting; excess \
+         devices are told when to retry. Raise it to recover from reconnect storms faster, at the cost of \
+         call latency",
+        "The 10,000 devices of a failed node reattach to two others within the resume window, with little \
+         effect on calls. At twice this rate, on two shared cores, p99 call latency was five times as high";
+
     Advanced REBALANCE = "rebalance", "off|auto", Text("off"),
-        "`auto`: after nodes have joined or come back, this node moves devices beyond its share to other nodes. `off`: only `rollcall \
-         rebalance` does",
-        "a move costs each device a connection, and the operator knows when that is cheap";
+        "With `auto`, this node moves devices beyond its share to other nodes after nodes join or restart. \
+         With `off`, devices move only when you run `rollcall rebalance`",
+        "Each move makes a device reconnect, so the operator should choose the time";
+
     Advanced REBALANCE_RATE = "rebalance_rate", "PER_SECOND", Text("100"),
-        "How many devices per second this node moves with `rebalance = auto`, at most `connect_rate`",
-        "10,000 devices in less than two minutes, and the nodes that take them hardly notice";
+        "Devices per second that this node moves when `rebalance = auto`, capped at `connect_rate`",
+        "Moves 10,000 devices in under two minutes with little load on the receiving nodes";
 }
 
 /// The validated settings of `rollcall serve`. See [`table`] for each one's help text.
@@ -220,7 +262,7 @@ impl Settings {
                 layers,
                 &table::RESUME_WINDOW,
                 &table::HEARTBEAT_INTERVAL,
-                "the window must be at least two heartbeats and 2.2s, or no device comes back in time",
+                "the window must be at least two heartbeats plus 2.2s, or devices cannot reconnect in time",
             ));
         }
         if self.websocket_heartbeat < self.heartbeat_interval {
@@ -228,7 +270,7 @@ impl Settings {
                 layers,
                 &table::WEBSOCKET_HEARTBEAT,
                 &table::HEARTBEAT_INTERVAL,
-                "devices by WebSocket are not pinged more often than others",
+                "`websocket_heartbeat` must not be shorter than `heartbeat_interval`",
             ));
         }
         if self.bootstrap_expect > 1 && self.bootstrap_expect != self.join.len() {
@@ -236,7 +278,8 @@ impl Settings {
                 layers,
                 &table::BOOTSTRAP_EXPECT,
                 &table::JOIN,
-                "`join` must list exactly the founders, this node included; nodes that join later have bootstrap_expect = 0",
+                "`join` must list exactly the nodes that bootstrap the cluster, including this one; \
+                 set bootstrap_expect = 0 on nodes that join later",
             ));
         }
         if self.never_votes && self.bootstrap_expect > 0 {
@@ -244,7 +287,7 @@ impl Settings {
                 layers,
                 &table::NEVER_VOTES,
                 &table::BOOTSTRAP_EXPECT,
-                "a node that founds a cluster votes in it",
+                "a node that bootstraps a cluster must be a voter",
             ));
         }
         Ok(())
@@ -255,7 +298,7 @@ fn registration(text: &str) -> Result<RegistrationMode, BadValue> {
     match text {
         "open" => Ok(RegistrationMode::Open),
         "known" => Ok(RegistrationMode::Known),
-        _ => Err(BadValue::new("no such mode", "open, known")),
+        _ => Err(BadValue::new("unknown mode", "open, known")),
     }
 }
 
@@ -264,7 +307,7 @@ fn isolation(text: &str) -> Result<Isolation, BadValue> {
         "fence" => Ok(Isolation::Fence),
         "serve_local" => Ok(Isolation::ServeLocal),
         "serve_all" => Ok(Isolation::ServeAll),
-        _ => Err(BadValue::new("no such mode", "fence, serve_local, serve_all")),
+        _ => Err(BadValue::new("unknown mode", "fence, serve_local, serve_all")),
     }
 }
 
@@ -272,11 +315,7 @@ fn voters(text: &str) -> Result<usize, BadValue> {
     const ALLOWED: &str = "3 or 5";
     let count = text.parse().map_err(|_| BadValue::new("not a whole number", ALLOWED))?;
     let wanted = rollcall_registry::limits::VOTERS.contains(&count);
-    if wanted {
-        Ok(count)
-    } else {
-        Err(BadValue::new("a cluster cannot have this number of voters", ALLOWED))
-    }
+    if wanted { Ok(count) } else { Err(BadValue::new("unsupported number of voters", ALLOWED)) }
 }
 
 fn truth_or_empty(text: &str) -> Result<bool, BadValue> {
@@ -288,7 +327,7 @@ fn leave_on_stop(text: &str) -> Result<LeaveOnStop, BadValue> {
         "never" => Ok(LeaveOnStop::Never),
         "learners" => Ok(LeaveOnStop::Learners),
         "always" => Ok(LeaveOnStop::Always),
-        _ => Err(BadValue::new("no such mode", "never, learners, always")),
+        _ => Err(BadValue::new("unknown mode", "never, learners, always")),
     }
 }
 
@@ -304,11 +343,11 @@ fn max_feature_level(text: &str) -> Result<FeatureLevel, BadValue> {
     if text == "newest" {
         return Ok(FeatureLevel::NEWEST);
     }
-    let level = text.parse().map(FeatureLevel).map_err(|_| BadValue::new("not a level", &ALLOWED))?;
+    let level = text.parse().map(FeatureLevel).map_err(|_| BadValue::new("not a feature level", &ALLOWED))?;
     if level <= FeatureLevel::NEWEST {
         Ok(level)
     } else {
-        Err(BadValue::new("this version does not know this level", &ALLOWED))
+        Err(BadValue::new("this version does not support that feature level", &ALLOWED))
     }
 }
 
@@ -317,7 +356,7 @@ fn max_connection_age(text: &str) -> Result<Option<Duration>, BadValue> {
     let age = value::duration(text, Duration::ZERO, Duration::from_secs(30 * 86_400), ALLOWED)?;
     match age {
         Duration::ZERO => Ok(None),
-        age if age < Duration::from_secs(1) => Err(BadValue::new("out of bounds", ALLOWED)),
+        age if age < Duration::from_secs(1) => Err(BadValue::new("out of range", ALLOWED)),
         age => Ok(Some(age)),
     }
 }
@@ -346,7 +385,7 @@ fn rebalance(layers: &Layers) -> Result<Option<u32>, ConfigError> {
     let auto = layers.parsed(&table::REBALANCE, |text| match text {
         "off" => Ok(false),
         "auto" => Ok(true),
-        _ => Err(BadValue::new("no such mode", "off, auto")),
+        _ => Err(BadValue::new("unknown mode", "off, auto")),
     })?;
     Ok(auto.then_some(rate))
 }

@@ -89,7 +89,7 @@ impl Setting {
             DefaultValue::Hostname => "the host name".into(),
             DefaultValue::Variable(name) => format!("${name}, or empty"),
             DefaultValue::Advertised(listener) => {
-                format!("{} if that is one IP, else the host name with its port", listener.key)
+                format!("{} if it names a specific IP, otherwise the host name with its port", listener.key)
             }
         }
     }

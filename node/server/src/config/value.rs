@@ -28,10 +28,10 @@ impl HostPort {
     pub fn parse(text: &str) -> Result<Self, BadValue> {
         let bad = |problem: &str| BadValue::new(format!("`{text}`: {problem}"), Self::ALLOWED);
         if text.contains(|letter: char| letter.is_whitespace() || letter == '/') {
-            return Err(bad("a host is a name or an IP, not a URL"));
+            return Err(bad("expected a host name or IP address, not a URL"));
         }
         let (host, port) = text.rsplit_once(':').ok_or_else(|| bad("the port is missing"))?;
-        let port = port.parse().map_err(|_| bad("the port is not a number up to 65535"))?;
+        let port = port.parse().map_err(|_| bad("the port must be a number up to 65535"))?;
         let bare = host.strip_prefix('[').and_then(|rest| rest.strip_suffix(']'));
         let host = bare.unwrap_or(host);
         if host.is_empty() {
@@ -74,8 +74,9 @@ pub(super) fn truth(text: &str) -> Result<bool, BadValue> {
 
 /// Parses a listen address. Port 0 lets the operating system choose a port.
 pub fn socket(text: &str) -> Result<SocketAddr, BadValue> {
-    text.parse()
-        .map_err(|_| BadValue::new("not an IP and a port", "ip:port, such as 0.0.0.0:7400 or [::]:7400"))
+    text.parse().map_err(|_| {
+        BadValue::new("not an IP address and port", "ip:port, such as 0.0.0.0:7400 or [::]:7400")
+    })
 }
 
 /// Parses `host:port`, or an empty string as `None`.
@@ -92,7 +93,7 @@ pub(super) fn host_ports(text: &str) -> Result<Vec<HostPort>, BadValue> {
             return Err(BadValue::new(format!("`{one}` has port 0"), HostPort::ALLOWED));
         }
         if all[..at].contains(one) {
-            return Err(BadValue::new(format!("`{one}` is there twice"), "each address once"));
+            return Err(BadValue::new(format!("`{one}` is listed twice"), "each address once"));
         }
     }
     Ok(all)
@@ -102,20 +103,24 @@ pub(super) fn host_ports(text: &str) -> Result<Vec<HostPort>, BadValue> {
 pub(super) fn count(text: &str) -> Result<usize, BadValue> {
     const ALLOWED: &str = "0 to 9";
     let count: usize = text.parse().map_err(|_| BadValue::new("not a whole number", ALLOWED))?;
-    if count > 9 { Err(BadValue::new("more founders than a quorum should have", ALLOWED)) } else { Ok(count) }
+    if count > 9 { Err(BadValue::new("too many nodes to bootstrap a cluster", ALLOWED)) } else { Ok(count) }
 }
 
 pub(super) fn node_name(text: &str) -> Result<String, BadValue> {
     const ALLOWED: &str = "1 to 128 letters, digits, `-`, `_` and `.`";
     let fits = (1..=128).contains(&text.len());
-    if fits && is_plain(text) { Ok(text.to_owned()) } else { Err(BadValue::new("not a node name", ALLOWED)) }
+    if fits && is_plain(text) {
+        Ok(text.to_owned())
+    } else {
+        Err(BadValue::new("not a valid node name", ALLOWED))
+    }
 }
 
 /// Parses a zone name, which may be empty. Every Kubernetes label value is accepted.
 pub(super) fn zone(text: &str) -> Result<String, BadValue> {
     const ALLOWED: &str = "up to 64 letters, digits, `-`, `_` and `.`";
     let fits = text.len() <= 64 && is_plain(text);
-    if fits { Ok(text.to_owned()) } else { Err(BadValue::new("not the name of a zone", ALLOWED)) }
+    if fits { Ok(text.to_owned()) } else { Err(BadValue::new("not a valid zone name", ALLOWED)) }
 }
 
 fn is_plain(name: &str) -> bool {
@@ -125,7 +130,7 @@ fn is_plain(name: &str) -> bool {
 /// Parses a non-empty path.
 pub(super) fn path(text: &str) -> Result<PathBuf, BadValue> {
     if text.is_empty() {
-        return Err(BadValue::new("empty", "a folder"));
+        return Err(BadValue::new("the path is empty", "a non-empty path"));
     }
     whole_path(Path::new(text)).map(PathBuf::from)
 }
@@ -138,8 +143,8 @@ pub fn whole_path(path: &Path) -> Result<&Path, BadValue> {
         first == "~" || first.as_encoded_bytes().starts_with(b"~") && path.components().nth(1).is_some();
     if is_home {
         return Err(BadValue::new(
-            "`~` is a home folder to shells alone",
-            "the whole path; ./~ if it is called so",
+            "`~` is only expanded by shells",
+            "a full path, or ./~ for a directory with that name",
         ));
     }
     Ok(path)
@@ -155,7 +160,7 @@ pub(super) fn duration(
     let duration = humantime::parse_duration(text)
         .map_err(|error| BadValue::new(format!("not a duration: {error}"), allowed))?;
     if duration < least || duration > most {
-        return Err(BadValue::new("out of bounds", allowed));
+        return Err(BadValue::new("out of range", allowed));
     }
     Ok(duration)
 }
@@ -171,7 +176,7 @@ pub(super) fn size_bytes(
     usize::try_from(size.as_u64())
         .ok()
         .filter(|size| (least..=most).contains(size))
-        .ok_or_else(|| BadValue::new("out of bounds", allowed))
+        .ok_or_else(|| BadValue::new("out of range", allowed))
 }
 
 pub(super) fn one_to_a_million(text: &str) -> Result<u32, BadValue> {

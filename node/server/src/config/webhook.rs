@@ -12,17 +12,19 @@ use crate::limits::WEBHOOK_PREFIXES;
 
 settings! {
     Advanced WEBHOOK_ALLOW = "webhook_allow", "URL,...", Text(""),
-        "URLs, separated by commas, below which the policies of groups may have a webhook for events, such as \
-         `https://hooks.example.com/rollcall`. Empty: nowhere. The same on all nodes",
-        "whoever may change a policy must not reach what only this machine reaches";
+        "Comma-separated URL prefixes that group policies may use for event webhooks, such as \
+         `https://hooks.example.com/rollcall`. Empty allows none. Must be the same on all nodes",
+        "Permission to edit a policy must not grant access to everything that the node can reach";
+
     Advanced WEBHOOK_SECRET = "webhook_secret", "PATH", Text(""),
-        "File with the secret by which webhooks know what comes from this cluster: `whsec_` and 24 to 64 random bytes in base64. While it \
-         is replaced, both on a line each. Read again when it changes",
-        "only you can make it; `webhook_allow` needs it";
+        "File with the secret that signs webhook requests: `whsec_` followed by 24 to 64 random bytes in \
+         base64. To rotate it, list the old and new secrets on separate lines. Reloaded when it changes",
+        "You must generate the secret. Required if `webhook_allow` is set";
+
     Advanced WEBHOOK_NAMESPACES = "webhook_namespaces", "PATH", Text(""),
-        "TOML file that gives namespaces their own allowed URLs, signing secrets and `Authorization` headers for webhooks. Read again \
-         when it changes. The same on all nodes",
-        "without it, all namespaces share `webhook_allow` and `webhook_secret`";
+        "TOML file with per-namespace webhook settings: allowed URLs, signing secrets and `Authorization` \
+         headers. Reloaded when it changes. Must be the same on all nodes",
+        "Without it, all namespaces share `webhook_allow` and `webhook_secret`";
 }
 
 /// The allowed webhook URLs and the files with their secrets. By default, no URL is allowed.
@@ -46,7 +48,7 @@ impl WebhookSettings {
             return Ok(Self::default());
         }
         if !allowed.is_empty() && secret.is_none() {
-            let rule = "webhooks need a secret, by which they know what comes from this cluster";
+            let rule = "`webhook_allow` requires `webhook_secret` to sign the requests";
             return Err(conflict(layers, &table::WEBHOOK_ALLOW, &table::WEBHOOK_SECRET, rule));
         }
         Ok(Self { allowed, secret, namespaces })
@@ -62,7 +64,7 @@ fn addresses(text: &str) -> Result<AllowedAddresses, BadValue> {
     const ALLOWED: &str = "up to 64 URLs, separated by commas, such as https://hooks.example.com/rollcall";
     let items: Vec<_> = text.split(',').map(str::trim).filter(|item| !item.is_empty()).collect();
     if items.len() > WEBHOOK_PREFIXES {
-        return Err(BadValue::new("too many", ALLOWED));
+        return Err(BadValue::new("too many entries", ALLOWED));
     }
     AllowedAddresses::parse(items.iter().copied())
         .map_err(|(at, problem)| BadValue::new(format!("`{}` {problem}", items[at]), ALLOWED))

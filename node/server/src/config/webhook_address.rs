@@ -26,7 +26,7 @@ impl WebhookUrl {
             return Err("is too long");
         }
         if text.contains(REDACTED) {
-            return Err("is redacted: read the policy with the permission `administer` to get the whole URL");
+            return Err("is redacted: read the policy with the permission `administer` to get the full URL");
         }
         let uri: Uri = text.parse().map_err(|_| FORM)?;
         let has_scheme = matches!(uri.scheme_str(), Some("http" | "https"));
@@ -34,10 +34,10 @@ impl WebhookUrl {
             return Err(FORM);
         }
         if text.contains('#') || uri.authority().is_some_and(|authority| authority.as_str().contains('@')) {
-            return Err("must have no user, password or fragment");
+            return Err("must not contain a user name, password or fragment");
         }
         if leaves_its_path(uri.path()) {
-            return Err("must have no `.`, `..`, `\\` or encoded slash in its path");
+            return Err("must not contain `.`, `..`, `\\` or encoded slash in its path");
         }
         Ok(Self(uri))
     }
@@ -98,7 +98,9 @@ impl AllowedAddresses {
     /// Returns the index of the first invalid prefix and its problem.
     pub fn parse<'a>(prefixes: impl IntoIterator<Item = &'a str>) -> Result<Self, (usize, &'static str)> {
         let prefix = |(at, text): (usize, &str)| match WebhookUrl::parse(text) {
-            Ok(_) if text.contains('?') => Err((at, "must have no query: it is the beginning of others")),
+            Ok(_) if text.contains('?') => {
+                Err((at, "must not contain a query, because it is used as a prefix"))
+            }
             parsed => parsed.map_err(|problem| (at, problem)),
         };
         prefixes.into_iter().enumerate().map(prefix).collect::<Result<_, _>>().map(Self)
