@@ -67,7 +67,7 @@ impl Coding {
 /// The reason that a message could not be decompressed.
 #[derive(Debug, Error)]
 pub(crate) enum DecompressError {
-    #[error("a message is marked as compressed, but the request headers name no compression")]
+    #[error("a message is marked as compressed, but the request headers declare no compression")]
     NotAnnounced,
     #[error("the request is not valid gzip: {0}")]
     Corrupt(#[from] io::Error),

@@ -24,13 +24,13 @@ pub enum LoggingError {
     #[error("{0}")]
     Value(#[from] BadValue),
     /// A global subscriber is already installed.
-    #[error("cannot install the log: {0}")]
+    #[error("cannot install the logger: {0}")]
     Installed(#[from] tracing_subscriber::util::TryInitError),
     /// No logger has been installed.
-    #[error("this process has no log")]
+    #[error("no logger is installed in this process")]
     None,
     /// The subscriber could not be reloaded.
-    #[error("cannot change the log: {0}")]
+    #[error("cannot change the log filter: {0}")]
     Gone(#[from] reload::Error),
 }
 

@@ -163,7 +163,7 @@ fn check_empty_lists(policy: &Value, place: &str) -> Result<(), String> {
         let is_empty = |name: &&str| rule["when"][*name].as_array().is_some_and(Vec::is_empty);
         if let Some(name) = ["callers", "actions", "addresses"].into_iter().find(is_empty) {
             return Err(format!(
-                "{place}.rules[{at}].when.{name}: an empty list would match all calls: leave it out if you mean that"
+                "{place}.rules[{at}].when.{name}: an empty list would match all calls: omit it if that is intended"
             ));
         }
     }
@@ -188,14 +188,14 @@ fn read_message<T: Message + Default>(
 
 fn descriptor(name: &str) -> Result<MessageDescriptor, String> {
     let message = API.get_message_by_name(&format!("rollcall.v1.{name}"));
-    message.ok_or_else(|| format!("this program does not know the message {name}"))
+    message.ok_or_else(|| format!("unknown message type {name}"))
 }
 
 /// Checks field names and types so that errors can name their location, and converts human-readable
 /// durations and sizes to protobuf's JSON form.
 fn check_message(message: &MessageDescriptor, value: &mut Value, place: &str) -> Result<(), String> {
     let Value::Object(fields) = value else {
-        return Err(format!("{place} is a table with {}", names(message)));
+        return Err(format!("{place} must be a table with {}", names(message)));
     };
     for oneof in message.oneofs() {
         let set: Vec<String> = oneof
@@ -204,12 +204,12 @@ fn check_message(message: &MessageDescriptor, value: &mut Value, place: &str) ->
             .map(|field| format!("`{}`", field.name()))
             .collect();
         if set.len() > 1 {
-            return Err(format!("{place} has {}: only one of them is possible", set.join(" and ")));
+            return Err(format!("{place} has {}: only one of them is allowed", set.join(" and ")));
         }
     }
     for (name, value) in fields {
         let Some(field) = message.get_field_by_name(name) else {
-            return Err(format!("{place}.{name} is unknown; there are {}", names(message)));
+            return Err(format!("{place}.{name} is unknown; expected {}", names(message)));
         };
         check_field(&field, value, &format!("{place}.{name}"))?;
     }
@@ -227,12 +227,12 @@ fn check_field(field: &FieldDescriptor, value: &mut Value, place: &str) -> Resul
             let mut items = items.iter_mut().enumerate();
             items.try_for_each(|(at, item)| check_value(&kind, item, &format!("{place}[{at}]")))
         }
-        (_, _) if field.is_list() => Err(format!("{place} is a list: [...]")),
+        (_, _) if field.is_list() => Err(format!("{place} must be a list: [...]")),
         (Value::Object(entries), Kind::Message(entry)) if field.is_map() => {
             let kind = entry.map_entry_value_field().kind();
             entries.iter_mut().try_for_each(|(key, item)| check_value(&kind, item, &format!("{place}.{key}")))
         }
-        (_, _) if field.is_map() => Err(format!("{place} is a table of names and values")),
+        (_, _) if field.is_map() => Err(format!("{place} must be a table of names and values")),
         (value, kind) => check_value(&kind, value, place),
     }
 }
@@ -249,7 +249,7 @@ fn check_value(kind: &Kind, value: &mut Value, place: &str) -> Result<(), String
         Kind::Message(message) => return check_message(message, value, place),
         Kind::Bool => (value.is_boolean(), "true or false"),
         Kind::Uint32 => {
-            (value.as_u64().is_some_and(|number| u32::try_from(number).is_ok()), "a whole number from 0")
+            (value.as_u64().is_some_and(|number| u32::try_from(number).is_ok()), "a non-negative integer")
         }
         Kind::Uint64 => {
             let amount = read_amount(place, value);
@@ -258,15 +258,15 @@ fn check_value(kind: &Kind, value: &mut Value, place: &str) -> Result<(), String
             }
             (
                 amount.is_some(),
-                if is_size(place) { "a size such as \"64MiB\"" } else { "a whole number from 0" },
+                if is_size(place) { "a size such as \"64MiB\"" } else { "a non-negative integer" },
             )
         }
         Kind::Double => (value.is_number(), "a number"),
         // Bytes are written as base64 strings.
-        Kind::String | Kind::Bytes => (value.is_string(), "a text: \"...\""),
+        Kind::String | Kind::Bytes => (value.is_string(), "a string"),
         _ => (true, ""),
     };
-    if fits { Ok(()) } else { Err(format!("{place} is {expected}, not {value}")) }
+    if fits { Ok(()) } else { Err(format!("{place} must be {expected}, not {value}")) }
 }
 
 #[cfg(test)]
@@ -349,14 +349,18 @@ mod tests {
     #[test]
     fn a_problem_is_named_with_its_place() {
         for (good, bad, expected) in [
-            ("group =", "groups =", "policies[0].groups is unknown; there are namespace, group"),
+            ("group =", "groups =", "policies[0].groups is unknown; expected namespace, group"),
             (
                 "\"1m 500ms\"",
                 "60",
-                "policies[0].default_timeout is a duration such as \"5s\" or \"500ms\", not 60",
+                "policies[0].default_timeout must be a duration such as \"5s\" or \"500ms\", not 60",
             ),
-            ("percent = 5", "percent = \"5\"", "policies[0].rules[0].when.percent is a number, not \"5\""),
-            ("version = \"2\"", "version = 2", "policies[0].rules[0].steer.labels.version is a text"),
+            (
+                "percent = 5",
+                "percent = \"5\"",
+                "policies[0].rules[0].when.percent must be a number, not \"5\"",
+            ),
+            ("version = \"2\"", "version = 2", "policies[0].rules[0].steer.labels.version must be a string"),
             ("name = \"closed\"", "deny = {}", "policies[0].rules[1] has `deny` and `fallback`"),
             ("[[policies]]", "[[policy]]", "TOML parse error"),
         ] {
@@ -364,7 +368,7 @@ mod tests {
             assert!(said.starts_with(expected), "{said}");
         }
         let said = super::read("[[policies]]\nrules = 5").expect_err("a number");
-        assert!(said.starts_with("policies[0].rules is a list"), "{said}");
+        assert!(said.starts_with("policies[0].rules must be a list"), "{said}");
     }
 
     #[test]

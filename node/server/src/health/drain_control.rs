@@ -112,7 +112,7 @@ impl DrainControl {
             last_since = is_last.then(|| last_since.unwrap_or_else(Instant::now));
             if last_since.is_some_and(|since| since.elapsed() >= CLUSTER_STOPS_AFTER) {
                 tracing::info!(
-                    "all voters are being stopped and none has come back: no longer waiting for them"
+                    "all voters are stopping and none has returned; assuming a full cluster shutdown"
                 );
                 break;
             }
@@ -137,7 +137,7 @@ impl DrainControl {
         let stop = self.stop.clone();
         tokio::spawn(async move {
             if tokio::time::timeout(pause, stop.cancelled()).await.is_err() {
-                tracing::warn!("this node was ready to be stopped, and nobody has stopped it: shutting down");
+                tracing::warn!("no stop signal arrived after `rollcall prestop` completed; shutting down");
                 stop.cancel();
             }
         });
@@ -168,7 +168,7 @@ impl DrainControl {
         let mut is_last = nobody_stays(&seen, is_one_missing);
         if !status.has_quorum {
             return QuorumCheck::Wait {
-                reasons: vec!["this node knows no leader with a quorum".to_owned()],
+                reasons: vec!["this node has no leader with a quorum".to_owned()],
                 is_last,
             };
         }

@@ -88,9 +88,9 @@ pub async fn names(names: impl IntoIterator<Item = String>) -> Vec<NameFound> {
 async fn find(name: String) -> NameFound {
     let began = Instant::now();
     let error = match timeout(NAME_TIMEOUT, lookup_host(&name)).await {
-        Err(_) => Some(format!("no answer within {} s", NAME_TIMEOUT.as_secs())),
+        Err(_) => Some(format!("DNS lookup timed out after {} s", NAME_TIMEOUT.as_secs())),
         Ok(Err(error)) => Some(error.to_string()),
-        Ok(Ok(mut found)) => found.next().is_none().then(|| "it has no address".to_owned()),
+        Ok(Ok(mut found)) => found.next().is_none().then(|| "the name has no addresses".to_owned()),
     };
     NameFound { name, error, took: began.elapsed() }
 }

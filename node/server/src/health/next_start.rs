@@ -38,11 +38,7 @@ impl NextStart {
         match &certificates {
             Ok(certificates) => {
                 for (listener, end) in certificates.ends() {
-                    found.note_expiry(
-                        &format!("a certificate or authority of the listener for {listener}"),
-                        end,
-                        now,
-                    );
+                    found.note_expiry(&format!("a certificate or CA of the `{listener}` listener"), end, now);
                 }
             }
             Err(error) => found.problems.push(error.to_string()),
@@ -59,7 +55,9 @@ impl NextStart {
     /// Records a problem if `what` has expired, or a warning if it expires soon.
     fn note_expiry(&mut self, what: &str, end: SystemTime, now: SystemTime) {
         match ends_soon(end, now) {
-            Some(Ends::Ended) => self.problems.push(format!("{what} has expired: nobody accepts it")),
+            Some(Ends::Ended) => {
+                self.problems.push(format!("{what} has expired: renew it, or TLS handshakes will fail"))
+            }
             Some(Ends::In(days)) => self.warnings.push(format!("{what} expires in {days} days")),
             None => {}
         }
@@ -88,16 +86,16 @@ pub fn ends_soon(end: SystemTime, now: SystemTime) -> Option<Ends> {
 pub fn without_effect(file: &Path, stored: &str) -> Option<String> {
     let written = rollcall_transport::read_text(file).unwrap_or_default();
     let differs = !stored.is_empty() && written.trim() != stored.trim();
-    let what = "has no effect: other access rules are stored in the cluster and replace it";
-    differs.then(|| format!("the file of `access`, {}, {what}", file.display()))
+    let what = "has no effect: it is overridden by different access rules stored in the cluster";
+    differs.then(|| format!("the `access` file {} {what}", file.display()))
 }
 
 /// Returns the error message for a node that has no cluster to bootstrap or join.
 pub(crate) fn no_cluster_message(data_dir: &str) -> String {
     format!(
-        "{data_dir} belongs to no cluster yet, and no cluster to join is set: use --join HOST:PORT,... to join one, add \
-         --bootstrap-expect COUNT to found one with several nodes, or use --bootstrap-expect 1 to found one with this node \
-         alone"
+        "{data_dir} belongs to no cluster yet, and none is configured: use --join HOST:PORT,... to join an \
+         existing cluster, add --bootstrap-expect COUNT to create one with several nodes, or use \
+         --bootstrap-expect 1 to create a single-node cluster"
     )
 }
 
@@ -105,12 +103,12 @@ pub(crate) fn no_cluster_message(data_dir: &str) -> String {
 fn folder(settings: &Settings) -> Option<String> {
     let data_dir = settings.data_dir.display();
     if settings.data_dir.exists() && !settings.data_dir.is_dir() {
-        return Some(format!("{data_dir} is not a folder"));
+        return Some(format!("{data_dir} is not a directory"));
     }
     let known = identity::peek(&settings.data_dir);
     if let Some(known) = known.as_ref().filter(|known| known.name != settings.name) {
         return Some(format!(
-            "the data folder {data_dir} belongs to node {}, and this node is called {}",
+            "the data directory {data_dir} belongs to node {}, but this node is named {}: change `name` or `data_dir`",
             known.name, settings.name
         ));
     }

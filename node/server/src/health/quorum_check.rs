@@ -55,7 +55,7 @@ fn problem(applied: u64, other: &OtherVoter) -> Option<String> {
     if other.draining {
         return Some("is about to stop".to_owned());
     }
-    let Some(answer) = other.answer else { return Some("does not answer".to_owned()) };
+    let Some(answer) = other.answer else { return Some("is not responding".to_owned()) };
     if !answer.ready {
         return Some("is not ready".to_owned());
     }
@@ -114,7 +114,7 @@ mod tests {
         let ill = [
             (OtherVoter { up: false, ..well("n2") }, "n2 is down"),
             (OtherVoter { draining: true, ..well("n2") }, "n2 is about to stop"),
-            (OtherVoter { answer: None, ..well("n2") }, "n2 does not answer"),
+            (OtherVoter { answer: None, ..well("n2") }, "n2 is not responding"),
             (answers(false, true, 1_000), "n2 is not ready"),
             (answers(true, false, 1_000), "n2 has no leader with a quorum"),
             (answers(true, true, 1_000 - MAX_QUORUM_CHECK_LAG - 1), "n2 is 101 log entries behind"),

@@ -104,11 +104,11 @@ pub fn judge(before: &Readiness, seen: &Observation) -> Readiness {
     add(seen.draining, "draining".into());
     add(!seen.joined, "not yet a member of its cluster".into());
     add(seen.joined && !seen.has_quorum, "no leader with a quorum".into());
-    add(seen.joined && !seen.lease_held, "the node's lease does not hold".into());
+    add(seen.joined && !seen.lease_held, "the node has no valid lease".into());
     add(seen.apply_lag > MAX_APPLY_LAG, format!("{} log entries are not applied yet", seen.apply_lag));
     add(seen.level_pending && !before.may_degrade(), "the cluster's feature level is about to rise".into());
     let stuck = seen.writing_for > MAX_WRITE_TIME;
-    add(stuck, format!("the disk has not finished a write for {} s", seen.writing_for.as_secs()));
+    add(stuck, format!("a disk write has been stalled for {} s", seen.writing_for.as_secs()));
     if reasons.is_empty() {
         return Readiness::Ready;
     }
@@ -255,7 +255,7 @@ mod tests {
     fn losing_every_leader_degrades_a_ready_node() {
         let alone = Observation { has_quorum: false, lease_held: false, ..healthy() };
         let judged = judge(&Readiness::Ready, &alone);
-        assert_eq!(judged.to_string(), "degraded\nno leader with a quorum\nthe node's lease does not hold");
+        assert_eq!(judged.to_string(), "degraded\nno leader with a quorum\nthe node has no valid lease");
         assert!(judge(&judged, &alone).is_ready(), "and it stays so");
         assert_eq!(judge(&judged, &healthy()), Readiness::Ready);
     }
@@ -274,7 +274,7 @@ mod tests {
         assert_eq!(judge(&Readiness::Ready, &slow), Readiness::Ready);
         let stuck = Observation { writing_for: Duration::from_secs(7), ..healthy() };
         let judged = judge(&Readiness::Ready, &stuck);
-        assert_eq!(judged, Readiness::NotReady(vec!["the disk has not finished a write for 7 s".into()]));
+        assert_eq!(judged, Readiness::NotReady(vec!["a disk write has been stalled for 7 s".into()]));
     }
 
     #[test]

@@ -23,8 +23,8 @@ pub(super) fn warn_of_file_limit() {
         tracing::warn!(
             limit,
             wanted = MIN_OPEN_FILES,
-            "few open files are allowed, and each device connection is one; raise the limit \
-             (ulimit -n, LimitNOFILE= in systemd)"
+            "the limit on open files is low, and each device connection needs one; raise it with \
+             ulimit -n, or LimitNOFILE= in systemd"
         );
     }
 }
@@ -34,10 +34,11 @@ pub(super) async fn warn_of_slow_disk(data_dir: PathBuf) {
     match examine::disk(data_dir).await {
         Ok(disk) if disk.fsync > FSYNC_SLOW => tracing::warn!(
             fsync_ms = disk.fsync.as_secs_f64() * 1e3,
-            "flushing a small write takes long: each device that connects waits for it on a majority of the nodes; use a faster disk"
+            "fsync is slow on the data directory, and every device attach waits for it on a majority of \
+             the nodes; use a faster disk"
         ),
         Ok(_) => {}
-        Err(error) => tracing::debug!(%error, "cannot measure the disk of the data folder"),
+        Err(error) => tracing::debug!(%error, "failed to measure the disk of the data directory"),
     }
 }
 
@@ -46,12 +47,12 @@ pub(super) async fn warn_of_slow_disk(data_dir: PathBuf) {
 pub(super) async fn warn_of_names(join: Vec<String>) {
     for found in examine::names(join).await {
         if let Some(error) = found.error {
-            tracing::warn!(name = found.name, error, "a name of the join list cannot be resolved");
+            tracing::warn!(name = found.name, error, "failed to resolve an address in `join`");
         } else if found.took > NAME_SLOW {
             tracing::warn!(
                 name = found.name,
                 took_ms = found.took.as_secs_f64() * 1e3,
-                "a name of the join list is resolved slowly: check the name server of this machine"
+                "DNS lookup of an address in `join` is slow; check this machine's name server"
             );
         }
     }
@@ -73,7 +74,7 @@ pub(super) async fn warn_of_clocks(cluster: &Registry, connector: &Connector) {
             tracing::warn!(
                 node = %node.name,
                 apart_s = skew.as_secs_f64(),
-                "the clocks of this node and another one are far apart: run NTP on both machines"
+                "large clock skew between this node and a peer; run NTP on both machines"
             );
         }
     }
@@ -92,7 +93,8 @@ pub(super) fn warn_of_exposed_files(settings: &Settings) {
     for (path, bits) in listeners.chain(peers).chain(rules).chain(webhooks) {
         let mode = std::fs::metadata(path).map(|file| file.permissions().mode());
         if mode.is_ok_and(|mode| mode & bits != 0) {
-            tracing::warn!(path = %path.display(), "everybody on this machine may read this key or write these access rules: restrict the file with chmod");
+            tracing::warn!(path = %path.display(), "insecure file permissions: all local users can read this secret or modify these access \
+                 rules; restrict the file with chmod");
         }
     }
 }

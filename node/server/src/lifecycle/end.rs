@@ -27,10 +27,10 @@ pub enum ServeError {
     #[error("{}", no_cluster_message(data_dir))]
     Nowhere { data_dir: String },
     /// The cluster did not accept the node.
-    #[error("cannot become a member of the cluster: {0}")]
+    #[error("cannot join the cluster: {0}")]
     Join(String),
     /// A fatal error occurred after the node had joined.
-    #[error("the node had to stop: {0}")]
+    #[error("the node stopped after a fatal error: {0}")]
     Fatal(String),
     /// The trace exporter could not be created.
     #[error(transparent)]

@@ -183,7 +183,7 @@ impl Follower {
                 continue;
             };
             self.reached(Reach::Unreachable);
-            tracing::debug!(node = %self.node.name, %status, "no events come from a node");
+            tracing::debug!(node = %self.node.name, %status, "event stream from a peer failed");
             sleep(pause_after(&status, failures, rand::random())).await;
             failures = failures.saturating_add(1);
         }
@@ -200,8 +200,9 @@ impl Follower {
         let request = request_to_peer(&self.cluster, lists);
         let mut client = EventRelayServiceClient::new(channel);
         let opened = timeout(RELAY_DIAL_TIMEOUT, client.relay(request)).await;
-        let mut responses =
-            opened.map_err(|_| Status::deadline_exceeded("the node does not answer"))??.into_inner();
+        let mut responses = opened
+            .map_err(|_| Status::deadline_exceeded("timed out opening the event stream"))??
+            .into_inner();
         while let Some(response) = responses.message().await? {
             *failures = 0;
             self.take(response);

@@ -21,10 +21,10 @@ pub(super) async fn leave_if_configured(cluster: &Registry, who: LeaveOnStop) {
     }
     match cluster.leave_for_good(LEAVE_TIMEOUT).await {
         Ok(()) => {
-            tracing::info!("this node has left its cluster for good; its next start joins as a new node")
+            tracing::info!("left the cluster permanently; the next start will join as a new node")
         }
         Err(error) => {
-            tracing::warn!(%error, "this node could not leave its cluster; if it is a learner, the leader removes it after `learner_ttl`")
+            tracing::warn!(%error, "failed to leave the cluster; if this node is a learner, the leader removes it after `learner_ttl`")
         }
     }
 }

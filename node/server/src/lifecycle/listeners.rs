@@ -89,7 +89,7 @@ impl Bound {
         let device = Port::bind(listen.device, "devices", &table::DEVICE_ADDR)?;
         let peer = Port::bind(listen.peer, "peers", &table::PEER_ADDR)?;
         let http = Port::bind(listen.http, "health and metrics", &table::HTTP_ADDR)?;
-        let bind_sekiro = |address| Port::bind(address, "Sekiro's clients", &table::SEKIRO_ADDR);
+        let bind_sekiro = |address| Port::bind(address, "Sekiro clients", &table::SEKIRO_ADDR);
         let sekiro = listen.sekiro.map(bind_sekiro).transpose()?;
         let prestop = prestop_socket::open(http.address).map_err(|cause| ListenError {
             audience: "`rollcall prestop`",

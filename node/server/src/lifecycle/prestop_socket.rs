@@ -49,7 +49,7 @@ pub(super) async fn serve(socket: UnixListener, drain_control: DrainControl) {
                 });
             }
             Err(error) => {
-                tracing::warn!(%error, "cannot accept connections of `rollcall prestop`; trying again in a second");
+                tracing::warn!(%error, "failed to accept a `rollcall prestop` connection; retrying in 1 s");
                 sleep(Duration::from_secs(1)).await;
             }
         }
@@ -79,7 +79,7 @@ async fn answer(client: UnixStream, drain_control: DrainControl) {
         if reasons != sent && lines.try_send(reasons.clone()).is_ok() {
             tracing::info!(
                 waits_for = reasons,
-                "asked to stop: waiting until the other voters are a quorum without this node"
+                "stop requested; waiting until the cluster can keep its quorum without this node"
             );
             sent = reasons;
         }
@@ -96,7 +96,7 @@ async fn answer(client: UnixStream, drain_control: DrainControl) {
             return gave_up(user);
         }
     }
-    tracing::info!("this node may be stopped now");
+    tracing::info!("this node can now be stopped safely");
     audit::done_here(user, WHAT, "let go");
     drain_control.stop_node_after(STOP_EXPECTED_WITHIN);
     drop(client.write_all(format!("{GO}\n").as_bytes()).await);

@@ -391,7 +391,7 @@ impl Node {
             ));
         }
         self.progress.send_modify(|progress| progress.joined = true);
-        tracing::info!("the node is a member of its cluster and serves");
+        tracing::info!("joined the cluster; serving callers and devices");
         checks::warn_of_clocks(&self.cluster, &self.certificates.connector).await;
         std::future::pending().await
     }
@@ -429,9 +429,9 @@ impl Node {
         let handed =
             Box::pin(self.cluster.change_membership(&MembershipChange::TransferLeadership(None))).await;
         match handed {
-            Ok(changed) => tracing::info!(to = %changed.node, "handed leadership over"),
+            Ok(changed) => tracing::info!(to = %changed.node, "transferred leadership"),
             Err(error) => {
-                tracing::warn!(%error, "could not hand leadership over before the drain: the others elect a leader when this node stops")
+                tracing::warn!(%error, "failed to transfer leadership; the other nodes will elect a leader when this node stops")
             }
         }
     }

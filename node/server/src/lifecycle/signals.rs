@@ -23,7 +23,7 @@ pub fn stop_on_signals() -> io::Result<CancellationToken> {
             _ = terminate.recv() => "SIGTERM",
             _ = interrupt.recv() => "SIGINT",
         };
-        tracing::info!(signal = name, "stopping; a second signal ends the process at once");
+        tracing::info!(signal = name, "shutting down; send a second signal to exit immediately");
         token.cancel();
         tokio::select! {
             _ = terminate.recv() => {}
@@ -43,7 +43,7 @@ pub fn stop_with_stdin(stop: CancellationToken) -> io::Result<()> {
     // return.
     let read = move || {
         let _ = io::copy(&mut io::stdin().lock(), &mut io::sink());
-        tracing::warn!("the process that started this node has ended; stopping");
+        tracing::warn!("the parent process has exited; shutting down");
         stop.cancel();
     };
     thread::Builder::new().name("stdin".to_owned()).spawn(read).map(drop)

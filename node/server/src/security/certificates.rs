@@ -18,8 +18,8 @@ use crate::{
 pub enum SecurityError {
     /// A certificate is not configured, and `insecure` is not set.
     #[error(
-        "{what} would be plain text: set {settings}, or for trials only `insecure = true` (--insecure); \
-         `rollcall tls init` makes certificates for trials"
+        "TLS is not configured for {what}: set {settings}, or for trials only `insecure = true` \
+         (--insecure); `rollcall tls init` generates certificates for trials"
     )]
     Plain {
         /// The traffic that would be unencrypted.
@@ -28,9 +28,7 @@ pub enum SecurityError {
         settings: &'static str,
     },
     /// No access rules are configured, and `insecure` is not set.
-    #[error(
-        "anybody could do anything: set `access` to a file with access rules, or for trials only to `open`"
-    )]
+    #[error("no access rules are configured: set `access` to a rules file, or for trials only to `open`")]
     Open,
     /// The access rules are unreadable or invalid.
     #[error(transparent)]
@@ -39,7 +37,7 @@ pub enum SecurityError {
     #[error(transparent)]
     Tls(#[from] TlsError),
     /// Other nodes would reject this node's peer certificate.
-    #[error("the other nodes would refuse `peer_cert`: {0}")]
+    #[error("other nodes would reject `peer_cert`: {0}")]
     Peer(String),
 }
 
@@ -119,7 +117,7 @@ fn rules(settings: &Settings, listeners: Option<Arc<ServerTls>>) -> Result<Acces
     };
     tracing::warn!(
         said = setting,
-        "INSECURE: anybody who reaches a port may do anything; never run this on a shared network"
+        "INSECURE: access control is disabled and every request is allowed; never run this on a shared network"
     );
     Ok(AccessControl::open())
 }
@@ -135,7 +133,7 @@ fn server(
 fn refuse_plain(security: &SecuritySettings) -> Result<(), SecurityError> {
     let plain = [
         (security.listeners.is_none(), "the API, device and HTTP listeners", "tls_cert and tls_key"),
-        (security.peers.is_none(), "the traffic between the nodes", "peer_cert, peer_key and peer_ca"),
+        (security.peers.is_none(), "traffic between nodes", "peer_cert, peer_key and peer_ca"),
     ];
     for (_, what, settings) in plain.into_iter().filter(|(is_plain, ..)| *is_plain) {
         match security.insecure {
@@ -143,7 +141,7 @@ fn refuse_plain(security: &SecuritySettings) -> Result<(), SecurityError> {
             InsecureMode::Allowed => {
                 tracing::warn!(
                     what,
-                    "INSECURE: this is plain text, because `insecure = true`; never run this on a shared network"
+                    "INSECURE: TLS is disabled because `insecure = true`; never run this on a shared network"
                 );
             }
         }
@@ -160,8 +158,9 @@ fn check_own(own: &ServerTls, host: &str) -> Result<(), SecurityError> {
         ));
     }
     if !certificate.covers(host) {
-        let problem =
-            format!("`{host}`, the host of `advertise_peer_addr`, is not among its alternative names");
+        let problem = format!(
+            "`{host}`, the host of `advertise_peer_addr`, is not among its subject alternative names"
+        );
         return Err(SecurityError::Peer(problem));
     }
     Ok(())

@@ -31,7 +31,7 @@ impl Certificates {
                 tokio::select! {
                     _ = ticks.tick() => {}
                     () = access.fetched() => {}
-                    _ = hangups.recv() => tracing::info!("SIGHUP: reading certificates and access rules again"),
+                    _ = hangups.recv() => tracing::info!("SIGHUP: reloading certificates and access rules"),
                     () = stop.cancelled() => return,
                 }
                 let (certificates, access) = (self.clone(), access.clone());
@@ -77,7 +77,7 @@ pub(crate) fn refresh_access(access: &AccessControl) {
             "done"
         }
         Err(error) => {
-            tracing::error!(%error, "the new access rules are invalid; the old ones stay in force");
+            tracing::error!(%error, "failed to reload the access rules; keeping the previous rules");
             "failed"
         }
     };
@@ -88,11 +88,11 @@ fn refresh(listener: &'static str, tls: &Arc<ServerTls>) {
     let result = match tls.refresh() {
         Ok(Reloaded::Unchanged) => return,
         Ok(Reloaded::Changed) => {
-            tracing::info!(listener, "certificates have changed; new connections use the new ones");
+            tracing::info!(listener, "reloaded certificates; they apply to new connections");
             "done"
         }
         Err(error) => {
-            tracing::error!(listener, %error, "the new certificates are invalid; the old ones stay in use");
+            tracing::error!(listener, %error, "failed to reload certificates; keeping the previous ones");
             "failed"
         }
     };

@@ -57,7 +57,7 @@ impl BroadcastTrace {
 
 impl Drop for BroadcastTrace {
     fn drop(&mut self) {
-        let left = || Failure::new(Reason::Cancelled, Outcome::Unknown, "the caller has left");
+        let left = || Failure::new(Reason::Cancelled, Outcome::Unknown, "cancelled by the caller");
         let end = self.end.take().unwrap_or_else(|| Err(left()));
         let part = Part {
             name: self.method.name,

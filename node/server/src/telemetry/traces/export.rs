@@ -28,7 +28,7 @@ use crate::{
 #[derive(Debug, Error)]
 pub enum TraceError {
     /// The endpoint is not a valid URL.
-    #[error("otlp_endpoint: `{0}` is no URL")]
+    #[error("otlp_endpoint: `{0}` is not a valid URL")]
     Endpoint(String),
     /// The exporter rejected its configuration.
     #[error("otlp_endpoint: {0}")]
@@ -86,13 +86,13 @@ async fn export(exporter: SpanExporter, mut spans: mpsc::Receiver<SpanData>) {
         let error = match exported {
             Ok(Ok(())) => None,
             Ok(Err(error)) => Some(error.to_string()),
-            Err(_) => Some("the collector does not answer".to_owned()),
+            Err(_) => Some("the request to the collector timed out".to_owned()),
         };
         if let Some(error) = error {
             metrics::counter!(TRACES_DROPPED).increment(recorded);
             // Log at most once a minute, because an unavailable collector fails every batch.
             if Instant::now() >= quiet_until {
-                tracing::warn!(error, spans = recorded, "traces cannot be exported and are dropped");
+                tracing::warn!(error, spans = recorded, "failed to export traces; dropping spans");
                 quiet_until = Instant::now() + Duration::from_secs(60);
             }
         }
