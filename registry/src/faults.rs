@@ -1,9 +1,9 @@
-//! All failpoints of the workspace: faults that tests inject into a running node, and protections
-//! that they turn off.
+//! Failpoints for the whole workspace. Tests use them to inject faults into a running node, or to
+//! disable a safety mechanism and confirm that the resulting bug is detected.
 //!
-//! Development builds have them, so that tests need no node of their own. A release build has none
-//! without the feature `fault-injection`: [`is_on`] is constant there, and the program contains
-//! nothing of this. In a simulated node the simulation decides instead.
+//! Failpoints are compiled into debug builds, so that tests need no special binary, and into builds
+//! with the `fault-injection` feature. In all other builds [`is_on`] is constant `false` and the
+//! code is optimized away. In a simulated node, the simulation controls the failpoints.
 
 #[cfg(any(debug_assertions, feature = "fault-injection"))]
 mod switches;
@@ -18,58 +18,57 @@ pub(crate) use switches::lease_clock;
 #[cfg(any(debug_assertions, feature = "fault-injection"))]
 pub(crate) use switches::released;
 
-/// The time that a slow disk takes for a sync.
+/// The delay added to each sync by [`Failpoint::SyncsSlow`].
 const SLOW_SYNC: Duration = Duration::from_millis(500);
-/// The time by which a slow follower is late. It varies, so that any of several may be the last.
+/// The delay added by [`Failpoint::AppliesSlow`]. It is random, so that any of several slow
+/// followers may be the last to apply an entry.
 const SLOW_APPLY: Range<Duration> = Duration::from_millis(50)..Duration::from_millis(150);
-/// The jump of the wall clock.
+/// The offset added to the wall clock by [`Failpoint::ClockAhead`].
 const CLOCK_JUMP: Duration = Duration::from_secs(3_600);
-/// How often a blocked operation checks its failpoint.
+/// How often a blocked operation polls its failpoint.
 const CHECK_EVERY: Duration = Duration::from_millis(5);
 
-/// A fault or a missing protection that a test can switch on in a running node.
+/// A fault, or a disabled safety mechanism, that a test can switch on in a running node.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub enum Failpoint {
-    /// Syncs of the log, and of the node's disk probe, take 500 ms.
+    /// Syncs of the log and of the node's disk probe take 500 ms.
     SyncsSlow,
     /// Syncs of the log block.
     SyncsStuck,
     /// Syncs of the log fail with `EIO`.
     SyncsFail,
-    /// The node neither sends nor receives Raft messages, heartbeats and proposals. Links between
-    /// nodes work.
+    /// Drops Raft messages, heartbeats and proposals in both directions. Links keep working.
     RaftCut,
-    /// The node has no links to other nodes, so that no calls are forwarded. Raft works.
+    /// Cuts the links to other nodes, so that no calls are forwarded. Raft keeps working.
     LinksCut,
-    /// The wall clock for log entries is an hour ahead.
+    /// The wall clock used for log entries is one hour ahead.
     ClockAhead,
-    /// The clock for leases loses a ninth of the time, which their margin allows.
+    /// The lease clock runs slow by one ninth, which the lease margin tolerates.
     ClockSlow,
-    /// The node does not propose opens and closes of sessions.
+    /// The node stops proposing session opens and closes.
     BatchesHeld,
-    /// The node applies what another node has committed 50 to 150 ms late.
+    /// The node delays applying entries committed by another node by 50 to 150 ms.
     AppliesSlow,
-    /// Protection off: a forwarded call goes to the device's present session, also if that has
-    /// another epoch.
+    /// Unsafe: a forwarded call is delivered to the device's current session regardless of its
+    /// epoch.
     EpochUnchecked,
-    /// Protection off: a close ends the device's present session, also if that has another epoch.
+    /// Unsafe: a close ends the device's current session regardless of its epoch.
     ClosesUnconditional,
-    /// Protection off: a repeated idempotent call runs again.
+    /// Unsafe: idempotent calls are not deduplicated.
     Repeats,
-    /// Protection off: the log acknowledges writes without a sync.
+    /// Unsafe: the log acknowledges writes without syncing them.
     SyncsSkipped,
-    /// Protection off: the node never considers its lease lapsed.
+    /// Unsafe: the node never considers its lease lapsed.
     LeaseUnwatched,
-    /// Protection off: the node uses its lease up to the end, without the margin.
+    /// Unsafe: the node uses its lease until it expires, without the safety margin.
     MarginOff,
-    /// Protection off: a call that may have run is sent again, also if it is not idempotent.
+    /// Unsafe: a call with an unknown outcome is retried even if it is not idempotent.
     UnknownRetried,
-    /// Protection off: a call stays counted after its caller is gone.
+    /// Unsafe: a call still counts as pending after its caller has gone.
     PendingLeaked,
 }
 
 impl Failpoint {
-    /// All of them.
     pub const ALL: [Self; 17] = [
         Self::SyncsSlow,
         Self::SyncsStuck,
@@ -90,7 +89,7 @@ impl Failpoint {
         Self::PendingLeaked,
     ];
 
-    /// Its name in the file that switches failpoints on.
+    /// Returns the failpoint's name in the control file.
     pub const fn word(self) -> &'static str {
         match self {
             Self::SyncsSlow => "syncs-slow",
@@ -113,7 +112,8 @@ impl Failpoint {
         }
     }
 
-    /// True if it turns a protection off. The others inject faults that the node is protected from.
+    /// Returns whether the failpoint disables a safety mechanism. All others inject faults that the
+    /// node must tolerate.
     pub const fn is_protection_off(self) -> bool {
         match self {
             Self::SyncsSlow
@@ -137,27 +137,29 @@ impl Failpoint {
     }
 }
 
-/// The environment variable with the path of the file that lists the failpoints to switch on,
-/// separated by white space. The node reads the file many times a second, and writes the names that
-/// it knows to the same path with `.seen`.
+/// The environment variable that names the control file, a whitespace-separated list of the
+/// failpoints to enable.
+///
+/// The node polls the file many times a second, and acknowledges the names that it recognizes by
+/// writing them to the same path with the suffix `.seen`.
 pub const FILE_VARIABLE: &str = "FAULT_INJECTION_FILE";
 
-/// The time by which the wall clock is ahead.
+/// Returns the offset to add to the wall clock.
 pub(crate) fn clock_ahead() -> Duration {
     if is_on(Failpoint::ClockAhead) { CLOCK_JUMP } else { Duration::ZERO }
 }
 
-/// Injects the delay of a slow follower; await it before entries of another node are applied.
+/// Simulates a slow follower. Await this before applying entries committed by another node.
 pub(crate) async fn before_apply() {
     if is_on(Failpoint::AppliesSlow) {
         tokio::time::sleep(rand::random_range(SLOW_APPLY)).await;
     }
 }
 
-/// Injects the faults of a sync; call it before one. Blocks.
+/// Simulates a slow, stuck or failing disk. Call this before each sync. May block the thread.
 ///
 /// # Errors
-/// `EIO` while [`Failpoint::SyncsFail`] is on.
+/// Returns `EIO` while [`Failpoint::SyncsFail`] is on.
 pub fn before_sync() -> io::Result<()> {
     if is_on(Failpoint::SyncsSlow) {
         thread::sleep(SLOW_SYNC);

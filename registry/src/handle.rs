@@ -1,4 +1,4 @@
-//! The registry's interface for device sessions, and the errors of its callers.
+//! The interface through which the router manages sessions, and its error types.
 
 use std::{sync::Arc, time::Duration};
 
@@ -15,94 +15,84 @@ use crate::{
     view::RegistryView,
 };
 
-/// A session that was opened: committed, and applied on this node.
+/// A new session that has been committed and applied on this node.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub struct Opened {
-    /// The session's epoch.
     pub epoch: Epoch,
-    /// The entry that opened it.
+    /// The index of the entry that opened the session.
     pub index: LogIndex,
 }
 
-/// Why a change of a session failed.
+/// Error returned when a session change fails.
 #[derive(Debug, Clone, PartialEq, Eq, Error)]
 pub enum ChangeError {
-    /// No leader took the change in time: it was not made.
+    /// No leader accepted the change before the timeout. The change was not applied.
     #[error("no leader can commit the change")]
     NoLeader {
-        /// When to try again.
+        /// Suggested delay before retrying.
         retry_after: Duration,
     },
-    /// The change was proposed, and no answer came in time. It may still be committed, once.
+    /// The change was proposed but not applied before the timeout. It may still be applied, at most
+    /// once.
     #[error("it is not known whether the change was made")]
     Unknown {
-        /// When to try again.
+        /// Suggested delay before retrying.
         retry_after: Duration,
     },
-    /// Too many changes wait already.
+    /// The batcher's queue is full.
     #[error("too many changes wait for the registry")]
     QueueFull {
-        /// When to try again.
+        /// Suggested delay before retrying.
         retry_after: Duration,
     },
-    /// The registry refused it.
+    /// The state machine rejected the change.
     #[error(transparent)]
     Refused(#[from] ChangeRefusal),
-    /// The change is larger than any that the log takes.
+    /// The change is too large for a log entry.
     #[error("the change takes {bytes} bytes of the log, at most {limit} are possible")]
-    TooLarge {
-        /// Its size in the log.
-        bytes: usize,
-        /// The largest size.
-        limit: usize,
-    },
-    /// The node has lost its lease and is registering again.
+    TooLarge { bytes: usize, limit: usize },
     #[error("the node has lost its lease and is registering again")]
     Lapsed,
-    /// The node is stopping.
+    /// The node is shutting down.
     #[error("the node is stopping")]
     Stopping,
 }
 
-/// Why a read is not as fresh as requested.
+/// Error returned when a read cannot meet the requested consistency.
 #[derive(Debug, Clone, PartialEq, Eq, Error)]
 pub enum ReadError {
-    /// No leader confirmed the index of the read.
+    /// No leader confirmed the read index.
     #[error("no leader has confirmed the read")]
     NoLeader,
-    /// This node has not applied the index in time.
+    /// This node did not apply the required index before the timeout.
     #[error("this node has applied index {applied}, and the read needs {wanted}")]
-    Behind {
-        /// The last index applied.
-        applied: LogIndex,
-        /// The requested index.
-        wanted: LogIndex,
-    },
+    Behind { applied: LogIndex, wanted: LogIndex },
 }
 
-/// Observes the log as this node applies it.
+/// Receives notifications as this node applies the log.
 ///
-/// Called for each entry in order, after the rows have changed. Must not block: every later entry
-/// waits for it.
+/// Methods are called in log order, after the state has changed. They run on the apply path and
+/// must not block.
 pub trait ApplyObserver: Send + Sync + 'static {
-    /// An entry was applied.
+    /// Called after the entry at `index` has been applied.
     fn applied(&self, index: LogIndex, events: &[Event]);
-    /// A snapshot has replaced the state: compare it with your own.
+    /// Called after a snapshot has replaced the state. Events up to `index` were skipped, so the
+    /// observer must reconcile its own state with the registry.
     fn snapshot_installed(&self, index: LogIndex);
 }
 
-/// The part of a registry that device sessions need.
+/// The registry operations that device sessions need.
 ///
-/// [`crate::Registry`] implements it. It is a trait so that the router's tests can run on the state
-/// alone.
+/// Implemented by [`crate::Registry`]. The trait allows the router's tests to run against the state
+/// machine without Raft.
 pub trait Registrar: Send + Sync + 'static {
-    /// Opens a session on this node.
+    /// Opens a session held by this node.
     ///
     /// # Errors
     /// See [`ChangeError`].
     ///
     /// # Cancel safety
-    /// Dropping the future does not undo the change: close the session when [`ApplyObserver`]
+    /// Dropping the future does not undo the change. Close the session when an [`ApplyObserver`]
     /// reports it.
     fn open(
         &self,
@@ -121,27 +111,27 @@ pub trait Registrar: Send + Sync + 'static {
         profile: Arc<Profile>,
     ) -> impl Future<Output = Result<LogIndex, ChangeError>> + Send;
 
-    /// Closes a session, if it has this epoch. The change is queued. If the queue is full, the
-    /// session stays until the node's incarnation ends.
+    /// Queues a close of the device's session, which takes effect only if the session has `epoch`.
+    /// If the queue is full, the session remains until the node's incarnation ends.
     fn close(&self, device: DeviceKey, epoch: Epoch);
 
-    /// The read side.
+    /// Returns read access to the local replica.
     fn view(&self) -> &RegistryView;
 
-    /// This node.
+    /// Returns this node's id.
     fn node(&self) -> NodeId;
 
-    /// This node's incarnation; 0 while it is not registered.
+    /// Returns this node's incarnation, or 0 while it is not registered.
     fn incarnation(&self) -> Incarnation;
 
-    /// True if this node has a valid lease. Without one it takes no forwarded calls and no new
-    /// devices.
+    /// Returns whether this node holds a valid lease. Without one, it accepts no forwarded calls
+    /// and no new devices.
     fn lease_held(&self) -> bool;
 
-    /// Waits until this node has applied `index`, at most for `timeout`.
+    /// Waits until this node has applied `index`.
     ///
     /// # Errors
-    /// [`ReadError::Behind`].
+    /// Returns [`ReadError::Behind`] if `timeout` elapses first.
     fn wait_applied(
         &self,
         index: LogIndex,

@@ -1,5 +1,5 @@
-//! Shutdown of a node: it announces that it drains, ends its registration and stops. It may also
-//! leave its cluster.
+//! Graceful shutdown: announcing a drain, ending the incarnation, stopping Raft, and optionally
+//! leaving the cluster.
 
 use std::{sync::Arc, time::Duration};
 
@@ -16,11 +16,11 @@ use crate::{
 };
 
 impl Registry {
-    /// Announces to the cluster that this node is about to stop, so that others send it no new
-    /// work. Gives up after a short time.
+    /// Marks this node as draining, so that other nodes send it no new work. Best effort: gives up
+    /// after a short time.
     ///
     /// # Cancel safety
-    /// If dropped, the node may be announced or not.
+    /// If the future is dropped, the node may or may not be marked as draining.
     pub async fn start_draining(&self) {
         let incarnation = self.inner.lease.incarnation();
         let Some(raft_node) = self.inner.raft_node.get().filter(|_| incarnation != Incarnation(0)) else {
@@ -32,13 +32,13 @@ impl Registry {
         }
     }
 
-    /// Announces to the cluster that this node is about to stop, provided that each of these nodes
-    /// is up in this incarnation and does not drain. If several nodes ask at once, only one
-    /// succeeds.
+    /// Marks this node as draining, provided that every node in `provided` is up in the given
+    /// incarnation and not draining. If several nodes that list each other try concurrently, only
+    /// one succeeds.
     ///
     /// # Errors
-    /// For people: one of the nodes is down or drains, or the announcement was not committed. In
-    /// the second case it may be committed later.
+    /// Returns a human-readable reason if the condition does not hold or the proposal failed. A
+    /// failed proposal may still be committed later.
     pub async fn start_draining_in_turn(&self, provided: Vec<(NodeId, Incarnation)>) -> Result<(), String> {
         let incarnation = self.inner.lease.incarnation();
         let Some(raft_node) = self.inner.raft_node.get().filter(|_| incarnation != Incarnation(0)) else {
@@ -53,12 +53,14 @@ impl Registry {
         }
     }
 
-    /// Removes this node from its cluster and marks its data folder, so that the next start empties
-    /// the folder and joins as a new node. Tries again until the time-out while another change runs
-    /// or there is no leader. Call [`Self::shutdown`] afterwards.
+    /// Removes this node from its cluster and marks its data directory, so that the next start
+    /// clears the directory and joins as a new node. Call [`Self::shutdown`] afterwards.
+    ///
+    /// Retries until `timeout` while there is no leader or another membership change is in
+    /// progress.
     ///
     /// # Errors
-    /// This node is still a member, or may be.
+    /// On error, this node is still a member, or may be.
     pub async fn leave_for_good(&self, timeout: Duration) -> Result<(), MembershipError> {
         let deadline = Instant::now() + timeout;
         let removal = MembershipChange::Remove(self.inner.folder.name().to_owned());
@@ -74,18 +76,18 @@ impl Registry {
             sleep(LEAVE_RETRY).await;
         }
         if let Err(error) = self.inner.folder.mark_left() {
-            // The next start learns of the removal from the peers, and keeps the old data in an
-            // archive.
+            // On its next start the node learns of the removal from its peers and archives the old
+            // data.
             tracing::warn!(%error, "the data folder could not be marked");
         }
         Ok(())
     }
 
-    /// Ends this node's incarnation, transfers leadership and stops Raft. Also stops without a
+    /// Ends this node's incarnation, transfers leadership and stops Raft. Completes even without a
     /// quorum.
     pub async fn shutdown(&self) {
         if let Some(raft_node) = self.inner.raft_node.get() {
-            // Boxed, because the future holds a whole proposal.
+            // Boxed because the future contains a whole proposal.
             Box::pin(self.stop_raft(raft_node)).await;
         }
         self.inner.watching.abort();
@@ -95,7 +97,7 @@ impl Registry {
     }
 
     async fn stop_raft(&self, raft_node: &RaftNode) {
-        // First, because the task would register this node again.
+        // Abort this task first, or it would register the node again.
         raft_node.registration.abort();
         let incarnation = self.inner.lease.incarnation();
         if incarnation != Incarnation(0) && !self.was_removed() {

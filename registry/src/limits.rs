@@ -1,225 +1,233 @@
-//! The limits and intervals of this crate, each with its reason.
+//! Limits and timeouts of this crate, each with its rationale.
 
 use std::time::Duration;
 
-/// The most changes in one batch. More would take longer than a few milliseconds to apply; fewer
-/// would cost more appends, flushes and round trips, which take a millisecond whatever the entry's
-/// size.
+/// Maximum number of changes in a batch. Larger batches take more than a few milliseconds to apply.
+/// Smaller ones need more appends, flushes and round trips, which cost about a millisecond
+/// regardless of entry size.
 pub const BATCH_CHANGES: usize = 2_000;
-/// The most bytes of changes in one batch, by [`crate::commands::SessionChange::encoded_bytes`]: a
-/// few times what they take once packed.
+/// Maximum size of a batch, as estimated by [`crate::commands::SessionChange::encoded_bytes`]. The
+/// packed encoding is several times smaller.
 pub const BATCH_BYTES: usize = 448 * 1024;
-/// The batcher's shortest sleep. With no batch in flight a change is proposed at once, unless a
-/// large batch was just completed; while a batch is in flight, changes are gathered for the next
-/// one.
+/// Minimum sleep of the batcher's task. It adds no latency to an idle batcher, which proposes a
+/// change immediately unless a large batch has just completed.
 pub const BATCH_TICK: Duration = Duration::from_millis(1);
-/// After a batch of this many changes the next one waits for as many, at most for
-/// [`BATCH_REGROUP`]. Callers of the batch send their next changes one after another: without the
-/// wait the first one would be a batch of its own, and the others would wait for it.
+/// After a batch of at least this many changes, the next batch waits up to [`BATCH_REGROUP`] for
+/// equally many. The submitters send their next changes one by one; without the delay, the first
+/// change would form a batch by itself and hold up all the others.
 pub const BATCH_REGROUP_FROM: usize = 128;
-/// How long a batch waits for more changes after a large one.
+/// How long to wait for more changes after a large batch.
 pub const BATCH_REGROUP: Duration = Duration::from_millis(1);
-/// The most changes that wait for a batch. More are refused with a time to retry after.
+/// Maximum number of queued changes. Further changes are rejected with a retry delay.
 pub const BATCH_QUEUE: usize = 20_000;
-/// The most closes that wait for a batch: more than a node can have sessions, so that none is lost.
-/// They take memory only while they wait.
+/// Maximum number of queued closes. Larger than the number of sessions that a node can hold, so
+/// that no close is dropped. Memory is allocated only for closes that are queued.
 pub const CLOSE_QUEUE: usize = 4 * 1024 * 1024;
-/// How long after a failed proposal a batch is proposed again.
+/// Delay before a batch is proposed again after a failed proposal.
 pub const BATCH_RETRY: Duration = Duration::from_millis(50);
-/// When a device may try again that was refused because there was no leader or the queue was full.
+/// Retry delay suggested to a device that was rejected because there was no leader or the queue was
+/// full.
 pub const BATCH_RETRY_AFTER: Duration = Duration::from_secs(1);
-/// How long a change waits for its commit before it fails.
+/// Timeout for committing a change.
 pub const CHANGE_TIMEOUT: Duration = Duration::from_secs(5);
-/// The bits of an epoch that count the positions in a batch.
+/// Number of low bits of an epoch that hold the position within a batch.
 pub const EPOCH_POSITION_BITS: u32 = 12;
-/// The shards of the table of rows, each with its own lock: a write blocks the readers of one shard
-/// for microseconds, and with a million rows it takes about a millisecond to grow a shard.
+/// Number of independently locked shards in the device table. A write blocks the readers of one
+/// shard for microseconds, and at a million rows, growing a shard takes about a millisecond.
 pub const ROW_SHARDS: usize = 256;
-/// Rows that are looked up at the same time. A processor core handles some ten to sixteen cache
-/// misses at once, and each row is one.
+/// Number of rows prefetched together. Each row costs one cache miss, and a CPU core can have about
+/// 10 to 16 misses outstanding.
 pub const LOOKUP_BATCH: usize = 16;
-/// Actions that the list of groups names of each: more do not fit into a table, and pages have a
-/// size.
+/// Maximum number of actions reported per group when listing groups. Keeps tables readable and
+/// bounds the page size.
 pub const GROUP_ACTIONS: usize = 100;
-/// The ids that a list of devices reads ahead: this part of all. So its pages read all rows some
-/// sixteen times together, however many pages there are.
+/// A device listing reads ahead `1 / LIST_AHEAD_SHARE` of all ids. A complete listing therefore
+/// scans the table about 16 times, regardless of the number of pages.
 pub const LIST_AHEAD_SHARE: usize = 16;
-/// Lists that read ahead at the same time; a further one takes the place of the oldest. Each takes
-/// 2 bytes a row, or 5 where ids are longer than 24 bytes; twice that if many devices are created.
+/// Maximum number of listings with a read-ahead buffer; a new one evicts the oldest. Each costs 2
+/// bytes per row, or 5 if ids are longer than 24 bytes, and twice that while many devices are being
+/// created.
 pub const LISTS_AHEAD: usize = 4;
-/// One of so many chunks of rows is looked at for how long a list is, and where its ids lie. A hash
-/// decides where a row is, so any chunk is a fair sample.
+/// One in this many chunks is sampled to estimate the length and id distribution of a listing. Rows
+/// are placed by hash, so every chunk is an unbiased sample.
 pub const LIST_SAMPLE: usize = 256;
-/// The most devices of a group that are read with the next entry held up, for about a millisecond.
-/// Devices of larger groups are found among all rows.
+/// Maximum number of a group's devices that are read while blocking the next entry, which takes
+/// about a millisecond. Larger groups are listed by scanning all rows.
 pub const GROUP_ROWS_AT_ONCE: usize = 10_000;
-/// How often the list of a group's members is read again because rows have moved meanwhile, as when
-/// a shard grows: then some members may be missing in it.
+/// Maximum number of attempts to read a group's member list. A read is retried if rows moved
+/// meanwhile, for example because a shard grew, since it may then have missed members.
 pub const MEMBERS_TRIES: usize = 4;
-/// Rows in a chunk. When a row changes that a snapshot still shares, its chunk is copied, in about
-/// a microsecond. With its reference counts a chunk has 8 KiB, which is a size class of allocators;
-/// with one more row jemalloc would take 10 KiB.
+/// Number of rows per chunk. Modifying a row that a snapshot still shares copies its chunk, which
+/// takes about a microsecond. With its reference counts a chunk occupies 8 KiB, an allocator size
+/// class; one more row would make jemalloc allocate 10 KiB.
 pub const ROW_CHUNK: usize = 127;
-/// Chunks whose rows a snapshot sorts together, before it merges all of them: half a MiB, which stays
-/// in the processor's cache. One sort of ten million rows would fetch each from memory ten times.
+/// Number of chunks that a snapshot sorts as one run before merging the runs. A run of 512 KiB fits
+/// in the CPU cache, whereas a single sort of ten million rows would fetch each row from memory ten
+/// times.
 pub const SORTED_CHUNKS: usize = 64;
-/// Empty device classes that are kept, as devices that reconnect need them again. Each costs a
-/// look-up by its group a few nanoseconds.
+/// Number of empty device classes retained for devices that reconnect. Each adds a few nanoseconds
+/// to lookups in its group.
 pub const EMPTY_CLASSES: usize = 256;
-/// The largest record of a snapshot. A profile came in a batch of at most [`BATCH_BYTES`], and a
-/// node's record has at most 4,096 refusals of some 20 bytes. A longer record is damaged, and no
+/// Maximum size of a snapshot record. A profile is bounded by [`BATCH_BYTES`], and a node record
+/// holds at most 4,096 refusals of about 20 bytes. A longer record is treated as corrupt before any
 /// memory is allocated for it.
 pub const SNAPSHOT_RECORD_BYTES: usize = 1024 * 1024;
-/// Events that are kept for watches. A watch with an older cursor must list the devices again.
-pub const WATCH_HISTORY: usize = 65_536;
-/// Sessions of nodes that went down, kept for watches beside the events: some 48 bytes each. With
-/// more, the oldest changes are dropped. If a single node held more, watches must list the devices
+/// Number of events retained for watches. A watcher with an older cursor must list the devices
 /// again.
+pub const WATCH_HISTORY: usize = 65_536;
+/// Number of sessions of failed nodes retained for watches, in addition to the events, at about 48
+/// bytes each. Beyond this the oldest history is dropped. If a single node held more, watchers must
+/// list the devices again.
 pub const WATCH_LOST_SESSIONS: u64 = 1 << 20;
-/// Events that a watch copies from the history at a time.
+/// Number of events that a watch copies from the history per lock acquisition.
 pub const WATCH_AHEAD: usize = 256;
 
-/// How long a device's record stays after its last session, unless an administrator owns it or the
-/// policy says otherwise: a device that is off over night keeps its record, and one that changes
-/// its id every hour leaves 24 records.
+/// Default time for which a device-owned record is kept after its last session. A device that is
+/// off overnight keeps its record, and one that changes its id hourly leaves at most 24 records.
 pub const RECORD_TTL: Duration = Duration::from_secs(24 * 3_600);
-/// The shortest time that it may be set to: the clocks of nodes may differ by a second.
+/// Minimum record TTL. Node clocks may differ by a second.
 pub const MIN_RECORD_TTL: Duration = Duration::from_secs(1);
-/// The longest time that it may be set to.
+/// Maximum record TTL.
 pub const MAX_RECORD_TTL: Duration = Duration::from_secs(365 * 24 * 3_600);
-/// The most unused enrolment tokens: enough for a delivery of devices that is enrolled within days.
+/// Maximum number of unused enrolment tokens. Enough for a shipment of devices that is enrolled
+/// within days.
 pub const ENROLMENT_TOKENS: usize = 10_000;
-/// The most devices with keys of their own, some 200 bytes each: as many as a registry is designed
-/// for.
+/// Maximum number of enrolled devices, at about 200 bytes each. Matches the design size of a
+/// registry.
 pub const ENROLMENTS: usize = 1_000_000;
-/// The shards of the map of those devices. A change copies one shard: 4,000 entries at most, in a
-/// fraction of a millisecond.
+/// Number of shards in a copy-on-write map. A change copies one shard, which for enrolments is at
+/// most 4,000 entries and takes a fraction of a millisecond.
 pub const MAP_SHARDS: usize = 256;
-/// The most commands of one device, those that have ended included. They are for a device that is
-/// off for a while, not a log of all calls to it; reading them takes microseconds.
+/// Maximum number of commands per device, including ended ones. Commands are meant to bridge a
+/// device's downtime, not to log every call, and reading this many takes microseconds.
 ///
-/// This and the next two must be the same in all versions: they decide which commands are accepted.
+/// This limit and the next two determine which commands the state machine accepts, so they must be
+/// identical in all versions.
 pub const COMMANDS_OF_DEVICE: usize = 256;
-/// What a device command takes in memory beside its request and result: itself, and its place in
-/// four indexes.
+/// Memory charged per device command in addition to its request and result: the struct itself and
+/// its entries in four indexes.
 pub const DEVICE_COMMAND_HEAD_BYTES: u64 = 320;
-/// The memory of all device commands, with their payloads and results: half a million short
-/// commands, or 4,000 payloads of 64 KiB. Each node has it, and each snapshot.
+/// Memory limit for all device commands, including payloads and results: half a million small
+/// commands, or 4,000 payloads of 64 KiB. Every node and every snapshot holds all of them.
 pub const DEVICE_COMMAND_BYTES: u64 = 256 * 1024 * 1024;
-/// Device commands that one entry changes: it takes a few milliseconds to apply, as a batch does.
+/// Maximum number of device commands changed by one entry. Like a batch, such an entry takes a few
+/// milliseconds to apply.
 pub const COMMANDS_AT_ONCE: usize = 2_000;
-/// How long a device command can be read after it has ended, unless it gives way to new ones
-/// before: a service that was down over night learns the results.
+/// Retention period of an ended device command, unless it is evicted earlier. Long enough for a
+/// service that was down overnight to collect the results.
 pub const ENDED_COMMANDS_KEPT: Duration = Duration::from_secs(24 * 3_600);
-/// The longest text of stored access rules: some thousand roles. Each change writes the whole text
-/// to every log.
+/// Maximum size of the stored access rules, enough for about a thousand roles. Every update writes
+/// the whole text to every node's log.
 pub const ACCESS_RULES_BYTES: usize = 64 * 1024;
-/// The most groups with a policy. A change copies the policies of all groups, which takes a
-/// millisecond for this many.
+/// Maximum number of group policies. An update copies all policies, which takes a millisecond at
+/// this limit.
 pub const GROUP_POLICIES: usize = 10_000;
-/// The shortest time-out in a group's policy.
+/// Minimum timeout in a group policy.
 pub const MIN_GROUP_TIMEOUT: Duration = Duration::from_millis(1);
-/// The longest time-out in a group's policy. The maximum of the nodes is usually shorter.
+/// Maximum timeout in a group policy. The nodes' own maximum is usually lower.
 pub const MAX_GROUP_TIMEOUT: Duration = Duration::from_secs(24 * 3_600);
-/// Rows in one entry of the leader's garbage collection: it takes a fraction of a millisecond to
-/// apply, and an eighth of the largest entry if all names have 128 bytes.
+/// Maximum number of rows per garbage collection entry. Such an entry applies in a fraction of a
+/// millisecond, and uses an eighth of the maximum entry size if all names are 128 bytes long.
 pub const GC_ROWS: usize = 500;
-/// Entries that the garbage collection writes before other tasks of the leader have their turn.
+/// Number of entries that garbage collection writes before yielding to the leader's other tasks.
 pub const GC_ENTRIES: usize = 20;
-/// A scan finds as many rows as it may remove at once, or this part of all rows if that is more. So
-/// it takes a few scans to remove any number of rows, not one for each ten thousand; what was found
-/// takes 3 bytes a row meanwhile.
+/// A garbage collection scan collects up to `1 / GC_FOUND_SHARE` of all rows, or as many as one
+/// round can remove if that is more. Removing any number of rows thus takes a few scans rather than
+/// one per ten thousand rows. The candidates cost 3 bytes per table row.
 pub const GC_FOUND_SHARE: u64 = 16;
-/// The shortest time between two scans of all rows by the garbage collection.
+/// Minimum interval between full scans by the garbage collector.
 pub const GC_SCAN_EVERY: Duration = Duration::from_secs(30);
-/// The largest value in sled: larger ones go to blob files that are never fsynced (measured: 8 KB
-/// none, 20 KB some).
+/// Maximum size of a sled value. sled stores larger values in blob files that it never fsyncs
+/// (measured: no blob files at 8 KB, some at 20 KB).
 pub const LOG_VALUE_BYTES: usize = 6 * 1024;
-/// The most entries in one log chunk.
+/// Maximum number of entries per log chunk.
 pub const LOG_CHUNK_ENTRIES: usize = 32;
-/// sled's page cache. The default is 1 GiB.
+/// Size of sled's page cache, whose default is 1 GiB.
 pub const LOG_CACHE_BYTES: u64 = 32 * 1024 * 1024;
-/// Appends in flight to the log's writer: with two, openraft merges writes (131k/s instead of 84k/s
-/// at 1,024 clients).
+/// Maximum number of appends in flight to the log writer. With two, openraft coalesces writes
+/// (131k/s instead of 84k/s with 1,024 clients).
 pub const LOG_APPENDS_IN_FLIGHT: usize = 2;
 
-/// Votes, truncations and purges that wait for the log's writer. Further ones wait for a free
-/// place.
+/// Maximum number of votes, truncations and purges queued for the log writer. Further requests wait
+/// for a slot.
 pub const LOG_CONTROLS_QUEUED: usize = 64;
-/// The largest log entry. A batch of [`BATCH_BYTES`] fits twice; one entry always fits an append
-/// RPC.
+/// Maximum size of a log entry. Holds a batch of [`BATCH_BYTES`] twice over, and always fits in an
+/// append RPC.
 pub const LOG_ENTRY_BYTES: usize = 1024 * 1024;
-/// What an entry takes in addition to its command: log id and lengths.
+/// Encoding overhead of an entry beyond its command: the log id and length prefixes.
 pub const LOG_ENTRY_HEAD_BYTES: usize = 64;
-/// The longest name or address of a member: a DNS name has 253 bytes.
+/// Maximum length of a member's name or address. A DNS name has at most 253 bytes.
 pub const MEMBER_TEXT_BYTES: usize = 1024;
-/// Entry bytes that are written with one flush: it limits how long the first entry waits for the
-/// last.
+/// Maximum entry bytes per flush. Bounds how long the first entry of a flush waits for the last.
 pub const LOG_FLUSH_BYTES: usize = 8 * 1024 * 1024;
-/// A long write to the log is flushed each time after this many bytes. sled reuses file space
-/// without waiting for an fsync of the data that has replaced the old content: after half a MiB of
-/// its own writes a power cut could lose both. It writes a few times as much as it is given.
+/// A large log write is flushed after every this many bytes.
+///
+/// sled reuses file space without waiting for the data that superseded it to be fsynced, so after
+/// 512 KiB of its own writes, a power failure could lose both copies. sled writes several times as
+/// much as it is given.
 pub const LOG_SYNC_BYTES: usize = 128 * 1024;
-/// What the removal of a key adds to [`LOG_SYNC_BYTES`]: sled writes the whole page again.
+/// Bytes counted towards [`LOG_SYNC_BYTES`] per deleted key, because sled rewrites the whole page.
 pub const LOG_REMOVAL_BYTES: usize = 2 * 1024;
-/// The largest write to sled. A longer append is split, and flushed once.
+/// Maximum size of one write to sled. A larger append is split into several writes that share one
+/// flush.
 pub const LOG_WRITE_BYTES: usize = 2 * 1024 * 1024;
-/// Keys deleted in one write when the log is purged or truncated: readers wait for it.
+/// Maximum number of keys deleted per write during a purge or truncation. Readers block during the
+/// write.
 pub const LOG_WRITE_DELETES: usize = 1_024;
-/// Keys of purged entries that are deleted with each flush, or twice as many as the flush adds, if
-/// that is more. So appends wait at most a few milliseconds for deletions and for no other fsync,
-/// and purged entries are deleted faster than new ones arrive.
+/// Number of purged keys deleted with each flush, or twice the number that the flush adds if that
+/// is more. Deletion thus outpaces new entries, needs no fsync of its own, and delays appends by a
+/// few milliseconds at most.
 pub const LOG_SWEEP_KEYS: usize = LOG_SYNC_BYTES / LOG_REMOVAL_BYTES;
-/// Entry bytes that one read of the log returns, unless a single entry is larger: an append RPC
-/// stays below 2 MiB.
+/// Maximum entry bytes returned by one log read, unless a single entry is larger. Keeps an append
+/// RPC below 2 MiB.
 pub const LOG_READ_BYTES: usize = 1024 * 1024;
-/// The entry bytes between two marks by which the size of the log is known.
+/// Entry bytes between two of the marks that are used to estimate the log's size.
 pub const LOG_SIZE_STEP_BYTES: u64 = 1024 * 1024;
-/// The most marks, of 16 bytes each. A log of the usual size has fewer; the size of a larger one is
-/// known less precisely.
+/// Maximum number of size marks, at 16 bytes each. A typical log needs fewer; for a larger log the
+/// estimate becomes coarser.
 pub const LOG_SIZE_MARKS: usize = 1_024;
-/// Memory for decoded entries that will be applied and replicated soon: some fifty batches of
+/// Size of the cache of decoded entries awaiting apply and replication: about fifty batches of
 /// [`BATCH_CHANGES`].
 pub const LOG_RECENT_BYTES: usize = 16 * 1024 * 1024;
-/// How often the mark of the last acknowledged entry is written to disk; also, when an idle log
-/// stores the committed index.
+/// Interval at which the watermark of the last acknowledged entry is persisted. An idle log stores
+/// the committed index at the same interval.
 pub const LOG_MARK_INTERVAL: Duration = Duration::from_secs(1);
-/// How long opening the log waits for the threads of a log that this process has just closed.
+/// How long opening the log waits for the threads of a log that this process has just closed to
+/// exit.
 pub const LOG_RELEASE_WAIT: Duration = Duration::from_secs(5);
-/// The largest manifest of a backup: one with thousands of nodes is far smaller. A larger one is
-/// damaged.
+/// Maximum size of a backup manifest. Even a manifest with thousands of nodes is far smaller, so a
+/// larger one is treated as corrupt.
 pub const BACKUP_MANIFEST_BYTES: usize = 1024 * 1024;
-/// Backups that a node creates at the same time; more are refused. Each reads a whole snapshot
-/// twice.
+/// Maximum number of concurrent backups per node. Each reads a whole snapshot twice.
 pub const BACKUPS_AT_ONCE: usize = 2;
-/// How long a backup waits until this node has applied the leader's index.
+/// How long a backup waits for this node to apply the leader's read index.
 pub const BACKUP_APPLY_TIMEOUT: Duration = Duration::from_secs(10);
-/// How long a backup waits for its snapshot.
+/// How long a backup waits for its snapshot to be built.
 pub const BACKUP_BUILD_TIMEOUT: Duration = Duration::from_secs(120);
-/// How long after a request for a snapshot it is requested again: a snapshot that was being built
-/// already is too old.
+/// Interval at which a backup repeats its snapshot request, because a build that was already in
+/// progress may be too old.
 pub const BACKUP_RETRY: Duration = Duration::from_millis(100);
-/// The first log index of a restored cluster is this far above the last one of the backup. So its
-/// indexes are also above those that the old cluster writes while it goes on.
+/// The gap between the last log index of a backup and the first of the restored cluster. It keeps
+/// the new indexes above those of the old cluster even if that keeps running.
 pub const INDEX_LEAP: u64 = 1 << 32;
-/// The same for epochs, which contain the index. After 500 restores they are still below 2^53, the
-/// largest integer that every JSON parser reads.
+/// The corresponding gap for epochs, which embed the index. After 500 restores, epochs are still
+/// below 2^53, the largest integer that every JSON parser represents exactly.
 pub const EPOCH_LEAP: u64 = INDEX_LEAP << EPOCH_POSITION_BITS;
-/// The largest identity file that is read.
+/// Maximum size of the identity file.
 pub const IDENTITY_BYTES: u64 = 1024 * 1024;
 
-/// How long a node's lease lasts. The node counts from when it sends the heartbeat.
+/// Duration of a node's lease. The node measures it from when it sends the heartbeat.
 pub const LEASE_TTL: Duration = Duration::from_secs(4);
-/// How often a node sends a heartbeat to the leader.
+/// Interval between a node's heartbeats to the leader.
 pub const LEASE_HEARTBEAT: Duration = Duration::from_millis(1_000);
-/// A leader whose timer is late by more than this renews all leases: its machine may have been
-/// suspended.
+/// If the leader's lease ticks are further apart than this, it renews all leases, because its
+/// machine may have been suspended.
 pub const LEASE_TICK_LATE: Duration = Duration::from_millis(500);
-/// A node stops using its lease this long before it ends.
+/// A node stops using its lease this long before it expires.
 pub const LEASE_MARGIN: Duration = Duration::from_millis(500);
 
-/// How long a node that leaves for good waits between two requests: another change of the
-/// membership takes a second or two.
+/// Retry interval for a node that is leaving the cluster. A conflicting membership change takes a
+/// second or two.
 pub const LEAVE_RETRY: Duration = Duration::from_millis(250);
 
 const _: () = assert!(BATCH_BYTES < LOG_ENTRY_BYTES);
@@ -229,119 +237,126 @@ const _: () = assert!(COMMANDS_AT_ONCE <= 1 << EPOCH_POSITION_BITS);
 const _: () = assert!(LEASE_HEARTBEAT.as_millis() * 3 <= LEASE_TTL.as_millis());
 const _: () = assert!(LEASE_MARGIN.as_millis() < LEASE_HEARTBEAT.as_millis());
 
-/// How long connecting to another node may take.
+/// Timeout for connecting to another node.
 pub const PEER_CONNECT_TIMEOUT: Duration = Duration::from_secs(1);
-/// The interval of HTTP/2 pings between nodes. They detect a host that is gone without closing its
-/// connections.
+/// Interval of HTTP/2 keepalive pings between nodes, which detect a host that vanished without
+/// closing its connections.
 pub const PEER_KEEPALIVE: Duration = Duration::from_secs(5);
-/// How long the answer to such a ping may take.
+/// Timeout for the response to a keepalive ping.
 pub const PEER_KEEPALIVE_TIMEOUT: Duration = Duration::from_secs(3);
-/// HTTP/2 windows between nodes: an append of 2 MiB is sent without waiting for a window update.
+/// HTTP/2 flow control window between nodes. Large enough to send a 2 MiB append without waiting
+/// for a window update.
 pub const PEER_WINDOW_BYTES: u32 = 4 * 1024 * 1024;
-/// The largest message between nodes. Appends and parts of snapshots are smaller.
+/// Maximum message size between nodes. Appends and snapshot parts are smaller.
 pub const PEER_MESSAGE_BYTES: usize = 16 * 1024 * 1024;
-/// How long the answer to an append may take before its stream is closed.
+/// An append stream is closed if a response takes longer than this.
 pub const APPEND_PROGRESS: Duration = Duration::from_secs(2);
-/// How long sending a snapshot may take.
+/// Timeout for transferring a whole snapshot.
 pub const SNAPSHOT_DEADLINE: Duration = Duration::from_secs(300);
-/// How long a receiver waits for the next part of a snapshot: long enough for a slow disk.
+/// How long a receiver waits for the next part of a snapshot. Allows for a slow disk on the sender.
 pub const SNAPSHOT_PROGRESS: Duration = Duration::from_secs(10);
-/// The size of the parts in which a snapshot is sent.
+/// Size of the parts in which a snapshot is transferred.
 pub const SNAPSHOT_PART_BYTES: usize = 256 * 1024;
-/// How long a request to the leader may take before it is sent again.
+/// Timeout for a request to the leader, after which it is retried.
 pub const LEADER_TIMEOUT: Duration = Duration::from_secs(2);
 
-/// How often a request is repeated to a new leader that no quorum has confirmed yet: about a round
-/// trip.
+/// Retry interval for a request to a new leader that a quorum has not confirmed yet. About one
+/// round trip.
 pub const LEADER_READY_EVERY: Duration = Duration::from_millis(5);
-/// How long a stopping node waits for Raft to end: a disk that hangs must not keep the process
-/// alive.
+/// How long shutdown waits for Raft to stop, so that a hung disk cannot keep the process alive.
 pub const RAFT_STOP_TIMEOUT: Duration = Duration::from_secs(5);
-/// How often a leader sends Raft heartbeats.
+/// Interval between the leader's Raft heartbeats.
 pub const RAFT_HEARTBEAT: Duration = Duration::from_millis(100);
-/// The shortest election time-out. openraft adds it to the leader's lease, which lasts
-/// [`RAFT_ELECTION_MAX`]: a follower campaigns after 1.05 to 1.3 s of silence, more than ten
-/// appends on a slow disk, and connects pause no longer than 1.5 s when a leader dies.
+/// Minimum election timeout.
+///
+/// openraft adds the timeout to the leader lease, which lasts [`RAFT_ELECTION_MAX`], so a follower
+/// campaigns after 1.05 to 1.3 s of silence. That is longer than ten appends on a slow disk, yet
+/// device connects stall for at most 1.5 s when a leader fails.
 pub const RAFT_ELECTION_MIN: Duration = Duration::from_millis(400);
-/// The longest election time-out.
+/// Maximum election timeout.
 pub const RAFT_ELECTION_MAX: Duration = Duration::from_millis(650);
-/// How long a leader without a quorum pauses its heartbeats, so that followers that reach each
-/// other can elect another leader: a leader lease and two election time-outs. Then it sends
-/// heartbeats for as long, and so on.
+/// How long a leader without a quorum suspends its heartbeats, so that followers that can reach
+/// each other elect a new leader. Covers one leader lease and two election timeouts. The leader
+/// then alternates between sending and suspending for this duration.
 pub const RAFT_QUIET: Duration = Duration::from_millis(1_950);
-/// Entries after which a snapshot is built, if it is small: see [`SNAPSHOT_BYTES_PER_ENTRY`].
+/// Number of entries that triggers a snapshot when the state is small. See
+/// [`SNAPSHOT_BYTES_PER_ENTRY`].
 pub const SNAPSHOT_EVERY_ENTRIES: u64 = 20_000;
-/// One more entry is written before the next snapshot, and kept behind it, for each such part of the
-/// newest one: a node that starts replays an entry in about the time in which it restores so many
-/// bytes. Otherwise a cluster of ten million devices would write a gigabyte for each 20,000 devices
-/// that come or go, and a follower that installs such a snapshot would miss entries again.
+/// Scales the entry thresholds with the state. For every this many bytes of the newest snapshot,
+/// one more entry is allowed before the next snapshot and one more is retained behind it. Replaying
+/// an entry at startup takes about as long as restoring this many bytes.
+///
+/// Without scaling, a cluster of ten million devices would write a gigabyte for every 20,000
+/// connects or disconnects, and a follower would fall behind the retained log while installing such
+/// a snapshot.
 pub const SNAPSHOT_BYTES_PER_ENTRY: u64 = 1024;
-/// Bytes of entries after which a snapshot is built, or the size of the newest snapshot, if that is
-/// more: so no more is written for snapshots than for the log. At the highest rate of changes, this
-/// is a quarter of a minute.
+/// Log growth in bytes that triggers a snapshot. The size of the newest snapshot is used instead if
+/// it is larger, so that snapshots never write more than the log does. At the maximum rate of
+/// changes this takes about 15 seconds.
 pub const SNAPSHOT_EVERY_BYTES: u64 = 256 * 1024 * 1024;
-/// Entries before a snapshot that are kept for followers that lag a little, if it is small.
+/// Number of entries retained behind a snapshot for slightly lagging followers, when the state is
+/// small.
 pub const SNAPSHOT_KEEP_ENTRIES: u64 = 5_000;
-/// Bytes of entries before a snapshot that are kept, or the size of the snapshot, if that is more:
-/// a follower that is receiving a snapshot needs the entries that arrive meanwhile. With
-/// [`SNAPSHOT_EVERY_BYTES`] this limits the size of the log.
+/// Bytes of entries retained behind a snapshot, or the snapshot's size if that is larger. A
+/// follower needs the entries that are appended while it receives a snapshot. Together with
+/// [`SNAPSHOT_EVERY_BYTES`], this bounds the size of the log.
 pub const SNAPSHOT_KEEP_BYTES: u64 = 128 * 1024 * 1024;
-/// How long after a snapshot has failed the next one is tried, unless one is requested.
+/// Delay before retrying a failed snapshot, unless one is requested explicitly.
 pub const SNAPSHOT_RETRY: Duration = Duration::from_secs(5);
-/// Free disk space that a snapshot leaves for the log, which grows by half a MiB at a time: a
-/// snapshot can wait, but a node stops if it cannot write its log.
+/// Free disk space that a snapshot must leave for the log, which grows in steps of 512 KiB. A
+/// snapshot can be postponed, but a failed log write stops the node.
 pub const SNAPSHOT_RESERVE_BYTES: u64 = 2 * 1024 * 1024;
-/// A snapshot checks the free disk space each time after this many bytes.
+/// A snapshot checks the free disk space after every this many bytes.
 pub const SNAPSHOT_RESERVE_STEP: u64 = 256 * 1024;
-/// How often a node checks whether its log needs a snapshot. At the highest rate of changes, the
-/// log grows by a few MiB meanwhile.
+/// Interval at which a node checks whether a snapshot is due. At the maximum rate of changes, the
+/// log grows by a few MiB in this time.
 pub const COMPACT_EVERY: Duration = Duration::from_millis(200);
-/// The possible numbers of voters: of them one or two may fail. An even number tolerates no more
-/// failures than the odd one below it, and with more than 5 each commit waits for more disks.
+/// The supported numbers of voters, which tolerate one and two failures. An even number tolerates
+/// no more failures than the odd number below it, and more than 5 voters make each commit wait for
+/// more disks.
 pub const VOTERS: [usize; 2] = [3, 5];
-/// How many entries a learner may lag to be promoted.
+/// Maximum replication lag, in entries, of a learner that is eligible for promotion.
 pub const PROMOTE_LAG_ENTRIES: u64 = 100;
-/// How long a learner must have been up and without lag to be promoted: an unstable voter would
+/// How long a learner must be up and caught up before it is promoted. A flapping voter would
 /// endanger the quorum.
 pub const PROMOTE_STABLE: Duration = Duration::from_secs(3);
-/// The leader takes a node for reachable if it has heard from it within this time: several
-/// heartbeats, less than an election.
+/// The leader considers a node reachable if it responded within this time, which spans several
+/// heartbeats but is shorter than an election.
 pub const REACHABLE_WITHIN: Duration = RAFT_ELECTION_MIN;
-/// How long a change of the membership may take, including a transfer of leadership and two
-/// commits.
+/// Timeout for a membership change, including a leadership transfer and two commits.
 pub const MEMBERSHIP_TIMEOUT: Duration = Duration::from_secs(10);
-/// How long a transfer of leadership may take: an election without its time-out.
+/// Timeout for a leadership transfer, which is an election that skips the election timeout.
 pub const HAND_OVER_TIMEOUT: Duration = Duration::from_secs(3);
-/// How often a transfer of leadership is requested again while there is no new leader: a few round
-/// trips and writes of votes.
+/// Interval at which a leadership transfer is requested again until a new leader emerges. Allows
+/// for a few round trips and vote writes.
 pub const HAND_OVER_RETRY: Duration = Duration::from_millis(100);
-/// How often a restarted node asks other nodes whether its disk was rolled back.
+/// Interval at which a restarted node repeats the rollback check with its peers.
 pub const ROLLBACK_CHECK_EVERY: Duration = Duration::from_millis(200);
 
 const _: () = assert!(RAFT_HEARTBEAT.as_millis() * 4 <= RAFT_ELECTION_MIN.as_millis());
 const _: () = assert!(RAFT_ELECTION_MAX.as_millis() < LEASE_TTL.as_millis());
 const _: () = assert!(RAFT_ELECTION_MAX.as_millis() * 3 <= RAFT_QUIET.as_millis());
-// A leader renews leases if a quorum has answered within an election time-out, and a node counts
-// its lease from when it sent the heartbeat. So the last lease of a deposed leader ends before a
-// new leader can end that node's incarnation. The margin covers the difference, and the drift of
-// the clocks during one lease.
+// A leader renews leases only if a quorum has responded within an election timeout, and a node
+// measures its lease from when it sent the heartbeat. The last lease granted by a deposed leader
+// therefore expires before a new leader can end that incarnation. The margin covers the difference,
+// plus clock drift during one lease.
 const _: () = assert!(RAFT_ELECTION_MIN.as_millis() <= LEASE_MARGIN.as_millis());
 const _: () = assert!((LEASE_MARGIN.as_millis() + RAFT_ELECTION_MAX.as_millis()) * 2 < LEASE_TTL.as_millis());
 const _: () = assert!(SNAPSHOT_PROGRESS.as_millis() * 2 < SNAPSHOT_DEADLINE.as_millis());
 const _: () = assert!(LOG_ENTRY_HEAD_BYTES + BATCH_BYTES < LOG_ENTRY_BYTES / 2);
-/// How often a leader checks for lapsed leases.
+/// Interval at which the leader checks for lapsed leases.
 pub const LEASE_TICK: Duration = Duration::from_millis(200);
-/// Heartbeats that wait for the leader's table of leases. More are dropped; the nodes send the next
-/// ones soon.
+/// Maximum number of heartbeats queued for the lease table. Excess heartbeats are dropped, since
+/// nodes soon send the next one.
 pub const LEASE_HEARTBEAT_QUEUE: usize = 1_024;
-/// How often a leader runs its tasks: promotions, garbage collection and others.
+/// Interval of the leader's background tasks, such as promotion and garbage collection.
 pub const LEADER_TASKS_EVERY: Duration = Duration::from_millis(250);
-/// How often a node looks whether its zone is recorded, until it is: soon enough for the first
-/// promotion of a learner.
+/// Interval at which a node checks whether its zone has been recorded. Short enough for the zone to
+/// be recorded before the first learner is promoted.
 pub const ZONE_RETRY: Duration = Duration::from_millis(250);
-/// How often a node without a cluster asks the addresses of `join`.
+/// Interval at which a node without a cluster polls the `join` addresses.
 pub const JOIN_EVERY: Duration = Duration::from_millis(300);
-/// How long the answer of one of these addresses may take.
+/// Timeout for the response from one `join` address.
 pub const JOIN_TIMEOUT: Duration = Duration::from_secs(2);
 
 const _: () = assert!(LEASE_TICK.as_millis() * 2 < LEASE_TICK_LATE.as_millis());

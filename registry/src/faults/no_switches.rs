@@ -1,16 +1,16 @@
-//! A program without failpoints.
+//! Stubs for builds without failpoints.
 
 use std::time::Duration;
 
 use super::Failpoint;
 
-/// False.
+/// Always returns `false`, because failpoints are compiled out.
 #[inline(always)]
 pub const fn is_on(_: Failpoint) -> bool {
     false
 }
 
-/// The time itself.
+/// Returns `time` unchanged.
 #[inline(always)]
 pub(crate) const fn lease_clock(time: Duration) -> Duration {
     time

@@ -1,4 +1,4 @@
-//! The failpoints of a program that has them.
+//! The failpoint implementation for builds that include failpoints.
 
 mod control_file;
 mod slow_clock;
@@ -7,7 +7,7 @@ use std::time::Duration;
 
 use super::{CHECK_EVERY, Failpoint};
 
-/// True if a failpoint is on.
+/// Returns whether `failpoint` is on.
 pub fn is_on(failpoint: Failpoint) -> bool {
     #[cfg(feature = "simulation")]
     if let Some(is_on) = crate::simulation::is_failpoint_on(failpoint) {
@@ -16,14 +16,14 @@ pub fn is_on(failpoint: Failpoint) -> bool {
     control_file::current() & (1 << failpoint as u32) != 0
 }
 
-/// Waits until a failpoint is off.
+/// Waits until `failpoint` is off.
 pub(crate) async fn released(failpoint: Failpoint) {
     while is_on(failpoint) {
         tokio::time::sleep(CHECK_EVERY).await;
     }
 }
 
-/// The time that the clock for leases shows at this time.
+/// Maps the true `time` to the reading of the lease clock, which may be running slow.
 pub(crate) fn lease_clock(time: Duration) -> Duration {
     slow_clock::show(time, is_on(Failpoint::ClockSlow))
 }

@@ -1,4 +1,5 @@
-//! The task that owns the leader's lease table. It takes heartbeats and reports lapsed leases.
+//! The task that owns the leader's lease table. It processes heartbeats and proposes `NodeDown` for
+//! lapsed leases.
 
 use std::{collections::HashSet, sync::Arc, time::Duration};
 
@@ -17,23 +18,23 @@ use crate::{
     view::RegistryView,
 };
 
-/// Returns the term in which this node may grant leases now; see `Consensus::granting_term`.
+/// Returns the current term if this node may grant leases. See `Consensus::granting_term`.
 pub(crate) type GrantingTerm = Arc<dyn Fn() -> Option<u64> + Send + Sync>;
-/// Commits the `NodeDown` of a node.
+/// Proposes a `NodeDown` entry for an incarnation.
 pub(crate) type ReportDown =
     Arc<dyn Fn(NodeId, Incarnation) -> futures::future::BoxFuture<'static, ()> + Send + Sync>;
 
-/// A lease renewal that waits for its result.
+/// A renewal request and the channel for its result.
 type Renewal = (NodeId, Incarnation, oneshot::Sender<Option<LeaseRenewal>>);
 
-/// Sends heartbeats to the lessor. Cheap to clone.
+/// Passes heartbeats to the lessor task. Cheap to clone.
 #[derive(Clone)]
 pub(crate) struct LessorHandle {
     renewals: mpsc::Sender<Renewal>,
 }
 
 impl LessorHandle {
-    /// Renews a node's lease; `None` if this node may not grant leases now.
+    /// Renews a node's lease. Returns `None` if this node currently cannot grant leases.
     pub(crate) async fn renew(&self, node: NodeId, incarnation: Incarnation) -> Option<LeaseRenewal> {
         let (answer, answered) = oneshot::channel();
         self.renewals.try_send((node, incarnation, answer)).ok()?;
@@ -41,7 +42,7 @@ impl LessorHandle {
     }
 }
 
-/// Starts the lessor. It ends when every handle is dropped.
+/// Spawns the lessor task. It exits when all handles have been dropped.
 pub(crate) fn spawn(
     view: RegistryView,
     granting_term: GrantingTerm,
@@ -63,12 +64,12 @@ pub(crate) fn spawn(
 
 struct Lessor {
     table: LeaseTable,
-    /// The term of the table.
+    /// The term in which the leases in `table` were granted.
     term: u64,
     view: RegistryView,
     granting_term: GrantingTerm,
     report_down: ReportDown,
-    /// Lapses whose `NodeDown` is being proposed, at most one for each node.
+    /// The lapses for which a `NodeDown` proposal is in flight, at most one per node.
     reporting: HashSet<(NodeId, Incarnation)>,
     reports: JoinSet<(NodeId, Incarnation)>,
 }
@@ -79,7 +80,7 @@ impl Lessor {
         ticks.set_missed_tick_behavior(MissedTickBehavior::Delay);
         loop {
             tokio::select! {
-                // Ticks and reports come first, because they are few and change the results of
+                // Handle ticks and reports first: they are infrequent and affect the result of
                 // renewals.
                 biased;
                 _ = ticks.tick() => self.tick(),
@@ -102,8 +103,8 @@ impl Lessor {
             return None;
         }
         let current = self.view.node(node).filter(|view| view.up).map(|view| view.incarnation);
-        // This leader may not have applied the node's registration yet, and must not call its
-        // incarnation over then.
+        // The leader may not have applied the node's registration yet. In that case it must not
+        // report the incarnation as ended.
         if current.is_none_or(|current| current < incarnation) {
             return self
                 .view
@@ -114,7 +115,7 @@ impl Lessor {
         self.table.renew(node, incarnation, current, BootInstant::now())
     }
 
-    /// True if this node may grant leases now. Each term begins with an empty table.
+    /// Returns whether this node may grant leases, and resets the table when the term changes.
     fn may_grant(&mut self) -> bool {
         let Some(term) = (self.granting_term)() else {
             return false;
@@ -139,7 +140,7 @@ impl Lessor {
                 tracing::warn!(%node, %incarnation, "lease lapsed");
                 let report = (self.report_down)(node, incarnation);
                 self.reports.spawn(async move {
-                    // If the report is not committed, a later tick repeats it.
+                    // If the proposal is not committed, a later tick retries it.
                     let _ = tokio::time::timeout(Duration::from_secs(1), report).await;
                     (node, incarnation)
                 });

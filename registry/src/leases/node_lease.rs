@@ -1,4 +1,4 @@
-//! A node's own view of its lease. The node checks it before it delivers a forwarded call.
+//! A node's view of its own lease, which it checks before delivering a forwarded call.
 
 use std::{
     sync::atomic::{AtomicU64, Ordering},
@@ -12,75 +12,77 @@ use crate::{
     model::ids::Incarnation,
 };
 
-/// This node's lease. Reading it takes no lock.
+/// This node's lease. Reads are lock-free.
 #[derive(Debug, Default)]
 pub struct NodeLease {
     /// 0 if the node is not registered.
     incarnation: AtomicU64,
-    /// A [`BootInstant`] in milliseconds, already reduced by the margin.
+    /// The expiry time minus the safety margin, as a [`BootInstant`] in milliseconds.
     holds_until: AtomicU64,
 }
 
 impl NodeLease {
-    /// True if the lease holds at `now`.
+    /// Returns whether the lease is valid at `now`.
     pub fn held(&self, now: BootInstant) -> bool {
         let until = self.holds_until.load(Ordering::Acquire);
         now.as_millis() < until || (until > 0 && faults::is_on(Failpoint::LeaseUnwatched))
     }
 
-    /// How long the lease holds from `now` on without another heartbeat; zero if it does not hold.
+    /// Returns how long after `now` the lease stays valid without renewal, or zero if it has
+    /// expired.
     pub fn remaining(&self, now: BootInstant) -> Duration {
         let until = self.holds_until.load(Ordering::Acquire);
         Duration::from_millis(until.saturating_sub(now.as_millis()))
     }
 
-    /// The incarnation that this node is registered as; 0 if it is not.
+    /// Returns this node's incarnation, or 0 if it is not registered.
     pub fn incarnation(&self) -> Incarnation {
         Incarnation(self.incarnation.load(Ordering::Acquire))
     }
 
-    /// The node is registered. The lease begins with the first heartbeat.
+    /// Records a new registration. The lease becomes valid with the first acknowledged heartbeat.
     pub fn registered(&self, incarnation: Incarnation) {
         self.begin(incarnation);
     }
 
-    /// The incarnation is over. There is no lease until the next registration.
+    /// Records that the incarnation has ended. The node has no lease until it registers again.
     pub fn lapsed(&self) {
         self.begin(Incarnation(0));
     }
 
-    /// The leader reports that the incarnation is over. This node's own log will soon have it as
-    /// well.
+    /// Invalidates the lease because the leader reported `incarnation` as ended. The corresponding
+    /// log entry will be applied shortly.
     pub fn refused(&self, incarnation: Incarnation) {
         if self.incarnation() == incarnation {
             self.holds_until.store(0, Ordering::Release);
         }
     }
 
-    /// The leader has granted `ttl` to the heartbeat that was sent at `sent` for `incarnation`.
+    /// Extends the lease after the leader granted `ttl` to a heartbeat sent at `sent`.
     ///
-    /// The time counts from the heartbeat, so that a delayed response never makes the lease longer
-    /// here than at the leader.
+    /// Measuring from `sent` ensures that a delayed response cannot make the lease last longer here
+    /// than on the leader.
     pub fn renewed(&self, incarnation: Incarnation, sent: BootInstant, ttl: Duration) {
         if self.incarnation() == incarnation {
             let until = sent + ttl.saturating_sub(margin());
             self.holds_until.fetch_max(until.as_millis(), Ordering::AcqRel);
-            // Apply may have ended the incarnation meanwhile, and have stored its zero before the
-            // line above.
+            // The apply task may have ended the incarnation concurrently, in which case the line
+            // above overwrote its zero.
             if self.incarnation() != incarnation {
                 self.holds_until.store(0, Ordering::Release);
             }
         }
     }
 
-    /// Stores the incarnation first, so that a reader that sees the zero also sees its incarnation.
+    /// Stores the incarnation first, so that a reader that observes the cleared expiry also
+    /// observes the new incarnation.
     fn begin(&self, incarnation: Incarnation) {
         self.incarnation.store(incarnation.0, Ordering::Release);
         self.holds_until.store(0, Ordering::Release);
     }
 }
 
-/// The time before the end of its lease at which the node stops using it.
+/// Returns how long before expiry the node stops using its lease.
 fn margin() -> Duration {
     if faults::is_on(Failpoint::MarginOff) { Duration::ZERO } else { LEASE_MARGIN }
 }

@@ -1,4 +1,4 @@
-//! The leader's table of granted leases. Pure.
+//! The leader's lease table, free of I/O.
 
 use std::{collections::BTreeMap, time::Duration};
 
@@ -8,21 +8,22 @@ use crate::{
     model::ids::{Incarnation, NodeId},
 };
 
-/// The leases that a leader has granted. Empty on nodes that do not lead.
+/// The leases granted by the leader. Empty on other nodes.
 ///
-/// A new leader, or one whose own tick came late, grants a lease to every node that is up, because
-/// it may have missed heartbeats. A lease that is too long only delays the report of a dead node.
+/// After an election or a late tick, the leader may have missed heartbeats, so it grants a fresh
+/// lease to every node that is up. Erring on the long side is safe: it only delays the detection of
+/// a dead node.
 #[derive(Debug, Default)]
 pub struct LeaseTable {
     granted: BTreeMap<NodeId, Lease>,
-    /// Incarnations that [`Self::tick`] has reported as lapsed. Their `NodeDown` may be committed
-    /// at any later time, so they are never renewed.
+    /// Incarnations that [`Self::tick`] has reported as lapsed. They are never renewed, because
+    /// their `NodeDown` may be committed at any time.
     lapsed: BTreeMap<NodeId, Incarnation>,
     last_tick: Option<BootInstant>,
     /// The time of the last tick or pause.
     last_call: Option<BootInstant>,
-    /// No lease is granted before this time. Set after the machine slept, because the leader's
-    /// quorum may be from before.
+    /// No lease is granted before this time. Set after a suspend, because the leader's last quorum
+    /// acknowledgement may predate it.
     quiet_until: BootInstant,
 }
 
@@ -35,17 +36,17 @@ struct Lease {
 /// The result of a heartbeat.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub enum LeaseRenewal {
-    /// The lease holds for this time, which the node counts from when it sent the heartbeat.
+    /// The lease is valid for this long, measured from when the node sent the heartbeat.
     Granted(Duration),
-    /// The incarnation is over: the node has to register again.
+    /// The incarnation has ended and the node must register again.
     Lapsed,
 }
 
 impl LeaseTable {
-    /// Takes the heartbeat of a node. `current` is the incarnation in which the registry has the
-    /// node as up.
+    /// Processes a heartbeat. `current` is the node's incarnation according to the registry, if it
+    /// is up.
     ///
-    /// Returns `None` if no lease can be granted now; the node tries again.
+    /// Returns `None` if no lease can be granted at the moment, in which case the node retries.
     pub fn renew(
         &mut self,
         node: NodeId,
@@ -63,10 +64,10 @@ impl LeaseTable {
         Some(LeaseRenewal::Granted(LEASE_TTL))
     }
 
-    /// Returns the nodes whose lease has lapsed, of the nodes that the registry has as `up`.
+    /// Returns those incarnations in `up` whose lease has lapsed.
     ///
-    /// Call it several times within [`LEASE_TICK_LATE`]. Each tick returns a lapse again until the
-    /// registry has it.
+    /// Must be called several times per [`LEASE_TICK_LATE`]. A lapse is returned on every tick
+    /// until the incarnation disappears from `up`.
     pub fn tick(&mut self, up: &[(NodeId, Incarnation)], now: BootInstant) -> Vec<(NodeId, Incarnation)> {
         if self.is_late(now) {
             self.granted.clear();
@@ -83,8 +84,8 @@ impl LeaseTable {
         self.lapsed.iter().map(|(node, incarnation)| (*node, *incarnation)).collect()
     }
 
-    /// Forgets the granted leases, because this node may not grant leases now. Keeps the reported
-    /// lapses, which may still be committed in this term.
+    /// Drops the granted leases while this node cannot grant any. Reported lapses are kept, because
+    /// they may still be committed in this term.
     pub fn pause(&mut self, now: BootInstant) {
         self.notice_sleep(now);
         let lapsed = std::mem::take(&mut self.lapsed);
@@ -92,7 +93,7 @@ impl LeaseTable {
         self.lapsed = lapsed;
     }
 
-    /// Forgets everything except the machine's sleep, because this node leads in another term.
+    /// Resets the table for a new term, keeping only the suspend detection state.
     pub fn begin_term(&mut self) {
         *self = Self { last_call: self.last_call, quiet_until: self.quiet_until, ..Self::default() };
     }
@@ -120,7 +121,7 @@ mod tests {
         BootInstant::from_millis(millis)
     }
 
-    /// Ticks every 200 ms from `from` to `to`, inclusive. Returns the lapses of the last tick.
+    /// Ticks every 200 ms from `from` to `to` inclusive, and returns the lapses of the last tick.
     fn tick_until(table: &mut LeaseTable, from: u64, to: u64) -> Vec<(NodeId, Incarnation)> {
         let mut lapsed = Vec::new();
         for millis in (from..=to).step_by(200) {
@@ -195,7 +196,7 @@ mod tests {
         assert_eq!(renew(&mut table, 60_002), None);
         tick_until(&mut table, 60_201, 60_401);
         assert_eq!(renew(&mut table, 60_402), Some(LeaseRenewal::Granted(LEASE_TTL)));
-        // The same if the leader had no quorum before or after its sleep.
+        // The same applies if the leader had no quorum before or after the suspend.
         table.pause(at(90_000));
         table.tick(&[(N1, FIRST)], at(90_001));
         assert_eq!(renew(&mut table, 90_002), None);

@@ -1,11 +1,13 @@
-//! Decides how a node without a cluster gets into one, from the answers of its join list. Pure.
+//! Decides whether a node without a cluster should join one, found one or wait. Free of I/O.
 //!
-//! Each founding member consents to only one proposal, ever, and durably; a cluster is founded only
-//! with the consent of all. So two proposals can never both succeed. At worst none does, and the
-//! nodes log the reason.
+//! The node polls every address in its join list. If any peer belongs to a cluster, the node joins
+//! it. Otherwise, once the expected number of nodes respond, the node with the lowest name proposes
+//! a new cluster.
 //!
-//! The member with the lowest name proposes. All founding members know the cluster's token key, so
-//! that any of them can write the cluster's first entry if that one has died.
+//! Each founding member durably consents to at most one proposal, and founding requires unanimous
+//! consent, so two proposals can never both succeed. In the worst case none succeeds, and the nodes
+//! log the reason. The proposal includes the cluster's token key, so any founding member can write
+//! the first entry if the proposer fails.
 
 use std::collections::BTreeMap;
 
@@ -14,43 +16,41 @@ use crate::model::{
     node::Addresses,
 };
 
-/// A node's answer to `Describe`.
+/// A node's response to the `Describe` RPC.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct PeerDescription {
-    /// Its stable name.
     pub name: String,
-    /// The id of its data folder.
+    /// The id of the node's data directory.
     pub storage: StorageId,
-    /// Its addresses.
     pub addresses: Addresses,
-    /// Its cluster and its id there, once the cluster is founded.
+    /// The node's cluster and node id, once that cluster has been founded.
     pub member_of: Option<(ClusterId, NodeId)>,
-    /// The candidate whose proposal it has consented to, until that cluster is founded.
+    /// The candidate whose proposal the node has consented to. Cleared once the cluster is founded.
     pub consented_to: Option<String>,
 }
 
-/// What to do next.
+/// The next action of a bootstrapping node.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub enum BootstrapStep {
-    /// There is a cluster: ask its members to join, in this order.
+    /// A cluster exists. Send a join request to its members, in order.
     Join {
-        /// The peer addresses of the members.
+        /// Peer addresses.
         addresses: Vec<String>,
     },
-    /// All founding members answer and have no cluster, and this node has to propose one with these
-    /// members. They are in the order of their names.
+    /// Propose a new cluster with these members, which are sorted by name. All of them responded
+    /// and none belongs to a cluster.
     Propose(Vec<PeerDescription>),
-    /// Ask again later, for this reason.
+    /// Poll again later. The string is the reason to log.
     Wait(String),
-    /// Give up, for this reason.
+    /// Fail with this reason.
     Stop(String),
 }
 
-/// Decides from the answers to one round of questions.
+/// Chooses the next step from one round of `Describe` responses.
 ///
-/// `answers` has an entry for each address of the join list, in its order, with `None` for an
-/// address that did not answer. `expect` is the number of nodes that found the cluster together;
-/// with 0 this node never founds one.
+/// `answers` has one element per address in the join list, in order, with `None` for an address
+/// that did not respond. `expect` is the number of founding members; if it is 0, this node never
+/// founds a cluster.
 pub fn next_step(
     me: &PeerDescription,
     expect: usize,
@@ -102,7 +102,8 @@ pub fn next_step(
     if let Some(candidate) = me.consented_to.as_deref().filter(|candidate| *candidate != me.name) {
         return BootstrapStep::Wait(format!("consented to the founding by {candidate}; waiting for it"));
     }
-    // This node has not consented: either it was not asked, or it has lost its data folder since.
+    // This node has not consented: either it was not asked, or it has since lost its data
+    // directory.
     let earlier = members.values().find(|it| it.name != me.name && it.consented_to.is_some());
     if let (None, Some(earlier)) = (&me.consented_to, earlier) {
         let candidate = earlier.consented_to.as_deref().unwrap_or_default();

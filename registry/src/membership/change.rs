@@ -1,5 +1,5 @@
-//! Membership changes that operators ask for, and the checks that refuse them. Pure; run by the
-//! leader.
+//! Membership changes requested by operators, and the safety checks that the leader runs on them.
+//! Free of I/O.
 
 use std::collections::BTreeSet;
 
@@ -8,101 +8,99 @@ use thiserror::Error;
 use super::promotion::Learner;
 use crate::model::ids::{LogIndex, NodeId};
 
-/// A change of the membership. It names nodes by their names.
+/// A requested membership change. Nodes are identified by name.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub enum MembershipChange {
-    /// Removes the node for good.
+    /// Removes the node permanently.
     Remove(String),
-    /// Makes a learner a voter.
+    /// Promotes a learner to voter.
     Promote(String),
-    /// Makes a voter a learner, until an operator promotes it.
+    /// Demotes a voter to learner until an operator promotes it again.
     Demote(String),
-    /// Makes a voter that is down or draining a learner. Unlike after [`Self::Demote`], the leader
-    /// promotes the node again when it returns.
+    /// Demotes a voter that is down or draining. Unlike with [`Self::Demote`], the node remains
+    /// eligible for automatic promotion when it returns.
     ReleaseVote(String),
-    /// Transfers leadership to this voter, or with `None` to the one with the most of the log.
+    /// Transfers leadership to the named voter or, with `None`, to the most up-to-date voter.
     TransferLeadership(Option<String>),
 }
 
-/// The result of a change that was made, now or earlier.
+/// The result of a change that succeeded or was already in effect.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub struct MembershipChanged {
-    /// The changed node, or the new leader after a transfer.
+    /// The affected node, or the new leader after a transfer.
     pub node: NodeId,
-    /// The log index from which on the change holds.
+    /// The log index from which the change is in effect.
     pub index: LogIndex,
-    /// The term.
     pub term: u64,
-    /// The former leader, after a transfer.
+    /// The previous leader, after a transfer.
     pub former_leader: Option<NodeId>,
 }
 
-/// Why a change of the membership was not made.
+/// Error returned when a membership change fails.
 #[derive(Debug, Clone, PartialEq, Eq, Error)]
 pub enum MembershipError {
-    /// The leader refused it and changed nothing.
+    /// The leader rejected the change and changed nothing.
     #[error("{message}")]
     Refused {
-        /// The reason, for programs.
+        /// The machine-readable reason.
         refusal: Refusal,
-        /// The reason, for people.
+        /// The human-readable reason.
         message: String,
     },
     /// There was no leader, and nothing was changed.
     #[error("no leader can change the membership")]
     NoLeader,
-    /// The change may have been made, wholly or in part. Repeating it completes it.
+    /// The change may have been applied fully or partially. Retrying completes it.
     #[error("the outcome is not known, ask again: {0}")]
     Unknown(String),
 }
 
-/// The reason for which the leader refuses a change.
+/// The reason why the leader rejected a membership change.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub enum Refusal {
-    /// No node has the name.
+    /// No node has the given name.
     UnknownNode,
     /// The node is the last voter.
     LastVoter,
-    /// Without the node the reachable voters would be no quorum.
+    /// Without the node, the reachable voters would not form a quorum.
     QuorumAtRisk,
-    /// Another change is under way.
+    /// Another membership change is in progress.
     ChangeInProgress,
-    /// There are as many voters as the setting `voters` wants.
+    /// The cluster already has the number of voters configured by `voters`.
     VotersComplete,
-    /// The learner lags behind.
+    /// The learner's log lags too far behind.
     NotCaughtUp,
-    /// The node does not vote.
+    /// The node is not a voter.
     NotAVoter,
-    /// The leader does not hear from the node.
+    /// The node is not responding to the leader.
     NotReachable,
-    /// No other voter can lead.
+    /// No other voter can take over leadership.
     NoOtherVoter,
 }
 
 impl Refusal {
-    /// The error for this refusal, with a text for people.
+    /// Wraps this refusal in an error with a human-readable `message`.
     pub fn because(self, message: impl Into<String>) -> MembershipError {
         MembershipError::Refused { refusal: self, message: message.into() }
     }
 }
 
-/// The voters, as the leader sees them.
+/// The leader's view of the voters.
 #[derive(Debug, Clone, Default, PartialEq, Eq)]
 pub struct Voters {
-    /// Their ids.
     pub all: BTreeSet<NodeId>,
-    /// The voters that the leader heard from just now, itself included.
+    /// The voters that responded recently, including the leader itself.
     pub reachable: BTreeSet<NodeId>,
 }
 
 impl Voters {
-    /// Checks that the cluster has a quorum without this voter.
+    /// Checks that the cluster keeps a quorum without the voter `node`.
     ///
-    /// A voter that is down can always be removed while there is a quorum, because the quorum only
-    /// becomes smaller. So no option to force a removal is needed.
+    /// As long as there is a quorum, a voter that is down can always be removed, because the
+    /// required quorum cannot grow. A forced removal is therefore never needed.
     ///
     /// # Errors
-    /// [`Refusal::LastVoter`], [`Refusal::QuorumAtRisk`].
+    /// Fails with [`Refusal::LastVoter`] or [`Refusal::QuorumAtRisk`].
     pub fn check_loss_of(&self, node: NodeId, name: &str) -> Result<(), MembershipError> {
         let left = self.all.len().saturating_sub(1);
         if left == 0 {
@@ -121,10 +119,10 @@ impl Voters {
     }
 }
 
-/// Checks that a learner may become a voter now.
+/// Checks that `learner` can be promoted to voter.
 ///
 /// # Errors
-/// [`Refusal::VotersComplete`], [`Refusal::NotReachable`], [`Refusal::NotCaughtUp`].
+/// Fails with [`Refusal::VotersComplete`], [`Refusal::NotReachable`] or [`Refusal::NotCaughtUp`].
 pub fn check_promotion(
     name: &str,
     learner: &Learner,

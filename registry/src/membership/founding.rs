@@ -1,4 +1,4 @@
-//! The proposal to found a cluster. Each founding member consents to one, durably.
+//! The proposal to found a cluster, and its encoding.
 
 use rollcall_proto::storage;
 
@@ -9,24 +9,24 @@ use crate::{
     raft::MemberId,
 };
 
-/// A proposal to found a cluster.
+/// A proposal to found a cluster. Each founding member durably consents to at most one.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct Founding {
-    /// The name of the node that proposes it.
+    /// The name of the proposing node.
     pub candidate: String,
-    /// The first command of the cluster.
+    /// The first command of the new cluster's log.
     pub cluster: FoundCluster,
 }
 
 impl Founding {
-    /// The id that this proposal gives to the node of this name.
+    /// Returns the id that this proposal assigns to the node called `name`.
     pub fn member_id_of(&self, name: &str) -> Option<MemberId> {
         let member = self.cluster.members.iter().find(|member| member.name == name)?;
         Some(MemberId { cluster: self.cluster.cluster_id, node: member.node })
     }
 }
 
-/// A proposal as it is sent and stored.
+/// Encodes a proposal for the wire and for the identity file.
 pub fn founding_to_proto(founding: &Founding) -> storage::Founding {
     let members = founding.cluster.members.iter().map(|member| storage::FoundingMember {
         node_id: member.node.0,
@@ -43,7 +43,7 @@ pub fn founding_to_proto(founding: &Founding) -> storage::Founding {
     }
 }
 
-/// The reverse of [`founding_to_proto`]; `None` if it is malformed.
+/// The inverse of [`founding_to_proto`]. Returns `None` if the message is malformed.
 pub fn founding_from_proto(founding: storage::Founding) -> Option<Founding> {
     let members = founding.members.into_iter().map(|member| {
         Some(FoundingMember {

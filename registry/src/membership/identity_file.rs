@@ -1,4 +1,4 @@
-//! This node's identity in its data folder: name, folder id, start count, cluster and node id.
+//! The node's persistent identity: its name, storage id, boot counter, cluster id and node id.
 
 use parking_lot::Mutex;
 use rollcall_proto::storage;
@@ -10,7 +10,7 @@ use crate::{
     storage::{DataDir, StorageError, identity},
 };
 
-/// The identity. Each change is on disk before its method returns.
+/// The identity file in the data directory. Every change is durable before its method returns.
 pub struct IdentityFile {
     dir: DataDir,
     name: String,
@@ -18,10 +18,10 @@ pub struct IdentityFile {
 }
 
 impl IdentityFile {
-    /// Reads the identity or creates one, and counts this start.
+    /// Loads the identity, or creates one, and increments the boot counter.
     ///
     /// # Errors
-    /// The identity is damaged or was written by a newer version; I/O.
+    /// Fails on an I/O error, or if the file is corrupt or was written by a newer version.
     pub fn open(dir: DataDir, name: &str) -> Result<Self, StorageError> {
         let mut identity = identity::load(&dir)?.unwrap_or_else(|| identity::new(name));
         identity.boot_counter += 1;
@@ -29,28 +29,27 @@ impl IdentityFile {
         Ok(Self { dir, name: identity.name.clone(), identity: Mutex::new(identity) })
     }
 
-    /// The node's name, as it was when the folder was created.
+    /// Returns the name that the node had when the directory was created.
     pub fn name(&self) -> &str {
         &self.name
     }
 
-    /// The data folder.
     pub fn dir(&self) -> &DataDir {
         &self.dir
     }
 
-    /// The id of the data folder.
+    /// Returns the id of the data directory.
     pub fn storage(&self) -> StorageId {
         StorageId::from_bytes(&self.identity.lock().storage_id).unwrap_or_default()
     }
 
-    /// The number of processes that were started on this folder, this one included.
+    /// Returns the number of starts on this directory, including the current one.
     pub fn boot(&self) -> BootCounter {
         BootCounter(self.identity.lock().boot_counter)
     }
 
-    /// The node's id in its cluster; `None` without a cluster. A founding member has one as soon as
-    /// it has consented.
+    /// Returns the cluster id and node id, or `None` if the node has no cluster. A founding member
+    /// has them as soon as it has consented.
     pub fn member_id(&self) -> Option<MemberId> {
         let identity = self.identity.lock();
         let member = ClusterId::from_bytes(&identity.cluster_id).filter(|_| identity.node_id != 0);
@@ -60,16 +59,16 @@ impl IdentityFile {
         }
     }
 
-    /// The proposal that this node has consented to, until the cluster is founded.
+    /// Returns the proposal that this node has consented to, if the cluster is not founded yet.
     pub fn founding(&self) -> Option<Founding> {
         founding(&self.identity.lock())
     }
 
-    /// Consents to a proposal. Returns false if this node has consented to another one or is a
-    /// member.
+    /// Consents to `proposal`. Returns `false` if this node has consented to a different proposal
+    /// or already belongs to a cluster.
     ///
     /// # Errors
-    /// I/O.
+    /// Fails if the file cannot be written.
     pub fn consent(&self, proposal: &Founding) -> Result<bool, StorageError> {
         let mut identity = self.identity.lock();
         if !identity.cluster_id.is_empty() {
@@ -82,10 +81,10 @@ impl IdentityFile {
         Ok(true)
     }
 
-    /// Records that this node is a member of a cluster.
+    /// Records that this node has become a member of a cluster.
     ///
     /// # Errors
-    /// I/O.
+    /// Fails if the file cannot be written.
     pub fn joined(&self, member_id: MemberId) -> Result<(), StorageError> {
         let mut identity = self.identity.lock();
         if identity.cluster_id == member_id.cluster.to_bytes().as_slice() && identity.founding.is_none() {
@@ -98,29 +97,29 @@ impl IdentityFile {
         })
     }
 
-    /// True if the folder's former node was removed from its cluster.
+    /// Returns whether the node that previously used this directory was removed from its cluster.
     pub fn was_member(&self) -> bool {
         self.identity.lock().was_member
     }
 
-    /// True if this node was removed from its cluster.
+    /// Returns whether this node has been removed from its cluster.
     pub fn is_removed(&self) -> bool {
         self.identity.lock().removed
     }
 
-    /// Records that this node was removed from its cluster.
+    /// Records that this node has been removed from its cluster.
     ///
     /// # Errors
-    /// I/O.
+    /// Fails if the file cannot be written.
     pub fn mark_removed(&self) -> Result<(), StorageError> {
         let mut identity = self.identity.lock();
         self.change(&mut identity, |identity| identity.removed = true)
     }
 
-    /// Records that this node has left its cluster by itself, so that its data can be deleted.
+    /// Records that this node left its cluster voluntarily, so that its data can be deleted.
     ///
     /// # Errors
-    /// I/O.
+    /// Fails if the file cannot be written.
     pub fn mark_left(&self) -> Result<(), StorageError> {
         let mut identity = self.identity.lock();
         self.change(&mut identity, |identity| (identity.removed, identity.left) = (true, true))

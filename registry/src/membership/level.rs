@@ -1,24 +1,24 @@
-//! Decides when the cluster's feature level rises, and which nodes it excludes. Pure.
+//! Decides when to raise the cluster's feature level, and whether a node is compatible with it.
 
 use std::sync::Arc;
 
 use crate::{commands::RaiseLevel, model::feature_level::FeatureLevel, view::NodeView};
 
-/// The newest level that every member can take part in. Members that are down count by their last
-/// registration.
+/// Returns the newest level that all members support. For a member that is down, the level from its
+/// last registration is used.
 pub(crate) fn common(members: &[Arc<NodeView>]) -> FeatureLevel {
     members.iter().map(|member| member.feature_level).min().unwrap_or_default()
 }
 
-/// The command that raises the cluster's level, if every member can take part in a higher one.
+/// Returns a command that raises the level, if all members support one above `cluster`.
 pub(crate) fn raise(cluster: FeatureLevel, members: &[Arc<NodeView>]) -> Option<RaiseLevel> {
     let level = common(members);
     let lives = || members.iter().map(|member| (member.id, member.incarnation)).collect();
     (level > cluster).then(|| RaiseLevel { level, members: lives() })
 }
 
-/// The reason for which a node that may take part in levels up to `most` cannot be a member of a
-/// cluster at this level; `None` if it can.
+/// Returns an error message if a node limited to level `most` cannot be a member of a cluster at
+/// level `cluster`.
 pub(crate) fn refusal(cluster: FeatureLevel, most: FeatureLevel) -> Option<String> {
     let remedy = if most < FeatureLevel::NEWEST {
         "raise or remove max_feature_level"

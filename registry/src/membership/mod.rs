@@ -1,7 +1,8 @@
-//! Decisions about the cluster's membership: who founds and joins it, who votes, and who may come
-//! back.
+//! Membership policy: how a cluster is founded and joined, which nodes vote, and whether a
+//! restarted node may rejoin.
 //!
-//! Except for [`identity_file`] all of it is pure; `raft/` asks the questions and acts.
+//! Except for [`identity_file`], these modules perform no I/O. The `raft` module gathers their
+//! inputs and carries out their decisions.
 
 pub mod bootstrap;
 pub mod change;

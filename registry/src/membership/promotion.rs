@@ -1,4 +1,5 @@
-//! Chooses the learner that becomes a voter next. Pure; run by the leader, one change at a time.
+//! Chooses the next learner to promote to voter. Runs on the leader, one promotion at a time, and
+//! performs no I/O.
 
 use std::{
     cmp::Reverse,
@@ -12,49 +13,49 @@ use crate::{
     model::ids::{Incarnation, NodeId},
 };
 
-/// A learner as the leader sees it.
+/// The leader's view of a learner.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub struct Learner {
-    /// Its id.
     pub id: NodeId,
-    /// Its current or last incarnation.
+    /// The current or most recent incarnation.
     pub incarnation: Incarnation,
-    /// The last log index that it is known to have.
+    /// The highest log index known to be replicated to the learner.
     pub matched: Option<u64>,
-    /// True if it may be promoted: it is up, answers the leader, is not set to stay a learner, and
-    /// no operator has demoted it.
+    /// Whether the learner may be promoted: it is up, responds to the leader, is not configured to
+    /// remain a learner, and has not been demoted by an operator.
     pub eligible: bool,
-    /// The number of voters that may be lost together with it, see
+    /// The number of voters in the learner's failure domain. See
     /// [`voters_beside`](super::zones::voters_beside).
     pub voters_beside: usize,
 }
 
 impl Learner {
-    /// True if it has nearly all of a log that ends at `last_log`.
+    /// Returns whether the learner is close enough to `last_log` to be promoted.
     pub fn caught_up(&self, last_log: u64) -> bool {
         caught_up(self.matched, last_log)
     }
 }
 
-/// True if a node with the entries up to `matched` has nearly all of a log that ends at `last_log`.
+/// Returns whether `matched` is within [`PROMOTE_LAG_ENTRIES`] of `last_log`.
 pub(crate) fn caught_up(matched: Option<u64>, last_log: u64) -> bool {
     matched.is_some_and(|at| at + PROMOTE_LAG_ENTRIES >= last_log)
 }
 
-/// Remembers since when learners are fit to vote. If a learner goes down or falls behind, its time
-/// starts again.
+/// Tracks how long each learner has been ready for promotion. The timer restarts when the learner
+/// goes down or falls behind.
 #[derive(Debug, Default)]
 pub struct PromotionTracker {
     fit_since: BTreeMap<NodeId, BootInstant>,
-    /// When an incarnation was first seen. One that has ended does not come back, so one that is up
-    /// now was up since then, whatever this node has missed meanwhile.
+    /// When each incarnation was first observed. An ended incarnation never returns, so one that is
+    /// up now has been up ever since, even if this node missed some of that time.
     seen_since: BTreeMap<(NodeId, Incarnation), BootInstant>,
 }
 
 impl PromotionTracker {
-    /// The learner to promote now, if there are fewer voters than `wanted`: of the learners that
-    /// were fit for [`PROMOTE_STABLE`], one of the zone with the fewest voters, and of these the one
-    /// with the most of the log. Call it several times within that time.
+    /// Returns the learner to promote, if there are fewer `voters` than `wanted`.
+    ///
+    /// Among the learners that have been ready for [`PROMOTE_STABLE`], prefers the zone with the
+    /// fewest voters, then the longest log. Must be called several times within that period.
     pub fn next(
         &mut self,
         now: BootInstant,
@@ -76,8 +77,8 @@ impl PromotionTracker {
             .map(|learner| learner.id)
     }
 
-    /// The learners that could be promoted now if a voter were missing, and that have been up for so
-    /// long, as of the last call of [`Self::next`].
+    /// Returns the learners that are ready for promotion and have been up for at least `up_for`, as
+    /// of the last call to [`Self::next`].
     pub fn stable(&self, now: BootInstant, up_for: Duration) -> impl Iterator<Item = NodeId> {
         let stays = self.seen_since.iter().filter(move |(_, since)| now.since(**since) >= up_for);
         stays.map(|((id, _), _)| *id).filter(move |id| self.is_stable(*id, now))
@@ -87,13 +88,13 @@ impl PromotionTracker {
         self.fit_since.get(&learner).is_some_and(|since| now.since(*since) >= PROMOTE_STABLE)
     }
 
-    /// Forgets who is fit, because this node does not lead or does not reach a quorum.
+    /// Resets the readiness timers. Called when this node is not the leader or has no quorum.
     pub fn clear(&mut self) {
         self.fit_since.clear();
     }
 }
 
-/// Notes `now` for those that have no time yet, and forgets the others.
+/// Keeps only the keys in `current`, and records `now` for those that are new.
 fn remember<T: Ord>(since: &mut BTreeMap<T, BootInstant>, current: BTreeSet<T>, now: BootInstant) {
     since.retain(|it, _| current.contains(it));
     for it in current {
@@ -117,7 +118,7 @@ mod tests {
         }
     }
 
-    /// The learner that is promoted once these learners were fit for long enough.
+    /// Returns the learner that is promoted once `learners` have been ready for long enough.
     fn promoted(voters: usize, learners: &[Learner]) -> Option<NodeId> {
         let mut promotions = PromotionTracker::default();
         let begun = BootInstant::from_millis(1_000);

@@ -1,20 +1,20 @@
-//! Chooses learners that were down for so long that they are to be removed. Pure; run by the
-//! leader.
+//! Selects learners that have been down long enough to be removed. Runs on the leader and performs
+//! no I/O.
 
 use std::{collections::BTreeMap, time::Duration};
 
 use crate::{clock::BootInstant, model::ids::NodeId};
 
-/// Remembers since when learners are down, by the leader's own clock. A new leader starts from
-/// zero.
+/// Tracks how long each learner has been down, on the leader's clock. The timers restart when
+/// leadership changes.
 #[derive(Debug, Default)]
 pub struct LearnerReaper {
     down_since: BTreeMap<NodeId, BootInstant>,
 }
 
 impl LearnerReaper {
-    /// A learner to remove: one that is in `down` now and was at each call for `ttl`. With a `ttl`
-    /// of zero there is none.
+    /// Returns a learner that has been in `down` on every call for at least `ttl`. A `ttl` of zero
+    /// disables removal.
     pub fn next(&mut self, now: BootInstant, down: &[NodeId], ttl: Duration) -> Option<NodeId> {
         self.down_since.retain(|id, _| down.contains(id));
         for id in down {
@@ -24,7 +24,7 @@ impl LearnerReaper {
         self.down_since.iter().find(|(_, since)| gone(since)).map(|(id, _)| *id)
     }
 
-    /// Forgets everything, because this node does not lead any more.
+    /// Resets the timers. Called when this node is no longer the leader.
     pub fn clear(&mut self) {
         self.down_since.clear();
     }

@@ -1,13 +1,17 @@
-//! Checks that a restarted node's disk was not rolled back. Pure; the node's peers do it before the
-//! node takes part in Raft again.
+//! Detects a data directory that was rolled back to an older copy, for example from a disk
+//! snapshot.
 //!
-//! A node whose disk was set back to an older copy has forgotten votes that it gave and entries
-//! that it acknowledged. Its peers know its start count from its last registration, and the least
-//! that its log must have from the leaders.
+//! Such a node has forgotten votes that it cast and entries that it acknowledged, which breaks
+//! Raft's safety guarantees. Before a restarted node participates in Raft, its peers therefore
+//! compare its state with the boot counter from its last registration and with the minimum log
+//! position recorded by leaders.
 //!
-//! Not found are: a leader's own disk that is rolled back within one run of its process, while the
-//! cluster elects anew; votes in elections that nobody won; and a copy of which the asked voters
-//! know no more than the folder itself.
+//! The check cannot detect:
+//!
+//! - a leader's own disk that is rolled back within one run of its process while the cluster elects
+//!   a new leader;
+//! - lost votes from elections that nobody won;
+//! - a rollback to a copy that is at least as recent as what the queried voters know.
 
 use std::fmt;
 
@@ -16,40 +20,39 @@ use crate::model::{
     node::LogFloor,
 };
 
-/// The state that a restarted node finds in its data folder.
+/// The state that a restarted node found in its data directory.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub struct Found {
-    /// The folder's id.
     pub storage: StorageId,
     /// The number of starts, this one included.
     pub boot: BootCounter,
-    /// The term of its vote.
+    /// The term of the stored vote.
     pub vote_term: u64,
-    /// The last index of its log.
+    /// The index of the last log entry.
     pub last_log: LogIndex,
 }
 
-/// The state that a peer expects there at least.
+/// The minimum state that a peer expects in that directory.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub struct Expected {
-    /// The folder that the node was admitted with.
+    /// The storage id with which the node was admitted.
     pub storage: StorageId,
-    /// The start of its last registration; 0 without one.
+    /// The boot counter of the node's last registration, or 0 if it has never registered.
     pub boot: BootCounter,
-    /// The log and the vote that leaders have counted on.
+    /// The log position and term that leaders have relied on.
     pub min_log_position: Option<LogFloor>,
 }
 
-/// The state that a folder lacks.
+/// Evidence that a data directory was rolled back or replaced.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub enum Rollback {
-    /// It is another folder.
+    /// The storage id differs.
     OtherFolder,
-    /// The cluster has seen this start of the folder, or a later one.
+    /// The cluster has already seen this boot counter or a higher one.
     Boot {
-        /// The start that the cluster has seen.
+        /// The boot counter known to the cluster.
         seen: BootCounter,
-        /// The start that the folder counts.
+        /// The boot counter in the directory.
         counted: BootCounter,
     },
     /// The log lacks entries that the node acknowledged.
@@ -59,19 +62,19 @@ pub enum Rollback {
         /// The last index in the log.
         last: LogIndex,
     },
-    /// A vote that the node gave is missing.
+    /// The stored vote is older than a term in which the node participated.
     Vote {
         /// The term of the leader that the node followed.
         followed: u64,
-        /// The term of the vote in the folder.
+        /// The term of the stored vote.
         term: u64,
     },
 }
 
-/// Compares a node's folder with the state that a peer expects.
+/// Checks a node's data directory against a peer's expectations.
 ///
 /// # Errors
-/// The folder lacks something that the node had.
+/// Returns the first sign that the directory has lost state.
 pub fn check(found: &Found, expected: &Expected) -> Result<(), Rollback> {
     if found.storage != expected.storage {
         return Err(Rollback::OtherFolder);

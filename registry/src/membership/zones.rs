@@ -1,9 +1,9 @@
-//! Spreads the voters over the zones, so that the loss of one zone leaves a quorum wherever that is
-//! possible. Pure; run by the leader.
+//! Balances voters across zones, so that the cluster survives the loss of a zone whenever possible.
+//! Runs on the leader and performs no I/O.
 //!
-//! A voter gives its vote to a learner of a zone with at least two voters less. Each such exchange
-//! evens out the zones, so they end, and none is ever taken back. At the end no other choice of
-//! voters would have fewer of them in one zone.
+//! A voter is exchanged for a learner whose zone has at least two fewer voters. Every exchange
+//! strictly improves the balance, so the process terminates and never reverses an exchange. In the
+//! final state, no other choice of voters has a lower maximum per zone.
 
 use compact_str::CompactString;
 
@@ -12,23 +12,20 @@ use crate::model::ids::NodeId;
 /// A member and its zone.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct ZonedMember {
-    /// Its id.
     pub id: NodeId,
-    /// Its zone; empty: it has none, or its zone is not recorded yet.
+    /// Empty if the member has no zone or its zone has not been recorded yet.
     pub zone: CompactString,
 }
 
-/// A voter, and the learner that is to vote in its place.
+/// A voter to demote and the learner to promote in its place.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub struct VoteExchange {
-    /// The voter.
     pub voter: NodeId,
-    /// The learner.
     pub learner: NodeId,
 }
 
-/// The number of voters that may be lost together with a member of this zone. Without a zone, the
-/// member may be beside all of them.
+/// Returns the number of voters that may fail together with a member of `zone`. A member without a
+/// zone is assumed to share a failure domain with all of them.
 pub fn voters_beside(zone: &str, voters: &[ZonedMember]) -> usize {
     if zone.is_empty() {
         return voters.len();
@@ -36,19 +33,18 @@ pub fn voters_beside(zone: &str, voters: &[ZonedMember]) -> usize {
     voters.iter().filter(|voter| voter.zone == zone).count()
 }
 
-/// The exchange that evens out the zones most, if there is one. `learners` are those that may vote
-/// now.
+/// Returns the exchange that improves the balance most, if any. `learners` must contain only
+/// learners that are ready for promotion. The leader is never demoted.
 ///
-/// There is none before the zones of all voters are known: after a restart of all nodes with new
-/// zones, the first ones would call for exchanges that the last ones call back. The leader keeps
-/// its vote.
+/// Returns `None` until the zones of all voters are known. Otherwise, a rolling restart that
+/// introduces zones would trigger exchanges that are undone once the last nodes report theirs.
 pub fn exchange(voters: &[ZonedMember], learners: &[ZonedMember], leader: NodeId) -> Option<VoteExchange> {
     if voters.iter().any(|voter| voter.zone.is_empty()) {
         return None;
     }
     let beside = |member: &ZonedMember| voters_beside(&member.zone, voters);
     let learner = learners.iter().min_by_key(|learner| (beside(learner), learner.id))?;
-    // Where there is a reason for an exchange, a zone has two voters, and one of them does not lead.
+    // An exchange requires a zone with two voters, at least one of which is not the leader.
     let others = voters.iter().filter(|voter| voter.id != leader);
     let voter = others.max_by_key(|voter| (beside(voter), voter.id))?;
     (beside(voter) >= beside(learner) + 2).then_some(VoteExchange { voter: voter.id, learner: learner.id })
@@ -67,12 +63,12 @@ mod tests {
         (1..).zip(zones).map(member).collect()
     }
 
-    /// The number of voters in the zone that has most.
+    /// Returns the highest number of voters in any zone.
     fn most_in_one_zone(voters: &[ZonedMember]) -> usize {
         voters.iter().map(|voter| voters_beside(&voter.zone, voters)).max().unwrap_or(0)
     }
 
-    /// The same for the best choice of this many voters.
+    /// Returns the lowest achievable `most_in_one_zone` for a given number of voters.
     fn fewest_possible(members: &[ZonedMember], voters: usize) -> usize {
         let choices = (0_u32..1 << members.len()).filter(|choice| choice.count_ones() as usize == voters);
         let chosen = |choice: u32| -> Vec<ZonedMember> {

@@ -1,4 +1,4 @@
-//! Devices with keys of their own, and the enrolment tokens by which devices get them.
+//! Enrolment tokens, and the device keys registered with them.
 
 use std::fmt;
 
@@ -12,11 +12,11 @@ use super::{
 };
 use crate::codec::{CodecError, bytes_to_proto, device_key_from_proto, device_key_to_proto};
 
-/// SHA-256 of an enrolment token. The token itself is stored nowhere.
+/// The SHA-256 of an enrolment token. The token itself is never stored.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Hash)]
 pub struct TokenDigest(pub [u8; 32]);
 
-/// The first digits, by which people name the token.
+/// Formats the first 16 hex digits, which identify the token to users.
 impl fmt::Display for TokenDigest {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         self.0[..8].iter().try_for_each(|byte| write!(f, "{byte:02x}"))
@@ -31,7 +31,7 @@ impl TokenDigest {
     }
 }
 
-/// A device's public key: Ed25519.
+/// A device's Ed25519 public key.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub struct PublicKey(pub [u8; 32]);
 
@@ -43,14 +43,13 @@ impl PublicKey {
     }
 }
 
-/// What an enrolment token allows.
+/// The scope and validity period of an enrolment token.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct EnrolmentToken {
-    /// The namespace of the device.
     pub namespace: CompactString,
-    /// The device's id, or a prefix of ids followed by `*`.
+    /// A device id, or a prefix followed by `*`.
     pub device: CompactString,
-    /// The groups that the device may be in: names, or prefixes followed by `*`.
+    /// The groups that the device may join: names, or prefixes followed by `*`.
     pub groups: Vec<CompactString>,
     /// When the token expires.
     pub until: UnixMillis,
@@ -59,11 +58,11 @@ pub struct EnrolmentToken {
 }
 
 impl EnrolmentToken {
-    /// True if the device may get a key by this token at this time. `bound` is the key that the
-    /// device has.
+    /// Returns whether this token allows `device` to enrol at time `at`. `bound` is the device's
+    /// current enrolment, if any.
     ///
-    /// Only a token for this very device replaces a key, and only if it is newer than the key:
-    /// the author of an older one did not know whose device it is now.
+    /// Replacing an existing key requires a token that names the device exactly and is not older
+    /// than the key. The issuer of an older token could not have known who owns the device now.
     pub fn admits(&self, device: &DeviceKey, bound: Option<&Enrolment>, at: UnixMillis) -> bool {
         let is_for_device = match self.device.strip_suffix('*') {
             Some(prefix) => device.device.starts_with(prefix) && bound.is_none(),
@@ -102,16 +101,15 @@ impl EnrolmentToken {
     }
 }
 
-/// A device's own key. The device can attach only with it.
+/// A device's registered key. An enrolled device can attach only with this key.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct Enrolment {
-    /// The key.
     pub key: PublicKey,
-    /// The groups that the device may be in: names, or prefixes followed by `*`.
+    /// The groups that the device may join: names, or prefixes followed by `*`.
     pub groups: Vec<CompactString>,
-    /// The enrolment token that was used.
+    /// The token that was consumed.
     pub token: TokenDigest,
-    /// When it was used.
+    /// When the device enrolled.
     pub since: UnixMillis,
 }
 
@@ -137,12 +135,12 @@ impl Enrolment {
     }
 }
 
-/// All unused enrolment tokens, and all devices with keys of their own.
+/// All unused enrolment tokens and all enrolled devices.
 #[derive(Debug, Clone, Default, PartialEq, Eq)]
 pub(crate) struct Enrolments {
     pub(crate) tokens: ShardedMap<TokenDigest, EnrolmentToken>,
     pub(crate) devices: ShardedMap<DeviceKey, Enrolment>,
-    /// Counts keys that were revoked or replaced: sessions are checked again when it rises.
+    /// Counts revoked and replaced keys. Holders revalidate their sessions when it increases.
     pub(crate) revocations: u64,
 }
 
@@ -155,14 +153,14 @@ impl Enrolments {
         }
     }
 
-    /// Sets the device's key, in place of another one.
+    /// Sets the device's key, replacing any previous one.
     pub(crate) fn bind(&mut self, device: DeviceKey, enrolment: Enrolment) {
         if self.devices.insert(device, enrolment).is_some() {
             self.revocations += 1;
         }
     }
 
-    /// Removes the device's key. Returns false if it had none.
+    /// Removes the device's key. Returns `false` if it had none.
     pub(crate) fn unbind(&mut self, device: &DeviceKey) -> bool {
         let existed = self.devices.remove(device).is_some();
         self.revocations += u64::from(existed);

@@ -1,4 +1,4 @@
-//! Events: what applied commands tell this node's own services and watchers.
+//! Events emitted by the state machine for local observers and watchers.
 
 use std::sync::Arc;
 
@@ -12,110 +12,82 @@ use super::{
     refusal::ChangeRefusal,
 };
 
-/// A change of the registry. Events come in the order of the log.
+/// A change in the registry. Events are delivered in log order.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub enum Event {
     /// A device has a new session.
     Opened {
-        /// The device.
         device: DeviceKey,
-        /// The new session.
         session: SessionRef,
-        /// The device's profile.
         profile: Arc<Profile>,
-        /// The session that it replaces, even if its holder is down.
+        /// The previous session, even if its holder is down.
         replaced: Option<SessionRef>,
-        /// The address of the new session, if another agent process still has a valid session with
-        /// the same id.
+        /// The new session's remote address, if a different agent process still had a valid session
+        /// with the same device id.
         duplicate_from: Option<CompactString>,
     },
     /// A session ended.
     Closed {
-        /// The device.
         device: DeviceKey,
-        /// The session that ended.
         session: SessionRef,
-        /// The device's profile until then.
+        /// The profile that the device had during the session.
         profile: Arc<Profile>,
-        /// Why.
         cause: CloseCause,
     },
-    /// The device or an administrator changed the profile of a connected device.
+    /// The profile of a connected device was changed, by the device or by an administrator.
     Updated {
-        /// The device.
         device: DeviceKey,
-        /// The session.
         session: SessionRef,
         /// The new profile.
         profile: Arc<Profile>,
     },
     /// An administrator created a device's record.
     Created {
-        /// The device.
         device: DeviceKey,
-        /// The device's profile, as far as it is known.
+        /// Contains only the assigned groups and labels, because the device has never attached.
         profile: Arc<Profile>,
     },
-    /// The profile of a device without a valid session changed. With one, the event is
-    /// [`Self::Updated`].
+    /// The profile of a device without a valid session changed. Connected devices produce
+    /// [`Self::Updated`] instead.
     Changed {
-        /// The device.
         device: DeviceKey,
-        /// The device's profile.
+        /// The new profile.
         profile: Arc<Profile>,
     },
-    /// A device's record was deleted or has expired. If it had a session, [`Self::Closed`] comes
-    /// before.
+    /// A device's record was deleted or expired. Preceded by [`Self::Closed`] if it had a session.
     Removed {
-        /// The device.
         device: DeviceKey,
         /// The device's last profile.
         profile: Arc<Profile>,
     },
-    /// A node has started, or registered again. If it was up until then, [`Self::NodeDown`] comes
-    /// before.
-    NodeUp {
-        /// The node.
-        node: NodeId,
-        /// Its new incarnation.
-        incarnation: Incarnation,
-    },
-    /// An incarnation of a node has ended, and its sessions with it.
+    /// A node began a new incarnation. Preceded by [`Self::NodeDown`] if the previous one was still
+    /// up.
+    NodeUp { node: NodeId, incarnation: Incarnation },
+    /// A node's incarnation ended, along with its sessions.
     NodeDown {
-        /// The node.
         node: NodeId,
-        /// The incarnation that ended.
         incarnation: Incarnation,
-        /// The number of its sessions. Watchers get a [`Self::Closed`] for each.
+        /// The number of sessions that ended. Watchers receive a [`Self::Closed`] for each.
         sessions: u64,
-        /// When it ended, by the clock of the entry's proposer.
+        /// The end time, according to the proposer's clock.
         at: UnixMillis,
-        /// True if the node stopped in an orderly way and announced that itself.
+        /// Whether the node shut down gracefully.
         stopped: bool,
     },
-    /// A node was admitted.
-    NodeAdmitted {
-        /// The node.
-        node: NodeId,
-    },
-    /// A node was removed for good.
-    NodeRemoved {
-        /// The node.
-        node: NodeId,
-    },
-    /// The cluster's feature level has risen.
-    LevelRaised {
-        /// The new level.
-        level: FeatureLevel,
-    },
+    /// A node was admitted to the cluster.
+    NodeAdmitted { node: NodeId },
+    /// A node was removed permanently.
+    NodeRemoved { node: NodeId },
+    /// The cluster's feature level was raised.
+    LevelRaised { level: FeatureLevel },
     /// A batch was applied.
     BatchApplied(BatchOutcome),
-    /// Device commands were stored or have changed. Each is as it is now.
+    /// Device commands were created or changed. Contains their new state.
     DeviceCommands(Vec<Arc<DeviceCommand>>),
 }
 
 impl Event {
-    /// The device of the event, if it is about a single one.
+    /// Returns the device that the event concerns, if it concerns exactly one.
     pub fn device(&self) -> Option<&DeviceKey> {
         match self {
             Self::Opened { device, .. }
@@ -135,45 +107,41 @@ impl Event {
     }
 }
 
-/// Why a session ended.
+/// The reason why a session ended.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub enum CloseCause {
-    /// Its holder or an operator closed it.
+    /// The holder or an operator closed it.
     Asked,
     /// An administrator disabled the device.
     Disabled,
     /// An administrator deleted the device's record.
     Deleted,
-    /// Its holder went down. Only watchers get this cause: there is one [`Event::NodeDown`] for all
-    /// sessions.
+    /// The holder went down. Only watchers see this cause; observers receive a single
+    /// [`Event::NodeDown`] for all sessions.
     NodeLost,
 }
 
-/// What identifies a session.
+/// Identifies a session.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub struct SessionRef {
-    /// The node that holds it.
+    /// The holder.
     pub node: NodeId,
-    /// That node's incarnation.
+    /// The holder's incarnation.
     pub incarnation: Incarnation,
-    /// Its epoch.
     pub epoch: Epoch,
     /// The agent process.
     pub instance: InstanceId,
 }
 
-/// The outcome of a batch.
+/// The result of applying a batch.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct BatchOutcome {
-    /// The node.
     pub node: NodeId,
-    /// Its incarnation.
     pub incarnation: Incarnation,
-    /// The batch's number.
     pub number: super::ids::BatchNumber,
-    /// The entry that applied it: with a change's position it gives the epoch of an opened session,
-    /// see [`Epoch::new`].
+    /// The index of the entry that applied the batch. Together with a change's position, it
+    /// determines the epoch of an opened session (see [`Epoch::new`]).
     pub index: LogIndex,
-    /// The refused changes, in the order of their positions. All others took effect.
+    /// The rejected changes, sorted by position. All other changes took effect.
     pub refused: Vec<(u32, ChangeRefusal)>,
 }

@@ -1,36 +1,36 @@
-//! Feature levels: which formats and commands a cluster may write while its nodes run different
-//! versions.
+//! Feature levels, which gate new formats and commands during rolling upgrades.
 
 use std::fmt;
 
-/// A set of formats and commands. Each level includes the lower ones.
+/// The set of formats and commands that a cluster may write. Each level includes the lower ones.
 ///
-/// The leader raises the cluster's level when every member supports a higher one. The level never
-/// falls. Whatever an older version could not read, or would drop from its snapshots, has a level,
-/// and is not written before the cluster has reached it.
+/// The leader raises the cluster's level once every member supports a higher one, and the level
+/// never decreases. Anything that an older version could not decode, or would drop from its
+/// snapshots, is assigned a level and is not written until the cluster has reached it.
 #[derive(Debug, Clone, Copy, Default, PartialEq, Eq, PartialOrd, Ord, Hash)]
 pub struct FeatureLevel(pub u32);
 
 impl FeatureLevel {
-    /// The level of a new cluster, and of versions that report none. Batches have a message for
-    /// each change.
+    /// The level of a new cluster, and of versions that do not report one. Batches are encoded with
+    /// one message per change.
     pub const FIRST: Self = Self(0);
-    /// Batches have columns.
+    /// Columnar batch encoding.
     pub const PACKED_BATCHES: Self = Self(1);
-    /// Groups can have policies.
+    /// Group policies.
     pub const GROUP_POLICIES: Self = Self(1);
-    /// Access rules can be stored.
+    /// Stored access rules.
     pub const ACCESS_RULES: Self = Self(2);
-    /// Devices can have keys of their own.
+    /// Device keys and enrolment tokens.
     pub const ENROLMENT: Self = Self(3);
-    /// Group policies can have rules and other fields that a node does not know, and etags.
+    /// Rules and etags in group policies. From this level on, nodes preserve policy fields that
+    /// they do not recognize.
     pub const OPEN_GROUP_POLICIES: Self = Self(4);
-    /// Commands can be stored for devices.
+    /// Device commands.
     pub const DEVICE_COMMANDS: Self = Self(5);
-    /// The zones of nodes can be stored.
+    /// Node zones.
     pub const ZONES: Self = Self(6);
-    /// Namespaces can have quotas, and policies and device commands can have the fields that
-    /// nodes of level 6 would ignore.
+    /// Namespace quotas, and those fields of policies and device commands that level 6 nodes would
+    /// ignore.
     pub const QUOTAS: Self = Self(7);
     /// The newest level that this version supports.
     pub const NEWEST: Self = Self::QUOTAS;

@@ -1,4 +1,4 @@
-//! Newtypes for ids, epochs, indexes and keys. No behaviour beyond order and display.
+//! Newtypes for ids, epochs, indexes and keys.
 
 use std::fmt;
 
@@ -21,95 +21,97 @@ macro_rules! number {
 }
 
 number! {
-    /// The id of a node: given by the cluster, never reused, never 0.
+    /// A node's id. Assigned by the cluster, never reused and never 0.
     NodeId
 }
 number! {
-    /// The time of a node from a registration to its lapse or stop. The value is the log index of
-    /// the registration. 0: the node was never up.
+    /// Identifies the period from a node's registration until it stops or its lease lapses. The
+    /// value is the log index of the registration; 0 means that the node has never been up.
     Incarnation
 }
 number! {
-    /// Orders the sessions of a device; unique in the cluster, and always rising. 0: no session
-    /// yet.
+    /// Orders the sessions of a device. Unique within the cluster and strictly increasing; 0 means
+    /// that there has been no session.
     ///
-    /// It consists of the log index of the entry that opened the session and the position in its
-    /// batch, added to the cluster's epoch base. Only epochs of one cluster can be compared.
+    /// An epoch combines the index of the entry that opened the session with the position in its
+    /// batch, offset by the cluster's epoch base. Epochs of different clusters are not comparable.
     Epoch
 }
 number! {
-    /// A position in the replicated log. 0: before the first entry.
+    /// A position in the Raft log. 0 is the position before the first entry.
     LogIndex
 }
 number! {
-    /// One process of a device's agent: random, never 0.
+    /// Identifies one agent process. Random and never 0.
     InstanceId
 }
 number! {
-    /// Orders the attaches of one instance.
+    /// Orders the attaches of one agent process.
     AttachNumber
 }
 number! {
-    /// Orders the batches of a node within one incarnation; the first is 1.
+    /// The sequence number of a batch within a node's incarnation, starting at 1.
     BatchNumber
 }
 number! {
-    /// Counts the starts of a node on its data folder.
+    /// The number of times that a node has started on its data directory.
     BootCounter
 }
 number! {
-    /// Milliseconds since 1970, by the clock of the node that proposed the command. Only for expiry
-    /// and display. 0: not known.
+    /// Milliseconds since the Unix epoch, according to the proposing node's clock. Used only for
+    /// expiry and display; 0 means unknown.
     UnixMillis
 }
 number! {
-    /// Changes with each change of a record by an administrator: random, never 0. 0 stands for a
-    /// record that a device owns.
+    /// The version of a record, replaced on every administrative change. Random and non-zero; 0
+    /// denotes a device-owned record.
     ///
-    /// The node that proposes a change draws it, so that a change that is proposed twice is recognised
-    /// without a table of requests.
+    /// The proposing node generates the etag, so a duplicate proposal can be recognized without a
+    /// deduplication table.
     Etag
 }
 number! {
-    /// Counts the registrations of a node since its start; the first is 1.
+    /// Counts a node's registrations since its start, beginning at 1.
     RegistrationCounter
 }
 number! {
-    /// The id of a device command: unique for ever, rising in the order of the log, never 0.
+    /// A device command's id. Never reused, increasing in log order, and never 0.
     DeviceCommandId
 }
 number! {
-    /// One time that a device command was sent: unique for ever, never 0. 0 stands for none.
+    /// Identifies one delivery attempt of a device command. Never reused; 0 means no attempt.
     AttemptId
 }
 
 impl Epoch {
-    /// The epoch of the session that the change at `position` of the batch in entry `index` opens.
+    /// Returns the epoch of the session opened by the change at `position` in the batch at `index`.
     ///
-    /// Rises with (index, position) as long as a batch has at most 2^[`EPOCH_POSITION_BITS`]
-    /// changes.
+    /// Epochs increase with `(index, position)` as long as a batch has at most
+    /// 2^[`EPOCH_POSITION_BITS`] changes.
     pub fn new(base: u64, index: LogIndex, position: u32) -> Self {
         Self(base.saturating_add((index.0 << EPOCH_POSITION_BITS) | u64::from(position)))
     }
 }
 
 impl DeviceCommandId {
-    /// The offset of a cluster's command ids: 48 bits of its random id. Agents remember commands by
-    /// id, so a newly founded cluster must not repeat the ids of its predecessor. The sum stays below
-    /// 2^53, the largest integer that every JSON parser reads.
+    /// Derives the offset of a cluster's command ids from 48 bits of its random id.
+    ///
+    /// Agents deduplicate commands by id, so a newly founded cluster must not repeat the ids of its
+    /// predecessor. The sum stays below 2^53, the largest integer that every JSON parser represents
+    /// exactly.
     pub(crate) fn base_of(cluster: ClusterId) -> u64 {
         (cluster.0 % (1 << 48)) as u64
     }
 
-    /// The id of the command that takes this position in entry `index`. Made as epochs are, so that
-    /// it stays unique when a backup is restored.
+    /// Returns the id of the command at `position` in the entry at `index`. Ids are built like
+    /// epochs, so they stay unique across a restore.
     pub fn new(base: u64, index: LogIndex, position: u32) -> Self {
         Self(Epoch::new(base, index, position).0)
     }
 }
 
 impl AttemptId {
-    /// The id of the attempt that takes this position in entry `index`.
+    /// Returns the id of the attempt at `position` in the entry at `index`.
     pub fn new(base: u64, index: LogIndex, position: u32) -> Self {
         Self(Epoch::new(base, index, position).0)
     }
@@ -122,12 +124,13 @@ macro_rules! opaque {
         pub struct $name(pub u128);
 
         impl $name {
-            /// The 16 bytes that are written to the wire and to disk.
+            /// Returns the big-endian encoding used on the wire and on disk.
             pub fn to_bytes(self) -> [u8; 16] {
                 self.0.to_be_bytes()
             }
 
-            /// The reverse of [`Self::to_bytes`]; `None` unless there are exactly 16 bytes.
+            /// The inverse of [`Self::to_bytes`]. Returns `None` unless `bytes` is exactly 16 bytes
+            /// long.
             pub fn from_bytes(bytes: &[u8]) -> Option<Self> {
                 bytes.try_into().ok().map(|bytes| Self(u128::from_be_bytes(bytes)))
             }
@@ -142,30 +145,29 @@ macro_rules! opaque {
 }
 
 opaque! {
-    /// The id of a cluster: random, created at its founding. Epochs, indexes and tokens of
-    /// different clusters cannot be compared.
+    /// A cluster's id, generated randomly when it is founded. Epochs, indexes and tokens are only
+    /// meaningful within one cluster.
     ClusterId
 }
 opaque! {
-    /// The id of a data folder: random, created with it. If a node comes with another one, it has
-    /// lost its disk.
+    /// A data directory's id, generated randomly when it is created. A known node that presents a
+    /// different id has lost its disk.
     StorageId
 }
 
-/// The namespace of requests that name none.
+/// The namespace used when a request does not specify one.
 pub const DEFAULT_NAMESPACE: &str = "default";
 
-/// The namespace and id of a device.
+/// Identifies a device by namespace and id.
 #[derive(Debug, Clone, PartialEq, Eq, PartialOrd, Ord, Hash)]
 pub struct DeviceKey {
-    /// The namespace.
     pub namespace: CompactString,
-    /// The id, unique in the namespace.
+    /// Unique within the namespace.
     pub device: CompactString,
 }
 
 impl DeviceKey {
-    /// The device of this namespace (empty: [`DEFAULT_NAMESPACE`]) and id.
+    /// Creates a key. An empty `namespace` means [`DEFAULT_NAMESPACE`].
     pub fn new(namespace: &str, device: &str) -> Self {
         Self { namespace: namespace_or_default(namespace).into(), device: device.into() }
     }
@@ -177,17 +179,16 @@ impl fmt::Display for DeviceKey {
     }
 }
 
-/// The namespace and name of a group.
+/// Identifies a group by namespace and name.
 #[derive(Debug, Clone, PartialEq, Eq, PartialOrd, Ord, Hash)]
 pub struct GroupKey {
-    /// The namespace.
     pub namespace: CompactString,
-    /// The name, unique in the namespace.
+    /// Unique within the namespace.
     pub group: CompactString,
 }
 
 impl GroupKey {
-    /// The group of this namespace (empty: [`DEFAULT_NAMESPACE`]) and name.
+    /// Creates a key. An empty `namespace` means [`DEFAULT_NAMESPACE`].
     pub fn new(namespace: &str, group: &str) -> Self {
         Self { namespace: namespace_or_default(namespace).into(), group: group.into() }
     }
@@ -199,7 +200,7 @@ impl fmt::Display for GroupKey {
     }
 }
 
-/// The namespace of a request: [`DEFAULT_NAMESPACE`] if it names none.
+/// Returns `namespace`, or [`DEFAULT_NAMESPACE`] if it is empty.
 pub fn namespace_or_default(namespace: &str) -> &str {
     if namespace.is_empty() { DEFAULT_NAMESPACE } else { namespace }
 }

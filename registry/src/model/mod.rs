@@ -1,5 +1,8 @@
-//! The replicated state, and the types that describe it. Pure: no clock, no I/O, no randomness. The
-//! commands that change it are in [`crate::commands`].
+//! The replicated state machine and its data types.
+//!
+//! This module is deterministic: it reads no clock, performs no I/O and uses no randomness, so
+//! replicas that apply the same entries reach the same state. [`state::State`] is the root. It is
+//! modified by [`crate::commands`] and read through [`crate::view`].
 
 pub mod device_command;
 pub mod enrolment;

@@ -1,36 +1,37 @@
-//! Attributes of a node.
+//! Node attributes stored in the registry.
 
 use super::ids::LogIndex;
 
-/// Where a node is reached: `host:port`, resolved at each dial.
+/// A node's advertised addresses. Each is a `host:port` that is resolved on every connection
+/// attempt.
 #[derive(Debug, Clone, Default, PartialEq, Eq)]
 pub struct Addresses {
     /// For other nodes.
     pub peer: String,
-    /// For services.
+    /// For callers.
     pub api: String,
-    /// For devices. Empty: devices use their own list of addresses.
+    /// For devices. If empty, devices use their configured addresses.
     pub device: String,
-    /// For health and metrics.
+    /// For health checks and metrics.
     pub http: String,
 }
 
-/// The least that the log on a node's disk must hold, because a leader has relied on it. A disk
-/// with less was rolled back.
+/// The minimum Raft state that a node's disk must contain, because a leader has relied on it. A
+/// disk with less has been rolled back.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
 pub struct LogFloor {
-    /// The term of its vote.
+    /// The minimum term of the node's vote.
     pub term: u64,
-    /// The last index of its log. The entry is committed, so that it is never truncated.
+    /// The minimum last log index. This entry is committed, so it is never truncated.
     pub index: LogIndex,
 }
 
-/// How a node may become a voter.
+/// How a learner may become a voter.
 #[derive(Debug, Clone, Copy, Default, PartialEq, Eq)]
 pub enum Promotion {
-    /// The leader promotes it when a voter is missing.
+    /// The leader promotes the node when the cluster is short of voters.
     #[default]
     Automatic,
-    /// An operator has demoted it, and only an operator promotes it again.
+    /// An operator demoted the node, and only an operator can promote it again.
     Manual,
 }

@@ -1,4 +1,4 @@
-//! A device's profile, in the canonical form that is replicated and that rows share.
+//! Device profiles, in the canonical form that is replicated and shared between rows.
 
 use std::collections::BTreeMap;
 
@@ -12,7 +12,7 @@ pub fn canonical_names<S: Into<CompactString>>(names: impl IntoIterator<Item = S
     names
 }
 
-/// Sorts labels by key. Of equal keys the last one counts.
+/// Sorts labels by key. If a key appears more than once, the last value wins.
 pub fn canonical_labels<S: Into<CompactString>>(
     labels: impl IntoIterator<Item = (S, S)>,
 ) -> Vec<(CompactString, CompactString)> {
@@ -21,28 +21,28 @@ pub fn canonical_labels<S: Into<CompactString>>(
     labels.into_iter().collect()
 }
 
-/// The action of a device that takes any.
+/// The wildcard action, offered by a device that accepts any action.
 ///
-/// It needs no feature level. A profile's actions are stored and replicated as text, and no command looks at them. A node of a version
-/// before compares them exactly: until it is upgraded, it refuses calls to such devices as `ACTION_UNKNOWN`, not executed.
+/// It needs no feature level, because actions are replicated as strings that no command interprets.
+/// Older nodes compare them literally, and until upgraded they reject calls to such devices with
+/// `ACTION_UNKNOWN` without executing them.
 pub const ANY_ACTION: &str = "*";
 
-/// What a device says of itself when it attaches. The lists are sorted and have no duplicates, so
-/// that equal profiles are equal values.
+/// The groups, labels, actions and capacity that a device announces when it attaches. The lists are
+/// sorted and deduplicated, so equivalent profiles compare equal.
 #[derive(Debug, Clone, Default, PartialEq, Eq, PartialOrd, Ord, Hash)]
 pub struct Profile {
-    /// The groups it belongs to.
     pub groups: Vec<CompactString>,
-    /// Its labels, sorted by key.
+    /// Sorted by key.
     pub labels: Vec<(CompactString, CompactString)>,
-    /// The actions it offers; [`ANY_ACTION`] stands for all.
+    /// [`ANY_ACTION`] matches every action.
     pub actions: Vec<CompactString>,
-    /// The number of calls that it takes at once; at least 1.
+    /// The maximum number of concurrent calls, at least 1.
     pub capacity: u32,
 }
 
 impl Profile {
-    /// Brings the lists into their canonical form, and the capacity to at least 1.
+    /// Creates a profile, canonicalizing the lists and raising `capacity` to at least 1.
     pub fn new<S: Into<CompactString>>(
         groups: impl IntoIterator<Item = S>,
         labels: impl IntoIterator<Item = (S, S)>,
@@ -57,7 +57,7 @@ impl Profile {
         }
     }
 
-    /// The same, and faster if the lists are in their canonical form already.
+    /// Like [`Self::new`], but faster when the lists are already canonical.
     pub(crate) fn canonical(
         groups: Vec<CompactString>,
         labels: Vec<(CompactString, CompactString)>,
@@ -71,24 +71,23 @@ impl Profile {
         Self { groups, labels, actions, capacity: capacity.max(1) }
     }
 
-    /// The profile of a device that has never attached.
+    /// Returns the profile of a device that has never attached.
     pub fn unknown() -> Self {
         Self { capacity: 1, ..Self::default() }
     }
 
-    /// True if the device offers this action.
+    /// Returns whether the device offers `action`, by name or through the wildcard.
     pub fn offers(&self, action: &str) -> bool {
         let has = |action: &str| self.actions.binary_search_by(|probe| probe.as_str().cmp(action)).is_ok();
         has(action) || has(ANY_ACTION)
     }
 
-    /// True if the device belongs to this group.
     pub fn belongs_to(&self, group: &str) -> bool {
         self.groups.binary_search_by(|probe| probe.as_str().cmp(group)).is_ok()
     }
 
-    /// True if the device has all of these labels. `!key` asks for the contrary: that it does not have
-    /// this value.
+    /// Returns whether the device matches all of `labels`. A key of the form `!key` matches if the
+    /// device does not have that value for `key`.
     pub fn carries<'a>(&self, labels: impl IntoIterator<Item = (&'a str, &'a str)>) -> bool {
         labels.into_iter().all(|(key, value)| {
             self.has_label(key, value) || key.strip_prefix('!').is_some_and(|key| !self.has_label(key, value))
@@ -100,7 +99,7 @@ impl Profile {
         at.is_ok_and(|at| self.labels[at].1 == value)
     }
 
-    /// About how many bytes the profile takes in the log; never much less.
+    /// Estimates the encoded size of the profile. The estimate is never significantly too low.
     pub fn encoded_bytes(&self) -> usize {
         let names = self.groups.iter().chain(&self.actions).map(|name| name.len() + 2);
         let labels = self.labels.iter().map(|(key, value)| key.len() + value.len() + 6);

@@ -1,5 +1,4 @@
-//! A device's record beyond its own profile: who owns the record, and what an administrator
-//! assigned.
+//! The ownership of a device record, and an administrator's overrides for it.
 
 use std::{collections::BTreeMap, sync::Arc};
 
@@ -10,15 +9,14 @@ use super::{
     profile::Profile,
 };
 
-/// What an administrator assigned to a device. It wins over the device's own profile.
+/// An administrator's settings for a device, which override its announced profile.
 #[derive(Debug, Clone, PartialEq, Eq, PartialOrd, Ord, Hash)]
 pub struct Assignment {
-    /// Groups that replace the device's own; sorted, without duplicates. Empty: the device's own
-    /// groups count.
+    /// Replaces the announced groups, unless empty. Sorted and deduplicated.
     pub groups: Vec<CompactString>,
-    /// Labels that win over the device's own with the same key; sorted by key.
+    /// Overrides announced labels with the same key. Sorted by key.
     pub labels: Vec<(CompactString, CompactString)>,
-    /// True if the device may attach and be called.
+    /// Whether the device may attach and be called.
     pub enabled: bool,
 }
 
@@ -29,7 +27,7 @@ impl Default for Assignment {
 }
 
 impl Assignment {
-    /// The profile that counts: the device's own, with this assignment over it.
+    /// Returns the effective profile: the announced profile `own` with this assignment applied.
     pub fn over(&self, own: &Arc<Profile>) -> Arc<Profile> {
         if self.groups.is_empty() && self.labels.is_empty() {
             return Arc::clone(own);
@@ -41,26 +39,24 @@ impl Assignment {
     }
 }
 
-/// Who owns a record.
+/// The owner of a device record, which determines whether it expires.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub enum RecordOwner {
-    /// The device, whose first attach created the record. The record expires when it was not used
-    /// for long.
+    /// The record was created by the device's first attach, and expires after the record TTL.
     Device {
-        /// Since when the device has had no session. 0: it has one, or the time is not known.
+        /// When the device's last session ended. 0 if it has a session or the time is unknown.
         away_since: UnixMillis,
     },
-    /// An administrator, who created or changed the record. It stays until it is deleted.
+    /// An administrator created or changed the record. It is kept until it is deleted.
     Administrator {
-        /// Changes with each change by an administrator.
+        /// Replaced on every administrative change.
         etag: Etag,
-        /// What is assigned to the device.
         assigned: Arc<Assignment>,
     },
 }
 
 impl RecordOwner {
-    /// The etag of the record; 0 if the device owns it.
+    /// Returns the record's etag, or 0 for a device-owned record.
     pub fn etag(&self) -> Etag {
         match self {
             Self::Device { .. } => Etag(0),
@@ -68,8 +64,8 @@ impl RecordOwner {
         }
     }
 
-    /// The same owner, with the device disconnected since then. An administrator's record keeps no
-    /// such time.
+    /// Sets the disconnect time of a device-owned record. Administrator-owned records do not track
+    /// it.
     pub(crate) fn away_since(self, at: UnixMillis) -> Self {
         match self {
             Self::Device { .. } => Self::Device { away_since: at },

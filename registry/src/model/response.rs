@@ -1,4 +1,4 @@
-//! What the proposer of a command learns from its application.
+//! The response that the state machine returns to a command's proposer.
 
 use std::fmt;
 
@@ -8,19 +8,19 @@ use super::{
     refusal::CommandRefusal,
 };
 
-/// The outcome of a command.
+/// The result of applying a command.
 #[derive(Debug, Clone, Default, PartialEq, Eq)]
 pub enum Response {
-    /// It took effect, or there was nothing to do.
+    /// The command took effect, or there was nothing to do.
     #[default]
     Done,
     /// The node is a member with this id.
     Admitted(NodeId),
     /// The node is up in this incarnation.
     Up(Incarnation),
-    /// The batch was applied, now or before.
+    /// The batch was applied, by this entry or by an earlier duplicate.
     Batch(BatchOutcome),
-    /// It was refused and changed nothing.
+    /// The command was rejected and changed nothing.
     Refused(CommandRefusal),
 }
 

@@ -1,4 +1,5 @@
-//! A map in shards that copies share: a copy is cheap, and a change copies one shard.
+//! A sharded copy-on-write map. Cloning it copies one pointer per shard, and a write to a shared
+//! map copies one shard.
 
 use std::{
     cmp::Reverse,
@@ -9,7 +10,7 @@ use std::{
 
 use crate::limits::MAP_SHARDS;
 
-/// A map in shards. Maps with equal entries are equal, whatever their history.
+/// A copy-on-write map. Maps with the same entries compare equal, regardless of insertion order.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub(crate) struct ShardedMap<K, V> {
     shards: Vec<Arc<BTreeMap<K, Arc<V>>>>,
@@ -23,22 +24,20 @@ impl<K, V> Default for ShardedMap<K, V> {
 }
 
 impl<K: Ord + Hash + Clone, V> ShardedMap<K, V> {
-    /// The number of entries.
     pub(crate) fn len(&self) -> usize {
         self.len
     }
 
-    /// The value of a key.
     pub(crate) fn get(&self, key: &K) -> Option<&Arc<V>> {
         self.shards[shard_of(key)].get(key)
     }
 
-    /// Sets the value of a key; returns the one before.
+    /// Inserts a value and returns the previous one.
     pub(crate) fn insert(&mut self, key: K, value: V) -> Option<Arc<V>> {
         self.insert_shared(key, Arc::new(value))
     }
 
-    /// The same for a value that others have, too.
+    /// Like [`Self::insert`], for a value that is already in an `Arc`.
     pub(crate) fn insert_shared(&mut self, key: K, value: Arc<V>) -> Option<Arc<V>> {
         match Arc::make_mut(&mut self.shards[shard_of(&key)]).entry(key) {
             Entry::Occupied(mut entry) => Some(entry.insert(value)),
@@ -50,20 +49,19 @@ impl<K: Ord + Hash + Clone, V> ShardedMap<K, V> {
         }
     }
 
-    /// Removes a key; returns its value.
     pub(crate) fn remove(&mut self, key: &K) -> Option<Arc<V>> {
         self.get(key)?;
         self.len -= 1;
         Arc::make_mut(&mut self.shards[shard_of(key)]).remove(key)
     }
 
-    /// All entries, in no order.
+    /// Iterates over all entries in arbitrary order.
     pub(crate) fn iter(&self) -> impl Iterator<Item = (&K, &Arc<V>)> {
         self.shards.iter().flat_map(|shard| shard.iter())
     }
 
-    /// The entries from this key on, in the order of their keys. Reads no more of them than are
-    /// taken, and one of each shard.
+    /// Iterates in key order, starting at `first`. Merges the shards lazily, reading one entry
+    /// ahead in each.
     pub(crate) fn range_from(&self, first: &K) -> impl Iterator<Item = (&K, &Arc<V>)> {
         let mut shards: Vec<_> =
             self.shards.iter().map(|shard| shard.range::<K, _>(first..).peekable()).collect();
@@ -78,7 +76,7 @@ impl<K: Ord + Hash + Clone, V> ShardedMap<K, V> {
         })
     }
 
-    /// All entries, in the order of their keys.
+    /// Returns all entries sorted by key.
     pub(crate) fn sorted(&self) -> Vec<(&K, &Arc<V>)> {
         let mut all: Vec<_> = self.iter().collect();
         all.sort_unstable_by_key(|(key, _)| *key);
@@ -86,7 +84,7 @@ impl<K: Ord + Hash + Clone, V> ShardedMap<K, V> {
     }
 }
 
-/// The same in every process, though nothing that is written depends on it.
+/// Deterministic across processes, although no persisted data depends on it.
 fn shard_of(key: &impl Hash) -> usize {
     let mut hasher = DefaultHasher::new();
     key.hash(&mut hasher);

@@ -1,4 +1,4 @@
-//! The replicated state: what the commands of the log add up to.
+//! The replicated state, which results from applying the log's commands in order.
 
 use std::{collections::BTreeMap, sync::Arc};
 
@@ -23,17 +23,17 @@ use crate::{
     },
 };
 
-/// The effects of an entry.
+/// The result of applying an entry.
 #[derive(Debug, Clone, Default, PartialEq, Eq)]
 pub struct Applied {
-    /// For the proposer.
+    /// Returned to the proposer.
     pub response: Response,
-    /// For this node and for watchers, in order.
+    /// Delivered in order to local observers and watchers.
     pub events: Vec<Event>,
 }
 
 impl Applied {
-    /// The command is done, with these events.
+    /// Creates a successful result with the given events.
     pub(crate) fn with(events: Vec<Event>) -> Self {
         Self { events, ..Self::default() }
     }
@@ -45,17 +45,17 @@ impl From<Response> for Applied {
     }
 }
 
-/// The cluster's own record.
+/// The cluster-wide record.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub(crate) struct Cluster {
     pub(crate) id: ClusterId,
-    /// Signs resume tokens.
+    /// The key that signs resume tokens.
     pub(crate) token_key: [u8; 32],
-    /// Added to every epoch.
+    /// An offset added to every epoch.
     pub(crate) epoch_base: u64,
-    /// Added to the id of every device command, beside `epoch_base`.
+    /// An offset added to every device command id, in addition to `epoch_base`.
     pub(crate) command_id_base: u64,
-    /// The id of the next new node.
+    /// The id for the next admitted node.
     pub(crate) next_node: NodeId,
     pub(crate) feature_level: FeatureLevel,
     pub(crate) settings: Settings,
@@ -65,22 +65,22 @@ pub(crate) struct Cluster {
 #[derive(Debug, Clone)]
 pub(crate) struct Node {
     pub(crate) view: NodeView,
-    /// Its zone; empty: none.
+    /// Empty if the node has no zone.
     pub(crate) zone: CompactString,
     pub(crate) registration: RegistrationCounter,
-    /// Its current or last incarnation. `None`: it was never up.
+    /// The current or most recent incarnation, or `None` if the node has never been up.
     pub(crate) holder: Option<Arc<Holder>>,
-    /// The last batch of this incarnation.
+    /// The outcome of this incarnation's last batch, kept to deduplicate retries.
     pub(crate) last_batch: Option<BatchOutcome>,
 }
 
 impl Node {
-    /// The number of the last batch of this incarnation; 0: there was none.
+    /// Returns the number of this incarnation's last batch, or 0 if there was none.
     pub(crate) fn batch_number(&self) -> BatchNumber {
         self.last_batch.as_ref().map_or(BatchNumber(0), |outcome| outcome.number)
     }
 
-    /// Ends the incarnation, and with it all sessions. Returns nothing if the node was down.
+    /// Ends the incarnation and all of its sessions. Returns `None` if the node was already down.
     pub(crate) fn end_incarnation(
         &mut self,
         at: UnixMillis,
@@ -96,11 +96,11 @@ impl Node {
     }
 }
 
-/// The replicated state of one replica.
+/// One replica of the replicated state.
 ///
-/// One thread changes it, in the order of the log; any number of threads read it through
-/// [`RegistryView`]. It is deterministic: equal entries lead to equal states, responses and events
-/// on all replicas. Nothing here reads a clock, does I/O, or depends on a random number.
+/// A single thread applies entries in log order, while any number of threads read through
+/// [`RegistryView`]. Applying is deterministic: the same entries produce the same state, responses
+/// and events on every replica.
 #[derive(Debug)]
 pub struct State {
     view: RegistryView,
@@ -116,18 +116,18 @@ impl Default for State {
 }
 
 impl State {
-    /// The state before the first entry.
+    /// Creates the empty state that precedes the first entry.
     pub fn new() -> Self {
         let writer = Writer::new();
         let view = RegistryView::over(Arc::clone(writer.tables()));
         Self { view, writer, cluster: None, nodes: BTreeMap::new() }
     }
 
-    /// Applies the command of the entry at `index`. Entries must come in the order of the log, each
-    /// once.
+    /// Applies the command of the entry at `index`. Each entry must be applied once, in log order.
+    /// A rejection is returned as a normal response.
     ///
-    /// A refusal is a response like any other. Readers may see some rows of the entry early; they
-    /// see all of them once [`RegistryView::applied_index`] has reached it.
+    /// Readers may observe an entry partially applied. All of its effects are visible once
+    /// [`RegistryView::applied_index`] has reached `index`.
     pub fn apply(&mut self, index: LogIndex, command: &Command) -> Applied {
         let tables = Arc::clone(self.writer.tables());
         let _entry = tables.begin_entry();
@@ -136,30 +136,30 @@ impl State {
         applied
     }
 
-    /// Notes an entry without a command: a blank one, or a change of the Raft membership.
+    /// Advances the applied index past an entry without a command, such as a blank or membership
+    /// entry.
     pub fn advance(&mut self, index: LogIndex) {
         self.writer.tables().publish_applied(index);
     }
 
-    /// The last batch of each node's current incarnation.
+    /// Returns the outcome of the last batch of each node's current incarnation.
     pub fn last_batches(&self) -> impl Iterator<Item = BatchOutcome> {
         self.nodes.values().filter_map(|node| node.last_batch.clone())
     }
 
-    /// The last entry applied.
     pub fn applied_index(&self) -> LogIndex {
         self.writer.tables().applied()
     }
 
-    /// The read side. It stays valid over [`Self::install`].
+    /// Returns a handle for concurrent reads, which remains valid across [`Self::install`].
     pub fn view(&self) -> RegistryView {
         self.view.clone()
     }
 
-    /// Replaces everything by the state of a snapshot. All handles of [`Self::view`] see it at
-    /// once.
+    /// Replaces this state with one restored from a snapshot. All handles from [`Self::view`]
+    /// switch atomically.
     ///
-    /// Frees the old rows, which takes tens of milliseconds per million.
+    /// Freeing the old rows takes tens of milliseconds per million.
     pub fn install(&mut self, restored: State) {
         self.view.replace(Arc::clone(restored.writer.tables()));
         self.writer = restored.writer;
@@ -167,18 +167,18 @@ impl State {
         self.nodes = restored.nodes;
     }
 
-    /// The cluster's record.
+    /// Returns the cluster record, or a refusal if the cluster has not been founded.
     pub(crate) fn founded(&mut self) -> Result<&mut Cluster, CommandRefusal> {
         self.cluster.as_mut().ok_or(CommandRefusal::NotFounded)
     }
 
-    /// A node's record.
+    /// Returns a node's record, or a refusal if the node is not a member.
     pub(crate) fn node_mut(&mut self, node: NodeId) -> Result<&mut Node, CommandRefusal> {
         self.founded()?;
         self.nodes.get_mut(&node).ok_or(CommandRefusal::UnknownNode(node))
     }
 
-    /// Adds a node that was never up.
+    /// Adds a record for a newly admitted node, which starts out as down.
     pub(crate) fn add_node(
         &mut self,
         id: NodeId,
@@ -212,8 +212,8 @@ impl State {
         Event::NodeAdmitted { node: id }
     }
 
-    /// Shows the cluster and its nodes, as they are now, to readers. Call it after each change of
-    /// them.
+    /// Publishes the current cluster and node records to readers. Must be called after every change
+    /// to them.
     pub(crate) fn publish_cluster(&self) {
         let node = |node: &Node| ClusterNode {
             view: Arc::new(node.view.clone()),

@@ -1,5 +1,5 @@
-//! Tells this node's own services what the log says about the node: its registration, batches and
-//! removal.
+//! Routes log events about this node (its registration, batches and removal) to the local lease,
+//! batcher and registration task.
 
 use std::sync::Arc;
 
@@ -20,22 +20,21 @@ use crate::{
     view::RegistryView,
 };
 
-/// Observes the log for the services of this node.
+/// The observer for events that concern this node.
 pub(crate) struct LocalObserver {
     pub(crate) node: NodeId,
-    /// Counts the starts of this node. While the log is replayed, registrations of earlier starts
-    /// are ignored.
+    /// This process's boot counter. Registrations from earlier boots are ignored during log replay.
     pub(crate) boot: BootCounter,
     pub(crate) view: RegistryView,
     pub(crate) lease: Arc<NodeLease>,
     pub(crate) batcher: BatcherHandle,
-    /// Wakes the registration task after a change of the registration.
+    /// Wakes the registration task when the node's registration changes.
     pub(crate) changed: Arc<Notify>,
-    /// Called when this node was removed from the cluster.
+    /// Invoked when this node is removed from the cluster.
     pub(crate) removal: RemovalHandler,
-    /// The newest feature level that this node supports, or is allowed to.
+    /// The newest feature level that this node supports and is configured to use.
     pub(crate) max_feature_level: FeatureLevel,
-    /// Stops the node when the cluster's level is higher.
+    /// Stops the node if the cluster's level exceeds `max_feature_level`.
     pub(crate) fatal: FatalSender,
 }
 
@@ -52,22 +51,22 @@ impl LocalObserver {
         self.changed.notify_one();
     }
 
-    /// Reports only batches of this incarnation, of which one is in flight at a time: replaying a
-    /// long log floods no queue.
+    /// Forwards only batches of the current incarnation, of which at most one is in flight, so that
+    /// replaying a long log cannot flood the batcher's queue.
     fn applied_batch(&self, outcome: &BatchOutcome) {
         if outcome.incarnation == self.lease.incarnation() {
             self.batcher.notify(LogEvent::Applied(outcome.clone()));
         }
     }
 
-    /// Stops the node if it cannot read what the others write from now on.
+    /// Stops the node if it does not support the cluster's feature level.
     fn check_level(&self, cluster: FeatureLevel) {
         if let Some(reason) = level::refusal(cluster, self.max_feature_level) {
             self.fatal.stop(FatalReason::Refused(reason));
         }
     }
 
-    /// The incarnation that this process has in the registry.
+    /// Returns this process's incarnation according to the registry, if it is up.
     fn current(&self) -> Option<Incarnation> {
         let view = self.view.node(self.node)?;
         (view.up && view.boot == self.boot).then_some(view.incarnation)

@@ -1,5 +1,5 @@
-//! Observers of the log as this node applies it: the node's own services, watches, and callers that
-//! wait for an index.
+//! Delivers applied entries to their consumers: the node's own services, watches, and tasks waiting
+//! for an index.
 
 mod local;
 mod lost_sessions;
@@ -19,7 +19,7 @@ use crate::{
     runtime::watch as latest,
 };
 
-/// All observers of the log. Cheap to clone.
+/// The set of registered observers. Cheap to clone.
 #[derive(Clone)]
 pub(crate) struct Observers {
     observers: Arc<ArcSwap<Vec<Arc<dyn ApplyObserver>>>>,
@@ -32,7 +32,7 @@ impl Observers {
         Self { observers: Arc::default(), applied }
     }
 
-    /// Adds an observer. It sees the entries that are applied from now on.
+    /// Adds an observer, which receives the entries applied from now on.
     pub(crate) fn add(&self, observer: Arc<dyn ApplyObserver>) {
         self.observers.rcu(|observers| {
             let mut observers = Vec::clone(observers);
@@ -41,14 +41,14 @@ impl Observers {
         });
     }
 
-    /// Adds an observer that the others depend on: it sees each entry before them.
+    /// Adds an observer that is notified before all others, because they depend on it.
     pub(crate) fn add_first(&self, observer: Arc<dyn ApplyObserver>) {
         self.observers.rcu(|observers| {
             std::iter::once(&observer).chain(observers.iter()).map(Arc::clone).collect::<Vec<_>>()
         });
     }
 
-    /// An entry was applied.
+    /// Notifies the observers of an applied entry, then wakes the tasks waiting for `index`.
     pub(crate) fn applied(&self, index: LogIndex, events: &[Event]) {
         for observer in self.observers.load().iter() {
             observer.applied(index, events);
@@ -56,7 +56,8 @@ impl Observers {
         self.applied.send_replace(index);
     }
 
-    /// A snapshot has replaced the state.
+    /// Notifies the observers that a snapshot replaced the state, then wakes the tasks waiting for
+    /// `index`.
     pub(crate) fn snapshot_installed(&self, index: LogIndex) {
         for observer in self.observers.load().iter() {
             observer.snapshot_installed(index);
@@ -64,7 +65,7 @@ impl Observers {
         self.applied.send_replace(index);
     }
 
-    /// Waits until this node has applied `wanted`, at most for `timeout`.
+    /// Waits up to `timeout` for this node to apply `wanted`.
     pub(crate) async fn wait_applied(&self, wanted: LogIndex, timeout: Duration) -> Result<(), ReadError> {
         let mut applied = self.applied.subscribe();
         let reached = tokio::time::timeout(timeout, applied.wait_for(|applied| *applied >= wanted)).await;

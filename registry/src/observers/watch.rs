@@ -1,4 +1,12 @@
-//! Watches of devices: a bounded history of their changes in memory, read from a cursor on.
+//! Device watches, served from a bounded in-memory history of changes.
+//!
+//! Each node keeps one history that all of its watchers share. A watcher is only a cursor into it,
+//! so a slow watcher never blocks the apply loop; it fails with [`WatchError::TooOld`] once the
+//! history has moved past its cursor. Cursors are derived from the log and are therefore valid on
+//! every node.
+//!
+//! A node failure ends many sessions in one entry. It is stored as a single history element, and
+//! expanded into close events as watchers read it.
 
 use std::{collections::VecDeque, sync::Arc};
 
@@ -17,52 +25,47 @@ use crate::{
     view::RegistryView,
 };
 
-/// A position in the stream of changes. Only cursors of one cluster can be compared.
+/// A position in the stream of changes. Valid only within one cluster.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub struct Cursor {
-    /// The cluster.
     pub cluster: ClusterId,
-    /// The log index of the last change seen.
+    /// The log index of the last change received.
     pub index: LogIndex,
     /// The position of that change within its entry.
     pub position: u32,
 }
 
-/// A change of a device, with the cursor behind it.
+/// A device change, and the cursor from which to resume after it.
 ///
-/// When a node goes down, there is one [`Event::Closed`] for each of its sessions, in the order of
-/// namespace and device. The order is the same on every node, so that a watch can continue on
-/// another node from any position.
+/// A node failure produces one [`Event::Closed`] per session, sorted by namespace and device. The
+/// order is the same on every node, so a watch can resume on another node from any position.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct WatchItem {
-    /// The position of this change: a watch that continues here does not see it again.
+    /// A watch that resumes from this cursor starts with the next change.
     pub cursor: Cursor,
-    /// The change.
     pub event: Event,
 }
 
-/// Why a watch cannot begin or go on.
+/// Error returned when a watch cannot start or continue.
 #[derive(Debug, Clone, PartialEq, Eq, Error)]
 pub enum WatchError {
-    /// The history does not reach back that far, or a snapshot has replaced it.
+    /// The cursor is older than the retained history, or a snapshot has reset the history.
     #[error(
         "changes after index {asked} are gone; the oldest kept is {oldest}: list again, then watch from there"
     )]
     TooOld {
-        /// The requested index.
         asked: LogIndex,
-        /// The oldest index from which a watch can begin.
+        /// The oldest index from which a watch can start.
         oldest: LogIndex,
     },
-    /// The cursor belongs to another cluster.
     #[error("the cursor belongs to another cluster")]
     OtherCluster,
-    /// The node stops.
+    /// The node is shutting down.
     #[error("the node stops")]
     Stopping,
 }
 
-/// The newest changes: one history per node, for all watchers.
+/// The recent changes, shared by all watchers on this node.
 #[derive(Clone)]
 pub(crate) struct WatchHistory {
     view: RegistryView,
@@ -70,24 +73,24 @@ pub(crate) struct WatchHistory {
     newest: tokio_watch::Sender<LogIndex>,
 }
 
-/// A log index, and a position within the entry.
+/// A log index and a position within that entry.
 type Position = (LogIndex, u32);
 
-/// The last position of an entry.
+/// The position after all events of an entry.
 const END: u32 = u32::MAX;
 
 struct History {
-    /// In the order of the log, each with the position of its last event.
+    /// The changes in log order, each with the position of its last event.
     changes: VecDeque<(Position, Change)>,
-    /// The history has every change behind this position: a watch may begin here.
+    /// The history contains every change after this position, so it is the oldest valid cursor.
     complete_after: Position,
-    /// The number of lost sessions in `changes`.
+    /// The total number of sessions in the `Change::Lost` elements of `changes`.
     lost_sessions: u64,
 }
 
 enum Change {
     One(Event),
-    /// The sessions of a node that went down, with positions from 0 on.
+    /// The sessions of a failed node, which occupy positions from 0 upwards.
     Lost(Arc<LostSessions>),
 }
 
@@ -104,7 +107,7 @@ impl History {
             self.lost_sessions += lost.count();
         }
         if self.changes.len() == self.changes.capacity() {
-            // By itself it would double, and half of it would often be unused.
+            // Grow by a quarter. Doubling would often leave half of the capacity unused.
             self.changes.reserve_exact(self.changes.len() / 4 + 16);
         }
         self.changes.push_back((position, change));
@@ -117,14 +120,14 @@ impl History {
         }
     }
 
-    /// Drops all changes; a watch may only begin behind this position.
+    /// Drops the history, making `position` the oldest valid cursor.
     fn reset(&mut self, position: Position) {
         *self = Self { changes: VecDeque::new(), complete_after: position, lost_sessions: 0 };
     }
 }
 
 impl WatchHistory {
-    /// An empty history. `view` must show the state that this history observes.
+    /// Creates an empty history. `view` must belong to the state that the history observes.
     pub(crate) fn new(view: RegistryView) -> Self {
         let (newest, _) = tokio_watch::channel(LogIndex(0));
         let history =
@@ -132,7 +135,7 @@ impl WatchHistory {
         Self { view, inner: Arc::new(Mutex::new(history)), newest }
     }
 
-    /// Begins behind `after`, or with the next change.
+    /// Starts a watch after the cursor `after`, or at the next change if it is `None`.
     pub(crate) fn watch(&self, after: Option<Cursor>) -> Result<Watch, WatchError> {
         let cluster = self.view.cluster_id().ok_or(WatchError::Stopping)?;
         let newest = self.newest.subscribe();
@@ -148,8 +151,8 @@ impl WatchHistory {
 
 impl ApplyObserver for WatchHistory {
     fn applied(&self, index: LogIndex, events: &[Event]) {
-        // The entry by which a node goes down has no other events of devices. Its sessions are
-        // looked up before the lock is taken.
+        // An entry that ends an incarnation has no other device events. Look up its sessions before
+        // taking the lock.
         let ended = events.iter().find_map(|event| match event {
             Event::NodeDown { node, incarnation, sessions, .. } if *sessions > 0 => {
                 Some((*node, *incarnation, *sessions))
@@ -180,32 +183,32 @@ impl ApplyObserver for WatchHistory {
     }
 }
 
-/// A stream of changes.
+/// A stream of device changes.
 pub struct Watch {
     history: WatchHistory,
     newest: tokio_watch::Receiver<LogIndex>,
     cluster: ClusterId,
     after: Position,
-    /// Copied from the history and not returned yet.
+    /// Changes copied from the history but not yet returned.
     ahead: VecDeque<WatchItem>,
 }
 
-/// What a watch finds in the history.
+/// The result of reading from the history.
 enum Next {
     Some(Vec<(Position, Event)>),
-    /// The sessions that an entry ended, from this position on.
+    /// The sessions ended by the entry at this index, to be read from the given position.
     Lost(LogIndex, Arc<LostSessions>, u32),
     Nothing,
 }
 
 impl Watch {
-    /// The next change; waits for it.
+    /// Waits for the next change.
     ///
     /// # Errors
-    /// [`WatchError::TooOld`] if the watcher is too slow.
+    /// Returns [`WatchError::TooOld`] if the watcher has fallen behind the history.
     ///
     /// # Cancel safety
-    /// No change is lost: the next call returns it.
+    /// Cancel safe. No change is lost if the future is dropped.
     pub async fn next(&mut self) -> Result<WatchItem, WatchError> {
         loop {
             if let Some(item) = self.ahead.pop_front() {
@@ -236,7 +239,7 @@ impl Watch {
         }
     }
 
-    /// Copies several changes from the history, so that its lock is taken once for all of them.
+    /// Copies several changes from the history under a single lock acquisition.
     fn read(&self) -> Result<Next, WatchError> {
         let history = self.history.inner.lock();
         history.check_start(self.after)?;

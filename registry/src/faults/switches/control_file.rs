@@ -1,5 +1,5 @@
-//! The failpoints that are on. A thread of its own reads them from a file, so that nothing else
-//! waits for the file.
+//! Reads the enabled failpoints from the control file. A dedicated thread polls the file, so that
+//! checking a failpoint does not wait for I/O.
 
 use std::{
     env, fs,
@@ -18,14 +18,15 @@ const READ_EVERY: Duration = Duration::from_millis(10);
 
 static ON: AtomicU32 = AtomicU32::new(0);
 
-/// The failpoints that are on, with one bit for each.
+/// Returns the enabled failpoints as a bit mask.
 pub(super) fn current() -> u32 {
     static READER: OnceLock<()> = OnceLock::new();
     READER.get_or_init(start);
     ON.load(Ordering::Relaxed)
 }
 
-/// Reads the file once before the thread starts, so that the first caller sees its content.
+/// Starts the polling thread. Reads the file once beforehand, so that the first caller sees its
+/// contents.
 fn start() {
     let Some(file) = env::var_os(FILE_VARIABLE).map(PathBuf::from) else { return };
     let mut last = None;
@@ -52,7 +53,7 @@ fn read(file: &Path, last: &mut Option<String>) {
     ON.store(bits, Ordering::Relaxed);
     let understood: Vec<_> = on.map(Failpoint::word).collect();
     tracing::warn!(faults = understood.join(" "), "faults are switched");
-    // If this fails, the test that waits for the file reports it.
+    // A write error is reported by the test that waits for this file.
     let mut seen = file.as_os_str().to_owned();
     seen.push(".seen");
     let _ = fs::write(seen, understood.join(" "));

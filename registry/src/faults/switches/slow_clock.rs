@@ -1,4 +1,4 @@
-//! A clock that loses time while it is slow. It never goes back, and never catches up.
+//! A monotonic clock that falls behind while its failpoint is on, and never catches up.
 
 use std::time::Duration;
 
@@ -6,11 +6,11 @@ use parking_lot::Mutex;
 
 use crate::limits::{LEASE_MARGIN, LEASE_TTL};
 
-/// The clock loses one second in this many.
+/// A slow clock loses one second in every `LOSES_ONE_IN`.
 const LOSES_ONE_IN: u32 = 9;
 
-// A node counts its lease from when it sent the heartbeat, and stops a margin early. With this
-// clock it must still stop before the leader considers the lease lapsed.
+// A node measures its lease from when it sent the heartbeat, and stops using it one margin early.
+// Even with this clock, it must stop before the leader considers the lease lapsed.
 const _: () = assert!(
     (LEASE_TTL.as_millis() - LEASE_MARGIN.as_millis()) * (LOSES_ONE_IN as u128)
         < LEASE_TTL.as_millis() * (LOSES_ONE_IN as u128 - 1)
@@ -18,13 +18,14 @@ const _: () = assert!(
 
 static CLOCK: Mutex<SlowClock> = Mutex::new(SlowClock { read_at: Duration::ZERO, lost: Duration::ZERO });
 
-/// The time that the clock shows at `time`. `is_slow` says how it ran since the last call.
+/// Returns the clock's reading at the true time `time`. `is_slow` applies to the interval since the
+/// previous call.
 pub(super) fn show(time: Duration, is_slow: bool) -> Duration {
     CLOCK.lock().show(time, is_slow)
 }
 
 struct SlowClock {
-    /// The true time of the last call.
+    /// The true time of the previous call.
     read_at: Duration,
     lost: Duration,
 }

@@ -1,6 +1,13 @@
-//! Device commands: calls that the cluster keeps until their device has answered them. `table` has
-//! all of them with their bounds, `record` their encodings; what happens to a command is decided in
+//! Device commands: calls that the cluster stores until their device has replied.
+//!
+//! A command starts as `Queued`. The holder of the device's session records an attempt, which makes
+//! it `Sent`, and the device reports when it is `Running`. An attempt that ends without a reply
+//! returns the command to `Queued`, until it runs out of attempts or expires. The remaining states
+//! mean that the command has ended. The transitions are implemented by
 //! [`crate::commands::ChangeDeviceCommands`].
+//!
+//! `table` stores and indexes the commands, `usage` accounts for their memory, and `record` encodes
+//! them.
 
 mod record;
 mod table;
@@ -15,40 +22,36 @@ pub(crate) use table::{DeviceCommandTable, Eviction};
 
 use super::ids::{AttemptId, DeviceCommandId, DeviceKey, Epoch, Incarnation, NodeId, UnixMillis};
 
-/// What a sender asks of one device or of many. All commands of a request share it.
+/// The request behind one or more commands. Commands sent to many devices share one request.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct DeviceCommandRequest {
-    /// The namespace of group and devices.
+    /// The namespace of the group and devices.
     pub namespace: CompactString,
-    /// The group by which it was sent.
+    /// The group through which the command was sent.
     pub group: CompactString,
-    /// The action to run.
     pub action: CompactString,
-    /// The sender's name for it: a device has one command of a key.
+    /// The sender's deduplication key. A device has at most one command per key.
     pub key: CompactString,
-    /// Handed to the device untouched.
+    /// Passed to the device unchanged.
     pub payload: Bytes,
     /// The media type of the payload.
     pub content_type: CompactString,
-    /// Handed to the device untouched; sorted by key.
+    /// Passed to the device unchanged. Sorted by key.
     pub metadata: Vec<(CompactString, CompactString)>,
-    /// How long each attempt may take; whole milliseconds. `None`: as the group's policy says.
+    /// The timeout of each attempt, in whole milliseconds. `None` defers to the group policy.
     pub timeout: Option<Duration>,
-    /// How often it may be sent.
     pub max_attempts: u32,
-    /// When it was stored.
     pub created_at: UnixMillis,
-    /// When it expires.
     pub expires_at: UnixMillis,
-    /// Who sent it.
+    /// The identity of the sender.
     pub sender: CompactString,
-    /// The sender's IP address, for rules that match addresses. Empty: unknown.
+    /// The sender's IP address, for rules that match addresses. Empty if unknown.
     pub sender_address: CompactString,
 }
 
 impl DeviceCommandRequest {
-    /// About how many bytes it takes in memory, and in the log. The formula decides which commands
-    /// are accepted, so it must be the same in all versions.
+    /// Estimates the request's size in memory and in the log. The result determines which commands
+    /// are accepted, so the formula must be identical in all versions.
     pub fn bytes(&self) -> u64 {
         let texts = [&self.namespace, &self.group, &self.action, &self.key, &self.content_type, &self.sender];
         let metadata = self.metadata.iter().map(|(key, value)| key.len() + value.len() + 48);
@@ -59,57 +62,54 @@ impl DeviceCommandRequest {
     }
 }
 
-/// Where a device command is.
+/// The lifecycle state of a device command.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Hash)]
 pub enum DeviceCommandState {
-    /// It waits for its device.
+    /// Waiting to be delivered.
     Queued,
-    /// It was sent, or is about to be.
+    /// Sent to the device, or about to be.
     Sent,
-    /// The device has said that its handler runs.
+    /// The device has started the handler.
     Running,
-    /// The device has answered.
+    /// The device replied.
     Succeeded,
-    /// The handler has failed, or no attempt could help.
+    /// The handler failed, or the failure is not retryable.
     Failed,
-    /// The last attempt had no answer.
+    /// The last permitted attempt ended without a reply.
     Unanswered,
-    /// Its time ran out.
+    /// The expiry time passed.
     Expired,
-    /// It was cancelled.
     Cancelled,
 }
 
 impl DeviceCommandState {
-    /// True if the command will not be sent any more.
+    /// Returns whether the command will not be sent again.
     pub fn has_ended(self) -> bool {
         !matches!(self, Self::Queued | Self::Sent | Self::Running)
     }
 
-    /// True if a result still counts: nothing says yet how the command went.
+    /// Returns whether a late result is still recorded, which is the case until the command has
+    /// succeeded or failed.
     pub fn takes_result(self) -> bool {
         !matches!(self, Self::Succeeded | Self::Failed)
     }
 }
 
-/// One time that a command was sent to its device.
+/// One delivery of a command to its device.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub struct Attempt {
-    /// Its id.
     pub id: AttemptId,
     /// The epoch of the device's session.
     pub epoch: Epoch,
-    /// The node that held the session, and that knows of the attempt's end.
+    /// The node that held the session, and that is responsible for reporting the attempt's end.
     pub node: NodeId,
-    /// That node's incarnation.
     pub incarnation: Incarnation,
-    /// When it was sent.
     pub sent_at: UnixMillis,
-    /// When the device said that its handler runs. 0: it has not.
+    /// When the device started the handler, or 0 if it has not.
     pub started_at: UnixMillis,
 }
 
-/// The result of a command: a message of the API, encoded, which the registry only keeps.
+/// The result of a command, as an encoded API message. Opaque to the registry.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub enum DeviceCommandResult {
     /// An `InvokeResponse`.
@@ -119,38 +119,35 @@ pub enum DeviceCommandResult {
 }
 
 impl DeviceCommandResult {
-    /// How many bytes its message has.
+    /// Returns the length of the encoded message.
     pub(crate) fn bytes(&self) -> u64 {
         let (Self::Response(message) | Self::Failure(message)) = self;
         message.len() as u64
     }
 }
 
-/// A command for one device.
+/// A command addressed to one device.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct DeviceCommand {
-    /// Its id.
     pub id: DeviceCommandId,
-    /// The device; its namespace is that of the request.
+    /// The device id, within the request's namespace.
     pub device: CompactString,
-    /// What is asked of the device.
     pub request: Arc<DeviceCommandRequest>,
-    /// Where it is.
     pub state: DeviceCommandState,
-    /// How often it was sent, without attempts that surely did not run it.
+    /// The number of attempts, excluding those known not to have been executed.
     pub attempts: u32,
-    /// The last attempt. Boxed, because most commands wait and have none.
+    /// Boxed, because most commands are queued and have no attempt.
     pub last_attempt: Option<Box<Attempt>>,
-    /// When it ended. 0: it has not.
+    /// When the command ended, or 0 if it has not.
     pub ended_at: UnixMillis,
-    /// How its last attempt ended, if that is known.
+    /// The result of the last attempt, if known.
     pub result: Option<Box<DeviceCommandResult>>,
-    /// The rule that last held it back, while it is queued.
+    /// The rule that most recently held the command back, while it is queued.
     pub held_by: Option<Arc<str>>,
 }
 
 impl DeviceCommand {
-    /// A command that waits.
+    /// Creates a queued command.
     pub(crate) fn new(
         id: DeviceCommandId,
         device: CompactString,
@@ -169,18 +166,17 @@ impl DeviceCommand {
         }
     }
 
-    /// The device.
     pub fn device_key(&self) -> DeviceKey {
         DeviceKey { namespace: self.request.namespace.clone(), device: self.device.clone() }
     }
 
-    /// The attempt whose end the registry has not recorded yet.
+    /// Returns the current attempt if its end has not been recorded yet.
     pub fn pending_attempt(&self) -> Option<&Attempt> {
         let is_pending = matches!(self.state, DeviceCommandState::Sent | DeviceCommandState::Running);
         self.last_attempt.as_deref().filter(|_| is_pending)
     }
 
-    /// The id of the last attempt; 0: there was none.
+    /// Returns the id of the last attempt, or 0 if there was none.
     pub fn last_attempt_id(&self) -> AttemptId {
         self.last_attempt.as_ref().map_or(AttemptId(0), |attempt| attempt.id)
     }

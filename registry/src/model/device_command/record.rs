@@ -1,4 +1,4 @@
-//! Device commands as the log and snapshots write them.
+//! Encoding of device commands in the log and in snapshots.
 
 use std::{sync::Arc, time::Duration};
 
@@ -22,7 +22,7 @@ impl DeviceCommandRequest {
             content_type: self.content_type.to_string(),
             metadata: labels_to_proto(&self.metadata),
             timeout_ms: self.timeout.map_or(0, |timeout| {
-                // 0 stands for a time-out that is not set.
+                // 0 means that no timeout is set.
                 u64::try_from(timeout.as_millis()).unwrap_or(u64::MAX).max(1)
             }),
             max_attempts: self.max_attempts,
@@ -69,13 +69,14 @@ impl DeviceCommandResult {
     }
 }
 
-/// Commands stay for long, and the message that they came in must not: an entry has many of them.
+/// Copies `bytes` out of the entry's buffer. Commands are long-lived, and one of them must not keep
+/// a whole entry alive.
 fn copied(bytes: &Bytes) -> Bytes {
     Bytes::copy_from_slice(bytes)
 }
 
 impl DeviceCommand {
-    /// The record of a snapshot, with the number of the request.
+    /// Encodes the command as a snapshot record. `request` is the number of its request record.
     pub(crate) fn to_record(&self, request: u32) -> proto::DeviceCommandRecord {
         proto::DeviceCommandRecord {
             command_id: self.id.0,
@@ -90,7 +91,7 @@ impl DeviceCommand {
         }
     }
 
-    /// The reverse. `requests` are those of the records before.
+    /// Decodes a snapshot record. `requests` holds the request records that preceded it.
     pub(crate) fn from_record(
         record: proto::DeviceCommandRecord,
         requests: &[Arc<DeviceCommandRequest>],

@@ -1,5 +1,7 @@
-//! All device commands, with their indexes. It is bounded: ended commands give way to new ones, and
-//! commands that wait never do.
+//! The table of device commands and its indexes.
+//!
+//! The table's memory is bounded. Ended commands are evicted to make room for new ones; commands
+//! that have not ended are never evicted.
 
 use std::{
     collections::{BTreeMap, BTreeSet},
@@ -23,32 +25,33 @@ use crate::{
     },
 };
 
-/// All device commands. Only the commands themselves are written to snapshots.
+/// All device commands. Snapshots contain only `all`; the other fields are derived from it.
 #[derive(Debug, Clone, Default, PartialEq, Eq)]
 pub(crate) struct DeviceCommandTable {
     all: ShardedMap<DeviceCommandId, DeviceCommand>,
-    /// In the order of their ids, which is that in which they were stored.
+    /// Each device's commands, sorted by id and therefore by creation order.
     by_device: BTreeMap<DeviceKey, Vec<DeviceCommandId>>,
-    /// Commands that have not ended, by the time when they expire.
+    /// Commands that have not ended, by expiry time.
     open: BTreeSet<(UnixMillis, DeviceCommandId)>,
-    /// Commands that have ended, by the time when they did.
+    /// Commands that have ended, by end time.
     ended: BTreeSet<(UnixMillis, DeviceCommandId)>,
-    /// How many commands share a request, by its address. The count of the pointer itself would
-    /// differ between replicas, because readers have copies.
+    /// The number of commands that share each request, keyed by the request's address. The `Arc`'s
+    /// reference count cannot be used, because readers hold clones and it would differ between
+    /// replicas.
     shared: HashMap<usize, Sharers>,
     usage: Usage,
 }
 
-/// Which ended commands are evicted when the memory is full.
+/// The policy for choosing an ended command to evict when the table is full.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(crate) enum Eviction {
-    /// The oldest of the cluster, as nodes below feature level 7 do.
+    /// Evict the oldest in the cluster. Used below feature level 7.
     Oldest,
-    /// The oldest of the namespace whose ended commands take the most memory.
+    /// Evict the oldest in the namespace whose ended commands use the most memory.
     LargestNamespace,
 }
 
-/// The commands that share a request.
+/// Counts the commands that share a request.
 #[derive(Debug, Clone, Copy, Default, PartialEq, Eq)]
 struct Sharers {
     open: u32,
@@ -60,8 +63,8 @@ impl Sharers {
         if command.state.has_ended() { &mut self.ended } else { &mut self.open }
     }
 
-    /// The memory of their request and, if given, of one command without it. The request counts as
-    /// open while any of its commands is.
+    /// Returns the footprint of the shared request, plus that of `command` if given. The request
+    /// counts as open while any of its commands is open.
     fn footprint(self, request_bytes: u64, command: Option<&DeviceCommand>) -> Footprint {
         let mut footprint = match self {
             Self { open: 0, ended: 0 } => Footprint::default(),
@@ -78,34 +81,35 @@ impl Sharers {
 }
 
 impl DeviceCommandTable {
-    /// All commands, for a snapshot. Clones pointers.
+    /// Returns the copy-on-write map of all commands, which is cheap to clone for a snapshot.
     pub(crate) fn all(&self) -> &ShardedMap<DeviceCommandId, DeviceCommand> {
         &self.all
     }
 
-    /// How many commands have not ended.
+    /// Returns the number of commands that have not ended.
     pub(crate) fn open(&self) -> usize {
         self.open.len()
     }
 
-    /// How many have ended.
+    /// Returns the number of ended commands.
     pub(crate) fn ended(&self) -> usize {
         self.ended.len()
     }
 
-    /// About how many bytes all of them take in memory.
+    /// Returns the estimated memory use of all commands.
     pub(crate) fn bytes(&self) -> u64 {
         let Footprint { open, ended } = self.usage.total();
         open + ended
     }
 
-    /// The bytes of commands that have not ended, for each namespace that has some.
+    /// Returns the memory used by open commands, for each namespace that has any.
     pub(crate) fn open_bytes(&self) -> Vec<(CompactString, u64)> {
         let open = self.usage.iter().filter(|(_, footprint)| footprint.open > 0);
         open.map(|(namespace, footprint)| (namespace.clone(), footprint.open)).collect()
     }
 
-    /// A namespace's share of the memory. Ended commands do not count, because they can be evicted.
+    /// Returns a namespace's share of the memory. Ended commands do not count, because they can be
+    /// evicted.
     pub(crate) fn share(&self, namespace: &str, quota: Option<u64>) -> Share {
         Share {
             capacity: DEVICE_COMMAND_BYTES,
@@ -115,7 +119,7 @@ impl DeviceCommandTable {
         }
     }
 
-    /// By how much a new command of this request would raise the usage of its namespace's share.
+    /// Returns how much a new command for `request` would add to its namespace's usage.
     pub(crate) fn open_bytes_of_new(&self, request: &Arc<DeviceCommandRequest>) -> u64 {
         let is_counted = self.shared.get(&address(request)).is_some_and(|sharers| sharers.open > 0);
         DEVICE_COMMAND_HEAD_BYTES + if is_counted { 0 } else { request.bytes() }
@@ -125,27 +129,29 @@ impl DeviceCommandTable {
         self.all.get(&id)
     }
 
-    /// The commands of a device, in the order in which they were stored.
+    /// Returns the commands of `device` in creation order.
     pub(crate) fn of_device(&self, device: &DeviceKey) -> impl Iterator<Item = &Arc<DeviceCommand>> {
         self.by_device.get(device).into_iter().flatten().filter_map(|id| self.all.get(id))
     }
 
-    /// The devices from there on that have commands, ended ones included.
+    /// Returns the devices that have commands (including ended ones) in key order, starting at
+    /// `from`.
     pub(crate) fn devices_from(&self, from: Bound<&DeviceKey>) -> impl Iterator<Item = &DeviceKey> {
         self.by_device.range::<DeviceKey, _>((from, Bound::Unbounded)).map(|(device, _)| device)
     }
 
-    /// The commands that have not ended and whose time is over, the oldest first.
+    /// Returns the open commands that have expired by `at`, oldest first.
     pub(crate) fn overdue(&self, at: UnixMillis) -> impl Iterator<Item = DeviceCommandId> {
         self.open.iter().take_while(move |(expires_at, _)| *expires_at <= at).map(|(_, id)| *id)
     }
 
-    /// The commands that ended before then, the oldest first.
+    /// Returns the commands that ended before `before`, oldest first.
     pub(crate) fn ended_before(&self, before: UnixMillis) -> impl Iterator<Item = DeviceCommandId> {
         self.ended.iter().take_while(move |(ended_at, _)| *ended_at < before).map(|(_, id)| *id)
     }
 
-    /// Adds a new command; `None` if there is no room for it.
+    /// Adds a new command, evicting ended ones as needed. Returns `None` if there is no capacity
+    /// for it.
     pub(crate) fn add(&mut self, command: DeviceCommand, eviction: Eviction) -> Option<Arc<DeviceCommand>> {
         let device = command.device_key();
         if self.by_device.get(&device).map_or(0, Vec::len) >= COMMANDS_OF_DEVICE {
@@ -158,8 +164,8 @@ impl DeviceCommandTable {
         Some(self.put(command, eviction))
     }
 
-    /// Replaces the former version of a command, or adds it. If its result takes more memory than
-    /// there is, other ended commands give way; the newest result stays in any case.
+    /// Inserts or replaces a command. If its result pushes the table over the memory limit, other
+    /// ended commands are evicted; the command itself is always kept.
     pub(crate) fn put(&mut self, command: DeviceCommand, eviction: Eviction) -> Arc<DeviceCommand> {
         let id = command.id;
         let command = self.insert(command);
@@ -178,7 +184,7 @@ impl DeviceCommandTable {
         }
     }
 
-    /// The same, but nothing gives way: for the commands of a snapshot.
+    /// Inserts or replaces a command without evicting. Used directly when restoring a snapshot.
     pub(crate) fn insert(&mut self, command: DeviceCommand) -> Arc<DeviceCommand> {
         match self.all.get(&command.id).cloned() {
             Some(former) => self.forget_times(&former),
@@ -190,7 +196,7 @@ impl DeviceCommandTable {
         command
     }
 
-    /// Removes a command. Returns false if there is none.
+    /// Removes a command. Returns `false` if it does not exist.
     pub(crate) fn remove(&mut self, id: DeviceCommandId) -> bool {
         let Some(command) = self.all.remove(&id) else { return false };
         self.forget_times(&command);
@@ -204,7 +210,7 @@ impl DeviceCommandTable {
         true
     }
 
-    /// The same commands with indexes that are made anew: see
+    /// Returns a copy with all indexes rebuilt, for
     /// [`crate::model::invariants::device_commands_are_indexed`].
     pub(crate) fn indexed_anew(&self) -> Self {
         let mut table = Self::default();
@@ -214,7 +220,7 @@ impl DeviceCommandTable {
         table
     }
 
-    /// A new command whose request others have takes only its head.
+    /// Returns the memory that adding `command` would use. A shared request is counted only once.
     fn bytes_of_new(&self, command: &DeviceCommand) -> u64 {
         let is_shared = self.shared.contains_key(&address(&command.request));
         DEVICE_COMMAND_HEAD_BYTES + if is_shared { 0 } else { command.request.bytes() }
@@ -268,7 +274,7 @@ fn address(request: &Arc<DeviceCommandRequest>) -> usize {
     Arc::as_ptr(request).addr()
 }
 
-/// What a command takes beside its request.
+/// Returns the memory used by `command`, excluding its request.
 fn bytes_alone(command: &DeviceCommand) -> u64 {
     DEVICE_COMMAND_HEAD_BYTES + command.result.as_ref().map_or(0, |result| result.bytes())
 }

@@ -1,4 +1,5 @@
-//! The memory that device commands take, by namespace. Derived from the commands, never stored.
+//! Per-namespace memory accounting for device commands. Derived from the commands and never
+//! persisted.
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -11,14 +12,14 @@ use crate::model::ids::{DeviceCommandId, UnixMillis};
 pub(super) struct Footprint {
     /// Bytes of commands that have not ended.
     pub(super) open: u64,
-    /// Bytes that only ended commands need.
+    /// Bytes that would be freed by evicting all ended commands.
     pub(super) ended: u64,
 }
 
 #[derive(Debug, Clone, Default, PartialEq, Eq)]
 struct Namespace {
     footprint: Footprint,
-    /// Ended commands, by their end time.
+    /// Ended commands, by end time.
     ended: BTreeSet<(UnixMillis, DeviceCommandId)>,
 }
 
@@ -27,7 +28,7 @@ struct Namespace {
 pub(super) struct Usage {
     total: Footprint,
     namespaces: BTreeMap<CompactString, Namespace>,
-    /// The namespaces that have ended commands, by [`Footprint::ended`].
+    /// The namespaces that have ended commands, ordered by [`Footprint::ended`].
     by_ended_bytes: BTreeSet<(u64, CompactString)>,
 }
 
@@ -44,13 +45,15 @@ impl Usage {
         self.namespaces.iter().map(|(namespace, usage)| (namespace, usage.footprint))
     }
 
-    /// All ended commands: first those of the namespace with the most ended bytes, oldest first.
+    /// Returns all ended commands in eviction order: namespaces by descending ended bytes, and
+    /// oldest first within each.
     pub(super) fn eviction_order(&self) -> impl Iterator<Item = DeviceCommandId> {
         let namespaces = self.by_ended_bytes.iter().rev().filter_map(|(_, name)| self.namespaces.get(name));
         namespaces.flat_map(|usage| usage.ended.iter().map(|(_, id)| *id))
     }
 
-    /// Replaces a part of a namespace's footprint, and lets `update_ended` change its ended commands.
+    /// Replaces `old` with `new` in the namespace's footprint, and calls `update_ended` on its set
+    /// of ended commands.
     pub(super) fn replace(
         &mut self,
         namespace: &CompactString,

@@ -1,4 +1,4 @@
-//! What an administrator assigned to a device wins over the device's own profile.
+//! Invariant: an administrator's assignment overrides the device's announced profile.
 
 use super::{Violation, ensure, rows};
 use crate::{
@@ -6,11 +6,12 @@ use crate::{
     view::row::Row,
 };
 
-/// Each row shows the device's own profile with what is assigned over it. A disabled device has no
-/// session. Exactly the records that may expire have a time since when the device is away.
+/// Checks that each row's effective profile is the announced profile merged with the assignment,
+/// that disabled devices have no session, and that exactly the records eligible for expiry have a
+/// disconnect time.
 ///
 /// # Errors
-/// Names the device.
+/// Reports the first device that violates the invariant.
 pub fn assignments_win(state: &State) -> Result<(), Violation> {
     rows(state).iter().try_for_each(check)
 }

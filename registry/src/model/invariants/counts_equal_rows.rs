@@ -1,4 +1,4 @@
-//! The counters of the tables equal what counting all rows gives.
+//! Invariant: the tables' counters match a full count of the rows.
 
 use std::{
     collections::{BTreeMap, HashMap, HashSet},
@@ -12,11 +12,11 @@ use crate::{
     view::{Counts, row::Row},
 };
 
-/// Checks the numbers of devices and sessions, in all and by node, and the device classes and
-/// profiles. Only a few of them may be without rows.
+/// Checks the device and session counts, in total and per node, as well as the device classes and
+/// interned profiles, of which only a bounded number may be unused.
 ///
 /// # Errors
-/// Names the count.
+/// Reports the first count that differs.
 pub fn counts_equal_rows(state: &State) -> Result<(), Violation> {
     let rows = rows(state);
     let mut by_node: BTreeMap<NodeId, u64> = BTreeMap::new();

@@ -1,12 +1,13 @@
-//! The indexes of the device commands, and the memory that they count, follow from the commands.
+//! Invariant: the indexes and memory accounting of device commands are consistent with the
+//! commands.
 
 use super::{Violation, ensure};
 use crate::model::state::State;
 
-/// Indexes that are made anew from the commands alone are the same.
+/// Rebuilds the indexes from the commands and compares them with the live ones.
 ///
 /// # Errors
-/// They are not.
+/// Fails if they differ.
 pub fn device_commands_are_indexed(state: &State) -> Result<(), Violation> {
     let table = state.writer.tables().device_commands.read();
     ensure(*table == table.indexed_anew(), || "an index of the device commands is wrong".into())

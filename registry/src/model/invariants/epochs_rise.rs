@@ -1,4 +1,4 @@
-//! Epochs strictly rise per device, in the order of the log.
+//! Invariant: each device's epochs strictly increase in log order.
 
 use std::collections::HashMap;
 
@@ -8,18 +8,20 @@ use crate::model::{
     ids::{DeviceKey, Epoch},
 };
 
-/// The newest epoch seen of each device, over all events so far.
+/// Tracks the newest epoch observed for each device.
 #[derive(Debug, Clone, Default)]
 pub struct EpochHistory {
     newest: HashMap<DeviceKey, Epoch>,
 }
 
 impl EpochHistory {
-    /// Checks the events of an entry; call it in the order of the log. Each opened session must be
-    /// newer than all before it, and every other event must be about the newest session.
+    /// Checks the events of one entry. Must be called in log order.
+    ///
+    /// Each opened session must be newer than all previous ones, and every other session event must
+    /// refer to the newest session.
     ///
     /// # Errors
-    /// Names the device.
+    /// Reports the first device that violates the invariant.
     pub fn observe(&mut self, events: &[Event]) -> Result<(), Violation> {
         events.iter().try_for_each(|event| self.observe_one(event))
     }
@@ -40,8 +42,7 @@ impl EpochHistory {
                     format!("{device}: epoch {} changed, the newest is {newest:?}", session.epoch)
                 })
             }
-            // The epochs of a record that is created again are newer, too: they contain the log
-            // index.
+            // Epochs embed the log index, so they keep increasing if a record is recreated.
             Event::Created { .. } | Event::Changed { .. } | Event::Removed { .. } => Ok(()),
             Event::NodeUp { .. }
             | Event::NodeDown { .. }

@@ -1,4 +1,4 @@
-//! Each look-up by group equals what reading all rows gives.
+//! Invariant: every lookup in the group index matches a full scan of the rows.
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -11,11 +11,11 @@ use crate::{
     view::{GroupHolder, GroupMatch, GroupView, row::Row},
 };
 
-/// Checks the lists of groups, and the holders and members of each group for each action and
-/// label of its devices.
+/// Checks the group listings, and each group's holders and members for every action and label of
+/// its devices.
 ///
 /// # Errors
-/// Names the group.
+/// Reports the first group that violates the invariant.
 pub fn group_index_equals_rows(state: &State) -> Result<(), Violation> {
     let rows = rows(state);
     let namespaces: BTreeSet<&CompactString> = rows.iter().map(|row| &row.class.namespace).collect();

@@ -1,13 +1,13 @@
-//! A delayed close never ends a newer session.
+//! Invariant: a delayed close never ends a newer session.
 
 use super::{Violation, ensure};
 use crate::{model::ids::Epoch, view::DeviceView};
 
-/// Compares a device before and after a change that closes epoch `closed`: a session of another
-/// epoch must still be there.
+/// Compares a device before and after a close of epoch `closed`. A session with any other epoch
+/// must be unchanged.
 ///
 /// # Errors
-/// Names the device.
+/// Fails if the close affected another session, or created a session or record.
 pub fn a_late_close_removes_nothing(
     before: Option<&DeviceView>,
     closed: Epoch,

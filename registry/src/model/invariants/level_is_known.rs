@@ -1,12 +1,12 @@
-//! Every node can read what the cluster writes.
+//! Invariant: every node can decode what the cluster writes.
 
 use super::{Violation, ensure};
 use crate::model::{feature_level::FeatureLevel, state::State};
 
-/// Every node that is up supports the cluster's feature level.
+/// Checks that every node that is up supports the cluster's feature level.
 ///
 /// # Errors
-/// Names the node.
+/// Reports the first node that does not.
 pub fn level_is_known(state: &State) -> Result<(), Violation> {
     let level = state.cluster.as_ref().map_or(FeatureLevel::FIRST, |cluster| cluster.feature_level);
     state.nodes.values().filter(|node| node.view.up).try_for_each(|node| {
@@ -17,10 +17,10 @@ pub fn level_is_known(state: &State) -> Result<(), Violation> {
     })
 }
 
-/// The feature level never falls.
+/// Checks that the feature level has not decreased.
 ///
 /// # Errors
-/// Names both levels.
+/// Fails if `after` is lower than `before`.
 pub fn level_never_falls(before: FeatureLevel, after: FeatureLevel) -> Result<(), Violation> {
     ensure(after >= before, || format!("the feature level fell from {before} to {after}"))
 }

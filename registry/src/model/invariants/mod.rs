@@ -1,7 +1,7 @@
-//! The invariants of the state, which must hold after each entry: one function a file, for tests,
-//! the simulation and fault runs.
+//! Invariants that must hold after every entry, checked by tests, the simulation and fault
+//! scenarios.
 //!
-//! They read every row, some of them several times: do not call them in production.
+//! The checks scan every row, some of them several times, and are too slow for production use.
 
 mod assignments_win;
 pub mod counts_equal_rows;
@@ -32,7 +32,7 @@ pub use tables_are_dense::tables_are_dense;
 use super::state::State;
 use crate::view::row::Row;
 
-/// An invariant that does not hold.
+/// Describes a violated invariant.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct Violation(String);
 
@@ -44,10 +44,10 @@ impl fmt::Display for Violation {
 
 impl std::error::Error for Violation {}
 
-/// Checks all invariants of a single state.
+/// Checks all invariants that apply to a single state.
 ///
 /// # Errors
-/// The first one that does not hold.
+/// Returns the first violation.
 pub fn check(state: &State) -> Result<(), Violation> {
     one_valid_holder(state)?;
     counts_equal_rows(state)?;
@@ -63,7 +63,7 @@ fn ensure(holds: bool, violation: impl FnOnce() -> String) -> Result<(), Violati
     if holds { Ok(()) } else { Err(Violation(violation())) }
 }
 
-/// All rows, in no order.
+/// Returns all rows in arbitrary order.
 fn rows(state: &State) -> Vec<Row> {
     let chunks = state.writer.tables().chunks();
     chunks.iter().flat_map(|chunk| chunk.iter().flatten().cloned()).collect()

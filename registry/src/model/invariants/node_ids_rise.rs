@@ -1,12 +1,12 @@
-//! Node ids are never reused.
+//! Invariant: node ids are never reused.
 
 use super::{Violation, ensure};
 use crate::model::state::State;
 
-/// The next id is greater than all ids of nodes.
+/// Checks that the next node id is greater than every existing one.
 ///
 /// # Errors
-/// Names the ids.
+/// Fails if an existing node has that id or a higher one.
 pub fn node_ids_rise(state: &State) -> Result<(), Violation> {
     let last = state.nodes.keys().next_back().map_or(0, |id| id.0);
     let next = state.cluster.as_ref().map_or(1, |cluster| cluster.next_node.0);

@@ -1,4 +1,5 @@
-//! A device has at most one valid session, and its holder is up in that incarnation.
+//! Invariant: a device has at most one valid session, whose holder is up in the session's
+//! incarnation.
 
 use std::collections::HashSet;
 
@@ -8,11 +9,11 @@ use crate::{
     view::row::Row,
 };
 
-/// Each device has one row, and its session is valid exactly if the node is up in the incarnation
-/// of the session.
+/// Checks that each device has one row, and that its session is valid if and only if its node is up
+/// in the session's incarnation.
 ///
 /// # Errors
-/// Names the device.
+/// Reports the first device that violates the invariant.
 pub fn one_valid_holder(state: &State) -> Result<(), Violation> {
     let mut seen = HashSet::new();
     for row in rows(state) {
@@ -27,7 +28,7 @@ pub fn one_valid_holder(state: &State) -> Result<(), Violation> {
     Ok(())
 }
 
-/// Reads the records of the nodes, not the holders that rows share.
+/// Consults the node records, as a cross-check on the `Holder` that rows share.
 fn is_held(state: &State, row: &Row) -> bool {
     row.open_session().is_some_and(|session| {
         let node = state.nodes.get(&session.node);

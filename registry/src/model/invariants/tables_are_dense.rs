@@ -1,12 +1,13 @@
-//! Memory follows the number of devices: removed rows leave no free space behind.
+//! Invariant: memory use is proportional to the number of devices, because removed rows leave no
+//! holes.
 
 use super::{Violation, ensure};
 use crate::model::state::State;
 
-/// The tables find each of their rows, and are no larger than they must be.
+/// Checks that every row can be found by lookup and that the tables are no larger than necessary.
 ///
 /// # Errors
-/// They do not.
+/// Fails if a row is unreachable or a table is oversized.
 pub fn tables_are_dense(state: &State) -> Result<(), Violation> {
     ensure(state.writer.tables().are_dense(), || "the tables miss rows, or are too large".into())
 }

@@ -1,4 +1,4 @@
-//! The stored access rules: who may do what.
+//! The access rules stored in the cluster.
 
 use std::sync::Arc;
 
@@ -6,12 +6,13 @@ use rollcall_proto::storage::AccessRulesRecord;
 
 use crate::{codec::CodecError, model::ids::Etag};
 
-/// The stored access rules.
+/// The stored access rules. The registry treats their text as opaque.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct AccessRules {
-    /// Changes with each change of the rules.
+    /// Replaced on every update.
     pub etag: Etag,
-    /// The text of an `access` file, at most [`crate::limits::ACCESS_RULES_BYTES`] long; not empty.
+    /// The contents of an `access` file. Never empty, and at most
+    /// [`crate::limits::ACCESS_RULES_BYTES`] long.
     pub text: Arc<str>,
 }
 
@@ -21,7 +22,7 @@ impl AccessRules {
     }
 
     /// # Errors
-    /// The text is empty: no such record is written.
+    /// Fails if the text is empty, because such a record is never written.
     pub(super) fn from_record(record: AccessRulesRecord) -> Result<Self, CodecError> {
         if record.text.is_empty() {
             return Err(CodecError::Missing("the text of the access rules"));

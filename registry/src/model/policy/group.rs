@@ -1,9 +1,10 @@
-//! The policy of a group: how the log and snapshots write it, and which time-outs are valid. Its
-//! rules are checked and applied by the node.
+//! Group policies: their storage encoding and the validation of their timeouts. Policy rules are
+//! validated and enforced by the server.
 //!
-//! The log and snapshots keep the API's message `GroupPolicy` as it is, so that a node of an older
-//! version loses no field. Such a node applies the fields that it knows. If that would do harm, a
-//! new field takes a feature level in [`GroupPolicy::level_of`].
+//! The log and snapshots store the API's `GroupPolicy` message in encoded form, so that an older
+//! node preserves the fields that it does not recognize. Such a node enforces only the fields that
+//! it supports. If that would be harmful for a new field, gate the field in
+//! [`GroupPolicy::level_of`].
 
 use std::{collections::BTreeMap, sync::Arc, time::Duration};
 
@@ -29,40 +30,42 @@ use crate::{
     },
 };
 
-/// The policy of a group. `None`: the node's own setting counts. Cheap to clone.
+/// The policy of a group. Where a timeout is `None`, the node's own setting applies. Cheap to
+/// clone.
 #[derive(Debug, Clone, Default, PartialEq, Eq)]
 pub struct GroupPolicy {
-    /// The time-out of a call whose caller sets none; whole milliseconds, not zero.
+    /// The timeout of calls that do not specify one. A non-zero whole number of milliseconds.
     pub default_timeout: Option<Duration>,
-    /// The longest time-out of any call; whole milliseconds, not zero.
+    /// The maximum timeout of any call. A non-zero whole number of milliseconds.
     pub max_timeout: Option<Duration>,
-    /// The other fields of the API's message, encoded. Some may be of a newer version.
+    /// The remaining fields of the API message, encoded. May include fields from a newer version.
     pub(super) other_fields: Bytes,
 }
 
-/// A field of a policy has an invalid value.
+/// Error returned when a policy field has an invalid value.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Error)]
 #[error("{field} {problem}")]
 pub struct InvalidPolicy {
-    /// The field, as the API names it.
+    /// The field's name in the API.
     pub field: &'static str,
-    /// What is wrong with it, to be read after the field's name.
+    /// The problem, phrased to follow the field name.
     pub problem: &'static str,
 }
 
 impl GroupPolicy {
-    /// A policy that only sets time-outs.
+    /// Creates a policy that only sets timeouts.
     pub fn with_timeouts(default_timeout: Option<Duration>, max_timeout: Option<Duration>) -> Self {
         Self { default_timeout, max_timeout, other_fields: Bytes::new() }
     }
 
-    /// Reads the API's message, and checks its time-outs. The rest is the caller's to check.
+    /// Converts the API message and validates its timeouts. The caller must validate the other
+    /// fields.
     ///
-    /// Applying the command does not check this again: older versions would not, and replicas must
-    /// agree.
+    /// The state machine does not repeat this validation, because older versions do not and all
+    /// replicas must agree.
     ///
     /// # Errors
-    /// A value is out of range, or values contradict each other.
+    /// Fails if a timeout is out of range or the default exceeds the maximum.
     pub fn from_api(message: &api::GroupPolicy) -> Result<Self, InvalidPolicy> {
         let default_timeout = timeout("default_timeout", message.default_timeout)?;
         let max_timeout = timeout("max_timeout", message.max_timeout)?;
@@ -76,7 +79,7 @@ impl GroupPolicy {
     }
 
     /// # Errors
-    /// No call could keep the default time-out.
+    /// Fails if the default timeout exceeds the maximum.
     pub(super) fn check_timeouts(&self) -> Result<(), InvalidPolicy> {
         if self.default_timeout.zip(self.max_timeout).is_some_and(|(default, max)| default > max) {
             return Err(InvalidPolicy { field: "default_timeout", problem: "must not be above the maximum" });
@@ -84,7 +87,7 @@ impl GroupPolicy {
         Ok(())
     }
 
-    /// Changes with the policy: a checksum of what is stored. 0 for the default policy.
+    /// Returns the policy's etag, which is a hash of its contents, or 0 for the default policy.
     pub fn etag(&self) -> Etag {
         if *self == Self::default() {
             return Etag(0);
@@ -97,10 +100,10 @@ impl GroupPolicy {
         Etag(checksum.max(1))
     }
 
-    /// The API's message, without the etag.
+    /// Converts to the API message, leaving the etag unset.
     pub fn to_api(&self, namespace: &str, group: &str) -> api::GroupPolicy {
         let duration = |timeout: Option<Duration>| timeout.and_then(|timeout| timeout.try_into().ok());
-        // The bytes were decoded once when they were read.
+        // The bytes were validated when the policy was created, so decoding cannot fail.
         let mut message = api::GroupPolicy::decode(self.other_fields.clone()).unwrap_or_default();
         message.namespace = namespace.to_owned();
         message.group = group.to_owned();
@@ -109,12 +112,13 @@ impl GroupPolicy {
         message
     }
 
-    /// The quotas of a namespace's policy. Decodes the policy, so callers on a hot path cache the result.
+    /// Returns the quotas in a namespace's policy. This decodes the policy, so callers on a hot
+    /// path should cache the result.
     pub fn quotas(&self) -> api::Quotas {
         self.to_api("", "").quotas.unwrap_or_default()
     }
 
-    /// The feature level that a cluster needs to store and enforce this policy.
+    /// Returns the feature level required to store and enforce this policy.
     pub fn feature_level(&self) -> FeatureLevel {
         Self::level_of(&self.to_command("", ""))
     }
@@ -131,7 +135,7 @@ impl GroupPolicy {
     }
 
     /// # Errors
-    /// The bytes of the other fields are no message.
+    /// Fails if `other_fields` is not a valid `GroupPolicy` message.
     pub(crate) fn from_command(message: &SetGroupPolicy) -> Result<Self, CodecError> {
         api::GroupPolicy::decode(message.other_fields.clone())?;
         Ok(Self {
@@ -141,12 +145,13 @@ impl GroupPolicy {
         })
     }
 
-    /// The feature level that a node needs to read these fields, and to keep them in its snapshots.
+    /// Returns the feature level required to decode `message` and to preserve its fields in
+    /// snapshots.
     pub(crate) fn level_of(message: &SetGroupPolicy) -> FeatureLevel {
         if needs_quota_level(&message.other_fields) {
             return FeatureLevel::QUOTAS;
         }
-        // An older node would compare no etags, and know no policy for all groups.
+        // Older nodes ignore the etag and do not support namespace-wide policies.
         if message.other_fields.is_empty() && message.etag.is_none() && !message.group.is_empty() {
             FeatureLevel::GROUP_POLICIES
         } else {
@@ -155,14 +160,14 @@ impl GroupPolicy {
     }
 
     pub(super) fn to_record(&self, key: &GroupKey) -> GroupPolicyRecord {
-        // The record has the fields of the command.
+        // The record has the same fields as the command, except for the etag.
         let SetGroupPolicy { namespace, group, default_timeout_ms, max_timeout_ms, other_fields, etag: _ } =
             self.to_command(&key.namespace, &key.group);
         GroupPolicyRecord { namespace, group, default_timeout_ms, max_timeout_ms, other_fields }
     }
 
     /// # Errors
-    /// The record has no field of a policy: no such record is written.
+    /// Fails if the record is invalid or contains the default policy, which is never written.
     pub(super) fn from_record(record: GroupPolicyRecord) -> Result<(GroupKey, Self), CodecError> {
         let GroupPolicyRecord { namespace, group, default_timeout_ms, max_timeout_ms, other_fields } = record;
         let command =
@@ -175,7 +180,7 @@ impl GroupPolicy {
     }
 }
 
-/// Returns whether a policy has a field that nodes of level 6 would silently fail to enforce.
+/// Returns whether a policy has a field that level 6 nodes would silently fail to enforce.
 fn needs_quota_level(other_fields: &Bytes) -> bool {
     let policy = api::GroupPolicy::decode(other_fields.clone()).unwrap_or_default();
     let denies_redirected = |rule: &api::PolicyRule| matches!(rule.kind, Some(api::policy_rule::Kind::Deny(deny)) if deny.include_redirected);
@@ -195,7 +200,7 @@ fn timeout(
     Ok(duration(millis(Some(timeout))))
 }
 
-/// Whole milliseconds, at least one. 0 stands for `None`.
+/// Encodes a timeout as whole milliseconds, at least 1. `None` is encoded as 0.
 fn millis(timeout: Option<Duration>) -> u64 {
     timeout.map_or(0, |timeout| u64::try_from(timeout.as_millis()).unwrap_or(u64::MAX).max(1))
 }
@@ -207,35 +212,35 @@ fn duration(millis: u64) -> Option<Duration> {
 /// The policies of a namespace, by group.
 type Groups = BTreeMap<CompactString, GroupPolicy>;
 
-/// The groups that have a policy, by namespace and name; at most [`GROUP_POLICIES`]. The empty name
-/// stands for all groups of a namespace. Cheap to clone.
+/// All group policies, by namespace and group, up to [`GROUP_POLICIES`]. The empty group name holds
+/// the namespace-wide policy. Cheap to clone.
 #[derive(Debug, Clone, Default, PartialEq, Eq)]
 pub struct GroupPolicies {
     namespaces: Arc<BTreeMap<CompactString, Groups>>,
 }
 
 impl GroupPolicies {
-    /// True if nothing has changed between these two, which takes no comparison of policies.
+    /// Returns whether both values share the same table. This is a pointer comparison for cheap
+    /// change detection.
     pub fn is_same(&self, other: &Self) -> bool {
         Arc::ptr_eq(&self.namespaces, &other.namespaces)
     }
 
-    /// True if no group has a policy.
     pub fn is_empty(&self) -> bool {
         self.namespaces.is_empty()
     }
 
-    /// How many there are.
+    /// Returns the total number of policies.
     pub fn len(&self) -> usize {
         self.namespaces.values().map(BTreeMap::len).sum()
     }
 
-    /// The number of policies of one namespace.
+    /// Returns the number of policies in `namespace`.
     pub fn len_of(&self, namespace: &str) -> usize {
         self.of(namespace).map_or(0, BTreeMap::len)
     }
 
-    /// The number of policies of each namespace that has any.
+    /// Returns the number of policies in each namespace that has any.
     pub fn usage(&self) -> Vec<(CompactString, u64)> {
         self.namespaces.iter().map(|(namespace, groups)| (namespace.clone(), groups.len() as u64)).collect()
     }
@@ -244,12 +249,12 @@ impl GroupPolicies {
         self.namespaces.get(namespace)?.get(group).cloned()
     }
 
-    /// The groups of a namespace, in the order of their names.
+    /// Returns the policies in `namespace`, sorted by group.
     pub(crate) fn of(&self, namespace: &str) -> Option<&Groups> {
         self.namespaces.get(namespace)
     }
 
-    /// All groups, in the order of namespaces and names.
+    /// Iterates over all policies, sorted by namespace and group.
     pub fn iter(&self) -> impl Iterator<Item = (GroupKey, GroupPolicy)> {
         self.namespaces.iter().flat_map(|(namespace, groups)| {
             let key = |group: &CompactString| GroupKey { namespace: namespace.clone(), group: group.clone() };
@@ -257,12 +262,11 @@ impl GroupPolicies {
         })
     }
 
-    /// Replaces the policy of a group. The default policy removes the group.
-    ///
-    /// Copies the table if readers still have it.
+    /// Replaces a group's policy, copying the table if readers still share it. Setting the default
+    /// policy removes the group.
     ///
     /// # Errors
-    /// As many groups have a policy as may.
+    /// Fails if adding the policy would exceed [`GROUP_POLICIES`].
     pub(crate) fn set(
         &mut self,
         namespace: &CompactString,
@@ -285,7 +289,7 @@ impl GroupPolicies {
         Ok(())
     }
 
-    /// Adds a group of a snapshot. Returns false if it had a policy already.
+    /// Adds a policy from a snapshot. Returns `false` if the group already had one.
     pub(super) fn restore(&mut self, key: GroupKey, policy: GroupPolicy) -> bool {
         let groups = Arc::make_mut(&mut self.namespaces).entry(key.namespace).or_default();
         groups.insert(key.group, policy).is_none()
@@ -298,7 +302,8 @@ mod tests {
 
     const SECOND: Duration = Duration::from_secs(1);
 
-    /// What the API's message gives: the policy, or the invalid field.
+    /// Converts an API message with these timeouts, returning the name of the invalid field on
+    /// error.
     fn read(default: Option<(i64, i32)>, max: Option<(i64, i32)>) -> Result<GroupPolicy, &'static str> {
         let duration = |given: Option<(i64, i32)>| {
             given.map(|(seconds, nanos)| prost_types::Duration { seconds, nanos })
@@ -355,7 +360,7 @@ mod tests {
     #[test]
     fn a_field_of_a_newer_version_is_stored_and_needs_a_level() {
         let key = GroupKey::new("", "sign");
-        // Field 1000, a number.
+        // An unknown varint field with number 1000.
         let newer = Bytes::from_static(&[0xc0, 0x3e, 7]);
         let command = SetGroupPolicy { other_fields: newer.clone(), ..SetGroupPolicy::default() };
         assert_eq!(GroupPolicy::level_of(&command), FeatureLevel::OPEN_GROUP_POLICIES);

@@ -1,29 +1,32 @@
-//! Changes of some fields of a group's policy. A field that the author of a change does not know
-//! stays as it is: the author may be a program or a node of an older version.
+//! Partial updates of a group policy.
+//!
+//! An update may come from an older client or node, so fields that it does not mention must be
+//! preserved. The merge works on the encoded protobuf fields, which also preserves fields unknown
+//! to this version.
 
 use prost::encoding::{DecodeContext, decode_key, skip_field};
 
 use super::group::{GroupPolicy, InvalidPolicy};
 
-/// Which fields of a policy a change replaces.
+/// Selects the policy fields that an update replaces.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub enum ReplacedFields {
-    /// The time-outs, and those other fields that the new policy has. Programs of the first version
-    /// know no others.
+    /// Both timeouts, and every other field that is set in the new policy. The earliest clients
+    /// only support the timeouts.
     Given,
-    /// These, by their numbers in the API's message.
+    /// The fields with these numbers in the API message.
     Numbered(Vec<u32>),
 }
 
-/// The numbers of the time-outs in the API's message.
+/// Field numbers of the timeouts in the API message.
 const DEFAULT_TIMEOUT: u32 = 3;
 const MAX_TIMEOUT: u32 = 4;
 
 impl GroupPolicy {
-    /// This policy with fields of `new` in place of its own.
+    /// Returns this policy with the `replaced` fields taken from `new`.
     ///
     /// # Errors
-    /// The time-outs contradict each other.
+    /// Fails if the resulting default timeout exceeds the maximum.
     pub fn replace(&self, new: &Self, replaced: &ReplacedFields) -> Result<Self, InvalidPolicy> {
         let (own, given) = (fields(&self.other_fields), fields(&new.other_fields));
         let is_replaced = |number: u32| match replaced {
@@ -35,7 +38,8 @@ impl GroupPolicy {
         let kept = own.iter().filter(|(number, _)| !is_replaced(*number));
         let mut others: Vec<_> =
             kept.chain(given.iter().filter(|(number, _)| is_replaced(*number))).collect();
-        // The order in which every version encodes them: the same policy has the same etag.
+        // Use the order in which every version encodes fields, so that equal policies have equal
+        // etags.
         others.sort_by_key(|(number, _)| *number);
         let others: Vec<u8> = others.into_iter().flat_map(|(_, field)| field.iter().copied()).collect();
         let timeout = |number, own, new| if is_replaced(number) { new } else { own };
@@ -49,12 +53,12 @@ impl GroupPolicy {
     }
 }
 
-/// The fields of an encoded message in their order, each with its number.
+/// Splits an encoded message into `(field number, encoded field)` pairs, in order.
 fn fields(mut message: &[u8]) -> Vec<(u32, &[u8])> {
     let mut fields = Vec::new();
     while !message.is_empty() {
         let mut rest = message;
-        // The message was decoded once when it was read.
+        // The message was validated when the policy was created, so decoding cannot fail.
         let Ok((number, wire_type)) = decode_key(&mut rest) else { break };
         if skip_field(wire_type, number, &mut rest, DecodeContext::default()).is_err() {
             break;
@@ -75,7 +79,7 @@ mod tests {
     use super::*;
 
     const SECOND: Duration = Duration::from_secs(1);
-    /// The field 1000, a number, which no version knows yet.
+    /// A varint field with number 1000, which no version defines.
     const NEWER: &[u8] = &[0xc0, 0x3e, 7];
     const RULES: u32 = 6;
 

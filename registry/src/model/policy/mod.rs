@@ -1,10 +1,10 @@
-//! Settings that administrators store, the same on all nodes: each in a file of its own, with its
-//! checks and encodings.
+//! Cluster-wide settings stored by administrators. Each has its own module with its validation and
+//! encoding.
 //!
-//! A new setting takes a file here, a field in `Settings`, a variant of `Setting`, a record in
-//! `rollcall/storage/v1/snapshot.proto`, and a command. It also takes a feature level: an older
-//! version would drop it from its snapshots. So does a new field of a setting, except of a group's
-//! policy.
+//! A new setting needs a module here, a field in `Settings`, a variant of `Setting`, a record in
+//! `rollcall/storage/v1/snapshot.proto`, and a command. It also needs a feature level, because
+//! older versions would drop it from their snapshots. The same applies to a new field of an
+//! existing setting, except in group policies, which preserve unknown fields.
 
 mod access_rules;
 mod group;
@@ -28,10 +28,10 @@ pub use group_fields::ReplacedFields;
 pub use quota::{FAIR_SHARE_FACTOR, Share};
 pub use registration::{RegistrationMode, RegistrationPolicy};
 
-/// All stored settings. Cheap to clone: readers keep those of their moment.
+/// All stored settings. Cheap to clone; a clone is unaffected by later changes.
 #[derive(Debug, Clone, Default, PartialEq, Eq)]
 pub(crate) struct Settings {
-    /// Stored in the cluster's own record.
+    /// Persisted in the cluster record rather than in a record of its own.
     pub(crate) registration_policy: RegistrationPolicy,
     pub(crate) access_rules: Option<Arc<AccessRules>>,
     pub(crate) groups: GroupPolicies,
@@ -39,7 +39,8 @@ pub(crate) struct Settings {
 }
 
 impl Settings {
-    /// The records of a snapshot, always in the same order: equal settings give equal bytes.
+    /// Returns the snapshot records in a deterministic order, so that equal settings produce equal
+    /// bytes.
     pub(crate) fn records(&self) -> impl Iterator<Item = Kind> {
         let rules = self.access_rules.iter().map(|rules| Kind::AccessRules(rules.to_record()));
         let groups = self.groups.iter().map(|(key, policy)| Kind::GroupPolicy(policy.to_record(&key)));
@@ -50,16 +51,16 @@ impl Settings {
         rules.chain(groups).chain(tokens).chain(keys)
     }
 
-    /// How many records there are.
+    /// Returns the number of records that [`Self::records`] yields.
     pub(crate) fn record_count(&self) -> usize {
         let enrolments = self.enrolments.tokens.len() + self.enrolments.devices.len();
         self.access_rules.iter().len() + self.groups.len() + enrolments
     }
 
-    /// Adds a setting of a snapshot.
+    /// Adds a setting read from a snapshot.
     ///
     /// # Errors
-    /// There is one of its name already.
+    /// Fails if the setting is a duplicate.
     pub(crate) fn restore(&mut self, setting: Setting) -> Result<(), RecordError> {
         let is_new = match setting {
             Setting::AccessRules(rules) => self.access_rules.replace(Arc::new(rules)).is_none(),
@@ -75,7 +76,7 @@ impl Settings {
     }
 }
 
-/// A setting that has a record of its own in snapshots.
+/// A setting that is stored as a separate snapshot record.
 pub(crate) enum Setting {
     AccessRules(AccessRules),
     Group(GroupKey, GroupPolicy),
@@ -84,10 +85,10 @@ pub(crate) enum Setting {
 }
 
 impl Setting {
-    /// Reads a record.
+    /// Decodes a snapshot record.
     ///
     /// # Errors
-    /// The record is damaged, or is no setting.
+    /// Fails if the record is corrupt or is not a setting.
     pub(crate) fn from_record(record: Kind) -> Result<Self, RecordError> {
         Ok(match record {
             Kind::AccessRules(record) => Self::AccessRules(AccessRules::from_record(record)?),

@@ -6,13 +6,13 @@
 //! namespace can take 15/16 of the resource, every newcomer finds some of it free, and namespaces
 //! that keep competing converge on equal shares as their older allocations end.
 
-/// How many times the free remainder one namespace may use by default.
+/// By default, a namespace may use this multiple of the capacity that remains free.
 pub const FAIR_SHARE_FACTOR: u64 = 15;
 
-/// The use of one shared resource, seen from one namespace.
+/// The usage of a shared resource from the perspective of one namespace.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub struct Share {
-    /// The size of the resource.
+    /// The total size of the resource.
     pub capacity: u64,
     /// The amount in use by all namespaces, including this one.
     pub total_used: u64,
@@ -23,11 +23,12 @@ pub struct Share {
 }
 
 impl Share {
-    /// The most that the namespace may use in total, while the use of the others stays as it is.
+    /// Returns the maximum total usage allowed for this namespace, given the current usage of the
+    /// others.
     pub fn limit(self) -> u64 {
         let available = self.capacity.saturating_sub(self.total_used.saturating_sub(self.used));
         let fair_share = available - available.div_ceil(FAIR_SHARE_FACTOR + 1);
-        // The last unit goes to a namespace that has none.
+        // A namespace that uses nothing may take the last free unit.
         self.quota.unwrap_or(fair_share.max(1)).min(available)
     }
 
@@ -41,7 +42,7 @@ impl Share {
 mod tests {
     use super::*;
 
-    /// Lets each namespace in turn take all that it may, and returns what each got.
+    /// Lets each namespace in turn take as much as it may, and returns the amounts.
     fn fill(capacity: u64, quotas: &[Option<u64>]) -> Vec<u64> {
         let mut total_used = 0;
         let take_all = |quota: &Option<u64>| {

@@ -1,27 +1,25 @@
-//! Which devices may attach, and how long unused records stay.
+//! The registration policy.
 
 use std::time::Duration;
 
 use crate::limits::RECORD_TTL;
 
-/// Which devices may attach.
+/// Determines which devices may attach.
 #[derive(Debug, Clone, Copy, Default, PartialEq, Eq)]
 pub enum RegistrationMode {
-    /// Any device. Its first attach creates its record.
+    /// Any device may attach. Its first attach creates its record.
     #[default]
     Open,
-    /// Devices that have a record or a key of their own. No record expires meanwhile: its device
-    /// could not come back.
+    /// Only devices with a record or an enrolled key may attach. Records do not expire in this
+    /// mode, because their devices could not attach again.
     Known,
 }
 
-/// Which devices may attach, and how long unused records stay.
+/// Determines which devices may attach and how long unused records are kept.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub struct RegistrationPolicy {
-    /// Which devices may attach.
     pub registration: RegistrationMode,
-    /// How long the record of a device stays after its last session, unless an administrator owns
-    /// it; whole milliseconds.
+    /// How long a device-owned record is kept after its last session, in whole milliseconds.
     pub record_ttl: Duration,
 }
 

@@ -1,10 +1,10 @@
-//! A hash of a snapshot that does not depend on the process, unlike the standard library's.
+//! A snapshot hash that, unlike the standard library's default, is stable across processes.
 
 use std::io::{self, Write};
 
 use super::SnapshotView;
 
-/// FNV-1a, 64 bits (Fowler, Noll, Vo): good enough to tell states apart, not against an attacker.
+/// 64-bit FNV-1a (Fowler, Noll, Vo). Sufficient to compare states, but not cryptographic.
 struct Fnv(u64);
 
 const OFFSET: u64 = 0xcbf2_9ce4_8422_2325;
@@ -27,7 +27,7 @@ impl SnapshotView {
     /// See [`crate::model::state::State::digest`].
     pub fn digest(&self) -> u64 {
         let mut hash = Fnv(OFFSET);
-        // Hashing never fails.
+        // Writing to `Fnv` cannot fail.
         let _ = self.write(&mut hash);
         hash.0
     }

@@ -1,15 +1,22 @@
-//! Snapshots of the state: taken at once, written while entries are applied, read into a new state.
+//! Copy-on-write snapshots of the state, which are serialized while entries continue to be applied.
 //!
-//! Rows lie in chunks of [`crate::limits::ROW_CHUNK`] behind shared pointers. Taking a snapshot
-//! clones the pointers (8,000 for a million rows) and the records of the nodes: only this holds up
-//! the log. While the snapshot lives, the first change of a chunk copies its 8 KB. At worst, when
-//! every chunk changes meanwhile, all rows are in memory twice. What rows share (profile, holder)
-//! never changes in place.
+//! Rows are stored in reference-counted chunks of [`crate::limits::ROW_CHUNK`]. Taking a snapshot
+//! clones the chunk pointers (8,000 per million rows) and the node records, and only this step
+//! blocks the apply loop. While the snapshot is alive, the first write to a chunk copies its 8 KB.
+//! In the worst case every chunk is modified and all rows are in memory twice. Data shared between
+//! rows (profile, holder) is never replaced in place.
 //!
-//! The body is a sequence of length-delimited `SnapshotRecord`s: the cluster, its settings, the
-//! nodes by id, then the devices by namespace and id, each profile just before the first device
-//! that has it, then the device commands by id, with their requests in the same way. So equal
-//! states give equal bytes, whatever their history.
+//! # Format
+//! The body is a sequence of length-delimited `SnapshotRecord` messages:
+//!
+//! 1. the cluster;
+//! 2. its settings;
+//! 3. the nodes, by id;
+//! 4. the devices, by namespace and id, with each profile directly before the first device that
+//!    uses it;
+//! 5. the device commands, by id, with each request directly before the first command that uses it.
+//!
+//! Equal states therefore produce identical bytes, regardless of their history.
 
 mod digest;
 mod restore;
@@ -28,7 +35,8 @@ use super::{
 };
 use crate::view::{row::Row, shard::Chunk};
 
-/// The state as one entry left it. Cheap to take and to hold; may be written on another thread.
+/// The state as of one log entry. Cheap to create and hold, and can be serialized on another
+/// thread.
 #[derive(Debug)]
 pub struct SnapshotView {
     cluster: Option<Cluster>,
@@ -39,7 +47,8 @@ pub struct SnapshotView {
 }
 
 impl State {
-    /// The state as it is now. Takes less than a millisecond per million rows, and no I/O.
+    /// Takes a snapshot of the current state. Performs no I/O and takes less than a millisecond per
+    /// million rows.
     pub fn snapshot(&self) -> SnapshotView {
         SnapshotView {
             cluster: self.cluster.clone(),
@@ -50,25 +59,27 @@ impl State {
         }
     }
 
-    /// A hash of the state without its index: equal on replicas that have applied the same entries,
-    /// in any process. Takes as long as writing a snapshot: for tests and checks.
+    /// Returns a hash of the state, excluding the applied index. Replicas that have applied the
+    /// same entries have the same digest, in any process.
+    ///
+    /// This is as expensive as writing a snapshot, and is intended for tests and checks.
     pub fn digest(&self) -> u64 {
         self.snapshot().digest()
     }
 }
 
 impl SnapshotView {
-    /// The last entry in it.
+    /// Returns the index of the last entry included in the snapshot.
     pub fn applied_index(&self) -> LogIndex {
         self.applied
     }
 
-    /// How many devices it has.
+    /// Returns the number of devices.
     pub fn devices(&self) -> u64 {
         self.rows().count() as u64
     }
 
-    /// How many records [`Self::write`] writes.
+    /// Returns the number of records that [`Self::write`] produces.
     pub fn records(&self) -> u64 {
         let mut profiles = HashSet::new();
         let mut rows = 0;

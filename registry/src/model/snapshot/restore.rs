@@ -1,4 +1,4 @@
-//! Reading a snapshot's body into a new state.
+//! Deserializes a snapshot body into a new state.
 
 use std::{
     collections::HashMap,
@@ -25,47 +25,44 @@ use crate::{
     view::{holder::Holder, writer::RowContent},
 };
 
-/// Why a snapshot cannot be read.
+/// Error returned when a snapshot cannot be loaded.
 #[derive(Debug, Error)]
 pub enum RestoreError {
-    /// The input failed, or ended in the middle of a record.
+    /// Reading failed, or the input ended in the middle of a record.
     #[error("cannot read the snapshot: {0}")]
     Io(#[from] io::Error),
-    /// A record is damaged, or a newer version wrote it.
+    /// A record is corrupt or was written by a newer version.
     #[error("record {record} of the snapshot: {source}")]
     Record {
-        /// The record, counted from 0.
+        /// The zero-based record number.
         record: u64,
-        /// What is wrong with it.
         source: CodecError,
     },
-    /// A record is longer than any that is written.
+    /// A record's length prefix exceeds the maximum record size.
     #[error("record {record} of the snapshot claims {length} bytes")]
     TooLong {
-        /// The record, counted from 0.
+        /// The zero-based record number.
         record: u64,
-        /// The length it claims.
         length: u64,
     },
-    /// The records contradict each other.
+    /// A record is inconsistent with the preceding ones.
     #[error("record {record} of the snapshot: {problem}")]
     Inconsistent {
-        /// The record, counted from 0.
+        /// The zero-based record number.
         record: u64,
-        /// What is wrong.
         problem: &'static str,
     },
 }
 
 impl State {
-    /// Reads the body of a snapshot to its end.
+    /// Reads a snapshot body until the end of `input`.
     ///
-    /// Its applied index is 0: call [`State::advance`] with the snapshot's, then [`State::install`]
-    /// it.
+    /// The returned state has applied index 0. Call [`State::advance`] with the snapshot's index,
+    /// then pass the state to [`State::install`].
     ///
     /// # Errors
-    /// See [`RestoreError`]. A body that was cut between two records looks whole: compare the
-    /// number of records, or a checksum, before.
+    /// See [`RestoreError`]. Truncation at a record boundary is not detected here, so the caller
+    /// must verify a record count or checksum.
     pub fn restore(input: &mut impl Read) -> Result<State, RestoreError> {
         let mut input = BufReader::new(input);
         let (mut restorer, mut buffer, mut number) = (Restorer::default(), Vec::new(), 0);
@@ -81,7 +78,8 @@ impl State {
     }
 }
 
-/// The next record; `None` at the end of the input.
+/// Reads the next record, or returns `None` at the end of the input. `record` is its number, for
+/// errors.
 pub(crate) fn next(
     input: &mut impl BufRead,
     buffer: &mut Vec<u8>,
@@ -100,7 +98,8 @@ pub(crate) fn next(
     read.map(Some).map_err(|error| RestoreError::Record { record, source: error.into() })
 }
 
-/// A varint, at most ten bytes long. One with more bits than a length has is too long in any case.
+/// Reads a varint of at most ten bytes. Overflowing bits need no check, because such a length
+/// exceeds the record limit anyway.
 fn length(input: &mut impl Read) -> io::Result<u64> {
     let mut length = 0_u64;
     for position in 0..10 {
@@ -114,11 +113,10 @@ fn length(input: &mut impl Read) -> io::Result<u64> {
     Err(io::Error::new(io::ErrorKind::InvalidData, "a record's length has no end"))
 }
 
-/// Why a record cannot be added to the state.
+/// A [`RestoreError`] that does not have its record number yet.
 pub(crate) enum RecordError {
-    /// The record itself is wrong.
     Codec(CodecError),
-    /// The record contradicts those before it.
+    /// The record is inconsistent with the preceding ones.
     Inconsistent(&'static str),
 }
 
@@ -129,7 +127,7 @@ impl From<CodecError> for RecordError {
 }
 
 impl RecordError {
-    /// With the number of the record.
+    /// Attaches the record number.
     pub(crate) fn at(self, record: u64) -> RestoreError {
         match self {
             Self::Codec(source) => RestoreError::Record { record, source },
@@ -138,13 +136,13 @@ impl RecordError {
     }
 }
 
-/// A state that grows record by record.
+/// Builds a state from a sequence of records.
 #[derive(Default)]
 struct Restorer {
     state: State,
     profiles: Vec<Arc<Profile>>,
     holders: HashMap<(NodeId, Incarnation), Arc<Holder>>,
-    /// What the device commands ask for.
+    /// The device command requests read so far, indexed by their number.
     requests: Vec<Arc<DeviceCommandRequest>>,
     last_command: DeviceCommandId,
 }
@@ -245,7 +243,8 @@ impl Restorer {
         Ok(())
     }
 
-    /// The holder that a row names. An incarnation that is not its node's current one has ended.
+    /// Returns the shared `Holder` for a row. An incarnation other than the node's current one has
+    /// ended.
     fn holder(&mut self, node: NodeId, incarnation: Incarnation) -> Arc<Holder> {
         let holder = self.holders.entry((node, incarnation));
         Arc::clone(holder.or_insert_with(|| Arc::new(Holder::down(node, incarnation))))

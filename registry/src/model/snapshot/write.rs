@@ -1,4 +1,4 @@
-//! Writing a snapshot's body.
+//! Serializes a snapshot body.
 
 use std::{
     cmp::Ordering,
@@ -27,11 +27,11 @@ use crate::{
 };
 
 impl SnapshotView {
-    /// Writes the body; returns the number of records. Writes in small pieces: hand it a buffered
-    /// writer.
+    /// Writes the snapshot body and returns the number of records. Issues many small writes, so
+    /// `out` should be buffered.
     ///
     /// # Errors
-    /// Those of `out`.
+    /// Returns any error from `out`.
     pub fn write(&self, out: &mut impl Write) -> io::Result<u64> {
         let mut records = Records { out, buffer: Vec::new(), written: 0 };
         records.put(Kind::Cluster(cluster_to_proto(self.cluster.as_ref())))?;
@@ -49,8 +49,8 @@ impl SnapshotView {
                 let profile = Some(profile_to_proto(&row.class.own));
                 records.put(Kind::Profile(ProfileRecord { number, profile }))?;
             }
-            // The holder may have gone down since the snapshot was taken; the records of the nodes
-            // have not changed.
+            // The shared holder may have gone down since the snapshot was taken, so consult the
+            // snapshot's copy of the node records.
             let held = row.open_session().is_some_and(|held| up.contains(&(held.node, held.incarnation)));
             let unused_since = if held { None } else { row.unused_since() };
             records.put(Kind::Device(device_to_proto(row, number, unused_since.unwrap_or_default())))?;
@@ -73,7 +73,7 @@ impl SnapshotView {
         Ok(())
     }
 
-    /// The rows by namespace and id: the same order on every replica.
+    /// Returns the rows sorted by namespace and id, which is the same order on every replica.
     fn sorted(&self) -> impl Iterator<Item = &Row> {
         let runs = self.chunks.chunks(SORTED_CHUNKS).map(|chunks| {
             let mut rows: Vec<&Row> = chunks.iter().flat_map(|chunk| chunk.iter().flatten()).collect();

@@ -1,5 +1,4 @@
-//! Watches of a state: the events when a node goes down, and the cursors from which a watch can
-//! continue.
+//! Tests for the events that a watch yields when a node goes down, and for resuming from a cursor.
 
 use std::sync::Arc;
 
@@ -21,10 +20,10 @@ use crate::{
     },
 };
 
-/// More than a watch copies at a time.
+/// More devices than a watch copies at a time.
 const DEVICES: u64 = 3 * WATCH_AHEAD as u64 / 2;
 
-/// A replica with its history.
+/// A replica and its watch history.
 struct Replica {
     state: State,
     history: WatchHistory,
@@ -33,7 +32,7 @@ struct Replica {
 }
 
 impl Replica {
-    /// Nodes 1 and 2 are up.
+    /// Creates a cluster in which nodes 1 and 2 are up.
     fn new() -> Self {
         let state = State::new();
         let history = WatchHistory::new(state.view());
@@ -101,7 +100,7 @@ impl Replica {
         Cursor { cluster: ClusterId(7), index: self.index, position: END }
     }
 
-    /// All events that a watch gets after a cursor.
+    /// Returns all events that a watch yields after the cursor `after`.
     async fn seen(&self, after: Cursor) -> Vec<(Cursor, String)> {
         let mut watch = self.history.watch(Some(after)).expect("the history reaches back so far");
         let mut seen = Vec::new();
@@ -113,7 +112,7 @@ impl Replica {
     }
 }
 
-/// Device names whose order differs from that of their numbers.
+/// Returns a device name whose sort order differs from that of `number`.
 fn device(number: u64) -> DeviceKey {
     let namespace = if number.is_multiple_of(3) { "b" } else { "a" };
     DeviceKey::new(namespace, &format!("d-{:x}", number.wrapping_mul(0x9e37_79b9_7f4a_7c15)))
@@ -165,7 +164,7 @@ async fn a_watch_resumed_among_the_sessions_of_a_lost_node_misses_and_repeats_no
     replica.open(1, 0..DEVICES);
     let before = replica.now();
     replica.down(1);
-    // Most devices attach to the other node before the watch reads.
+    // Most devices move to the other node before the watch reads.
     replica.open(2, 0..DEVICES - 7);
     let whole = replica.seen(before).await;
     assert_eq!(whole.len() as u64, 2 * DEVICES - 7);
