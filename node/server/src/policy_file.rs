@@ -163,7 +163,8 @@ fn check_empty_lists(policy: &Value, place: &str) -> Result<(), String> {
         let is_empty = |name: &&str| rule["when"][*name].as_array().is_some_and(Vec::is_empty);
         if let Some(name) = ["callers", "actions", "addresses"].into_iter().find(is_empty) {
             return Err(format!(
-                "{place}.rules[{at}].when.{name}: an empty list would match all calls: omit it if that is intended"
+                "{place}.rules[{at}].when.{name}: an empty list would match all calls: \
+                 omit it if that is intended"
             ));
         }
     }

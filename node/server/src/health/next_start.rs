@@ -108,7 +108,8 @@ fn folder(settings: &Settings) -> Option<String> {
     let known = identity::peek(&settings.data_dir);
     if let Some(known) = known.as_ref().filter(|known| known.name != settings.name) {
         return Some(format!(
-            "the data directory {data_dir} belongs to node {}, but this node is named {}: change `name` or `data_dir`",
+            "the data directory {data_dir} belongs to node {}, but this node is named {}: \
+             change `name` or `data_dir`",
             known.name, settings.name
         ));
     }

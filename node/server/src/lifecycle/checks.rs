@@ -93,8 +93,11 @@ pub(super) fn warn_of_exposed_files(settings: &Settings) {
     for (path, bits) in listeners.chain(peers).chain(rules).chain(webhooks) {
         let mode = std::fs::metadata(path).map(|file| file.permissions().mode());
         if mode.is_ok_and(|mode| mode & bits != 0) {
-            tracing::warn!(path = %path.display(), "insecure file permissions: all local users can read this secret or modify these access \
-                 rules; restrict the file with chmod");
+            tracing::warn!(
+                path = %path.display(),
+                "insecure file permissions: all local users can read this secret or modify these access \
+                 rules; restrict the file with chmod"
+            );
         }
     }
 }

@@ -24,7 +24,11 @@ pub(super) async fn leave_if_configured(cluster: &Registry, who: LeaveOnStop) {
             tracing::info!("left the cluster permanently; the next start will join as a new node")
         }
         Err(error) => {
-            tracing::warn!(%error, "failed to leave the cluster; if this node is a learner, the leader removes it after `learner_ttl`")
+            tracing::warn!(
+                %error,
+                "failed to leave the cluster; if this node is a learner, the leader removes it after \
+                 `learner_ttl`"
+            )
         }
     }
 }

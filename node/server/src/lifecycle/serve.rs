@@ -431,7 +431,10 @@ impl Node {
         match handed {
             Ok(changed) => tracing::info!(to = %changed.node, "transferred leadership"),
             Err(error) => {
-                tracing::warn!(%error, "failed to transfer leadership; the other nodes will elect a leader when this node stops")
+                tracing::warn!(
+                    %error,
+                    "failed to transfer leadership; the other nodes will elect a leader when this node stops"
+                )
             }
         }
     }

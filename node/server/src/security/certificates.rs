@@ -117,7 +117,8 @@ fn rules(settings: &Settings, listeners: Option<Arc<ServerTls>>) -> Result<Acces
     };
     tracing::warn!(
         said = setting,
-        "INSECURE: access control is disabled and every request is allowed; never run this on a shared network"
+        "INSECURE: access control is disabled and every request is allowed; \
+         never run this on a shared network"
     );
     Ok(AccessControl::open())
 }

@@ -82,7 +82,7 @@ impl Chain {
         for (policy, rule) in own.rules.iter().map(|rule| (own, rule)).chain(inherited) {
             if let Err(invalid) = chain.get_or_insert_with(Self::default).add(rule, counter(policy, rule)) {
                 let (namespace, group, rule) = (&policy.namespace, &policy.group, &rule.name);
-                tracing::warn!(namespace, group, rule, %invalid, "ignoring a policy rule that this version does not support");
+                tracing::warn!(namespace, group, rule, %invalid, "ignoring an unsupported policy rule");
             }
         }
         chain
