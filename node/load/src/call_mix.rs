@@ -197,7 +197,7 @@ mod tests {
     #[test]
     fn calls_that_no_node_would_take_are_not_made() {
         assert!(kind("", 1.0, None).unwrap_err().starts_with("group ``"));
-        assert!(kind("a", 0.0, None).unwrap_err().starts_with("share 0"));
+        assert!(kind("a", 0.0, None).unwrap_err().starts_with("share must be greater than 0"));
         assert!(kind("a", 1.0, Some("exp:100MiB")).unwrap_err().starts_with("a payload of"));
         let large = CallMix::by_share(vec![kind("a", 1.0, Some("1MiB")).unwrap()]);
         assert_eq!(large.most_in_flight(), 1_024);

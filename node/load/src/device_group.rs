@@ -169,21 +169,27 @@ mod tests {
         let usual = devices(5, None);
         assert_eq!(usual.check(), Ok(()));
         for (group, expected) in [
-            (DeviceGroup { count: 0, ..usual.clone() }, "0 devices"),
-            (DeviceGroup { capacity: 0, ..usual.clone() }, "a capacity of 0"),
-            (DeviceGroup { fail_percent: 101.0, ..usual.clone() }, "101 percent"),
+            (DeviceGroup { count: 0, ..usual.clone() }, "cannot simulate 0 devices"),
+            (DeviceGroup { capacity: 0, ..usual.clone() }, "capacity must be 1 to"),
+            (DeviceGroup { fail_percent: 101.0, ..usual.clone() }, "a percentage must be 0 to 100, got 101"),
             (
                 DeviceGroup { reply_size: "1TiB".parse().ok(), ..usual.clone() },
                 "a reply of 1099511627776 bytes",
             ),
-            (DeviceGroup { connections: Some(6), ..usual.clone() }, "connections of 5 devices"),
-            (DeviceGroup { offline: "1s".parse().ok(), ..usual.clone() }, "`offline` without `online`"),
-            (DeviceGroup { network_loss_percent: -1.0, ..usual.clone() }, "-1 percent"),
+            (DeviceGroup { connections: Some(6), ..usual.clone() }, "5 devices can use 1 to 5 connections"),
+            (
+                DeviceGroup { offline: "1s".parse().ok(), ..usual.clone() },
+                "`offline` has no effect without `online`",
+            ),
+            (
+                DeviceGroup { network_loss_percent: -1.0, ..usual.clone() },
+                "a percentage must be 0 to 100, got -1",
+            ),
             (
                 DeviceGroup { network_loss_percent: 5.0, ..usual.clone() },
-                "`network_loss_percent` without `online`",
+                "`network_loss_percent` has no effect without `online`",
             ),
-            (DeviceGroup { group: String::new(), ..usual }, "``: a name"),
+            (DeviceGroup { group: String::new(), ..usual }, "name `` must be"),
         ] {
             let said = group.check().expect_err(expected);
             assert!(said.starts_with(expected), "{said}");

@@ -200,12 +200,12 @@ mod tests {
     #[test]
     fn a_mistake_is_named() {
         for (text, expected) in [
-            ("20", "`20` is not a time such as 20ms"),
-            ("exp:", "`` is not a time"),
-            ("2s..1s", "`2s..1s` begins above its end"),
+            ("20", "`20` is not a duration such as 20ms"),
+            ("exp:", "`` is not a duration"),
+            ("2s..1s", "the range `2s..1s` starts above its end"),
             ("p50", "`p50` is not of the form"),
             ("px=1s", "`px` is not a percentile"),
-            ("p99=1s,p50=2s", "`p99=1s,p50=2s`: percentiles and their values rise"),
+            ("p99=1s,p50=2s", "`p99=1s,p50=2s`: percentiles must rise"),
             ("p50=2s,p99=1s", "`p50=2s,p99=1s`: percentiles"),
             ("p101=1s", "`p101=1s`: percentiles"),
         ] {

@@ -184,8 +184,8 @@ mod tests {
         for (text, expected) in [
             ("p99", "`p99` is not of the form"),
             ("p99<50", "`50` is not a duration such as 50ms"),
-            ("p101<1s", "`p101` is not measured"),
-            ("errors<1", "`errors` is not measured"),
+            ("p101<1s", "unknown metric `p101`"),
+            ("errors<1", "unknown metric `errors`"),
             ("failed<few", "`few` is not a number"),
             ("failed<inf", "`inf` is not a number"),
         ] {

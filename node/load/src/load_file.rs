@@ -153,18 +153,18 @@ mod tests {
     #[test]
     fn a_mistake_is_named_with_its_place() {
         for (good, bad, expected) in [
-            ("share = 3", "share = 0", "entry 1 of [[calls]]: share 0"),
-            ("payload = ", "payload_size = \"1\"\npayload = ", "entry 2 of [[calls]]: it has `payload`"),
+            ("share = 3", "share = 0", "entry 1 of [[calls]]: share must be greater than 0"),
+            ("payload = ", "payload_size = \"1\"\npayload = ", "entry 2 of [[calls]]: `payload` and"),
             ("\"5s\"", "\"5\"", "`5` is not a duration such as 5s"),
-            ("count = 100", "count = 0", "entry 1 of [[devices]]: 0 devices"),
+            ("count = 100", "count = 0", "entry 1 of [[devices]]: cannot simulate 0 devices"),
             ("service_time", "time", "unknown field `time`"),
-            ("exp:20ms", "exp:20", "`20` is not a time such as 20ms"),
+            ("exp:20ms", "exp:20", "`20` is not a duration such as 20ms"),
         ] {
             let said = read(&FILE.replace(good, bad), "default").expect_err(bad);
             assert!(said.contains(expected), "{said}");
         }
         assert!(read("", "default").unwrap_err().contains("neither"));
         let many = "[[devices]]\ngroup = \"a\"\ncount = 150000\n".repeat(2);
-        assert!(read(&many, "default").unwrap_err().starts_with("300000 devices in all"));
+        assert!(read(&many, "default").unwrap_err().starts_with("[[devices]] has 300000 devices in total"));
     }
 }

@@ -106,7 +106,7 @@ mod tests {
         for (text, expected) in [
             (String::new(), "the file has no calls"),
             (format!("{good}\nnothing"), "line 2: expected"),
-            (format!("{good}\n{{\"group\": \"a\"}}"), "line 2: no call of"),
+            (format!("{good}\n{{\"group\": \"a\"}}"), "line 2: not a call from"),
             (good.replace("\"time\"", "\"rule\""), "line 1: the call has no `time`"),
             ("{}".to_owned(), "line 1: the call has no `time`"),
         ] {

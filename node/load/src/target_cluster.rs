@@ -105,7 +105,7 @@ mod tests {
         assert_eq!(trial.objection(at(1e6)), None);
         assert_eq!(real.objection(at(CALM_RATE)), None);
         for (demand, expected) in [
-            (at(CALM_RATE + 1.0), "more than 1000 calls a second"),
+            (at(CALM_RATE + 1.0), "more than 1000 calls per second"),
             (Demand { in_flight: 9, ..Demand::default() }, "more than 8 calls in flight"),
             (Demand { devices: 1_001, ..at(1.0) }, "more than 1000 simulated devices"),
             (Demand { neighbours: 3, devices: 1, ..at(1.0) }, "3 devices are connected"),

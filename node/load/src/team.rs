@@ -124,7 +124,7 @@ mod tests {
         let (now, millis) = (Duration::from_secs(1_000), |seconds: f64| (seconds * 1e3) as u64);
         let begin = |seconds| Team { begin: millis(seconds), machines: BTreeSet::new() }.begin(now);
         assert_eq!(begin(1_002.0), Ok(Duration::from_secs(1_002)));
-        assert_eq!(begin(999.0), Err("they have begun 1.0s ago, or clocks differ".to_owned()));
+        assert_eq!(begin(999.0), Err("the test started 1.0s ago, or the clocks differ".to_owned()));
         assert_eq!(begin(1_062.0), Err("clocks differ by 60.0s".to_owned()));
     }
 }

@@ -115,7 +115,7 @@ mod tests {
             refused,
             ..SendCommandResponse::default()
         };
-        assert_eq!(count_in_words(&sent(0)), "5 commands of the key update-7");
+        assert_eq!(count_in_words(&sent(0)), "5 commands with key update-7");
         let said = count_in_words(&sent(2));
         assert!(
             ["2 devices", "too many", "another command"].iter().all(|part| said.contains(part)),

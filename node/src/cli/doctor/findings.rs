@@ -284,11 +284,11 @@ mod tests {
                 Severity::Bad,
                 "n2: 10001 log entries are not applied",
             ),
-            (|it| it.answer.disk_free_bytes = 4, Severity::Bad, "n2: only 4 % of the disk are free"),
+            (|it| it.answer.disk_free_bytes = 4, Severity::Bad, "n2: only 4% of the disk is free"),
             (
                 |it| it.answer.fsync = Some(prost_types::Duration { seconds: 1, nanos: 0 }),
                 Severity::Warning,
-                "n2: its disk needs 1000 ms for a flush",
+                "n2: fsync takes 1000 ms",
             ),
             (
                 |it| (it.answer.open_files, it.answer.open_files_limit) = (10, 1024),
@@ -343,7 +343,7 @@ mod tests {
             found(&at_risk, Err(&silent)),
             [
                 bad("cluster: losing one more voter would lose the quorum"),
-                bad("n2: cannot be asked: no answer")
+                bad("n2: cannot be queried: no answer")
             ]
         );
     }
