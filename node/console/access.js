@@ -1,11 +1,11 @@
-// Who the user is, what they may do, and the token by which a node knows them.
+// The access page: identity, permissions and the token form.
 import { setToken, token } from './api.js';
 import { h } from './dom.js';
 import { me } from './me.js';
 import { facts, table } from './ui.js';
 import { moment } from './words.js';
 
-/** Everything that was read belongs to the former user. */
+/** Switches to a token, and reloads to discard the previous user's data. */
 function use(text = '') {
   setToken(text.trim());
   location.reload();

@@ -1,21 +1,24 @@
-// What a device answered, as text, JSON, hexadecimal or an image. None of it becomes a part of the page.
+// Shows a reply as text, JSON, hex or an image, never as HTML.
 import { h } from './dom.js';
 import { choice } from './ui.js';
 import { count } from './words.js';
 
-/** More only slows the page down. */
+/** The most characters to render. */
 const SHOWN = 100_000;
 const LINE = 16;
 
-/** The form that was chosen. */
+/** The selected format. */
 let chosen = '';
 
-/** Reads an answer, in all forms that it has. @param {Response} response @returns {Promise<Answer>} */
+/**
+ * Decodes a reply into every applicable format. @param {Response} response @returns
+ * {Promise<Answer>}
+ */
 export async function read(response) {
   const payload = new Uint8Array(await response.arrayBuffer());
   const { headers } = response;
   const type = headers.get('content-type') ?? '';
-  // What could have scripts can only be saved.
+  // Types that can contain scripts are download-only.
   const isImage = /^image\/(?!svg)/.test(type);
   const url = URL.createObjectURL(new Blob([payload], { type: isImage ? type : 'application/octet-stream' }));
   const text = new TextDecoder().decode(payload);
@@ -24,7 +27,7 @@ export async function read(response) {
   try {
     forms.JSON = h('pre', JSON.stringify(JSON.parse(text), null, 2).slice(0, SHOWN));
   } catch {
-    // It is none.
+    // Not JSON.
   }
   if (!text.includes('\uFFFD')) forms.Text = h('pre', text.slice(0, SHOWN));
   forms.Hex = h('pre', hex(payload.subarray(0, SHOWN / 8)));

@@ -1,4 +1,4 @@
-// Asks the node that served this page. Streams are one object a line.
+// API client for the node that served this page. Streams are JSON lines.
 
 const TOKEN = 'rollcall-token';
 const ANSWER_TIMEOUT = 15_000;
@@ -6,10 +6,13 @@ export const ROOT = new URL('..', document.baseURI).href;
 
 export const token = () => sessionStorage.getItem(TOKEN) ?? '';
 
-/** Keeps a token for as long as this tab is open. */
+/** Stores the token until the tab is closed. */
 export const setToken = (text = '') => sessionStorage.setItem(TOKEN, text);
 
-/** Why a node refused, or did not answer: then `status` is 0. @param {Failure} failure @param {number} status */
+/**
+ * Builds a request error; `status` is 0 without a response. @param {Failure} failure @param
+ * {number} status
+ */
 const refused = (failure, status) => Object.assign(new Error(failure.message ?? `the node answered HTTP ${status}`), { failure, status });
 
 /** @type {Send} */
@@ -46,7 +49,7 @@ export async function* stream(method, request, signal) {
   }
 }
 
-/** Waits, and then until somebody looks at the page. */
+/** Waits `ms`, then until the page is visible. */
 export async function pause(ms = 0) {
   await new Promise((resolve) => setTimeout(resolve, ms));
   while (document.hidden) await new Promise((resolve) => document.addEventListener('visibilitychange', resolve, { once: true }));

@@ -1,4 +1,4 @@
-// Calls a device: the form, the answer, and where the time went.
+// The call page: the form, the result and its timings.
 import { ask, send } from './api.js';
 import { read, show } from './answer.js';
 import { h, redraw } from './dom.js';
@@ -8,21 +8,24 @@ import { LANGUAGES, path } from './snippets.js';
 import { choice, copyable, facts, steps } from './ui.js';
 import { millis } from './words.js';
 
-/** What the form says; it stays while the user looks at other pages. @type {Call} */
+/** The form's values, kept across navigation. @type {Call} */
 const form = { group: '', action: '', device: '', timeout: '', payload: '{}', type: 'JSON', namespace: '' };
 let language = 'curl';
 /** @type {AbortController | undefined} */
 let running;
-/** How the last call ended. @type {{ ms: number, answer?: Answer, failure?: Failure, route?: Route } | undefined} */
+/**
+ * The last call's result. @type {{ ms: number, answer?: Answer, failure?: Failure, route?: Route }
+ * | undefined}
+ */
 let result;
 
-/** What an outcome means for the next try. @type {Record<string, string>} */
+/** Retry advice for each outcome. @type {Record<string, string>} */
 const OUTCOMES = {
   NOT_EXECUTED: 'The device did not run it. Calling again is safe.',
   EXECUTED: 'The device ran it. Another call runs it again.',
   UNKNOWN: 'The device may have run it. Call again only if it may run twice.',
 };
-/** Where time goes, in the order of a call. */
+/** Labels of a call's phases, in order. */
 const PARTS = { queue: 'waiting for the device', forward: 'between nodes', write: 'writing', device: 'at the device', node: 'in the node', browser: 'to the browser and back' };
 
 async function submit() {
@@ -38,13 +41,13 @@ async function submit() {
   }
   running = undefined;
   redraw();
-  // Why this device, or none.
+  // Explain how the call was routed.
   const { namespace, group, action, device } = call;
   if (can('ExplainRoute')) result.route = await ask('ExplainRoute', device ? { namespace, device_id: device } : { namespace, group, action }).catch(() => undefined);
   redraw();
 }
 
-/** A field of the form. @param {keyof Call} name @param {string} title @param {Props} [more] */
+/** @param {keyof Call} name @param {string} title @param {Props} [more] */
 const field = (name, title, more) =>
   h('label', title, h(name === 'payload' ? 'textarea' : 'input', {
     name, value: form[name], spellcheck: 'false', autocomplete: 'off', oninput: ({ target }) => (form[name] = target.value), ...more,
@@ -92,7 +95,10 @@ function outcome({ ms, answer, failure = {} }) {
     facts({ outcome: 'EXECUTED', node: said('node'), request: said('request-id') }));
 }
 
-/** Where the time went, as a bar. @param {string} timing the header of the node @param {number} ms for the browser */
+/**
+ * Renders the timings as a bar. @param {string} timing the Server-Timing header @param {number} ms
+ * the browser's total
+ */
 function times(timing, ms) {
   const { total = 0, ...parts } = /** @type {Record<string, number>} */ (Object.fromEntries([...timing.matchAll(/(\w+);dur=([\d.]+)/g)].map(([, name, time]) => [name, Number(time)])));
   parts.node = Math.max(total - Object.values(parts).reduce((sum, part) => sum + part, 0), 0);

@@ -1,11 +1,11 @@
-// Curves of the last minutes. The pointer shows the same moment in all of them.
+// Charts of the last 15 minutes, with a shared hover position.
 import { h } from './dom.js';
 import { span } from './words.js';
 
 const HEIGHT = 50;
 const MINUTES = 15;
 
-/** How many intervals ago the pointer is. */
+/** The hovered point, in intervals before now. */
 let pointed = 0;
 
 /** @param {Curve} curve */
@@ -15,7 +15,7 @@ export function chart({ title, tone, values, show, interval }) {
   const most = Math.max(0, ...values.map((value = 0) => value));
   const line = values.map((value, at) => {
     const start = values[at - 1] === undefined ? 'M' : 'L';
-    // A line of no length is a dot.
+    // `h0` draws an isolated point as a dot.
     return value === undefined ? '' : `${start}${length - values.length + at} ${HEIGHT - 2 - (value / (most || 1)) * (HEIGHT - 4)}h0`;
   });
   const value = values.at(-1 - pointed);

@@ -1,4 +1,4 @@
-// The cluster: whether it can bear a failure, what it does, and its nodes.
+// The cluster page: fault tolerance, activity and nodes.
 import { chart } from './chart.js';
 import { h } from './dom.js';
 import { cluster, live, nodes } from './live.js';
@@ -26,7 +26,7 @@ export function clusterPage(_, signal) {
   };
 }
 
-/** What the state of the quorum means. @param {Cluster} cluster */
+/** Returns the banner's tone, title and text. @param {Cluster} cluster */
 function verdict({ has_quorum: hasQuorum, failure_tolerance: spare, voters = 0 }) {
   if (!hasQuorum) return ['bad', 'The quorum is lost', 'Nodes still call their own devices. None can attach until most voters are back.'];
   if (spare) return ['good', `${spare} of ${voters} voters may fail`, 'The devices of a lost node attach to the others by themselves.'];
@@ -36,7 +36,10 @@ function verdict({ has_quorum: hasQuorum, failure_tolerance: spare, voters = 0 }
 
 /** @param {Methods['GetActivity']} activity */
 function curves({ nodes = [], interval: text }) {
-  /** The curves of all nodes as one. @param {'calls' | 'failures' | 'p99_us' | 'devices'} field @param {(...values: number[]) => number} join */
+  /**
+   * Combines all nodes' series. @param {'calls' | 'failures' | 'p99_us' | 'devices'} field @param
+   * {(...values: number[]) => number} join
+   */
   const all = (field, join = (one, other) => one + other) => {
     const curves = nodes.map((node) => node[field] ?? []);
     const length = Math.max(...curves.map((curve) => curve.length));

@@ -1,4 +1,4 @@
-// One device: its session, what it offers, why calls to it failed, and what an operator may do.
+// The device page: session, actions, recent failures and admin buttons.
 import { ask } from './api.js';
 import { h } from './dom.js';
 import { live } from './live.js';
@@ -8,7 +8,7 @@ import { button, facts, problem, steps, table } from './ui.js';
 import { mark, millis, moment, reason, seconds, stateOf } from './words.js';
 
 const INTERVAL = 2_000;
-/** In ten minutes; more mean that two devices have one id. */
+/** More takeovers than this in ten minutes suggest a duplicate id. */
 const TAKEOVERS = 2;
 
 /** @type {Page} */
@@ -56,7 +56,7 @@ export function devicePage({ path: [, id] }, signal) {
 /** @param {string} time @param {string} [why] @returns {Children} */
 const ended = (time, why) => ['ended ', moment(time), `: ${why}`];
 
-/** Where it is, or when and why it left. @param {DeviceStatus} status @returns {Children} */
+/** Describes the connection, or how it ended. @param {DeviceStatus} status @returns {Children} */
 function where({ device, session, last_end: end }) {
   const { enabled, disconnect_time: time, disconnect_reason: why } = device;
   if (!enabled) return 'An administrator disabled it: it may neither attach nor be called.';

@@ -1,4 +1,4 @@
-// The list of devices: a search, and as many rows as the screen holds.
+// The devices page: search and a virtualised list.
 import { h, redraw } from './dom.js';
 import { ownGroups } from './groups.js';
 import { cluster, nodes } from './live.js';
@@ -8,16 +8,16 @@ import { link } from './routes.js';
 import { choice, copyable, empty, problem } from './ui.js';
 import { count, mark, moment, reason, stateOf } from './words.js';
 
-/** Rows beyond the screen, so that the keyboard finds the next one. */
+/** Off-screen rows rendered for keyboard navigation. */
 const SPARE = 12;
-/** So many rows before the end the next page is asked for. */
+/** The next page is fetched this many rows before the end. */
 const AHEAD = 200;
 const STATES = ['All', 'Connected', 'Gone'];
 
-/** The list as it was left, and where it belongs. */
+/** The current list and its URL, kept across navigation. */
 let roll = new Roll('', '');
 let address = '';
-/** What is shown until a new search has found something. */
+/** The previous list, shown until a new search has results. */
 let former = roll;
 
 /** @type {Page} */
@@ -31,7 +31,7 @@ export function devicesPage({ params }, signal) {
   const isAllowed = may('read', [roll.query.group || '*']);
   if (isAllowed && can('WatchDevices')) roll.follow(signal);
   else if (isAllowed) roll.more();
-  // After the list is made, and before it is seen.
+  // Restore the scroll position between rendering and painting.
   redraw();
   requestAnimationFrame(() => document.querySelector('.roll')?.scrollTo(0, roll.top));
 
@@ -43,7 +43,7 @@ export function devicesPage({ params }, signal) {
       h('header.bar', h('h1', 'Devices'),
         h('input.search', {
           id: 'search', type: 'search', value: text, placeholder: 'id, group:sign, site=hz1', 'aria-label': 'Search',
-          // When the typing pauses.
+          // Debounce typing.
           oninput: ({ target }) => setTimeout((typed = '') => typed === target.value && go(typed, state), 200, target.value),
         }),
         choice(STATES, state, (name) => go(text, name))),

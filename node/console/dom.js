@@ -1,12 +1,12 @@
-// Builds pages from values and changes only what differs, so that focus, selection and scrolling stay. All text stays text.
-// After each event that a page handles it is drawn anew.
+// A minimal virtual DOM. Patching only what changed preserves focus, selection and scrolling.
+// Strings are never parsed as HTML, and every handled event triggers a redraw.
 
 const SVG = 'http://www.w3.org/2000/svg';
 
-/** What each element was made from. @type {WeakMap<Node, Item>} */
+/** The item that each element was rendered from. @type {WeakMap<Node, Item>} */
 const made = new WeakMap();
 
-/** An element: `h('p.hint', { title }, 'text')`. @type {H} */
+/** Describes an element: `h('p.hint', { title }, 'text')`. @type {H} */
 export const h = (name, /** @type {any[]} */ ...children) => {
   const [tag, ...classes] = name.split('.');
   const hasProps = children[0]?.constructor === Object && !children[0].tag;
@@ -15,7 +15,10 @@ export const h = (name, /** @type {any[]} */ ...children) => {
   return { tag, props, children: children.flat(9) };
 };
 
-/** Makes these the children of an element. @param {Element} parent @param {Child[]} wanted */
+/**
+ * Updates the children of `parent` to match `wanted`. @param {Element} parent @param {Child[]}
+ * wanted
+ */
 function patch(parent, wanted) {
   const former = new Map([...parent.childNodes].map((node, at) => [made.get(node)?.props.key ?? at, node]));
   const nodes = wanted.map((item, at) => {
@@ -26,7 +29,7 @@ function patch(parent, wanted) {
     if (node === old) former.delete(key);
     return node;
   });
-  // First of all, so that nothing that stays has to move.
+  // Remove first, so that the remaining nodes need not move.
   former.forEach((node) => node.remove());
   nodes.forEach((node, at) => node === parent.childNodes[at] || parent.insertBefore(node, parent.childNodes[at]));
 }
@@ -53,10 +56,10 @@ function element(parent, item, old) {
     const value = /** @type {any} */ (item.props[name]);
     if (value === former?.props[name] || name === 'key') continue;
     if (name === 'style') Object.assign(node.style, value);
-    // What is being typed is newer.
+    // Do not overwrite what the user is typing.
     else if (name === 'value') document.activeElement === node || (node.value = value);
     else if (name.startsWith('on')) node[name] = (/** @type {Event} */ event) => {
-        // No form leads to another page.
+        // Forms never navigate.
         if (event.type === 'submit') event.preventDefault();
         value(event);
         redraw();
@@ -71,7 +74,7 @@ let isWaiting = false;
 /** @type {() => Children[]} */
 let view = () => [];
 
-/** Draws the page in the next frame, however often it is asked to. @param {typeof view} [next] what the page shows from now on */
+/** Schedules at most one render per frame. @param {typeof view} [next] replaces the current view */
 export function redraw(next) {
   view = next ?? view;
   if (isWaiting) return;

@@ -1,6 +1,6 @@
 import settings from '../../agent/js/eslint.config.js';
 
-/** What browsers have beyond that. */
+/** Browser globals that the shared configuration lacks. */
 const globals = [
   'Text', 'TextDecoderStream', 'addEventListener', 'getSelection', 'history', 'innerHeight', 'innerWidth', 'location', 'requestAnimationFrame', 'sessionStorage',
   'setInterval',

@@ -1,4 +1,4 @@
-// Groups: what their devices offer, and the policy for calls to them.
+// The group pages: devices, actions and policies.
 import { ask } from './api.js';
 import { h } from './dom.js';
 import { live } from './live.js';
@@ -8,14 +8,14 @@ import { attempt, empty, facts, problem, table } from './ui.js';
 import { count } from './words.js';
 
 const INTERVAL = 3_000;
-/** The longest time that browsers can wait. */
+/** The longest timer delay, which in effect disables polling. */
 const ONCE = 2 ** 31 - 1;
 
-/** For those who may not read every group. */
+/** The view for users who may read only some groups. */
 export const ownGroups = () =>
   empty('Choose a group', readable().map((name) => h('a.tag', { href: !name.endsWith('*') && link(['groups', name]) }, name)), 'The access rules let you read these.');
 
-/** What a policy says. @param {Partial<Policy>} [policy] */
+/** Returns a policy's editable fields. @param {Partial<Policy>} [policy] */
 const rules = (policy = {}) => Object.entries(policy).filter(([name]) => !['namespace', 'group', 'etag'].includes(name));
 
 /** @type {Page} */
@@ -25,7 +25,10 @@ export function groupsPage(_, signal) {
   const groups = live(INTERVAL, signal, 'ListGroups', request);
   const policies = live(INTERVAL, signal, 'ListGroupPolicies', request);
   return () => {
-    /** Also those that only have a policy; `*` has the namespace's. @type {Map<string, Partial<Group> & { policy?: Policy }>} */
+    /**
+     * Includes groups with only a policy; `*` is the namespace's. @type {Map<string, Partial<Group>
+     * & { policy?: Policy }>}
+     */
     const all = new Map(groups.value?.groups?.map((group) => [group.name, group]));
     for (const { group = '*', ...policy } of policies.value?.policies ?? []) all.set(group, { ...all.get(group), policy });
     const rows = [...all].map(([name, { connected, devices, actions, policy }]) => [
@@ -46,7 +49,7 @@ export function groupsPage(_, signal) {
 export function groupPage({ path: [, name] }, signal) {
   const key = { namespace: namespace(), group: name === '*' ? '' : name };
   const groups = may('read', ['*']) && live(INTERVAL, signal, 'ListGroups', { namespace: namespace(), page_size: 500 });
-  // Nothing changes under the user's hands.
+  // Not polled, so that edits are not overwritten.
   const policy = live(ONCE, signal, 'GetGroupPolicy', key);
   const save = (text = '') => attempt(async () => {
     await ask('SetGroupPolicy', { policy: { ...JSON.parse(text || '{}'), etag: policy.value?.policy?.etag, ...key }, update_mask: '*' });

@@ -1,4 +1,4 @@
-// Values that are read again and again while somebody looks at the page, if the user may.
+// Polls API methods while the page is visible, if the user has permission.
 import { ask, pause } from './api.js';
 import { redraw } from './dom.js';
 import { can } from './me.js';
@@ -19,6 +19,6 @@ export function live(ms, signal, method, request) {
   return live;
 }
 
-/** The cluster and its nodes, which every page knows. */
+/** Shared by all pages. */
 export const cluster = live(3_000, undefined, 'GetCluster');
 export const nodes = live(3_000, undefined, 'ListNodes', { page_size: 1_000 });

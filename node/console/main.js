@@ -1,4 +1,4 @@
-// The console: its pages, the way between them, and the keyboard.
+// The console's entry point: routing, layout and keyboard shortcuts.
 import { accessPage, tokenForm } from './access.js';
 import { callPage } from './call.js';
 import { clusterPage } from './cluster.js';
@@ -12,7 +12,10 @@ import { link, place } from './routes.js';
 import { notice } from './ui.js';
 import { mark, setClock } from './words.js';
 
-/** The method without which there is no such page, the page, and that of one thing. @type {Record<string, [string, Page, Page?]>} */
+/**
+ * Each page's required method, main view and detail view. @type {Record<string, [string, Page,
+ * Page?]>}
+ */
 const PAGES = {
   cluster: ['GetCluster', clusterPage],
   devices: ['ListDevices', devicesPage, devicePage],
@@ -26,7 +29,7 @@ let leaving = new AbortController();
 /** @type {() => Children[]} */
 let view;
 
-/** Begins the page of the address. */
+/** Opens the page for the current URL. */
 function go() {
   leaving.abort();
   leaving = new AbortController();
@@ -53,10 +56,12 @@ function page() {
   ];
 }
 
-/** For those whom the node does not know. */
+/** The view for unauthenticated users. */
 const signIn = (problem = '') => [h('main', h('section.empty', h('h1', 'Who are you?'), h('p', problem), tokenForm()))];
 
-/** `/` searches, arrows go from row to row, Escape goes back. @param {KeyboardEvent} event */
+/**
+ * `/` focuses the search, arrows move between rows, Escape goes back. @param {KeyboardEvent} event
+ */
 function press(event) {
   const target = /** @type {HTMLElement} */ (event.target);
   const search = document.getElementById('search');
@@ -74,11 +79,11 @@ function press(event) {
 
 addEventListener('hashchange', ({ oldURL }) => {
   go();
-  // Whoever comes back to a list goes on from the same row.
+  // When returning to a list, focus the row that was opened.
   requestAnimationFrame(() => /** @type {HTMLElement?} */ (document.querySelector(`a.row[href="${new URL(oldURL).hash}"]`))?.focus());
 });
 addEventListener('keydown', press);
-// Times in words grow older.
+// Keep relative times current.
 setInterval(() => redraw(), 1_000);
 if (me.open || !me.problem) go();
 else redraw(() => signIn(me.problem));

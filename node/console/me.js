@@ -1,9 +1,9 @@
-// Who the user is, and what they may do. What they may not do has no button.
+// The user's identity and permissions, used to hide forbidden actions.
 import { ask } from './api.js';
 import { namespace } from './routes.js';
 
 /**
- * The user. A node of an older version cannot tell: then everything is offered, and perhaps refused.
+ * Older nodes lack `WhoAmI`; all actions are then shown, and may be refused.
  * @type {WhoAmI & { problem?: string }}
  */
 export const me = await ask('WhoAmI').catch(({ status, message }) => ({ name: 'unknown', node: '', open: status === 404, problem: message }));
@@ -14,12 +14,15 @@ const matches = (patterns = [], name = '') =>
 
 const rules = (verb = '') => (me.rules ?? []).filter((rule) => rule.may.includes(verb) && matches(rule.namespaces, namespace() || 'default'));
 
-/** True if the user may call a method of the API, perhaps for some groups only. */
+/** Whether the user may call an API method, at least for some groups. */
 export const can = (method = '') => Boolean(me.open || me.methods?.some((name) => name.endsWith(`/${method}`)));
 
-/** True if the user may do this in all of these groups; `*` is every group. @param {string} verb @param {string[]} groups @param {string} [action] */
+/**
+ * Whether the user has `verb` in all `groups`; `*` is every group. @param {string} verb @param
+ * {string[]} groups @param {string} [action]
+ */
 export const may = (verb, groups, action) =>
   me.open || groups.every((group) => rules(verb).some((rule) => matches(rule.groups, group) && (!action || matches(rule.actions, action))));
 
-/** The groups that the user may read, by the names and patterns of the rules. */
+/** The group names and patterns that the user may read. */
 export const readable = () => [...new Set(rules('read').flatMap((rule) => rule.groups ?? []))];

@@ -1,14 +1,14 @@
-// The devices that a search has found so far, in the order of their ids, kept up to date by the watch.
+// The results of a device search, sorted by id, loaded in pages and updated by a watch.
 import { ask, pause, stream } from './api.js';
 import { redraw } from './dom.js';
 import { namespace } from './routes.js';
 
 const PAGE = 500;
 const RETRY = 2_000;
-/** Behind all changes of an index, which a list of that index has. */
+/** A cursor position after all changes of an index, which a list at that index includes. */
 const LAST_POSITION = 4_294_967_295;
 
-/** Reads `phone group:sign site=hz1 node:n1`; quotes hold what has spaces or signs. @param {string} text */
+/** Parses `phone group:sign site=hz1 node:n1`; values may be quoted. @param {string} text */
 function parse(text) {
   /** @type {Query} */
   const found = { id: '', group: '', node: '', labels: {} };
@@ -27,14 +27,14 @@ export class Roll {
   isComplete = false;
   /** @type {Error | undefined} */
   error;
-  /** How far it was scrolled. */
+  /** The scroll offset. */
   top = 0;
 
   #isLoading = false;
   #next = '';
   /** @type {Cursor | undefined} */
   #cursor;
-  /** The last change of each device since the last frame. @type {Map<string, Change>} */
+  /** Each device's latest change since the last frame. @type {Map<string, Change>} */
   #changes = new Map();
 
   /** @param {string} text @param {string} state `Connected`, `Gone` or any */
@@ -43,12 +43,12 @@ export class Roll {
     this.state = state;
   }
 
-  /** Reads the next page. */
+  /** Loads the next page. */
   async more() {
     if (this.#isLoading || this.isComplete) return;
     this.#isLoading = true;
     const { id, ...filters } = this.query;
-    // A node of an older version refuses fields that it does not know.
+    // Omitted when unset, because older nodes reject unknown fields.
     const newer = { id_contains: id || undefined, disconnected_only: this.state === 'Gone' || undefined };
     const place = { namespace: namespace(), page_size: PAGE, page_token: this.#next, min_index: this.#cursor?.index };
     try {
@@ -65,10 +65,10 @@ export class Roll {
     redraw();
   }
 
-  /** Follows the changes until the signal is aborted. @param {AbortSignal} signal */
+  /** Watches for changes until `signal` is aborted. @param {AbortSignal} signal */
   async follow(signal) {
     for (; !signal.aborted; await pause(RETRY)) {
-      // Browsers have six connections for all tabs of a node.
+      // Hidden tabs stop watching: browsers allow only six connections per host.
       const hidden = new AbortController();
       document.addEventListener('visibilitychange', () => hidden.abort(), { signal: hidden.signal });
       try {
@@ -83,7 +83,7 @@ export class Roll {
           redraw();
         }
       } catch (/** @type {any} */ error) {
-        // The node no longer has all changes since then.
+        // If the cursor has expired, start over.
         if (error.failure?.code !== 'out_of_range') continue;
         Object.assign(this, { rows: [], isComplete: false });
         this.#cursor = undefined;
@@ -92,7 +92,7 @@ export class Roll {
     }
   }
 
-  /** Applies what has changed since the last frame. Changes wait for a page on its way, which may be older. */
+  /** Applies pending changes, unless a page that may predate them is loading. */
   settle() {
     if (this.#isLoading || !this.#changes.size) return;
     const end = this.rows.at(-1)?.id ?? '';
@@ -101,7 +101,7 @@ export class Roll {
     const kept = new Set(rows.map(({ id }) => id));
     for (const [id, { kind, device, cursor }] of this.#changes) {
       const stays = device && kind !== 'DEVICE_EVENT_KIND_DELETED' && !kept.has(id) && this.#matches(device);
-      // Others come with their page. Further changes may have the same index.
+      // Later ids arrive with their page. Subtract 1, as more changes may share this index.
       if (stays && (this.isComplete || id <= end)) rows.push({ id, device, index: Number(cursor.index) - 1 });
     }
     this.#changes.clear();

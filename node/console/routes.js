@@ -1,4 +1,4 @@
-// Pages are fragments of one address, so that links and the browser's history work: `#/devices/phone-1?namespace=shop`.
+// Hash routing, so that links and history work: `#/devices/phone-1?namespace=shop`.
 
 /** @returns {Place} */
 export function place() {
@@ -6,14 +6,20 @@ export function place() {
   return { path: path.split('/').map(decodeURIComponent), params: new URLSearchParams(query) };
 }
 
-/** Empty for the default one. */
+/** The current namespace; empty for the default. */
 export const namespace = () => place().params.get('namespace') ?? '';
 
-/** `devices/phone-1?q=site`, without what is empty. @param {string[]} path @param {Record<string, string | undefined>} values */
+/**
+ * Builds `devices/phone-1?q=site`, omitting empty values. @param {string[]} path @param
+ * {Record<string, string | undefined>} values
+ */
 export function address(path, values) {
   const query = new URLSearchParams(/** @type {[string, string][]} */ (Object.entries(values).filter(([, value]) => value)));
   return path.map(encodeURIComponent).join('/') + (query.size ? `?${query}` : '');
 }
 
-/** A link to a page, in the same namespace. @param {string[]} path @param {Record<string, string | undefined>} [params] */
+/**
+ * Builds a link within the current namespace. @param {string[]} path @param {Record<string, string
+ * | undefined>} [params]
+ */
 export const link = (path, params) => `#/${address(path, { namespace: namespace(), ...params })}`;

@@ -1,4 +1,4 @@
-// The same call for a terminal and for programs.
+// Renders a call as curl, Python and JavaScript code.
 import { ROOT, token } from './api.js';
 import { address } from './routes.js';
 
@@ -10,7 +10,7 @@ export const path = ({ group, action, device, timeout, namespace }) =>
 
 const shell = (word = '') => `'${word.replaceAll("'", "'\\''")}'`;
 
-/** JSON as Python writes it. */
+/** Converts JSON to a Python literal. */
 const literal = (json = '') =>
   json.replace(/"(?:\\.|[^"\\])*"|true|false|null/g, (part) => ({ true: 'True', false: 'False', null: 'None' })[part] ?? text(JSON.parse(part)));
 

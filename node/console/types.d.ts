@@ -1,6 +1,7 @@
-// Types of the console, known in all of its modules, and what nodes answer in JSON as far as it reads that: fields that are 0, false or empty are left out.
+// Global types of the console, and the parts of API responses that it reads. JSON responses omit
+// fields that are 0, false or empty.
 
-/** An element that is wanted, see `h`. */
+/** A virtual element, created by `h`. */
 interface Item {
   tag: string;
   props: Props;
@@ -15,10 +16,10 @@ type OnInput = Handler<Event>;
 type OnPointer = Handler<PointerEvent>;
 type OnSubmit = Handler<SubmitEvent, HTMLFormElement>;
 
-/** Attributes, and some properties of elements. */
+/** An element's attributes and event handlers. */
 interface Props {
   [name: string]: unknown;
-  /** Keeps an element apart from its siblings, wherever it moves. */
+  /** Identifies an element among its siblings when they are reordered. */
   key?: string;
   class?: string | false;
   style?: Partial<CSSStyleDeclaration>;
@@ -30,39 +31,39 @@ interface Props {
   onpointerleave?: () => unknown;
 }
 
-/** An element: `h('p.hint', { title }, 'text')`. */
+/** Describes an element: `h('p.hint', { title }, 'text')`. */
 type H = (name: string, first?: Props | Children, ...children: Children[]) => Item;
 
-/** Where the user is: `#/devices/phone-1?namespace=shop`. */
+/** A parsed route, such as `#/devices/phone-1?namespace=shop`. */
 interface Place {
   path: string[];
   params: URLSearchParams;
 }
 
-/** Begins a page, and returns what draws it. The signal ends what it has begun. */
+/** Opens a page and returns its render function. `signal` aborts on navigation. */
 type Page = (place: Place, signal: AbortSignal) => () => Children[];
 
-/** A value that is read again and again. After an error the former value stays. */
+/** A polled value. After an error the previous value is kept. */
 interface Live<T> {
   value?: T;
   error?: Error & { status?: number };
-  /** When the value came. */
+  /** When `value` was received. */
   at: number;
   again(): Promise<void>;
 }
 
 type Send = (path: string, body: BodyInit, type: string, signal: AbortSignal) => Promise<Response>;
 type Post = (method: string, request: object, signal: AbortSignal) => Promise<Response>;
-/** The messages of a stream, as many at once as have come. */
+/** Yields a stream's messages in batches, as they arrive. */
 type Stream = (method: string, request: object, signal: AbortSignal) => AsyncGenerator<any[]>;
 
-/** Calls a method of the API. */
+/** Calls an API method. */
 type Ask = <M extends keyof Methods>(method: M, request?: Record<string, unknown>) => Promise<Methods[M]>;
 
-/** Reads a value every so many ms until the signal is aborted. */
+/** Polls `method` every `ms` milliseconds until `signal` is aborted. */
 type ReadLive = <M extends keyof Methods>(ms: number, signal: AbortSignal | undefined, method: M, request?: Record<string, unknown>) => Live<Methods[M]>;
 
-/** What a search of devices asks for. */
+/** A parsed device search. */
 interface Query {
   id: string;
   group: string;
@@ -70,14 +71,14 @@ interface Query {
   labels: Texts;
 }
 
-/** A device in the list, and the index of the registry by which it is known. */
+/** A listed device and the registry index at which it was read. */
 interface Row {
   id: string;
   device: Device;
   index: number;
 }
 
-/** What the methods of the API answer, by their names. */
+/** The response type of each API method. */
 interface Methods {
   WhoAmI: WhoAmI;
   GetCluster: Cluster;
@@ -95,10 +96,10 @@ interface Methods {
   SetGroupPolicy: object;
 }
 
-/** A call as the form has it. */
+/** The values of the call form. */
 type Call = Record<'group' | 'action' | 'device' | 'timeout' | 'payload' | 'type' | 'namespace', string>;
 
-/** What a device answered, in the forms that it has; `url` leads to its bytes. */
+/** A reply, rendered in each applicable format. `url` is a blob URL of its bytes. */
 interface Answer {
   headers: Headers;
   url: string;
@@ -106,7 +107,7 @@ interface Answer {
   forms: Record<string, Item>;
 }
 
-/** Values that end now, one for each interval in seconds; `undefined` is a gap. */
+/** A series ending now, with one value per `interval` seconds; `undefined` is a gap. */
 interface Curve {
   title: string;
   tone?: string;
@@ -115,10 +116,10 @@ interface Curve {
   interval: number;
 }
 
-/** A column of a table: its name, and `number` (aligned by digits) or `wide` (not on phones). */
+/** A table column: its name, and `number` (right-aligned) or `wide` (hidden on phones). */
 type Column = [name: string, kind?: string];
 
-/** A number of 64 bits. */
+/** A 64-bit integer, which JSON carries as a string. */
 type Long = string;
 type Texts = Record<string, string>;
 
@@ -134,7 +135,7 @@ interface WhoAmI {
   cluster_id?: string;
 }
 
-/** What a caller may do where all of these match. */
+/** Permissions that apply where all of the patterns match. */
 interface Rule {
   may: string[];
   namespaces?: string[];
@@ -179,7 +180,7 @@ interface Activity {
   nodes?: NodeActivity[];
 }
 
-/** The intervals of a node, the newest last. */
+/** A node's statistics per interval, newest last. */
 interface NodeActivity {
   node: string;
   problem?: string;
@@ -260,7 +261,7 @@ interface Group {
   actions?: string[];
 }
 
-/** Fields that the console does not know are sent back as they came. */
+/** Unknown fields are sent back unchanged. */
 interface Policy {
   namespace?: string;
   group?: string;
@@ -269,7 +270,7 @@ interface Policy {
   [field: string]: any;
 }
 
-/** What a node answers instead of a result. */
+/** The body of an error response. */
 interface Failure {
   message?: string;
   code?: string;
