@@ -23,7 +23,7 @@ export async function read(response) {
   const url = URL.createObjectURL(new Blob([payload], { type: isImage ? type : 'application/octet-stream' }));
   const text = new TextDecoder().decode(payload);
   /** @type {Answer['forms']} */
-  const forms = isImage ? { Image: h('img', { src: url, alt: 'The answer' }) } : {};
+  const forms = isImage ? { Image: h('img', { src: url, alt: 'Reply' }) } : {};
   try {
     forms.JSON = h('pre', JSON.stringify(JSON.parse(text), null, 2).slice(0, SHOWN));
   } catch {
@@ -47,6 +47,6 @@ function hex(bytes) {
 export function show({ forms, url, size }) {
   const current = chosen in forms ? chosen : Object.keys(forms)[0];
   return h('div.answer',
-    h('div.bar', choice(Object.keys(forms), current, (name) => (chosen = name)), h('a', { href: url, download: 'answer' }, `Save ${count(size)} bytes`)),
+    h('div.bar', choice(Object.keys(forms), current, (name) => (chosen = name)), h('a', { href: url, download: 'reply' }, `Save ${count(size)} bytes`)),
     forms[current]);
 }

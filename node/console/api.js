@@ -13,13 +13,13 @@ export const setToken = (text = '') => sessionStorage.setItem(TOKEN, text);
  * Builds a request error; `status` is 0 without a response. @param {Failure} failure @param
  * {number} status
  */
-const refused = (failure, status) => Object.assign(new Error(failure.message ?? `the node answered HTTP ${status}`), { failure, status });
+const refused = (failure, status) => Object.assign(new Error(failure.message ?? `the node returned HTTP ${status}`), { failure, status });
 
 /** @type {Send} */
 export async function send(path, body, type, signal) {
   const headers = { 'content-type': type, ...(token() && { authorization: `Bearer ${token()}` }) };
   const response = await fetch(ROOT + path, { method: 'POST', headers, body, signal }).catch((error) => {
-    throw signal.reason?.name === 'AbortError' ? error : refused({ message: 'the node does not answer' }, 0);
+    throw signal.reason?.name === 'AbortError' ? error : refused({ message: 'the node is not responding' }, 0);
   });
   if (response.ok) return response;
   throw refused(await response.json().catch(() => ({})), response.status);

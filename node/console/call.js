@@ -21,12 +21,12 @@ let result;
 
 /** Retry advice for each outcome. @type {Record<string, string>} */
 const OUTCOMES = {
-  NOT_EXECUTED: 'The device did not run it. Calling again is safe.',
-  EXECUTED: 'The device ran it. Another call runs it again.',
-  UNKNOWN: 'The device may have run it. Call again only if it may run twice.',
+  NOT_EXECUTED: 'The device did not run the call. It is safe to retry.',
+  EXECUTED: 'The device ran the call. A retry would run it again.',
+  UNKNOWN: 'The device may have run the call. Retry only if it is idempotent.',
 };
 /** Labels of a call's phases, in order. */
-const PARTS = { queue: 'waiting for the device', forward: 'between nodes', write: 'writing', device: 'at the device', node: 'in the node', browser: 'to the browser and back' };
+const PARTS = { queue: 'queued', forward: 'between nodes', write: 'writing', device: 'on the device', node: 'in the node', browser: 'browser round trip' };
 
 async function submit() {
   const call = { ...form };
@@ -37,7 +37,7 @@ async function submit() {
     const response = await send(path(call), call.payload, call.type === 'JSON' ? 'application/json' : 'text/plain', running.signal);
     result = { ms: performance.now() - began, answer: await read(response) };
   } catch (/** @type {any} */ error) {
-    result = { ms: performance.now() - began, failure: error.failure ?? { message: 'You cancelled it.' } };
+    result = { ms: performance.now() - began, failure: error.failure ?? { message: 'You cancelled the call.' } };
   }
   running = undefined;
   redraw();
@@ -69,14 +69,14 @@ export function callPage({ params }) {
         h('form', { onsubmit: submit },
           h('div.fields',
             field('group', 'Group', { required: true }), field('action', 'Action', { required: true }),
-            field('device', 'Device', { placeholder: 'any of the group' }), field('timeout', 'Timeout in seconds', { type: 'number', min: 0, step: 'any', placeholder: "the group's" })),
+            field('device', 'Device', { placeholder: 'any in the group' }), field('timeout', 'Timeout in seconds', { type: 'number', min: 0, step: 'any', placeholder: 'group default' })),
           field('payload', 'Payload', { rows: 7 }),
           h('div.bar', choice(['JSON', 'Text'], form.type, (name) => (form.type = name)), h('span.bad', wrong),
             h('p.acts', running && h('button', { type: 'button', onclick: () => running?.abort() }, 'Cancel'), h('button.main', { disabled: Boolean(wrong || running) }, 'Call')))),
         h('div', { class: running && 'old' },
           result && outcome(result), steps(result?.route),
           !wrong && form.action && h('section',
-            h('div.bar', h('h2', 'The same call'), choice(Object.keys(LANGUAGES), language, (name) => (language = name))), copyable(LANGUAGES[language](form))))),
+            h('div.bar', h('h2', 'As code'), choice(Object.keys(LANGUAGES), language, (name) => (language = name))), copyable(LANGUAGES[language](form))))),
     ];
   };
 }
@@ -84,13 +84,13 @@ export function callPage({ params }) {
 /** @param {NonNullable<typeof result>} result */
 function outcome({ ms, answer, failure = {} }) {
   if (!answer) {
-    const { reason = 'No answer', message, outcome = 'UNKNOWN', device_id: device, node, stage } = failure;
+    const { reason = 'No reply', message, outcome = 'UNKNOWN', device_id: device, node, stage } = failure;
     return h('section', { role: 'status' }, h('h2.bad', reason), h('p', message), h('p', OUTCOMES[outcome]), facts({ outcome, device, node, stage, took: millis(ms) }));
   }
   const said = (name = '') => decodeURIComponent(answer.headers.get(`rollcall-${name}`) ?? '');
   const device = said('device-id');
   return h('section', { role: 'status' },
-    h('h2', h('a', { href: link(['devices', device]) }, device), ' answered'),
+    h('h2', h('a', { href: link(['devices', device]) }, device), ' replied'),
     show(answer), times(answer.headers.get('server-timing') ?? '', ms),
     facts({ outcome: 'EXECUTED', node: said('node'), request: said('request-id') }));
 }

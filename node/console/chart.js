@@ -20,7 +20,7 @@ export function chart({ title, tone, values, show, interval }) {
   });
   const value = values.at(-1 - pointed);
   return h('figure', { class: tone },
-    h('figcaption', title, h('span.soft', pointed ? `${span(pointed * interval)} ago` : `most ${show(most)}`)),
+    h('figcaption', title, h('span.soft', pointed ? `${span(pointed * interval)} ago` : `max ${show(most)}`)),
     h('strong', value === undefined ? '–' : show(value)),
     h('svg', {
       viewBox: `0 0 ${last} ${HEIGHT}`, preserveAspectRatio: 'none', onpointerleave: () => (pointed = 0),

@@ -18,20 +18,20 @@ export function clusterPage(_, signal) {
     return [
       h('header.verdict', { class: tone }, h('h1', title), h('p', text)),
       problem(cluster),
-      !is.ready && h('p.problem', `${is.node} should not get calls: ${is.readiness}`),
+      !is.ready && h('p.problem', `${is.node} is not ready: ${is.readiness}`),
       activity.value && curves(activity.value),
       h('section', h('h2', 'Nodes'), problem(nodes), nodeTable(nodes.value?.nodes)),
-      h('footer', `Cluster ${is.cluster_id}, led by ${is.leader || 'nobody'} in term ${is.term}, with ${count(is.devices)} known devices`),
+      h('footer', `Cluster ${is.cluster_id}, leader ${is.leader || 'none'}, term ${is.term}, ${count(is.devices)} known devices`),
     ];
   };
 }
 
 /** Returns the banner's tone, title and text. @param {Cluster} cluster */
 function verdict({ has_quorum: hasQuorum, failure_tolerance: spare, voters = 0 }) {
-  if (!hasQuorum) return ['bad', 'The quorum is lost', 'Nodes still call their own devices. None can attach until most voters are back.'];
-  if (spare) return ['good', `${spare} of ${voters} voters may fail`, 'The devices of a lost node attach to the others by themselves.'];
-  if (voters < 2) return ['warn', 'The only voter must not fail', 'Start two more nodes that join this one.'];
-  return ['warn', 'No other voter may fail', 'Bring the missing nodes back, or remove them: rollcall nodes remove NAME'];
+  if (!hasQuorum) return ['bad', 'Quorum lost', 'Nodes still serve their own devices. No device can attach until a majority of voters is up.'];
+  if (spare) return ['good', `Healthy: tolerates the loss of ${spare} of ${voters} voters`, 'If a node fails, its devices reconnect to the others.'];
+  if (voters < 2) return ['warn', 'Single voter: no fault tolerance', 'Add two more nodes to the cluster.'];
+  return ['warn', 'Degraded: cannot lose another voter', 'Restart the missing nodes, or remove them: rollcall nodes remove NAME'];
 }
 
 /** @param {Methods['GetActivity']} activity */
@@ -47,7 +47,7 @@ function curves({ nodes = [], interval: text }) {
   };
   const interval = seconds(text);
   const rate = (calls = 0) => `${count(calls / interval)}/s`;
-  return h('section', h('h2', 'The last 15 minutes'), h('div.charts',
+  return h('section', h('h2', 'Last 15 minutes'), h('div.charts',
     chart({ title: 'Calls', values: all('calls'), show: rate, interval }),
     chart({ title: 'Failures', tone: 'bad', values: all('failures'), show: rate, interval }),
     chart({ title: 'p99', values: all('p99_us', Math.max).map((time) => time / 1_000 || undefined), show: millis, interval }),

@@ -30,24 +30,24 @@ export function devicePage({ path: [, id] }, signal) {
     return [
       h('header.bar', h('h1', mark(stateOf(is.device)), id), h('p.acts',
         session && can('Invoke') && h('a.button.main', { href: call() }, 'Call'),
-        session && act('Disconnect', 'End its session?', 'DisconnectDevice', { epoch: session.epoch }),
-        enabled ? act('Disable', 'Refuse it from now on?', 'UpdateDevice', { update_mask: 'enabled' })
+        session && act('Disconnect', 'End the session?', 'DisconnectDevice', { epoch: session.epoch }),
+        enabled ? act('Disable', 'Disable this device?', 'UpdateDevice', { update_mask: 'enabled' })
           : act('Enable', '', 'UpdateDevice', { enabled: true, update_mask: 'enabled' }))),
       problem(status),
       h('p', where(is)),
-      (is.takeovers ?? 0) > TAKEOVERS && h('p.problem', `Its id was taken over ${is.takeovers} times in ten minutes. Two devices use it: give each its own.`),
+      (is.takeovers ?? 0) > TAKEOVERS && h('p.problem', `This id was taken over ${is.takeovers} times in ten minutes. Give each device a unique id.`),
       is.unanswered?.map(({ problem }) => h('p.problem', problem)),
       facts({
         groups: groups.map((group) => h('a.tag', { href: link(['groups', group]) }, group)),
         labels: Object.entries(labels).map(([key, value]) => h('a.tag', { href: link(['devices'], { q: `${key}="${value}"` }) }, `${key}=${value}`)),
         actions: session?.actions?.map((action) => h('a.tag', { href: can('Invoke') && call(action) }, action)),
         address: is.session?.remote_addr,
-        calls: is.session && `${is.session.running ?? 0} running, ${is.session.waiting ?? 0} waiting, ${is.session.capacity} at once`,
+        calls: is.session && `${is.session.running ?? 0} running, ${is.session.waiting ?? 0} waiting, capacity ${is.session.capacity}`,
         epoch: session?.epoch,
-        'session before': session && is.last_end && ended(is.last_end.time, is.last_end.message),
-        record: registered ? 'registered by an administrator' : ['made by the device', expires && [', expires ', moment(expires)]],
+        'previous session': session && is.last_end && ended(is.last_end.time, is.last_end.message),
+        record: registered ? 'registered by an administrator' : ['created by the device', expires && [', expires ', moment(expires)]],
       }),
-      h('section', h('h2', 'Last failures'), is.failed_calls ? failures(is.failed_calls) : h('p.soft', 'No node remembers a failed call.')),
+      h('section', h('h2', 'Recent failures'), is.failed_calls ? failures(is.failed_calls) : h('p.soft', 'No recent failed calls.')),
       route && steps(route.value),
     ];
   };
@@ -59,13 +59,13 @@ const ended = (time, why) => ['ended ', moment(time), `: ${why}`];
 /** Describes the connection, or how it ended. @param {DeviceStatus} status @returns {Children} */
 function where({ device, session, last_end: end }) {
   const { enabled, disconnect_time: time, disconnect_reason: why } = device;
-  if (!enabled) return 'An administrator disabled it: it may neither attach nor be called.';
-  if (session?.state === 'SESSION_STATE_DETACHED') return `Its connection to ${session.node} is lost. Its calls wait a moment for its return.`;
-  if (session?.state === 'SESSION_STATE_EJECTED') return `Connected to ${session.node}. It gets no calls, because its handlers do not answer.`;
-  if (session) return [`Connected to ${session.node} `, moment(session.connect_time), ', last heard ', moment(session.heard_time)];
+  if (!enabled) return 'Disabled by an administrator: the device cannot attach or receive calls.';
+  if (session?.state === 'SESSION_STATE_DETACHED') return `Connection to ${session.node} lost. Calls wait briefly for the device to resume.`;
+  if (session?.state === 'SESSION_STATE_EJECTED') return `Connected to ${session.node}, but ejected: its handlers do not respond, so it gets no calls.`;
+  if (session) return [`Connected to ${session.node} `, moment(session.connect_time), ', last seen ', moment(session.heard_time)];
   if (device.session) return `Connected to ${device.session.node}`;
-  if (end || time) return ['Its session ', ended(end?.time ?? time ?? '', end?.message || reason(why))];
-  return 'Not connected. No node remembers when it left.';
+  if (end || time) return ['Session ', ended(end?.time ?? time ?? '', end?.message || reason(why))];
+  return 'Not connected. The time of the last disconnect is unknown.';
 }
 
 /** @param {FailedCall[]} failed */

@@ -78,6 +78,6 @@ const cells = (device) => [
 
 /** @param {string | boolean} searched */
 const nothing = (searched) =>
-  searched ? empty('No device matches', h('a', { href: link(['devices']) }, 'Show all devices'))
-    : empty('No device has attached yet', 'Attach one, and it appears here by itself:',
+  searched ? empty('No matching devices', h('a', { href: link(['devices']) }, 'Show all devices'))
+    : empty('No devices yet', 'Attach one and it will appear here:',
       copyable(`rollcall-agent --server ${location.protocol}//${nodes.value?.nodes?.[0]?.device_addr ?? `${location.hostname}:${Number(location.port) + 1}`} --device-id phone-1 --group sign --action echo=echo`));

@@ -13,7 +13,7 @@ const ONCE = 2 ** 31 - 1;
 
 /** The view for users who may read only some groups. */
 export const ownGroups = () =>
-  empty('Choose a group', readable().map((name) => h('a.tag', { href: !name.endsWith('*') && link(['groups', name]) }, name)), 'The access rules let you read these.');
+  empty('Choose a group', readable().map((name) => h('a.tag', { href: !name.endsWith('*') && link(['groups', name]) }, name)), 'You have read access to these groups.');
 
 /** Returns a policy's editable fields. @param {Partial<Policy>} [policy] */
 const rules = (policy = {}) => Object.entries(policy).filter(([name]) => !['namespace', 'group', 'etag'].includes(name));
@@ -39,8 +39,8 @@ export function groupsPage(_, signal) {
       h('h1', 'Groups'),
       problem(groups),
       rows.length ? table([['group'], ['connected', 'number'], ['known', 'number wide'], ['actions', 'wide'], ['policy']], rows)
-        : groups.value && empty('No group yet', 'Devices bring their groups when they attach.', h('a', { href: link(['devices']) }, 'Attach a device')),
-      groups.value?.next_page_token && h('footer', 'There are more: rollcall groups list'),
+        : groups.value && empty('No groups yet', 'Groups appear when their devices attach.', h('a', { href: link(['devices']) }, 'Attach a device')),
+      groups.value?.next_page_token && h('footer', 'To see all groups: rollcall groups list'),
     ];
   };
 }
@@ -54,7 +54,7 @@ export function groupPage({ path: [, name] }, signal) {
   const save = (text = '') => attempt(async () => {
     await ask('SetGroupPolicy', { policy: { ...JSON.parse(text || '{}'), etag: policy.value?.policy?.etag, ...key }, update_mask: '*' });
     await policy.again();
-    return `${name} has a new policy`;
+    return `Saved the policy of ${name}`;
   });
   const isMine = can('SetGroupPolicy') && may('administer', [name]);
   const call = (action = '') => can('Invoke') && may('invoke', [name], action) && link(['call'], { group: name, action });
@@ -64,12 +64,12 @@ export function groupPage({ path: [, name] }, signal) {
       h('header.bar', h('h1', name), h('p.acts', call() && h('a.button.main', { href: call() }, 'Call'), h('a.button', { href: link(['devices'], { q: `group:"${name}"` }) }, 'Devices'))),
       group && facts({
         devices: `${count(group.connected)} connected, ${count(group.devices)} known`,
-        'calls at once': count(group.capacity),
+        capacity: count(group.capacity),
         actions: group.actions?.map((action) => h('a.tag', { href: call(action) }, action)),
       }),
       problem(policy),
       policy.value && h('form', { onsubmit: ({ target }) => save(target.policy.value) },
-        h('label', 'Policy for calls',
+        h('label', 'Call policy',
           h('textarea', { name: 'policy', rows: 8, value: JSON.stringify(Object.fromEntries(rules(policy.value.policy)), null, 2), readonly: !isMine }),
           h('small', 'For example {"default_timeout": "10s", "max_timeout": "60s"}')),
         isMine && h('p.acts', h('button.main', 'Save'))),

@@ -50,14 +50,14 @@ function page() {
   return [
     h('header.top', h('a.brand', { href: '#/' }, 'Rollcall'),
       h('nav', Object.entries(PAGES).map(([name, [needed]]) => can(needed) && h('a', { href: link([name]), 'aria-current': name === current && 'page' }, name))),
-      (value || error) && h('span', mark(isWell ? 'up' : 'down'), isWell ? value.node : error ? 'no answer' : 'no quorum')),
+      (value || error) && h('span', mark(isWell ? 'up' : 'down'), isWell ? value.node : error ? 'unreachable' : 'no quorum')),
     h('main', { key: place().path.join('/') }, view()),
     notice(),
   ];
 }
 
 /** The view for unauthenticated users. */
-const signIn = (problem = '') => [h('main', h('section.empty', h('h1', 'Who are you?'), h('p', problem), tokenForm()))];
+const signIn = (problem = '') => [h('main', h('section.empty', h('h1', 'Sign in'), h('p', problem), tokenForm()))];
 
 /**
  * `/` focuses the search, arrows move between rows, Escape goes back. @param {KeyboardEvent} event

@@ -22,19 +22,19 @@ export const LANGUAGES = {
   Python: ({ group, action, payload, type, device, timeout, namespace }) => `from rollcall_gateway import Client
 
 client = Client(${text(ROOT)}${token() && ', token_file="my.token"'})
-answer = client.call(${[
+reply = client.call(${[
     text(group), text(action), type === 'JSON' ? literal(payload) : `${text(payload)}.encode(), content_type="text/plain"`,
     device && `device=${text(device)}`, timeout && `timeout=${timeout}`, namespace && `namespace=${text(namespace)}`,
   ].filter(Boolean).join(', ')})
-print(answer.value, answer.device_id)`,
+print(reply.value, reply.device_id)`,
 
   JavaScript({ group, action, payload, type, device, timeout, namespace }) {
     const list = (/** @type {string[]} */ ...options) => (options.some(Boolean) ? `, { ${options.filter(Boolean).join(', ')} }` : '');
     return `import { Client } from 'rollcall-gateway';
 
 const client = new Client(${text(ROOT)}${list(token() && 'token', namespace && `namespace: ${text(namespace)}`)});
-const answer = await client.call(${text(group)}, ${text(action)}, ${type === 'JSON' ? payload : `new Blob([${text(payload)}], { type: 'text/plain' })`}${
+const reply = await client.call(${text(group)}, ${text(action)}, ${type === 'JSON' ? payload : `new Blob([${text(payload)}], { type: 'text/plain' })`}${
   list(device && `device: ${text(device)}`, timeout && `timeout: ${Number(timeout) * 1_000}`)});
-console.log(answer.value, answer.deviceId);`;
+console.log(reply.value, reply.deviceId);`;
   },
 };

@@ -19,7 +19,7 @@ export const facts = (pairs) =>
 
 /** The steps of a route explanation. @param {Route} [route] */
 export const steps = (route) =>
-  route && h('section', h('h2', `Calls through ${route.from} ${route.reachable ? 'arrive' : 'do not arrive'}`),
+  route && h('section', h('h2', `${route.reachable ? 'Reachable' : 'Not reachable'} from ${route.from}`),
     h('ol', route.steps?.map(({ name, ok, detail }) => h('li', mark(ok ? 'up' : 'down'), h('b', name), detail))));
 
 /** An empty state. @param {string} title @param {Children[]} lines */
@@ -27,7 +27,7 @@ export const empty = (title, ...lines) => h('section.empty', h('h2', title), lin
 
 /** A load error, with the age of any stale data. @param {Partial<Live<unknown>>} live */
 export const problem = ({ error, value, at = 0 }) =>
-  error && h('p.problem', { role: 'alert' }, `${error.message}${value ? `; this is ${span((Date.now() - at) / 1_000)} old` : ''}`);
+  error && h('p.problem', { role: 'alert' }, `${error.message}${value ? `; this data is ${span((Date.now() - at) / 1_000)} old` : ''}`);
 
 /**
  * A segmented control. @param {string[]} names @param {string} current @param {(name: string) =>

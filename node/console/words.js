@@ -33,7 +33,7 @@ export const seconds = (duration = '0s') => Number.parseFloat(duration);
 export const name = (value = '', prefix = '') => value.replace(prefix, '').replaceAll('_', ' ').toLowerCase();
 
 /** Formats a disconnect reason. */
-export const reason = (value = '') => name(value, 'DISCONNECT_REASON_') || 'nobody knows why';
+export const reason = (value = '') => name(value, 'DISCONNECT_REASON_') || 'reason unknown';
 
 /** @param {Device} device */
 export const stateOf = ({ enabled, session }) => (!enabled ? 'disabled' : session ? 'connected' : 'disconnected');
