@@ -10,10 +10,7 @@ const LINE = 16;
 /** The selected format. */
 let chosen = '';
 
-/**
- * Decodes a reply into every applicable format. @param {Response} response @returns
- * {Promise<Answer>}
- */
+/** Decodes a reply into every applicable format. @param {Response} response @returns {Promise<Answer>} */
 export async function read(response) {
   const payload = new Uint8Array(await response.arrayBuffer());
   const { headers } = response;

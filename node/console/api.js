@@ -9,10 +9,7 @@ export const token = () => sessionStorage.getItem(TOKEN) ?? '';
 /** Stores the token until the tab is closed. */
 export const setToken = (text = '') => sessionStorage.setItem(TOKEN, text);
 
-/**
- * Builds a request error; `status` is 0 without a response. @param {Failure} failure @param
- * {number} status
- */
+/** Builds a request error; `status` is 0 without a response. @param {Failure} failure @param {number} status */
 const refused = (failure, status) => Object.assign(new Error(failure.message ?? `the node returned HTTP ${status}`), { failure, status });
 
 /** @type {Send} */

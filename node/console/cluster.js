@@ -36,10 +36,7 @@ function verdict({ has_quorum: hasQuorum, failure_tolerance: spare, voters = 0 }
 
 /** @param {Methods['GetActivity']} activity */
 function curves({ nodes = [], interval: text }) {
-  /**
-   * Combines all nodes' series. @param {'calls' | 'failures' | 'p99_us' | 'devices'} field @param
-   * {(...values: number[]) => number} join
-   */
+  /** Combines all nodes' series. @param {'calls' | 'failures' | 'p99_us' | 'devices'} field @param {(...values: number[]) => number} join */
   const all = (field, join = (one, other) => one + other) => {
     const curves = nodes.map((node) => node[field] ?? []);
     const length = Math.max(...curves.map((curve) => curve.length));

@@ -15,10 +15,7 @@ export const h = (name, /** @type {any[]} */ ...children) => {
   return { tag, props, children: children.flat(9) };
 };
 
-/**
- * Updates the children of `parent` to match `wanted`. @param {Element} parent @param {Child[]}
- * wanted
- */
+/** Updates the children of `parent` to match `wanted`. @param {Element} parent @param {Child[]} wanted */
 function patch(parent, wanted) {
   const former = new Map([...parent.childNodes].map((node, at) => [made.get(node)?.props.key ?? at, node]));
   const nodes = wanted.map((item, at) => {

@@ -25,10 +25,7 @@ export function groupsPage(_, signal) {
   const groups = live(INTERVAL, signal, 'ListGroups', request);
   const policies = live(INTERVAL, signal, 'ListGroupPolicies', request);
   return () => {
-    /**
-     * Includes groups with only a policy; `*` is the namespace's. @type {Map<string, Partial<Group>
-     * & { policy?: Policy }>}
-     */
+    /** Includes groups with only a policy; `*` is the namespace's. @type {Map<string, Partial<Group> & { policy?: Policy }>} */
     const all = new Map(groups.value?.groups?.map((group) => [group.name, group]));
     for (const { group = '*', ...policy } of policies.value?.policies ?? []) all.set(group, { ...all.get(group), policy });
     const rows = [...all].map(([name, { connected, devices, actions, policy }]) => [

@@ -12,10 +12,7 @@ import { link, place } from './routes.js';
 import { notice } from './ui.js';
 import { mark, setClock } from './words.js';
 
-/**
- * Each page's required method, main view and detail view. @type {Record<string, [string, Page,
- * Page?]>}
- */
+/** Each page's required method, main view and detail view. @type {Record<string, [string, Page, Page?]>} */
 const PAGES = {
   cluster: ['GetCluster', clusterPage],
   devices: ['ListDevices', devicesPage, devicePage],
@@ -59,9 +56,7 @@ function page() {
 /** The view for unauthenticated users. */
 const signIn = (problem = '') => [h('main', h('section.empty', h('h1', 'Sign in'), h('p', problem), tokenForm()))];
 
-/**
- * `/` focuses the search, arrows move between rows, Escape goes back. @param {KeyboardEvent} event
- */
+/** `/` focuses the search, arrows move between rows, Escape goes back. @param {KeyboardEvent} event */
 function press(event) {
   const target = /** @type {HTMLElement} */ (event.target);
   const search = document.getElementById('search');

@@ -17,10 +17,7 @@ const rules = (verb = '') => (me.rules ?? []).filter((rule) => rule.may.includes
 /** Whether the user may call an API method, at least for some groups. */
 export const can = (method = '') => Boolean(me.open || me.methods?.some((name) => name.endsWith(`/${method}`)));
 
-/**
- * Whether the user has `verb` in all `groups`; `*` is every group. @param {string} verb @param
- * {string[]} groups @param {string} [action]
- */
+/** Whether the user has `verb` in all `groups`; `*` is every group. @param {string} verb @param {string[]} groups @param {string} [action] */
 export const may = (verb, groups, action) =>
   me.open || groups.every((group) => rules(verb).some((rule) => matches(rule.groups, group) && (!action || matches(rule.actions, action))));
 

@@ -9,17 +9,11 @@ export function place() {
 /** The current namespace; empty for the default. */
 export const namespace = () => place().params.get('namespace') ?? '';
 
-/**
- * Builds `devices/phone-1?q=site`, omitting empty values. @param {string[]} path @param
- * {Record<string, string | undefined>} values
- */
+/** Builds `devices/phone-1?q=site`, omitting empty values. @param {string[]} path @param {Record<string, string | undefined>} values */
 export function address(path, values) {
   const query = new URLSearchParams(/** @type {[string, string][]} */ (Object.entries(values).filter(([, value]) => value)));
   return path.map(encodeURIComponent).join('/') + (query.size ? `?${query}` : '');
 }
 
-/**
- * Builds a link within the current namespace. @param {string[]} path @param {Record<string, string
- * | undefined>} [params]
- */
+/** Builds a link within the current namespace. @param {string[]} path @param {Record<string, string | undefined>} [params] */
 export const link = (path, params) => `#/${address(path, { namespace: namespace(), ...params })}`;

@@ -5,10 +5,7 @@ import { mark, span } from './words.js';
 const NOTICE_MS = 8_000;
 const SURE_MS = 4_000;
 
-/**
- * A link of class `row` in the first cell covers the whole row. @param {Column[]} columns @param
- * {Children[][]} rows
- */
+/** A link of class `row` in the first cell covers the whole row. @param {Column[]} columns @param {Children[][]} rows */
 export const table = (columns, rows) =>
   h('table', h('tr', columns.map(([name, kind]) => h('th', { class: kind }, name))),
     rows.map((cells) => h('tr', columns.map(([, kind], at) => h('td', { class: kind }, cells[at])))));
@@ -29,10 +26,7 @@ export const empty = (title, ...lines) => h('section.empty', h('h2', title), lin
 export const problem = ({ error, value, at = 0 }) =>
   error && h('p.problem', { role: 'alert' }, `${error.message}${value ? `; this data is ${span((Date.now() - at) / 1_000)} old` : ''}`);
 
-/**
- * A segmented control. @param {string[]} names @param {string} current @param {(name: string) =>
- * unknown} choose
- */
+/** A segmented control. @param {string[]} names @param {string} current @param {(name: string) => unknown} choose */
 export const choice = (names, current, choose) =>
   h('div.choice', names.map((name) => h('button', { type: 'button', 'aria-pressed': String(name === current), onclick: () => choose(name) }, name)));
 
@@ -62,10 +56,7 @@ export async function attempt(work) {
 /** The pending confirmation. */
 let asked = '';
 
-/**
- * With a `question`, a second click must confirm. @param {string} name @param {() =>
- * Promise<string>} work @param {string} [question]
- */
+/** With a `question`, a second click must confirm. @param {string} name @param {() => Promise<string>} work @param {string} [question] */
 export function button(name, work, question = '') {
   const isAsked = question && asked === question;
   const press = () => {
