@@ -13,6 +13,7 @@ const SPARE = 12;
 /** The next page is fetched this many rows before the end. */
 const AHEAD = 200;
 const STATES = ['All', 'Connected', 'Gone'];
+const LABELS = ['All', 'Connected', 'Disconnected'];
 
 /** The current list and its URL, kept across navigation. */
 let roll = new Roll('', '');
@@ -46,7 +47,7 @@ export function devicesPage({ params }, signal) {
           // Debounce typing.
           oninput: ({ target }) => setTimeout((typed = '') => typed === target.value && go(typed, state), 200, target.value),
         }),
-        choice(STATES, state, (name) => go(text, name))),
+        choice(LABELS, LABELS[STATES.indexOf(state)], (name) => go(text, STATES[LABELS.indexOf(name)]))),
       problem(roll),
       !isAllowed ? ownGroups() : shown.rows.length ? list(shown) : shown.isComplete && nothing(text || state !== STATES[0]),
     ];

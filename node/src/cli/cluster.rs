@@ -118,7 +118,7 @@ fn in_words(status: &GetClusterResponse) -> String {
     };
     output::facts([
         ("cluster", status.cluster_id.clone()),
-        ("asked", status.node.clone()),
+        ("reported by", status.node.clone()),
         ("leader", status.leader.clone()),
         ("quorum", quorum.to_owned()),
         ("term", status.term.to_string()),

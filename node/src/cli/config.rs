@@ -101,7 +101,7 @@ impl Check {
                 problems.iter().try_for_each(|problem| output::say(problem))?;
                 warnings.iter().try_for_each(|warning| output::say(&format!("warning: {warning}")))?;
                 if problems.is_empty() && warnings.is_empty() {
-                    output::say("No problems found.")?;
+                    output::say("Nothing is wrong.")?;
                 }
             }
         }

@@ -112,7 +112,7 @@ fn in_words(status: &GetDeviceStatusResponse) -> String {
             ("node", session.node.clone()),
             ("address", session.remote_addr.clone()),
             ("connected", ago(session.connect_time)),
-            ("last heard", ago(session.heard_time)),
+            ("last seen", ago(session.heard_time)),
             ("calls", format!("{} of {}, {} waiting", session.running, session.capacity, session.waiting)),
         ]);
     } else {

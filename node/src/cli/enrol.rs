@@ -121,7 +121,7 @@ impl Token {
                 ("device", enrolment.device_id.clone()),
                 ("groups", enrolment.groups.join(",")),
                 ("name", enrolment.token_id.clone()),
-                ("ends", enrolment.expire_time.map(|at| at.to_string()).unwrap_or_default()),
+                ("expires", enrolment.expire_time.map(|at| at.to_string()).unwrap_or_default()),
                 ("token", shown),
             ]))?,
         }

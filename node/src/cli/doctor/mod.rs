@@ -125,7 +125,7 @@ fn in_words(reports: &[NodeReport<'_>], findings: &[Finding]) -> String {
     });
     let table = output::table(HEADER, rows);
     if findings.is_empty() {
-        return format!("{table}\n\nNo problems found.");
+        return format!("{table}\n\nNothing is wrong.");
     }
     let rows = findings.iter().map(|finding| {
         [

@@ -103,7 +103,7 @@ pub(super) fn print_new_cluster(new: &NewCluster, data_dir: &str, form: Form) ->
                 ("index", new.index.to_string()),
                 ("epochs", format!("above {}", new.epoch_base)),
                 ("devices", new.devices.to_string()),
-                ("former", archive.unwrap_or_default()),
+                ("archive", archive.unwrap_or_default()),
             ]);
             output::print(&format!(
                 "{facts}\n\nStart it with: rollcall serve --name {} --data-dir {data_dir}\n\
