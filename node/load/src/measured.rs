@@ -76,7 +76,8 @@ pub struct Part {
 #[derive(Debug, Clone, PartialEq, Serialize, Deserialize)]
 pub struct Measured {
     pub answered: u64,
-    /// Replies of `fallback` rules. They count neither as answered nor as failed, and have no latency.
+    /// Replies of `fallback` rules. They count neither as answered nor as failed, and have no
+    /// latency.
     #[serde(default)]
     pub fallbacks: u64,
     pub failures: Vec<FailureCount>,

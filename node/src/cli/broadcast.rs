@@ -1,4 +1,5 @@
-//! `rollcall broadcast`: sends the same call to every device of a group, and prints each reply and a summary.
+//! `rollcall broadcast`: sends the same call to every device of a group, and prints each reply and
+//! a summary.
 
 use std::{collections::BTreeMap, process::ExitCode, time::Duration};
 

@@ -69,7 +69,8 @@ impl Connection {
     }
 }
 
-/// Returns whether the connection has failed, or the node is stopping, overloaded or without a leader.
+/// Returns whether the connection has failed, or the node is stopping, overloaded or without a
+/// leader.
 fn is_transient(status: &Status) -> bool {
     matches!(status.code(), Code::Unavailable | Code::Unknown | Code::Cancelled | Code::DeadlineExceeded)
         || status.source().is_some()

@@ -18,7 +18,8 @@ use super::{
 
 pub(super) async fn run(nodes: Nodes, request: WatchCommandsRequest, form: Form) -> Result<(), CliError> {
     let mut connection = Connection::open(nodes, Duration::MAX).await?;
-    // The last printed version of each command. Each listing drops those that the cluster has deleted.
+    // The last printed version of each command. Each listing drops those that the cluster has
+    // deleted.
     let mut printed = HashMap::new();
     loop {
         let mut changes = connection

@@ -1,4 +1,5 @@
-//! `rollcall config`: prints the effective settings with their sources, and checks whether a node would start with them.
+//! `rollcall config`: prints the effective settings with their sources, and checks whether a node
+//! would start with them.
 
 use std::{iter, path::PathBuf, time::SystemTime};
 

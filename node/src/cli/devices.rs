@@ -1,4 +1,5 @@
-//! `rollcall devices`: lists, watches and disconnects devices. `devices_edit` changes their records.
+//! `rollcall devices`: lists, watches and disconnects devices. `devices_edit` changes their
+//! records.
 
 use clap::{Args, Subcommand};
 use rollcall_proto::api::{

@@ -1,4 +1,5 @@
-//! `rollcall route explain`: explains why a device, or any device of a group, can or cannot be reached from a node.
+//! `rollcall route explain`: explains why a device, or any device of a group, can or cannot be
+//! reached from a node.
 
 use clap::{Args, Subcommand};
 use rollcall_proto::api::{

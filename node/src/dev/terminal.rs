@@ -25,7 +25,8 @@ impl Terminal {
         self.show(&format!("{} {line}\n", self.dim(&format!("{seconds:6.1} s"))));
     }
 
-    /// Prints text unchanged. Errors are ignored, so that a closed pipe does not leave a running cluster behind.
+    /// Prints text unchanged. Errors are ignored, so that a closed pipe does not leave a running
+    /// cluster behind.
     pub(super) fn show(&self, text: &str) {
         let mut stdout = std::io::stdout().lock();
         let _ = stdout.write_all(text.as_bytes()).and_then(|()| stdout.flush());
