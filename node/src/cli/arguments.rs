@@ -77,7 +77,7 @@ mod tests {
     #[test]
     fn a_home_folder_that_no_shell_has_expanded_is_named() {
         let said = problem(&["nodes", "list", "--ca=~/ca.pem"]).expect("it is refused");
-        assert!(said.starts_with("error: --ca = `~/ca.pem`: `~` is a home folder"), "{said}");
+        assert!(said.starts_with("error: --ca = `~/ca.pem`: `~` is only expanded by shells"), "{said}");
         assert_eq!(problem(&["nodes", "list", "--ca=./~/ca.pem"]), None);
     }
 }
