@@ -28,7 +28,7 @@ impl HandlerStart {
         Self { time_limit: Some(time_limit), ..Self::default() }
     }
 
-    /// Resolves once the device has a free slot and the transport has taken the call.
+    /// Resolves once the device has spare capacity and the transport has taken the call.
     ///
     /// # Cancel safety
     /// May be dropped and called again.

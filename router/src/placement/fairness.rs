@@ -145,7 +145,7 @@ proptest! {
 
     #[test]
     fn equal_devices_get_equal_shares_within_a_tenth_and_none_gets_more_than_it_takes(
-        // Keep the load moderate and give each node several slots. Otherwise nodes are often full
+        // Keep the load moderate and give each node some capacity. Otherwise nodes are often full
         // when a call arrives, which diverts it and skews the shares.
         devices in prop::collection::vec(prop_oneof![Just(0), 3..7usize], 2..6), capacity in 2..6u32, busy in 1..60u64, seed: u64,
     ) {

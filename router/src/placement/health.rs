@@ -98,7 +98,7 @@ impl Health {
     }
 
     /// Advances the timers. `unreturned` is the cancellation time of the oldest cancelled call that
-    /// still occupies a slot.
+    /// still occupies capacity.
     pub(crate) fn tick(&mut self, unreturned: Option<Instant>, now: Instant) -> Option<HealthAction> {
         let since = |at: Instant| now.saturating_duration_since(at);
         match self.state {

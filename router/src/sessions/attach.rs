@@ -1,7 +1,9 @@
-//! Attaches: from a device's request to its session, new (`open`) or gone on with (`resume`).
+//! Handles attach requests, which either open a new session (`open`) or resume a detached one
+//! (`resume`).
 //!
-//! `admission` spreads storms of them, `duplicate_ids` settles which of several agent processes has
-//! a device, `announce` registers sessions anew that have outlived the lease of this node.
+//! `admission` rate-limits attaches during reconnect storms. `duplicate_ids` arbitrates between
+//! agent processes that use the same device ID. `announce` re-registers the sessions that have
+//! outlived this node's lease.
 
 mod admission;
 pub(crate) mod announce;
@@ -32,23 +34,23 @@ use super::{
 };
 use crate::limits;
 
-/// The attaches of this node's devices.
+/// State shared by all attaches on this node.
 pub(crate) struct Attaches<R> {
     pub(crate) table: Arc<SessionTable<R>>,
     other_nodes: Arc<dyn OtherNodes>,
     admission: Mutex<Admission>,
-    /// Attaches that wait for their commit.
+    /// Number of attaches waiting for their commit.
     waiting: AtomicUsize,
-    /// Held while a session moves to another connection. Taken before any connection's lock.
+    /// Held while a session moves to another connection. Must be acquired before any connection's
+    /// lock.
     resuming: Mutex<()>,
     duplicate_ids: DuplicateIdWatch,
     profiles: KnownProfiles,
-    /// Sessions that are being announced again, by the epoch that they had.
+    /// The old epochs of the sessions that are being re-announced.
     announcing: Mutex<HashSet<Epoch>>,
 }
 
 impl<R: Registrar> Attaches<R> {
-    /// Without attaches.
     pub(crate) fn new(table: Arc<SessionTable<R>>, other_nodes: Arc<dyn OtherNodes>) -> Self {
         let admission = Admission::new(table.context.config.connects_per_second, Instant::now());
         Self {
@@ -63,21 +65,21 @@ impl<R: Registrar> Attaches<R> {
         }
     }
 
-    /// How full the queue of attaches is, in percent.
+    /// Returns the number of attaches waiting for their commit, in percent of the limit.
     pub(crate) fn queue_percent(&self) -> u32 {
         let waiting = self.waiting.load(Ordering::Relaxed);
         u32::try_from(waiting * 100 / limits::OPENINGS).unwrap_or(100)
     }
 
-    /// True while the session of this epoch is being announced again.
+    /// Returns `true` while the session with `epoch` is being re-announced.
     pub(crate) fn is_announcing(&self, epoch: Epoch) -> bool {
         self.announcing.lock().contains(&epoch)
     }
 
-    /// Admits an attach at the node's rate.
+    /// Applies the attach rate limit and load shedding.
     ///
     /// # Errors
-    /// A refusal that says when the device may come again.
+    /// Returns an `OVERLOADED` refusal with a retry delay.
     fn admit(&self, attach: &AttachRequest) -> Result<(), device::AttachRefused> {
         let context = &self.table.context;
         let (percent, jitter) = (context.load_monitor.percent(), rng::random());
@@ -94,7 +96,7 @@ impl<R: Registrar> Attaches<R> {
         }
     }
 
-    /// A refusal that names the device addresses of the other nodes.
+    /// Builds a refusal that lists the device addresses of the other nodes as alternatives.
     fn elsewhere(&self, code: CloseCode, message: &str) -> device::AttachRefused {
         let me = self.table.registry.node();
         let nodes = self.table.registry.view().nodes();
@@ -105,7 +107,7 @@ impl<R: Registrar> Attaches<R> {
     }
 }
 
-/// A refusal that says when the device may come again.
+/// Builds a refusal with a retry delay.
 fn later(code: CloseCode, message: &str, retry_after: Duration) -> device::AttachRefused {
     let retry_after = prost_types::Duration::try_from(retry_after).ok();
     device::AttachRefused { retry_after, ..refusal(code, message.to_owned()) }

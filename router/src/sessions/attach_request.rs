@@ -1,4 +1,4 @@
-//! Checks attaches and profiles: lengths and counts, with messages that name the field.
+//! Validates `Attach` frames and device profiles.
 
 use std::sync::Arc;
 
@@ -12,33 +12,32 @@ use rollcall_registry::model::{
 use super::resume_report::{ReportedState, ResumeReport};
 use crate::{limits, load::pressure::Work, model::call_token::CallToken};
 
-/// A well-formed attach.
+/// A validated `Attach` frame.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub(crate) struct AttachRequest {
-    /// Which device.
     pub(crate) key: DeviceKey,
-    /// The agent process.
+    /// Identifies the agent process.
     pub(crate) instance: InstanceId,
-    /// The device's own order of its attaches.
+    /// The agent's sequence number for this attach.
     pub(crate) attach_number: AttachNumber,
-    /// The device's own profile.
+    /// The profile as reported by the device.
     pub(crate) profile: Arc<Profile>,
-    /// Its former session, if it has had one.
+    /// The device's previous session, if it claims one.
     pub(crate) former: Option<Box<FormerSession>>,
-    /// How important it is to let the device in.
+    /// The attach's priority for admission control.
     pub(crate) work: Work,
 }
 
-/// The former session of an attaching device. Nothing of it is believed without a genuine token.
+/// The previous session claimed by an attach. Untrusted until the resume token has been verified.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub(crate) struct FormerSession {
-    /// The cluster of `epoch`, as text.
+    /// ID of the cluster that issued `epoch`.
     pub(crate) cluster_id: String,
-    /// The newest epoch that the agent has held.
+    /// Epoch of the agent's latest session.
     pub(crate) epoch: Epoch,
-    /// From the newest Attached.
+    /// The token from the latest `Attached` frame.
     pub(crate) resume_token: Bytes,
-    /// The calls that it has of its former sessions.
+    /// The state of the calls from previous sessions.
     pub(crate) resume_report: Arc<ResumeReport>,
 }
 
@@ -62,10 +61,10 @@ fn former(attach: &device::Attach) -> Option<Box<FormerSession>> {
     }))
 }
 
-/// Checks an attach.
+/// Validates an `Attach` frame.
 ///
 /// # Errors
-/// A message that names the field.
+/// Returns a message that names the invalid field.
 pub(crate) fn check_attach(attach: device::Attach) -> Result<AttachRequest, String> {
     if attach.namespace.len() > limits::NAME_BYTES {
         return Err(format!("namespace: longer than {} bytes", limits::NAME_BYTES));
@@ -90,10 +89,10 @@ pub(crate) fn check_attach(attach: device::Attach) -> Result<AttachRequest, Stri
     })
 }
 
-/// Checks a profile.
+/// Checks a profile against the limits on lengths and counts.
 ///
 /// # Errors
-/// A message that names the field.
+/// Returns a message that names the invalid field.
 pub(crate) fn check_profile(profile: device::Profile) -> Result<Profile, String> {
     if profile.groups.is_empty() {
         return Err("profile.groups: at least one is needed".to_owned());

@@ -1,5 +1,11 @@
-//! A device connection behind its lock. The lock is held for one step of [`State`]; answers are
-//! sent after its release.
+//! A device connection, shared by its transport, callers and the sweeper.
+//!
+//! [`Connection`] wraps the protocol state machine, [`State`], in a mutex. Each operation locks it
+//! for one step. The step collects its side effects in [`Effects`], which run after the lock is
+//! released, so that no caller or other component is ever invoked under the lock.
+//!
+//! A transport uses the connection through two handles: `DeviceConnection` for incoming frames and
+//! `OutgoingFrames` for outgoing ones.
 
 pub(crate) mod device_connection;
 pub(crate) mod effects;
@@ -44,23 +50,21 @@ use crate::{
     },
 };
 
-/// A device connection of any transport.
 pub(crate) struct Connection {
-    /// Names it on this node.
+    /// Unique on this node. Newer connections have higher IDs.
     pub(crate) id: u64,
-    /// Where it comes from.
     pub(crate) remote_addr: CompactString,
-    /// Set once the connection has ended and the transport should end.
+    /// Notified when the connection has ended and the transport should close.
     pub(crate) over: Notify,
     host: Arc<dyn Host>,
     state: Mutex<State>,
 }
 
-// With the two counts of its `Arc` it fits into 512 bytes, a class of the allocator.
+// Together with the two `Arc` reference counts, it must fit the allocator's 512-byte size class.
 const _: () = assert!(size_of::<Connection>() <= 512 - 2 * size_of::<usize>());
 
-/// A number from 0 to 1 for each id. Consecutive ids get numbers that are spread evenly (a Weyl
-/// sequence by the golden ratio).
+/// Maps `id` to a number from 0 to 1 so that consecutive IDs are spread evenly (a Weyl sequence
+/// based on the golden ratio).
 fn evenly(id: u64) -> f64 {
     id.wrapping_mul(0x9e37_79b9_7f4a_7c15) as f64 / u64::MAX as f64
 }
@@ -78,13 +82,13 @@ impl Connection {
         Self { id, remote_addr, over: Notify::new(), host, state }
     }
 
-    /// One step under the lock, then what follows from it.
+    /// Runs `step` under the lock, then runs its effects.
     fn step<T>(self: &Arc<Self>, step: impl FnOnce(&mut State, Instant, &mut Effects) -> T) -> T {
         let now = Instant::now();
         self.timeless_step(|| now, |state, effects| step(state, now, effects))
     }
 
-    /// The same for a step that needs no time itself.
+    /// Like [`Self::step`], but reads the clock only if needed.
     fn timeless_step<T>(
         self: &Arc<Self>,
         now: impl FnOnce() -> Instant,
@@ -106,9 +110,9 @@ impl Connection {
         value
     }
 
-    /// Frames from the agent, in one step. Returns false once the connection is ending.
+    /// Processes a batch of frames from the agent. Returns `false` once the connection is closing.
     pub(crate) fn receive(self: &Arc<Self>, frames: &mut Vec<IncomingFrame>) -> bool {
-        // Hello is the first frame of all.
+        // `Hello` is valid only as the very first frame.
         let welcome = frames.first().is_some_and(IncomingFrame::is_hello).then(|| {
             let heartbeat = self.state.lock().heartbeat();
             self.host.welcome(heartbeat)
@@ -160,7 +164,8 @@ impl Connection {
         self.step(|state, now, _| state.probe(now));
     }
 
-    /// Accepts a call for a session or says why not. Never waits.
+    /// Hands a call to the session `live` without waiting. On refusal, returns `reply` with the
+    /// failure.
     pub(crate) fn deliver(
         live: Arc<LiveDevice>,
         delivery: impl FnOnce() -> Box<Delivery>,
@@ -172,14 +177,15 @@ impl Connection {
         Ok(SessionCall { live, tag })
     }
 
-    /// A caller gave up: it gets its answer at once, and the device gets a cancellation if it has
-    /// the call.
+    /// Cancels a call. The caller gets a failure immediately, and the device gets a `Cancel` frame
+    /// if the call was already sent.
     pub(crate) fn cancel(self: &Arc<Self>, live: &LiveDevice, tag: Tag, why: CancelReason) {
         let (mut connection, mut slot) = (Arc::clone(self), live.slot);
         let step = |connection: &Arc<Self>, slot| {
             connection.step(|state, now, effects| state.cancel((slot, live), tag, why, now, effects))
         };
-        // Each leads to a newer connection.
+        // Follow the session if it has moved. Each step leads to a newer connection, so the loop
+        // terminates.
         while let Some((next, there)) = step(&connection, slot) {
             (connection, slot) = (next, there);
         }
@@ -195,8 +201,8 @@ impl Connection {
         self.step(|state, now, effects| state.answered_elsewhere(live, token, answer, now, effects))
     }
 
-    /// Carries on the session of `former` as `live`, which is on this connection. Returns false if
-    /// the session is over, or the attach was given up.
+    /// Moves the session `former` onto this connection as `live`. Returns `false` if the session
+    /// has ended or the attach was abandoned.
     pub(crate) fn adopt(
         self: &Arc<Self>,
         opening: u64,
@@ -205,7 +211,8 @@ impl Connection {
         attached: device::Attached,
         resume_report: &ResumeReport,
     ) -> bool {
-        // Sessions move to newer connections only: so no two of these wait for each other.
+        // Sessions move only to newer connections. This fixes the order of the two locks below and
+        // prevents deadlock.
         if former.connection.id >= self.id {
             return false;
         }
@@ -231,7 +238,7 @@ impl Connection {
         adopted
     }
 
-    /// Where it has a session.
+    /// See [`State::location`].
     pub(crate) fn location(&self, live: &LiveDevice) -> Location {
         self.state.lock().location(live)
     }
@@ -272,12 +279,12 @@ impl Connection {
         self.step(|state, _, _| state.go_away(code, reconnect_after, prefer.to_vec(), message.to_owned()));
     }
 
-    /// True if the agent was asked to go elsewhere.
+    /// Returns `true` if the agent has been sent a `GoAway` asking it to move.
     pub(crate) fn was_sent_away(&self) -> bool {
         self.state.lock().was_sent_away()
     }
 
-    /// How many sessions it carries.
+    /// Returns the number of open sessions on this connection.
     pub(crate) fn devices(&self) -> usize {
         self.state.lock().open_devices().count()
     }
@@ -305,13 +312,13 @@ impl Connection {
         self.step(|state, _, effects| state.closed_by_agent(effects));
     }
 
-    /// The transport is gone.
+    /// Detaches the sessions and unregisters the connection after its transport has closed.
     pub(crate) fn transport_lost(self: &Arc<Self>) {
         self.step(State::transport_lost);
         self.host.forget(self);
     }
 
-    /// How long nothing was heard.
+    /// Returns the time since the last frame was received.
     pub(crate) fn silence(&self) -> Duration {
         self.state.lock().silence(Instant::now())
     }
@@ -321,8 +328,8 @@ impl Connection {
         self.state.lock().expects_more_calls()
     }
 
-    /// Hands the frames that are ready to the transport's `write`, until that has enough. `None`:
-    /// the connection has ended, and all its frames were written.
+    /// Passes ready frames to `write` until there are none left or it returns `Break`. Returns
+    /// `None` once the connection has ended and all frames have been written.
     pub(crate) fn poll_frames(
         self: &Arc<Self>,
         cx: &Context<'_>,
@@ -331,7 +338,7 @@ impl Connection {
         let (mut step, mut effects) = (WriteStep::new(&*self.host, Instant::now()), Effects::default());
         let mut has_written = false;
         let end = loop {
-            // The lock is free again while the frame is written.
+            // Release the lock before calling `write`.
             let next = self.state.lock().poll_frame(cx, &mut step, &mut effects);
             match next {
                 Poll::Ready(Some(frame)) => {

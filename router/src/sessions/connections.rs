@@ -1,4 +1,4 @@
-//! The device connections of this node, by number.
+//! The set of open device connections on this node.
 
 use std::sync::{
     Arc,
@@ -10,19 +10,18 @@ use rollcall_registry::rng::SeededMap;
 
 use super::connection::Connection;
 
-/// The device connections of this node.
+/// Open device connections, by ID.
 pub(crate) struct Connections {
     by_id: Mutex<SeededMap<u64, Arc<Connection>>>,
     next_id: AtomicU64,
 }
 
 impl Connections {
-    /// No connection yet.
     pub(crate) fn new() -> Self {
         Self { by_id: Mutex::default(), next_id: AtomicU64::new(1) }
     }
 
-    /// Adds the connection that is made for the next number.
+    /// Allocates an ID, creates a connection with it, and registers the connection.
     pub(crate) fn add(&self, connection: impl FnOnce(u64) -> Connection) -> Arc<Connection> {
         let id = self.next_id.fetch_add(1, Ordering::Relaxed);
         let connection = Arc::new(connection(id));
@@ -30,22 +29,20 @@ impl Connections {
         connection
     }
 
-    /// A connection, while it is open.
     pub(crate) fn get(&self, id: u64) -> Option<Arc<Connection>> {
         self.by_id.lock().get(&id).cloned()
     }
 
-    /// All connections, as they are now.
+    /// Returns a snapshot of all connections.
     pub(crate) fn all(&self) -> Vec<Arc<Connection>> {
         self.by_id.lock().values().cloned().collect()
     }
 
-    /// The numbers of all connections, as they are now.
+    /// Returns a snapshot of all connection IDs.
     pub(crate) fn ids(&self) -> Vec<u64> {
         self.by_id.lock().keys().copied().collect()
     }
 
-    /// The connection is gone.
     pub(crate) fn remove(&self, id: u64) {
         self.by_id.lock().remove(&id);
     }

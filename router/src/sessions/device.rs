@@ -1,8 +1,18 @@
-//! The calls of one device's session: which it takes, which wait, how each ends.
+//! The state machine for the calls of one session: admission, queueing, cancellation and
+//! completion.
 //!
-//! A place on the device is freed by result, refusal, acknowledged cancel or the session's end,
-//! never by a deadline alone: the handler may still be running. `detached` handles a lost
-//! connection.
+//! A call moves through the [`Phase`]s `Queued` (skipped if the device has spare capacity), `Ready`
+//! and `Written`. A written call that its caller abandons becomes `Cancelling`. The state machine
+//! performs no I/O and maintains these invariants:
+//!
+//! - A call is sent only while the device has spare capacity.
+//! - A sent call occupies capacity until the device reports a result, a refusal or a cancellation,
+//!   or the session ends. An expired deadline alone does not free it, because the handler may still
+//!   be running.
+//! - Each call's waiter is returned exactly once.
+//! - The outcome `NotExecuted` is reported only if the device never received the call.
+//!
+//! `detached` covers connection loss and resumption.
 
 pub(crate) mod calls;
 mod detached;
@@ -30,98 +40,97 @@ use crate::{
     placement::slow_start::SlowStart,
 };
 
-/// A device's session: `W` is the waiter of a call, `C` its content for the device.
+/// The calls of one session. `W` is the type that receives a call's result, and `C` is the content
+/// sent to the device.
 #[derive(Debug)]
 pub(crate) struct Device<W, C> {
     capacity: u32,
     occupied: u32,
     mode: SessionMode,
     slow_start: SlowStart,
-    /// How long the device takes for a call, on average of the last ones.
+    /// Exponential moving average of the time that a call spends on the device.
     pace: Option<Duration>,
     queue: Queue,
     calls: CallTable<W, C>,
-    /// The calls that the device got on an earlier connection, by the token that it knows them by.
+    /// Tags of the calls that were sent on an earlier connection, by the token that the device uses
+    /// for them.
     carried: SeededMap<CallToken, Tag>,
-    /// Places taken by calls that the device runs and that are not in the table: of its former
-    /// sessions, most of them.
+    /// The part of `occupied` taken by running calls that are not in `calls`, mostly those of
+    /// previous sessions.
     former: u32,
 }
 
-/// Which calls a session takes.
+/// Whether a session accepts new calls.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(crate) enum SessionMode {
-    /// All calls.
+    /// New calls are accepted.
     Serving,
-    /// It failed its health call: calls that it has go on, new ones are refused.
+    /// The device failed a health probe. Sent calls continue, and new ones are refused.
     Ejected,
-    /// It only delivers results: a newer session of the same instance took over.
+    /// A newer session of the same agent process has taken over. Only results are accepted.
     Retiring,
-    /// Its connection is lost; the device may come back to it.
+    /// The connection is lost, and the session may be resumed.
     Detached,
 }
 
-/// Where an accepted call went.
+/// The initial state of an accepted call.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(crate) enum AcceptedCall {
-    /// The call may be sent: wake the transport.
+    /// The call can be sent immediately and must be scheduled on the transport.
     Ready(Tag),
-    /// It waits.
+    /// The call is waiting for capacity.
     Queued(Tag),
 }
 
-/// Why a call was not accepted. It was not executed.
+/// Why a session refused a call. A refused call was not executed.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(crate) enum Refusal {
-    /// All places are taken, and it may not wait.
+    /// The device is at capacity, and the call may not be queued.
     Busy,
-    /// All places are taken, and so is the queue.
+    /// The device is at capacity, and its queue is full.
     QueueFull,
-    /// The device failed its health call.
+    /// The device failed a health probe.
     Ejected,
-    /// A newer session of the device took over.
+    /// A newer session has taken over.
     Superseded,
     /// The device's connection is lost.
     Detached,
 }
 
-/// The call that the transport gets.
+/// The result of [`Device::take`].
 #[derive(Debug, PartialEq, Eq)]
 pub(crate) enum CallToWrite<W, C> {
-    /// The call, and how long the caller still waits.
+    /// The content to send, and the time remaining until the deadline.
     Call(C, Duration),
-    /// Nothing: its deadline had passed.
+    /// The deadline has passed, so the call was removed.
     Late(W),
-    /// Nothing: it was cancelled before.
+    /// The call has already ended.
     Gone,
 }
 
-/// What became of a call that its caller gave up.
+/// The result of [`Device::cancel`].
 #[derive(Debug, PartialEq, Eq)]
 pub(crate) enum CancelResult<W> {
-    /// It was over already.
+    /// The call had already ended or been cancelled.
     Gone,
-    /// The device never got it.
+    /// The call was removed before it was sent.
     Unsent(W, Stage),
-    /// The device has it and needs a cancellation.
+    /// The call was already sent, so the device must be told to cancel it.
     Sent(W),
 }
 
-/// A call that ended without an answer.
+/// A call that ended without a result from the device.
 #[derive(Debug, PartialEq, Eq)]
 pub(crate) struct EndedCall<W> {
-    /// The waiter.
     pub(crate) waiter: W,
-    /// Where it stood.
+    /// The stage that the call had reached.
     pub(crate) stage: Stage,
-    /// What is known about its execution.
     pub(crate) outcome: Outcome,
-    /// Set if the device has it and needs a cancellation.
+    /// Set if the device must be told to cancel the call.
     pub(crate) cancel: Option<Tag>,
 }
 
 impl<W, C> Device<W, C> {
-    /// A session without calls.
     pub(crate) fn new(capacity: u32, queue_capacity: usize) -> Self {
         Self {
             capacity,
@@ -136,43 +145,43 @@ impl<W, C> Device<W, C> {
         }
     }
 
-    /// Places taken, including those of cancelled calls that the device still runs.
+    /// Returns the capacity in use, including cancelled calls that the device is still running.
     pub(crate) fn occupied(&self) -> u32 {
         self.occupied
     }
 
-    /// Calls that wait for room.
+    /// Returns the number of calls waiting for capacity.
     pub(crate) fn queued(&self) -> usize {
         self.queue.len()
     }
 
-    /// Calls known here in any phase.
+    /// Returns the number of calls in any phase.
     pub(crate) fn calls(&self) -> usize {
         self.calls.len()
     }
 
-    /// Changes the capacity. Calls above a smaller one finish; [`Self::promote`] fills a larger
-    /// one.
+    /// Changes the capacity. Calls above a reduced capacity run to completion. After an increase,
+    /// call [`Self::promote`].
     pub(crate) fn set_capacity(&mut self, capacity: u32) {
         self.capacity = capacity;
     }
 
-    /// The device has just come back: its share of its capacity and queue rises from a tenth.
+    /// Begins a slow start, which ramps up the concurrency and queue limits.
     pub(crate) fn start_slowly(&mut self, now: Instant) {
         self.slow_start = SlowStart::from(now);
     }
 
-    /// How much of its capacity it gets now.
+    /// Returns the current concurrency limit: the capacity, reduced during slow start.
     pub(crate) fn limit(&self, now: Instant) -> u32 {
         u32::try_from(self.slow_start.of(self.capacity as usize, now)).unwrap_or(u32::MAX)
     }
 
-    /// The same, in percent.
+    /// Returns the current slow start weight in percent.
     pub(crate) fn percent(&self, now: Instant) -> u32 {
         self.slow_start.percent(now)
     }
 
-    /// No new calls until [`Self::readmit`]; unsent calls end.
+    /// Refuses new calls until [`Self::readmit`], and ends the unsent ones.
     pub(crate) fn eject(&mut self, ended: &mut Vec<EndedCall<W>>) {
         if self.mode == SessionMode::Serving {
             self.mode = SessionMode::Ejected;
@@ -180,7 +189,7 @@ impl<W, C> Device<W, C> {
         }
     }
 
-    /// The device takes calls again, few at first.
+    /// Accepts calls again after an ejection, with slow start.
     pub(crate) fn readmit(&mut self, now: Instant) {
         if self.mode == SessionMode::Ejected {
             self.mode = SessionMode::Serving;
@@ -188,22 +197,22 @@ impl<W, C> Device<W, C> {
         }
     }
 
-    /// How long until a further call would have a place, by the pace of the last ones; `None`: it
-    /// has answered none.
+    /// Estimates how long a new call would wait for capacity. Returns `None` until the device has
+    /// completed a call.
     pub(crate) fn backlog(&self) -> Option<Duration> {
         let ahead = u32::try_from(self.queue.len()).unwrap_or(u32::MAX).saturating_add(1);
         Some(self.pace?.saturating_mul(ahead) / self.capacity.max(1))
     }
 
-    /// When the oldest cancelled call was cancelled that the device has not acknowledged.
+    /// Returns the time of the oldest cancellation that the device has not acknowledged.
     pub(crate) fn unreturned(&self) -> Option<Instant> {
         self.calls.unreturned()
     }
 
-    /// A new call. `content` is made only if it is accepted.
+    /// Admits a new call. `content` is evaluated only if the call is accepted.
     ///
     /// # Errors
-    /// [`Refusal`], with the waiter.
+    /// Returns the waiter with the [`Refusal`].
     pub(crate) fn admit(
         &mut self,
         waiter: W,
@@ -236,9 +245,10 @@ impl<W, C> Device<W, C> {
         Ok(AcceptedCall::Queued(tag))
     }
 
-    /// Moves the next call from the queue to a free place: to be asked again until `None`, after
-    /// any input that may have freed one. Calls that became too late meanwhile are put into
+    /// Makes the next queued call ready if there is capacity for it. Expired calls are moved to
     /// `ended`.
+    ///
+    /// After any input that may have freed capacity, call this until it returns `None`.
     pub(crate) fn promote(&mut self, now: Instant, ended: &mut Vec<EndedCall<W>>) -> Option<Tag> {
         while self.occupied < self.limit(now) {
             match self.queue.pop(now)? {
@@ -268,12 +278,12 @@ impl<W, C> Device<W, C> {
         }
     }
 
-    /// How a call is named in the whole cluster; `None`: it is over.
+    /// Returns the token of the call `tag`, or `None` if the call has ended.
     pub(crate) fn token(&self, tag: Tag) -> Option<CallToken> {
         self.calls.get(tag).map(|entry| entry.token)
     }
 
-    /// Gives the transport a call that was [`AcceptedCall::Ready`] or promoted.
+    /// Marks a ready call as written and returns its content for the transport.
     pub(crate) fn take(&mut self, tag: Tag, now: Instant) -> CallToWrite<W, C> {
         let Some(entry) = self.calls.get_mut(tag) else { return CallToWrite::Gone };
         let Phase::Ready { queued, since, .. } = entry.phase else { return CallToWrite::Gone };
@@ -289,10 +299,11 @@ impl<W, C> Device<W, C> {
         }
     }
 
-    /// The device is done with a call: result, refusal or acknowledged cancel. Its place is free.
-    /// `None`: the call is not known, or has no waiter any more.
+    /// Completes a call after a result, refusal or cancellation acknowledgement, and frees its
+    /// capacity. Returns `None` if the call is unknown or no longer has a waiter.
     pub(crate) fn finish(&mut self, tag: Tag, now: Instant) -> Option<(W, DeviceTimings)> {
-        // A tag that was not written yet is made up: the device cannot know it.
+        // Ignore a tag that has not been written yet, because the device cannot legitimately know
+        // it.
         let entry = self
             .calls
             .get(tag)
@@ -305,20 +316,20 @@ impl<W, C> Device<W, C> {
         entry.waiter.map(|waiter| (waiter, DeviceTimings { queue: queued, write, device }))
     }
 
-    /// True if the device has this call: an answer to it may come.
+    /// Returns `true` if the call was sent to the device and has not completed.
     pub(crate) fn expects(&self, tag: Tag) -> bool {
         self.calls
             .get(tag)
             .is_some_and(|entry| matches!(entry.phase, Phase::Written { .. } | Phase::Cancelling { .. }))
     }
 
-    /// Who waits for the answer to a call that the device has.
+    /// Returns the waiter of a call that was sent and has not been cancelled.
     pub(crate) fn waiter(&self, tag: Tag) -> Option<&W> {
         let entry = self.calls.get(tag).filter(|entry| matches!(entry.phase, Phase::Written { .. }));
         entry?.waiter.as_ref()
     }
 
-    /// The caller gave up, or its time ran out.
+    /// Cancels a call because its caller gave up or its deadline passed.
     pub(crate) fn cancel(&mut self, tag: Tag, now: Instant) -> CancelResult<W> {
         let Some(entry) = self.calls.get_mut(tag) else { return CancelResult::Gone };
         if let Phase::Written { .. } = entry.phase {
@@ -333,7 +344,8 @@ impl<W, C> Device<W, C> {
         entry.waiter.map_or(CancelResult::Gone, |waiter| CancelResult::Unsent(waiter, stage))
     }
 
-    /// Ends the calls whose deadline has passed. The backstop: callers usually cancel in time.
+    /// Ends the calls whose deadline has passed. This is a fallback, because callers normally
+    /// cancel on time.
     pub(crate) fn expire(&mut self, now: Instant, ended: &mut Vec<EndedCall<W>>) {
         for tag in self.calls.overdue(now) {
             match self.cancel(tag, now) {
@@ -351,13 +363,13 @@ impl<W, C> Device<W, C> {
         }
     }
 
-    /// No new calls from now on; unsent calls end, results of sent ones are still passed on.
+    /// Refuses new calls and ends the unsent ones. Calls that were sent can still complete.
     pub(crate) fn retire(&mut self, ended: &mut Vec<EndedCall<W>>) {
         self.mode = SessionMode::Retiring;
         self.end_unsent(ended);
     }
 
-    /// Ends the calls that the transport has not taken; the others and later ones go on.
+    /// Ends all calls that the transport has not taken yet, without changing the mode.
     pub(crate) fn end_unsent(&mut self, ended: &mut Vec<EndedCall<W>>) {
         self.queue.take_all();
         for tag in self.calls.unsent() {
@@ -368,7 +380,7 @@ impl<W, C> Device<W, C> {
         }
     }
 
-    /// The session is over: all calls end.
+    /// Ends the session and all its calls.
     pub(crate) fn end(&mut self, ended: &mut Vec<EndedCall<W>>) {
         self.mode = SessionMode::Retiring;
         self.occupied = 0;

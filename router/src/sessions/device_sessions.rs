@@ -1,4 +1,4 @@
-//! Puts the parts of this node's sessions together, and carries out the requests of connections.
+//! Wires the session components together and implements [`Host`] for connections.
 
 use std::{sync::Arc, time::Duration};
 
@@ -23,22 +23,18 @@ use super::{
 };
 use crate::limits;
 
-/// The devices of this node.
+/// The sessions and device connections of this node.
 pub(crate) struct DeviceSessions<R> {
-    /// Their sessions.
     pub(crate) table: Arc<SessionTable<R>>,
-    /// How sessions begin.
     pub(crate) attaches: Arc<Attaches<R>>,
-    /// The calls on them.
     pub(crate) local_calls: LocalCalls<R>,
-    /// The streams that carry them.
     pub(crate) connections: Connections,
     pub(crate) other_nodes: Arc<dyn OtherNodes>,
     runtime: Handle,
 }
 
 impl<R: Registrar> DeviceSessions<R> {
-    /// No device is connected yet. Must be called within a Tokio runtime.
+    /// Must be called within a Tokio runtime.
     pub(crate) fn new(table: Arc<SessionTable<R>>, other_nodes: Arc<dyn OtherNodes>) -> Arc<Self> {
         Arc::new(Self {
             attaches: Arc::new(Attaches::new(Arc::clone(&table), Arc::clone(&other_nodes))),
@@ -50,7 +46,7 @@ impl<R: Registrar> DeviceSessions<R> {
         })
     }
 
-    /// A device connection of any transport.
+    /// Registers a new connection and returns the transport's two handles to it.
     pub(crate) fn connect(
         self: &Arc<Self>,
         remote_addr: &str,
@@ -63,7 +59,7 @@ impl<R: Registrar> DeviceSessions<R> {
         (DeviceConnection { connection: Arc::clone(&connection) }, OutgoingFrames { connection })
     }
 
-    /// Accepts no more devices, and asks the attached ones to move within a time.
+    /// Stops accepting devices and asks the attached ones to move before `within` has elapsed.
     pub(crate) fn start_draining(&self, within: Duration) -> DeviceMoves {
         self.table.context.start_draining();
         self.move_all(within, "the node shuts down")
@@ -76,7 +72,7 @@ impl<R: Registrar> DeviceSessions<R> {
         connections
     }
 
-    /// Ends all connections, and all sessions that wait for their devices.
+    /// Closes all connections and ends all sessions, including detached ones.
     pub(crate) fn shut_down(&self) {
         let shut_down = |connection: &Arc<Connection>| connection.shut_down("the node shuts down");
         self.connections.all().iter().for_each(shut_down);
@@ -99,7 +95,7 @@ impl<R: Registrar> Host for DeviceSessions<R> {
             max_slots: config.devices_per_connection,
             device_addrs: addrs.filter(|addr| !addr.is_empty()).collect(),
             resume_window: prost_types::Duration::try_from(config.resume_window_at(heartbeat)).ok(),
-            // Set by the agent's Hello.
+            // Overwritten with the value from the agent's `Hello`.
             credit: false,
             events: config.events.is_some(),
         }

@@ -1,4 +1,4 @@
-//! The failures of calls that a session could not answer.
+//! Constructors for the failures that sessions report to callers.
 
 use std::time::Duration;
 
@@ -10,29 +10,29 @@ use crate::{
     model::outcome::{Failure, Outcome, Reason, Stage},
 };
 
-/// Why a caller gives a call up.
+/// Why a call is being cancelled.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(crate) enum CancelReason {
-    /// Its time ran out.
+    /// The deadline passed.
     Deadline,
-    /// It went away.
+    /// The caller cancelled or disconnected.
     Cancelled,
-    /// The node that it came through is gone, with the caller.
+    /// The link to the call's origin was lost.
     Lost,
 }
 
-/// Why a session's calls end.
+/// Why a session ended.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(crate) enum EndCause {
-    /// The connection is gone.
+    /// The connection was lost or closed.
     Lost,
     /// A newer session took over.
     Superseded,
-    /// An operator or the node ended it.
+    /// An operator or the node closed the session.
     Closed,
 }
 
-/// A call that its caller gave up.
+/// Returns the failure for a cancelled call.
 pub(crate) fn given_up(why: CancelReason, stage: Stage, outcome: Outcome) -> Failure {
     match why {
         CancelReason::Deadline => Failure::deadline(stage, outcome),
@@ -41,7 +41,7 @@ pub(crate) fn given_up(why: CancelReason, stage: Stage, outcome: Outcome) -> Fai
     }
 }
 
-/// A call whose session ended.
+/// Returns the failure for a call whose session ended.
 pub(crate) fn session_ended(cause: EndCause, outcome: Outcome) -> Failure {
     if outcome != Outcome::NotExecuted {
         return Failure::new(Reason::DeviceLost, outcome, "the device's session ended while it had the call");
@@ -58,8 +58,8 @@ pub(crate) fn session_ended(cause: EndCause, outcome: Outcome) -> Failure {
     }
 }
 
-/// A call that the holder did not accept. `backlog`: how long until the device would have had a
-/// place.
+/// Returns the failure for a call that the session refused. `backlog` is the estimated wait for
+/// capacity, which becomes the retry delay.
 pub(crate) fn not_admitted(refusal: Refusal, backlog: Option<Duration>) -> Failure {
     let failure = match refusal {
         Refusal::Busy => {
@@ -84,18 +84,18 @@ pub(crate) fn not_admitted(refusal: Refusal, backlog: Option<Duration>) -> Failu
     }
 }
 
-/// A call that a node without its lease does not serve.
+/// Returns the failure for a call that is refused because the holder has lost its lease.
 pub(crate) fn fenced() -> Failure {
     Failure::not_executed(Reason::HolderFenced, "the holder has lost touch with its cluster")
 }
 
-/// A new call to a device whose connection is lost.
+/// Returns the failure for a new call to a detached session.
 pub(crate) fn detached() -> Failure {
     Failure::not_executed(Reason::NotConnected, "the device's connection was lost; it may come back soon")
 }
 
-/// The failure of a call after its device has resumed the session and reported on it; `None`: the
-/// call goes on.
+/// Returns the failure that a resume report implies for a call, or `None` if the call should keep
+/// waiting.
 pub(crate) fn failure_after_resume(disposition: CallDisposition) -> Option<Failure> {
     match disposition {
         CallDisposition::Wait => None,
@@ -111,7 +111,7 @@ pub(crate) fn failure_after_resume(disposition: CallDisposition) -> Option<Failu
     }
 }
 
-/// The failure of a call for an ejected device.
+/// Returns the failure for a call to an ejected device.
 pub(crate) fn ejected() -> Failure {
     Failure::not_executed(
         Reason::DeviceEjected,
@@ -120,13 +120,14 @@ pub(crate) fn ejected() -> Failure {
     .retry_after(limits::PROBE_PAUSE)
 }
 
-/// A call for a device whose site is lost.
+/// Returns the failure for a call to a device whose site is considered lost.
 pub(crate) fn site_lost() -> Failure {
     let message = "most devices of the site were lost at once, and this one has given no sign of life since";
     Failure::not_executed(Reason::SiteLost, message).retry_after(limits::SITE_RETRY_AFTER)
 }
 
-/// A call that the agent did not start.
+/// Returns the failure for a call that the agent refused. The agent's `message` is used unless it
+/// is empty.
 pub(crate) fn refused(reason: RefusedReason, message: String) -> Failure {
     let outcome = match reason {
         RefusedReason::ReplyLost => Outcome::Executed,

@@ -1,4 +1,4 @@
-//! A device that calls can be given to.
+//! The shared description of a local session.
 
 use std::sync::Arc;
 
@@ -12,62 +12,60 @@ use tokio::time::Instant;
 use super::{connection::Connection, resume_report::ResumeReport, status::SessionStatus};
 use crate::placement::{devices::Load, group_load::GroupCount};
 
-/// A device's open session on this node.
+/// A session on this node.
+///
+/// The value is immutable. When the session's epoch, connection or profile changes, a new *version*
+/// replaces it in the table, and all versions share one `status`.
 #[derive(Clone)]
 pub(crate) struct LiveDevice {
-    /// Which device.
     pub(crate) key: DeviceKey,
-    /// The session's epoch.
     pub(crate) epoch: Epoch,
-    /// The epoch when the device attached: a session that its node announces again goes on under a
-    /// newer one.
+    /// The epoch at the time of the device's last attach. It is lower than `epoch` if the session
+    /// has been re-announced since.
     pub(crate) attached_as: Epoch,
-    /// The agent process.
+    /// Identifies the agent process.
     pub(crate) instance: InstanceId,
     /// This node's incarnation when the session was opened.
     pub(crate) incarnation: Incarnation,
-    /// Of the attach that opened it, or last went on with it.
+    /// Sequence number of the attach that opened or last resumed the session.
     pub(crate) attach_number: AttachNumber,
-    /// The device's own profile.
+    /// The profile as reported by the device.
     pub(crate) own: Arc<Profile>,
-    /// Its report of earlier calls, if it attached with a genuine resume token.
+    /// The device's report on earlier calls, if it attached with a valid resume token.
     pub(crate) resume_report: Option<Arc<ResumeReport>>,
-    /// What the device is and offers: its own profile, with what an administrator has assigned.
+    /// The effective profile: `own`, combined with anything assigned by an administrator.
     pub(crate) profile: Arc<Profile>,
-    /// The connection that carries it.
     pub(crate) connection: Arc<Connection>,
-    /// Since when it does.
+    /// When the session was attached to `connection`.
     pub(crate) since: Instant,
-    /// Its site, as it said when it attached.
+    /// The value of the device's `site` label when it attached.
     pub(crate) site: Option<CompactString>,
-    /// True if it was away before: it gets calls slowly at first.
+    /// Whether the device is returning after a previous session, in which case it gets a slow
+    /// start.
     pub(crate) came_back: bool,
-    /// Where on that connection.
+    /// The session's slot on `connection`.
     pub(crate) slot: u32,
-    /// Its load, and whether it takes calls.
     pub(crate) status: Arc<SessionStatus>,
-    /// Its part in the loads of its groups.
     pub(crate) counted: GroupCount,
 }
 
 impl LiveDevice {
-    /// The same session with another profile in force.
+    /// Returns a new version of the session with a different effective profile.
     pub(crate) fn with(&self, profile: Arc<Profile>) -> Self {
         Self { profile, ..self.clone() }
     }
 
-    /// True if both are versions of one session: under another epoch, on another connection, or
-    /// with another profile.
+    /// Returns `true` if `self` and `other` are versions of the same session.
     pub(crate) fn is_version_of(&self, other: &Self) -> bool {
         Arc::ptr_eq(&self.status, &other.status)
     }
 
-    /// Sets the number of calls that it adds to the loads of its groups.
+    /// Sets the number of calls that this version contributes to the loads of its groups.
     pub(crate) fn count(&self, calls: u32) {
         self.counted.set(calls);
     }
 
-    /// How busy it is, as far as one can tell without its lock.
+    /// Returns the last published load, without taking the connection's lock.
     pub(crate) fn load(&self) -> Load {
         self.status.load(self.profile.capacity)
     }

@@ -1,5 +1,5 @@
-//! Calls on devices of this node: to a session by its epoch, or to the best device of a group. A
-//! call that entered through another node is treated as one of this node's own.
+//! Delivers calls to local devices, either to a session by epoch or to the least loaded device of a
+//! group. Local and forwarded calls take the same path.
 
 pub(crate) mod idempotent;
 
@@ -31,27 +31,27 @@ use crate::{
     placement::devices::Readiness,
 };
 
-/// How often the holder picks again when others were faster to fill the device it had picked.
+/// Maximum number of devices to try for one group call. A pick can fail if concurrent calls fill
+/// the device first.
 const PICKS: usize = 3;
 
-/// Gives calls to devices of this node.
+/// The entry point for calls to local devices.
 pub(crate) struct LocalCalls<R> {
     table: Arc<SessionTable<R>>,
-    /// The idempotent ones.
     pub(crate) idempotent: Arc<IdempotentCalls>,
 }
 
 impl<R: Registrar> LocalCalls<R> {
-    /// Without calls.
     pub(crate) fn new(table: Arc<SessionTable<R>>) -> Self {
         Self { table, idempotent: IdempotentCalls::new() }
     }
 
-    /// True if a call that entered through the node `origin` may be given to a device that was
-    /// silent for so long.
+    /// Returns `true` if a call from `origin` may be sent to a device that has been silent for
+    /// `silence`.
     ///
-    /// With its lease a node serves all callers. Without it, the settings decide, and only devices
-    /// that were just heard are called: the others may have gone to another node.
+    /// A node that holds its lease serves all calls. Otherwise the [`Isolation`] setting applies,
+    /// and only recently active devices are called, because the others may have moved to another
+    /// node.
     pub(crate) fn serves(&self, origin: NodeId, silence: Duration) -> bool {
         let (registry, config) = (&self.table.registry, &self.table.context.config);
         let isolated = || match config.isolation {
@@ -62,10 +62,11 @@ impl<R: Registrar> LocalCalls<R> {
         registry.lease_held() || (isolated() && silence <= config.heard_within())
     }
 
-    /// Gives a call to the session of this epoch.
+    /// Delivers a call to the session with `epoch`.
     ///
     /// # Errors
-    /// The failure, with `reply`. `STALE_ROUTE` if there is no such session.
+    /// Returns `reply` with the failure. The reason is `STALE_ROUTE` if this node has no such
+    /// session.
     pub(crate) fn to_session(
         &self,
         epoch: Epoch,
@@ -82,10 +83,11 @@ impl<R: Registrar> LocalCalls<R> {
         }
     }
 
-    /// Gives a call to the least loaded matching device of a group.
+    /// Delivers a call to the least loaded local device that matches `query`.
     ///
     /// # Errors
-    /// The failure, with `reply`. `STALE_ROUTE` if there is no such device.
+    /// Returns `reply` with the failure. The reason is `STALE_ROUTE` if this node has no matching
+    /// device, unless it is draining or has detached sessions.
     pub(crate) fn to_group(
         &self,
         query: GroupQuery<'_>,
@@ -106,7 +108,8 @@ impl<R: Registrar> LocalCalls<R> {
             }
             match self.hand_over(live, &mut delivery, terms, reply) {
                 Ok(ticket) => return Ok(ticket),
-                // Another device cannot know whether this one executed the call.
+                // Do not try another device, which cannot know whether this one already executed
+                // the call.
                 Err((unused, failure)) if !failure.retryable() => return Err((unused, failure)),
                 Err((unused, failure)) => {
                     reply = unused;
@@ -131,7 +134,7 @@ impl<R: Registrar> LocalCalls<R> {
         terms: Terms<'_>,
         reply: ReplyTo,
     ) -> Result<Ticket, (ReplyTo, Failure)> {
-        // To ask for its silence takes the connection's lock.
+        // Check the lease first, because reading the silence takes the connection's lock.
         if !self.table.registry.lease_held() && !self.serves(terms.token.origin, live.connection.silence()) {
             return Err((reply, failures::fenced()));
         }
@@ -144,8 +147,8 @@ impl<R: Registrar> LocalCalls<R> {
         Connection::deliver(live, delivery, terms, reply).map(Ticket::Own)
     }
 
-    /// Executes an idempotent call, or lets it wait for the execution that there is, or answers it
-    /// from the last one.
+    /// Delivers an idempotent call: starts a new execution, joins the running one, or returns the
+    /// stored result.
     fn enter(
         &self,
         live: Arc<LiveDevice>,
@@ -167,19 +170,20 @@ impl<R: Registrar> LocalCalls<R> {
             }
             Err((execution, failure)) => match waiter.not_started(execution, &failure) {
                 Some(reply) => Err((reply, failure)),
-                // It was answered meanwhile.
+                // The caller has already received a result.
                 None => Ok(Ticket::Answered),
             },
         }
     }
 
-    /// True if a route that finds no session here may find it in a moment.
+    /// Returns `true` if a session that a route at `index` did not find may be about to appear,
+    /// because the replica is behind or an attach is in progress.
     pub(crate) fn may_catch_up(&self, index: LogIndex) -> bool {
         self.table.registry.view().applied_index() < index || !self.table.opening.is_empty()
     }
 
-    /// Waits until this replica has reached `index`, and until a session that it says is opening
-    /// here is open; at most [`limits::ROUTE_TIMEOUT`].
+    /// Waits until the local replica has applied `index` and the session with `epoch` has finished
+    /// opening, for at most [`limits::ROUTE_TIMEOUT`].
     pub(crate) async fn catch_up(&self, index: LogIndex, epoch: Epoch) {
         let until = Instant::now() + limits::ROUTE_TIMEOUT;
         let mut arrivals = self.table.arrivals.watch();

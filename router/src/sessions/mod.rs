@@ -1,8 +1,25 @@
-//! Devices of this node, over any transport: frames in, frames out.
+//! Sessions of the devices that are connected to this node, independent of the transport.
 //!
-//! [`device_sessions`] puts the parts together: `table` knows the sessions and keeps them equal to
-//! the registry's records, `attach` opens and resumes them, `local_calls` gives them calls,
-//! `connections` are the streams that carry them.
+//! A *connection* is one transport stream from an agent. It can multiplex many devices, each in a
+//! numbered *slot*. A *session* is one device's attachment to this node. It is identified by the
+//! epoch that the registry assigned to it, and can outlive its connection.
+//!
+//! # Lifecycle
+//! 1. **Opening.** The agent sends `Attach`, and the node commits a new session to the registry
+//!    (`attach`).
+//! 2. **Live.** The session is in the live table (`table`) and accepts calls (`local_calls`).
+//! 3. **Detached.** The connection is lost. New calls are refused, but calls that the device may
+//!    have received keep waiting. If the agent reconnects to this node within the resume window,
+//!    the session becomes live again without a commit.
+//! 4. **Closed.** The resume window expires, the agent or an operator ends the session, or a newer
+//!    session supersedes it.
+//!
+//! The registry is authoritative: whenever a session and its device record disagree, the session is
+//! updated or closed.
+//!
+//! # Structure
+//! [`device_sessions`] wires the components together. `connection` implements the device protocol,
+//! `device` tracks the calls of one session, and `sweeper` drives their timers.
 
 pub(crate) mod attach;
 pub(crate) mod attach_request;

@@ -1,5 +1,7 @@
-//! Asks devices to move to other nodes: they attach there before they leave here, spread over time
-//! at a rate.
+//! Asks devices to move to other nodes, for draining and rebalancing.
+//!
+//! Each connection gets a `GoAway` frame with a delay, which spreads the moves over time. An agent
+//! attaches to its new node before it leaves this one.
 
 mod schedule;
 
@@ -12,18 +14,18 @@ use rollcall_registry::{Registrar, model::ids::NodeId, rng};
 use self::schedule::MoveSchedule;
 use super::device_sessions::DeviceSessions;
 
-/// Devices that were asked to move to other nodes.
+/// The result of asking devices to move.
 #[derive(Debug, Clone, Copy, Default, PartialEq, Eq)]
 pub struct DeviceMoves {
-    /// How many devices were asked.
+    /// Number of devices that were asked.
     pub devices: usize,
-    /// How long it takes until each of them has been given its time to go.
+    /// Time until the last scheduled move is due.
     pub over: Duration,
 }
 
 impl<R: Registrar> DeviceSessions<R> {
-    /// Asks all devices to move. They get their times now: as many devices a second as a node
-    /// admits, and more only if that would not finish `within` the given time.
+    /// Asks all devices to move. The moves are spread at the node's `connects_per_second`, or
+    /// faster if necessary to finish in `within`.
     pub(crate) fn move_all(&self, within: Duration, why: &str) -> DeviceMoves {
         let mut connections = self.connections.all();
         connections.shuffle(&mut StdRng::seed_from_u64(rng::random()));
@@ -36,7 +38,7 @@ impl<R: Registrar> DeviceSessions<R> {
         for (devices, connection) in chosen {
             let at = schedule.next(devices, rng::random());
             connection.go_away(CloseCode::GoingAway, at, &addrs, why);
-            // Each prefers another one.
+            // Give each connection a different first choice.
             if !addrs.is_empty() {
                 addrs.rotate_left(1);
             }
@@ -44,9 +46,9 @@ impl<R: Registrar> DeviceSessions<R> {
         DeviceMoves { devices, over: schedule.end() }
     }
 
-    /// Asks the given number of devices to move to each of these nodes, without asking a device
-    /// twice. A connection moves with all of its devices, so a connection with more devices than a
-    /// node should get stays.
+    /// Asks the given number of devices to move to each node in `moves`, skipping connections that
+    /// were already asked. A connection moves as a whole, so it stays if it has more devices than
+    /// any node still needs.
     pub(crate) fn move_some(&self, moves: &[(NodeId, u64)], per_second: u32, why: &str) -> DeviceMoves {
         let per_second = per_second.min(self.table.context.config.connects_per_second);
         let (mut schedule, mut devices) = (MoveSchedule::at_rate(per_second), 0);
@@ -69,13 +71,13 @@ impl<R: Registrar> DeviceSessions<R> {
         DeviceMoves { devices, over: schedule.end() }
     }
 
-    /// Where devices reach a node, if it has said so.
+    /// Returns the address on which `node` accepts devices, if it advertises one.
     fn addr_of(&self, node: NodeId) -> Option<String> {
         let view = self.table.registry.view().node(node)?;
         Some(view.addresses.device.clone()).filter(|addr| !addr.is_empty())
     }
 
-    /// Addresses of nodes that stay.
+    /// Returns the device addresses of the other nodes that are up and not draining.
     fn addrs_to_go_to(&self) -> Vec<String> {
         let me = self.table.registry.node();
         let others = self.table.registry.view().nodes().into_iter();

@@ -1,21 +1,21 @@
-//! The other nodes, as far as sessions need them.
+//! The interface through which sessions reach other nodes without depending on `links`.
 
 use rollcall_registry::model::ids::{DeviceKey, Epoch, NodeId};
 
 use super::live_device::LiveDevice;
 use crate::model::{call_token::CallToken, delivery::LateResult};
 
-/// The other nodes, as sessions see them. No method blocks.
+/// Operations that involve other nodes. No method may block.
 pub(crate) trait OtherNodes: Send + Sync {
-    /// Passes an answer on to the node where its caller waits.
+    /// Routes a late result to the call's origin.
     fn pass_on(&self, answer: LateResult);
-    /// Asks the newest session of the device of `live`, on any node, which of these calls the
-    /// device never got.
+    /// Asks the newest session of the device behind `live`, on any node, which of `calls` the
+    /// device never received.
     fn ask(&self, live: &LiveDevice, calls: Vec<CallToken>);
-    /// Asks a node to check whether the device of one of its sessions still answers, and to end the
-    /// session if not.
+    /// Asks `node` to ping the device of its session `epoch`, and to end the session if there is no
+    /// response.
     fn check_session(&self, node: NodeId, device: &DeviceKey, epoch: Epoch);
-    /// Called periodically: resends answers that could not be passed on, and ends calls whose
-    /// devices did not come back.
+    /// Retries queued late results and fails the orphaned calls that have expired. Called
+    /// periodically.
     fn review(&self);
 }

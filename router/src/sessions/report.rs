@@ -1,38 +1,35 @@
-//! A session as operators see it.
+//! Session status for operators.
 
 use std::time::Duration;
 
 use compact_str::CompactString;
 use rollcall_registry::model::ids::Epoch;
 
-/// A session of this node as it is now.
+/// A snapshot of a local session.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct SessionReport {
-    /// Its epoch.
     pub epoch: Epoch,
-    /// The address that its connection comes from.
     pub remote_addr: CompactString,
-    /// Whether it takes calls.
     pub state: SessionState,
-    /// How long the device has had this connection.
+    /// Time since the session was attached to its current connection.
     pub connected_for: Duration,
-    /// How long nothing was heard on the connection.
+    /// Time since the last frame was received on the connection.
     pub silent_for: Duration,
-    /// Places taken on the device.
+    /// Capacity in use on the device.
     pub running: u32,
-    /// Calls that wait for a place.
+    /// Number of calls queued for capacity.
     pub waiting: u32,
-    /// How many places there are now.
+    /// The current concurrency limit, which is reduced during slow start.
     pub capacity: u32,
 }
 
-/// Whether a session takes calls.
+/// Whether a session accepts calls.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub enum SessionState {
-    /// It does.
+    /// The session accepts calls.
     Ready,
-    /// It gets none: the device's handlers did not answer, or its site was lost.
+    /// The device failed a health probe, or its site is considered lost.
     Ejected,
-    /// Its connection is lost; the device may come back to it.
+    /// The connection is lost, and the session may be resumed.
     Detached,
 }

@@ -1,33 +1,33 @@
-//! The report of a returning device on the calls that it was given before, and what follows for
-//! each of them.
+//! A reconnecting device's report on the calls that it received earlier, and what it implies for
+//! each waiting call.
 
 use rollcall_registry::rng::SeededMap;
 
 use crate::{limits, model::call_token::CallToken};
 
-/// What a device reports of a call.
+/// The state of a call according to the device.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(crate) enum ReportedState {
-    /// Its handler runs.
+    /// The handler is still running.
     Running,
-    /// Its handler has ended; the result will come.
+    /// The handler has finished, and the result will follow.
     Finished,
-    /// Its handler has ended; the result was given up.
+    /// The handler has finished, but the agent has evicted the result.
     Gone,
 }
 
-/// What follows for a call that waits for its device's return.
+/// What a resume report implies for a waiting call.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(crate) enum CallDisposition {
-    /// Its result may come, or the report does not say.
+    /// A result may still arrive, or the report is inconclusive.
     Wait,
     /// The handler never started.
     NeverBegan,
-    /// It ran, and its result is lost.
+    /// The call was executed, but its result is lost.
     ReplyLost,
 }
 
-/// Everything that a device said of earlier calls when it attached.
+/// The lists of earlier calls from an `Attach` frame.
 #[derive(Debug, Clone, Default, PartialEq, Eq)]
 pub(crate) struct ResumeReport {
     reported: SeededMap<CallToken, ReportedState>,
@@ -35,7 +35,8 @@ pub(crate) struct ResumeReport {
 }
 
 impl ResumeReport {
-    /// From the lists of an attach. Beyond [`limits::RETURNED_CALLS`] they count as incomplete.
+    /// Builds a report. Entries beyond [`limits::RETURNED_CALLS`] are dropped, and the report then
+    /// counts as incomplete.
     pub(crate) fn new(reported: impl Iterator<Item = (CallToken, ReportedState)>, lists_all: bool) -> Self {
         let mut resume_report = Self { reported: SeededMap::default(), lists_all };
         for (token, what) in reported {
@@ -48,12 +49,12 @@ impl ResumeReport {
         resume_report
     }
 
-    /// True if calls that it does not name never began.
+    /// Returns `true` if the report is complete, so that unlisted calls were never started.
     pub(crate) fn lists_all(&self) -> bool {
         self.lists_all
     }
 
-    /// The calls whose handlers run.
+    /// Returns the calls whose handlers were running.
     pub(crate) fn running(&self) -> impl Iterator<Item = CallToken> + '_ {
         self.reported
             .iter()
@@ -61,12 +62,12 @@ impl ResumeReport {
             .map(|(token, _)| *token)
     }
 
-    /// True if the device ran this call when it attached.
+    /// Returns `true` if the call was running when the device attached.
     pub(crate) fn runs(&self, token: CallToken) -> bool {
         self.reported.get(&token) == Some(&ReportedState::Running)
     }
 
-    /// What follows for a call that the device was given, or was about to be given, before this
+    /// Returns what the report implies for a call that was sent, or about to be sent, before this
     /// attach.
     pub(crate) fn disposition(&self, token: CallToken) -> CallDisposition {
         match self.reported.get(&token) {

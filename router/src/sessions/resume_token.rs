@@ -1,5 +1,6 @@
-//! Resume tokens: a keyed hash of device and epoch, so that only the agent that held a session can
-//! show it again.
+//! Resume tokens, which let an agent prove that it held a session.
+//!
+//! A token is an HMAC under a cluster-wide key, so any node can verify it without storing it.
 
 use bytes::Bytes;
 use hmac::{Hmac, Mac};
@@ -9,22 +10,23 @@ use rollcall_registry::{
 };
 use sha2::Sha256;
 
-/// True if the resume token shows that the device was attached in this cluster under this epoch,
-/// and this replica of the registry is past that.
+/// Returns `true` if `resume_token` proves that `device` had the session `epoch` in this cluster,
+/// and `view` has already applied the entry that opened it.
 pub fn was_attached(view: &RegistryView, device: &DeviceKey, epoch: u64, resume_token: &[u8]) -> bool {
     let (Some(cluster), Some(key)) = (view.cluster_id(), view.token_key()) else { return false };
     let next = Epoch::new(view.epoch_base(), LogIndex(view.applied_index().0 + 1), 0);
     epoch < next.0 && is_genuine(resume_token, &key, cluster, device, Epoch(epoch))
 }
 
-/// HMAC-SHA-256 (RFC 2104) of cluster, device and epoch under the cluster's token key.
+/// Computes the HMAC-SHA-256 (RFC 2104) of the cluster ID, epoch and device under the cluster's
+/// token key.
 pub(crate) fn resume_token(key: &[u8; 32], cluster: ClusterId, device: &DeviceKey, epoch: Epoch) -> Bytes {
     mac(key, cluster, device, epoch)
         .map(|mac| Bytes::copy_from_slice(&mac.finalize().into_bytes()))
         .unwrap_or_default()
 }
 
-/// True if a token is that of [`resume_token`]. Compares in constant time.
+/// Verifies a token created by [`resume_token`], in constant time.
 pub(crate) fn is_genuine(
     token: &[u8],
     key: &[u8; 32],
@@ -40,7 +42,7 @@ fn mac(key: &[u8; 32], cluster: ClusterId, device: &DeviceKey, epoch: Epoch) -> 
     mac.update(b"rollcall resume 1");
     mac.update(&cluster.to_bytes());
     mac.update(&epoch.0.to_be_bytes());
-    // The length keeps (ab, c) and (a, bc) apart.
+    // The length prefix distinguishes ("ab", "c") from ("a", "bc").
     mac.update(&(device.namespace.len() as u64).to_be_bytes());
     mac.update(device.namespace.as_bytes());
     mac.update(device.device.as_bytes());

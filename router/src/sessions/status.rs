@@ -1,4 +1,4 @@
-//! The load of a session and whether it takes calls, for readers without its connection's lock.
+//! Session state that can be read without the connection's lock.
 
 use std::sync::atomic::{AtomicBool, AtomicU8, AtomicU32, Ordering};
 
@@ -6,7 +6,7 @@ use rollcall_proto::device::CloseCode;
 
 use crate::placement::devices::{Intake, Load};
 
-/// The state of a session for readers without a lock. All versions of the session share it.
+/// The load and availability of a session, in atomics. Shared by all versions of the session.
 #[derive(Debug)]
 pub(crate) struct SessionStatus {
     calls: AtomicU32,
@@ -15,7 +15,7 @@ pub(crate) struct SessionStatus {
     out: AtomicBool,
     suspect: AtomicBool,
     left: AtomicBool,
-    /// The close code of the last connection that was lost.
+    /// The close code with which the session last lost its connection.
     lost_by: AtomicU8,
 }
 
@@ -34,54 +34,55 @@ impl Default for SessionStatus {
 }
 
 impl SessionStatus {
-    /// Sets how many calls it has. Returns how many it had.
+    /// Sets the call count and returns the previous one.
     pub(crate) fn swap_calls(&self, calls: u32) -> u32 {
         self.calls.swap(calls, Ordering::Relaxed)
     }
 
-    /// Sets how many calls it takes at once and its share of a group's calls; `out`: it takes none.
+    /// Sets the concurrency limit, the slow start weight, and whether the device is ejected
+    /// (`out`).
     pub(crate) fn set(&self, limit: u32, percent: u32, out: bool) {
         self.limit.store(limit, Ordering::Relaxed);
         self.percent.store(percent, Ordering::Relaxed);
         self.out.store(out, Ordering::Relaxed);
     }
 
-    /// Its site was lost: it gets no calls until it gives a sign of life.
+    /// Blocks calls until the device responds, because its site is considered lost.
     pub(crate) fn suspect(&self) {
         self.suspect.store(true, Ordering::Relaxed);
     }
 
-    /// It has answered a ping.
+    /// Reverses [`Self::suspect`] after the device has responded.
     pub(crate) fn trust(&self) {
         self.suspect.store(false, Ordering::Relaxed);
     }
 
-    /// True if its site was lost and it has given no sign of life since.
+    /// Returns `true` if the device has not responded since its site was lost.
     pub(crate) fn is_suspect(&self) -> bool {
         self.suspect.load(Ordering::Relaxed)
     }
 
-    /// The device ends it of its own will.
+    /// Records that the agent ended the session deliberately.
     pub(crate) fn leave(&self) {
         self.left.store(true, Ordering::Relaxed);
     }
 
-    /// True if it has ended of its device's own will.
+    /// Returns `true` if the agent ended the session deliberately.
     pub(crate) fn has_left(&self) -> bool {
         self.left.load(Ordering::Relaxed)
     }
 
-    /// Its connection was lost, closed by the node with this code if not by the network.
+    /// Records why the connection was lost. `code` is `Unspecified` if the transport failed.
     pub(crate) fn lose(&self, code: CloseCode) {
         self.lost_by.store(u8::try_from(code as i32).unwrap_or_default(), Ordering::Relaxed);
     }
 
-    /// The code by which its last connection was lost.
+    /// Returns the code recorded by [`Self::lose`].
     pub(crate) fn lost_by(&self) -> CloseCode {
         CloseCode::try_from(i32::from(self.lost_by.load(Ordering::Relaxed))).unwrap_or_default()
     }
 
-    /// All of it, for a device of this capacity.
+    /// Returns the current load of a device with the given `capacity`.
     pub(crate) fn load(&self, capacity: u32) -> Load {
         Load {
             calls: self.calls.load(Ordering::Relaxed),

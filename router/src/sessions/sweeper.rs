@@ -1,9 +1,11 @@
-//! Visits every connection several times per heartbeat interval: pings it, ends silent ones, and
-//! calls whose time is over. One task does so for all connections, in small steps: thousands of
-//! pings at one moment would delay every call of that moment.
+//! The background task that drives the timers of all connections.
 //!
-//! When the process has slept, the sweep may wake before the frames that came meanwhile are read:
-//! then it ends nothing.
+//! It visits every connection several times per heartbeat interval to send pings, close silent
+//! connections and expire calls. Each round is split into small steps, because sending thousands of
+//! pings at once would delay concurrent calls.
+//!
+//! After the process has been paused, the sweeper may run before the frames that arrived in the
+//! meantime have been read. It then closes nothing for one round.
 
 use std::{sync::Weak, time::Duration};
 
@@ -13,7 +15,7 @@ use tokio::time::{Instant, MissedTickBehavior};
 use super::{connection::state::Sweep, device_sessions::DeviceSessions};
 use crate::limits;
 
-/// Runs until the sessions are dropped.
+/// Runs until `sessions` is dropped.
 pub(crate) async fn sweep<R: Registrar>(sessions: Weak<DeviceSessions<R>>) {
     let Some(round) =
         sessions.upgrade().map(|sessions| round_of(sessions.table.context.config.heartbeat_interval))
@@ -31,7 +33,7 @@ pub(crate) async fn sweep<R: Registrar>(sessions: Weak<DeviceSessions<R>>) {
         if late >= round.whole {
             slept = Some(now);
         }
-        // For a whole round, so that every device has been heard again.
+        // Stay lenient for a whole round, to give every connection time to be read.
         let has_slept = slept.is_some_and(|at| now.saturating_duration_since(at) < round.whole);
         let sweep = if has_slept { Sweep::Lenient } else { Sweep::Strict };
         if step == 0 {
@@ -55,7 +57,7 @@ pub(crate) async fn sweep<R: Registrar>(sessions: Weak<DeviceSessions<R>>) {
     }
 }
 
-/// One visit of every connection.
+/// The timing of one pass over all connections.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 struct Round {
     whole: Duration,

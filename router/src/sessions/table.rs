@@ -1,7 +1,7 @@
-//! The sessions of this node: sessions that are being opened, callable sessions, and detached ones.
+//! The table of this node's sessions, whether opening, live or detached.
 //!
-//! The registry's records decide: `record_sync` keeps the sessions equal to them. `sites` notices
-//! when the devices of one site are lost together.
+//! The registry is authoritative, and `record_sync` keeps the sessions consistent with its device
+//! records. `sites` detects when many devices of one site disconnect together.
 
 pub(crate) mod arrivals;
 pub(crate) mod detached;
@@ -35,32 +35,30 @@ use self::{
 use super::{connection::state::Supersession, live_device::LiveDevice};
 use crate::{context::RouterContext, limits};
 
-/// The last message to an agent that has lost its device because it did not answer.
+/// Close message for an agent that loses its session because it failed a liveness check.
 const TAKEN_IN_SILENCE: &str =
     "another agent process takes the device: this one did not answer when it was asked";
 
-/// The sessions of this node.
 pub(crate) struct SessionTable<R> {
     me: Weak<Self>,
     pub(crate) registry: Arc<R>,
     pub(crate) context: Arc<RouterContext>,
-    /// The devices that can be called.
+    /// Sessions that calls can be routed to.
     pub(crate) live: LiveTable,
-    /// The sessions that take no new calls.
+    /// Sessions that accept no new calls but have not ended yet.
     pub(crate) detached: DetachedSessions,
-    /// The devices whose attach waits for its commit.
+    /// Devices with an attach waiting for its commit.
     pub(crate) opening: OpeningDevices,
     /// Notified when a device may have become callable.
     pub(crate) arrivals: Arrivals,
-    /// Notified when this node lost its lease or got a new one: then its sessions must be announced
-    /// again.
+    /// Wakes the announcer when this node may have lost or regained its lease.
     pub(crate) lapsed: Arc<Notify>,
     sites: SiteWatch,
     runtime: Handle,
 }
 
 impl<R: Registrar> SessionTable<R> {
-    /// A table without sessions. Must be called within a Tokio runtime.
+    /// Creates an empty table. Must be called within a Tokio runtime.
     pub(crate) fn new(registry: Arc<R>, context: Arc<RouterContext>) -> Arc<Self> {
         Arc::new_cyclic(|me| Self {
             me: Weak::clone(me),
@@ -76,34 +74,34 @@ impl<R: Registrar> SessionTable<R> {
         })
     }
 
-    /// A session of this node, callable or not.
+    /// Returns the live or detached session with `epoch`.
     pub(crate) fn get(&self, epoch: Epoch) -> Option<Arc<LiveDevice>> {
         self.live.get(epoch).or_else(|| self.detached.get(epoch))
     }
 
-    /// A newer session took over from one of this node's.
+    /// Handles the replacement of the local session `epoch` by a newer session.
     pub(crate) fn superseded(&self, epoch: Epoch, by: Supersession) {
         if let Some(live) = self.unregistered(epoch, CloseCode::Superseded) {
             live.connection.superseded(&live, by);
         }
     }
 
-    /// The registry no longer has one of this node's sessions.
+    /// Closes a local session that has been removed from the registry.
     pub(crate) fn ended(&self, epoch: Epoch, code: CloseCode, message: &str) {
         if let Some(live) = self.unregistered(epoch, code) {
             live.connection.close(&live, code, message);
         }
     }
 
-    /// The registry no longer has a session: it gets no new calls, and needs no removal from the
-    /// registry when it ends.
+    /// Marks a session as no longer registered. It receives no new calls, and nothing is committed
+    /// when it ends.
     fn unregistered(&self, epoch: Epoch, code: CloseCode) -> Option<Arc<LiveDevice>> {
         let Some(live) = self.take(epoch, code) else { return self.detached.unregister(epoch) };
         self.detached.insert(Arc::clone(&live), DetachedState::Unregistered);
         Some(live)
     }
 
-    /// A session has lost its connection.
+    /// Moves a session that has lost its connection from the live table to the detached one.
     pub(crate) fn connection_lost(&self, live: Arc<LiveDevice>, code: CloseCode) {
         if self.is_carried(&live) {
             tracing::debug!(device = %live.key, epoch = %live.epoch, code = code.as_str_name(), "device lost its connection");
@@ -115,9 +113,10 @@ impl<R: Registrar> SessionTable<R> {
         }
     }
 
-    /// A session is over on its connection.
+    /// Removes a session that its connection has ended, and closes it in the registry if it is
+    /// still registered.
     pub(crate) fn closed(&self, live: &LiveDevice, code: CloseCode) {
-        // A session that is in neither table was ended by the registry itself.
+        // A session that is in neither table was already closed by the registry.
         let registered = match self.detached.remove(live.epoch) {
             Some((_, DetachedState::Resumable)) => {
                 self.has_ended(live, code);
@@ -131,12 +130,12 @@ impl<R: Registrar> SessionTable<R> {
         }
     }
 
-    /// True if the session can be called, and still is on this connection.
+    /// Returns `true` if the session is live and has not moved to another connection.
     fn is_carried(&self, live: &LiveDevice) -> bool {
         self.live.get(live.epoch).is_some_and(|at| Arc::ptr_eq(&at.connection, &live.connection))
     }
 
-    /// Removes a session from the callable ones.
+    /// Removes a session from the live table and records its end.
     pub(crate) fn take(&self, epoch: Epoch, code: CloseCode) -> Option<Arc<LiveDevice>> {
         let live = self.live.remove(epoch)?;
         self.site_loses(&live, code);
@@ -144,13 +143,14 @@ impl<R: Registrar> SessionTable<R> {
         Some(live)
     }
 
-    /// True if the device of a session of this node answers a ping.
+    /// Pings the device of a local session. Returns `true` if it responds within
+    /// `limits::LIVENESS_TIMEOUT`.
     pub(crate) async fn answers(&self, device: &DeviceKey, epoch: Epoch) -> bool {
         let Some(live) = self.live.get(epoch) else {
-            // Committed, and not in the table yet.
+            // The session may be committed but not yet in the table.
             return self.opening.contains(device);
         };
-        // Earlier frames do not count.
+        // Wait first, so that frames received before this check are not mistaken for a response.
         sleep(limits::LIVENESS_POLL).await;
         let asked = Instant::now();
         live.connection.probe();
@@ -165,16 +165,15 @@ impl<R: Registrar> SessionTable<R> {
         false
     }
 
-    /// Another node lets an agent process wait because of a session of this node: ends the session
-    /// if its device does not answer.
+    /// Ends a local session if its device fails a liveness check. A peer requests this when another
+    /// agent process is waiting to take the device over.
     pub(crate) async fn end_if_silent(self: Arc<Self>, device: DeviceKey, epoch: Epoch) {
         if self.answers(&device, epoch).await {
             return;
         }
         tracing::debug!(%device, %epoch, "ending a silent session: another agent process waits for its device");
         match self.get(epoch) {
-            // If its agent wakes up, the close code says that the device belongs to another process
-            // now.
+            // If the agent recovers, the close code shows that another process has taken over.
             Some(live) => live.connection.close(&live, CloseCode::Superseded, TAKEN_IN_SILENCE),
             None => self.registry.close(device, epoch),
         }

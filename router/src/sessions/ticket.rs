@@ -1,4 +1,4 @@
-//! A handle on an accepted call, by which its caller can cancel it.
+//! Handles for cancelling calls that a session has accepted.
 
 use std::sync::Arc;
 
@@ -6,19 +6,19 @@ use super::{
     device::calls::Tag, failures::CancelReason, live_device::LiveDevice, local_calls::idempotent::Waiter,
 };
 
-/// An accepted call.
+/// A handle to an accepted call.
 pub(crate) enum Ticket {
-    /// It is the only one of its execution.
+    /// The call has a dedicated execution.
     Own(SessionCall),
-    /// Others may wait for the same execution.
+    /// The call is idempotent and may share its execution with other callers.
     Shared(Waiter),
-    /// It was answered at once.
+    /// The call was completed immediately from a stored result.
     Answered,
 }
 
 impl Ticket {
-    /// The caller gave up: it gets its answer at once. The device gets a cancellation if it has the
-    /// call and no other caller waits for it.
+    /// Cancels the call. The caller gets a failure immediately, and the device is told to cancel if
+    /// it has received the call and no other caller is waiting for it.
     pub(crate) fn cancel(&self, why: CancelReason) {
         match self {
             Self::Own(call) => call.cancel(why),
@@ -28,16 +28,15 @@ impl Ticket {
     }
 }
 
-/// A call, and the session that has it.
+/// Identifies a call by its session and tag.
 #[derive(Clone)]
 pub(crate) struct SessionCall {
-    /// The session, as it was when it took the call.
+    /// The version of the session that accepted the call.
     pub(crate) live: Arc<LiveDevice>,
     pub(crate) tag: Tag,
 }
 
 impl SessionCall {
-    /// Gives the call up.
     pub(crate) fn cancel(&self, why: CancelReason) {
         self.live.connection.cancel(&self.live, self.tag, why);
     }

@@ -1,9 +1,8 @@
-//! How many devices may attach, and when refused ones may retry: a token bucket that also hands out
-//! future tokens.
+//! Rate limiting for attaches: a token bucket that also schedules the retries of refused devices.
 //!
-//! Each refused device gets a retry time of its own, spaced at the admitted rate: devices that lost
-//! their connections together do not come back together. Devices with unfinished calls go first,
-//! then devices that had a session.
+//! Each refused device gets a distinct retry time, spaced at the admission rate, so that devices
+//! that disconnected together do not return together. Part of the bucket is reserved, which gives
+//! priority first to devices with unfinished calls and then to devices that had a session.
 
 use std::time::Duration;
 
@@ -11,30 +10,30 @@ use tokio::time::Instant;
 
 use crate::{limits, load::pressure::Work};
 
-/// Admits the attaches of a node at a rate.
+/// The token bucket for a node's attaches.
 #[derive(Debug)]
 pub(crate) struct Admission {
     per_second: f64,
     burst: f64,
     tokens: f64,
     counted: Instant,
-    /// The latest time that was given to a refused device.
+    /// The latest retry time handed out so far.
     booked: Instant,
 }
 
 impl Admission {
-    /// A full bucket.
+    /// Creates a full bucket.
     pub(crate) fn new(per_second: u32, now: Instant) -> Self {
         let per_second = f64::from(per_second.max(1));
         let burst = per_second * limits::CONNECT_BURST.as_secs_f64();
         Self { per_second, burst, tokens: burst, counted: now, booked: now }
     }
 
-    /// A device wants to attach to a node under this pressure. `jitter` is a random number from 0
-    /// to 1.
+    /// Takes a token for an attach of priority `work`, given the node's pressure in `percent`.
+    /// `jitter` is a random number from 0 to 1.
     ///
     /// # Errors
-    /// When it may come again.
+    /// Returns the delay after which the device should retry.
     pub(crate) fn admit(
         &mut self,
         work: Work,
@@ -53,7 +52,8 @@ impl Admission {
         Err(self.book(jitter, now))
     }
 
-    /// The part of the bucket that is kept for more important attaches.
+    /// Returns the fraction of the bucket that is reserved for attaches with a higher priority than
+    /// `work`.
     fn kept_free_for_better(work: Work) -> f64 {
         match work {
             Work::Listing | Work::NewDevice => 0.25,
@@ -67,7 +67,8 @@ impl Admission {
         self.booked = self.booked.max(now + limits::MIN_RETRY_AFTER) + turn;
         let most = limits::MAX_RETRY_AFTER;
         if self.booked > now + most {
-            // Too many for times of their own: anywhere in the later half.
+            // All retry times up to the maximum are taken, so pick a random one in the second half
+            // of the range.
             self.booked = now + most;
             return most.mul_f64(0.5 + jitter.clamp(0.0, 1.0) / 2.0);
         }

@@ -1,5 +1,10 @@
-//! Registers this node's sessions anew after its lease has lapsed: those whose devices answer, each
-//! on condition that no other session has taken the device over. One task.
+//! Re-registers this node's sessions after it has lost and regained its lease.
+//!
+//! When a lease expires, the registry invalidates all sessions of that incarnation, although their
+//! connections may still be open. Once the node has a new incarnation, a single background task
+//! pings those devices and *announces* each one that responds. The announcement opens a session
+//! with a new epoch, on the condition that no other session has taken over the device in the
+//! meantime.
 
 use std::{
     sync::{Arc, Weak},
@@ -25,9 +30,10 @@ use crate::{
     },
 };
 
-/// Runs until the attaches are dropped. `lapsed` is notified of every change of a node.
+/// Runs the announcer until `attaches` is dropped. `lapsed` wakes it whenever the status of any
+/// node changes.
 pub(crate) async fn announce<R: Registrar>(attaches: Weak<Attaches<R>>, lapsed: Arc<Notify>) {
-    // Since when this node is registered in the incarnation for which it asks its devices.
+    // The incarnation for which the devices were last pinged, and the time of that ping.
     let mut since = (Incarnation(0), Instant::now());
     loop {
         lapsed.notified().await;
@@ -51,7 +57,7 @@ pub(crate) async fn announce<R: Registrar>(attaches: Weak<Attaches<R>>, lapsed: 
 }
 
 impl<R: Registrar> Attaches<R> {
-    /// The sessions of this node's earlier incarnations.
+    /// Returns the live sessions from before `incarnation`, or none if the node is draining.
     fn left_behind(&self, incarnation: Incarnation) -> Vec<Arc<LiveDevice>> {
         if self.table.context.is_draining() {
             return Vec::new();
@@ -59,8 +65,9 @@ impl<R: Registrar> Attaches<R> {
         self.table.live.all().into_iter().filter(|live| live.incarnation < incarnation).collect()
     }
 
-    /// Announces the sessions whose devices were heard within this time. The silent ones may be on
-    /// another node: they answer yet, or are dropped for their silence.
+    /// Announces the sessions whose devices have sent a frame in the last `within`. A silent device
+    /// may have moved to another node. It either responds later or is dropped by the heartbeat
+    /// timeout.
     async fn announce_answered(&self, left: &[Arc<LiveDevice>], within: Duration) {
         let answered = left.iter().filter(|live| live.connection.silence() < within);
         let announcements = futures::stream::iter(answered);
@@ -75,8 +82,8 @@ impl<R: Registrar> Attaches<R> {
             remote_addr: live.connection.remote_addr.clone(),
             only_if: Some(live.epoch),
         };
-        // From before the commit: a session that is taken for older than it is, is announced once
-        // more.
+        // Read the incarnation before the commit. If it changes in between, the session merely
+        // appears outdated and is announced again.
         let incarnation = self.table.registry.incarnation();
         self.table.opening.add(&live.key);
         self.announcing.lock().insert(live.epoch);
@@ -86,7 +93,8 @@ impl<R: Registrar> Attaches<R> {
         match announced {
             Ok(Ok(opened)) => self.announced(live, incarnation, opened),
             Ok(Err(error)) => self.not_announced(live, &error),
-            // Tried again. A session that this announcement may yet open is closed as an orphan.
+            // The next round retries. If this announcement still commits, the observer closes its
+            // session as an orphan.
             Err(_elapsed) => {}
         }
         self.announcing.lock().remove(&live.epoch);
@@ -94,7 +102,7 @@ impl<R: Registrar> Attaches<R> {
         self.table.arrivals.add();
     }
 
-    /// The stream goes on under a new epoch, which the agent gets in a frame.
+    /// Switches the session to its new epoch and notifies the agent with an `Attached` frame.
     fn announced(&self, former: &LiveDevice, incarnation: Incarnation, opened: Opened) {
         let profile = self.table.registered_profile(&former.key, opened.epoch);
         let live = Arc::new(LiveDevice {
@@ -109,8 +117,8 @@ impl<R: Registrar> Attaches<R> {
             self.table.live.remove(former.epoch);
             self.table.live.insert(&live);
         }
-        // Checked after the insertion: the session may have ended, or lost its connection, before
-        // the table had it.
+        // Check after inserting, because the session may have ended or lost its connection before
+        // it was in the table.
         match live.connection.location(&live) {
             Location::Slot if goes_on => {
                 tracing::debug!(device = %live.key, epoch = %live.epoch, "device announced again");

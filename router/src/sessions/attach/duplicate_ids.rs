@@ -1,5 +1,7 @@
-//! Agent processes that take over one device from each other: makes one of them wait, and checks
-//! whether the other one is still alive. `rules` decides.
+//! Dampens repeated takeovers between agent processes that use the same device ID.
+//!
+//! `rules` decides when a process has to wait. This module applies those decisions and checks
+//! whether the process that currently has the session is still alive.
 
 mod rules;
 
@@ -17,11 +19,11 @@ use self::rules::{DuplicateIds, TakeoverDecision, TakeoverLog};
 use super::{Attaches, later};
 use crate::{limits, sessions::attach_request::AttachRequest};
 
-/// The devices that were taken over lately, on any node.
+/// Recent takeovers on all nodes.
 #[derive(Debug)]
 pub(crate) struct DuplicateIdWatch {
     duplicate_ids: Mutex<DuplicateIds>,
-    /// True once a device was taken over: until then attaches are spared the look-up.
+    /// Whether any takeover is on record. Lets attaches skip the lock in the common case.
     any: AtomicBool,
 }
 
@@ -39,8 +41,8 @@ impl DuplicateIdWatch {
 }
 
 impl<R: Registrar> Attaches<R> {
-    /// A session replaced that of another agent process. Each node remembers it; the node that has
-    /// the device logs it.
+    /// Records that `session`, connected from the address `from`, replaced the session of a
+    /// different agent process. Every node records the takeover, but only the holder logs it.
     pub(crate) fn taken_over(&self, device: &DeviceKey, session: &SessionRef, from: &str) {
         let flap = self.duplicate_ids.with(|duplicate_ids, now| duplicate_ids.taken_over(device, from, now));
         let Some(flap) = flap.filter(|_| session.node == self.table.registry.node()) else { return };
@@ -53,15 +55,16 @@ impl<R: Registrar> Attaches<R> {
         }
     }
 
-    /// How often other agent processes took over a device lately, on any node.
+    /// Returns the number of recent takeovers of `device`, on any node.
     pub(crate) fn takeovers(&self, device: &DeviceKey) -> u32 {
         self.duplicate_ids.with(|duplicate_ids, now| duplicate_ids.takeovers(device, now))
     }
 
-    /// Refuses an agent process that takes a device over from another one too often.
+    /// Refuses an attach that would take over a frequently contested device from a process that is
+    /// still alive.
     ///
     /// # Errors
-    /// A refusal that says when the process may come again.
+    /// Returns a `SUPERSEDED` refusal with a retry delay.
     pub(crate) async fn hold_back(&self, attach: &AttachRequest) -> Result<(), device::AttachRefused> {
         if !self.duplicate_ids.any.load(Ordering::Relaxed) {
             return Ok(());
@@ -82,12 +85,12 @@ impl<R: Registrar> Attaches<R> {
             TakeoverDecision::Ask(wait) | TakeoverDecision::Wait(wait) => wait,
         };
         let message = "another agent process has the device, which has changed hands too often";
-        // The other process may end at any time, so that this one asks again soon.
+        // Keep the delay short, because the other process may exit at any time.
         let wait = wait.clamp(limits::MIN_RETRY_AFTER, limits::TAKEOVER_RETRY_MAX);
         Err(later(CloseCode::Superseded, message, wait))
     }
 
-    /// True if this node has the session, and its connection is gone.
+    /// Returns `true` if `session` is a local session that is detached.
     fn has_lost(&self, session: &SessionRef) -> bool {
         session.node == self.table.registry.node()
             && self.table.live.get(session.epoch).is_none()
@@ -98,7 +101,8 @@ impl<R: Registrar> Attaches<R> {
         Some(self.table.registry.view().device(device)?.session?.reference())
     }
 
-    /// True if the device of a session answers; the session may be on any node.
+    /// Checks whether the process behind `rival` is responsive. A remote holder signals that it is
+    /// not by closing the session.
     async fn is_there(&self, device: &DeviceKey, rival: &SessionRef) -> bool {
         if rival.node == self.table.registry.node() {
             return self.table.answers(device, rival.epoch).await;

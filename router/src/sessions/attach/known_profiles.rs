@@ -1,5 +1,7 @@
-//! One copy of equal profiles. Most devices say the same of themselves as others: then the log keeps
-//! one profile in memory for all of them, and writes it once.
+//! Interns device profiles.
+//!
+//! Most devices have the same profile as many others. Sharing one allocation lets the Raft log keep
+//! that profile in memory once and write it once.
 
 use std::sync::Arc;
 
@@ -9,12 +11,13 @@ use rollcall_registry::model::profile::Profile;
 
 use crate::limits;
 
-/// Profiles of devices that have attached.
+/// The profiles of recently attached devices. The set is cleared when it reaches
+/// `limits::KNOWN_PROFILES`.
 #[derive(Debug, Default)]
 pub(crate) struct KnownProfiles(Mutex<HashSet<Arc<Profile>>>);
 
 impl KnownProfiles {
-    /// The known profile that equals this one, or this one.
+    /// Returns the interned copy of `profile`, adding it if it is new.
     pub(crate) fn shared(&self, profile: Arc<Profile>) -> Arc<Profile> {
         let mut known = self.0.lock();
         if let Some(known) = known.get(&profile) {

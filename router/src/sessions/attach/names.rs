@@ -1,5 +1,5 @@
-//! New names have no control characters, which could command the terminal of an operator who reads
-//! them. Names that a record has already stay.
+//! Rejects control characters in new names, because they could inject escape sequences into an
+//! operator's terminal. Names that are already in the device's record remain valid.
 
 use rollcall_proto::control::{escape, has_control};
 use rollcall_registry::{
@@ -7,10 +7,10 @@ use rollcall_registry::{
     view::DeviceView,
 };
 
-/// Checks the names in a device's profile; `known` is its record.
+/// Checks the names in `key` and `profile`. `known` is the device's existing record, if it has one.
 ///
 /// # Errors
-/// A message that names the field.
+/// Returns a message that names the offending field.
 pub(crate) fn check(key: &DeviceKey, profile: &Profile, known: Option<&DeviceView>) -> Result<(), String> {
     let refuse = |field: &str, name: &str| {
         Err(format!("{field}: `{}` has a control character; names are plain text", escape(name)))
@@ -27,8 +27,8 @@ pub(crate) fn check(key: &DeviceKey, profile: &Profile, known: Option<&DeviceVie
         RecordOwner::Device { .. } => None,
     });
     let known = known.map(|known| &known.profile);
-    // Assigned groups and labels replace the device's own, so the record does not show which of its
-    // own are old.
+    // Groups and labels assigned by an administrator hide the device's own in the record. It is
+    // then impossible to tell which of those are new, so they are accepted.
     let is_old = |group: &str| {
         known.is_some_and(|known| known.belongs_to(group)) || assigned.is_some_and(|it| !it.groups.is_empty())
     };
@@ -89,7 +89,7 @@ mod tests {
         let made = record("phone\n", old(), RecordOwner::Device { away_since: UnixMillis(0) });
         assert_eq!(check(&made.key, &old(), Some(&made)), Ok(()));
         assert!(check(&made.key, &profile("other\n", "h\tz", "echo"), Some(&made)).is_err());
-        // An administrator has corrected the device's own names.
+        // An administrator has overridden the device's own names.
         let assigned = Assignment {
             groups: vec!["sign".into()],
             labels: vec![("site".into(), "hz".into())],

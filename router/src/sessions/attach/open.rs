@@ -1,5 +1,7 @@
-//! From an attach to a session: the commit, then the table, then the agent. Runs in a task of its
-//! own per attach.
+//! Opens new sessions and updates their profiles.
+//!
+//! Each attach runs in a dedicated task. It commits the session to the registry, inserts it into
+//! the live table, and only then sends `Attached` to the agent.
 
 use std::{
     sync::{Arc, atomic::Ordering},
@@ -32,11 +34,12 @@ use crate::{
     },
 };
 
-/// Why an attach that was handed to the registry is refused.
+/// Refusal message for an attach that was proposed but not confirmed.
 const NOT_IN_TIME: &str = "the cluster did not commit the attach in time";
 
 impl<R: Registrar> Attaches<R> {
-    /// Registers a device on a connection's slot, or refuses it.
+    /// Resumes or opens a session on `slot` of `connection`, or sends a refusal. `opening`
+    /// identifies this attach among those of the connection.
     pub(crate) async fn open(
         self: Arc<Self>,
         connection: Arc<Connection>,
@@ -62,12 +65,14 @@ impl<R: Registrar> Attaches<R> {
             return connection.not_opened(slot, opening, refused);
         }
         let waiting = self.waiting.fetch_add(1, Ordering::Relaxed);
-        // The process with the device's session, if there is one; `None`: the device is new.
+        // `None` for a new device, `Some(None)` for a known device without a session, and otherwise
+        // the agent instance that has the session.
         let process = self.table.registry.view().device(&attach.key);
         let process = process.map(|device| device.session.map(|session| session.instance));
         let came_back = process.is_some_and(|process| process != Some(attach.instance));
         if process.flatten().is_some_and(|process| process != attach.instance) {
-            // Another process may have got hold of the resume token: what it says of the device's calls does not count.
+            // A different process may have obtained the resume token, so do not trust its report on
+            // the device's calls.
             attach.former = None;
         }
         let opened = match self.admit(&attach) {
@@ -137,7 +142,7 @@ impl<R: Registrar> Attaches<R> {
         }
     }
 
-    /// The session is committed: makes it callable, and tells the agent.
+    /// Makes a committed session callable and sends `Attached` to the agent.
     fn opened(
         &self,
         connection: &Arc<Connection>,
@@ -177,7 +182,7 @@ impl<R: Registrar> Attaches<R> {
             self.table.registry.close(live.key.clone(), live.epoch);
         }
         self.table.opening.remove(&attach.key);
-        // Apply may have gone on before the session was in the table.
+        // Later Raft entries may have changed the record before the session was in the table.
         self.table.compare(&live);
         self.table.arrivals.add();
     }
@@ -195,9 +200,9 @@ impl<R: Registrar> Attaches<R> {
         }
     }
 
-    /// Gives up an attach that may be committed, now or later: closes the session that it opened. A
-    /// session that an attach of this number had opened `before` stays: the agent has sent the
-    /// attach twice.
+    /// Abandons an attach whose commit status is unknown, and closes the session if it did open
+    /// one. The session `before` is kept: it came from an earlier attach with the same number,
+    /// which the agent has repeated.
     fn give_up(&self, attach: &AttachRequest, before: Option<Epoch>) {
         self.table.opening.remove(&attach.key);
         let opened = self.own_session(attach);
@@ -206,7 +211,8 @@ impl<R: Registrar> Attaches<R> {
         }
     }
 
-    /// The session on this node that an attach of this number has opened.
+    /// Returns the epoch of the local session that an attach with this instance and number has
+    /// opened.
     fn own_session(&self, attach: &AttachRequest) -> Option<Epoch> {
         let session = self.table.registry.view().device(&attach.key)?.session?;
         let is_own = session.node == self.table.registry.node()
@@ -214,7 +220,8 @@ impl<R: Registrar> Attaches<R> {
         is_own.then_some(session.epoch)
     }
 
-    /// Replaces a session's profile.
+    /// Commits a new profile for a session. Closes the session if the profile is invalid or the
+    /// commit fails.
     pub(crate) async fn update(self: Arc<Self>, live: Arc<LiveDevice>, number: u64, profile: Arc<Profile>) {
         if let Err(message) = self.check_names(&live.key, &profile) {
             return live.connection.close(&live, CloseCode::Invalid, &message);
@@ -222,7 +229,7 @@ impl<R: Registrar> Attaches<R> {
         let update = self.table.registry.update(live.key.clone(), live.epoch, Arc::clone(&profile));
         let updated = tokio::time::timeout(limits::OPEN_TIMEOUT, update).await;
         if !matches!(updated, Ok(Ok(_))) {
-            // The agent cannot know which profile is in force: it attaches again.
+            // It is unknown which profile is in effect, so make the agent attach again.
             return self.close_after_failed_update(&live);
         }
         let registered_profile =
@@ -270,17 +277,15 @@ impl<R: Registrar> Attaches<R> {
     }
 }
 
-/// What an Attached frame begins.
+/// Whether an `Attached` frame starts or continues a session.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(crate) enum SessionStart {
-    /// A new session.
     New,
-    /// The session goes on, perhaps under another epoch.
+    /// An existing session continues, possibly with a new epoch.
     Continued,
 }
 
-/// One copy of a profile where both are the same: the registry keeps one for all devices that say
-/// the same.
+/// Returns the registry's shared copy of the profile if it equals `own`, to save memory.
 fn one_copy(own: Arc<Profile>, registered_profile: &Arc<Profile>) -> Arc<Profile> {
     if own == *registered_profile { Arc::clone(registered_profile) } else { own }
 }

@@ -1,4 +1,4 @@
-//! Attaches that go on with a session of this node: nothing is committed, no epoch changes.
+//! Resumes a local session on a new connection. The epoch stays the same, so no commit is needed.
 
 use std::sync::Arc;
 
@@ -24,7 +24,8 @@ use crate::sessions::{
 };
 
 impl<R: Registrar> Attaches<R> {
-    /// Resumes the device's session if this node holds it. `None`: open a new one.
+    /// Tries to resume the device's session. Returns `None` if a new session has to be opened
+    /// instead.
     pub(crate) fn resume(
         &self,
         connection: &Arc<Connection>,
@@ -36,8 +37,8 @@ impl<R: Registrar> Attaches<R> {
         if self.table.context.is_draining() || !self.table.registry.lease_held() {
             return None;
         }
-        // One at a time: two streams of a device, each of which takes the session from the other,
-        // end in one of them.
+        // Serialise resumes so that, if two connections of a device compete for the session,
+        // exactly one ends up with it.
         let _one = self.resuming.lock();
         let live = self.table.get(former.epoch).filter(|live| live.key == attach.key)?;
         let cluster = self.table.registry.view().cluster_id()?;
@@ -77,7 +78,7 @@ impl<R: Registrar> Attaches<R> {
         }
     }
 
-    /// The former session of an attach, if its resume token is genuine.
+    /// Returns the previous session claimed by `attach` if its resume token is valid.
     pub(crate) fn believed<'a>(&self, attach: &'a AttachRequest) -> Option<&'a FormerSession> {
         let former = attach.former.as_deref()?;
         let view = self.table.registry.view();
@@ -87,15 +88,16 @@ impl<R: Registrar> Attaches<R> {
         genuine.then_some(former)
     }
 
-    /// The epoch of the device's row, if that says that this node holds it.
+    /// Returns the epoch in the device's record if that record names this node, in the session's
+    /// incarnation, as the holder.
     fn row_here(&self, live: &LiveDevice) -> Option<Epoch> {
         let session = self.table.registry.view().device(&live.key)?.session?;
         let here = session.node == self.table.registry.node() && session.incarnation == live.incarnation;
         here.then_some(session.epoch)
     }
 
-    /// Moves a session to another connection. Returns false if the session is over, or the attach
-    /// was given up.
+    /// Moves the session `former` to the connection of `live`. Returns `false` if the session has
+    /// ended or the attach was abandoned.
     fn carry_on(
         &self,
         former: &Arc<LiveDevice>,
@@ -104,13 +106,15 @@ impl<R: Registrar> Attaches<R> {
         resume_report: &ResumeReport,
     ) -> bool {
         let attached = device::Attached { replay: true, ..self.attached(live, SessionStart::Continued) };
-        // Into the table first: events of the new connection must find the session there.
+        // Update the table first, because anything that happens on the new connection must find the
+        // session there.
         let was_away = self.table.detached.remove(live.epoch).is_some();
         self.table.live.insert(live);
         if !live.connection.adopt(opening, former, live, attached, resume_report) {
             self.put_back(former);
             if !was_away && self.table.live.get(former.epoch).is_none() {
-                // Its loss was not counted yet, because the table already had the new connection.
+                // The loss of the old connection was not counted, because the table pointed to the
+                // new one at the time.
                 self.table.site_loses(former, CloseCode::Unspecified);
             }
             return false;
@@ -120,7 +124,7 @@ impl<R: Registrar> Attaches<R> {
         }
         self.table.context.metrics.resumed.increment(1);
         tracing::debug!(device = %live.key, epoch = %live.epoch, "device resumed its session");
-        // The row may have changed since it was looked at.
+        // The record may have changed since it was checked.
         self.table.compare(live);
         self.table.arrivals.add();
         true

@@ -1,78 +1,73 @@
-//! Decides whether an attach resumes the session that its device had, or opens a new one.
+//! Pure rules that decide whether an attach resumes the device's session or opens a new one.
 
 use rollcall_registry::model::ids::{AttachNumber, ClusterId, Epoch, InstanceId};
 
-/// An attach's claim to the session that it would resume.
+/// What an attach claims about the session that it wants to resume.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(crate) struct ResumeClaim {
-    /// The agent process.
     pub(crate) instance: InstanceId,
-    /// Its own order of its attaches.
+    /// The agent's sequence number for this attach.
     pub(crate) attach_number: AttachNumber,
-    /// The newest session it has held. 0: none.
+    /// Epoch of the agent's latest session, or 0 if it has had none.
     pub(crate) epoch: Epoch,
-    /// The cluster of that session; `None`: its id is malformed.
+    /// The cluster of that session, or `None` if the cluster ID is malformed.
     pub(crate) cluster: Option<ClusterId>,
-    /// Is its resume token that of the device and the epoch?
     pub(crate) token: TokenCheck,
-    /// The device's other streams, as far as it says.
     pub(crate) streams: Streams,
 }
 
-/// A resume token, judged.
+/// The result of verifying a resume token.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(crate) enum TokenCheck {
-    /// It is that of the device and the epoch.
+    /// The token matches the device and epoch.
     Genuine,
-    /// It is not, or there is none.
+    /// The token is invalid or missing.
     Wrong,
 }
 
-/// The streams that a device uses.
+/// How many connections the agent reports using.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(crate) enum Streams {
-    /// This is its only one.
+    /// Only this connection.
     One,
-    /// It may use others: it moves, and results pass on both.
+    /// The agent is moving to a new connection and may still send results on the old one.
     Several,
 }
 
-/// The device's session on this node.
+/// The device's existing session on this node.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(crate) struct HeldSession {
-    /// The agent process.
     pub(crate) instance: InstanceId,
-    /// Of the attach that opened it, or last went on with it.
+    /// Sequence number of the attach that opened or last resumed the session.
     pub(crate) attach_number: AttachNumber,
-    /// Its epoch.
     pub(crate) epoch: Epoch,
-    /// The epoch by the registry's row; `None`: it has no valid session.
+    /// The epoch in the device's registry record, or `None` if the record has no valid session on
+    /// this node.
     pub(crate) row: Option<Epoch>,
-    /// The attach's profile beside that of the session.
     pub(crate) profile: ProfileChange,
 }
 
-/// An attach's profile beside the session's.
+/// Whether the profile in the attach differs from the session's.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(crate) enum ProfileChange {
-    /// The same as before.
     Same,
-    /// Another one: all nodes have to learn it.
+    /// The new profile has to be committed so that all nodes see it.
     Changed,
 }
 
-/// What becomes of an attach.
+/// How to handle an attach.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(crate) enum Decision {
-    /// The session goes on: no new epoch, nothing to commit.
+    /// Resume the session with its current epoch.
     Resume,
-    /// A new session is opened.
+    /// Open a new session.
     OpenAnew,
-    /// The device itself has attached since.
+    /// Refuse the attach, because the agent has made a later one.
     Outdated,
 }
 
-/// Decides. `cluster` is this node's; its lease holds.
+/// Decides how to handle `claim`. `cluster` is this node's cluster, and the node must hold its
+/// lease.
 pub(crate) fn decide(claim: &ResumeClaim, held: &HeldSession, cluster: ClusterId) -> Decision {
     let same = claim.epoch == held.epoch && claim.cluster == Some(cluster) && claim.instance == held.instance;
     if !same || claim.token == TokenCheck::Wrong || held.row != Some(held.epoch) {

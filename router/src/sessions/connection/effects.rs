@@ -1,5 +1,4 @@
-//! Side effects to run after a connection's lock is released: answers, wake-ups, and work for the
-//! host.
+//! Side effects that are deferred until a connection's lock has been released.
 
 use std::{sync::Arc, task::Waker};
 
@@ -9,21 +8,22 @@ use crate::model::{
     handler_start::HandlerStart,
 };
 
-/// Collects effects under a connection's lock. One answer, the usual case, costs no allocation.
+/// The results, wakeups and host requests produced by one step. The common case of a single result
+/// does not allocate.
 #[derive(Default)]
 pub(crate) struct Effects {
     first: Option<(ReplyTo, DeliveryResult)>,
     more: Vec<(ReplyTo, DeliveryResult)>,
-    /// Callers inside the node that are told that the handlers of their calls run, before any answer.
+    /// Trackers to notify that their handler has started. They are notified before any result is
+    /// sent.
     pub(crate) starts: Vec<Arc<HandlerStart>>,
     /// Wakes the transport's writer.
     pub(crate) waker: Option<Waker>,
-    /// Work for the host.
     pub(crate) requests: Vec<Request>,
 }
 
 impl Effects {
-    /// Makes room for so many answers.
+    /// Reserves space for `answers` results.
     pub(crate) fn reserve(&mut self, answers: usize) {
         self.more.reserve(answers.saturating_sub(1));
     }
@@ -36,7 +36,8 @@ impl Effects {
         }
     }
 
-    /// Hands the answers over and wakes the writer. Returns the work for the host.
+    /// Wakes the writer and sends the results. Returns the requests, which the caller must pass to
+    /// the host.
     pub(crate) fn run(&mut self) -> Vec<Request> {
         if let Some(waker) = self.waker.take() {
             waker.wake();

@@ -1,4 +1,5 @@
-//! The node, as a connection sees it: without the registry's type.
+//! The interface from a connection to the rest of the node. It is a trait object, so connections
+//! are not generic over the registrar.
 
 use std::{sync::Arc, time::Duration};
 
@@ -15,67 +16,52 @@ use crate::{
     sessions::{attach_request::AttachRequest, live_device::LiveDevice},
 };
 
-/// Work for the node that a frame has caused.
+/// Work that a connection asks its host to do.
 pub(crate) enum Request {
-    /// Register a device on a slot.
+    /// Open or resume a session.
     Open {
-        /// The slot.
         slot: u32,
-        /// Names this attach among those of the connection.
+        /// Identifies this attach among those of the connection.
         opening: u64,
-        /// The device.
         attach: AttachRequest,
     },
     /// Replace the profile of a session.
     Update {
-        /// The session.
         live: Arc<LiveDevice>,
         /// Echoed to the agent.
         update_number: u64,
-        /// The new profile.
         profile: Arc<Profile>,
     },
-    /// A session has lost its connection: no new calls reach it until its device comes back to it.
-    Detached {
-        /// The session.
-        live: Arc<LiveDevice>,
-        /// Why.
-        code: CloseCode,
-    },
-    /// Hand an event of a device to whoever takes events here.
+    /// A session has lost its connection. Stop routing calls to it until it is resumed.
+    Detached { live: Arc<LiveDevice>, code: CloseCode },
+    /// Pass a device event to the event sink.
     PassEvent(DeviceEvent),
-    /// Report events that were dropped to the same receiver.
+    /// Report dropped events to the event sink.
     DroppedEvents(Box<DroppedEvents>),
-    /// Pass an answer on to the node where its caller waits.
+    /// Route a late result to the call's origin.
     PassOn(Box<LateResult>),
-    /// Ask the device's newest session which of these calls it never got.
+    /// Ask the device's newest session which of these calls the device never received.
     Ask {
-        /// The session that has them.
+        /// The session that the calls were sent to.
         live: Arc<LiveDevice>,
-        /// The calls.
         tokens: Vec<CallToken>,
     },
-    /// A session is over on its connection: take it out of the table, and out of the registry if
-    /// that still has it.
-    Closed {
-        /// The session.
-        live: Arc<LiveDevice>,
-        /// Why.
-        code: CloseCode,
-    },
+    /// A session has ended. Remove it from the table and, if it is still registered, from the
+    /// registry.
+    Closed { live: Arc<LiveDevice>, code: CloseCode },
 }
 
-/// The node, as a connection sees it.
+/// The services that the node provides to a connection.
 pub(crate) trait Host: Send + Sync {
-    /// The answer to a Hello on a connection with this heartbeat.
+    /// Builds the `Welcome` frame for a connection with the given heartbeat interval.
     fn welcome(&self, heartbeat: Duration) -> Welcome;
-    /// Does some work; must not block.
+    /// Carries out `request`. Must not block.
     fn request(&self, connection: &Arc<Connection>, request: Request);
-    /// True if the node has its lease: then it serves all callers.
+    /// Returns `true` if the node holds its lease and may therefore serve all calls.
     fn has_lease(&self) -> bool;
-    /// True if a call that entered through this node may be given to a device that was silent for
-    /// so long.
+    /// Returns `true` if a call from `origin` may be sent to a device that has been silent for
+    /// `silence`.
     fn serves(&self, origin: NodeId, silence: Duration) -> bool;
-    /// The connection is gone.
+    /// Unregisters a connection whose transport has closed.
     fn forget(&self, connection: &Arc<Connection>);
 }

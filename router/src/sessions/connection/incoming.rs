@@ -1,5 +1,7 @@
-//! The frames of an agent, as transports hand them over. Results are read into what the router needs
-//! of them: there are as many of them as calls.
+//! Frames received from an agent.
+//!
+//! There is one result frame per call, so results have a hand-written decoder that extracts only
+//! what the router needs. All other frames use the generated protobuf code.
 
 use std::collections::HashMap;
 
@@ -17,48 +19,48 @@ use crate::{
     sessions::device::calls::Tag,
 };
 
-/// A frame of an agent.
+/// A decoded frame from an agent.
 #[derive(Debug, Clone, PartialEq)]
 pub enum IncomingFrame {
-    /// The answer to a call.
+    /// The result of a call.
     Result(DeviceResult),
     /// Any other frame.
     Other(Box<AttachRequest>),
 }
 
-/// The answer to a call, or its beginning if its payload comes in chunks.
+/// The result of a call. If the payload is chunked, this holds only its first part.
 #[derive(Debug, Clone, PartialEq)]
 pub struct DeviceResult {
     pub(crate) slot: u32,
-    /// Of the call; 0 if the call came on an earlier connection.
+    /// The call's tag, or 0 if the call was sent on an earlier connection.
     pub(crate) tag: Tag,
-    /// The call, if its tag is 0. `None`: its token is none of ours.
+    /// Identifies the call if `tag` is 0. `None` if the token is malformed.
     pub(crate) former: Option<Box<FormerCall>>,
     /// The payload, or its first part.
     pub(crate) payload: Bytes,
-    /// The length of the whole payload.
+    /// Total length of the payload.
     pub(crate) payload_bytes: u64,
     pub(crate) headers: Headers,
-    /// The handler's message, if it failed.
+    /// The error message if the handler failed.
     pub(crate) error: Option<String>,
 }
 
-// Many of them are handled in one step.
+// Frames are processed in batches, so keep them small.
 const _: () = assert!(size_of::<IncomingFrame>() <= 96);
 
-/// A call that came on an earlier connection.
+/// Identifies a call that was sent on an earlier connection.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(crate) struct FormerCall {
     pub(crate) token: CallToken,
-    /// Of the session that executed it.
+    /// Epoch of the session that received the call.
     pub(crate) epoch: Epoch,
 }
 
 impl IncomingFrame {
-    /// Reads an encoded [`AttachRequest`]. A long payload stays where it is.
+    /// Decodes an [`AttachRequest`]. A long result payload is not copied.
     ///
     /// # Errors
-    /// It is none.
+    /// Fails if `frame` is not a valid `AttachRequest`.
     pub fn decode(frame: Bytes) -> Result<Self, DecodeError> {
         match DeviceResult::read(&frame) {
             Ok(result) => Ok(Self::Result(result)),
@@ -66,7 +68,7 @@ impl IncomingFrame {
         }
     }
 
-    /// The device on its connection that it is about.
+    /// Returns the slot that the frame refers to.
     pub(crate) fn slot(&self) -> u32 {
         match self {
             Self::Result(result) => result.slot,
@@ -74,7 +76,6 @@ impl IncomingFrame {
         }
     }
 
-    /// True for the frame that opens the conversation.
     pub(crate) fn is_hello(&self) -> bool {
         matches!(self, Self::Other(request) if matches!(request.frame, Some(Frame::Hello(_))))
     }
@@ -103,7 +104,7 @@ impl DeviceResult {
         }
     }
 
-    /// Reads a request that is nothing but a result without an error.
+    /// The fast path: decodes a frame that contains only a successful result with known fields.
     fn read(request: &Bytes) -> Result<Self, Unusual> {
         let (mut slot, mut result) = (0, None);
         for field in Fields::of(request) {
@@ -142,8 +143,8 @@ impl DeviceResult {
         })
     }
 
-    /// How many bytes of the payload are still to come in chunks. A failure may name the size of a
-    /// reply that was too large to be sent.
+    /// Returns the number of payload bytes that will follow in chunks. This is 0 for an error,
+    /// whose `payload_bytes` may give the size of a reply that was too large to send.
     pub(crate) fn missing(&self) -> u64 {
         if self.error.is_some() {
             return 0;
@@ -152,8 +153,8 @@ impl DeviceResult {
     }
 }
 
-/// A part of received bytes, for as long as callers need to read it. A slice of them keeps all that
-/// came together.
+/// Returns an owned `part` of the buffer `received`. Short parts are copied, because a slice would
+/// keep the whole receive buffer alive for as long as the caller holds it.
 fn kept(received: &Bytes, part: &[u8]) -> Bytes {
     if part.len() <= limits::COPIED_PAYLOAD_BYTES {
         Bytes::copy_from_slice(part)
@@ -174,7 +175,7 @@ mod tests {
 
     use super::*;
 
-    /// One encoded field of a result: a known one, or one of a later version.
+    /// Encodes one field of a result, either a known field or one from a future version.
     fn field((kind, number, text): (u8, u64, String)) -> Vec<u8> {
         let mut result = device::Result::default();
         match kind {

@@ -1,4 +1,4 @@
-//! The frames of a connection for its transport to write.
+//! The sending half of a device connection.
 
 use std::{
     ops::ControlFlow,
@@ -11,18 +11,19 @@ use futures::{Stream, StreamExt};
 
 use super::{Connection, outgoing_frame::OutgoingFrame};
 
-/// The frames that a transport writes to a device's agent, in order.
+/// The stream of frames that a transport writes to an agent.
 ///
-/// A frame is chosen when it is polled for, not before: the device's clock starts then, and a call
-/// that was cancelled or came too late is never written. Ends when the connection has ended; its
-/// last frame then says why. Dropping it means that the connection is lost.
+/// Each frame is chosen only when the transport polls for it. A call's remaining time is therefore
+/// computed at the last moment, and a cancelled or expired call is never written. The stream ends
+/// when the connection does, after a final frame with the reason. Dropping it marks the connection
+/// as lost.
 pub struct OutgoingFrames {
     pub(crate) connection: Arc<Connection>,
 }
 
 impl OutgoingFrames {
-    /// Hands the frames that are ready to `write`, until that returns `Break`. `None` after the last
-    /// frame of all; `Pending` if none is ready.
+    /// Passes ready frames to `write` until it returns `Break`. Returns `Pending` if no frame is
+    /// ready, and `None` once the stream has ended.
     pub fn poll_frames(
         &mut self,
         cx: &Context<'_>,
@@ -31,16 +32,16 @@ impl OutgoingFrames {
         self.connection.poll_frames(cx, write)
     }
 
-    /// True if a single call is ready, for a device that has others in flight. A transport that lets other tasks run first is likely to
-    /// find more calls for the same write.
+    /// Returns `true` if exactly one call is ready and its device has others in flight. If the
+    /// transport yields first, it is likely to batch more calls into the same write.
     pub fn expects_more_calls(&self) -> bool {
         self.connection.expects_more_calls()
     }
 
-    /// The next frame; `None` after the last.
+    /// Returns the next frame, or `None` once the stream has ended.
     ///
     /// # Cancel safety
-    /// Nothing is lost by dropping the future.
+    /// No frame is lost if the future is dropped.
     pub async fn recv(&mut self) -> Option<OutgoingFrame> {
         self.next().await
     }

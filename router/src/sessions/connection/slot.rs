@@ -1,5 +1,8 @@
-//! The calls of one device on a connection, under the connection's lock. `results` handles the
-//! device's answers, `detached` the time between two connections, `health` the health calls.
+//! The state of one session on a connection, protected by the connection's lock.
+//!
+//! [`OpenSlot`] connects the session's call state machine, [`Device`], to the device protocol by
+//! turning its decisions into frames and failures. The submodules handle `results`, `events`,
+//! `health` probes, and the `detached` period between two connections.
 
 mod detached;
 mod events;
@@ -45,44 +48,45 @@ use crate::{
     },
 };
 
-/// A payload in chunks, by slot and tag; tag 0: of a call that came on an earlier connection.
+/// Identifies a call or its chunked payload by slot and tag. Tag 0 refers to a call from an earlier
+/// connection.
 pub(crate) type PayloadKey = (u32, Tag);
 
-/// Frames that wait for a connection's transport.
+/// The frames waiting for a connection's transport.
 ///
-/// Few of them are control frames: boxed, so that an idle connection keeps a small queue.
+/// Control frames are rare, so they are boxed to keep the queue of an idle connection small.
 pub(crate) type Outbox = FrameScheduler<Box<AttachResponse>, PayloadKey, PayloadKey>;
 
-/// A control frame for one slot.
+/// Builds a control frame for `slot`.
 pub(crate) fn frame(slot: u32, frame: Frame) -> Box<AttachResponse> {
     Box::new(AttachResponse { slot, frame: Some(frame) })
 }
 
-/// A device's open session.
+/// An open session and its calls.
 pub(crate) struct OpenSlot {
-    /// The session, as calls find it.
+    /// The session's entry in the live table.
     pub(crate) live: Arc<LiveDevice>,
     pub(crate) context: Arc<RouterContext>,
     pub(crate) health: Health,
-    /// Until when a retiring session may deliver results.
+    /// Set once the session is retiring: the time until which it may still deliver results.
     pub(crate) retiring_until: Option<Instant>,
-    /// Set while it has no connection.
+    /// Set while the session is detached.
     pub(crate) detachment: Option<Detachment>,
-    /// A newer session of the same instance took over.
+    /// Whether a newer session of the same agent process has superseded this one.
     pub(crate) has_successor: bool,
     pub(crate) device: Device<ReplyTo, Box<Delivery>>,
     /// Allocated by the session's first event.
     events: Option<Box<SessionEvents>>,
     results: HashMap<Tag, (Box<DeviceResult>, Assembly)>,
-    /// The result under tag 0 that arrives in chunks. Boxed, as it is rare and idle devices must be
-    /// small.
+    /// The chunked result with tag 0 that is being reassembled. Boxed because it is rare and idle
+    /// sessions must be small.
     replay: Option<Box<Replay>>,
 }
 
-// Each device has one: the allocator's next class is a third larger.
+// There is one per device, and the allocator's next size class is a third larger.
 const _: () = assert!(size_of::<OpenSlot>() <= 384);
 
-/// A result to a call of an earlier connection that is half received.
+/// A partially received result for a call from an earlier connection.
 struct Replay {
     call: FormerCall,
     result: DeviceResult,
@@ -111,12 +115,13 @@ impl OpenSlot {
         slot
     }
 
-    /// True if no call is left.
+    /// Returns `true` if the session has no calls.
     pub(crate) fn is_idle(&self) -> bool {
         self.device.calls() == 0
     }
 
-    /// Accepts a call or says why not.
+    /// Accepts a call and schedules it for sending or queues it. On refusal, returns `reply` with
+    /// the failure.
     pub(crate) fn deliver(
         &mut self,
         delivery: impl FnOnce() -> Box<Delivery>,
@@ -138,8 +143,8 @@ impl OpenSlot {
         }
     }
 
-    /// A call whose turn has come; `None` if it has ended meanwhile, or the node may
-    /// no longer serve its caller.
+    /// Prepares the call `tag` for the transport. Returns `None` if the call has ended, has
+    /// expired, or is rejected by `serves` because the node has lost its lease.
     pub(crate) fn write(
         &mut self,
         tag: Tag,
@@ -180,7 +185,7 @@ impl OpenSlot {
         }
     }
 
-    /// A caller gave up.
+    /// Fails a call for its caller and, if it was already sent, cancels it on the device.
     pub(crate) fn cancel(
         &mut self,
         tag: Tag,
@@ -206,7 +211,7 @@ impl OpenSlot {
         }
     }
 
-    /// The node's clock moved on.
+    /// Expires overdue calls, advances the health check and slow start, and reports dropped events.
     pub(crate) fn tick(&mut self, now: Instant, outbox: &mut Outbox, effects: &mut Effects) {
         let mut ended = Vec::new();
         self.device.expire(now, &mut ended);
@@ -218,7 +223,7 @@ impl OpenSlot {
         self.promote(now, outbox, effects);
     }
 
-    /// True if a later [`Self::tick`] may do something, though nothing else happens before.
+    /// Returns `true` if the session has timers that need [`Self::tick`].
     pub(crate) fn needs_ticks(&self, now: Instant) -> bool {
         !self.is_idle()
             || self.retiring_until.is_some()
@@ -226,7 +231,7 @@ impl OpenSlot {
             || self.device.percent(now) < 100
     }
 
-    /// The device's Update is in force.
+    /// Applies a new profile and switches to `live`, the new version of the session.
     pub(crate) fn update(
         &mut self,
         profile: &Profile,
@@ -241,8 +246,8 @@ impl OpenSlot {
         self.promote(now, outbox, effects);
     }
 
-    /// The same stream goes on under a newer epoch. Calls that wait were routed by the older one,
-    /// and fail as stale.
+    /// Continues the session under a new epoch on the same connection. Unsent calls were routed to
+    /// the old epoch, so they fail with `STALE_ROUTE`.
     pub(crate) fn renew(
         &mut self,
         live: Arc<LiveDevice>,
@@ -259,7 +264,8 @@ impl OpenSlot {
         self.update(&profile, live, now, outbox, effects);
     }
 
-    /// A newer session of the same instance took over: only results pass from now on.
+    /// Retires a session that a newer one of the same agent process has superseded. Unsent calls
+    /// fail, and results are accepted until `until`.
     pub(crate) fn retire(&mut self, until: Instant, outbox: &mut Outbox, effects: &mut Effects) {
         self.retiring_until = Some(until);
         let mut ended = Vec::new();
@@ -269,7 +275,7 @@ impl OpenSlot {
         });
     }
 
-    /// The session is over: its calls end.
+    /// Ends the session and fails all its calls.
     pub(crate) fn end(
         &mut self,
         cause: EndCause,
@@ -316,7 +322,7 @@ impl OpenSlot {
 
     fn tell_cancel(&self, tag: Tag, outbox: &mut Outbox) {
         if self.detachment.is_some() {
-            // The slot may have another session by now.
+            // The slot may have been reused for another session.
             return;
         }
         outbox.drop_payload((self.live.slot, tag));
@@ -337,7 +343,7 @@ impl OpenSlot {
         failure.on_device(self.live.key.device.clone())
     }
 
-    /// Publishes how busy the device is, for readers without the connection's lock.
+    /// Publishes the session's call count for readers that do not hold the connection's lock.
     pub(crate) fn publish(&self) {
         let queued = u32::try_from(self.device.queued()).unwrap_or(u32::MAX);
         self.show_calls(self.device.occupied().saturating_add(queued));
@@ -345,7 +351,7 @@ impl OpenSlot {
 
     fn show_calls(&self, calls: u32) {
         let before = self.live.status.swap_calls(calls);
-        // Two's complement: adding the wrapped difference subtracts.
+        // Adding the wrapped difference also handles a decrease.
         let more = u64::from(calls).wrapping_sub(u64::from(before));
         self.context.device_calls.fetch_add(more, Ordering::Relaxed);
         self.live.count(calls);
@@ -353,27 +359,23 @@ impl OpenSlot {
 }
 
 impl Drop for OpenSlot {
-    /// However a session ends, nothing is on it any more: neither calls nor places that calls of
-    /// former sessions took. Nor does its health count.
+    /// Removes the session from the call counters and the ejection gauge, however it ended. This
+    /// includes the capacity reserved for calls of previous sessions.
     fn drop(&mut self) {
         self.show_calls(0);
         self.forget_health();
     }
 }
 
-/// The conditions of a delivery.
+/// The parameters for delivering a call to a session.
 #[derive(Debug, Clone, Copy)]
 pub(crate) struct Terms<'a> {
-    /// Its name in the whole cluster.
     pub(crate) token: CallToken,
-    /// What happens to the call if the device's connection is lost while it runs.
+    /// What happens to the call if the connection is lost while it runs.
     pub(crate) on_loss: OnLoss,
-    /// When its caller gives up.
     pub(crate) deadline: Instant,
-    /// May it wait for room?
     pub(crate) queueing: Queueing,
-    /// Of an idempotent call: the name under which it runs once at a time.
+    /// The deduplication key, if the call is idempotent.
     pub(crate) name: Option<&'a CallName>,
-    /// Now.
     pub(crate) now: Instant,
 }

@@ -1,5 +1,12 @@
-//! One device connection: its phase, its slots and its outbox. No lock, clock or I/O in
-//! here.
+//! The node's side of the device protocol, as a state machine for one connection.
+//!
+//! [`State`] takes no locks, reads no clock and performs no I/O. Its inputs are frames
+//! (`receiving`), calls, registry changes and timer ticks (`tick`). Its outputs are frames in the
+//! outbox (`writing`) and [`Effects`].
+//!
+//! A connection waits for `Hello`, then serves any number of slots until it is closed (`ending`).
+//! Sessions that lose the connection stay in its state until they are resumed or expire
+//! (`detached`).
 
 mod detached;
 mod ending;
@@ -37,15 +44,16 @@ use crate::{
     },
 };
 
-/// The protocol version that this node speaks.
+/// The device protocol version that this node implements.
 pub(crate) const PROTOCOL: u32 = 1;
 
-/// How a visit of the sweep treats connections that have been silent for too long.
+/// Whether a sweep enforces timeouts.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(crate) enum Sweep {
-    /// It ends them.
+    /// Close silent or stalled connections and expire detached sessions.
     Strict,
-    /// Keeps them: the process was paused, and has not read the frames that came meanwhile.
+    /// Close nothing, because the process was paused and has not yet read the frames that arrived
+    /// in the meantime.
     Lenient,
 }
 
@@ -58,25 +66,25 @@ enum Slot {
 enum Phase {
     AwaitingHello,
     Talking,
-    /// Frames in the outbox are still sent; received frames are ignored.
+    /// Queued frames are still sent, but received frames are ignored.
     Ending,
 }
 
-/// A device connection.
+/// The protocol state of one device connection.
 pub(crate) struct State {
     context: Arc<RouterContext>,
-    /// How often the agent is pinged.
+    /// Interval between pings.
     heartbeat: Duration,
     phase: Phase,
     slots: SeededMap<u32, Slot>,
-    /// The slots whose devices may have something to do as time passes: most devices are idle, and no
-    /// visit of the sweep looks at those.
+    /// The slots that may have pending timers. Most devices are idle, and the sweep skips their
+    /// slots.
     timed: BTreeSet<u32>,
-    /// Boxed, because idle connections have none and must be small.
+    /// Boxed because most connections have none and idle connections must be small.
     closed: Option<Box<ClosedSlots>>,
-    /// Sessions that this connection carried and that wait for their devices' return.
+    /// Sessions that were detached from this connection and are waiting for their devices.
     detached: SeededMap<Epoch, Box<OpenSlot>>,
-    /// Sessions that moved to another connection: cancellations are forwarded there.
+    /// Sessions that were resumed on another connection, to which cancellations are forwarded.
     moved: Option<Box<MovedSessions>>,
     outbox: Outbox,
     receiving: ReceiveCredit<PayloadKey>,
@@ -84,16 +92,16 @@ pub(crate) struct State {
     pings: u64,
     last_ping: Instant,
     last_heard: Instant,
-    /// The agent was asked to go elsewhere.
+    /// Whether the agent has been sent a `GoAway` asking it to move.
     sent_away: bool,
-    /// Since when the transport has taken nothing although frames wait.
+    /// Since when frames have been waiting without the transport taking any.
     stuck_since: Option<Instant>,
     waker: Option<std::task::Waker>,
 }
 
 impl State {
-    /// A connection that has just been opened. Its first ping is due as if the last one had been
-    /// `quiet` ago: connections that were opened together are not pinged together.
+    /// Creates the state for a new connection. The first ping is brought forward by `quiet`, so
+    /// that connections opened together are not pinged together.
     pub(crate) fn new(
         context: Arc<RouterContext>,
         heartbeat: Duration,
@@ -121,22 +129,20 @@ impl State {
         }
     }
 
-    /// How often the agent is pinged.
+    /// Returns the interval between pings.
     pub(crate) fn heartbeat(&self) -> Duration {
         self.heartbeat
     }
 
-    /// True if the connection is ending.
     pub(crate) fn is_ending(&self) -> bool {
         self.phase == Phase::Ending
     }
 
-    /// How long nothing was heard.
+    /// Returns the time since the last frame was received.
     pub(crate) fn silence(&self, now: Instant) -> Duration {
         now.saturating_duration_since(self.last_heard)
     }
 
-    /// True if the agent was asked to go elsewhere.
     pub(crate) fn was_sent_away(&self) -> bool {
         self.sent_away
     }
@@ -155,7 +161,8 @@ impl State {
         }
     }
 
-    /// The registry has opened a session. Returns false if the attach was given up.
+    /// Installs a committed session in its slot and queues `Attached`. Returns `false` if the slot
+    /// is no longer waiting for the attach `opening`.
     pub(crate) fn opened(
         &mut self,
         opening: u64,
@@ -177,7 +184,7 @@ impl State {
         true
     }
 
-    /// The registry has not opened a session.
+    /// Frees the slot of a failed attach and queues the refusal.
     pub(crate) fn not_opened(&mut self, slot: u32, opening: u64, refused: device::AttachRefused) {
         if matches!(self.slots.get(&slot), Some(Slot::Opening(number)) if *number == opening) {
             self.slots.remove(&slot);
@@ -185,7 +192,8 @@ impl State {
         }
     }
 
-    /// An Update is in force. `false`: the session is over.
+    /// Applies a committed profile update and acknowledges it to the agent. Returns `false` if the
+    /// session has ended.
     pub(crate) fn updated(
         &mut self,
         live: Arc<LiveDevice>,
@@ -201,8 +209,7 @@ impl State {
         true
     }
 
-    /// The session has another profile; the agent gets no message. Returns false if the session is
-    /// over.
+    /// Applies a new profile without notifying the agent. Returns `false` if the session has ended.
     pub(crate) fn reassigned(&mut self, live: Arc<LiveDevice>, now: Instant, effects: &mut Effects) -> bool {
         let Some(open) = self.open_slot(live.slot, live.epoch) else { return false };
         let profile = Arc::clone(&live.profile);
@@ -220,7 +227,7 @@ impl State {
         }
     }
 
-    /// Accepts a call for the session of `live` or says why not.
+    /// Hands a call to the session `live`. On refusal, returns `reply` with the failure.
     pub(crate) fn deliver(
         &mut self,
         live: &LiveDevice,
@@ -241,16 +248,16 @@ impl State {
     }
 }
 
-/// The session that superseded another one.
+/// Describes the newer session that replaces another.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(crate) struct Supersession {
-    /// The newer session's epoch.
+    /// Epoch of the newer session.
     pub(crate) winner: Epoch,
-    /// True if it belongs to the same agent process.
+    /// Whether both sessions belong to the same agent process.
     pub(crate) same_instance: bool,
 }
 
-/// A refusal without advice on when to come back.
+/// Builds an attach refusal without a retry delay or alternative addresses.
 pub(crate) fn refusal(code: CloseCode, message: String) -> device::AttachRefused {
     device::AttachRefused { code: code.into(), message, retry_after: None, try_addrs: Vec::new() }
 }

@@ -1,5 +1,5 @@
-//! The table of one device's calls: which phase each is in, and its waiter. What to do next is
-//! decided in `device`.
+//! Storage for the calls of one session. The parent module implements the transitions between
+//! phases.
 
 use std::time::Duration;
 
@@ -8,7 +8,8 @@ use tokio::time::Instant;
 
 use crate::model::{call_token::CallToken, delivery::OnLoss};
 
-/// Names a call on its device's slot; never used twice within four thousand million calls.
+/// Identifies a call within its session: a sequence number in the high 32 bits and the slab key in
+/// the low 32 bits. A tag is not reused within 2^32 calls.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Hash, PartialOrd, Ord)]
 pub(crate) struct Tag(pub(crate) u64);
 
@@ -22,28 +23,28 @@ impl Tag {
     }
 }
 
-/// The phase of a call. `content` is for the device; it is gone once the transport has it.
+/// The phase of a call. `since` is when the phase began, and `queued` and `write` are the durations
+/// of earlier phases.
 #[derive(Debug)]
 pub(crate) enum Phase<C> {
-    /// Waits for room on the device.
+    /// Waiting for capacity on the device.
     Queued { content: C, since: Instant },
-    /// Has its place on the device; waits for the transport.
+    /// Has capacity and is waiting for the transport.
     Ready { content: C, queued: Duration, since: Instant },
-    /// The transport took it.
+    /// Taken by the transport.
     Written { queued: Duration, write: Duration, since: Instant },
-    /// The caller gave up; the device has not said yet that it stopped.
+    /// Abandoned by the caller, but the device has not yet confirmed that it stopped.
     Cancelling { since: Instant },
 }
 
 impl<W, C> Entry<W, C> {
-    /// Its name on the device's slot.
     pub(crate) fn tag(&self) -> Tag {
         self.tag
     }
 }
 
 impl<C> Phase<C> {
-    /// True if the call takes up capacity of the device.
+    /// Returns `true` if a call in this phase counts against the device's capacity.
     pub(crate) fn occupies(&self) -> bool {
         match self {
             Self::Queued { .. } => false,
@@ -52,39 +53,31 @@ impl<C> Phase<C> {
     }
 }
 
-/// One call.
 #[derive(Debug)]
 pub(crate) struct Entry<W, C> {
     tag: Tag,
-    /// Its name in the whole cluster.
     pub(crate) token: CallToken,
-    /// What becomes of it when the device's connection is lost.
     pub(crate) on_loss: OnLoss,
-    /// The waiter; `None` while [`Phase::Cancelling`].
+    /// `None` in [`Phase::Cancelling`], when the caller has already received a failure.
     pub(crate) waiter: Option<W>,
-    /// When the waiter gives up.
     pub(crate) deadline: Instant,
-    /// Its current state.
     pub(crate) phase: Phase<C>,
 }
 
-/// The facts of a call that do not change.
+/// The immutable properties of a call.
 #[derive(Debug, Clone, Copy)]
 pub(crate) struct CallInfo {
-    /// Its name in the whole cluster.
     pub(crate) token: CallToken,
-    /// When the waiter gives up.
     pub(crate) deadline: Instant,
-    /// What becomes of it when the device's connection is lost.
     pub(crate) on_loss: OnLoss,
 }
 
-/// The table of a device's calls.
+/// A session's calls, indexed by tag.
 #[derive(Debug)]
 pub(crate) struct CallTable<W, C> {
     entries: Slab<Entry<W, C>>,
     sequence: u32,
-    /// No deadline is earlier than this: lets a sweep skip the table.
+    /// A lower bound on all deadlines, which lets most sweeps skip the scan.
     earliest: Option<Instant>,
 }
 
@@ -120,7 +113,7 @@ impl<W, C> CallTable<W, C> {
         self.entries.try_remove(tag.index())
     }
 
-    /// The calls that have a waiter and whose deadline has passed.
+    /// Returns the calls that are past their deadline and still have a waiter.
     pub(crate) fn overdue(&mut self, now: Instant) -> Vec<Tag> {
         if self.earliest.is_none_or(|earliest| earliest > now) {
             return Vec::new();
@@ -132,14 +125,13 @@ impl<W, C> CallTable<W, C> {
         overdue
     }
 
-    /// The calls that were not sent to the device.
+    /// Returns the calls that have not been sent to the device.
     pub(crate) fn unsent(&self) -> Vec<Tag> {
         let unsent = |entry: &Entry<W, C>| matches!(entry.phase, Phase::Queued { .. } | Phase::Ready { .. });
         self.entries.iter().filter(|(_, entry)| unsent(entry)).map(|(_, entry)| entry.tag).collect()
     }
 
-    /// When the oldest cancelled call was cancelled that the device has not acknowledged; `None`:
-    /// there is none.
+    /// Returns the time of the oldest cancellation that the device has not acknowledged.
     pub(crate) fn unreturned(&self) -> Option<Instant> {
         let since = |entry: &Entry<W, C>| match entry.phase {
             Phase::Cancelling { since } => Some(since),
@@ -148,14 +140,14 @@ impl<W, C> CallTable<W, C> {
         self.entries.iter().filter_map(|(_, entry)| since(entry)).min()
     }
 
-    /// The calls that were sent to the device.
+    /// Returns the calls that have been sent to the device.
     pub(crate) fn sent(&self) -> impl Iterator<Item = &Entry<W, C>> {
         let sent =
             |entry: &&Entry<W, C>| matches!(entry.phase, Phase::Written { .. } | Phase::Cancelling { .. });
         self.entries.iter().map(|(_, entry)| entry).filter(sent)
     }
 
-    /// Empties the table.
+    /// Removes and returns all calls.
     pub(crate) fn drain(&mut self) -> impl Iterator<Item = Entry<W, C>> + '_ {
         self.earliest = None;
         self.entries.drain()

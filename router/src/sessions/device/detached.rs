@@ -1,5 +1,8 @@
-//! A session without a connection: the calls that it keeps, and the report of its device when it
-//! comes back.
+//! Carries a session's calls across a connection loss.
+//!
+//! Tags are valid on only one connection, so after a reconnect the device refers to earlier calls
+//! by token. Its [`ResumeReport`] shows which of them are still running, which have finished, and
+//! which it never received.
 
 use super::{Device, EndedCall, Phase, SessionMode, calls::Tag};
 use crate::{
@@ -11,18 +14,17 @@ use crate::{
     sessions::resume_report::{CallDisposition, ResumeReport},
 };
 
-/// A waiting call that a returning device's report has settled.
+/// A waiting call that the resume report shows will never produce a result.
 #[derive(Debug, PartialEq, Eq)]
 pub(crate) struct SettledCall<W> {
-    /// The waiter.
     pub(crate) waiter: W,
-    /// What became of it: never [`CallDisposition::Wait`].
+    /// Never [`CallDisposition::Wait`].
     pub(crate) disposition: CallDisposition,
 }
 
 impl<W, C> Device<W, C> {
-    /// The connection is lost, and the device may come back. It gets no new calls; unsent calls
-    /// end, and calls that the device may have wait for its return.
+    /// Detaches the session. Unsent calls end, as do sent calls with `OnLoss::End`. All others wait
+    /// for the device to reconnect.
     pub(crate) fn suspend(&mut self, ended: &mut Vec<EndedCall<W>>) {
         if self.mode == SessionMode::Serving {
             self.mode = SessionMode::Detached;
@@ -38,16 +40,18 @@ impl<W, C> Device<W, C> {
         self.carried = self.calls.sent().map(|entry| (entry.token, entry.tag())).collect();
     }
 
-    /// The device has come back to this session: it takes calls again.
+    /// Accepts calls again after [`Self::suspend`].
     pub(crate) fn resume(&mut self) {
         if self.mode == SessionMode::Detached {
             self.mode = SessionMode::Serving;
         }
     }
 
-    /// The device has come back, to this session or to a newer one, with a report of its calls.
-    /// Settled calls go to `settled`; returns cancelled calls that it still runs. Other calls that
-    /// it runs count against its capacity as well.
+    /// Reconciles the waiting calls with the report of a device that has reconnected.
+    ///
+    /// Calls that will never produce a result are moved to `settled`. Returns the cancelled calls
+    /// that the device may still be running, which must be cancelled again. Other running calls in
+    /// the report are counted against the capacity.
     pub(crate) fn settle(
         &mut self,
         resume_report: &ResumeReport,
@@ -74,29 +78,29 @@ impl<W, C> Device<W, C> {
         unwanted
     }
 
-    /// The call with this token, if the device has it.
+    /// Returns the tag of the sent call with `token`.
     pub(crate) fn tag_of(&self, token: CallToken) -> Option<Tag> {
         let carried = self.carried.get(&token).copied().filter(|tag| self.expects(*tag));
-        // A call of a connection whose loss was not noticed yet: the device came back before that.
+        // Fall back to a scan if the device reconnected before the connection loss was detected.
         carried.or_else(|| self.calls.sent().find(|entry| entry.token == token).map(|entry| entry.tag()))
     }
 
-    /// The token of a call that the device got on an earlier connection, where tags were different.
+    /// Returns the call's token if it was sent on an earlier connection, in which case the device
+    /// cannot identify it by tag.
     pub(crate) fn carried(&self, tag: Tag) -> Option<CallToken> {
         let token = self.calls.get(tag)?.token;
         self.carried.get(&token).filter(|carried| **carried == tag).map(|_| token)
     }
 
-    /// The calls that the device got on an earlier connection and that have not ended.
+    /// Returns the unfinished calls that were sent on an earlier connection.
     pub(crate) fn awaited(&self) -> Vec<CallToken> {
         self.carried.iter().filter(|(_, tag)| self.expects(**tag)).map(|(token, _)| *token).collect()
     }
 
-    /// The calls that the device runs and that are not this session's, or not any more: their
-    /// places are taken.
+    /// Reserves capacity for the running calls in `resume_report` that this session does not track.
     pub(crate) fn reserve(&mut self, resume_report: &ResumeReport) {
-        // A device that still uses its older connection answers there, so this connection would not
-        // learn when capacity is free.
+        // Skip this if the device still uses its old connection. It sends those results there, so
+        // this session would never see the capacity being freed.
         let here = resume_report
             .running()
             .filter(|token| resume_report.lists_all() && !self.carried.contains_key(token));
@@ -105,8 +109,7 @@ impl<W, C> Device<W, C> {
         self.former = former;
     }
 
-    /// The device has finished a call of an earlier connection, which frees its capacity if the
-    /// call was still running.
+    /// Frees the capacity reserved for `token`, if `resume_report` listed that call as running.
     pub(crate) fn release(&mut self, token: CallToken, resume_report: &ResumeReport) {
         if self.former > 0 && resume_report.runs(token) {
             self.former -= 1;

@@ -1,10 +1,13 @@
-//! Golden scripts of a device's session: blocks of inputs, `---`, the effects.
+//! Golden script tests for the session state machine. Times are in milliseconds, and the inputs
+//! are:
 //!
-//! Inputs: `TIME call NAME DUE [now] [elsewhere]` (`now`: must not wait; `elsewhere`: need not wait
-//! for this device's return), `TIME take NAME`, `TIME done NAME`, `TIME cancel NAME`, `TIME tick`,
-//! `TIME slow`, `TIME eject`, `TIME back`, `capacity N`, `retire`, `end`, `suspend`, `resume`,
-//! `return all|some [running|finished|gone NAME]...`, `TIME told NAME` (the device is done with a
-//! call that is not the session's). Times are milliseconds.
+//! - `TIME call NAME DUE [now] [elsewhere]`, where `now` forbids queueing and `elsewhere` ends the
+//!   call on connection loss
+//! - `TIME take NAME`, `TIME done NAME`, `TIME cancel NAME`
+//! - `TIME tick`, `TIME slow`, `TIME eject`, `TIME back`
+//! - `capacity N`, `retire`, `end`, `suspend`, `resume`
+//! - `return all|some [running|finished|gone NAME]...`, a resume report
+//! - `TIME told NAME`, the completion of a call from a previous session
 
 use std::{collections::HashMap, fmt::Write, time::Duration};
 

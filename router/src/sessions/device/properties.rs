@@ -1,5 +1,5 @@
-//! Properties of a device's session under any inputs: its capacity holds, each call ends once, and
-//! no failure claims too much.
+//! Property tests for the session state machine: for any sequence of inputs, the capacity is
+//! respected, each call ends exactly once, and every outcome is truthful.
 
 use std::{
     collections::{HashMap, HashSet},
@@ -36,8 +36,8 @@ enum Input {
     Eject,
     LetBack,
     Retire,
-    /// The connection is lost, and the device comes back: it got some of what was written, and
-    /// remembers all of it.
+    /// The connection drops and the device resumes. The bit masks select which written calls it
+    /// received, finished and evicted. Its report is complete.
     Flap {
         got: u64,
         finished: u64,
@@ -59,14 +59,14 @@ fn inputs() -> impl Strategy<Value = Input> {
     ]
 }
 
-/// What the property test knows of a session.
+/// The state machine under test, with an independent model of what the device has received.
 struct Model {
     device: Device<usize, ()>,
     ready: Vec<Tag>,
     on_device: HashSet<Tag>,
     ended: HashMap<usize, u32>,
     tags: Vec<Tag>,
-    /// By tag, the call's number, which is its waiter and its token.
+    /// Each call's number, which serves as both its waiter and its token.
     numbers: HashMap<Tag, usize>,
 }
 
@@ -109,12 +109,12 @@ impl Model {
         self.device.resume();
     }
 
-    /// The device may have the call of this waiter.
+    /// Returns `true` if the device may have received the call of `waiter`.
     fn has(&self, waiter: usize) -> bool {
         self.on_device.iter().any(|tag| self.numbers[tag] == waiter)
     }
 
-    /// A call ends with `NOT_EXECUTED`.
+    /// Ends a call with the outcome `NOT_EXECUTED`, and checks that this is true.
     fn end_unsent(&mut self, waiter: usize) {
         assert!(!self.has(waiter), "NOT_EXECUTED must be true");
         self.end(waiter);
@@ -159,7 +159,7 @@ impl Model {
                     CallToWrite::Gone => {}
                 }
             }
-            // Any tag at all: the device may answer what it never got.
+            // Use any tag, because a faulty device may reply to a call that it never received.
             Input::Done(at) if !self.tags.is_empty() => {
                 let tag = self.tags[at % self.tags.len()];
                 if let Some((waiter, _)) = self.device.finish(tag, now) {

@@ -1,5 +1,4 @@
-//! The bounded queue in front of a device. Calls go in the order of their arrival, not of their
-//! deadlines.
+//! The bounded queue of calls waiting for capacity on a device.
 
 use std::collections::VecDeque;
 
@@ -7,19 +6,19 @@ use tokio::time::Instant;
 
 use super::calls::Tag;
 
-/// Calls that wait for room on a device, in the order of their arrival.
+/// A FIFO queue. Calls are ordered by arrival, not by deadline.
 #[derive(Debug)]
 pub(crate) struct Queue {
     waiting: VecDeque<(Tag, Instant)>,
     capacity: usize,
 }
 
-/// The next call of a [`Queue`].
+/// A call popped from a [`Queue`].
 #[derive(Debug, PartialEq, Eq)]
 pub(crate) enum QueuedCall {
-    /// Still has time.
+    /// The call's deadline has not passed.
     Due(Tag),
-    /// Its deadline has passed while it waited.
+    /// The call expired while it was queued.
     Late(Tag),
 }
 
@@ -36,7 +35,7 @@ impl Queue {
         self.capacity
     }
 
-    /// Appends a call; the caller has asked whether there is room.
+    /// Appends a call. The caller is responsible for checking the capacity.
     pub(crate) fn push(&mut self, tag: Tag, deadline: Instant) {
         self.waiting.push_back((tag, deadline));
     }
@@ -51,7 +50,7 @@ impl Queue {
         self.waiting.retain(|(waiting, _)| *waiting != tag);
     }
 
-    /// Empties the queue.
+    /// Removes and returns all calls.
     pub(crate) fn take_all(&mut self) -> Vec<Tag> {
         self.waiting.drain(..).map(|(tag, _)| tag).collect()
     }

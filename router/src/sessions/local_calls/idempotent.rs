@@ -1,5 +1,8 @@
-//! Idempotent calls on this node's devices, behind a lock: which callers wait for which execution.
-//! [`IdempotencyTable`] decides.
+//! Deduplicates idempotent calls on their holder.
+//!
+//! Calls to the same device with the same request ID share one execution, and its result is stored
+//! for later retries. [`IdempotencyTable`] implements the bookkeeping, and this module connects it
+//! to sessions and callers.
 
 use std::sync::Arc;
 
@@ -21,31 +24,30 @@ use crate::{
     },
 };
 
-/// Bytes that an answer is reckoned with beside its payload: names, tables, queues.
+/// Estimated memory used by a stored result in addition to its payload, for keys and table entries.
 const OVERHEAD_BYTES: u64 = 512;
 
-/// An idempotent call on its device.
+/// The key under which calls are deduplicated.
 #[derive(Debug, Clone, PartialEq, Eq, Hash)]
 pub(crate) struct RunKey {
     device: DeviceKey,
     request_id: CompactString,
 }
 
-/// All idempotent calls of this node's devices that run, or that have run not long ago.
+/// The running and recently completed idempotent calls to local devices.
 pub(crate) struct IdempotentCalls {
     table: Mutex<IdempotencyTable<Arc<RunKey>, ReplyTo, DeliveryResult, SessionCall, Instant>>,
 }
 
-/// What becomes of an idempotent call.
+/// How an idempotent call proceeds.
 pub(crate) enum IdempotentStart {
-    /// Execute it, and send the answer to the second value, which passes it on to all waiting
-    /// callers.
+    /// Deliver the call with the given `ReplyTo`, which distributes the result to all waiters.
     Execute(Waiter, ReplyTo),
-    /// It runs already.
+    /// The call has joined an execution that is already running.
     Joined(Waiter),
-    /// It was answered.
+    /// The stored result has been sent to the caller.
     Answered,
-    /// It cannot be taken.
+    /// The call was refused.
     Refused(ReplyTo, Failure),
 }
 
@@ -60,7 +62,7 @@ impl IdempotentCalls {
         Arc::new(Self { table: Mutex::new(IdempotencyTable::new(bounds)) })
     }
 
-    /// Starts or joins the execution of an idempotent call to this device.
+    /// Starts or joins the execution of an idempotent call to `device`.
     pub(crate) fn enter(
         self: &Arc<Self>,
         device: &DeviceKey,
@@ -88,12 +90,12 @@ impl IdempotentCalls {
         }
     }
 
-    /// How many run.
+    /// Returns the number of running executions.
     pub(crate) fn running(&self) -> usize {
         self.table.lock().running()
     }
 
-    /// Forgets calls that ended too long ago.
+    /// Evicts stored results that have expired.
     pub(crate) fn expire(&self) {
         self.table.lock().expire(Instant::now());
     }
@@ -108,7 +110,7 @@ impl IdempotentCalls {
     }
 }
 
-/// Takes the device's answer for all callers that wait for it.
+/// Receives the result of an execution, stores it, and sends it to all waiters.
 struct Execution {
     runs: Arc<IdempotentCalls>,
     key: Arc<RunKey>,
@@ -132,14 +134,14 @@ impl ResultSink for Execution {
 
 impl Drop for Execution {
     fn drop(&mut self) {
-        // Once it was answered, no caller is left.
+        // If a result was delivered, no waiters remain and this does nothing.
         for (_, reply) in self.runs.end(&self.key, self.run, Ending::Void) {
             reply.send(Err(Failure::new(Reason::Internal, Outcome::Unknown, "the call's answer was lost")));
         }
     }
 }
 
-/// A caller that waits for an execution.
+/// One caller's handle to a shared execution.
 #[derive(Clone)]
 pub(crate) struct Waiter {
     runs: Arc<IdempotentCalls>,
@@ -149,13 +151,13 @@ pub(crate) struct Waiter {
 }
 
 impl Waiter {
-    /// The device has accepted the call there.
+    /// Records the session's handle for the execution so that it can be cancelled.
     pub(crate) fn started(&self, call: SessionCall) {
         self.runs.table.lock().started(&self.key, self.run, call);
     }
 
-    /// No device has accepted the call: callers that have joined it meanwhile get the failure.
-    /// Returns the first caller.
+    /// Aborts an execution that the session refused. Callers that have joined in the meantime
+    /// receive `failure`. Returns this waiter's own `ReplyTo`, unless it was already used.
     pub(crate) fn not_started(&self, execution: ReplyTo, failure: &Failure) -> Option<ReplyTo> {
         let mut first = None;
         for (id, reply) in self.runs.end(&self.key, self.run, Ending::Void) {
@@ -165,13 +167,14 @@ impl Waiter {
                 reply.send(Err(failure.clone()));
             }
         }
-        // No caller is left for it to answer.
+        // Drop this only after removing the waiters, or it would fail them with `INTERNAL`.
         drop(execution);
         first
     }
 
-    /// The caller gave up. The execution is cancelled once no caller waits for it. If the caller's
-    /// node is gone it goes on, because the caller may repeat the call through another node.
+    /// Removes this waiter, and cancels the execution if it was the last one. With
+    /// [`CancelReason::Lost`] the execution continues, because the caller may retry through another
+    /// node.
     pub(crate) fn cancel(&self, why: CancelReason) {
         if why == CancelReason::Lost {
             return drop(self.runs.table.lock().vanish(&self.key, self.run, self.id));
@@ -184,13 +187,13 @@ impl Waiter {
                     .send(Err(given_up(why, Stage::Device, Outcome::Unknown)
                         .on_device(self.key.device.device.clone())))
             }
-            // The device's session answers every caller that waits.
+            // The session sends the failure to the remaining waiter.
             Left::Last(call) => call.into_iter().for_each(|call| call.cancel(why)),
         }
     }
 }
 
-/// A kept answer: it took no time now.
+/// Prepares a stored result for a retry by zeroing its timings.
 fn replayed(answer: DeliveryResult) -> DeliveryResult {
     answer.map(|mut reply| {
         reply.timings = DeviceTimings::default();

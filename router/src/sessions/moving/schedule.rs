@@ -1,32 +1,32 @@
-//! When devices that are to leave a node go: one after the other, each at a random moment of its
-//! turn, so that they do not reach the other nodes all at once.
+//! Spreads device moves over time so that they do not all reach the other nodes at once.
 
 use std::time::Duration;
 
-/// The turns of leaving devices.
+/// Assigns consecutive time slices to devices. Each device moves at a random point within its
+/// slice.
 #[derive(Debug, Clone)]
 pub(crate) struct MoveSchedule {
-    /// How long a device's turn is.
+    /// Length of one device's slice.
     turn: Duration,
-    /// When the next turn begins.
+    /// Start of the next slice, relative to the start of the schedule.
     next: Duration,
 }
 
 impl MoveSchedule {
-    /// Turns at a rate.
+    /// Creates a schedule that moves `per_second` devices per second.
     pub(crate) fn at_rate(per_second: u32) -> Self {
         Self { turn: Duration::from_secs(1) / per_second.max(1), next: Duration::ZERO }
     }
 
-    /// Times for this many devices: `per_second` a second, or more if that would not finish
-    /// `within` the given time.
+    /// Like [`Self::at_rate`], but faster if necessary to move all `devices` in `within`.
     pub(crate) fn within(within: Duration, devices: usize, per_second: u32) -> Self {
         let by_time = within.div_f64(devices.max(1) as f64);
         let Self { turn, next } = Self::at_rate(per_second);
         Self { turn: turn.min(by_time), next }
     }
 
-    /// When a connection with this many devices goes. `jitter` is a random number from 0 to 1.
+    /// Returns the delay for a connection with `devices` devices. `jitter` is a random number from
+    /// 0 to 1.
     pub(crate) fn next(&mut self, devices: usize, jitter: f64) -> Duration {
         let turns = self.turn.mul_f64(devices as f64);
         let at = self.next + turns.mul_f64(jitter.clamp(0.0, 1.0));
@@ -34,7 +34,7 @@ impl MoveSchedule {
         at
     }
 
-    /// When the last one has gone.
+    /// Returns the end of the last slice assigned.
     pub(crate) fn end(&self) -> Duration {
         self.next
     }
@@ -73,7 +73,7 @@ mod tests {
                 prop_assert!(begins <= at && at <= schedule.end() && at >= before);
                 before = at;
             }
-            // Fractions of a nanosecond are rounded, for each device.
+            // Allow for a nanosecond of rounding per device.
             prop_assert!(schedule.end() <= within + Duration::from_nanos(devices as u64 + 1));
         }
     }

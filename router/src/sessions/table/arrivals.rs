@@ -1,18 +1,17 @@
-//! Wakes calls that wait for a device whenever one may have become callable, in the order of their
-//! waiting.
+//! Notifies waiting calls, in FIFO order, whenever a device may have become callable.
 
 use std::sync::atomic::{AtomicU64, Ordering};
 
 use tokio::sync::Notify;
 
-/// Counts events that may have made a device callable.
+/// A counter of arrivals that tasks can wait on.
 #[derive(Debug, Default)]
 pub(crate) struct Arrivals {
     count: AtomicU64,
     more: Notify,
 }
 
-/// Waits for further events.
+/// A subscription to [`Arrivals`].
 #[derive(Debug)]
 pub(crate) struct ArrivalWatch<'a> {
     arrivals: &'a Arrivals,
@@ -20,31 +19,31 @@ pub(crate) struct ArrivalWatch<'a> {
 }
 
 impl Arrivals {
-    /// A device may have become callable.
+    /// Signals that a device may have become callable.
     pub(crate) fn add(&self) {
         self.count.fetch_add(1, Ordering::AcqRel);
         self.more.notify_waiters();
     }
 
-    /// Watches for events from now on.
+    /// Subscribes to future arrivals.
     pub(crate) fn watch(&self) -> ArrivalWatch<'_> {
         ArrivalWatch { arrivals: self, seen: self.count.load(Ordering::Acquire) }
     }
 }
 
 impl ArrivalWatch<'_> {
-    /// Ignores the events that have come so far.
+    /// Ignores all arrivals so far.
     pub(crate) fn mark_seen(&mut self) {
         self.seen = self.arrivals.count.load(Ordering::Acquire);
     }
 
-    /// Waits for the next, unless it has come already.
+    /// Waits for an arrival that this watch has not seen, returning immediately if there is one.
     ///
     /// # Cancel safety
-    /// None is missed by dropping the future.
+    /// No arrival is missed if the future is dropped.
     pub(crate) async fn next(&mut self) {
         loop {
-            // Created before the check, so that no event is missed.
+            // Create the future before the check so that no notification is missed.
             let more = self.arrivals.more.notified();
             let before = self.seen;
             self.mark_seen();

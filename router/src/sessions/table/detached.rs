@@ -1,5 +1,5 @@
-//! Sessions of this node that take no new calls and still have some, or may be come back to: by
-//! epoch.
+//! An index of the local sessions that accept no new calls, but may still have unfinished calls or
+//! be resumed.
 
 use std::sync::{
     Arc,
@@ -15,24 +15,25 @@ use crate::{
     sessions::{connection::Connection, live_device::LiveDevice},
 };
 
-/// Why a session takes no new calls.
+/// Why a session accepts no new calls.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(crate) enum DetachedState {
-    /// Its connection is lost. The registry still has it, and its device may come back to it.
+    /// The connection is lost. The session is still registered and can be resumed.
     Resumable,
-    /// The registry has a newer one, or none.
+    /// The registry has a newer session for the device, or none.
     Unregistered,
 }
 
 struct DetachedSession {
     live: Arc<LiveDevice>,
     state: DetachedState,
-    /// The session that was asked about its calls last, and when.
+    /// The epoch of the successor that was last queried about this session's calls, and the time of
+    /// the query.
     asked: Option<(Epoch, Instant)>,
 }
 
-/// The sessions. Their number is bounded by the sessions that were open, as each stays for a resume
-/// window or a retirement.
+/// Detached sessions by epoch. The size is bounded by the number of recently open sessions, because
+/// each stays only for a resume window or a retirement grace period.
 #[derive(Default)]
 pub(crate) struct DetachedSessions {
     by_epoch: Mutex<SeededMap<Epoch, DetachedSession>>,
@@ -40,13 +41,13 @@ pub(crate) struct DetachedSessions {
 }
 
 impl DetachedSessions {
-    /// Adds a session, or changes its state.
+    /// Adds or replaces a session.
     pub(crate) fn insert(&self, live: Arc<LiveDevice>, state: DetachedState) {
         let former = self.by_epoch.lock().insert(live.epoch, DetachedSession { live, state, asked: None });
         self.count(former.map(|former| former.state), Some(state));
     }
 
-    /// The registry no longer has a session. `None`: it is not here.
+    /// Marks a session as [`DetachedState::Unregistered`] and returns it, if it is present.
     pub(crate) fn unregister(&self, epoch: Epoch) -> Option<Arc<LiveDevice>> {
         let mut table = self.by_epoch.lock();
         let detached = table.get_mut(&epoch)?;
@@ -55,49 +56,47 @@ impl DetachedSessions {
         Some(Arc::clone(&detached.live))
     }
 
-    /// Removes a session.
     pub(crate) fn remove(&self, epoch: Epoch) -> Option<(Arc<LiveDevice>, DetachedState)> {
         let removed = self.by_epoch.lock().remove(&epoch)?;
         self.count(Some(removed.state), None);
         Some((removed.live, removed.state))
     }
 
-    /// A newer session of its device is asked about its calls.
+    /// Records that the session `newer` was queried about the calls of the session `epoch`.
     pub(crate) fn ask(&self, epoch: Epoch, newer: Epoch) {
         if let Some(detached) = self.by_epoch.lock().get_mut(&epoch) {
             detached.asked = Some((newer, Instant::now()));
         }
     }
 
-    /// True if that newer session has been asked just now. After a while the question may have been
-    /// lost.
+    /// Returns `true` if `newer` was queried within `limits::QUESTION_TIMEOUT`. An older query may
+    /// have been lost and should be repeated.
     pub(crate) fn has_asked(&self, epoch: Epoch, newer: Epoch) -> bool {
         let asked = self.by_epoch.lock().get(&epoch).and_then(|detached| detached.asked);
         asked.is_some_and(|(of, at)| of == newer && at.elapsed() < limits::QUESTION_TIMEOUT)
     }
 
-    /// A session.
     pub(crate) fn get(&self, epoch: Epoch) -> Option<Arc<LiveDevice>> {
         self.by_epoch.lock().get(&epoch).map(|detached| Arc::clone(&detached.live))
     }
 
-    /// True if the device of this session may resume it.
+    /// Returns `true` if the session with `epoch` can be resumed.
     pub(crate) fn is_resumable(&self, epoch: Epoch) -> bool {
         let is_resumable = |detached: &DetachedSession| detached.state == DetachedState::Resumable;
         self.resumable() > 0 && self.by_epoch.lock().get(&epoch).is_some_and(is_resumable)
     }
 
-    /// How many sessions can be resumed.
+    /// Returns the number of resumable sessions.
     pub(crate) fn resumable(&self) -> usize {
         self.resumable.load(Ordering::Relaxed)
     }
 
-    /// All sessions, as they are now.
+    /// Returns a snapshot of all sessions.
     pub(crate) fn all(&self) -> Vec<Arc<LiveDevice>> {
         self.by_epoch.lock().values().map(|detached| Arc::clone(&detached.live)).collect()
     }
 
-    /// The connections that have them, each once.
+    /// Returns the distinct connections that own these sessions.
     pub(crate) fn connections(&self) -> Vec<Arc<Connection>> {
         let all = self.all();
         let mut connections: Vec<_> = all.iter().map(|live| Arc::clone(&live.connection)).collect();

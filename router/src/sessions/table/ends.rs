@@ -1,4 +1,4 @@
-//! Counts the ends of sessions, and remembers them with their reasons.
+//! Records the end of each session in the metrics and the device log.
 
 use compact_str::CompactString;
 use rollcall_proto::device::CloseCode;
@@ -18,7 +18,7 @@ use crate::{
 };
 
 impl<R: Registrar> SessionTable<R> {
-    /// A session of this node has ended.
+    /// Records the end of a local session.
     pub(super) fn has_ended(&self, live: &LiveDevice, code: CloseCode) {
         self.context.metrics.closed(code);
         let end = SessionEnd {
@@ -31,10 +31,11 @@ impl<R: Registrar> SessionTable<R> {
         self.context.device_log.ended(&live.key, end);
     }
 
-    /// The log says that a session of any node was closed.
+    /// Records that an applied Raft entry closed a session, which may have been on any node.
     pub(crate) fn closed_in_log(&self, device: &DeviceKey, session: &SessionRef, cause: CloseCause) {
         if !self.registry.lease_held() {
-            // A node that starts, or was cut off, reads what happened a while ago.
+            // A node that is starting or was partitioned replays old entries, so the time of the
+            // close is unknown.
             return self.context.device_log.ended_unseen(device);
         }
         let reason = match cause {
@@ -52,7 +53,7 @@ impl<R: Registrar> SessionTable<R> {
 fn reason(session: &SessionStatus, code: CloseCode) -> EndReason {
     match code {
         CloseCode::Unspecified if session.has_left() => EndReason::Left,
-        // Its device did not come back: the reason is that of the loss.
+        // The resume window expired, so report why the connection was lost.
         CloseCode::Unspecified => match session.lost_by() {
             CloseCode::Heartbeat => EndReason::Silent,
             CloseCode::TooSlow => EndReason::TooSlow,

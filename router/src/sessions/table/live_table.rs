@@ -1,5 +1,6 @@
-//! The live devices of this node, by epoch and by group. Locks are held for a look-up or a change
-//! only.
+//! The sessions that accept calls, indexed by epoch and by group.
+//!
+//! Both indexes are sharded, and their locks are held only for a single lookup or update.
 
 use std::{
     hash::BuildHasher,
@@ -32,7 +33,8 @@ use crate::{
 
 const SHARDS: usize = 16;
 
-/// Epochs rise by position in a batch, then by index: mixes both into the low bits.
+/// Returns the shard for `epoch`. An epoch consists of a log index and a position within the batch,
+/// so both are mixed into the low bits.
 fn shard(epoch: Epoch) -> usize {
     ((epoch.0 ^ epoch.0 >> 12) % SHARDS as u64) as usize
 }
@@ -45,11 +47,11 @@ struct Members {
 }
 
 impl Members {
-    /// The position of the least loaded matching device, and whether it has room.
+    /// Returns the index and readiness of the least loaded device that matches `query`.
     fn pick(&self, query: GroupQuery<'_>, turn: usize) -> Option<(usize, Readiness)> {
         let len = self.devices.len();
         let start = turn % len.max(1);
-        // Equal devices share their profile.
+        // Identical devices share one profile, so cache the match result for the previous profile.
         let mut judged: Option<(&Arc<Profile>, bool)> = None;
         let matching = (start..len).chain(0..start).filter_map(|at| {
             let (_, live) = self.devices.get_index(at)?;
@@ -65,31 +67,29 @@ impl Members {
     }
 }
 
-/// The live devices of this node.
 #[derive(Default)]
 pub(crate) struct LiveTable {
     by_epoch: [RwLock<SeededMap<Epoch, Arc<LiveDevice>>>; SHARDS],
     by_group: [RwLock<HashMap<GroupKey, Members>>; SHARDS],
     hasher: RandomState,
     len: AtomicUsize,
-    /// Held for a change: between its steps, the two tables differ.
+    /// Serialises updates to a session, during which the two indexes briefly disagree.
     changes: [Mutex<()>; SHARDS],
 }
 
 impl LiveTable {
-    /// How many devices there are.
     pub(crate) fn len(&self) -> usize {
         self.len.load(Ordering::Relaxed)
     }
 
-    /// Adds a device, or replaces the version of its session that is there.
+    /// Adds a session, or replaces the version with the same epoch.
     pub(crate) fn insert(&self, live: &Arc<LiveDevice>) {
         let _changes = self.changes[shard(live.epoch)].lock();
         self.put(live);
     }
 
-    /// Replaces the version of a device's session that is there. Returns false if there is none, or
-    /// it is on another connection by now.
+    /// Replaces the stored version of a session. Returns `false` if the session is absent or has
+    /// moved to another connection.
     pub(crate) fn replace(&self, live: &Arc<LiveDevice>) -> bool {
         let _changes = self.changes[shard(live.epoch)].lock();
         let is_there = self.get(live.epoch).is_some_and(|at| Arc::ptr_eq(&at.connection, &live.connection));
@@ -115,7 +115,6 @@ impl LiveTable {
         live.counted.join(live.profile.groups.iter().map(join).collect());
     }
 
-    /// Removes the device of this epoch; `None`: it is not there.
     pub(crate) fn remove(&self, epoch: Epoch) -> Option<Arc<LiveDevice>> {
         let _changes = self.changes[shard(epoch)].lock();
         let live = self.epochs(epoch).write().remove(&epoch)?;
@@ -124,12 +123,12 @@ impl LiveTable {
         Some(live)
     }
 
-    /// The device of this epoch.
     pub(crate) fn get(&self, epoch: Epoch) -> Option<Arc<LiveDevice>> {
         self.epochs(epoch).read().get(&epoch).cloned()
     }
 
-    /// The least loaded matching device of a group; equals take turns. `None`: none matches.
+    /// Picks the least loaded device that matches `query`, rotating among equals. Returns `None` if
+    /// none matches.
     pub(crate) fn pick(&self, query: GroupQuery<'_>) -> Option<(Arc<LiveDevice>, Readiness)> {
         let groups = self.groups(query.namespace, query.group).read();
         let members = groups.get(&GroupRef { namespace: query.namespace, group: query.group })?;
@@ -137,7 +136,8 @@ impl LiveTable {
         members.devices.get_index(at).map(|(_, live)| (Arc::clone(live), readiness))
     }
 
-    /// True if a matching device of a group can start a call now. No device loses its turn by it.
+    /// Returns `true` if a device that matches `query` can start a call immediately. Does not
+    /// advance the rotation.
     pub(crate) fn has_room(&self, query: GroupQuery<'_>) -> bool {
         let groups = self.groups(query.namespace, query.group).read();
         let members = groups.get(&GroupRef { namespace: query.namespace, group: query.group });
@@ -145,13 +145,13 @@ impl LiveTable {
         matches!(picked, Some((_, Readiness::Ready)))
     }
 
-    /// The calls on a group's devices, as they are from now on; `None`: there are no devices.
+    /// Returns the group's shared call counter, or `None` if the group has no local devices.
     pub(crate) fn load_of(&self, namespace: &str, group: &str) -> Option<Arc<GroupLoad>> {
         let groups = self.groups(namespace, group).read();
         groups.get(&GroupRef { namespace, group }).map(|members| Arc::clone(&members.load))
     }
 
-    /// All devices, as they are now.
+    /// Returns a snapshot of all sessions.
     pub(crate) fn all(&self) -> Vec<Arc<LiveDevice>> {
         self.by_epoch.iter().flat_map(|shard| shard.read().values().cloned().collect::<Vec<_>>()).collect()
     }

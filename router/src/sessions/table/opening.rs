@@ -1,20 +1,20 @@
-//! Devices whose attach waits for its commit.
+//! Tracks the devices that have an attach waiting for its commit.
 
 use hashbrown::HashMap;
 use parking_lot::Mutex;
 use rollcall_registry::model::ids::DeviceKey;
 
-/// Devices whose attach waits for its commit, with the number of such attaches.
+/// The number of pending attaches per device.
 #[derive(Debug, Default)]
 pub(crate) struct OpeningDevices(Mutex<HashMap<DeviceKey, u32>>);
 
 impl OpeningDevices {
-    /// An attach of the device waits from now on.
+    /// Records the start of an attach.
     pub(crate) fn add(&self, device: &DeviceKey) {
         *self.0.lock().entry(device.clone()).or_default() += 1;
     }
 
-    /// An attach of the device waits no longer.
+    /// Records the end of an attach, successful or not.
     pub(crate) fn remove(&self, device: &DeviceKey) {
         let mut devices = self.0.lock();
         if let Some(count) = devices.get_mut(device) {
@@ -25,12 +25,10 @@ impl OpeningDevices {
         }
     }
 
-    /// True if an attach of the device waits.
     pub(crate) fn contains(&self, device: &DeviceKey) -> bool {
         self.0.lock().contains_key(device)
     }
 
-    /// True if no attach waits.
     pub(crate) fn is_empty(&self) -> bool {
         self.0.lock().is_empty()
     }

@@ -1,5 +1,5 @@
-//! Keeps sessions equal to their records: an administrator may assign groups and labels, or end a
-//! session, at any time.
+//! Keeps local sessions consistent with their registry records. An administrator can assign groups
+//! and labels, or end a session, at any time.
 
 use std::sync::Arc;
 
@@ -16,14 +16,14 @@ use super::SessionTable;
 use crate::sessions::{connection::state::Supersession, live_device::LiveDevice};
 
 impl<R: Registrar> SessionTable<R> {
-    /// The profile in the device's record, if that still has this session.
+    /// Returns the profile in the device's record if the record still has the session `epoch`.
     pub(crate) fn registered_profile(&self, key: &DeviceKey, epoch: Epoch) -> Option<Arc<Profile>> {
         let device = self.registry.view().device(key)?;
         device.session.is_some_and(|session| session.epoch == epoch).then_some(device.profile)
     }
 
-    /// Gives a session the profile of its record. To be called after each change of either of them,
-    /// so that the last call finds them equal.
+    /// Applies the record's profile to the session. Must be called after every change to either of
+    /// them, so that the two converge.
     pub(crate) fn sync_with_record(&self, epoch: Epoch) {
         while let Some(live) = self.live.get(epoch) {
             let registered = self.registered_profile(&live.key, epoch);
@@ -32,15 +32,15 @@ impl<R: Registrar> SessionTable<R> {
             if !live.connection.reassigned(Arc::clone(&renewed)) {
                 return;
             }
-            // If its device has just left, or come back on another connection, the next review
-            // handles it.
+            // If the device has just disconnected or resumed on another connection, the next
+            // comparison catches up.
             if self.live.replace(&renewed) {
                 self.arrivals.add();
             }
         }
     }
 
-    /// Compares all sessions of this node with their records, in a task of its own.
+    /// Spawns a task that runs [`Self::compare`] on every local session.
     pub(crate) fn compare_all(&self) {
         let Some(me) = self.me.upgrade() else { return };
         self.runtime.spawn(async move {
@@ -49,7 +49,8 @@ impl<R: Registrar> SessionTable<R> {
         });
     }
 
-    /// Compares a session of this node with its record, and does what follows from a difference.
+    /// Compares a session with its record, and updates, supersedes or closes the session if they
+    /// differ.
     pub(crate) fn compare(&self, live: &LiveDevice) {
         let session = self.registry.view().device(&live.key).and_then(|device| device.session);
         match session {
@@ -58,8 +59,8 @@ impl<R: Registrar> SessionTable<R> {
                 let same_instance = session.instance == live.instance;
                 self.superseded(live.epoch, Supersession { winner: session.epoch, same_instance });
             }
-            // The record is void, not gone: the session is announced again once this node is
-            // registered.
+            // The record's session is invalid only because this node's lease expired. The announcer
+            // will register it again.
             None if live.incarnation != self.registry.incarnation() => self.lapsed.notify_one(),
             None => self.ended(live.epoch, CloseCode::GoingAway, "the registry no longer has the session"),
         }

@@ -1,9 +1,8 @@
-//! Decides when a site counts as lost: its access point or uplink has died, and devices that seem
-//! connected are silent.
+//! Pure rules for detecting the loss of a site, such as a failed access point or uplink.
 //!
-//! A single loss takes two heartbeats to be noticed. Once half of a site was lost within a few
-//! seconds, its other devices are checked at once: each gets a heartbeat, and no calls until it has
-//! answered.
+//! Detecting a single dead connection takes two heartbeat intervals, during which calls to it hang.
+//! When at least half of a site's devices are lost within a few seconds, the site is considered
+//! lost. Its remaining devices are then pinged immediately and receive no calls until they respond.
 
 use std::time::Duration;
 
@@ -13,7 +12,7 @@ use tokio::time::Instant;
 
 use crate::limits;
 
-/// The sites of this node's devices.
+/// Device counts and loss state for each site with local devices.
 #[derive(Debug, Default)]
 pub(crate) struct Sites {
     sites: HashMap<CompactString, Site>,
@@ -23,7 +22,7 @@ pub(crate) struct Sites {
 #[derive(Debug)]
 struct Site {
     present: u32,
-    /// Losses since `counted`.
+    /// Number of devices lost since `counted`.
     recent: u32,
     counted: Instant,
     loss: Option<Loss>,
@@ -32,23 +31,23 @@ struct Site {
 #[derive(Debug, Clone, Copy)]
 struct Loss {
     since: Instant,
-    /// How many there were before.
+    /// Number of devices before the loss.
     before: u32,
-    /// The fewest that were left.
+    /// The lowest number of devices since the loss.
     left: u32,
 }
 
-/// What a lost device means for its site.
+/// What the loss of a device implies.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(crate) enum LossScope {
-    /// Nothing.
+    /// No change for the site.
     Device,
-    /// The site counts as lost from now on: check its other devices.
+    /// The site is now considered lost, so its other devices must be checked.
     Site,
 }
 
 impl Sites {
-    /// A device of the site is here.
+    /// Records that a device of `site` has connected.
     pub(crate) fn arrived(&mut self, site: &str, now: Instant) {
         if let Some(known) = self.sites.get_mut(site) {
             known.present += 1;
@@ -58,14 +57,14 @@ impl Sites {
         }
     }
 
-    /// A device of the site has gone as it was meant to.
+    /// Records that a device of `site` has disconnected gracefully.
     pub(crate) fn left(&mut self, site: &str, now: Instant) {
         let Some(known) = self.sites.get_mut(site) else { return };
         known.present = known.present.saturating_sub(1);
         self.review(site, now);
     }
 
-    /// A device of the site was lost.
+    /// Records that a device of `site` has lost its connection.
     pub(crate) fn lost(&mut self, site: &str, now: Instant) -> LossScope {
         let Some(known) = self.sites.get_mut(site) else { return LossScope::Device };
         if now.saturating_duration_since(known.counted) > limits::SITE_LOSS_WINDOW {
@@ -84,18 +83,19 @@ impl Sites {
         LossScope::Site
     }
 
-    /// True if any site is lost: otherwise nothing else needs to be asked.
+    /// Returns `true` if any site is considered lost.
     pub(crate) fn any_lost(&self) -> bool {
         self.lost > 0
     }
 
-    /// If the site is lost: when calls for it may come again.
+    /// Returns the retry delay for calls to `site` if it is considered lost.
     pub(crate) fn retry_after(&mut self, site: &str, now: Instant) -> Option<Duration> {
         self.review(site, now);
         self.sites.get(site)?.loss.map(|_| limits::SITE_RETRY_AFTER)
     }
 
-    /// A loss is over when half of the missing devices are back, or after `MAX_SITE_LOSS`.
+    /// Clears a loss once half of the missing devices are back or `MAX_SITE_LOSS` has passed, and
+    /// removes the site if it is empty.
     fn review(&mut self, site: &str, now: Instant) {
         let Some(known) = self.sites.get_mut(site) else { return };
         if let Some(loss) = &mut known.loss {
@@ -119,8 +119,8 @@ mod tests {
 
     use super::*;
 
-    /// Effects of a script of inputs: `TIME arrive N`, `TIME lose N`, `TIME leave N`, `TIME ask`.
-    /// Times in milliseconds.
+    /// Runs a script and returns its effects. The inputs are `TIME arrive N`, `TIME lose N`,
+    /// `TIME leave N` and `TIME ask`, with times in milliseconds.
     fn run(script: &str) -> String {
         let (start, mut sites, mut said) = (Instant::now(), Sites::default(), String::new());
         for line in script.lines() {

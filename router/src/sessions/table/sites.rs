@@ -1,5 +1,5 @@
-//! Devices that are lost together with their site: the rest of the site gets no calls until it
-//! gives a sign of life.
+//! Applies the rules of `site_loss` to the session table: when a site is lost, its remaining
+//! devices receive no calls until they respond to a ping.
 
 use std::sync::{
     Arc,
@@ -24,14 +24,14 @@ use crate::{
     sessions::{failures, live_device::LiveDevice},
 };
 
-/// The label that says where a device is.
+/// The label that names a device's site.
 pub(crate) const SITE_LABEL: &str = "site";
 
-/// The sites of this node's devices.
+/// [`Sites`] behind a lock.
 #[derive(Debug, Default)]
 pub(crate) struct SiteWatch {
     sites: Mutex<Sites>,
-    /// Spares readers the lock while no site is lost.
+    /// Lets readers skip the lock while no site is lost.
     any_lost: AtomicBool,
 }
 
@@ -44,20 +44,21 @@ impl SiteWatch {
     }
 }
 
-/// The site of a device with this profile.
+/// Returns the value of the profile's `site` label.
 pub(crate) fn site_of(profile: &Profile) -> Option<CompactString> {
     profile.labels.iter().find(|(key, _)| key == SITE_LABEL).map(|(_, site)| site.clone())
 }
 
 impl<R: Registrar> SessionTable<R> {
-    /// A device can be called from now on.
+    /// Counts a session that has become live towards its site.
     pub(crate) fn site_gains(&self, live: &LiveDevice) {
         if let Some(site) = &live.site {
             self.sites.with(|sites, now| sites.arrived(site, now));
         }
     }
 
-    /// A device's session is over.
+    /// Removes a session from its site's count, and checks the site's other devices if this loss
+    /// indicates a site failure.
     pub(crate) fn site_loses(&self, live: &LiveDevice, code: CloseCode) {
         let Some(site) = &live.site else { return };
         let lost = matches!(code, CloseCode::Unspecified | CloseCode::Heartbeat | CloseCode::TooSlow);
@@ -69,12 +70,12 @@ impl<R: Registrar> SessionTable<R> {
             && let Some(me) = self.me.upgrade()
         {
             let site = site.clone();
-            // Not here: a connection's lock may be held.
+            // Spawn a task, because the caller may hold a connection's lock.
             self.runtime.spawn(async move { me.check_site(&site) });
         }
     }
 
-    /// Checks whether the other devices of a site still answer; until they do, they get no calls.
+    /// Pings the remaining devices of `site` and blocks calls to each until it responds.
     fn check_site(&self, site: &str) {
         self.context.metrics.sites_lost.increment(1);
         let of_site = |live: &Arc<LiveDevice>| live.site.as_deref() == Some(site);
@@ -90,8 +91,8 @@ impl<R: Registrar> SessionTable<R> {
         }
     }
 
-    /// The failure of a call for which no device was there: `SITE_LOST` if its site was lost,
-    /// otherwise its own.
+    /// Replaces the failure of a call that found no device with `SITE_LOST` if the call's site is
+    /// lost. The site comes from the call's labels or from the named device.
     pub(crate) fn sum_up_site(&self, call: &Call, failure: Failure) -> Failure {
         if !self.sites.any_lost.load(Ordering::Relaxed) {
             return failure;

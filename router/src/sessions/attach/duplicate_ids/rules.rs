@@ -1,10 +1,9 @@
-//! Decides which of several agent processes with one device id is admitted, and how long the others
-//! wait.
+//! Pure rules for arbitrating between agent processes that use the same device ID.
 //!
-//! A process that takes a device over from another one is admitted: devices are restarted and
-//! replaced. When that goes on, the process that has the device keeps it for a while, which doubles
-//! with each takeover, and the others wait. The node cannot know which of them is the genuine
-//! device, so they take turns of growing length.
+//! The first few takeovers are admitted immediately, because devices do get restarted and replaced.
+//! If takeovers continue, the current process keeps the device for a hold time that doubles with
+//! each takeover, and the others have to wait. The node cannot tell which process is the real
+//! device, so the processes take turns of increasing length.
 
 use std::time::Duration;
 
@@ -15,7 +14,7 @@ use tokio::time::Instant;
 
 use crate::limits;
 
-/// The devices that were taken over lately.
+/// The takeover history of recently contested devices.
 #[derive(Debug)]
 pub(crate) struct DuplicateIds {
     histories: HashMap<DeviceKey, TakeoverHistory>,
@@ -24,48 +23,47 @@ pub(crate) struct DuplicateIds {
 
 #[derive(Debug)]
 struct TakeoverHistory {
-    /// How often the device was taken over, each time soon after the time before.
+    /// Number of takeovers, each within `limits::TAKEOVER_MEMORY` of the previous one.
     takeovers: u32,
     last: Instant,
-    /// The address of the process that has it now.
+    /// Remote address of the process that currently has the device.
     holder_from: CompactString,
-    /// Until when a process that was admitted may still take over.
+    /// Other processes wait until this time, so that an admitted one can complete its takeover.
     expected_until: Instant,
-    /// The session whose process was last asked for a sign of life, and when. `None`: none was
-    /// asked since the last takeover, or it did not answer.
+    /// Epoch and time of the last liveness check. `None` if there has been none since the last
+    /// takeover, or if it failed.
     asked: Option<(Epoch, Instant)>,
-    /// When a takeover was logged.
+    /// When a takeover was last logged.
     logged: Option<Instant>,
 }
 
-/// The answer to a process that would take a device over from another one.
+/// The decision on an attach that would take a device over from another process.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(crate) enum TakeoverDecision {
-    /// It is admitted.
+    /// Admit the attach.
     Admit,
-    /// It is admitted if the other process does not answer; otherwise it waits so long.
+    /// Check the current process. Admit the attach if that process is unresponsive, and otherwise
+    /// refuse it for the given time.
     Ask(Duration),
-    /// It waits so long.
+    /// Refuse the attach for the given time.
     Wait(Duration),
 }
 
-/// A device was taken over once more than happens to devices that are in order.
+/// A takeover beyond the number that is normal for a healthy device.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub(crate) struct Flap {
-    /// How often by now.
+    /// Number of takeovers so far.
     pub(crate) takeovers: u32,
-    /// The address of the process that had the device before.
+    /// Remote address of the process that lost the device.
     pub(crate) former_from: CompactString,
-    /// Is the takeover to be logged?
     pub(crate) log: TakeoverLog,
 }
 
-/// Is a takeover to be logged?
+/// Whether to log a takeover. Logging is rate-limited per device.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(crate) enum TakeoverLog {
-    /// Yes.
     Now,
-    /// No: one was logged not long ago.
+    /// Skip it, because another was logged recently.
     LoggedLately,
 }
 
@@ -74,7 +72,7 @@ impl TakeoverHistory {
         Self { takeovers: 1, last: now, holder_from, expected_until: now, asked: None, logged: None }
     }
 
-    /// How long the process that took the device last keeps it.
+    /// Returns the hold time of the process that took over last.
     fn keep(&self) -> Duration {
         match self.takeovers.checked_sub(limits::TAKEOVERS_FREE + 1) {
             None => Duration::ZERO,
@@ -90,23 +88,23 @@ impl TakeoverHistory {
 }
 
 impl DuplicateIds {
-    /// Nothing was taken over.
     pub(crate) fn new(now: Instant) -> Self {
         Self { histories: HashMap::new(), swept: now }
     }
 
-    /// True if any device was taken over lately.
+    /// Returns `true` if any takeover is on record.
     pub(crate) fn any(&self) -> bool {
         !self.histories.is_empty()
     }
 
-    /// How often a device was taken over lately.
+    /// Returns the number of recent takeovers of `device`.
     pub(crate) fn takeovers(&self, device: &DeviceKey, now: Instant) -> u32 {
         let history = self.histories.get(device).filter(|history| !history.is_over(now));
         history.map_or(0, |history| history.takeovers)
     }
 
-    /// A device was taken over by a process that comes from this address.
+    /// Records a takeover by a process at the address `from`. Returns a [`Flap`] if there have been
+    /// more than `limits::TAKEOVERS_FREE`.
     pub(crate) fn taken_over(&mut self, device: &DeviceKey, from: &str, now: Instant) -> Option<Flap> {
         let Some(history) = self.histories.get_mut(device).filter(|history| !history.is_over(now)) else {
             self.remember(device, from, now);
@@ -129,7 +127,7 @@ impl DuplicateIds {
         Some(Flap { takeovers: history.takeovers, former_from, log })
     }
 
-    /// A process would take a device over from another one, which has this session.
+    /// Decides on an attach that would take `device` over from the session with the epoch `holder`.
     pub(crate) fn attach(&mut self, device: &DeviceKey, holder: Epoch, now: Instant) -> TakeoverDecision {
         let Some(history) = self.histories.get_mut(device).filter(|history| !history.is_over(now)) else {
             self.histories.remove(device);
@@ -145,7 +143,7 @@ impl DuplicateIds {
             history.expected_until = now + limits::TAKEOVER_EXPECTED;
             return TakeoverDecision::Admit;
         }
-        // Another session's process may be dead, however lately the one before it has answered.
+        // A recent check counts only if it was for the same session.
         let lately = |(of, at): (Epoch, Instant)| {
             of == holder && now.saturating_duration_since(at) < limits::LIVENESS_INTERVAL
         };
@@ -156,15 +154,16 @@ impl DuplicateIds {
         TakeoverDecision::Ask(wait)
     }
 
-    /// The process that has the device did not answer: the next attach asks it again.
+    /// Records a failed liveness check, so that the next attach checks again instead of waiting.
     pub(crate) fn is_dead(&mut self, device: &DeviceKey) {
         if let Some(history) = self.histories.get_mut(device) {
             history.asked = None;
         }
     }
 
-    /// Beyond the bound a device is remembered only if others can be forgotten: devices that were
-    /// taken over a few times, and not just now.
+    /// Starts a history for `device`. If the table is full, it first evicts the entries that have
+    /// expired or that have few takeovers and no very recent one. If that frees no space, the
+    /// takeover is not recorded.
     fn remember(&mut self, device: &DeviceKey, from: &str, now: Instant) {
         if self.histories.len() >= limits::TAKEOVER_RECORDS && !self.histories.contains_key(device) {
             if now.saturating_duration_since(self.swept) < limits::TAKEOVER_SWEEP {

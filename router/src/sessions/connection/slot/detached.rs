@@ -1,4 +1,4 @@
-//! A session between two connections: calls that end, calls that wait, and the device's return.
+//! Detaching a session when its connection is lost, and resuming it on a new one.
 
 use rollcall_proto::device::{self, attach_response::Frame};
 use rollcall_session::ReceiveCredit;
@@ -18,15 +18,16 @@ use crate::{
     },
 };
 
-/// A session without a connection.
+/// The state of a session that has no connection.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(crate) struct Detachment {
-    /// Until when its calls wait for the device's return.
+    /// End of the resume window.
     pub(crate) until: Instant,
 }
 
 impl OpenSlot {
-    /// The connection is lost: no new calls are taken, and calls that the device may have wait.
+    /// Detaches the session until `until`. Unsent calls fail, and calls that the device may have
+    /// received wait for it to reconnect.
     pub(crate) fn suspend(
         &mut self,
         until: Instant,
@@ -44,8 +45,8 @@ impl OpenSlot {
         self.report(ended, outbox, effects, |ended| failures::session_ended(EndCause::Lost, ended.outcome));
     }
 
-    /// The device has come back to this session on another connection; its first frames are said
-    /// already.
+    /// Resumes the session on a new connection and reconciles its calls with `resume_report`. The
+    /// `Attached` frame must already be queued.
     pub(crate) fn resume(
         &mut self,
         resume_report: &ResumeReport,
@@ -54,9 +55,9 @@ impl OpenSlot {
         effects: &mut Effects,
     ) {
         self.detachment = None;
-        // Its return is a sign of life.
+        // Reconnecting proves that the device is reachable, even if its site was lost.
         self.live.status.trust();
-        // Its health call, if there was one, went with the connection.
+        // Any outstanding health probe was lost with the old connection.
         self.forget_health();
         self.health = Health::new();
         self.device.readmit(now);
@@ -80,13 +81,13 @@ impl OpenSlot {
         unwanted
     }
 
-    /// The calls that wait for the device's return.
+    /// Returns the calls that are waiting for the device to reconnect.
     pub(crate) fn awaited(&self) -> Vec<CallToken> {
         self.device.awaited()
     }
 
-    /// The device's answer came over another connection, perhaps of another node. Returns it if no
-    /// caller waits for it here.
+    /// Completes a call with a result that arrived on another connection, possibly via another
+    /// node. Returns `answer` back if no caller is waiting for it here.
     pub(crate) fn answered_elsewhere(
         &mut self,
         token: CallToken,
@@ -100,7 +101,7 @@ impl OpenSlot {
         None
     }
 
-    /// The device still runs calls of its former sessions: they take up its capacity.
+    /// Reserves capacity for the calls of previous sessions that the device is still running.
     pub(crate) fn reserve(&mut self) {
         if let Some(resume_report) = &self.live.resume_report {
             self.device.reserve(resume_report);

@@ -1,7 +1,8 @@
-//! The events of a session: checks them, applies the device's rate, and counts those that are dropped.
+//! Validates and rate-limits the events of a session, and counts those that are dropped.
 //!
-//! Dropped events are reported in summaries: before the next admitted event, on each sweep, and when the session ends. So a device far
-//! above its rate causes about as much work for subscribers as one at its rate.
+//! Dropped events are reported in summaries: before the next admitted event, on each sweep, and
+//! when the session ends. A device far above its rate limit therefore causes about as much work for
+//! subscribers as one at the limit.
 
 use std::{collections::BTreeMap, mem, sync::Arc};
 
@@ -24,18 +25,21 @@ use crate::{
     },
 };
 
-/// Topics that one summary of dropped events distinguishes: 16 KiB of names at most.
+/// Maximum number of distinct topics in one summary of dropped events, which bounds the names to 16
+/// KiB.
 const DROPPED_TOPICS: usize = 128;
 
-/// How many events a device has sent lately.
+/// A per-session event rate limiter, based on the generic cell rate algorithm.
 #[derive(Debug, Default)]
 struct EventRate {
-    /// Until when the rate allows no more than there were; `None`: there was none.
+    /// The time at which the cost of all admitted events is paid off. `None` before the first
+    /// event.
     used_until: Option<Instant>,
 }
 
 impl EventRate {
-    /// Counts an event with a payload of this size. `false`: the device sends too many.
+    /// Charges an event with a payload of `bytes` bytes. Returns `false` if the device has exceeded
+    /// its rate.
     fn admit(&mut self, bytes: usize, now: Instant) -> bool {
         let begin = self.used_until.map_or(now, |until| until.max(now));
         if begin.saturating_duration_since(now) >= limits::EVENT_BURST {
@@ -46,7 +50,7 @@ impl EventRate {
     }
 }
 
-/// The session that events come from.
+/// The session that published an event.
 #[derive(Debug, Clone)]
 struct Source {
     device: DeviceKey,
@@ -60,7 +64,7 @@ impl Source {
     }
 }
 
-/// The rate of a session's events, and the dropped ones that have not been reported yet.
+/// A session's rate limiter and its counts of dropped events that have not been reported yet.
 #[derive(Debug, Default)]
 pub(crate) struct SessionEvents {
     rate: EventRate,
@@ -69,7 +73,7 @@ pub(crate) struct SessionEvents {
 }
 
 impl SessionEvents {
-    /// Passes an event on, or counts it as dropped.
+    /// Passes an event to the host, or counts it as dropped.
     fn receive(
         &mut self,
         source: Source,
@@ -81,7 +85,7 @@ impl SessionEvents {
         let device::Event { name: topic, payload, content_type } = event;
         let counters = &context.metrics.device_events;
         match check_event(&topic, payload.len(), &content_type) {
-            // No subscriber expects an event of an invalid topic.
+            // No subscriber can be waiting for an invalid topic, so do not report a loss.
             Err(InvalidEvent::Topic) => counters.invalid.increment(1),
             Err(InvalidEvent::TooLarge) => {
                 counters.invalid.increment(1);
@@ -126,7 +130,7 @@ impl SessionEvents {
 }
 
 impl OpenSlot {
-    /// Handles an event of the device.
+    /// Handles an `Event` frame.
     pub(crate) fn event(&mut self, event: device::Event, inbox: FrameContext<'_>) -> FrameStatus {
         let events = self.events.get_or_insert_default();
         events.receive(Source::of(&self.live), event, &self.context, inbox.now, inbox.effects);
@@ -151,16 +155,18 @@ impl OpenSlot {
     }
 }
 
-/// What happens to the events that an agent sent before it received the close of its slot.
+/// How to treat events that the agent sent before it learned that its slot was closed.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(crate) enum LateEvents {
-    /// The device moved, or the node stops: the events are as valid as earlier ones.
+    /// Deliver them, because the device moved or the node is stopping.
     Deliver,
-    /// The session was ended against the agent's will, perhaps because the device is no longer trusted.
+    /// Count them as lost. The session was terminated, possibly because the device is no longer
+    /// trusted.
     CountAsLost,
 }
 
-/// What remains of a session after the node has closed its slot, for the events that are still in flight.
+/// The remains of a session whose slot the node has closed, kept to handle events that are still in
+/// flight.
 #[derive(Debug)]
 pub(crate) struct ClosedSlot {
     source: Source,
@@ -171,14 +177,14 @@ pub(crate) struct ClosedSlot {
 }
 
 impl ClosedSlot {
-    /// Continues the event rate of `open`.
+    /// Takes over the rate limiter state of `open`.
     pub(crate) fn new(open: &OpenSlot, late: LateEvents) -> Self {
         let used_until = open.events.as_ref().and_then(|events| events.rate.used_until);
         let events = SessionEvents { rate: EventRate { used_until }, ..SessionEvents::default() };
         Self { source: Source::of(&open.live), events, late, expires: None }
     }
 
-    /// Returns whether late events are passed on.
+    /// Returns whether late events are delivered.
     pub(crate) fn delivers(&self) -> bool {
         self.late == LateEvents::Deliver
     }
@@ -205,7 +211,7 @@ impl ClosedSlot {
         self.events.report_dropped(&self.source.device, &self.source.profile, effects);
     }
 
-    /// Reports dropped events. Returns false once no further event is expected.
+    /// Reports dropped events. Returns `false` once no more events are expected.
     pub(crate) fn tick(&mut self, now: Instant, effects: &mut Effects) -> bool {
         self.report_dropped_events(effects);
         now < *self.expires.get_or_insert(now + limits::RETIRE_GRACE)

@@ -1,4 +1,4 @@
-//! Health calls: sends them, and ejects or readmits the device as `placement::health` decides.
+//! Sends health probes, and ejects or readmits the device as `placement::health` decides.
 
 use std::sync::Arc;
 
@@ -12,18 +12,20 @@ use crate::{
     sessions::{connection::effects::Effects, device::calls::Tag, failures},
 };
 
-/// The built-in action that runs where an agent's handlers run, beside its capacity.
+/// The built-in action for health probes. It runs in the same context as the agent's handlers but
+/// does not count against its capacity.
 pub(crate) const HEALTH_ACTION: &str = "rollcall.health";
-/// The low half of a health call's tag: no table of calls is as long.
+/// The low 32 bits of every probe's tag. The call table never grows that large, so probe tags
+/// cannot collide with call tags.
 const PROBE_INDEX: u64 = u32::MAX as u64;
 
-/// True if a tag is that of a health call.
+/// Returns `true` if `tag` belongs to a health probe.
 pub(crate) fn is_probe(tag: Tag) -> bool {
     tag.0 & PROBE_INDEX == PROBE_INDEX
 }
 
 impl OpenSlot {
-    /// Carries out an action of the device's health check.
+    /// Carries out an action requested by the health state machine.
     pub(crate) fn carry_out(
         &mut self,
         order: Option<HealthAction>,
@@ -55,7 +57,8 @@ impl OpenSlot {
         self.show(now);
     }
 
-    /// Without deadline: an answer that comes late says that the handlers are alive again.
+    /// Builds a probe. It is not entered in the call table and never expires here, because even a
+    /// late reply shows that the handlers have recovered.
     fn health_call(&self, number: u32) -> Frame {
         let call = device::Call {
             tag: u64::from(number) << 32 | PROBE_INDEX,
@@ -67,7 +70,7 @@ impl OpenSlot {
         Frame::Call(call.into())
     }
 
-    /// A health call ended.
+    /// Handles the result of a probe.
     pub(crate) fn probed(
         &mut self,
         end: ProbeResult,
@@ -80,7 +83,7 @@ impl OpenSlot {
         FrameStatus::Expected
     }
 
-    /// What an agent's refusal of a health call means.
+    /// Maps the agent's reason for refusing a probe to a probe result.
     pub(crate) fn refused_probe(reason: RefusedReason) -> ProbeResult {
         match reason {
             RefusedReason::ActionUnknown => ProbeResult::Unknown,
@@ -95,9 +98,9 @@ impl OpenSlot {
         }
     }
 
-    /// A call's time ran out on the device.
+    /// Records that a call timed out on the device.
     pub(crate) fn timed_out(&mut self, now: Instant, outbox: &mut Outbox, effects: &mut Effects) {
-        // A device that is away has no fault of its own.
+        // A timeout while detached says nothing about the handlers.
         if self.detachment.is_some() {
             return;
         }
@@ -105,9 +108,9 @@ impl OpenSlot {
         self.carry_out(order, now, outbox, effects);
     }
 
-    /// The clock moved on.
+    /// Advances the timers of the health state machine.
     pub(crate) fn watch_health(&mut self, now: Instant, outbox: &mut Outbox, effects: &mut Effects) {
-        // The device cannot be asked.
+        // A detached device cannot be probed.
         if self.detachment.is_some() {
             return;
         }
@@ -126,13 +129,14 @@ impl OpenSlot {
         order
     }
 
-    /// Publishes how many calls the device takes, for readers without the connection's lock.
+    /// Publishes the session's concurrency limit, weight and ejection state for readers that do not
+    /// hold the connection's lock.
     pub(crate) fn show(&self, now: Instant) {
         let ejected = self.health.state() == HealthState::Ejected;
         self.live.status.set(self.device.limit(now), self.device.percent(now), ejected);
     }
 
-    /// The session is over, and its health counts no more.
+    /// Removes the session from the gauge of ejected devices.
     pub(crate) fn forget_health(&self) {
         if self.health.state() == HealthState::Ejected {
             self.context.metrics.ejected_now.decrement(1.0);

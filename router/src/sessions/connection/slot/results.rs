@@ -1,7 +1,9 @@
-//! A device's frames on its calls: results, their chunks, refusals and acknowledged cancels.
+//! Handles the frames in which a device reports on its calls: results, chunks, refusals and
+//! cancellation acknowledgements.
 //!
-//! Frames with tag 0 are about calls of an earlier connection: some of this session, others of
-//! former ones, whose answers are passed on to the nodes of their callers.
+//! A frame with tag 0 refers, by token, to a call from an earlier connection. If the call belongs
+//! to this session, it is completed here. If it belongs to a previous session, the result is routed
+//! to its origin as a late result.
 
 use rollcall_proto::{device, text::shortened};
 use rollcall_registry::model::ids::Epoch;
@@ -28,7 +30,7 @@ use crate::{
     },
 };
 
-/// What handling a frame of the device touches beside the slot.
+/// The connection state that a slot needs to handle a frame.
 pub(crate) struct FrameContext<'a> {
     pub(crate) now: Instant,
     pub(crate) max_payload_bytes: u64,
@@ -37,19 +39,19 @@ pub(crate) struct FrameContext<'a> {
     pub(crate) effects: &'a mut Effects,
 }
 
-/// Whether a frame of the device was expected.
+/// The result of handling a frame.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(crate) enum FrameStatus {
-    /// A caller waited for it.
+    /// The frame was processed normally.
     Expected,
-    /// No caller waited for it any more.
+    /// The frame refers to a call that no caller is waiting for.
     Late,
-    /// It breaks the protocol.
+    /// The frame violates the protocol, so the connection must be closed.
     Invalid(&'static str),
 }
 
 impl OpenSlot {
-    /// The device answered.
+    /// Handles a `Result` frame.
     pub(crate) fn result(&mut self, mut result: DeviceResult, inbox: FrameContext<'_>) -> FrameStatus {
         let tag = result.tag;
         if tag == Tag(0) {
@@ -85,7 +87,7 @@ impl OpenSlot {
         FrameStatus::Expected
     }
 
-    /// A further part of a result.
+    /// Handles a `Chunk` frame of a result's payload.
     pub(crate) fn chunk(&mut self, chunk: device::Chunk, inbox: FrameContext<'_>) -> FrameStatus {
         if chunk.tag == 0 {
             return self.replayed_chunk(chunk, inbox);
@@ -117,14 +119,14 @@ impl OpenSlot {
         })
     }
 
-    /// The handler of a call runs.
+    /// Handles a `Started` frame, which reports that a call's handler is running.
     pub(crate) fn started(&mut self, started: &device::Started, inbox: FrameContext<'_>) -> FrameStatus {
         let Some(waiter) = self.device.waiter(Tag(started.tag)) else { return FrameStatus::Late };
         inbox.effects.starts.extend(waiter.start().cloned());
         FrameStatus::Expected
     }
 
-    /// The handler of a cancelled call has stopped.
+    /// Handles a `Cancelled` frame, which reports that a cancelled call's handler has stopped.
     pub(crate) fn cancelled(&mut self, cancelled: device::Cancelled, inbox: FrameContext<'_>) -> FrameStatus {
         if is_probe(Tag(cancelled.tag)) {
             return self.probed(ProbeResult::Failed, inbox.now, inbox.outbox, inbox.effects);
@@ -138,7 +140,7 @@ impl OpenSlot {
         self.finish(Tag(cancelled.tag), inbox, |_| Err(failure))
     }
 
-    /// The agent did not start a call.
+    /// Handles a `Refused` frame, which reports that the agent did not start a call.
     pub(crate) fn refused(&mut self, refused: device::Refused, inbox: FrameContext<'_>) -> FrameStatus {
         if is_probe(Tag(refused.tag)) {
             let end = Self::refused_probe(refused.reason());
@@ -155,7 +157,7 @@ impl OpenSlot {
         inbox: FrameContext<'_>,
         answer: impl FnOnce(crate::model::delivery::DeviceTimings) -> DeliveryResult,
     ) -> FrameStatus {
-        // The unsent rest of the call's payload is not needed any more.
+        // Discard any unsent chunks of the call's payload.
         inbox.outbox.drop_payload((self.live.slot, tag));
         self.drop_result(tag, inbox.receiving);
         let finished = self.device.finish(tag, inbox.now);
@@ -167,9 +169,10 @@ impl OpenSlot {
         status
     }
 
-    /// A result of a call that came on an earlier connection.
+    /// Handles the result of a call from an earlier connection.
     fn replayed(&mut self, mut result: DeviceResult, inbox: FrameContext<'_>) -> FrameStatus {
-        // A short one may come while a long one waits for credit.
+        // Only one chunked result with tag 0 may be in progress, but a short one may overtake it
+        // while it waits for credit.
         if self.replay.is_some() && result.missing() > 0 {
             return FrameStatus::Invalid("a result under tag 0 came before the chunks of the last one");
         }
@@ -230,7 +233,8 @@ impl OpenSlot {
         self.replayed_answer(call, answer, inbox)
     }
 
-    /// The device says what became of a call that came on an earlier connection.
+    /// Completes a call from an earlier connection if it belongs to this session, and otherwise
+    /// routes its result to the origin.
     fn replayed_answer(
         &mut self,
         call: FormerCall,
@@ -257,13 +261,13 @@ impl OpenSlot {
     }
 }
 
-/// True if the payload is longer than it may be, or a link could not carry what comes with it.
+/// Returns `true` if the payload exceeds the limit or the headers would not fit into a link packet.
 fn is_too_large(result: &DeviceResult, max_payload_bytes: u64) -> bool {
     let payload = result.payload_bytes.max(result.payload.len() as u64);
     payload > max_payload_bytes || result.headers.bytes() > limits::REPLY_HEADERS_BYTES
 }
 
-/// The failure of a call whose handler has failed with this message.
+/// Returns the `DEVICE_ERROR` failure for a handler's error message, truncated to the limit.
 fn handler_failed(message: String) -> Failure {
     let message = shortened(message, limits::ERROR_MESSAGE_BYTES);
     Failure::new(Reason::DeviceError, Outcome::Executed, message)

@@ -1,4 +1,4 @@
-//! Detached sessions: they stay with their lost connection until their devices come back or the
+//! Detached sessions, which stay with their old connection's state until they are resumed or their
 //! resume window ends.
 
 use std::sync::Arc;
@@ -20,32 +20,31 @@ use crate::{
     },
 };
 
-/// Where a connection has a session.
+/// Where a session is within a connection's state.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(crate) enum Location {
-    /// On a slot.
+    /// Open in a slot.
     Slot,
-    /// Among the detached ones.
+    /// Detached from this connection.
     Detached,
-    /// Nowhere.
+    /// Ended, or moved to another connection.
     Gone,
 }
 
-/// The sessions that moved to other connections. Most connections have none.
 #[derive(Default)]
 pub(super) struct MovedSessions(Vec<MovedSession>);
 
-/// A session that moved to another connection.
+/// A forwarding entry for a session that was resumed on another connection.
 struct MovedSession {
-    /// Identifies the session across its versions. Not the session itself, which refers to this
-    /// connection: that would be a reference cycle.
+    /// Identifies the session across its versions. Holding the `LiveDevice` would create a
+    /// reference cycle with this connection.
     status: Arc<SessionStatus>,
     to: Arc<Connection>,
     slot: u32,
 }
 
 impl State {
-    /// A slot's session is without a connection from now on; its agent may come back to it.
+    /// Frees `slot` and detaches its session, which the agent may resume later.
     pub(crate) fn leave(&mut self, slot: u32, code: CloseCode, now: Instant, effects: &mut Effects) {
         let Some(Slot::Open(mut open)) = self.slots.remove(&slot) else { return };
         let until = now + self.context.config.resume_window_at(self.heartbeat);
@@ -64,7 +63,7 @@ impl State {
         self.detached.insert(open.live.epoch, open);
     }
 
-    /// Detaches all sessions of the connection; their agent may come back to them.
+    /// Detaches all sessions of the connection.
     pub(crate) fn detach_sessions(&mut self, code: CloseCode, now: Instant, effects: &mut Effects) {
         let slots: Vec<u32> = self.slots.keys().copied().collect();
         slots.into_iter().for_each(|slot| self.leave(slot, code, now, effects));
@@ -72,7 +71,7 @@ impl State {
         self.forget_closed_slots(effects);
     }
 
-    /// Asks the newer session which calls its device never got.
+    /// Asks the successor session which of the waiting calls the device never received.
     fn ask(open: &OpenSlot, effects: &mut Effects) {
         let tokens = open.awaited();
         if !tokens.is_empty() {
@@ -87,7 +86,7 @@ impl State {
         effects: &mut Effects,
     ) {
         if !by.same_instance {
-            // Another agent process has no results of this one.
+            // A different agent process cannot have results for these calls.
             return self.end_detached(live.epoch, EndCause::Superseded, CloseCode::Superseded, effects);
         }
         let Some(open) = self.detached.get_mut(&live.epoch) else { return };
@@ -96,7 +95,7 @@ impl State {
         self.end_detached_if_idle(live.epoch, effects);
     }
 
-    /// Where a session is.
+    /// Returns where this connection has the session `live`.
     pub(crate) fn location(&self, live: &LiveDevice) -> Location {
         match self.slots.get(&live.slot) {
             Some(Slot::Open(open)) if open.live.epoch == live.epoch => Location::Slot,
@@ -105,8 +104,8 @@ impl State {
         }
     }
 
-    /// Called periodically: ends calls at their deadlines, and sessions whose devices did not come
-    /// back.
+    /// Expires the overdue calls of detached sessions, and ends the sessions whose resume window
+    /// has passed. Called periodically.
     pub(crate) fn tick_detached(&mut self, sweep: Sweep, now: Instant, effects: &mut Effects) {
         let epochs: Vec<Epoch> = self.detached.keys().copied().collect();
         for epoch in epochs {
@@ -114,7 +113,8 @@ impl State {
             open.tick(now, &mut self.outbox, effects);
             open.publish();
             if open.has_successor {
-                // It was notified only of the first of several that followed each other.
+                // Ask on every tick, because the session is notified only of its first successor,
+                // which may itself have been replaced.
                 Self::ask(open, effects);
             }
             let due = open.detachment.is_none_or(|detachment| detachment.until <= now);
@@ -126,7 +126,7 @@ impl State {
         }
     }
 
-    /// A session that no device can resume is over once its last call has ended.
+    /// Ends a superseded session once its last call has ended.
     fn end_detached_if_idle(&mut self, epoch: Epoch, effects: &mut Effects) {
         if self.detached.get(&epoch).is_some_and(|open| open.has_successor && open.is_idle()) {
             self.end_detached(epoch, EndCause::Superseded, CloseCode::Superseded, effects);
@@ -150,8 +150,8 @@ impl State {
         epochs.into_iter().for_each(|epoch| self.end_detached(epoch, cause, code, effects));
     }
 
-    /// The device's answer to a call of the session of `live` came over another connection, perhaps
-    /// of another node. Returns it if no caller waits for it here.
+    /// Completes a call of the session `live` with a result that arrived on another connection,
+    /// possibly via another node. Returns `answer` back if no caller is waiting for it here.
     pub(crate) fn answered_elsewhere(
         &mut self,
         live: &LiveDevice,
@@ -172,8 +172,8 @@ impl State {
         unclaimed
     }
 
-    /// A caller gave up. Returns the connection that its call is on by now, if that is another one,
-    /// and the slot.
+    /// Cancels a call. If its session has moved, returns the new connection and slot, on which the
+    /// cancellation must be repeated.
     pub(crate) fn cancel(
         &mut self,
         at: (u32, &LiveDevice),
@@ -185,7 +185,7 @@ impl State {
         let (slot, live) = at;
         let open = match self.slots.get_mut(&slot) {
             Some(Slot::Open(open)) if open.live.is_version_of(live) => open,
-            // Its epoch may have changed since the call was taken.
+            // Do not look up by epoch, which may have changed since the call was accepted.
             Some(_) | None => match self.detached.values_mut().find(|open| open.live.is_version_of(live)) {
                 Some(open) => open,
                 None => {
@@ -200,7 +200,8 @@ impl State {
         None
     }
 
-    /// Hands a session over to the device's new connection. `None`: it is not here, or has ended.
+    /// Removes a session so that the connection `to` can adopt it. Returns `None` if the session is
+    /// not here or has been superseded.
     pub(crate) fn hand_on(
         &mut self,
         live: &LiveDevice,
@@ -221,7 +222,7 @@ impl State {
             },
         };
         if open.has_successor {
-            // A newer session took over meanwhile.
+            // The session was superseded in the meantime, so put it back.
             match open.detachment {
                 Some(_) => drop(self.detached.insert(epoch, open)),
                 None => drop(self.slots.insert(slot, Slot::Open(open))),
@@ -229,7 +230,7 @@ impl State {
             return None;
         }
         if open.detachment.is_none() {
-            // The older stream is discarded before anybody has noticed its loss.
+            // The device reconnected before the loss of the old connection was detected.
             open.suspend(now, &mut self.outbox, effects, &mut self.receiving);
             self.forget_calls_of(slot);
         }
@@ -241,12 +242,12 @@ impl State {
         Some(open)
     }
 
-    /// True if the slot still waits for this attach.
+    /// Returns `true` if `slot` is still waiting for the attach `opening`.
     pub(crate) fn awaits(&self, slot: u32, opening: u64) -> bool {
         matches!(self.slots.get(&slot), Some(Slot::Opening(number)) if *number == opening)
     }
 
-    /// Carries on a session of another connection.
+    /// Resumes a session taken from another connection, and queues `Attached`.
     pub(crate) fn adopt(
         &mut self,
         mut open: Box<OpenSlot>,

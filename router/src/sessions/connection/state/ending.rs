@@ -1,4 +1,4 @@
-//! How a connection ends.
+//! Closing sessions and connections.
 
 use std::{sync::Arc, time::Duration};
 
@@ -17,8 +17,8 @@ use crate::{
 };
 
 impl State {
-    /// Tells the agent to go elsewhere, best to `prefer`; the connection goes on until the agent
-    /// leaves.
+    /// Asks the agent to move to another node, preferably one in `prefer_addrs`. The connection
+    /// stays open until the agent leaves.
     pub(crate) fn go_away(
         &mut self,
         code: CloseCode,
@@ -35,7 +35,7 @@ impl State {
         self.outbox.push_control(frame(0, Frame::GoAway(go_away)));
     }
 
-    /// Queues the last frame of the connection: a GoAway that says why it ends.
+    /// Queues the connection's last frame, a `GoAway` with the reason for closing.
     fn send_final_goaway(&mut self, code: CloseCode, message: String) {
         let go_away = device::GoAway { code: code.into(), message, ..device::GoAway::default() };
         self.outbox.push_control(frame(0, Frame::GoAway(go_away)));
@@ -45,8 +45,8 @@ impl State {
         self.close_with(CloseCode::ProtocolError, message.to_owned(), now, effects);
     }
 
-    /// Ends the connection after the frames that are queued. If the close code lets the agent
-    /// come back, its sessions wait for it.
+    /// Closes the connection once its queued control frames have been sent. Its sessions are
+    /// detached if `code` allows the agent to resume them, and ended otherwise.
     pub(crate) fn close_with(
         &mut self,
         code: CloseCode,
@@ -67,7 +67,8 @@ impl State {
         self.send_final_goaway(code, message);
     }
 
-    /// The node stops: all sessions end, detached ones as well.
+    /// Ends all sessions, including detached ones, and closes the connection because the node is
+    /// stopping.
     pub(crate) fn shut_down(&mut self, message: String, effects: &mut Effects) {
         let code = CloseCode::GoingAway;
         self.end_all_detached(EndCause::Lost, code, effects);
@@ -80,7 +81,7 @@ impl State {
         self.send_final_goaway(code, message);
     }
 
-    /// The agent has closed the connection: its sessions are over.
+    /// Ends all sessions because the agent closed the connection gracefully.
     pub(crate) fn closed_by_agent(&mut self, effects: &mut Effects) {
         self.phase = Phase::Ending;
         self.open_devices().for_each(|open| open.live.status.leave());
@@ -88,7 +89,7 @@ impl State {
         self.close_slots(EndCause::Lost, CloseCode::Unspecified, effects);
     }
 
-    /// The transport is gone: its sessions wait for their devices.
+    /// Detaches all sessions because the transport failed.
     pub(crate) fn transport_lost(&mut self, now: Instant, effects: &mut Effects) {
         self.phase = Phase::Ending;
         self.outbox.clear_calls();
@@ -102,7 +103,8 @@ impl State {
         self.forget_closed_slots(effects);
     }
 
-    /// A newer session of a device took over.
+    /// Notifies the agent that a newer session has replaced `live`. The old session is retired if
+    /// both belong to the same agent process, and ended otherwise.
     pub(crate) fn superseded(
         &mut self,
         live: &LiveDevice,
@@ -126,8 +128,8 @@ impl State {
         }
     }
 
-    /// Ends the session of `live`, telling the agent why. Where the agent is to come back, its
-    /// calls wait for that.
+    /// Closes the session `live` and sends the reason to the agent. If `code` asks the agent to
+    /// reconnect, the session is detached so that its calls can wait.
     pub(crate) fn close(
         &mut self,
         live: &LiveDevice,
@@ -172,7 +174,7 @@ impl State {
     }
 
     pub(crate) fn close_slot(&mut self, slot: u32, cause: EndCause, code: CloseCode, effects: &mut Effects) {
-        // An opening that is given up is closed when it completes: `opened` finds no slot.
+        // If the slot is still opening, `opened` will find it gone, and the session is closed then.
         let Some(Slot::Open(mut open)) = self.slots.remove(&slot) else { return };
         open.end(cause, &mut self.outbox, effects, &mut self.receiving);
         self.forget_calls_of(slot);
@@ -180,8 +182,8 @@ impl State {
         effects.requests.push(Request::Closed { live: Arc::clone(&open.live), code });
     }
 
-    /// Nothing more is written to a slot's former session: the next one numbers its calls by the
-    /// same tags.
+    /// Discards the queued calls and chunks for `slot`, because the slot's next session will reuse
+    /// the same tags.
     pub(crate) fn forget_calls_of(&mut self, slot: u32) {
         self.outbox.retain_calls(|(of, _)| *of != slot, |(of, _)| *of != slot);
     }

@@ -1,6 +1,7 @@
-//! Events on a connection, including those that cross the close of their slot.
+//! Dispatches a connection's events, including those that race with the closing of their slot.
 //!
-//! An agent keeps emitting for a round trip after the node has closed its slot. Those events are delivered or counted as lost.
+//! An agent keeps emitting for one round trip after the node has closed its slot. Those events are
+//! either delivered or counted as lost.
 
 use std::collections::BTreeMap;
 
@@ -16,7 +17,7 @@ use crate::sessions::{
     failures::EndCause,
 };
 
-/// The slots that the node closed a short time ago.
+/// The slots that the node has closed recently.
 #[derive(Debug, Default)]
 pub(super) struct ClosedSlots(BTreeMap<u32, ClosedSlot>);
 
@@ -36,7 +37,7 @@ impl State {
         }
     }
 
-    /// Keeps what late events need of a session that has just left its slot.
+    /// Retains the state needed for late events of a session that has just left `slot`.
     pub(super) fn expect_late_events(&mut self, slot: u32, open: &OpenSlot, code: CloseCode) {
         let config = &self.context.config;
         let is_full =
@@ -49,21 +50,21 @@ impl State {
         self.closed.get_or_insert_default().0.insert(slot, ClosedSlot::new(open, late));
     }
 
-    /// Forgets the previous session of a slot that the agent uses again.
+    /// Discards the closed session of a slot that the agent is reusing.
     pub(super) fn forget_closed_slot(&mut self, slot: u32, effects: &mut Effects) {
         if let Some(mut closed) = self.closed.as_mut().and_then(|all| all.0.remove(&slot)) {
             closed.report_dropped_events(effects);
         }
     }
 
-    /// Forgets all previous sessions, because no further frame is read.
+    /// Discards all closed slots, because no more frames will be read.
     pub(super) fn forget_closed_slots(&mut self, effects: &mut Effects) {
         if let Some(mut all) = self.closed.take() {
             all.0.values_mut().for_each(|closed| closed.report_dropped_events(effects));
         }
     }
 
-    /// Reports the dropped events of closed slots, and forgets the expired slots.
+    /// Reports the dropped events of closed slots and removes the expired slots.
     pub(super) fn tick_closed_slots(&mut self, now: Instant, effects: &mut Effects) {
         if let Some(all) = &mut self.closed {
             all.0.retain(|_, closed| closed.tick(now, effects));
@@ -71,8 +72,9 @@ impl State {
         self.closed.take_if(|all| all.0.is_empty());
     }
 
-    /// Prepares the node's stop. If a device on this connection emits events, closes all slots and keeps reading: the agent then stops
-    /// emitting, and ends the connection behind its last event.
+    /// Prepares for shutdown. If any device on this connection has emitted events, closes all slots
+    /// but keeps reading. The agent then stops emitting and closes the connection after its last
+    /// event.
     pub(crate) fn stop_events(&mut self, message: &str, effects: &mut Effects) {
         if self.is_ending() || !self.open_devices().any(OpenSlot::has_emitted) {
             return;
@@ -83,7 +85,7 @@ impl State {
         }
     }
 
-    /// Returns whether events that are to be delivered may still arrive on a closed slot.
+    /// Returns `true` if deliverable events may still arrive for a closed slot.
     pub(crate) fn awaits_events(&self) -> bool {
         self.closed.as_ref().is_some_and(|all| all.0.values().any(ClosedSlot::delivers))
     }

@@ -1,4 +1,4 @@
-//! The frames that come from the agent.
+//! Dispatches the frames received from the agent.
 
 use std::sync::Arc;
 
@@ -26,8 +26,8 @@ use crate::{
 };
 
 impl State {
-    /// Frames that came together, in order. `welcome` is the answer to the first, if that is a
-    /// Hello.
+    /// Processes a batch of frames in order. `welcome` is the response to send if the first frame
+    /// is `Hello`.
     pub(crate) fn receive(
         &mut self,
         frames: &mut Vec<IncomingFrame>,
@@ -39,7 +39,7 @@ impl State {
         for frame in frames.drain(..) {
             self.last_heard = now;
             let slot = frame.slot();
-            // Once for all frames of a device that follow each other.
+            // Publish the load once per run of consecutive frames for the same slot.
             if heard != Some(slot) {
                 self.publish(heard.replace(slot));
             }
@@ -51,7 +51,7 @@ impl State {
         self.publish(heard);
     }
 
-    /// Publishes how busy the device of a slot is, if there is one.
+    /// Publishes the call count of the session in `slot`, if there is one.
     fn publish(&self, slot: Option<u32>) {
         if let Some(Slot::Open(open)) = slot.and_then(|slot| self.slots.get(&slot)) {
             open.publish();
@@ -190,7 +190,8 @@ impl State {
         }
     }
 
-    /// A frame about a device or its calls. Its load is published later.
+    /// Runs the handler `frame` on the session in `slot`. The caller is responsible for publishing
+    /// the session's load.
     pub(super) fn hear(
         &mut self,
         slot: u32,
@@ -198,7 +199,7 @@ impl State {
         effects: &mut Effects,
         frame: impl FnOnce(&mut OpenSlot, FrameContext<'_>) -> FrameStatus,
     ) {
-        // A slot that was closed meanwhile: the frame crossed the close.
+        // The agent sent the frame before it learned that the slot was closed.
         let Some(Slot::Open(open)) = self.slots.get_mut(&slot) else {
             return self.context.metrics.late.increment(1);
         };

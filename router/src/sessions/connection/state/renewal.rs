@@ -1,5 +1,5 @@
-//! A connection that outlives its node's lease: it is pinged, and its sessions go on under new
-//! epochs.
+//! Support for re-announcing sessions after the node has regained its lease: pinging the agent, and
+//! switching a session to its new epoch.
 
 use std::sync::Arc;
 
@@ -11,8 +11,8 @@ use super::{Phase, State, frame};
 use crate::sessions::{connection::effects::Effects, live_device::LiveDevice};
 
 impl State {
-    /// The registry has the session of epoch `former` under a newer one. `false`: the session is
-    /// over.
+    /// Replaces the session with the epoch `former` by its re-announced version `live`, and queues
+    /// `Attached`. Returns `false` if the session has ended.
     pub(crate) fn renewed(
         &mut self,
         former: Epoch,
@@ -29,7 +29,7 @@ impl State {
         true
     }
 
-    /// Asks the agent for a sign of life now.
+    /// Pings the agent immediately.
     pub(crate) fn probe(&mut self, now: Instant) {
         if self.phase == Phase::Talking {
             self.last_ping = now;

@@ -1,4 +1,4 @@
-//! A session as operators see it.
+//! Builds a session's status report for operators.
 
 use tokio::time::Instant;
 
@@ -12,7 +12,7 @@ use crate::{
 };
 
 impl State {
-    /// The state of a session. `None`: it is not here.
+    /// Returns the current state of the session `live`, or `None` if it is not on this connection.
     pub(crate) fn report(&self, live: &LiveDevice, now: Instant) -> Option<SessionReport> {
         let open = match self.slots.get(&live.slot) {
             Some(Slot::Open(open)) if open.live.epoch == live.epoch => open,

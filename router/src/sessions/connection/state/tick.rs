@@ -1,4 +1,4 @@
-//! What a connection does as time passes.
+//! A connection's periodic work.
 
 use rollcall_proto::device::CloseCode;
 use tokio::time::Instant;
@@ -7,8 +7,8 @@ use super::{Slot, State, Sweep};
 use crate::{limits, sessions::connection::effects::Effects};
 
 impl State {
-    /// The node's clock moved on: pings the agent, and ends the connection if it is silent or
-    /// stuck.
+    /// Closes the connection if it has been silent or stalled for two heartbeat intervals.
+    /// Otherwise sends a ping if one is due and runs the timers of its slots.
     pub(crate) fn tick(&mut self, sweep: Sweep, now: Instant, effects: &mut Effects) {
         let interval = self.heartbeat;
         if self.is_ending() {

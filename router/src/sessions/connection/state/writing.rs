@@ -1,4 +1,4 @@
-//! The frames that a connection's transport writes.
+//! Produces the frames that a connection's transport writes.
 
 use std::{
     task::{Context, Poll},
@@ -22,8 +22,9 @@ use crate::{
 };
 
 impl State {
-    /// To be called after every change: grants credit, notes that frames wait, and has the writer
-    /// woken. It rarely asks for the time.
+    /// Grants pending credit and, if frames are waiting, starts the stall timer and schedules a
+    /// wakeup of the writer. Must be called after every state change. `now` is evaluated only when
+    /// the timer starts.
     pub(crate) fn settle(&mut self, now: impl FnOnce() -> Instant, effects: &mut Effects) {
         while let Some(((slot, tag), bytes)) = self.receiving.next_credit() {
             if !self.is_ending() {
@@ -38,13 +39,15 @@ impl State {
         effects.waker = self.waker.take();
     }
 
-    /// True if a single call waits to be written, and its device has others in flight.
+    /// Returns `true` if exactly one call is waiting to be written and its device has others in
+    /// flight.
     pub(crate) fn expects_more_calls(&self) -> bool {
         let slot = self.outbox.only_small().and_then(|(slot, _)| self.slots.get(slot));
         matches!(slot, Some(Slot::Open(open)) if open.device.occupied() > 1)
     }
 
-    /// The next frame for the transport. `None`: the connection is ending and all frames were sent.
+    /// Polls for the next frame to write. Returns `None` once the connection is closing and all
+    /// frames have been sent.
     pub(crate) fn poll_frame(
         &mut self,
         cx: &Context<'_>,
@@ -80,7 +83,7 @@ impl State {
             Next::Small((slot, tag)) => {
                 let (now, silence) = (step.now, self.silence(step.now));
                 let Some(Slot::Open(open)) = self.slots.get_mut(&slot) else { return None };
-                // It may have waited for longer than the lease.
+                // Check again, because the lease may have expired while the call was waiting.
                 let serves = |call: CallToken| step.serves(call.origin, silence);
                 let call = open.write(tag, now, serves, &mut self.outbox, effects);
                 if call.is_none() {
@@ -92,11 +95,11 @@ impl State {
     }
 }
 
-/// What frames have in common that are written together.
+/// State shared by a batch of frames, so that the clock and the lease are read once per batch.
 pub(crate) struct WriteStep<'a> {
     host: &'a dyn Host,
     now: Instant,
-    /// `None`: no call was written yet.
+    /// Cached when the first call is written.
     has_lease: Option<bool>,
 }
 

@@ -1,7 +1,7 @@
-//! Golden script and properties of duplicate ids: blocks of inputs, `---`, the effects.
+//! Golden script and property tests for the duplicate ID rules.
 //!
-//! `TIME attach DEVICE [SESSION]`; `TIME dead DEVICE`; `TIME taken DEVICE ADDRESS`. Times are
-//! milliseconds.
+//! The script's inputs are `TIME attach DEVICE [SESSION]`, `TIME dead DEVICE` and
+//! `TIME taken DEVICE ADDRESS`. Times are in milliseconds.
 
 use proptest::prelude::*;
 
@@ -66,7 +66,7 @@ fn the_table_has_a_bound_and_keeps_those_that_go_on() {
 }
 
 proptest! {
-    /// Some processes retry as soon as they may, or all the time.
+    /// Covers processes that respect the retry delay as well as ones that retry continuously.
     #[test]
     fn takeovers_become_rare_and_nobody_waits_longer_than_the_longest_turn(
         knocks in prop::collection::vec((0..3u8, 1..20_000u64), 1..600),
@@ -84,7 +84,7 @@ proptest! {
                     duplicate_ids.taken_over(&key("d"), "somewhere", now);
                     (holder, takeovers) = (rival, takeovers + 1);
                 }
-                // The other one answers.
+                // The current process is assumed to be responsive.
                 TakeoverDecision::Ask(wait) | TakeoverDecision::Wait(wait) => {
                     prop_assert!(wait <= limits::MAX_TAKEOVER_KEEP);
                     prop_assert!(!wait.is_zero());
