@@ -1,4 +1,5 @@
-//! A node's registry, assembled: folder, log, Raft, registration, batcher and read side.
+//! [`Registry`], which ties together the data directory, log, Raft, registration, batcher and read
+//! view.
 
 use std::{path::PathBuf, sync::Arc, time::Duration};
 
@@ -37,84 +38,84 @@ use crate::{
     view::RegistryView,
 };
 
-/// The settings of a node's registry.
+/// The configuration of a node's registry.
 #[derive(Debug, Clone)]
 pub struct RegistryConfig {
-    /// The node's stable name.
+    /// The node's name, which must stay the same across restarts.
     pub name: String,
-    /// The data folder. Created if it is missing.
+    /// Created if it does not exist.
     pub data_dir: PathBuf,
-    /// Peer addresses, `host:port`, of the founding nodes, or of any members to join. May be empty
-    /// for a node that founds a cluster alone, or that is a member already.
+    /// The peer addresses (`host:port`) of the founding nodes, or of any members of the cluster to
+    /// join. May be empty if the node founds a cluster alone or is already a member.
     pub join: Vec<String>,
-    /// The number of nodes that found the cluster together; `join` then names exactly these. 0: the
-    /// node only joins.
+    /// The number of founding nodes, all of which must be listed in `join`. If 0, the node only
+    /// joins an existing cluster.
     pub bootstrap_expect: usize,
-    /// Where the node is reached.
+    /// The addresses to advertise to the cluster.
     pub advertise: Addresses,
-    /// The version that runs.
+    /// The Rollcall version of this node.
     pub version: String,
-    /// Which devices may attach to a cluster that this node founds. An existing cluster has its own
-    /// setting.
+    /// The initial registration mode if this node founds a cluster. Ignored for an existing
+    /// cluster.
     pub registration: RegistrationMode,
-    /// The number of voters: one of [`crate::limits::VOTERS`]. The leader's setting counts; set it
-    /// to the same on all nodes.
+    /// The target number of voters, one of [`crate::limits::VOTERS`]. The leader's value applies,
+    /// so it should be the same on all nodes.
     pub voters: usize,
-    /// True if this node stays a learner even if a voter is missing, until an operator promotes it.
+    /// Whether this node is excluded from automatic promotion. An operator can still promote it.
     pub never_votes: bool,
-    /// True if the data directory may not outlive the node. Such a node replaces a voter of the
-    /// same name that is down, without an operator removing that voter first.
+    /// Whether the data directory may be lost when the node stops. Such a node replaces a voter of
+    /// the same name that is down, without an operator removing that voter first.
     pub ephemeral: bool,
-    /// How long a learner may be down before it is removed; zero: for ever. One that has been up for
-    /// so long may vote in place of a voter of another zone. The leader's setting counts; set it to
-    /// the same on all nodes.
+    /// How long a learner may be down before it is removed; zero disables removal. Also how long a
+    /// learner must be up before it may replace a voter to balance zones. The leader's value
+    /// applies, so it should be the same on all nodes.
     pub learner_ttl: Duration,
-    /// The highest feature level that this node accepts. The cluster's level does not rise above it
-    /// while the node is a member. At most [`FeatureLevel::NEWEST`].
+    /// The highest feature level that this node accepts, at most [`FeatureLevel::NEWEST`]. The
+    /// cluster's level is not raised above it while this node is a member.
     pub max_feature_level: FeatureLevel,
-    /// The largest size of the log.
     pub log_bounds: LogBounds,
-    /// Connects to other nodes.
+    /// Establishes connections to other nodes.
     pub connector: Connector,
 }
 
-/// The cluster as this node sees it now.
+/// This node's current view of the cluster.
 #[derive(Debug, Clone, Default, PartialEq, Eq)]
 pub struct ClusterStatus {
-    /// The cluster's id; `None`: this node belongs to no cluster yet.
+    /// `None` if this node does not belong to a cluster yet.
     pub cluster_id: Option<ClusterId>,
-    /// This node's id; 0: it is no member yet.
+    /// This node's id, or 0 if it is not a member yet.
     pub node: NodeId,
     /// This node's name.
     pub name: String,
-    /// The leader, as far as this node knows.
+    /// The leader known to this node.
     pub leader: Option<NodeId>,
     /// The Raft term.
     pub term: u64,
-    /// The last log index that this node knows to be committed.
+    /// The highest index known to this node to be committed.
     pub committed: LogIndex,
-    /// The last log index applied here.
+    /// The last index applied on this node.
     pub applied: LogIndex,
-    /// The last log index here.
+    /// The last index in this node's log.
     pub last_log: LogIndex,
-    /// The voters.
     pub voters: Vec<NodeId>,
-    /// The learners.
     pub learners: Vec<NodeId>,
-    /// True if there was a quorum a moment ago: the leader has heard from one, or has renewed this
-    /// node's lease.
+    /// Whether the cluster recently had a quorum. On the leader this means that a quorum has
+    /// responded; on other nodes, that there is a leader and the lease is valid.
     pub has_quorum: bool,
-    /// True if this node has a valid lease.
+    /// Whether this node has a valid lease.
     pub lease_held: bool,
     /// The cluster's feature level.
     pub feature_level: FeatureLevel,
-    /// About how many bytes this node's log has.
+    /// The approximate size of this node's log.
     pub log_bytes: u64,
-    /// How long the current write of the log takes already; zero: there is none.
+    /// How long the log write in progress has been running, or zero if there is none.
     pub writing_for: Duration,
 }
 
-/// A node's registry. Cheap to clone.
+/// A node's handle to the replicated registry. Cheap to clone.
+///
+/// Call [`Self::start`], serve [`Self::peer_routes`] on the peer listener, then call
+/// [`Self::join`].
 #[derive(Clone)]
 pub struct Registry {
     pub(crate) inner: Arc<Inner>,
@@ -132,19 +133,19 @@ pub(crate) struct Inner {
     pub(crate) log: NodeLog,
     pub(crate) watching: AbortHandle,
     pub(crate) snapshots: raft::Snapshots,
-    /// Permits for backups.
+    /// Limits the number of concurrent backups.
     pub(crate) backups: Arc<Semaphore>,
-    /// What Raft starts on; taken when the node takes its place.
+    /// The log and state machine, until Raft starts and takes them.
     pub(crate) parts: Mutex<Option<(Log, Machine)>>,
     pub(crate) raft_node: OnceCell<RaftNode>,
 }
 
 impl Registry {
-    /// Opens the data folder: takes its lock, reads its identity, checks the log and restores the
+    /// Opens the data directory: locks it, loads the identity, verifies the log and restores the
     /// newest snapshot.
     ///
     /// # Errors
-    /// See [`StartError`]; the texts are for people and say what to do.
+    /// See [`StartError`]. The messages are intended for operators.
     pub async fn start(config: RegistryConfig) -> Result<Self, StartError> {
         check(&config)?;
         let opening = config.clone();
@@ -156,8 +157,8 @@ impl Registry {
         opened.observers.add(Arc::new(history.clone()));
         let restored = opened.machine.view().applied_index();
         if restored != LogIndex(0) {
-            // Watches cannot begin before the snapshot, and callers that wait for its index need
-            // not wait.
+            // Make the snapshot's index the oldest valid watch cursor, and mark it as applied for
+            // `wait_applied`.
             opened.observers.snapshot_installed(restored);
         }
         let registry = Self {
@@ -181,40 +182,40 @@ impl Registry {
         Ok(registry)
     }
 
-    /// The gRPC services for the peer listener.
+    /// Returns the gRPC services to serve on the peer listener.
     pub fn peer_routes(&self) -> tonic::service::Routes {
         raft::peer_routes(self)
     }
 
-    /// Founds or joins a cluster and registers this node. Call it when the peer listener is
+    /// Founds or joins a cluster and registers this node. The peer listener must already be
     /// serving.
     ///
     /// # Errors
-    /// Only those that trying again would not solve.
+    /// Transient errors are retried indefinitely, so only permanent ones are returned.
     ///
     /// # Cancel safety
-    /// May be called again.
+    /// If the future is dropped, the method can be called again.
     pub async fn join(&self) -> Result<(), StartError> {
         raft::join(self).await
     }
 
-    /// Adds an observer of the log. It sees the entries that are applied from now on. Call it
-    /// before [`Self::join`].
+    /// Adds an observer, which receives the entries applied from now on. Call this before
+    /// [`Self::join`].
     pub fn observe(&self, observer: Arc<dyn ApplyObserver>) {
         self.inner.observers.add(observer);
     }
 
-    /// The cluster as this node sees it now.
+    /// Returns this node's current view of the cluster.
     pub fn status(&self) -> ClusterStatus {
         self.inner.status()
     }
 
-    /// How long this node's lease is valid without another heartbeat. Zero: it is not valid.
+    /// Returns how long this node's lease stays valid without renewal, or zero if it has expired.
     pub fn lease_remaining(&self) -> Duration {
         self.inner.lease.remaining(BootInstant::now())
     }
 
-    /// Watches changes of devices, from a cursor or from now on.
+    /// Watches device changes after the cursor `after`, or from now on if it is `None`.
     ///
     /// # Errors
     /// See [`WatchError`].
@@ -222,11 +223,11 @@ impl Registry {
         self.inner.history.watch(after)
     }
 
-    /// An index for a linearizable read: read this node's replica once [`Registrar::wait_applied`]
-    /// has returned for it.
+    /// Obtains a read index from the leader. A read of the local replica is linearizable once
+    /// [`Registrar::wait_applied`] has returned for that index.
     ///
     /// # Errors
-    /// [`ReadError::NoLeader`].
+    /// Returns [`ReadError::NoLeader`] if no leader confirms the index in time.
     pub async fn read_index(&self) -> Result<LogIndex, ReadError> {
         let raft_node = self.inner.raft_node.get().ok_or(ReadError::NoLeader)?;
         raft_node.leader.read_index().await.map_err(|error| {
@@ -235,7 +236,7 @@ impl Registry {
         })
     }
 
-    /// Ends a session wherever it is held, if it has this epoch.
+    /// Closes the device's session if it has the given `epoch`, regardless of which node holds it.
     ///
     /// # Errors
     /// See [`ChangeError`].
@@ -243,14 +244,15 @@ impl Registry {
         self.change(device, ChangeKind::Close(epoch)).await.map(|opened| opened.index)
     }
 
-    /// Changes the members, the voters or the leader of the cluster. The leader carries it out,
-    /// wherever it is.
+    /// Changes the cluster's members, voters or leader. The request is forwarded to the leader if
+    /// necessary.
     ///
     /// # Errors
     /// See [`MembershipError`].
     ///
     /// # Cancel safety
-    /// Dropping the future may leave the change half done. The same change again completes it.
+    /// Dropping the future may leave the change partially applied. Repeating the change completes
+    /// it.
     pub async fn change_membership(
         &self,
         change: &MembershipChange,
@@ -259,12 +261,12 @@ impl Registry {
         raft_node.leader.change_membership(change).await
     }
 
-    /// True if this node was removed from its cluster.
+    /// Returns whether this node has been removed from its cluster.
     pub fn was_removed(&self) -> bool {
         self.inner.folder.is_removed()
     }
 
-    /// Resolves when the node must stop, with the reason.
+    /// Waits for a fatal error, after which the node must stop.
     pub async fn fatal(&self) -> FatalReason {
         self.inner.fatal.stopped().await
     }
@@ -333,7 +335,7 @@ struct Parts {
     observers: Observers,
 }
 
-/// Stops the node when its log fails: it could lose entries that it has acknowledged.
+/// Stops the node when its log fails, because it could otherwise lose acknowledged entries.
 async fn report_fault(log: NodeLog, fatal: FatalSender) {
     let fault = log.poisoned().await;
     tracing::error!(%fault, "the log failed");

@@ -1,19 +1,20 @@
-//! Random numbers, and maps whose order depends on them. In a simulated node both follow from the
-//! seed.
+//! Random values and randomly seeded hash maps. In a simulated node, both are derived from the
+//! simulation's seed.
 
 use rand::distr::{Distribution, StandardUniform};
 
-/// Builds the hashers of maps.
+/// The hasher builder for maps with a reproducible iteration order.
 #[cfg(not(feature = "simulation"))]
 pub use hashbrown::DefaultHashBuilder as RandomState;
 
 #[cfg(feature = "simulation")]
 pub use crate::simulation::RandomState;
 
-/// A hash map that is iterated over somewhere: in a random order, which a simulation can reproduce.
+/// A hash map whose iteration order is random in production but reproducible in a simulation. Use
+/// it for any map that is iterated over.
 pub type SeededMap<K, V> = hashbrown::HashMap<K, V, RandomState>;
 
-/// A random value.
+/// Returns a random value.
 pub fn random<T>() -> T
 where
     StandardUniform: Distribution<T>,

@@ -1,5 +1,5 @@
-//! The parts of Tokio that a simulated node replaces: blocking work, and the order in which `watch`
-//! wakes its receivers.
+//! The parts of Tokio that a simulated node replaces to stay deterministic: blocking tasks, and the
+//! order in which `watch` wakes its receivers.
 
 use tokio::{
     runtime::{Handle, RuntimeFlavor},
@@ -12,8 +12,7 @@ pub(crate) use tokio::sync::watch;
 #[cfg(feature = "simulation")]
 pub(crate) use crate::simulation::watch;
 
-/// Runs blocking work on a thread of its own. A simulated node has only one thread and runs it
-/// there.
+/// Runs `work` on the blocking thread pool. A simulated node runs it on its only thread instead.
 pub(crate) fn spawn_blocking<F, T>(work: F) -> JoinHandle<T>
 where
     F: FnOnce() -> T + Send + 'static,
@@ -26,8 +25,8 @@ where
     tokio::task::spawn_blocking(work)
 }
 
-/// Runs work that may take many milliseconds on this thread, whose other tasks go on elsewhere
-/// meanwhile.
+/// Runs `work`, which may take many milliseconds, on the current thread. On a multi-threaded
+/// runtime, the thread's other tasks are moved elsewhere first.
 pub(crate) fn blocking<T>(work: impl FnOnce() -> T) -> T {
     #[cfg(feature = "simulation")]
     if crate::simulation::is_on() {

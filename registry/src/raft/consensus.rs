@@ -1,4 +1,5 @@
-//! This node's Raft, as the rest of the registry uses it.
+//! A wrapper around openraft's `Raft` handle, with the operations that the rest of the registry
+//! needs.
 
 use std::{
     collections::{BTreeMap, BTreeSet},
@@ -36,47 +37,47 @@ use crate::{
     view::RegistryView,
 };
 
-/// Raft's state, as openraft publishes it.
+/// The Raft state that openraft publishes.
 pub(crate) type Metrics = openraft::RaftMetrics<TypeConfig>;
 
-/// Why a request that needs the leader failed.
+/// Error returned by an operation that requires the leader.
 #[derive(Debug, Clone, PartialEq, Eq, thiserror::Error)]
 pub(crate) enum LeaderError {
-    /// Another node leads, or none is known to. Nothing was written.
+    /// This node is not the leader, and nothing was written. Contains the current leader, if known.
     #[error("this node does not lead")]
     NotLeader(Option<NodeId>),
-    /// The command does not fit into a log entry, and was not proposed.
+    /// The command does not fit in a log entry and was not proposed.
     #[error(transparent)]
     TooLarge(#[from] TooLarge),
-    /// Some members may be unable to read the command, so it was not written. The caller proposes
-    /// it again in an older form, or when the level has risen.
+    /// The command was not written, because some members may be unable to decode it. The caller can
+    /// retry with an older encoding, or after the level has been raised.
     #[error("the command is written for feature level {command}, the cluster is at {cluster}")]
     AboveLevel {
-        /// The level that the command needs.
+        /// The level that the command requires.
         command: FeatureLevel,
-        /// The cluster's level.
+        /// The cluster's current level.
         cluster: FeatureLevel,
     },
     /// The request may have taken effect, or may still do so.
     #[error("the outcome is not known: {0}")]
     Unknown(String),
-    /// Raft had stopped before the request.
+    /// Raft had stopped before the request was made.
     #[error("consensus has stopped: {0}")]
     Stopped(String),
 }
 
-/// A node's own log and vote, and the newest membership in its log.
+/// This node's persistent Raft state, including the latest membership in its log.
 #[derive(Debug, Clone)]
 pub(super) struct DiskState {
     pub(super) vote_term: u64,
     pub(super) last_log: LogIndex,
-    /// One set of voters, or two while the membership changes.
+    /// One set of voters, or two in a joint configuration.
     pub(super) voters: Vec<BTreeSet<u64>>,
-    /// All members, with the addresses they joined with.
+    /// All members, with the addresses that they joined with.
     pub(super) members: Vec<(NodeId, String)>,
 }
 
-/// This node's Raft.
+/// A handle to this node's Raft instance.
 #[derive(Clone)]
 pub(crate) struct Consensus {
     pub(super) raft: Raft<TypeConfig, StateMachine>,
@@ -85,7 +86,7 @@ pub(crate) struct Consensus {
 }
 
 impl Consensus {
-    /// Starts Raft on this node's log and state machine.
+    /// Starts Raft with the given log and state machine.
     pub(super) async fn start<L>(
         network: NetworkFactory,
         log: L,
@@ -102,17 +103,17 @@ impl Consensus {
         Ok(Self { raft, member_id, view })
     }
 
-    /// The cluster, and this node's id in it.
+    /// Returns the cluster id and this node's id.
     pub(crate) fn member_id(&self) -> MemberId {
         self.member_id
     }
 
-    /// Raft's present state.
+    /// Returns a copy of the current Raft state.
     pub(crate) fn metrics(&self) -> Metrics {
         self.raft.metrics().borrow_watched().clone()
     }
 
-    /// Waits until `find` finds a value in Raft's state; `None` if Raft ends first.
+    /// Waits until `find` returns a value for the Raft state. Returns `None` if Raft stops first.
     pub(super) async fn wait_for<T>(&self, mut find: impl FnMut(&Metrics) -> Option<T>) -> Option<T> {
         let mut metrics = self.raft.metrics();
         loop {
@@ -124,30 +125,32 @@ impl Consensus {
         }
     }
 
-    /// The leader, as far as this node knows.
+    /// Returns the leader known to this node.
     pub(crate) fn leader(&self) -> Option<NodeId> {
         self.metrics().current_leader.map(NodeId)
     }
 
-    /// The address that a member joined with.
+    /// Returns the address that a member joined with.
     pub(super) fn address_of(&self, node: NodeId) -> Option<String> {
         let metrics = self.metrics();
         let member = metrics.membership_config.nodes().find(|(id, _)| **id == node.0);
         member.map(|(_, member)| member.peer_addr.clone())
     }
 
-    /// True if this node leads and heard from a quorum within the shortest election time-out.
+    /// Returns whether this node is the leader and a quorum has acknowledged it within the minimum
+    /// election timeout.
     pub(crate) fn leads_with_quorum(&self) -> bool {
         let metrics = self.metrics();
-        // openraft keeps no time of acknowledgement for a single voter.
+        // openraft does not track `last_quorum_acked` for a single voter.
         let alone = metrics.membership_config.voter_ids().eq([self.member_id.node.0]);
         metrics.current_leader == Some(self.member_id.node.0)
             && (alone || metrics.last_quorum_acked.is_some_and(|acked| acked.elapsed() < RAFT_ELECTION_MIN))
     }
 
-    /// The term in which this node may grant leases; `None` if it may not. It must lead with a
-    /// quorum and have applied an entry of its own term: then it has applied every `NodeDown` that
-    /// earlier leaders wrote.
+    /// Returns the current term if this node may grant leases.
+    ///
+    /// It must be the leader, have a quorum, and have applied an entry from its own term. The last
+    /// condition guarantees that it has applied every `NodeDown` committed by earlier leaders.
     pub(crate) fn granting_term(&self) -> Option<u64> {
         let metrics = self.metrics();
         let term = metrics.current_term;
@@ -155,7 +158,8 @@ impl Consensus {
         (caught_up && self.leads_with_quorum()).then_some(term)
     }
 
-    /// Founds the cluster with these voters, all at once. Does nothing if there is a log already.
+    /// Initializes a new cluster with all of `members` as voters. Does nothing if the log is
+    /// already initialized.
     pub(super) async fn initialize(&self, members: BTreeMap<u64, Member>) -> Result<(), LeaderError> {
         members.values().try_for_each(|member| entry_size::check_member(member, &Default::default()))?;
         match self.raft.initialize(members).await {
@@ -164,16 +168,16 @@ impl Consensus {
         }
     }
 
-    /// True if this node's log has an entry or a vote.
+    /// Returns whether this node's log contains an entry or a vote.
     pub(super) async fn is_initialized(&self) -> bool {
         self.raft.is_initialized().await.unwrap_or(false)
     }
 
-    /// Commits and applies a command, if this node leads.
+    /// Commits and applies a command. This node must be the leader.
     ///
-    /// openraft's leader refuses writes until a quorum has acknowledged it, and again when the
-    /// quorum was silent for a while. Nothing is written then, so this tries again, for at most an
-    /// election time-out.
+    /// openraft rejects writes until a quorum has acknowledged the leader, and again after the
+    /// quorum has been unresponsive for a while. Nothing is written in that case, so the write is
+    /// retried for up to one election timeout.
     pub(crate) async fn write(
         &self,
         command: impl Into<LoggedCommand>,
@@ -196,14 +200,14 @@ impl Consensus {
         }
     }
 
-    /// Fails if Raft has ended, so that the caller knows that nothing was written. If Raft ends
-    /// later, the outcome is unknown.
+    /// Fails if Raft has stopped, which tells the caller that nothing was written. If Raft stops
+    /// during a write, the outcome is unknown.
     fn check_running(&self) -> Result<(), LeaderError> {
         self.metrics().running_state.map_err(|fatal| LeaderError::Stopped(fatal.to_string()))
     }
 
-    /// Refuses a command that some members cannot read. `RaiseLevel` may go up to the newest level
-    /// that all members know.
+    /// Rejects a command that some members cannot decode. `RaiseLevel` is allowed up to the newest
+    /// level that all members support.
     pub(super) fn check_level(&self, command: &LoggedCommand) -> Result<(), LeaderError> {
         let cluster = match command.command() {
             Command::RaiseLevel(_) => level::common(&self.view.nodes()),
@@ -213,7 +217,7 @@ impl Consensus {
         if command > cluster { Err(LeaderError::AboveLevel { command, cluster }) } else { Ok(()) }
     }
 
-    /// Adds to a `NodeDown` what that node's disk must hold: only the leader knows it.
+    /// Fills in the `min_log_position` of a `NodeDown`, which only the leader has.
     fn with_min_log_position(&self, command: LoggedCommand) -> LoggedCommand {
         match command.command() {
             Command::NodeDown(down) if down.min_log_position.is_none() => {
@@ -224,7 +228,7 @@ impl Consensus {
         }
     }
 
-    /// The error for a write that Raft refused. Only [`LeaderError::NotLeader`] means that nothing
+    /// Converts an openraft write error. Only [`LeaderError::NotLeader`] guarantees that nothing
     /// was written.
     pub(super) fn write_error(
         &self,
@@ -232,7 +236,8 @@ impl Consensus {
     ) -> LeaderError {
         match error {
             RaftError::APIError(ClientWriteError::ForwardToLeader(forward)) => {
-                // A leader without a quorum names no leader, but is still the node to ask.
+                // A leader without a quorum reports no leader, but it is still the node to retry
+                // on.
                 let leader = forward.leader_id.map(NodeId).or_else(|| self.leader());
                 LeaderError::NotLeader(leader)
             }
@@ -241,7 +246,7 @@ impl Consensus {
         }
     }
 
-    /// The index at which a read is linearizable, confirmed by a quorum.
+    /// Returns the index for a linearizable read, after confirming leadership with a quorum.
     pub(crate) async fn read_index(&self) -> Result<LogIndex, LeaderError> {
         match self.raft.get_read_linearizer(ReadPolicy::ReadIndex).await {
             Ok(linearizer) => Ok(LogIndex(linearizer.read_log_id().index())),
@@ -253,12 +258,13 @@ impl Consensus {
         }
     }
 
-    /// Refuses a new member that would make the membership too large for a log entry.
+    /// Checks that the membership still fits in a log entry with `member` added.
     pub(super) fn check_new_member(&self, member: &Member) -> Result<(), TooLarge> {
         entry_size::check_member(member, self.metrics().membership_config.membership())
     }
 
-    /// Adds a learner, which catches up by itself. Does nothing if it is a member already.
+    /// Adds a learner without waiting for it to catch up. Does nothing if the node is already a
+    /// member.
     pub(super) async fn add_learner(&self, node: NodeId, member: Member) -> Result<(), LeaderError> {
         if self.metrics().membership_config.nodes().any(|(id, known)| *id == node.0 && *known == member) {
             return Ok(());
@@ -270,9 +276,10 @@ impl Consensus {
         }
     }
 
-    /// Resolves when this node knows that `leader` has stopped leading.
+    /// Waits until this node no longer considers `leader` to be the leader.
     pub(crate) async fn stops_leading(&self, leader: NodeId) {
-        // Every proposal waits for this. Unlike `metrics`, these change seldom.
+        // Every forwarded proposal waits here, so use the server metrics, which change far less
+        // often than the full metrics.
         let mut server = self.raft.server_metrics();
         loop {
             let leads = server.borrow_watched().current_leader.map(NodeId) == Some(leader);
@@ -282,7 +289,7 @@ impl Consensus {
         }
     }
 
-    /// Reads this node's own log and vote.
+    /// Reads this node's vote, log position and membership.
     pub(super) async fn disk_state(&self) -> Result<DiskState, LeaderError> {
         let read = self.raft.with_raft_state(|state| DiskState {
             vote_term: state.vote_ref().leader_id().term,
@@ -299,18 +306,18 @@ impl Consensus {
         read.await.map_err(|fatal| LeaderError::Stopped(fatal.to_string()))
     }
 
-    /// Lets this node campaign. Raft starts without that permission.
+    /// Allows this node to campaign. Raft starts with elections disabled.
     pub(super) fn allow_elections(&self) {
         self.raft.runtime_config().elect(true);
     }
 
-    /// Resolves when Raft has ended, with the reason.
+    /// Waits until Raft stops, and returns the reason.
     pub(crate) async fn ended(&self) -> String {
         let reason = self.wait_for(|metrics| metrics.running_state.as_ref().err().map(ToString::to_string));
         reason.await.unwrap_or_else(|| "it is gone".to_owned())
     }
 
-    /// Stops Raft. Does not wait long for a disk that hangs.
+    /// Stops Raft, with a timeout in case the disk hangs.
     pub(crate) async fn stop(&self) {
         match tokio::time::timeout(RAFT_STOP_TIMEOUT, self.raft.shutdown()).await {
             Ok(Ok(())) => {}
@@ -336,18 +343,18 @@ fn config() -> Result<Config, openraft::ConfigError> {
         election_timeout_min: millis(RAFT_ELECTION_MIN),
         election_timeout_max: millis(RAFT_ELECTION_MAX),
         enable_pre_vote: Some(true),
-        // Without this a leader that reaches only a minority keeps that minority from electing
-        // another.
+        // Otherwise a leader that reaches only a minority would prevent that minority from voting
+        // for a new leader.
         quorum_loss_probe_interval: Some(millis(RAFT_QUIET)),
-        // A node campaigns, or leads again, only after the rollback check.
+        // Elections are enabled once the rollback check has passed.
         enable_elect: false,
-        // A leader sends entries before they are on its own disk. If it is killed then and leads
-        // again in the same term, it would write other entries under log ids that its followers
-        // have.
+        // A leader replicates entries before they reach its own disk. If it crashed and resumed
+        // leadership in the same term, it would write different entries under log ids that its
+        // followers already have.
         enable_leader_restore: Some(false),
         install_snapshot_timeout: millis(SNAPSHOT_DEADLINE),
         max_payload_entries: 1_024,
-        // The compactor decides when to build snapshots and to purge the log.
+        // The compactor decides when to build snapshots and purge the log.
         snapshot_policy: SnapshotPolicy::Never,
         max_in_snapshot_log_to_keep: u64::MAX,
         ..Config::default()

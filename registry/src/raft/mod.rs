@@ -1,4 +1,17 @@
-//! Raft by openraft, which only this folder names, and the gRPC services that carry it.
+//! Raft consensus, built on openraft, and the gRPC services that carry it. No other module depends
+//! on openraft.
+//!
+//! openraft implements elections and replication. This module supplies its environment:
+//!
+//! - `log` adapts the log storage, and decides when to snapshot and purge.
+//! - `state_machine` applies entries to the model, and `snapshot` defines the snapshot contents.
+//! - `network` sends and serves the Raft RPCs, on connections that carry no calls.
+//! - `leader` forwards proposals, heartbeats and reads to the leader, and runs its periodic tasks.
+//! - `membership` founds and joins clusters, registers the node, and changes the voters.
+//!
+//! `consensus` wraps the openraft handle, and `node` starts Raft and its background tasks once the
+//! node belongs to a cluster. A restarted node does not participate in Raft until its peers have
+//! confirmed that its disk was not rolled back.
 
 pub(crate) mod consensus;
 mod leader;
@@ -22,9 +35,9 @@ pub(crate) use membership::removal::RemovalHandler;
 pub(crate) use network::peer_context::peer_routes;
 pub(crate) use node::{RaftNode, status};
 
-/// The durable log, as openraft uses it.
+/// The durable log, adapted for openraft.
 pub(crate) type Log = log::storage::RaftLog<crate::storage::NodeLog>;
-/// The model, as openraft uses it.
+/// The state machine, adapted for openraft.
 pub(crate) type Machine = state_machine::StateMachine;
-/// The snapshots on disk.
+/// The on-disk snapshot store.
 pub(crate) type Snapshots = crate::storage::SnapshotStore;

@@ -1,4 +1,4 @@
-//! This node's Raft, running, with the tasks that belong to it.
+//! Starts and stops this node's Raft instance and its background tasks.
 
 use std::sync::Arc;
 
@@ -34,7 +34,7 @@ use crate::{
     view::RegistryView,
 };
 
-/// Everything that runs once this node belongs to a cluster.
+/// The components that run once this node belongs to a cluster.
 pub(crate) struct RaftNode {
     pub(crate) leader: LeaderClient,
     pub(crate) batcher: BatcherHandle,
@@ -45,12 +45,12 @@ pub(crate) struct RaftNode {
 }
 
 impl RaftNode {
-    /// The cluster, and this node's id in it.
+    /// Returns the cluster id and this node's id.
     pub(crate) fn member_id(&self) -> MemberId {
         self.leader.consensus.member_id()
     }
 
-    /// Hands leadership over, then stops everything.
+    /// Aborts the background tasks, transfers leadership and stops Raft.
     pub(crate) async fn stop(&self) {
         self.registration.abort();
         for task in &self.other_tasks {
@@ -62,11 +62,11 @@ impl RaftNode {
     }
 }
 
-/// Starts Raft for the member that the data folder names. Further calls return what the first one
-/// started.
+/// Starts Raft as the member recorded in the identity file. Later calls return the same instance.
 ///
 /// # Cancel safety
-/// Raft starts all the same: a peer that asks for consent may hang up meanwhile.
+/// Startup runs in its own task and completes even if the future is dropped, which happens when a
+/// peer disconnects during a consent request.
 pub(super) async fn start_once(inner: &Arc<Inner>) -> Result<&RaftNode, StartError> {
     let starting = Arc::clone(inner);
     let started =
@@ -93,12 +93,13 @@ async fn start(inner: &Arc<Inner>) -> Result<RaftNode, StartError> {
         removal: removal.clone(),
     };
 
-    // The batcher starts before Raft replays the log, so that it sees every entry. It proposes once
-    // Raft runs.
+    // Start the batcher before Raft replays the log, so that it observes every entry. Its proposals
+    // wait until Raft is running.
     let (leader_known, leader_later) = watch::channel(None::<LeaderClient>);
     let propose = propose_later(leader_later);
     let (batcher, batching) = batcher::spawn(member_id.node, propose, epochs(view.clone()));
-    // First, because the other observers ask for this node's incarnation when they see its start.
+    // This observer must run first, because the others read this node's incarnation when they
+    // receive its `NodeUp` event.
     inner.observers.add_first(Arc::new(LocalObserver {
         node: member_id.node,
         boot: inner.folder.boot(),
@@ -219,14 +220,14 @@ fn start_lessor(consensus: &Consensus, view: &RegistryView) -> (LessorHandle, Ab
     )
 }
 
-/// Stops the node when Raft ends by itself.
+/// Stops the node if Raft exits unexpectedly.
 async fn report_end(consensus: Consensus, fatal: FatalSender) {
     let reason = consensus.ended().await;
     tracing::error!(reason, "consensus ended");
     fatal.stop(FatalReason::Consensus(reason));
 }
 
-/// Adds what Raft knows to the status of the cluster.
+/// Fills in the Raft-related fields of `known`.
 pub(crate) fn status(raft_node: &RaftNode, known: ClusterStatus) -> ClusterStatus {
     let metrics = raft_node.leader.consensus.metrics();
     let membership = metrics.membership_config.membership();

@@ -1,7 +1,7 @@
-//! A deterministic Tokio runtime for openraft: random numbers come from the simulation, and `watch`
-//! wakes its receivers in the order of waiting.
+//! A deterministic Tokio runtime for openraft. Random numbers come from the simulation's seed, and
+//! `watch` channels wake their receivers in FIFO order.
 //!
-//! Outside of a simulation its random numbers are random.
+//! Outside a simulation, the random numbers are not seeded.
 
 use std::time::Duration;
 
@@ -27,10 +27,10 @@ use crate::{
 
 #[allow(deprecated, reason = "see above")]
 type Tokio = TokioRuntime;
-/// openraft's runtime with seeded random numbers. Only its generator is used.
+/// openraft's seeded runtime wrapper, used only for its random number generator.
 type SeededTokio = DeterministicRng<Tokio>;
 
-/// The runtime of openraft's tasks. See the module.
+/// The runtime for openraft's tasks in builds with the `simulation` feature.
 #[derive(Debug)]
 pub struct SeededRuntime(Tokio);
 
@@ -98,7 +98,7 @@ impl AsyncRuntime for SeededRuntime {
     }
 }
 
-/// `watch` channels that wake their receivers in the order of waiting.
+/// `watch` channels that wake their receivers in FIFO order.
 #[derive(Debug)]
 pub struct OrderedWatch;
 
@@ -112,7 +112,7 @@ impl Watch for OrderedWatch {
     }
 }
 
-// Each method below calls the inherent method of the same name.
+// Each method below delegates to the inherent method of the same name.
 
 impl<T: OptionalSend + OptionalSync> WatchSender<OrderedWatch, T> for Sender<T> {
     fn send(&self, value: T) -> Result<(), SendError<T>> {

@@ -1,4 +1,7 @@
-//! The content of a snapshot: a header with openraft's metadata, then the model's records.
+//! The contents of a snapshot file: a header with openraft's metadata, followed by the model's
+//! records.
+//!
+//! The functions that take a file or a store perform blocking I/O.
 
 use std::{
     io::{self, Read, Write},
@@ -20,25 +23,25 @@ use crate::{
     storage::{SnapshotFile, SnapshotStore, SnapshotWriter, StoredLogId, snapshot_store::SnapshotReader},
 };
 
-/// The format of the records that this version writes.
+/// The snapshot format version that this build reads and writes.
 pub(crate) const FORMAT: u32 = 1;
-/// No header is longer: a greater length is damage.
+/// Maximum header length. A larger length prefix indicates corruption.
 const HEADER_BYTES: u32 = 16 * 1024 * 1024;
 
-/// The data of a snapshot, as openraft passes it between its parts.
+/// The snapshot payload that openraft passes between the state machine and the network.
 #[derive(Debug)]
 pub enum SnapshotData {
     /// A snapshot in this node's store.
     Stored(SnapshotFile),
-    /// A complete snapshot from the leader that is not installed yet.
+    /// A fully received snapshot from the leader that has not been installed yet.
     Received(SnapshotWriter),
-    /// A snapshot that could not be written.
+    /// A placeholder for a snapshot that could not be written.
     Unwritten,
 }
 
 type Meta = SnapshotMetaOf<TypeConfig>;
 
-/// openraft's metadata as they are sent and stored.
+/// Encodes openraft's metadata as a snapshot header.
 pub(super) fn header(meta: &Meta) -> storage::SnapshotHeader {
     let membership = &meta.last_membership;
     storage::SnapshotHeader {
@@ -50,7 +53,7 @@ pub(super) fn header(meta: &Meta) -> storage::SnapshotHeader {
     }
 }
 
-/// The reverse of [`header`].
+/// The inverse of [`header`].
 pub(super) fn meta(header: storage::SnapshotHeader) -> Result<Meta, EntryCodecError> {
     let membership = header.membership.map(membership_from_proto).transpose()?.unwrap_or_default();
     Ok(Meta {
@@ -62,13 +65,13 @@ pub(super) fn meta(header: storage::SnapshotHeader) -> Result<Meta, EntryCodecEr
     })
 }
 
-/// The log id under which a snapshot is stored.
+/// Returns the log id under which the snapshot is stored.
 pub(super) fn stored_at(meta: &Meta) -> StoredLogId {
     let at = meta.last_log_id.as_ref().map(wire::log_id_to_proto).unwrap_or_default();
     StoredLogId { term: at.term, leader: at.leader, index: at.index }
 }
 
-/// Writes a snapshot and makes it the newest. Blocks.
+/// Writes a snapshot and makes it the store's newest.
 pub(super) fn write(
     store: &SnapshotStore,
     meta: &Meta,
@@ -77,7 +80,7 @@ pub(super) fn write(
     write_records(store, &header(meta), stored_at(meta), body)
 }
 
-/// Writes a snapshot with this header and makes it the newest. Blocks.
+/// Like `write`, but with an already encoded header.
 pub(crate) fn write_records(
     store: &SnapshotStore,
     header: &storage::SnapshotHeader,
@@ -93,8 +96,8 @@ pub(crate) fn write_records(
     Ok(written)
 }
 
-/// Opens a snapshot and returns its header and a reader of its records. The records are intact only
-/// if the reader reaches the end without an error. Blocks.
+/// Opens a snapshot and returns its header and a reader over its records. The records are only
+/// known to be intact once the reader reaches the end without an error.
 pub(crate) fn open_records(
     file: &SnapshotFile,
 ) -> Result<(storage::SnapshotHeader, io::BufReader<SnapshotReader>), io::Error> {
@@ -103,17 +106,17 @@ pub(crate) fn open_records(
     Ok((header, reader))
 }
 
-/// Reads openraft's metadata of a snapshot. Blocks.
+/// Reads only the metadata of a snapshot.
 pub(super) fn read_meta(file: &SnapshotFile) -> Result<Meta, io::Error> {
     meta(read_header(file, &mut file.open()?)?).map_err(io::Error::other)
 }
 
-/// Reads a snapshot. Blocks.
+/// Loads a snapshot into a new state.
 pub(super) fn read(file: &SnapshotFile) -> Result<(Meta, State), io::Error> {
     let (header, mut reader) = open_records(file)?;
     let mut state = State::restore(&mut reader).map_err(io::Error::other)?;
     state.advance(LogIndex(header.last_log_id.as_ref().map_or(0, |at| at.index)));
-    // The reader checks the file at its end.
+    // Read to the end, where the reader verifies the checksum.
     io::copy(&mut reader, &mut io::sink())?;
     Ok((meta(header).map_err(io::Error::other)?, state))
 }
@@ -130,7 +133,7 @@ fn read_header(file: &SnapshotFile, reader: &mut impl Read) -> Result<storage::S
     Ok(header)
 }
 
-/// Adds a snapshot to this node's store. Blocks.
+/// Adds a snapshot to this node's store, unless it is already the newest one there.
 pub(super) fn adopt(
     store: &SnapshotStore,
     meta: &Meta,
@@ -156,7 +159,7 @@ fn decode_header(reader: &mut impl Read) -> io::Result<storage::SnapshotHeader> 
     storage::SnapshotHeader::decode(read_delimited(reader)?.as_slice()).map_err(io::Error::other)
 }
 
-/// True if a leader's snapshot may begin with these bytes.
+/// Returns whether `bytes` starts with a valid snapshot header.
 pub fn reads_header(mut bytes: &[u8]) -> bool {
     decode_header(&mut bytes).is_ok_and(|header| meta(header).is_ok())
 }

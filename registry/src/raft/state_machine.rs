@@ -1,4 +1,5 @@
-//! openraft's state machine: applies entries to the model, and builds and installs snapshots.
+//! Implements openraft's state machine: applies entries to the model, and builds and installs
+//! snapshots.
 
 use std::{io, sync::Arc, time::Instant};
 
@@ -26,7 +27,7 @@ use crate::{
 
 type Meta = SnapshotMetaOf<TypeConfig>;
 
-/// The model, with the log id and membership that openraft needs.
+/// The model, together with the last applied log id and membership that openraft requires.
 pub struct StateMachine {
     state: State,
     applied: Option<LogId>,
@@ -37,10 +38,10 @@ pub struct StateMachine {
 }
 
 impl StateMachine {
-    /// Restores the newest snapshot, or begins with an empty state. Blocks.
+    /// Loads the newest snapshot, or starts with an empty state. Performs blocking I/O.
     ///
     /// # Errors
-    /// The snapshot cannot be read or is damaged.
+    /// Fails if the snapshot is unreadable or corrupt.
     pub(crate) fn open(snapshots: SnapshotStore, observers: Observers) -> Result<Self, io::Error> {
         let (meta, state) = match snapshots.newest() {
             Some(file) => snapshot::read(&file)?,
@@ -51,7 +52,6 @@ impl StateMachine {
         Ok(Self { state, applied, membership, snapshots, observers, apply_seconds })
     }
 
-    /// The read side.
     pub(crate) fn view(&self) -> RegistryView {
         self.state.view()
     }
@@ -75,7 +75,7 @@ impl StateMachine {
         }
     }
 
-    /// Counts an entry that does not change the model as applied.
+    /// Marks an entry without a command as applied.
     fn skip(&mut self, index: LogIndex) -> Response {
         self.state.advance(index);
         self.observers.applied(index, &[]);
@@ -135,7 +135,8 @@ impl RaftStateMachine<TypeConfig> for StateMachine {
         self.membership = meta.last_membership;
         let index = self.state.applied_index();
         tracing::info!(%index, "installed a snapshot");
-        // This node's batch in flight may be in the snapshot, so the batcher has to see its result.
+        // The snapshot may include this node's batch in flight, so report the batch outcomes to the
+        // batcher.
         let batches: Vec<_> = self.state.last_batches().map(Event::BatchApplied).collect();
         self.observers.applied(index, &batches);
         self.observers.snapshot_installed(index);
@@ -153,9 +154,9 @@ impl RaftStateMachine<TypeConfig> for StateMachine {
     }
 }
 
-/// Writes one snapshot while apply continues.
+/// Writes one snapshot while entries continue to be applied.
 pub struct SnapshotBuilder {
-    /// True if Raft can continue without the snapshot.
+    /// Whether Raft can continue if the snapshot cannot be written.
     may_fail: bool,
     meta: Meta,
     view: Option<Arc<SnapshotView>>,
@@ -176,7 +177,7 @@ impl RaftSnapshotBuilder<TypeConfig> for SnapshotBuilder {
             Err(error) if self.may_fail => {
                 tracing::warn!(%error, "a snapshot could not be written; trying again later");
                 self.snapshots.failures().add(error.to_string());
-                // An error would end Raft. An empty snapshot changes nothing.
+                // Returning an error would stop Raft, whereas openraft ignores an empty snapshot.
                 Ok(RaftSnapshot { meta: Meta::default(), snapshot: SnapshotData::Unwritten })
             }
             written => written,

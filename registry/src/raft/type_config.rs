@@ -1,16 +1,15 @@
-//! The types that openraft is instantiated with.
+//! The type parameters for openraft.
 
 use std::fmt;
 
 use super::log::logged_command::LoggedCommand;
 use crate::model::response::Response;
 
-/// A member in Raft's membership.
+/// A node's entry in the Raft membership.
 #[derive(Debug, Clone, Default, PartialEq, Eq)]
 pub struct Member {
-    /// Its stable name.
     pub name: String,
-    /// The peer address that it joined with. The registry has newer ones.
+    /// The peer address that the node joined with. Its current address is in the registry.
     pub peer_addr: String,
 }
 
@@ -20,7 +19,7 @@ impl fmt::Display for Member {
     }
 }
 
-/// The async runtime of openraft's tasks.
+/// The async runtime for openraft's tasks.
 #[cfg(not(feature = "simulation"))]
 #[allow(
     deprecated,
@@ -31,7 +30,7 @@ type Runtime = openraft::impls::TokioRuntime;
 use super::seeded_runtime::SeededRuntime as Runtime;
 
 openraft::declare_raft_types!(
-    /// openraft's types for Rollcall.
+    /// Rollcall's openraft type configuration.
     pub TypeConfig:
         D = LoggedCommand,
         R = Response,
@@ -40,15 +39,11 @@ openraft::declare_raft_types!(
         AsyncRuntime = Runtime,
 );
 
-/// A log entry.
 pub type Entry = openraft::alias::EntryOf<TypeConfig>;
-/// A log id.
 pub type LogId = openraft::alias::LogIdOf<TypeConfig>;
-/// A vote.
 pub type Vote = openraft::alias::VoteOf<TypeConfig>;
-/// The membership of an entry.
+/// The payload of a membership entry.
 pub type Membership = openraft::Membership<u64, Member>;
-/// The membership in force, with its log id.
+/// A membership and the id of the entry that introduced it.
 pub type StoredMembership = openraft::alias::StoredMembershipOf<TypeConfig>;
-/// A snapshot.
 pub type Snapshot = openraft::alias::SnapshotOf<TypeConfig, super::snapshot::SnapshotData>;

@@ -1,5 +1,5 @@
-//! Requests that only the leader can serve, from any node: served here if this node leads, else
-//! sent to the leader.
+//! The client for operations that require the leader. A request is handled locally if this node is
+//! the leader, and forwarded otherwise.
 
 use std::{
     sync::Arc,
@@ -32,7 +32,7 @@ use crate::{
     view::RegistryView,
 };
 
-/// How long after a membership change found no leader it is tried again.
+/// Delay before retrying a membership change that found no leader.
 const MEMBERSHIP_RETRY: Duration = Duration::from_millis(100);
 
 /// Sends requests to the leader, which may be this node. Cheap to clone.
@@ -44,28 +44,28 @@ pub(crate) struct LeaderClient {
     pub(crate) lessor: LessorHandle,
     pub(crate) membership: MembershipChanger,
     pub(crate) removal: RemovalHandler,
-    /// Sent with each heartbeat: true if this node is set to stay a learner.
+    /// Whether this node is configured to remain a learner. Sent with each heartbeat.
     pub(crate) never_votes: bool,
 }
 
-/// The result of a proposed command.
+/// The result of a committed proposal.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub(crate) enum ProposalResult {
-    /// It was committed, and applied at the leader.
+    /// The leader applied the command at this index.
     Committed(LogIndex),
-    /// It was committed, and refused by apply. The text is for people.
+    /// The state machine rejected the command. The string is a human-readable reason.
     Rejected(String),
-    /// It was committed, and refused because of the record that it changes.
+    /// The state machine rejected the command because a record precondition failed.
     RecordRejected(RecordRefusal),
 }
 
 impl LeaderClient {
-    /// Commits a command. If the result is unknown the caller proposes the command again: a repeat
-    /// does no harm.
+    /// Proposes a command once. Commands are idempotent, so the caller may retry if the outcome is
+    /// unknown.
     pub(crate) async fn propose(&self, command: &Arc<Command>) -> Result<ProposalResult, LeaderError> {
         let (command, begun) = (self.encode(command), Instant::now());
-        // Not compiled in where there are no failpoints: a further await would make all callers'
-        // futures larger.
+        // Compiled out in builds without failpoints, because the extra await would enlarge every
+        // caller's future.
         #[cfg(any(debug_assertions, feature = "fault-injection"))]
         if matches!(*command.command(), Command::Batch(_)) {
             crate::faults::released(crate::faults::Failpoint::BatchesHeld).await;
@@ -85,7 +85,7 @@ impl LeaderClient {
                 }
                 Some(leader) => {
                     let proposed = self.while_leading(leader, self.propose_at(leader, &command)).await;
-                    // The leader may have committed the command before it was lost.
+                    // The leader may have committed the command before losing leadership.
                     proposed.unwrap_or_else(|| Err(lost_leader(leader)))
                 }
             }
@@ -96,8 +96,8 @@ impl LeaderClient {
         proposed
     }
 
-    /// Tries for [`LEADER_TIMEOUT`] to commit a command that is useful but not necessary. Returns
-    /// true if it was committed.
+    /// Proposes a best-effort command, retrying for up to [`LEADER_TIMEOUT`]. Returns whether it
+    /// was committed.
     pub(crate) async fn propose_soon(&self, command: &Arc<Command>) -> bool {
         let proposed = async {
             while self.propose(command).await.is_err() {
@@ -107,9 +107,11 @@ impl LeaderClient {
         tokio::time::timeout(LEADER_TIMEOUT, proposed).await.is_ok()
     }
 
-    /// Commits a command although this node may know no leader, or a former one: it asks all
-    /// members in turn, and the leader that they name. A node that comes back under another address
-    /// needs this, because the leader cannot reach it.
+    /// Proposes a command when this node's knowledge of the leader may be missing or stale, by
+    /// trying each member in turn and following its leader hint.
+    ///
+    /// A node that restarts with a new address needs this, because the leader cannot reach it until
+    /// it has registered.
     pub(crate) async fn propose_anywhere(
         &self,
         command: &Arc<Command>,
@@ -134,12 +136,12 @@ impl LeaderClient {
         result
     }
 
-    /// Changes the membership. Waits while leadership changes.
+    /// Changes the membership, retrying while there is no stable leader.
     pub(crate) async fn change_membership(
         &self,
         change: &MembershipChange,
     ) -> Result<MembershipChanged, MembershipError> {
-        // A leader that was lost may have made a part of the change, or all of it.
+        // A leader that failed may have applied some or all of the change.
         let mut may_be_made = false;
         let changing = async {
             loop {
@@ -175,7 +177,7 @@ impl LeaderClient {
         }
     }
 
-    /// Renews this node's lease; `None` if the leader cannot grant leases now.
+    /// Renews this node's lease. Returns `None` if the leader currently cannot grant leases.
     pub(crate) async fn renew_lease(
         &self,
         incarnation: Incarnation,
@@ -190,11 +192,11 @@ impl LeaderClient {
                 }
             }
         };
-        // After this time the next heartbeat is worth more than an answer to this one.
+        // After one interval, sending a new heartbeat is more useful than waiting for this one.
         with_timeout(LEASE_HEARTBEAT, renewal).await
     }
 
-    /// The leader's committed index, confirmed by a quorum.
+    /// Returns the leader's commit index, confirmed by a quorum.
     pub(crate) async fn read_index(&self) -> Result<LogIndex, LeaderError> {
         let begun = Instant::now();
         let read = async {
@@ -214,8 +216,8 @@ impl LeaderClient {
         confirmed
     }
 
-    /// Waits for a leader's response while it leads; `None` if it stops leading first. A leader
-    /// that is gone does not refuse: it is silent.
+    /// Waits for `response`, or returns `None` if `leader` loses leadership first. A failed leader
+    /// sends no error, so this avoids waiting for the timeout.
     async fn while_leading<T>(&self, leader: NodeId, response: impl Future<Output = T>) -> Option<T> {
         tokio::select! {
             biased;
@@ -224,19 +226,19 @@ impl LeaderClient {
         }
     }
 
-    /// Encodes a command for the feature level that this node knows the cluster to be at.
+    /// Encodes a command for the feature level in the local replica.
     fn encode(&self, command: &Arc<Command>) -> LoggedCommand {
         LoggedCommand::new(Arc::clone(command), self.view.feature_level())
     }
 
-    /// The leader; `None` if it is this node.
+    /// Returns the leader's id, or `None` if this node is the leader.
     fn leader(&self) -> Result<Option<NodeId>, LeaderError> {
         let leader = self.consensus.leader().ok_or(LeaderError::NotLeader(None))?;
         Ok(Some(leader).filter(|leader| *leader != self.consensus.member_id().node))
     }
 }
 
-/// Counts a proposal as pending until it is dropped.
+/// A guard that counts a proposal in the pending gauge.
 struct PendingProposal(metrics::Gauge);
 
 impl PendingProposal {

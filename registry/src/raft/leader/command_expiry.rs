@@ -1,4 +1,5 @@
-//! The leader ends device commands whose time is over, and deletes those that ended long ago.
+//! The leader task that expires overdue device commands and deletes ended ones after their
+//! retention period.
 
 use crate::{
     clock::unix_now,
@@ -9,7 +10,7 @@ use crate::{
     view::RegistryView,
 };
 
-/// Writes a bounded number of entries for the commands that are due by now.
+/// Writes a bounded number of entries for the commands that are due.
 pub(super) async fn tick(consensus: &Consensus, view: &RegistryView) {
     for _ in 0..GC_ENTRIES {
         let at = unix_now();

@@ -1,5 +1,7 @@
-//! The leader's garbage collection: it finds expired records and rows of sessions that have ended,
-//! and writes them to the log in small entries. Apply checks each again before it removes anything.
+//! The leader's garbage collection of expired device records and of sessions whose holder is down.
+//!
+//! The leader scans its replica for candidates and lists them in small log entries. The state
+//! machine checks each candidate again when it applies the entry, so a stale scan is harmless.
 
 use crate::{
     clock::{BootInstant, unix_now},
@@ -16,19 +18,19 @@ use crate::{
 
 #[derive(Debug, Default)]
 pub(super) struct GarbageCollector {
-    /// The time of the last scan; `None` if the last one did not find everything.
+    /// When the last scan ran. `None` if it was cut short, so that the next one is due immediately.
     scanned: Option<BootInstant>,
-    /// What the last scan found, and no entry names yet.
+    /// Candidates from the last scan that have not been written to the log yet.
     found: ExpiredRows,
 }
 
 impl GarbageCollector {
-    /// Forgets what was found: another node leads, and removes it.
+    /// Drops the candidates. Called when this node is no longer the leader.
     pub(super) fn clear(&mut self) {
         *self = Self::default();
     }
 
-    /// Scans the rows if a scan is due, and writes a bounded number of entries for what it found.
+    /// Scans the rows if a scan is due, then writes a bounded number of entries for the candidates.
     pub(super) async fn tick(&mut self, consensus: &Consensus, view: &RegistryView) {
         let (policy, at) = (view.registration_policy(), unix_now());
         let cutoff = cutoff(policy, at);
@@ -46,7 +48,8 @@ impl GarbageCollector {
 
     async fn scan(&mut self, view: &RegistryView, policy: RegistrationPolicy, cutoff: Option<UnixMillis>) {
         let now = BootInstant::now();
-        // A short time to live needs more frequent scans, also if it was shortened since.
+        // A short TTL requires more frequent scans. Recompute the interval, since the TTL may have
+        // changed.
         let every = GC_SCAN_EVERY.min(policy.record_ttl / 4);
         if self.scanned.is_some_and(|scanned| now.since(scanned) < every) {
             return;
@@ -67,13 +70,13 @@ fn cutoff(policy: RegistrationPolicy, at: UnixMillis) -> Option<UnixMillis> {
     (policy.registration == RegistrationMode::Open).then_some(UnixMillis(at.0.saturating_sub(ttl)))
 }
 
-/// The most records, and the most sessions, that one scan finds among so many rows.
+/// Returns how many records, and how many sessions, one scan of `rows` rows may collect.
 fn most_found(rows: u64) -> usize {
     usize::try_from(rows / GC_FOUND_SHARE).unwrap_or(usize::MAX).max(GC_ROWS * GC_ENTRIES)
 }
 
-/// Takes the next rows, and returns the entries that remove them. Without a cutoff no record
-/// expires any more.
+/// Takes the next candidates from `found` and returns the entries that remove them. If `cutoff` is
+/// `None`, expiry is disabled and the candidate records are discarded.
 fn next_entries(found: &mut ExpiredRows, cutoff: Option<UnixMillis>, at: UnixMillis) -> Vec<Command> {
     let records = take_last(&mut found.records, GC_ROWS * GC_ENTRIES);
     let sessions = take_last(&mut found.sessions, GC_ROWS * GC_ENTRIES);

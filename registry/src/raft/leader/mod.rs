@@ -1,4 +1,5 @@
-//! The leader's periodic work, and the client through which any node sends it requests.
+//! The leader's background tasks, and the client through which any node sends requests to the
+//! leader.
 
 pub(super) mod client;
 mod command_expiry;

@@ -1,4 +1,4 @@
-//! The requests of [`LeaderClient`] as gRPC calls to one peer.
+//! The gRPC calls with which [`LeaderClient`] forwards requests to a peer.
 
 use rollcall_proto::peer::{
     self, beat_response, compare_response, membership_service_client::MembershipServiceClient,
@@ -26,7 +26,7 @@ use crate::{
     },
 };
 
-/// A newer leader may refuse for reasons that this version does not know.
+/// A newer leader may send a refusal that this version cannot decode.
 const UNKNOWN_REFUSAL: &str = "the leader refuses for a reason that this version does not know";
 
 impl LeaderClient {
@@ -35,7 +35,7 @@ impl LeaderClient {
         leader: NodeId,
         command: &LoggedCommand,
     ) -> Result<ProposalResult, LeaderError> {
-        // Messages between peers are limited as well, so an entry that is too large is not sent.
+        // Check the size before sending, because peer messages have a size limit too.
         entry_size::check(command)?;
         let request = peer::ProposeRequest { command: None, encoded: command.bytes().clone() };
         let response = self.client(leader)?.propose(self.request(leader, request)).await;
@@ -103,7 +103,8 @@ impl LeaderClient {
         wire::changed_from_proto(response.into_inner())
     }
 
-    /// Has a peer, which need not lead, compare this node's disk with what the peer knows.
+    /// Asks a peer, which does not have to be the leader, to run the rollback check on this node's
+    /// disk state.
     pub(crate) async fn compare_at(
         &self,
         peer: NodeId,
@@ -115,7 +116,7 @@ impl LeaderClient {
         response.into_inner().result.ok_or_else(empty_answer)
     }
 
-    /// A node's registered address, or the one that it joined with.
+    /// Returns a node's registered address, falling back to the one that it joined with.
     pub(crate) fn address_of(&self, node: NodeId) -> Option<String> {
         self.channels.address_of(node, &self.view, || self.consensus.address_of(node))
     }
@@ -141,7 +142,7 @@ impl LeaderClient {
         request
     }
 
-    /// The error for a failed call. Its status may say that this node was removed.
+    /// Converts a failed call into an error, and handles a status that reports this node's removal.
     fn unknown(&self, status: &Status) -> LeaderError {
         self.removal.check(status);
         LeaderError::Unknown(status.message().to_owned())

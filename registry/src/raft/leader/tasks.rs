@@ -1,6 +1,13 @@
-//! Periodic work of the leader: it writes the first command of a new cluster, promotes and removes
-//! learners, spreads the voters over the zones, finishes membership changes of earlier leaders,
-//! raises the feature level, collects garbage and lets device commands expire.
+//! The leader's periodic tasks.
+//!
+//! On each tick, a leader with a quorum founds the cluster if that has not happened yet. Otherwise
+//! it:
+//!
+//! - promotes learners and balances the voters across zones;
+//! - completes membership changes left unfinished by a previous leader;
+//! - removes learners that have been down for too long;
+//! - raises the feature level;
+//! - collects expired records, dead sessions and overdue device commands.
 
 use std::{sync::Arc, time::Duration};
 
@@ -19,7 +26,7 @@ use crate::{
     view::RegistryView,
 };
 
-/// Runs until Raft stops.
+/// Runs on every node until Raft stops, but does work only while the node is the leader.
 pub(crate) async fn run(
     consensus: Consensus,
     view: RegistryView,

@@ -1,47 +1,46 @@
-//! Decides when a snapshot is built and how much of the log stays behind it. [`super::compactor`]
-//! does it.
+//! The compaction policy: when to build a snapshot, and how much of the log to retain behind it.
+//! [`super::compactor`] carries it out.
 //!
-//! openraft's own policy counts entries. Here bytes count too: an entry may be a hundred bytes, or
-//! a packed batch of thousands of changes.
+//! openraft's built-in policy counts only entries. This one also counts bytes, because an entry can
+//! be anything from a hundred bytes to a packed batch of thousands of changes.
 
 use crate::limits::{
     SNAPSHOT_BYTES_PER_ENTRY, SNAPSHOT_EVERY_BYTES, SNAPSHOT_EVERY_ENTRIES, SNAPSHOT_KEEP_BYTES,
     SNAPSHOT_KEEP_ENTRIES,
 };
 
-/// Limits for the bytes of a log's entries: about the sum of both, or of two snapshots if those are
-/// larger.
+/// Bounds on the size of the log. The log holds about the sum of both values, or twice the snapshot
+/// size if that is larger.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub struct LogBounds {
-    /// Bytes of new entries after which a snapshot is built.
+    /// Log growth in bytes that triggers a snapshot.
     pub snapshot_every_bytes: u64,
-    /// Bytes of entries that are kept behind a snapshot.
+    /// Bytes of entries retained behind a snapshot.
     pub keep_bytes: u64,
 }
 
-/// [`SNAPSHOT_EVERY_BYTES`] and [`SNAPSHOT_KEEP_BYTES`].
+/// Uses [`SNAPSHOT_EVERY_BYTES`] and [`SNAPSHOT_KEEP_BYTES`].
 impl Default for LogBounds {
     fn default() -> Self {
         Self { snapshot_every_bytes: SNAPSHOT_EVERY_BYTES, keep_bytes: SNAPSHOT_KEEP_BYTES }
     }
 }
 
-/// The size of a log and of the newest snapshot.
+/// The inputs of the compaction policy.
 #[derive(Debug, Clone, Copy, Default, PartialEq, Eq)]
 pub(crate) struct LogSize {
     pub(crate) bounds: LogBounds,
-    /// The last entry applied.
+    /// The last applied index.
     pub(crate) applied: u64,
-    /// The last entry in the snapshot; 0 without a snapshot.
+    /// The last index in the newest snapshot, or 0 if there is none.
     pub(crate) snapshot: u64,
-    /// The size of the snapshot.
     pub(crate) snapshot_bytes: u64,
-    /// The size of the entries after the snapshot, up to the last one applied.
+    /// The size of the applied entries that follow the snapshot.
     pub(crate) bytes_since: u64,
 }
 
 impl LogSize {
-    /// True if enough was applied since the snapshot for another one.
+    /// Returns whether a new snapshot is due.
     pub(crate) fn needs_snapshot(&self) -> bool {
         let entries = self.applied.saturating_sub(self.snapshot);
         let bytes = self.bounds.snapshot_every_bytes.max(self.snapshot_bytes);
@@ -49,18 +48,19 @@ impl LogSize {
             || (entries > 0 && self.bytes_since >= bytes)
     }
 
-    /// The entries that take as long to replay as the newest snapshot takes to restore.
+    /// Returns the number of entries that take as long to replay as the newest snapshot takes to
+    /// restore.
     fn entries_worth_a_snapshot(&self) -> u64 {
         self.snapshot_bytes / SNAPSHOT_BYTES_PER_ENTRY
     }
 
-    /// The bytes of entries that stay behind the snapshot.
+    /// Returns how many bytes of entries to retain behind the snapshot.
     pub(crate) fn bytes_kept(&self) -> u64 {
         self.bounds.keep_bytes.max(self.snapshot_bytes)
     }
 
-    /// The last entry to purge; 0 for none. The limit on bytes allows to keep the entries after
-    /// `kept_after`.
+    /// Returns the last index to purge, or 0 for none. `kept_after` is the index after which the
+    /// retained entries fit within [`Self::bytes_kept`].
     pub(crate) fn purge_upto(&self, kept_after: u64) -> u64 {
         let kept = SNAPSHOT_KEEP_ENTRIES.max(self.entries_worth_a_snapshot());
         self.snapshot.saturating_sub(kept).max(kept_after).min(self.snapshot)
@@ -102,7 +102,7 @@ mod tests {
         };
         assert!(!large(100_000, 1_123_999).needs_snapshot());
         assert!(large(100_000, 1_124_000).needs_snapshot());
-        // A follower that was installing the former snapshot goes on with these entries.
+        // A follower that was installing the previous snapshot continues with these entries.
         assert_eq!(large(1_124_000, 1_124_000).purge_upto(0), 100_000);
     }
 

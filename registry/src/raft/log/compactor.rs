@@ -1,5 +1,4 @@
-//! Builds snapshots and purges the log behind them, when [`super::compaction`] says so or on
-//! request.
+//! Builds snapshots and purges the log, on request or as directed by [`super::compaction`].
 
 use openraft::errors::Fatal;
 use tokio::time::{Instant, MissedTickBehavior, timeout};
@@ -21,17 +20,18 @@ use crate::{
 };
 
 impl Registry {
-    /// Builds a snapshot of everything that this node has applied, and purges the log up to there.
-    /// Returns the snapshot's index once the entries are gone.
+    /// Builds a snapshot of everything that this node has applied and purges the log up to it.
+    /// Returns the snapshot's index once the entries have been purged.
     ///
-    /// Nodes that lack those entries then get the snapshot. A leader first ends the append streams
-    /// that still send them, which takes a few seconds at most.
+    /// Followers that still need the purged entries receive the snapshot instead. A leader first
+    /// closes the append streams that are sending those entries, which takes a few seconds at most.
     ///
     /// # Errors
-    /// For people: this node is in no cluster, it takes too long, or Raft has stopped.
+    /// Returns a human-readable reason if this node has no cluster, the operation fails or times
+    /// out, or Raft has stopped.
     ///
     /// # Cancel safety
-    /// The snapshot is built all the same.
+    /// A snapshot build that has started runs to completion.
     pub async fn compact_log(&self) -> Result<LogIndex, String> {
         let raft_node = self.inner.raft_node.get().ok_or("this node belongs to no cluster yet")?;
         raft_node.compactor.compact().await.map_err(|error| error.to_string())
@@ -39,12 +39,12 @@ impl Registry {
 }
 
 impl RaftNode {
-    /// The newest snapshot, once it includes the entry at `index`, which must be applied. Builds
-    /// one if necessary, while the node works on.
+    /// Returns a snapshot that includes the already applied entry at `index`, building one in the
+    /// background if necessary.
     ///
     /// # Errors
-    /// [`LeaderError::Stopped`], or [`LeaderError::Unknown`] if the snapshot cannot be written or
-    /// takes longer than [`BACKUP_BUILD_TIMEOUT`].
+    /// Returns [`LeaderError::Stopped`] if Raft has stopped, or [`LeaderError::Unknown`] if the
+    /// snapshot cannot be written or takes longer than [`BACKUP_BUILD_TIMEOUT`].
     pub(crate) async fn snapshot_at(&self, index: LogIndex) -> Result<SnapshotFile, LeaderError> {
         self.compactor.build_snapshot(index.0).await?;
         let newest = self.compactor.snapshots.newest();
@@ -52,7 +52,7 @@ impl RaftNode {
     }
 }
 
-/// Keeps the log within its limits. Cheap to clone.
+/// Keeps the log within its bounds. Cheap to clone.
 #[derive(Clone)]
 pub(crate) struct Compactor {
     pub(crate) consensus: Consensus,
@@ -77,12 +77,12 @@ impl Compactor {
         }
     }
 
-    /// Builds a snapshot if one is due, and purges the log behind the newest one if that was not
-    /// requested yet.
+    /// Triggers a snapshot if one is due, and purges the log behind the newest one. `purged` is the
+    /// highest index whose purge has been requested so far; returns its new value.
     async fn tick(&self, purged: u64) -> Result<u64, LeaderError> {
         let size = self.log_size();
         if size.needs_snapshot() && !self.snapshots.failures().within(SNAPSHOT_RETRY) {
-            // Does nothing while a snapshot is being built.
+            // This is a no-op while a snapshot is being built.
             self.consensus.raft.trigger().snapshot().await.map_err(stopped)?;
         }
         let upto = size.purge_upto(self.log.keeping(size.snapshot, size.bytes_kept()));
@@ -105,8 +105,8 @@ impl Compactor {
         }
     }
 
-    /// openraft purges a leader's log only when no follower is being sent those entries any more.
-    /// The floor ends such streams.
+    /// Purges the log up to `upto`. openraft postpones the purge while those entries are being sent
+    /// to a follower, so raise the floor to close such streams.
     async fn purge(&self, upto: u64) -> Result<(), LeaderError> {
         self.floor.raise(upto);
         self.consensus.raft.trigger().purge_log(upto).await.map_err(stopped)
@@ -124,8 +124,8 @@ impl Compactor {
         }
     }
 
-    /// Waits until there is a snapshot that includes the entry at `wanted`; builds it if necessary.
-    /// Returns the snapshot's index.
+    /// Waits for a snapshot that includes index `wanted`, triggering one if necessary. Returns the
+    /// snapshot's index.
     async fn build_snapshot(&self, wanted: u64) -> Result<u64, LeaderError> {
         let deadline = Instant::now() + BACKUP_BUILD_TIMEOUT;
         let failures = self.snapshots.failures().count();
@@ -140,11 +140,11 @@ impl Compactor {
             if Instant::now() >= deadline {
                 return Err(LeaderError::Unknown("the snapshot was not built in time".to_owned()));
             }
-            // Does nothing while a snapshot is being built. That one may have begun too early, so
-            // it is repeated.
+            // This is a no-op while a snapshot is being built. That build may have started too
+            // early, so trigger again on each iteration.
             self.consensus.raft.trigger().snapshot().await.map_err(stopped)?;
             let built = self.consensus.wait_for(|metrics| (metrics.snapshot != newest).then_some(()));
-            // The loop looks again in any case.
+            // The loop checks again whether or not this times out.
             let _ = timeout(BACKUP_RETRY, built).await;
         }
     }

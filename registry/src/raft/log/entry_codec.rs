@@ -1,5 +1,5 @@
-//! Encodes log ids, votes, memberships and entries as `rollcall.storage.v1`. Commands are encoded
-//! by [`crate::codec`].
+//! Converts openraft's log ids, votes, memberships and entries to and from `rollcall.storage.v1`.
+//! Commands are encoded by [`crate::codec`].
 
 use bytes::Bytes;
 use openraft::{EntryPayload, vote::leader_id_adv::LeaderId};
@@ -13,30 +13,25 @@ use crate::{
     raft::type_config::{Entry, LogId, Member, Membership, Vote},
 };
 
-/// A record that cannot be read.
+/// Error returned when a Raft record cannot be decoded.
 #[derive(Debug, Error)]
 pub enum EntryCodecError {
-    /// The bytes are not a protocol buffer of the expected type.
+    /// The bytes are not a valid protobuf message of the expected type.
     #[error("a Raft record cannot be decoded: {0}")]
     Decode(#[from] prost::DecodeError),
-    /// A required field is absent.
+    /// A required field is missing.
     #[error("a Raft record has no {0}")]
     Missing(&'static str),
-    /// An entry has two payloads.
+    /// An entry has both a command and a membership.
     #[error("an entry is both a command and a membership")]
     TwoPayloads,
-    /// A membership names a voter that is not a member.
+    /// A membership is invalid, for example because a voter is not a member.
     #[error("a membership is contradictory: {0}")]
     Membership(String),
-    /// A peer's entry is too large for the log, and would stop this node.
+    /// A peer sent an entry that exceeds the size limit. Appending it would stop this node.
     #[error("an entry has {bytes} bytes, at most {limit} are possible")]
-    TooLarge {
-        /// Its size.
-        bytes: usize,
-        /// The limit.
-        limit: usize,
-    },
-    /// The command cannot be read.
+    TooLarge { bytes: usize, limit: usize },
+    /// The entry's command cannot be decoded.
     #[error(transparent)]
     Command(#[from] CodecError),
 }
@@ -47,7 +42,7 @@ impl From<EntryCodecError> for std::io::Error {
     }
 }
 
-/// `rollcall.storage.v1.Entry`, with the command as encoded bytes.
+/// Wire-compatible with `rollcall.storage.v1.Entry`, but leaves the command encoded.
 #[derive(Clone, PartialEq, Message)]
 struct EncodedEntry {
     #[prost(message, optional, tag = "1")]
@@ -58,7 +53,7 @@ struct EncodedEntry {
     membership: Option<proto::Membership>,
 }
 
-/// Encodes an entry, for the log and for peers.
+/// Encodes an entry for the log and for replication.
 pub fn encode_entry(entry: &Entry) -> Bytes {
     let (command, membership) = match &entry.payload {
         EntryPayload::Blank => (None, None),
@@ -69,10 +64,10 @@ pub fn encode_entry(entry: &Entry) -> Bytes {
     EncodedEntry { log_id, command, membership }.encode_to_vec().into()
 }
 
-/// The reverse of [`encode_entry`]. The entry keeps these bytes.
+/// The inverse of [`encode_entry`]. The entry retains the encoded command.
 ///
 /// # Errors
-/// The bytes are not an entry that this version knows.
+/// Fails if the entry is corrupt or not supported by this version.
 pub fn decode_entry(bytes: Bytes) -> Result<Entry, EntryCodecError> {
     let entry = EncodedEntry::decode(bytes)?;
     let log_id = log_id_from_proto(entry.log_id.ok_or(EntryCodecError::Missing("log id"))?);
@@ -85,27 +80,22 @@ pub fn decode_entry(bytes: Bytes) -> Result<Entry, EntryCodecError> {
     Ok(Entry { log_id, payload })
 }
 
-/// The stored form of a log id.
 pub fn log_id_to_proto(log_id: &LogId) -> proto::LogId {
     proto::LogId { term: log_id.leader_id.term, leader: log_id.leader_id.node_id, index: log_id.index }
 }
 
-/// The log id of a stored form.
 pub fn log_id_from_proto(log_id: proto::LogId) -> LogId {
     LogId { leader_id: LeaderId { term: log_id.term, node_id: log_id.leader }, index: log_id.index }
 }
 
-/// The stored form of a vote.
 pub fn vote_to_proto(vote: &Vote) -> proto::Vote {
     proto::Vote { term: vote.leader_id.term, node: vote.leader_id.node_id, committed: vote.committed }
 }
 
-/// The vote of a stored form.
 pub fn vote_from_proto(vote: proto::Vote) -> Vote {
     Vote { leader_id: LeaderId { term: vote.term, node_id: vote.node }, committed: vote.committed }
 }
 
-/// The stored form of a membership.
 pub fn membership_to_proto(membership: &Membership) -> proto::Membership {
     let configs = membership.get_joint_config().iter();
     let members = membership.nodes().map(|(&id, member)| {
@@ -117,10 +107,10 @@ pub fn membership_to_proto(membership: &Membership) -> proto::Membership {
     }
 }
 
-/// The membership of a stored form.
+/// Decodes and validates a membership.
 ///
 /// # Errors
-/// It names a voter that is not a member, or has an empty set of voters.
+/// Fails if a voter is not a member or a voter set is empty.
 pub fn membership_from_proto(membership: proto::Membership) -> Result<Membership, EntryCodecError> {
     let configs = membership.configs.into_iter().map(|voters| voters.ids.into_iter().collect());
     let members = membership

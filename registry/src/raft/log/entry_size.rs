@@ -1,5 +1,7 @@
-//! Checks the size of entries before they are proposed. An entry that is too large for the log
-//! would stop the leader; a record that is too large for a snapshot would stop every node later.
+//! Size checks that run before an entry is proposed.
+//!
+//! An entry that is too large for the log would stop the leader, and a record that is too large for
+//! a snapshot would later stop every node.
 
 use prost::Message;
 
@@ -10,13 +12,11 @@ use crate::{
     raft::type_config::{Member, Membership},
 };
 
-/// A change that is too large to be written to the log.
+/// Error returned when a change exceeds its size limit.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, thiserror::Error)]
 #[error("the change takes {bytes} bytes of the log, at most {limit} are possible")]
 pub(crate) struct TooLarge {
-    /// Its size.
     pub(crate) bytes: usize,
-    /// The limit.
     pub(crate) limit: usize,
 }
 
@@ -24,10 +24,10 @@ fn at_most(bytes: usize, limit: usize) -> Result<(), TooLarge> {
     if bytes > limit { Err(TooLarge { bytes, limit }) } else { Ok(()) }
 }
 
-/// Checks a command.
+/// Checks the encoded size of a command.
 ///
 /// # Errors
-/// The command does not fit into an entry, or one of its records is larger than [`BATCH_BYTES`].
+/// Fails if the command does not fit in an entry, or if one of its records exceeds [`BATCH_BYTES`].
 pub(crate) fn check(logged: &LoggedCommand) -> Result<(), TooLarge> {
     if let Command::Batch(batch) = logged.command() {
         batch.changes.iter().try_for_each(check_change_size)?;
@@ -35,16 +35,16 @@ pub(crate) fn check(logged: &LoggedCommand) -> Result<(), TooLarge> {
     at_most(logged.bytes().len() + LOG_ENTRY_HEAD_BYTES, logged.command().max_bytes())
 }
 
-/// Checks one change of a session.
+/// Checks the size of a single session change.
 pub(crate) fn check_change_size(change: &SessionChange) -> Result<(), TooLarge> {
     at_most(change.encoded_bytes(), BATCH_BYTES)
 }
 
-/// Checks a new member of a membership.
+/// Checks that `member` can be added to `members`.
 ///
 /// # Errors
-/// The member's name or address is longer than [`MEMBER_TEXT_BYTES`], or there are so many members
-/// that an entry with all of them comes near the limit.
+/// Fails if the member's name or address is longer than [`MEMBER_TEXT_BYTES`], or if the membership
+/// entry would exceed half of the entry size limit.
 pub(crate) fn check_member(member: &Member, members: &Membership) -> Result<(), TooLarge> {
     at_most(member.name.len().max(member.peer_addr.len()), MEMBER_TEXT_BYTES)?;
     let known = membership_to_proto(members).encoded_len();
@@ -65,7 +65,7 @@ mod tests {
         },
     };
 
-    /// Each has a group of its own, because a batch encodes a common group once.
+    /// Gives each change a distinct group, because a batch encodes a shared group only once.
     fn opening(number: usize, name_bytes: usize) -> SessionChange {
         let group = format!("{}{number}", "g".repeat(name_bytes));
         let profile = Profile::new(vec![group], Vec::<(String, String)>::new(), Vec::new(), 1);

@@ -1,4 +1,4 @@
-//! A command together with its encoding in the log.
+//! A command paired with its encoded bytes.
 
 use std::{fmt, sync::Arc};
 
@@ -14,10 +14,10 @@ use crate::{
     model::feature_level::FeatureLevel,
 };
 
-/// A command that the proposing node has encoded once: every log and every follower gets the same
-/// bytes.
+/// A command and its encoding. Cheap to clone.
 ///
-/// Cheap to clone. Each node decodes it once, when it receives it.
+/// The proposing node encodes the command once, and the same bytes are written to every log. Each
+/// other node decodes them once, on receipt.
 #[derive(Clone)]
 pub struct LoggedCommand {
     command: Arc<Command>,
@@ -26,40 +26,39 @@ pub struct LoggedCommand {
 }
 
 impl LoggedCommand {
-    /// A command of this node, encoded for a cluster at this level.
+    /// Encodes a locally proposed command for a cluster at `level`.
     pub fn new(command: Arc<Command>, level: FeatureLevel) -> Self {
         let written = command_to_proto(&command, level);
         Self { command, bytes: written.encode_to_vec().into(), level: level_of(&written) }
     }
 
-    /// Decodes a command from another node or from the log. Keeps the bytes, as [`compact_bytes`]
-    /// does.
+    /// Decodes a command received from a peer or read from the log. The bytes are retained through
+    /// [`compact_bytes`].
     ///
     /// # Errors
-    /// This version cannot read the command.
+    /// Fails if the command is corrupt or not supported by this version.
     pub fn read(bytes: Bytes) -> Result<Self, EntryCodecError> {
         let written = proto::Command::decode(bytes.clone())?;
         let level = level_of(&written);
         Ok(Self { command: Arc::new(command_from_proto(written)?), bytes: compact_bytes(bytes), level })
     }
 
-    /// The command.
     pub fn command(&self) -> &Command {
         &self.command
     }
 
-    /// The feature level that a node must know to read the bytes.
+    /// Returns the feature level required to decode the bytes.
     pub fn level(&self) -> FeatureLevel {
         self.level
     }
 
-    /// The encoded `rollcall.storage.v1.Command`.
+    /// Returns the encoded `rollcall.storage.v1.Command`.
     pub fn bytes(&self) -> &Bytes {
         &self.bytes
     }
 }
 
-/// Encoded so that members of any feature level can read it.
+/// Encodes the command in its oldest supported form.
 impl From<Command> for LoggedCommand {
     fn from(command: Command) -> Self {
         Self::new(Arc::new(command), FeatureLevel::FIRST)

@@ -1,4 +1,4 @@
-//! The Raft log: the encoding of entries, their storage, and compaction.
+//! The Raft log: entry encoding, the openraft storage adapter, and compaction.
 
 pub(super) mod compaction;
 pub(super) mod compactor;

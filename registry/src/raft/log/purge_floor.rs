@@ -1,25 +1,27 @@
-//! The log index up to which the compactor wants to purge, because a snapshot has those entries.
+//! The index up to which the compactor wants to purge the log.
 //!
-//! openraft never purges entries that a follower is being sent, however slow it is. So that one
-//! slow follower cannot keep the leader's log for ever, the network ends append streams that are
-//! behind this index. openraft then purges the log and sends the follower the snapshot.
+//! openraft does not purge entries that are being sent to a follower, however slow that follower
+//! is. To keep one slow follower from pinning the leader's log, the network layer closes append
+//! streams that are behind this index. openraft then purges the log and sends the follower a
+//! snapshot.
 
 use std::sync::{
     Arc,
     atomic::{AtomicU64, Ordering},
 };
 
-/// An index that only rises. Clones share it.
+/// A monotonically increasing log index, shared between clones.
 #[derive(Debug, Clone, Default)]
 pub(crate) struct PurgeFloor(Arc<AtomicU64>);
 
 impl PurgeFloor {
-    /// Entries up to this one are to be purged.
+    /// Marks the entries up to `index` for purging.
     pub(crate) fn raise(&self, index: u64) {
         self.0.fetch_max(index, Ordering::AcqRel);
     }
 
-    /// True if a follower that has the log up to `index` lacks entries that are to be purged.
+    /// Returns whether a follower whose log ends at `index` still needs entries that are marked for
+    /// purging.
     pub(crate) fn is_above(&self, index: u64) -> bool {
         index < self.0.load(Ordering::Acquire)
     }

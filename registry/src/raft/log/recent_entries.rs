@@ -1,4 +1,5 @@
-//! The newest log entries, decoded, so that neither apply nor replication decodes them again.
+//! A cache of the newest log entries, so that apply and replication do not have to decode them
+//! again.
 
 use std::collections::VecDeque;
 
@@ -10,17 +11,17 @@ use crate::{
     raft::type_config::Entry,
 };
 
-/// The tail of the log, up to [`limits::LOG_RECENT_BYTES`] of memory. Older entries are read from
-/// the log.
+/// The decoded tail of the log, limited to [`limits::LOG_RECENT_BYTES`]. Older entries are read
+/// from storage.
 #[derive(Debug, Default)]
 pub(super) struct RecentEntries {
-    /// Each with its encoded size.
+    /// Each entry with its encoded size.
     entries: VecDeque<(Entry, usize)>,
     memory: usize,
 }
 
-/// About how much memory an entry takes, encoded and decoded. The encoded size alone says little
-/// for a small entry.
+/// Estimates the memory of an entry in both encoded and decoded form. The encoded size alone would
+/// greatly underestimate small entries.
 fn memory_of(entry: &Entry, encoded_bytes: usize) -> usize {
     let changes = match &entry.payload {
         EntryPayload::Normal(command) => match command.command() {
@@ -33,7 +34,7 @@ fn memory_of(entry: &Entry, encoded_bytes: usize) -> usize {
 }
 
 impl RecentEntries {
-    /// Adds the entry after the last one, and drops the oldest ones beyond the limit.
+    /// Appends the next entry and evicts the oldest ones if the limit is exceeded.
     pub(super) fn push(&mut self, entry: Entry, encoded_bytes: usize) {
         self.memory += memory_of(&entry, encoded_bytes);
         self.entries.push_back((entry, encoded_bytes));
@@ -43,22 +44,22 @@ impl RecentEntries {
         }
     }
 
-    /// Drops all entries from this index on.
+    /// Drops the entries at or after `index`.
     pub(super) fn truncate_from(&mut self, index: u64) {
         while self.entries.back().is_some_and(|(entry, _)| entry.log_id.index >= index) {
             self.memory -= self.entries.pop_back().map_or(0, |(entry, bytes)| memory_of(&entry, bytes));
         }
     }
 
-    /// Drops all entries up to this index.
+    /// Drops the entries at or before `index`.
     pub(super) fn purge(&mut self, index: u64) {
         while self.entries.front().is_some_and(|(entry, _)| entry.log_id.index <= index) {
             self.memory -= self.entries.pop_front().map_or(0, |(entry, bytes)| memory_of(&entry, bytes));
         }
     }
 
-    /// The entries from `start` to `end`, as many as fit into `max_bytes` but at least one; `None`
-    /// if `start` is not among them.
+    /// Returns the entries in `start..end` that fit in `max_bytes`, but at least one. Returns
+    /// `None` if `start` is not cached.
     pub(super) fn get(&self, start: u64, end: u64, max_bytes: usize) -> Option<Vec<Entry>> {
         let first = self.entries.front()?.0.log_id.index;
         let position = usize::try_from(start.checked_sub(first)?).ok()?;

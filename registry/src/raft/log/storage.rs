@@ -1,5 +1,5 @@
-//! openraft's log storage on any [`LogBackend`]: converts ids and entries, and keeps the newest
-//! entries decoded.
+//! Implements openraft's log storage traits on top of a [`LogBackend`], with a cache of the newest
+//! decoded entries.
 
 use std::{
     fmt::Debug,
@@ -26,7 +26,7 @@ use crate::{
     storage::{LogBackend, StoredEntry, StoredLogId, StoredVote},
 };
 
-/// The Raft log. Cheap to clone; clones share the log.
+/// The Raft log. Clones share the same log.
 #[derive(Debug, Clone)]
 pub struct RaftLog<B> {
     backend: B,
@@ -34,18 +34,15 @@ pub struct RaftLog<B> {
 }
 
 impl<B: LogBackend> RaftLog<B> {
-    /// The log on this backend.
     pub fn new(backend: B) -> Self {
         Self { backend, recent: Arc::default() }
     }
 
-    /// The store of the log.
     pub fn backend(&self) -> &B {
         &self.backend
     }
 
-    /// The first entries from `start` on, as many as fit into [`limits::LOG_READ_BYTES`] but at
-    /// least one.
+    /// Reads the entries in `start..end` that fit in [`limits::LOG_READ_BYTES`], but at least one.
     async fn read(&self, start: u64, end: u64) -> io::Result<Vec<Entry>> {
         if let Some(entries) = self.recent.read().get(start, end, limits::LOG_READ_BYTES) {
             return Ok(entries);
@@ -54,7 +51,7 @@ impl<B: LogBackend> RaftLog<B> {
         stored.into_iter().map(|entry| Ok(decode_entry(entry.bytes)?)).collect()
     }
 
-    /// All existing entries of the range, read in portions.
+    /// Streams the stored entries within `range`, reading them in bounded batches.
     fn stream<RB: RangeBounds<u64>>(
         &self,
         range: RB,

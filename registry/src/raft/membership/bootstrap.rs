@@ -1,5 +1,5 @@
-//! A node without a cluster gets one: it asks the addresses of its join list, then founds a cluster
-//! with them or joins theirs.
+//! Drives a node's startup: polls the join list, founds or joins a cluster, and waits until the
+//! node is registered. The decisions are made in `crate::membership::bootstrap`.
 
 use std::{collections::BTreeMap, future::Future, sync::Arc};
 
@@ -32,7 +32,7 @@ use crate::{
     start_error::StartError,
 };
 
-/// Founds or joins a cluster and registers this node.
+/// Founds or joins a cluster, then waits until this node is registered.
 pub(crate) async fn join(registry: &Registry) -> Result<(), StartError> {
     let inner = &registry.inner;
     let context = PeerContext { inner: Arc::clone(inner) };
@@ -51,22 +51,22 @@ pub(crate) async fn join(registry: &Registry) -> Result<(), StartError> {
     Ok(())
 }
 
-/// Why a node with `bootstrap_expect = 1` founds no cluster. With itself alone in its join list it
-/// would never hear of the one that it was removed from.
+/// Logged when a removed node has `bootstrap_expect = 1`. If its join list contains only itself, it
+/// would otherwise found a second cluster without ever contacting the first.
 const MUST_JOIN: &str = "this folder's node was removed from a cluster, so it founds no other: put a member's \
                          address into `join`, or start with an empty folder to found a new cluster";
 
 struct Bootstrap {
     context: PeerContext,
-    /// The last reason to wait that was logged: each is logged once, not in every round.
+    /// The last logged reason for waiting, to avoid repeating it every round.
     last_logged: String,
 }
 
 impl Bootstrap {
-    /// Runs until the data folder names this node's cluster. The caller then starts Raft.
+    /// Runs until the identity file contains a cluster id. The caller then starts Raft.
     ///
     /// # Errors
-    /// The node cannot get into a cluster by waiting.
+    /// Fails on an error that retrying cannot resolve.
     async fn find_cluster(&mut self) -> Result<(), StartError> {
         loop {
             if self.context.inner.folder.member_id().is_some() {
@@ -86,10 +86,10 @@ impl Bootstrap {
         }
     }
 
-    /// Checks that the join list has no address of another cluster.
+    /// Checks that no node in the join list belongs to a different cluster.
     ///
     /// # Errors
-    /// It has one: either the list or the data folder is the wrong one.
+    /// Fails if one does, which means that either the join list or the data directory is wrong.
     async fn check_cluster(&self, member_id: MemberId) -> Result<(), StartError> {
         for (address, answer) in self.ask_all().await {
             let other = answer.and_then(|it| it.member_of).map(|(cluster, _)| cluster);
@@ -104,8 +104,8 @@ impl Bootstrap {
         Ok(())
     }
 
-    /// The candidate asks every founding member for its consent, then makes all of them voters of a
-    /// new cluster at once.
+    /// Runs on the candidate: collects the consent of every founding member, then initializes Raft
+    /// with all of them as voters.
     async fn found(&mut self, founding: &Founding, consensus: &Consensus) {
         while !consensus.is_initialized().await {
             let members =
@@ -129,10 +129,10 @@ impl Bootstrap {
         }
     }
 
-    /// Waits until the log has this node's registration and the leader has granted its lease.
+    /// Waits until this node's registration has been applied and the leader has granted it a lease.
     ///
     /// # Errors
-    /// The cluster refuses the node.
+    /// Fails if the cluster rejects the node.
     async fn wait_registered(&mut self, member_id: MemberId) -> Result<(), StartError> {
         let inner = Arc::clone(&self.context.inner);
         let registered = async {
@@ -158,7 +158,7 @@ impl Bootstrap {
 
     async fn ask_all(&self) -> Vec<(String, Option<PeerDescription>)> {
         let config = &self.context.inner.config;
-        // A node that founds a cluster alone need not have itself in its join list.
+        // A node that founds a cluster alone does not need to list itself in `join`.
         let itself =
             (config.join.is_empty() && config.bootstrap_expect == 1).then_some(&config.advertise.peer);
         let asked = config
@@ -169,7 +169,7 @@ impl Bootstrap {
         join_all(asked).await
     }
 
-    /// Consents to this node's own proposal; [`Self::found`] asks the others.
+    /// Creates a proposal and consents to it. [`Self::found`] collects the other members' consent.
     fn propose(&mut self, members: &[PeerDescription]) -> Result<(), StartError> {
         let members = (1..).zip(members).map(|(id, member)| FoundingMember {
             node: NodeId(id),
@@ -192,7 +192,7 @@ impl Bootstrap {
         Ok(())
     }
 
-    /// Asks several members in turn, because the first one may be cut off from the leader.
+    /// Tries each member in turn, because the first may be partitioned from the leader.
     async fn ask_members(&mut self, members: Vec<String>) -> Result<(), StartError> {
         for member in members {
             self.ask_to_join(member).await?;
@@ -205,7 +205,8 @@ impl Bootstrap {
 
     async fn ask_to_join(&mut self, member: String) -> Result<(), StartError> {
         let mut address = member.clone();
-        // The member names the leader. If the leader changes meanwhile, the next round asks again.
+        // Follow a few redirects to the leader. If leadership keeps changing, the next round
+        // retries.
         for _ in 0..3 {
             match self.join_at(&address).await {
                 Ok(Some(join_response::Result::Admitted(admitted))) => return self.admitted(&admitted),
@@ -258,7 +259,7 @@ async fn ask_consent(connector: &Connector, address: &str, founding: &Founding) 
     if response.consented { Ok(()) } else { Err(response.reason) }
 }
 
-/// Asks the node at an address to describe itself; `None` if it does not answer.
+/// Sends `Describe` to `address`. Returns `None` if there is no valid response.
 pub(crate) async fn describe(connector: &Connector, address: &str) -> Option<PeerDescription> {
     let asked =
         ask(connector, address, |mut client| async move { client.describe(peer::DescribeRequest {}).await });
@@ -272,8 +273,8 @@ pub(crate) async fn describe(connector: &Connector, address: &str) -> Option<Pee
     })
 }
 
-/// Sends one request over a connection of its own: these are rare, and any node may answer at the
-/// address.
+/// Sends one request over a new connection. These requests are rare, and the id of the node at
+/// `address` is not known, so they do not use the cached channels.
 async fn ask<T, F>(
     connector: &Connector,
     address: &str,

@@ -1,9 +1,8 @@
-//! Changes of the membership, made by the leader one at a time: first Raft's members, then the
-//! registry's record of the node.
+//! Membership changes, which the leader executes one at a time.
 //!
-//! A change of the voters takes two log entries, and a removal is complete only when the registry
-//! has it as well. If a leader is lost in between, the next one finishes the change (see
-//! `leader_tasks`).
+//! A change is not atomic. Changing the voters takes two log entries (joint consensus), and a
+//! removal also needs a `RemoveNode` entry after the Raft membership has changed. If the leader
+//! fails in between, its successor completes the change in [`MembershipChanger::finish`].
 
 mod vote_exchange;
 
@@ -34,36 +33,36 @@ use crate::{
     view::{NodeView, RegistryView},
 };
 
-/// How often the leader checks which voters have answered.
+/// Interval at which the leader polls for voters' responses before a change.
 const CHECK_EVERY: Duration = Duration::from_millis(20);
 
 type Changes = ChangeMembers<u64, Member>;
 
-/// Why the leader did not make a change.
+/// Error returned when a membership change fails on the leader.
 #[derive(Debug, PartialEq, Eq, thiserror::Error)]
 pub(crate) enum MembershipChangeError {
-    /// This node does not lead, or could not commit.
+    /// This node is not the leader, or the change could not be committed.
     #[error(transparent)]
     Leader(#[from] LeaderError),
-    /// The leader refuses the change.
+    /// The leader rejected the change.
     #[error(transparent)]
     Refused(#[from] MembershipError),
 }
 
-/// Changes the membership, if this node leads. Cheap to clone.
+/// Executes membership changes while this node is the leader. Cheap to clone.
 #[derive(Clone)]
 pub(crate) struct MembershipChanger {
     consensus: Consensus,
     view: RegistryView,
-    /// The number of voters that the cluster is to have.
+    /// The target number of voters.
     wanted: usize,
-    /// Members that are set to stay learners, by the last heartbeat of each. A heartbeat arrives
-    /// before a new learner could be promoted.
+    /// The members that are configured to remain learners, according to their last heartbeat. A new
+    /// learner always sends a heartbeat before it becomes eligible for promotion.
     never_vote: Arc<Mutex<BTreeSet<NodeId>>>,
     one_at_a_time: Arc<Semaphore>,
 }
 
-/// The membership as the leader sees it.
+/// The leader's view of the membership at one point in time.
 struct MembershipView {
     voters: Voters,
     learners: Vec<Learner>,
@@ -77,24 +76,24 @@ impl MembershipChanger {
         Self { consensus, view, wanted, never_vote: Arc::default(), one_at_a_time }
     }
 
-    /// A node's heartbeat says whether the node is set to stay a learner.
+    /// Records whether `node` is configured to remain a learner, as reported in its heartbeat.
     pub(crate) fn on_heartbeat(&self, node: NodeId, never_votes: bool) {
         let mut never_vote = self.never_vote.lock();
         if !never_votes {
             never_vote.remove(&node);
         } else if !never_vote.contains(&node) {
-            // Forget nodes that were removed meanwhile.
+            // Drop nodes that have since been removed.
             never_vote.retain(|known| self.view.node(*known).is_some());
             never_vote.insert(node);
         }
     }
 
-    /// Makes a change, or returns the reason for a refusal. A repeated change does nothing, except
-    /// that a removed node is unknown.
+    /// Executes a membership change. Idempotent, except that repeating a removal reports an unknown
+    /// node.
     ///
     /// # Cancel safety
-    /// A dropped change goes on: it takes two entries for the voters, and must not stop between
-    /// them.
+    /// The change runs in its own task and continues if the future is dropped, because it must not
+    /// stop between the two entries of a voter change.
     pub(crate) async fn change(
         &self,
         change: MembershipChange,
@@ -123,8 +122,8 @@ impl MembershipChanger {
         }
     }
 
-    /// Promotes a learner if a voter is missing and the learner was fit for long enough. The leader
-    /// calls this periodically.
+    /// Promotes a learner if the cluster is short of voters and the learner has been ready for long
+    /// enough. Called periodically on the leader.
     pub(crate) async fn promote_next(
         &self,
         promotions: &mut PromotionTracker,
@@ -146,8 +145,8 @@ impl MembershipChanger {
         Ok(next)
     }
 
-    /// Removes a learner that was down for `ttl`. The leader calls this periodically. Learners that
-    /// an operator demoted stay until an operator removes them.
+    /// Removes a learner that has been down for `ttl`. Called periodically on the leader. Learners
+    /// demoted by an operator are never removed automatically.
     pub(crate) async fn reap_next(
         &self,
         reaper: &mut LearnerReaper,
@@ -167,20 +166,21 @@ impl MembershipChanger {
         Ok(gone)
     }
 
-    /// Finishes what a former leader began: a joint configuration, and removals that the registry
-    /// does not have yet.
+    /// Completes changes that a previous leader left unfinished: leaves a joint configuration, and
+    /// deletes the records of nodes that are no longer Raft members.
     pub(crate) async fn finish(&self) -> Result<(), MembershipChangeError> {
         let Ok(_permit) = self.one_at_a_time.try_acquire() else {
             return Ok(());
         };
         if self.consensus.is_in_joint_config() {
             tracing::warn!("finishing a former leader's change of the voters");
-            // A removed voter stays as a learner: only the operator knows if it was to leave for
-            // good.
+            // Retain an outgoing voter as a learner, because the log does not record whether the
+            // operator meant to demote or remove it.
             self.consensus.change_members(ChangeMembers::AddVoterIds(BTreeSet::new()), true).await?;
         }
         self.view(recently())?;
-        // A new node is admitted before it is a member, but registers only as a member: read the nodes first.
+        // A new node is admitted before it becomes a Raft member, but registers only afterwards.
+        // Read the nodes before the members, so that it cannot appear half removed.
         let nodes = self.view.nodes();
         let members: BTreeSet<u64> = self.consensus.committed_members();
         let half_removed = |node: &&Arc<NodeView>| node.incarnation.0 != 0 && !members.contains(&node.id.0);
@@ -265,7 +265,7 @@ impl MembershipChanger {
         if !view.voters.all.contains(&node.id) {
             return Ok(changed(node.id, self.view.applied_index(), view));
         }
-        // The requester's view may be outdated: the node may have returned since.
+        // The requester's view may be stale, and the node may have come back since.
         if node.up && !node.draining {
             let message = format!("{} is up and not draining, so it keeps its vote", node.name);
             return Err(Refusal::QuorumAtRisk.because(message).into());
@@ -277,8 +277,9 @@ impl MembershipChanger {
         Ok(changed(node.id, index, view))
     }
 
-    /// Checks that the cluster can do without a voter. If the voter is this leader, it transfers
-    /// leadership and fails, so that the request goes to its successor.
+    /// Checks that the cluster keeps a quorum without the voter. If the voter is this leader,
+    /// transfers leadership and returns `NotLeader`, so that the request is retried on the
+    /// successor.
     async fn check_voter_can_go(
         &self,
         node: &NodeView,
@@ -294,8 +295,8 @@ impl MembershipChanger {
         Err(LeaderError::NotLeader(leader.or(Some(successor))).into())
     }
 
-    /// Refuses to transfer leadership to a voter that lacks much of the log: the cluster would take
-    /// no writes until it has caught up.
+    /// Rejects a leadership transfer to a voter that lags far behind, because the cluster would
+    /// accept no writes until it has caught up.
     async fn check_caught_up(&self, voter: NodeId) -> Result<(), MembershipError> {
         if self.consensus.catches_up(voter, RAFT_ELECTION_MAX).await {
             return Ok(());
@@ -363,9 +364,9 @@ impl MembershipChanger {
         node.ok_or_else(|| Refusal::UnknownNode.because(format!("no node of the cluster is named {name}")))
     }
 
-    /// Waits until every voter has answered the leader after `asked`, or [`REACHABLE_WITHIN`] is
-    /// over. Otherwise the leader could count on a voter that was just lost, and begin a change
-    /// that cannot be committed.
+    /// Waits up to [`REACHABLE_WITHIN`] for every voter to respond to a message sent after `asked`.
+    /// Otherwise the leader could count on a voter that has just failed, and start a change that
+    /// cannot be committed.
     async fn wait_for_voters(&self, asked: Instant) {
         let heard = async {
             let voters: Vec<u64> = self.consensus.metrics().membership_config.voter_ids().collect();
@@ -376,8 +377,8 @@ impl MembershipChanger {
         let _ = tokio::time::timeout(REACHABLE_WITHIN, heard).await;
     }
 
-    /// The membership, if this node leads and no change is under way. Voters count as reachable if
-    /// they have answered after `since`.
+    /// Returns the current membership, provided that this node is the leader and no change is in
+    /// progress. A voter counts as reachable if it has responded since `since`.
     fn view(&self, since: Instant) -> Result<MembershipView, MembershipChangeError> {
         let metrics = self.consensus.metrics();
         let Some(replication) = metrics.replication.as_ref().filter(|_| self.consensus.leads_with_quorum())
@@ -414,7 +415,7 @@ impl MembershipChanger {
     }
 }
 
-/// A node that has answered after this time counts as reachable.
+/// Returns the earliest response time at which a node still counts as reachable.
 fn recently() -> Instant {
     let now = Instant::now();
     now.checked_sub(REACHABLE_WITHIN).unwrap_or(now)

@@ -1,34 +1,32 @@
-//! Which member sends a request, and to which: ids in the metadata of every request between nodes.
+//! The sender and receiver ids carried in the metadata of requests between members.
 //!
-//! A request with the id of another cluster, or of another node at a reused address, is refused
-//! before anything else of it is read.
+//! A request that belongs to a different cluster, or is meant for another node that previously had
+//! this address, is rejected before its body is processed.
 
 use tonic::{Status, metadata::MetadataMap};
 use tonic_types::{ErrorDetails, StatusExt};
 
 use crate::model::ids::{ClusterId, NodeId};
 
-/// The sender's cluster, 32 hex digits.
+/// The metadata key for the sender's cluster id, as 32 hex digits.
 pub(crate) const CLUSTER_ID: &str = "rollcall-cluster-id";
-/// The sender's node id, decimal.
+/// The metadata key for the sender's node id, in decimal.
 pub(crate) const SOURCE_ID: &str = "rollcall-source-id";
-/// The receiver's node id, decimal.
+/// The metadata key for the receiver's node id, in decimal.
 pub(crate) const TARGET_ID: &str = "rollcall-target-id";
 
-/// The `ErrorInfo` reason of every refusal that a removed node gets.
+/// The `ErrorInfo` reason with which requests from a removed node are rejected.
 pub(crate) const REMOVED: &str = "REMOVED";
 
-/// Identifies a member among those of all clusters.
+/// Identifies a node across clusters.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub struct MemberId {
-    /// The cluster.
     pub cluster: ClusterId,
-    /// The node's id in it.
     pub node: NodeId,
 }
 
 impl MemberId {
-    /// Writes the sender, which is this member, and the receiver into a request's metadata.
+    /// Writes this member as the sender, and `target` as the receiver, into a request's metadata.
     pub fn write_headers(&self, target: NodeId, metadata: &mut MetadataMap) {
         let fields = [
             (CLUSTER_ID, self.cluster.to_string()),
@@ -42,12 +40,12 @@ impl MemberId {
         }
     }
 
-    /// Checks that a request comes from this member's cluster and is meant for this member. Returns
-    /// the sender.
+    /// Checks that a request comes from this member's cluster and is addressed to this member.
+    /// Returns the sender's id.
     ///
     /// # Errors
-    /// `FAILED_PRECONDITION` with `ErrorInfo` reason `WRONG_CLUSTER` or `WRONG_NODE`;
-    /// `INVALID_ARGUMENT` if the metadata is missing or malformed.
+    /// Returns `FAILED_PRECONDITION` with `ErrorInfo` reason `WRONG_CLUSTER` or `WRONG_NODE` on a
+    /// mismatch, and `INVALID_ARGUMENT` if the metadata is missing or malformed.
     #[allow(clippy::result_large_err)]
     pub fn check_headers(&self, metadata: &MetadataMap) -> Result<NodeId, Status> {
         let cluster = field(metadata, CLUSTER_ID)?;
@@ -83,7 +81,7 @@ fn number(metadata: &MetadataMap, key: &str) -> Result<NodeId, Status> {
         .map_err(|_| Status::invalid_argument(format!("the metadata {key} is not a number")))
 }
 
-/// Refuses a request from a node that was removed.
+/// Returns the status for a request from a removed node.
 pub(crate) fn removed(node: NodeId) -> Status {
     mismatch(REMOVED, format!("node {node} was removed from the cluster"))
 }

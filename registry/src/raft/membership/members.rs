@@ -1,4 +1,5 @@
-//! The leader's view of its members, changes of Raft's membership, and transfers of leadership.
+//! The parts of [`Consensus`] that concern members: replication progress, Raft membership changes
+//! and leadership transfer.
 
 use std::{collections::BTreeSet, time::Duration};
 
@@ -18,8 +19,8 @@ use crate::{
 };
 
 impl Consensus {
-    /// Changes Raft's members. With `retain` a removed voter stays as a learner. Returns the index
-    /// of the change.
+    /// Changes the Raft membership and returns the index of the change. If `retain` is set, a
+    /// removed voter becomes a learner.
     pub(super) async fn change_members(
         &self,
         change: ChangeMembers<u64, Member>,
@@ -31,30 +32,30 @@ impl Consensus {
         }
     }
 
-    /// True if a node is a member without a vote.
     pub(super) fn is_learner(&self, node: NodeId) -> bool {
         self.metrics().membership_config.membership().learner_ids().any(|id| id == node.0)
     }
 
-    /// True if a change of the voters is half done: Raft is in a committed joint configuration.
+    /// Returns whether Raft is in a committed joint configuration, meaning that a voter change is
+    /// half complete.
     pub(super) fn is_in_joint_config(&self) -> bool {
         let metrics = self.metrics();
         let (effective, committed) = (&metrics.membership_config, &metrics.committed_membership_config);
         effective.membership().get_joint_config().len() > 1 && effective.log_id() == committed.log_id()
     }
 
-    /// The members of the newest committed membership.
+    /// Returns the members of the latest committed membership.
     pub(super) fn committed_members(&self) -> BTreeSet<u64> {
         self.metrics().committed_membership_config.nodes().map(|(id, _)| *id).collect()
     }
 
-    /// True if this leader heard from a node just now, or is that node.
+    /// Returns whether `node` is this node or has recently responded to it.
     pub(super) fn reaches(&self, node: NodeId) -> bool {
         self.last_heard(node).is_some_and(|at| at.elapsed() < REACHABLE_WITHIN)
             || node == self.member_id().node
     }
 
-    /// True if a node has answered a message that this leader sent after `since`, or is this node.
+    /// Returns whether `node` is this node or has responded to a message sent at or after `since`.
     pub(super) fn heard_since(&self, node: NodeId, since: tokio::time::Instant) -> bool {
         self.last_heard(node).is_some_and(|at| at >= since) || node == self.member_id().node
     }
@@ -64,10 +65,11 @@ impl Consensus {
         tokio::time::Instant::now().checked_sub(heard.get(&node.0)?.as_ref()?.elapsed())
     }
 
-    /// The log and term that this leader knows to be on a node's disk; `None` if this node does not
-    /// lead or has not heard from that one.
+    /// Returns the term and log index that `node` is known to have persisted, or `None` if this
+    /// node is not the leader or has no replication state for it.
     ///
-    /// Counts only committed entries, because others may be truncated.
+    /// The index is capped at the commit index, because uncommitted entries may legitimately be
+    /// truncated.
     pub(crate) fn min_log_position(&self, node: NodeId) -> Option<LogFloor> {
         if !self.leads_with_quorum() {
             return None;
@@ -78,7 +80,7 @@ impl Consensus {
         Some(LogFloor { term: metrics.current_term, index: LogIndex(matched.min(committed)) })
     }
 
-    /// Of the other voters that this leader reaches, the one with the most of the log.
+    /// Returns the most up-to-date of the other reachable voters.
     pub(super) fn successor(&self) -> Option<NodeId> {
         let metrics = self.metrics();
         let voters: BTreeSet<u64> = metrics.membership_config.voter_ids().collect();
@@ -89,24 +91,23 @@ impl Consensus {
         best.map(|(id, _)| NodeId(*id))
     }
 
-    /// True if a node is known to have nearly all of this leader's log, or is this leader.
+    /// Returns whether `node` is this leader or has replicated nearly all of its log.
     pub(super) fn is_caught_up(&self, node: NodeId) -> bool {
         node == self.member_id().node || has_most_of_log(&self.metrics(), node)
     }
 
-    /// Waits until a voter has nearly all of this leader's log. Returns false if it does not in
-    /// time.
+    /// Waits until `voter` has replicated nearly all of the log. Returns `false` on timeout.
     pub(super) async fn catches_up(&self, voter: NodeId, timeout: Duration) -> bool {
         let catching_up = self.wait_for(|metrics| has_most_of_log(metrics, voter).then_some(()));
         tokio::time::timeout(timeout, catching_up).await.is_ok_and(|caught_up| caught_up.is_some())
     }
 
-    /// Transfers leadership to a voter. Returns the node that leads then, or `None` if no other
-    /// node does in time.
+    /// Transfers leadership to `successor`. Returns the new leader, or `None` if none emerges
+    /// within `timeout`.
     ///
-    /// This leader takes no writes after its first request, so first make sure that the voter
-    /// [catches up](Self::catches_up). openraft sends the request once; this repeats it until
-    /// another node leads. A repeat does no harm.
+    /// This leader stops accepting writes with the first request, so wait until the successor
+    /// [catches up](Self::catches_up) before calling this. openraft sends the idempotent transfer
+    /// request only once, so it is repeated here until another node is the leader.
     pub(super) async fn hand_over_to(&self, successor: NodeId, timeout: Duration) -> Option<NodeId> {
         let handed = async {
             loop {
@@ -122,13 +123,13 @@ impl Consensus {
         tokio::time::timeout(timeout, handed).await.ok().flatten()
     }
 
-    /// Waits until another node leads; `None` if Raft ends first.
+    /// Waits until another node is the leader. Returns `None` if Raft stops first.
     async fn other_leader(&self) -> Option<NodeId> {
         let me = self.member_id().node;
         self.wait_for(|metrics| metrics.current_leader.map(NodeId).filter(|leader| *leader != me)).await
     }
 
-    /// Transfers leadership to another voter, if this node leads and reaches one.
+    /// If this node is the leader, transfers leadership to another reachable voter. Best effort.
     pub(crate) async fn hand_over(&self) {
         if self.leader() != Some(self.member_id().node) {
             return;

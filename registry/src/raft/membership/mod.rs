@@ -1,4 +1,6 @@
-//! Founding, joining and leaving a cluster, and changes of its voters.
+//! The membership protocols: founding, joining and leaving a cluster, registration, and voter
+//! changes. This module performs the RPCs and Raft operations for the decisions made in
+//! `crate::membership`.
 
 pub(super) mod bootstrap;
 pub(super) mod changes;

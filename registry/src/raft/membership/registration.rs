@@ -1,5 +1,5 @@
-//! Keeps this node registered: proposes `NodeUp` until the log has it, then renews the lease, and
-//! registers again after a lapse.
+//! The task that keeps this node registered. It proposes `NodeUp` until that is applied, then
+//! renews the lease, and registers again if the lease lapses.
 
 use std::{sync::Arc, time::Duration};
 
@@ -21,21 +21,21 @@ use crate::{
     view::NodeView,
 };
 
-/// How long after a failed registration or heartbeat the next one follows.
+/// Delay before retrying a failed registration or heartbeat.
 const RETRY: Duration = Duration::from_millis(100);
 
-/// What to do after a proposed registration.
+/// The next step after proposing a registration.
 #[derive(Debug, PartialEq, Eq)]
 enum NextStep {
-    /// Look again soon: the registration may be on its way, or there is no leader.
+    /// Check again shortly. The registration may still be applied, or there is no leader.
     Wait,
-    /// Register again under the next number.
+    /// Register again with the next registration counter.
     RegisterAgain,
-    /// Stop the node: another registration would be refused as well. The text is for people.
+    /// Stop the node with this human-readable reason, because a retry would also be rejected.
     Stop(String),
 }
 
-/// Decides by this node's own replica what a refused registration means.
+/// Interprets a rejected registration, given this node's record in the local replica.
 fn after_refusal(
     known: Option<&NodeView>,
     storage: StorageId,
@@ -51,7 +51,7 @@ fn after_refusal(
             known.boot, known.name
         )),
         Some(known) if known.boot == boot => NextStep::RegisterAgain,
-        // The replica is behind: decide again when it has caught up.
+        // The local replica is behind. Decide again once it has caught up.
         Some(_) | None => NextStep::Wait,
     }
 }
@@ -59,21 +59,21 @@ fn after_refusal(
 pub(crate) struct RegistrationTask {
     pub(crate) leader: LeaderClient,
     pub(crate) lease: Arc<NodeLease>,
-    /// Notified when the log has changed this node's registration.
+    /// Notified when an applied entry changes this node's registration.
     pub(crate) changed: Arc<Notify>,
     pub(crate) storage: StorageId,
     pub(crate) boot: BootCounter,
     pub(crate) addresses: Addresses,
     pub(crate) version: String,
-    /// The newest level that this node may take part in.
+    /// The newest feature level that this node accepts.
     pub(crate) feature_level: FeatureLevel,
     pub(crate) fatal: FatalSender,
-    /// A node registers only after it has passed the rollback check.
+    /// Delays registration until the rollback check has passed.
     pub(crate) participation: Participation,
 }
 
 impl RegistrationTask {
-    /// Runs until the node leaves the cluster for good.
+    /// Runs until the task is aborted or the cluster rejects the node permanently.
     pub(crate) async fn run(self) {
         self.participation.allowed().await;
         let mut registration = RegistrationCounter(1);
@@ -87,7 +87,7 @@ impl RegistrationTask {
             let pause = if incarnation != Incarnation(0) {
                 self.renew_lease(incarnation).await
             } else if self.leader.view.cluster_id().is_none() {
-                // The log does not have the cluster's first command yet.
+                // The cluster's first command has not been applied yet.
                 RETRY
             } else {
                 match self.register(registration).await {
@@ -97,7 +97,8 @@ impl RegistrationTask {
                 }
                 RETRY
             };
-            // `Notify` keeps a permit, so a change during the work above ends the pause at once.
+            // `Notify` stores a permit, so a change during the work above ends the wait
+            // immediately.
             let _ = tokio::time::timeout(pause, self.changed.notified()).await;
         }
     }
@@ -126,7 +127,7 @@ impl RegistrationTask {
         NextStep::Wait
     }
 
-    /// Sends one heartbeat; returns the pause until the next.
+    /// Sends one heartbeat and returns the delay until the next.
     async fn renew_lease(&self, incarnation: Incarnation) -> Duration {
         let sent = BootInstant::now();
         match self.leader.renew_lease(incarnation).await {
@@ -134,8 +135,8 @@ impl RegistrationTask {
                 self.lease.renewed(incarnation, sent, ttl);
                 LEASE_HEARTBEAT
             }
-            // This node's own log will say so soon. Until then the node must not use the rest of
-            // its lease.
+            // The `NodeDown` entry will be applied here shortly. Stop using the rest of the lease
+            // right away.
             Ok(Some(LeaseRenewal::Lapsed)) => {
                 self.lease.refused(incarnation);
                 RETRY

@@ -1,4 +1,5 @@
-//! A node that learns of its removal from the cluster marks its data folder and stops.
+//! Handles this node's removal from the cluster by marking its data directory and stopping the
+//! node.
 
 use std::sync::Arc;
 
@@ -11,7 +12,7 @@ use crate::{
     membership::identity_file::IdentityFile,
 };
 
-/// Acts on this node's own removal. Cheap to clone.
+/// Reacts to this node's removal. Cheap to clone.
 #[derive(Clone)]
 pub(crate) struct RemovalHandler {
     pub(crate) folder: Arc<IdentityFile>,
@@ -19,15 +20,15 @@ pub(crate) struct RemovalHandler {
 }
 
 impl RemovalHandler {
-    /// Looks for the removal in a peer's refusal. A peer refuses for this reason only after it has
-    /// applied the removal, so one refusal is enough.
+    /// Checks whether a peer's error reports this node's removal. A peer sends that error only
+    /// after applying the removal, so a single report is conclusive.
     pub(crate) fn check(&self, status: &Status) {
         if status.get_error_details().error_info().is_some_and(|info| info.reason == REMOVED) {
             self.on_removed();
         }
     }
 
-    /// This node was removed from its cluster.
+    /// Marks the data directory as removed and stops the node. Idempotent.
     pub(crate) fn on_removed(&self) {
         if self.folder.is_removed() {
             return;

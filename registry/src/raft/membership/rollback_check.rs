@@ -1,8 +1,9 @@
-//! Before a restarted node takes part in Raft, a quorum of voters, itself included, checks that its
-//! disk was not rolled back.
+//! The rollback check protocol.
 //!
-//! Until then it neither votes nor campaigns, takes no entries and does not register. What is
-//! compared is decided in `membership/rollback.rs`.
+//! Before a restarted node participates in Raft, a quorum of voters (counting the node itself) must
+//! confirm that its disk has not been rolled back. Until then it does not vote, campaign, accept
+//! entries or register. A single peer that detects a rollback stops the node. The comparison itself
+//! is in `crate::membership::rollback`.
 
 use std::{
     collections::{BTreeMap, BTreeSet},
@@ -29,10 +30,10 @@ use crate::{
     view::RegistryView,
 };
 
-/// The log says that the node waits once in so many rounds.
+/// While waiting for a quorum, log a message once per this many rounds.
 const ROUNDS_PER_LOG_LINE: u64 = 25;
 
-/// Permission for this node to take part in Raft, refused at first. Cheap to clone.
+/// Whether this node may participate in Raft. Initially it may not. Cheap to clone.
 #[derive(Clone)]
 pub(crate) struct Participation(watch::Sender<bool>);
 
@@ -45,9 +46,9 @@ impl Participation {
         *self.0.borrow()
     }
 
-    /// Waits for the permission.
+    /// Waits until participation is allowed.
     pub(crate) async fn allowed(&self) {
-        // The sender lives in `self`, so the wait ends only with the permission.
+        // The wait cannot fail, because `self` owns the sender.
         let _ = self.0.subscribe().wait_for(|allowed| *allowed).await;
     }
 
@@ -57,25 +58,25 @@ impl Participation {
     }
 }
 
-/// A peer's answer.
+/// A peer's verdict on this node's disk.
 enum VoterResponse {
     Sound,
     RolledBack(String),
     None,
 }
 
-/// Has the peers check this node's disk.
+/// The task that asks the peers to check this node's disk.
 pub(crate) struct RollbackCheck {
     pub(crate) leader: LeaderClient,
     pub(crate) folder: Arc<IdentityFile>,
-    /// Peer addresses, for a log that names no members, or only members that are gone.
+    /// The join list, needed if the log contains no members or only members that no longer exist.
     pub(crate) join: Vec<String>,
     pub(crate) participation: Participation,
     pub(crate) fatal: FatalSender,
 }
 
 impl RollbackCheck {
-    /// Runs until this node may take part, or must stop.
+    /// Runs until this node is allowed to participate or must stop.
     pub(crate) async fn run(self) {
         let mut rounds = 0_u64;
         loop {
@@ -95,10 +96,10 @@ impl RollbackCheck {
         }
     }
 
-    /// Asks all peers once. Returns true if a quorum finds the disk sound.
+    /// Queries all peers once. Returns whether a quorum accepted the disk state.
     ///
     /// # Errors
-    /// A peer knows something that the disk lacks. The text is for people.
+    /// Returns a human-readable reason if any peer detected a rollback.
     async fn ask_peers(&self) -> Result<bool, String> {
         let Ok(disk) = self.leader.consensus.disk_state().await else { return Ok(false) };
         if !self.may_have_voted(&disk) {
@@ -125,21 +126,22 @@ impl RollbackCheck {
             }
         }
         Ok(if disk.voters.is_empty() {
-            // An empty log names no voters. Any member of the cluster has to do, if one is known.
+            // An empty log lists no voters, so accept the verdict of any one member. With an empty
+            // join list there is no member to query.
             sound.len() > 1 || self.join.is_empty()
         } else {
             disk.voters.iter().all(|voters| is_quorum(&sound, voters))
         })
     }
 
-    /// True if an earlier process on this folder may have voted or acknowledged entries.
+    /// Returns whether an earlier process on this directory may have voted or acknowledged entries.
     fn may_have_voted(&self, disk: &DiskState) -> bool {
         let founding_is_pending = self.folder.founding().is_some() && disk.members.is_empty();
         self.folder.boot() > BootCounter(1) && !founding_is_pending
     }
 
-    /// The peers to ask, with their addresses: the members of the newest membership, and the
-    /// members that answer at the addresses of the join list.
+    /// Returns the peers to query and their addresses: the latest membership in the log, plus any
+    /// members found through the join list.
     async fn peers(&self, disk: &DiskState) -> BTreeMap<NodeId, String> {
         let cluster = self.leader.consensus.member_id().cluster;
         let registered =
@@ -176,7 +178,7 @@ fn is_quorum(agreed: &BTreeSet<u64>, voters: &BTreeSet<u64>) -> bool {
     voters.intersection(agreed).count() > voters.len() / 2
 }
 
-/// Answers a restarted node that asks for the check.
+/// Handles a rollback check request from the restarted node `source`.
 pub(crate) fn compare(
     source: NodeId,
     request: &peer::CompareRequest,
@@ -184,7 +186,7 @@ pub(crate) fn compare(
     consensus: &Consensus,
 ) -> compare_response::Result {
     let Some(node) = view.node(source) else {
-        // This replica is behind: it knows nothing that the folder could lack.
+        // This replica is behind and has no record of the node, so it has nothing to compare with.
         return compare_response::Result::Agreed(true);
     };
     let found = Found {

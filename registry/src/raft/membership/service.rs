@@ -1,4 +1,4 @@
-//! The gRPC service that founds and joins clusters, and that takes requests to the leader.
+//! The gRPC service for bootstrapping and joining, and for requests forwarded to the leader.
 
 use rollcall_proto::peer::{
     self, beat_response, join_response, membership_service_server::MembershipService, propose_response,
@@ -24,14 +24,14 @@ use crate::{
     },
 };
 
-/// Serves `rollcall.peer.v1.MembershipService`.
+/// Implements `rollcall.peer.v1.MembershipService`.
 pub(crate) struct MembershipServer {
     pub(crate) context: PeerContext,
 }
 
 impl MembershipServer {
-    /// Accepts a request from a member to this node. Returns the client for the leader, and the
-    /// sender.
+    /// Checks that a request comes from a current member and is addressed to this node. Returns the
+    /// leader client and the sender's id.
     #[allow(clippy::result_large_err)]
     fn accept<T>(&self, request: &Request<T>) -> Result<(LeaderClient, NodeId), Status> {
         let leader = self.context.leader()?;
@@ -181,7 +181,7 @@ impl MembershipService for MembershipServer {
     }
 }
 
-/// Gives a new node its id, then adds it as a learner. A repeat does no harm.
+/// Assigns an id to a joining node and adds it as a learner. Idempotent.
 async fn admit_node(
     leader: &LeaderClient,
     admit: AdmitNode,
@@ -192,7 +192,7 @@ async fn admit_node(
     }
     let consensus = &leader.consensus;
     let member = Member { name: admit.name.to_string(), peer_addr: admit.addresses.peer.clone() };
-    // Checked first, so that no id is given to a node that cannot become a member.
+    // Check this first, so that no id is assigned to a node that cannot become a member.
     if let Err(large) = consensus.check_new_member(&member) {
         return Ok(join_response::Result::Refused(large.to_string()));
     }
@@ -211,11 +211,11 @@ async fn admit_node(
     })
 }
 
-/// Removes a learner that is down when a node of the same name joins with another data folder.
-/// Returns the reason to wait if the learner is up.
+/// Removes a learner that is down when a node with the same name but a different data directory
+/// joins. Returns a reason to wait if the old node is still up.
 ///
-/// A voter is only replaced by a node whose storage is ephemeral. Otherwise its peers count on its
-/// disk, and only an operator may declare that disk lost.
+/// A voter is replaced only by a node with ephemeral storage. In all other cases the cluster relies
+/// on the voter's disk, and only an operator may declare it lost.
 async fn remove_predecessor(
     leader: &LeaderClient,
     admit: &AdmitNode,
@@ -236,7 +236,8 @@ async fn remove_predecessor(
     Ok(None)
 }
 
-/// The id of another leader, to which the caller turns next; 0 if none is known.
+/// Returns the id of the leader to redirect the sender to, or 0 if it is unknown. Other errors
+/// become a `Status`.
 #[allow(clippy::result_large_err)]
 fn other_leader(error: LeaderError) -> Result<u64, Status> {
     match error {

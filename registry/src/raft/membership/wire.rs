@@ -1,4 +1,4 @@
-//! Membership changes, their results, and refusals of records as messages of `rollcall.peer.v1`.
+//! Converts membership changes, their results and record refusals to and from `rollcall.peer.v1`.
 
 use rollcall_proto::peer::{
     self, MembershipRefusal, change_membership_request as request, change_membership_response as response,
@@ -28,7 +28,8 @@ pub(crate) fn change_to_proto(change: &MembershipChange) -> peer::ChangeMembersh
     peer::ChangeMembershipRequest { change: Some(change) }
 }
 
-/// The reverse of [`change_to_proto`]; `None` for a change that this version does not know.
+/// The inverse of [`change_to_proto`]. Returns `None` for a change that this version does not
+/// support.
 pub(crate) fn change_from_proto(request: peer::ChangeMembershipRequest) -> Option<MembershipChange> {
     Some(match request.change? {
         request::Change::Remove(name) => MembershipChange::Remove(name),
@@ -41,7 +42,7 @@ pub(crate) fn change_from_proto(request: peer::ChangeMembershipRequest) -> Optio
     })
 }
 
-/// The result of a change at the leader; an error if its outcome is unknown.
+/// Encodes the leader's result. Returns an error message if the outcome is unknown.
 pub(crate) fn changed_to_proto(
     outcome: Result<MembershipChanged, MembershipChangeError>,
 ) -> Result<peer::ChangeMembershipResponse, String> {
@@ -96,7 +97,8 @@ pub(crate) fn record_refusal_to_proto(rejection: RecordRefusal) -> peer::RecordR
     peer::RecordRefusal { reason: Some(reason) }
 }
 
-/// The reverse of [`record_refusal_to_proto`]; `None` for a reason that this version does not know.
+/// The inverse of [`record_refusal_to_proto`]. Returns `None` for a reason that this version does
+/// not support.
 pub(crate) fn record_refusal_from_proto(refusal: &peer::RecordRefusal) -> Option<RecordRefusal> {
     use record_refusal::Reason;
     Some(match refusal.reason.as_ref()? {

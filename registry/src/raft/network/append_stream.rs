@@ -1,10 +1,14 @@
-//! One stream of appends to a peer, and its responses in the order of the requests.
+//! A pipelined stream of appends to one peer, whose responses arrive in request order.
 //!
-//! openraft (0.10.0-alpha.37, `InflightAppendQueue::drain_acked`) matches an acknowledged log id to
-//! the youngest request that ends there. After a pause or a cut, an old response could so confirm a
-//! request that was sent much later, and with it the leader's quorum, on whose time leases and
-//! linearizable reads depend. So openraft does not see a response that it could match to a younger
-//! request: the response to that request says as much, and follows.
+//! This module works around a problem in openraft (0.10.0-alpha.37,
+//! `InflightAppendQueue::drain_acked`), which attributes an acknowledged log id to the *newest*
+//! request that ends at that id. After a pause or partition, an old response could therefore
+//! confirm a request that was sent much later. That would advance the leader's quorum
+//! acknowledgement time, on which leases and linearizable reads depend.
+//!
+//! A response is therefore withheld from openraft if it could be attributed to a newer request. No
+//! information is lost, because the response to that newer request follows and acknowledges the
+//! same log id.
 
 use std::{
     collections::VecDeque,
@@ -32,32 +36,32 @@ use crate::{
 };
 
 type Request = AppendEntriesRequest<TypeConfig>;
-/// A response as openraft takes it.
+/// A response in the form that openraft expects.
 pub(super) type Appended = Result<StreamAppendResult<TypeConfig>, RpcError>;
 
-/// The requests of a stream that have no response yet. Cheap to clone.
+/// Tracks the requests of a stream that await a response. Cheap to clone.
 #[derive(Debug, Clone, Default)]
 pub(super) struct UnansweredAppends(Arc<Mutex<Unanswered>>);
 
 #[derive(Debug, Default)]
 struct Unanswered {
-    /// The log id at which each request ends, oldest first. The follower's window limits how many
-    /// there are.
+    /// The log id at which each request ends, oldest first. The length is bounded by the follower's
+    /// flow control window.
     ends: VecDeque<Option<LogId>>,
-    /// True while openraft reads a response. A request sent meanwhile could be confirmed by that
-    /// response, so none is sent.
+    /// Set while openraft processes a response. No request is sent meanwhile, because the response
+    /// could be attributed to it.
     is_reading: bool,
     waiting_sender: Option<Waker>,
 }
 
-/// The last log id that the follower has once it has taken all of a request.
+/// Returns the last log id that the follower has after accepting all of `request`.
 fn end_of(request: &Request) -> Option<LogId> {
     request.entries.last().map(|entry| entry.log_id).or(request.prev_log_id)
 }
 
 impl Unanswered {
-    /// The peer answered the oldest request, and has the log up to `matching`. Returns true if
-    /// openraft may see the response now.
+    /// Records that the peer responded to the oldest request and has the log up to `matching`.
+    /// Returns whether the response can be passed to openraft.
     fn acknowledged(&mut self, matching: &Option<LogId>) -> bool {
         self.ends.pop_front();
         self.ends.front().is_none_or(|younger| younger > matching)
@@ -65,7 +69,7 @@ impl Unanswered {
 }
 
 impl UnansweredAppends {
-    /// The requests for the peer, as openraft makes them.
+    /// Wraps openraft's request stream, tracking and encoding each request.
     pub(super) fn requests<S>(
         &self,
         first: Request,
@@ -80,8 +84,8 @@ impl UnansweredAppends {
         stream::iter([first]).chain(others).map(|request| wire::append_request_to_proto(&request))
     }
 
-    /// Takes the next request from openraft. openraft counts the request as sent from then on, so
-    /// the lock is held until it is noted here as well.
+    /// Polls openraft for the next request. openraft considers the request sent from that moment,
+    /// so the lock is held until it has been recorded here too.
     fn poll_next(
         &self,
         requests: &mut (impl Stream<Item = Request> + Unpin),
@@ -103,8 +107,8 @@ impl UnansweredAppends {
         self.0.lock().ends.len()
     }
 
-    /// The oldest request was answered. Returns true if openraft is to see the response. Then
-    /// nothing is sent until [`Self::was_read`], or until the stream ends.
+    /// Handles the response to the oldest request, and returns whether to pass it to openraft. If
+    /// so, sending is paused until [`Self::was_read`] is called or the stream ends.
     fn begin_reading(&self, response: &Appended) -> bool {
         let mut unanswered = self.0.lock();
         unanswered.is_reading = match response {
@@ -114,7 +118,7 @@ impl UnansweredAppends {
         unanswered.is_reading
     }
 
-    /// openraft has read the last response.
+    /// Resumes sending after openraft has processed the last response.
     fn was_read(&self) {
         let waiting_sender = {
             let mut unanswered = self.0.lock();
@@ -127,8 +131,8 @@ impl UnansweredAppends {
     }
 }
 
-/// A heartbeat that waits for its response. openraft drops it when it stops waiting: the heartbeat
-/// then counts as failed.
+/// A guard for a heartbeat in flight. If openraft stops waiting and drops it without a response,
+/// the heartbeat is counted as failed.
 #[derive(Default)]
 pub(super) struct Heartbeat {
     is_answered: bool,
@@ -156,18 +160,19 @@ impl Drop for Responses {
     }
 }
 
-/// The state of a stream between two responses.
+/// The state of the response stream between two items.
 enum StreamState {
     Open(Box<Responses>),
-    /// The peer lags too far behind and gets a snapshot instead.
+    /// The peer is too far behind, and will be sent a snapshot instead.
     Lagging(Box<Responses>),
     Ended,
 }
 
 impl Responses {
-    /// True if the peer lacks entries that the log is to purge. The first response of a stream may
-    /// only look for the point where the logs part. After a second one the peer is being sent all
-    /// that follows.
+    /// Returns whether the peer still needs entries that are marked for purging.
+    ///
+    /// The first response is ignored, because it may belong to a probe for the point where the logs
+    /// diverge. From the second response on, the peer is being sent all subsequent entries.
     fn lags(&self, appended: &Appended) -> bool {
         let matching = match appended {
             Ok(Ok(matching)) => matching.as_ref().map_or(0, |matching| matching.index),
@@ -176,11 +181,11 @@ impl Responses {
         self.received > 1 && self.floor.is_above(matching)
     }
 
-    /// Receives the next response. Fails if a request stays unanswered for [`APPEND_PROGRESS`].
+    /// Receives the next response. Fails if a request gets no response within [`APPEND_PROGRESS`].
     async fn receive(&mut self) -> Result<Option<peer::AppendResponse>, RpcError> {
         loop {
-            // A request sent into an idle stream just before the time-out gets a full time-out of
-            // its own.
+            // Count before waiting, so that a request sent on an idle stream just before the
+            // timeout gets a full timeout of its own.
             let unanswered = self.unanswered.count();
             match tokio::time::timeout(APPEND_PROGRESS, self.stream.message()).await {
                 Ok(next) => return next.map_err(|status| failed(&status)),
@@ -191,8 +196,7 @@ impl Responses {
     }
 }
 
-/// The responses that openraft is to see. The stream ends with an error if a request stays
-/// unanswered.
+/// Returns the filtered response stream for openraft. It ends with an error if a request times out.
 pub(super) fn responses_for_raft(
     stream: tonic::Streaming<peer::AppendResponse>,
     unanswered: UnansweredAppends,
@@ -248,7 +252,7 @@ mod tests {
         wire::log_id_from_proto(rollcall_proto::storage::LogId { term: 1, leader: 1, index })
     }
 
-    /// An append of the entries after `prev` up to `last`.
+    /// Builds an append of the entries after `prev` up to and including `last`.
     fn append(prev: u64, last: u64) -> Request {
         let entries = (prev + 1..=last).map(|index| Entry::new_blank(at(index))).collect();
         AppendEntriesRequest {
@@ -259,7 +263,7 @@ mod tests {
         }
     }
 
-    /// Sends these requests. For each response, true if openraft sees it.
+    /// Sends `requests`, and returns for each response whether it is passed to openraft.
     fn seen(requests: &[Request], matching: &[u64]) -> Vec<bool> {
         let ends = requests.iter().map(end_of).collect();
         let mut unanswered = Unanswered { ends, ..Unanswered::default() };
@@ -270,10 +274,10 @@ mod tests {
     fn openraft_sees_no_response_that_it_could_match_to_a_younger_request() {
         assert_eq!(seen(&[append(0, 5)], &[5]), [true]);
         assert_eq!(seen(&[append(0, 5), append(5, 6)], &[5, 6]), [true, true]);
-        // An append that only reports the committed index ends where the one before it did.
+        // An append that only carries the commit index ends at the same log id as its predecessor.
         assert_eq!(seen(&[append(0, 5), append(5, 5), append(5, 5)], &[5, 5, 5]), [false, false, true]);
         assert_eq!(seen(&[append(0, 5), append(5, 5), append(5, 6)], &[5, 5, 6]), [false, true, true]);
-        // The first request is acknowledged in part.
+        // The first request is only partially acknowledged.
         assert_eq!(seen(&[append(0, 5), append(5, 5)], &[3, 5]), [true, true]);
     }
 

@@ -1,4 +1,5 @@
-//! Channels to peers, one for each node and purpose: Raft shares none with other traffic.
+//! The gRPC channels to peers. Each peer has a separate connection for each kind of traffic, so
+//! Raft is not delayed by other messages.
 
 use std::{collections::HashMap, sync::Arc};
 
@@ -14,34 +15,34 @@ use crate::{
     view::RegistryView,
 };
 
-/// An address without a listener, for tests that cut a node off.
+/// An address with no listener, used by the `RaftCut` failpoint.
 const UNREACHABLE: &str = "127.0.0.1:9";
 
-/// The traffic of a channel. Each peer has one channel of each kind.
+/// The kind of traffic on a channel.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Hash)]
 pub(crate) enum Purpose {
-    /// Votes, transfers of leadership and heartbeats, which never wait behind anything large.
+    /// Votes, leadership transfers and heartbeats, which must not queue behind large messages.
     Heartbeat,
     /// Log replication.
     Append,
-    /// Snapshots.
+    /// Snapshot transfers.
     Snapshot,
-    /// Requests of [`LeaderClient`](crate::raft::leader::client::LeaderClient).
+    /// Requests forwarded by [`LeaderClient`](crate::raft::leader::client::LeaderClient).
     Leader,
 }
 
-/// The channels to all peers. They connect with their first request and reconnect by themselves;
-/// each connect resolves the name again.
+/// A cache of channels to all peers. Channels connect lazily and reconnect automatically, resolving
+/// the host name each time.
 #[derive(Debug, Clone)]
 pub(crate) struct Channels {
     connector: Connector,
     open: Arc<Mutex<HashMap<(NodeId, Purpose), AddressedChannel>>>,
-    /// Nodes that answered at another address than their registered one: both addresses. The second
-    /// one is used until the first one changes.
+    /// `(registered, found)` addresses of nodes that responded at an address other than their
+    /// registered one. `found` is used until the registered address changes.
     moved: Arc<Mutex<HashMap<NodeId, (String, String)>>>,
 }
 
-/// A channel, with its address.
+/// A channel and the address that it connects to.
 type AddressedChannel = (String, PeerChannel);
 
 impl Channels {
@@ -49,26 +50,26 @@ impl Channels {
         Self { connector, open: Arc::default(), moved: Arc::default() }
     }
 
-    /// Makes connections to peers.
     pub(crate) fn connector(&self) -> &Connector {
         &self.connector
     }
 
-    /// Closes all channels that are not in use.
+    /// Drops the cached channels, which closes those that are not in use.
     pub(crate) fn clear(&self) {
         self.open.lock().clear();
     }
 
-    /// Notes that a node registered at one address was found at another.
+    /// Records that a node with the address `registered` was found at `found`.
     pub(crate) fn moved(&self, node: NodeId, registered: String, found: String) {
         if registered != found {
             self.moved.lock().insert(node, (registered, found));
         }
     }
 
-    /// A node's address: the registered one, or else the one it joined with. If all nodes have
-    /// moved at once, none can register its new address, so an address at which the node was found
-    /// comes first.
+    /// Returns a node's registered address, or else the one that it joined with.
+    ///
+    /// An address at which the node was actually found takes precedence, because if all nodes move
+    /// at the same time, none of them can register its new address.
     pub(crate) fn address_of(
         &self,
         node: NodeId,
@@ -82,7 +83,7 @@ impl Channels {
         Some(found.unwrap_or(known))
     }
 
-    /// The channel to `node` at `address` for `purpose`; a new one if the address has changed.
+    /// Returns the channel to `node` for `purpose`, creating a new one if `address` has changed.
     pub(crate) fn get(
         &self,
         node: NodeId,
@@ -102,7 +103,7 @@ impl Channels {
     }
 }
 
-/// The HTTP/2 settings of connections to peers.
+/// Builds an endpoint with the HTTP/2 settings for peer connections.
 pub(crate) fn endpoint(connector: &Connector, address: &str) -> Result<Endpoint, tonic::transport::Error> {
     Ok(Endpoint::from_shared(connector.url(address))?
         .http2_keep_alive_interval(PEER_KEEPALIVE)

@@ -1,8 +1,8 @@
-//! openraft's network: votes, pipelined appends, snapshots and transfers of leadership over gRPC.
+//! Implements openraft's network traits over gRPC: votes, pipelined appends, snapshots and
+//! leadership transfers.
 //!
-//! Each call has a deadline of its own, because openraft only suggests one, and names the node that
-//! it is meant for. A peer that cannot be reached is reported as `Unreachable`, so that openraft
-//! backs off.
+//! Every call is addressed to a specific node id and enforces its own timeout, because openraft
+//! only suggests one. Failures are reported as `Unreachable`, which makes openraft back off.
 
 use std::{future::Future, time::Duration};
 
@@ -40,7 +40,7 @@ use crate::{
 
 pub(crate) type RpcError = RPCError<TypeConfig>;
 
-/// Makes openraft's clients, one for each peer and purpose.
+/// Creates the client for each peer and purpose.
 #[derive(Clone)]
 pub(crate) struct NetworkFactory {
     pub(crate) member_id: MemberId,
@@ -81,8 +81,8 @@ pub(crate) struct Network {
 }
 
 impl Network {
-    /// The peer's address, looked up at each use, because a peer that has moved registers its new
-    /// one.
+    /// Returns the peer's address. It is looked up on every use, because a peer that moves
+    /// registers a new one.
     fn address(&self) -> String {
         let joined_with = || Some(self.member.peer_addr.clone());
         let address = self.factory.channels.address_of(self.target, &self.factory.view, joined_with);
@@ -93,8 +93,8 @@ impl Network {
         self.client_for(self.purpose)
     }
 
-    /// The client for votes and transfers of leadership: openraft sends them through the client for
-    /// appends, where they would wait behind entries.
+    /// Returns a client on the heartbeat channel. openraft sends votes and leadership transfers
+    /// through the append client, where they would queue behind entries.
     fn urgent_client(&self) -> Result<RaftServiceClient<PeerChannel>, RpcError> {
         self.client_for(Purpose::Heartbeat)
     }
@@ -125,7 +125,7 @@ impl Network {
 }
 
 impl Network {
-    /// Waits for a call's response. A refusal may say that this node was removed.
+    /// Awaits `call` with a timeout, and handles an error that reports this node's removal.
     async fn within<T>(
         &self,
         timeout: Duration,
@@ -171,8 +171,8 @@ impl RaftNetworkV2<TypeConfig> for Network {
         S: Stream<Item = AppendEntriesRequest<TypeConfig>> + Send + Unpin + 'static,
     {
         Box::pin(async move {
-            // openraft applies its back-off when the first request is taken. If a failed connect
-            // took none, openraft would try again thousands of times a second.
+            // openraft applies its backoff when the first request is polled. If a failed connect
+            // polled none, openraft would retry thousands of times a second.
             let Some(first) = input.next().await else {
                 return Ok(Box::pin(futures::stream::empty()) as BoxStream<'s, Appended>);
             };
@@ -245,13 +245,14 @@ impl RaftNetworkV2<TypeConfig> for Network {
         if response.into_inner().accepted {
             return Ok(Ok(()));
         }
-        // The message has no reason for a refusal: openraft retries for any.
+        // The response carries no reason. Any error will do, because openraft retries them all.
         let expected = request.last_log_id().cloned();
         Ok(Err(TransferLeaderError::LogNotFlushed { expected, actual: None }))
     }
 }
 
-/// Any refusal is `Unreachable`, so that openraft backs off: an immediate retry would not help.
+/// Maps every error status to `Unreachable`, so that openraft backs off. An immediate retry would
+/// not help.
 pub(crate) fn failed(status: &Status) -> RpcError {
     RPCError::Unreachable(Unreachable::new(status))
 }

@@ -1,4 +1,4 @@
-//! Raft's messages between nodes: channels, the gRPC client and service, and snapshot transfer.
+//! The Raft transport: peer channels, the gRPC client and service, and snapshot transfer.
 
 mod append_stream;
 pub(super) mod channels;

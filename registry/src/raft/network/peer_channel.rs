@@ -1,4 +1,4 @@
-//! Channels to peers: connections, or in a simulated node what the simulation has instead.
+//! Creates channels to peers: real connections, or in-memory ones in a simulated node.
 
 use std::error::Error as _;
 
@@ -10,14 +10,14 @@ use tonic::{ConnectError, Status, transport::Error};
 use super::channels::endpoint;
 use crate::limits::PEER_CONNECT_TIMEOUT;
 
-/// Sends requests to one peer.
+/// A gRPC channel to one peer.
 #[cfg(not(feature = "simulation"))]
 pub(crate) type PeerChannel = Channel;
-/// Sends requests to one peer.
+/// A gRPC channel to one peer.
 #[cfg(feature = "simulation")]
 pub(crate) use crate::simulation::PeerChannel;
 
-/// A channel that connects with its first request.
+/// Creates a channel that connects on its first request.
 pub(crate) fn lazy(connector: &Connector, address: &str) -> Result<PeerChannel, Error> {
     #[cfg(feature = "simulation")]
     if crate::simulation::is_on() {
@@ -30,7 +30,7 @@ pub(crate) fn lazy(connector: &Connector, address: &str) -> Result<PeerChannel, 
     Ok(channel)
 }
 
-/// A connected channel.
+/// Creates a channel and connects it immediately.
 pub(crate) async fn connect(connector: &Connector, address: &str) -> Result<PeerChannel, Error> {
     #[cfg(feature = "simulation")]
     if crate::simulation::is_on() {
@@ -43,8 +43,8 @@ pub(crate) async fn connect(connector: &Connector, address: &str) -> Result<Peer
     Ok(channel)
 }
 
-/// True if a failed request certainly reached no peer: no connection was made, or it ended before
-/// the peer looked at the request.
+/// Returns whether a failed request is known not to have reached the peer, because no connection
+/// was established or it closed before the peer processed the request.
 pub(crate) fn was_never_sent(status: &Status) -> bool {
     let mut cause = status.source();
     while let Some(error) = cause {

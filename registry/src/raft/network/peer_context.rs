@@ -1,4 +1,4 @@
-//! The state that the two gRPC services for peers share.
+//! State shared by the two peer gRPC services.
 
 use std::sync::Arc;
 
@@ -24,7 +24,7 @@ use crate::{
     registry::{Inner, Registry},
 };
 
-/// The gRPC services for the peer listener.
+/// Builds the gRPC services for the peer listener.
 pub(crate) fn peer_routes(registry: &Registry) -> tonic::service::Routes {
     let context = PeerContext { inner: Arc::clone(&registry.inner) };
     let raft = RaftServiceServer::new(RaftServer { context: context.clone() })
@@ -35,33 +35,33 @@ pub(crate) fn peer_routes(registry: &Registry) -> tonic::service::Routes {
     tonic::service::Routes::new(raft).add_service(membership)
 }
 
-/// This node as its peers ask for it, before and after Raft has started. Cheap to clone.
+/// The peer services' access to this node, both before and after Raft has started. Cheap to clone.
 #[derive(Clone)]
 pub(crate) struct PeerContext {
     pub(crate) inner: Arc<Inner>,
 }
 
 impl PeerContext {
-    /// This node's Raft.
+    /// Returns the Raft handle, or `UNAVAILABLE` if this node has no cluster yet.
     #[allow(clippy::result_large_err)]
     pub(crate) fn consensus(&self) -> Result<Consensus, Status> {
         Ok(self.leader()?.consensus)
     }
 
-    /// The client for the leader, once this node is in a cluster.
+    /// Returns the leader client, or `UNAVAILABLE` if this node has no cluster yet.
     #[allow(clippy::result_large_err)]
     pub(crate) fn leader(&self) -> Result<LeaderClient, Status> {
         let leader = self.inner.raft_node.get().map(|raft_node| raft_node.leader.clone());
         leader.ok_or_else(|| Status::unavailable("this node belongs to no cluster yet"))
     }
 
-    /// Refuses a request from a node that was removed: the node learns of its removal by this.
+    /// Rejects a request from a removed node. The error notifies that node of its removal.
     #[allow(clippy::result_large_err)]
     pub(crate) fn refuse_removed(&self, source: NodeId) -> Result<(), Status> {
         if self.inner.view.was_removed(source) { Err(removed(source)) } else { Ok(()) }
     }
 
-    /// Refuses Raft's messages until this node has passed the rollback check.
+    /// Rejects Raft messages until this node has passed the rollback check.
     #[allow(clippy::result_large_err)]
     pub(crate) fn refuse_unless_checked(&self) -> Result<(), Status> {
         match self.inner.raft_node.get() {
@@ -70,16 +70,16 @@ impl PeerContext {
         }
     }
 
-    /// The store for received snapshots.
+    /// Returns the store for received snapshots.
     pub(crate) fn snapshots(&self) -> Snapshots {
         self.inner.snapshots.clone()
     }
 
-    /// This node's answer to `Describe`.
+    /// Returns this node's response to `Describe`.
     pub(crate) fn describe(&self) -> PeerDescription {
         let folder = &self.inner.folder;
-        // A member says that it is one even before it has replayed its log. Otherwise others could
-        // found a second cluster while it starts.
+        // Report membership even before the log has been replayed. Otherwise other nodes could
+        // found a second cluster while this one starts.
         let (founding, founded) = (folder.founding(), self.inner.view.cluster_id());
         let member = folder.member_id().filter(|id| founding.is_none() || founded == Some(id.cluster));
         PeerDescription {
@@ -91,7 +91,8 @@ impl PeerContext {
         }
     }
 
-    /// Consents to a founding, or returns the reason for a refusal.
+    /// Validates a founding proposal, consents to it and starts Raft. Returns a human-readable
+    /// reason on rejection.
     pub(crate) async fn consent(&self, founding: &Founding) -> Result<(), String> {
         let me = self.inner.folder.name();
         let expected = self.inner.config.bootstrap_expect;

@@ -1,4 +1,4 @@
-//! The gRPC service that hands peers' messages to this node's Raft.
+//! The gRPC service that passes peers' Raft messages to openraft.
 
 use std::pin::Pin;
 
@@ -14,13 +14,14 @@ use crate::{
     raft::{consensus::Consensus, log::entry_codec::EntryCodecError},
 };
 
-/// Serves `rollcall.peer.v1.RaftService`.
+/// Implements `rollcall.peer.v1.RaftService`.
 pub(super) struct RaftServer {
     pub(super) context: PeerContext,
 }
 
 impl RaftServer {
-    /// Accepts a request from a member to this node. Returns this node's Raft, and the sender.
+    /// Checks that a request comes from a current member, is addressed to this node, and that this
+    /// node may participate in Raft. Returns the Raft handle and the sender's id.
     #[allow(clippy::result_large_err)]
     fn accept<T>(&self, request: &Request<T>) -> Result<(Consensus, NodeId), Status> {
         if faults::is_on(Failpoint::RaftCut) {
@@ -68,7 +69,7 @@ impl RaftService for RaftServer {
         request: Request<Streaming<peer::AppendRequest>>,
     ) -> Result<Response<Self::AppendStream>, Status> {
         let (consensus, source) = self.accept(&request)?;
-        // If the stream breaks, the leader opens another one and finds out where to continue.
+        // If the stream fails, the leader opens a new one and probes for where to resume.
         let requests = futures::stream::unfold(request.into_inner(), move |mut requests| async move {
             let request = requests.message().await;
             if faults::is_on(Failpoint::RaftCut) {
@@ -113,7 +114,8 @@ impl RaftService for RaftServer {
             request.last_log_id.map(wire::log_id_from_proto),
         );
         let accepted = consensus.raft.handle_transfer_leader(transfer).await.map_err(stopped)?;
-        // Every voter gets this request, so that all vote for the successor at once.
+        // Every voter receives this request, so that all can vote for the successor immediately.
+        // Only the successor logs it.
         if to == consensus.member_id().node.0 {
             match &accepted {
                 Ok(()) => tracing::info!(%leader, "taking over leadership"),

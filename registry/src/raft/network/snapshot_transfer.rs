@@ -1,5 +1,5 @@
-//! Sends and receives snapshots: a head, then the body in parts. The receiver checks length and
-//! checksum at the end.
+//! Snapshot transfer: a header message followed by the body in parts. The receiver verifies the
+//! length and checksum at the end.
 
 use std::io::{self, Read, Write};
 
@@ -22,13 +22,13 @@ use crate::{
     storage::{SnapshotFile, SnapshotStore, SnapshotWriter, StorageError, snapshot_store::SnapshotReader},
 };
 
-/// The number of parts that are read ahead of the network.
+/// The number of parts read from disk ahead of the network.
 const PARTS_AHEAD: usize = 4;
 
-/// The parts of a snapshot, read from its file while they are sent.
+/// Returns a stream of the snapshot's parts, which are read from its file on demand.
 ///
-/// If the file is damaged, the stream ends early, and the receiver refuses the snapshot for its
-/// length.
+/// If the file is corrupt, the stream ends early and the receiver rejects the snapshot because of
+/// its length.
 pub(super) async fn parts(
     vote: &Vote,
     snapshot: &Snapshot,
@@ -69,10 +69,10 @@ fn send_parts(reader: &mut SnapshotReader, parts: &mpsc::Sender<Bytes>) -> io::R
     }
 }
 
-/// Waits until the network takes a part. Returns false if the transfer has ended.
+/// Queues a part, blocking while the queue is full. Returns `false` if the transfer has ended.
 fn send_part(parts: &mpsc::Sender<Bytes>, data: Bytes) -> bool {
-    // A simulated node has one thread, so the network could take nothing while this blocks. Its
-    // snapshots fit into the parts that are read ahead.
+    // A simulated node has a single thread, so blocking would deadlock. Its snapshots are small
+    // enough to fit in the queue.
     #[cfg(feature = "simulation")]
     if crate::simulation::is_on() {
         return parts.try_send(data).is_ok();
@@ -81,7 +81,7 @@ fn send_part(parts: &mpsc::Sender<Bytes>, data: Bytes) -> bool {
 }
 
 /// Receives a snapshot into a temporary file, which becomes this node's snapshot when it is
-/// installed. A snapshot that is refused or incomplete leaves nothing behind.
+/// installed. The file is deleted if the transfer fails or the snapshot is rejected.
 #[allow(clippy::result_large_err)]
 pub(super) async fn receive(
     mut parts: Streaming<peer::InstallSnapshotRequest>,
@@ -117,13 +117,13 @@ pub(super) async fn receive(
     if (writer.body_bytes(), checksum) != (head.bytes, head.crc32c) {
         return Err(Status::data_loss("the snapshot's length or checksum is wrong"));
     }
-    // Completed before Raft gets it: after that, a full disk would stop the node.
+    // Finish writing before passing the snapshot to Raft, where a full disk would stop the node.
     let completed = runtime::spawn_blocking(move || writer.complete().map(|()| writer)).await;
     let writer = completed.map_err(failed)?.map_err(failed)?;
     Ok((vote, RaftSnapshot { meta, snapshot: SnapshotData::Received(writer) }))
 }
 
-/// Receives the next part. Fails if the sender is silent for [`SNAPSHOT_PROGRESS`].
+/// Receives the next part, with a timeout of [`SNAPSHOT_PROGRESS`].
 #[allow(clippy::result_large_err)]
 async fn next_part(parts: &mut Streaming<peer::InstallSnapshotRequest>) -> Result<Option<Part>, Status> {
     let next = tokio::time::timeout(SNAPSHOT_PROGRESS, parts.message()).await;

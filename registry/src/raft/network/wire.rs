@@ -15,7 +15,7 @@ use crate::{
     },
 };
 
-/// A required vote.
+/// Decodes a required vote field.
 pub(crate) fn vote_from_proto(vote: Option<storage::Vote>) -> Result<Vote, EntryCodecError> {
     vote.map(entry_codec::vote_from_proto).ok_or(EntryCodecError::Missing("vote"))
 }
@@ -72,8 +72,8 @@ pub(crate) fn append_request_from_proto(
     })
 }
 
-/// Checks the size although the leader has checked it, because a leader of another version may have
-/// another limit.
+/// Decodes a replicated entry. The size is checked again, because a leader running a different
+/// version may have a different limit.
 fn received_entry(bytes: Bytes) -> Result<Entry, EntryCodecError> {
     if bytes.len() > LOG_ENTRY_BYTES {
         return Err(EntryCodecError::TooLarge { bytes: bytes.len(), limit: LOG_ENTRY_BYTES });

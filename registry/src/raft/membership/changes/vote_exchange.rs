@@ -1,4 +1,4 @@
-//! Lets learners vote in place of voters of other zones.
+//! Exchanges voters for learners to balance the voters across zones.
 
 use std::{collections::BTreeSet, time::Duration};
 
@@ -15,14 +15,15 @@ use crate::{
 };
 
 impl MembershipChanger {
-    /// Lets a learner vote in place of a voter, if that spreads the voters better over the zones.
-    /// The leader calls this periodically, after [`Self::promote_next`].
+    /// Replaces a voter with a learner if that improves the zone balance. Called periodically on
+    /// the leader, after [`Self::promote_next`].
     ///
-    /// It is one change, so that the cluster can do without any one node all the time. If the leader
-    /// is lost meanwhile, the next one [finishes](Self::finish) it.
+    /// The exchange is a single joint-consensus change, so the cluster tolerates the loss of any
+    /// one node throughout. If the leader fails meanwhile, its successor [finishes](Self::finish)
+    /// the change.
     ///
-    /// The learner must have been up for `learner_ttl`. No vote is missing, so there is no hurry, and
-    /// a voter that soon goes again would leave the cluster worse off than before.
+    /// The learner must have been up for `learner_ttl`. The exchange is not urgent, and promoting a
+    /// short-lived node would leave the cluster worse off.
     pub(in crate::raft) async fn exchange_next(
         &self,
         promotions: &PromotionTracker,
@@ -41,7 +42,8 @@ impl MembershipChanger {
         let Some(exchange) = zones::exchange(&voters, &learners, self.consensus.member_id().node) else {
             return Ok(None);
         };
-        // With fewer voters, or one that is not well, the cluster could not do without another one.
+        // With a missing or unhealthy voter, the cluster could not tolerate another failure during
+        // the change.
         if voters.len() < self.wanted || !self.are_well(&view) {
             return Ok(None);
         }
@@ -51,13 +53,12 @@ impl MembershipChanger {
         Ok(Some(exchange))
     }
 
-    /// These members with their zones.
+    /// Looks up the zone of each member.
     pub(super) fn zoned(&self, members: impl Iterator<Item = NodeId>) -> Vec<ZonedMember> {
         members.map(|id| ZonedMember { id, zone: self.view.zone_of(id) }).collect()
     }
 
-    /// True if all voters are up, answer the leader, have nearly all of the log, and none is about to
-    /// stop.
+    /// Returns whether every voter is up, reachable, caught up and not draining.
     fn are_well(&self, view: &MembershipView) -> bool {
         let stays = |id| self.view.node(id).is_some_and(|node| node.up && !node.draining);
         let is_well = |id: &NodeId| {
