@@ -86,7 +86,6 @@ impl<T: Into<Bytes>> From<T> for Reply {
     }
 }
 
-/// As the protocol carries it. What a reply says beyond its three fields goes into `details`.
 impl From<Reply> for wire::Result {
     fn from(Reply { payload, content_type, metadata }: Reply) -> Self {
         Self { payload_bytes: payload.len() as u64, payload, content_type, metadata, ..Self::default() }

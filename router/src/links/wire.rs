@@ -122,7 +122,7 @@ pub(crate) fn from_proto(duration: Option<prost_types::Duration>) -> Duration {
 fn reply_of(head: peer::ForwardReply, payload: Payload) -> DeviceReply {
     DeviceReply {
         payload,
-        headers: Headers::new(head.content_type, head.metadata).with_details(head.details),
+        headers: Headers::new(head.content_type, head.metadata),
         device_id: head.device_id.into(),
         epoch: Epoch(head.epoch),
         timings: DeviceTimings {

@@ -67,7 +67,7 @@ impl DeviceReply {
     /// Detaches the reply from the transport's receive buffers so that storing it does not keep
     /// them alive.
     pub(crate) fn compact(self) -> Self {
-        Self { payload: self.payload.map(compact_bytes), headers: self.headers.compact(), ..self }
+        Self { payload: self.payload.map(compact_bytes), ..self }
     }
 }
 

@@ -1,10 +1,6 @@
-//! What travels with a payload from one end to the other: its media type and metadata, and the
-//! details of a reply.
+//! The media type and metadata that travel with a payload.
 
 use std::{collections::HashMap, sync::Arc};
-
-use bytes::Bytes;
-use rollcall_registry::compact_bytes::compact_bytes;
 
 /// The bytes of texts with their names.
 pub(crate) fn text_bytes(texts: &HashMap<String, String>) -> usize {
@@ -23,42 +19,19 @@ pub struct Headers {
 struct Parts {
     content_type: String,
     metadata: HashMap<String, String>,
-    details: Bytes,
 }
 
 impl Headers {
     /// Headers of a payload with this media type.
     pub fn new(content_type: String, metadata: HashMap<String, String>) -> Self {
         let is_empty = content_type.is_empty() && metadata.is_empty();
-        let parts = || Arc::new(Parts { content_type, metadata, details: Bytes::new() });
+        let parts = || Arc::new(Parts { content_type, metadata });
         Self { parts: (!is_empty).then(parts) }
     }
 
-    /// The same with the details of a reply: the encoded `ReplyDetails` of its device.
-    #[must_use]
-    pub fn with_details(mut self, details: Bytes) -> Self {
-        if !details.is_empty() {
-            Arc::make_mut(self.parts.get_or_insert_default()).details = details;
-        }
-        self
-    }
-
-    /// The details of a reply, encoded. They are fields of the caller's `InvokeResponse`.
-    pub fn details(&self) -> Bytes {
-        self.parts.as_ref().map(|parts| parts.details.clone()).unwrap_or_default()
-    }
-
-    /// The same for a long stay in memory: without the buffer that the details came in.
-    pub(crate) fn compact(self) -> Self {
-        let details = compact_bytes(self.details());
-        self.with_details(details)
-    }
-
-    /// How many bytes its texts and details have.
+    /// Returns the total length of the media type and the metadata.
     pub(crate) fn bytes(&self) -> usize {
-        let of =
-            |parts: &Arc<Parts>| parts.content_type.len() + text_bytes(&parts.metadata) + parts.details.len();
-        self.parts.as_ref().map_or(0, of)
+        self.parts.as_ref().map_or(0, |parts| parts.content_type.len() + text_bytes(&parts.metadata))
     }
 
     /// The media type; may be empty.
@@ -84,7 +57,7 @@ impl Headers {
 
     /// Media type and metadata: free unless there are other clones.
     pub fn into_parts(self) -> (String, HashMap<String, String>) {
-        let Parts { content_type, metadata, .. } = self.parts.map(Arc::unwrap_or_clone).unwrap_or_default();
+        let Parts { content_type, metadata } = self.parts.map(Arc::unwrap_or_clone).unwrap_or_default();
         (content_type, metadata)
     }
 }

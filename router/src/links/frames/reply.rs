@@ -83,14 +83,13 @@ fn write_reply(reply: &DeviceReply, payload: FirstPart<'_>, into: &mut Vec<u8>) 
             put_duration(field, time, into);
         }
     }
-    put_bytes(field::DETAILS, &headers.details(), into);
     payload.write(field::PAYLOAD, into);
 }
 
 /// Reads the contents of a reply's frame out of a packet. Returns the length of the whole payload too:
 /// the reply may have only its first part.
 pub(crate) fn read(packet: &Bytes, contents: &[u8]) -> Result<(DeviceReply, u64), Malformed> {
-    let (mut payload, mut payload_bytes, mut details) = (&[][..], 0, &[][..]);
+    let (mut payload, mut payload_bytes) = (&[][..], 0);
     let (mut content_type, mut metadata) = ("", Vec::new());
     let (mut device_id, mut epoch) = ("", 0);
     let [mut queue, mut write, mut device] = [prost_types::Duration::default(); 3];
@@ -106,14 +105,13 @@ pub(crate) fn read(packet: &Bytes, contents: &[u8]) -> Result<(DeviceReply, u64)
             field::QUEUE => value.merge_duration(&mut queue)?,
             field::WRITE => value.merge_duration(&mut write)?,
             field::DEVICE => value.merge_duration(&mut device)?,
-            field::DETAILS => details = value.bytes()?,
             _ => {}
         }
     }
     let metadata = metadata.into_iter().map(|(key, value)| (key.to_owned(), value.to_owned())).collect();
     let reply = DeviceReply {
         payload: packet.slice_ref(payload).into(),
-        headers: Headers::new(content_type.to_owned(), metadata).with_details(packet.slice_ref(details)),
+        headers: Headers::new(content_type.to_owned(), metadata),
         device_id: device_id.into(),
         epoch: Epoch(epoch),
         timings: DeviceTimings {
@@ -147,7 +145,6 @@ mod tests {
             metadata in prop::collection::hash_map(".{0,20}", ".{0,200}", 0..4),
             payload in prop::collection::vec(any::<u8>(), 0..300),
             repeated in prop::sample::select(vec![0, 1, 40]),
-            details in prop::collection::vec(any::<u8>(), 0..20),
             epoch: u64,
             times in prop::array::uniform3((0..10_000_i64, 0..1_000_000_000_i32)),
         ) -> ForwardReply {
@@ -159,7 +156,7 @@ mod tests {
             ForwardReply {
                 payload_bytes: payload.len() as u64,
                 payload, content_type, metadata, device_id, epoch, queue, write, device,
-                details: details.into(),
+                ..ForwardReply::default()
             }
         }
     }
@@ -186,7 +183,7 @@ mod tests {
                 prop_assert_eq!(payload_bytes, message.payload_bytes);
                 prop_assert_eq!(reply.payload.into_bytes(), message.payload);
                 let headers = Headers::new(message.content_type, message.metadata);
-                prop_assert_eq!(reply.headers, headers.with_details(message.details));
+                prop_assert_eq!(reply.headers, headers);
                 prop_assert_eq!((reply.device_id.as_str(), reply.epoch.0), (&*message.device_id, message.epoch));
                 let DeviceTimings { queue, write, device } = reply.timings;
                 prop_assert_eq!([queue, write, device], [message.queue, message.write, message.device].map(time));

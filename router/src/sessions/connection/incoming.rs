@@ -98,8 +98,7 @@ impl DeviceResult {
             former: former_call(result.tag, &result.token, result.epoch),
             payload: kept(&result.payload, &result.payload),
             payload_bytes: result.payload_bytes,
-            headers: Headers::new(result.content_type, result.metadata)
-                .with_details(kept(&result.details, &result.details)),
+            headers: Headers::new(result.content_type, result.metadata),
             error: result.error.map(|error| error.message),
         }
     }
@@ -115,7 +114,7 @@ impl DeviceResult {
             }
         }
         let (mut tag, mut token, mut epoch, mut payload, mut payload_bytes) = (0, &[][..], 0, &[][..], 0);
-        let (mut content_type, mut metadata, mut details) = ("", HashMap::new(), &[][..]);
+        let (mut content_type, mut metadata) = ("", HashMap::new());
         for field in Fields::of(result.ok_or(Unusual)?) {
             match field? {
                 (1, Value::Number(number)) => tag = number,
@@ -128,7 +127,6 @@ impl DeviceResult {
                     let (key, value) = entry.entry()?;
                     metadata.insert(key.to_owned(), value.to_owned());
                 }
-                (9, Value::Bytes(bytes)) => details = bytes,
                 _ => return Err(Unusual),
             }
         }
@@ -138,7 +136,7 @@ impl DeviceResult {
             former: former_call(tag, token, epoch),
             payload: kept(request, payload),
             payload_bytes,
-            headers: Headers::new(content_type.to_owned(), metadata).with_details(kept(request, details)),
+            headers: Headers::new(content_type.to_owned(), metadata),
             error: None,
         })
     }
