@@ -1,5 +1,8 @@
 //! Compiles the protos with protox, so that no `protoc` has to be installed.
 
+#[path = "build/field_numbers.rs"]
+mod field_numbers;
+
 use std::{env, fs, path::PathBuf};
 
 use prost::Message;
@@ -44,6 +47,7 @@ fn main() -> Result<(), Box<dyn std::error::Error>> {
     let descriptors = protox::compile(PROTOS, [&root])?;
     let out = PathBuf::from(env::var("OUT_DIR")?);
     fs::write(out.join("rollcall.descriptors.bin"), descriptors.encode_to_vec())?;
+    fs::write(out.join("field_numbers.rs"), field_numbers::generate(&descriptors)?)?;
 
     let mut devices = descriptors.clone();
     devices.file.retain(|file| file.package() == DEVICES || file.package().starts_with("google."));

@@ -15,6 +15,7 @@ use http_body::{Body, Frame};
 use prost::Message;
 use rollcall_proto::{
     device::{self as wire, AttachRequest, attach_request},
+    field_numbers::device as field,
     fields::{put_length, put_message, put_number},
     grpc_messages::MessageWriter,
 };
@@ -25,21 +26,6 @@ use crate::{
     core::{CallId, CallResult},
     limits,
 };
-
-/// The numbers of the fields in `device.proto`.
-mod field {
-    /// Of `AttachRequest`.
-    pub(super) const SLOT: u32 = 1;
-    /// Of `AttachRequest`.
-    pub(super) const RESULT: u32 = 6;
-    /// Of `AttachRequest`.
-    pub(super) const CHUNK: u32 = 7;
-
-    pub(super) const RESULT_PAYLOAD: u32 = 4;
-    pub(super) const CHUNK_TAG: u32 = 1;
-    pub(super) const CHUNK_DATA: u32 = 2;
-    pub(super) const CHUNK_LAST: u32 = 3;
-}
 
 /// The frames of one connection: the worker adds them, and an [`OutboxBody`] hands them to the transport.
 #[derive(Debug)]
@@ -204,20 +190,20 @@ fn write(frame: AttachRequest, into: &mut MessageWriter) {
     into.push(|into| match frame {
         AttachRequest { slot, frame: Some(attach_request::Frame::Result(mut result)) } => {
             let payload = std::mem::take(&mut result.payload);
-            put_number(field::SLOT, slot.into(), into);
-            put_message(field::RESULT, payload.len(), into, |into| {
+            put_number(field::attach_request::SLOT, slot.into(), into);
+            put_message(field::attach_request::RESULT, payload.len(), into, |into| {
                 encode(&*result, into);
-                put_length(field::RESULT_PAYLOAD, payload.len(), into);
+                put_length(field::result::PAYLOAD, payload.len(), into);
             });
             payload
         }
         AttachRequest { slot, frame: Some(attach_request::Frame::Chunk(chunk)) } => {
             let wire::Chunk { tag, data, last } = chunk;
-            put_number(field::SLOT, slot.into(), into);
-            put_message(field::CHUNK, data.len(), into, |into| {
-                put_number(field::CHUNK_TAG, tag, into);
-                put_number(field::CHUNK_LAST, last.into(), into);
-                put_length(field::CHUNK_DATA, data.len(), into);
+            put_number(field::attach_request::SLOT, slot.into(), into);
+            put_message(field::attach_request::CHUNK, data.len(), into, |into| {
+                put_number(field::chunk::TAG, tag, into);
+                put_number(field::chunk::LAST, last.into(), into);
+                put_length(field::chunk::DATA, data.len(), into);
             });
             data
         }

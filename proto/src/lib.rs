@@ -53,5 +53,13 @@ pub mod rollcall {
 
 pub use rollcall::{device::v1 as device, peer::v1 as peer, storage::v1 as storage, v1 as api};
 
+/// The numbers of message fields, generated from the protos for the hand-written codecs. Not part
+/// of the public API.
+#[doc(hidden)]
+#[allow(missing_docs)]
+pub mod field_numbers {
+    include!(concat!(env!("OUT_DIR"), "/field_numbers.rs"));
+}
+
 /// The descriptors of all packages, for server reflection.
 pub const FILE_DESCRIPTOR_SET: &[u8] = include_bytes!(concat!(env!("OUT_DIR"), "/rollcall.descriptors.bin"));

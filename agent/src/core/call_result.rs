@@ -5,6 +5,7 @@ use bytes::{Buf, Bytes, BytesMut};
 use prost::Message;
 use rollcall_proto::{
     device as wire,
+    field_numbers::device::{attach_request as request, result as field},
     fields::{put_bytes, put_entry, put_length, put_message, put_number},
     grpc_messages::MessageWriter,
     text::shortened,
@@ -12,22 +13,6 @@ use rollcall_proto::{
 
 use super::token::Token;
 use crate::{call::Reply, limits};
-
-/// The numbers of the fields in `device.proto`.
-mod field {
-    /// Of `AttachRequest`.
-    pub(super) const SLOT: u32 = 1;
-    /// Of `AttachRequest`.
-    pub(super) const RESULT: u32 = 6;
-
-    pub(super) const TAG: u32 = 1;
-    pub(super) const TOKEN: u32 = 2;
-    pub(super) const EPOCH: u32 = 3;
-    pub(super) const PAYLOAD: u32 = 4;
-    pub(super) const PAYLOAD_BYTES: u32 = 5;
-    pub(super) const CONTENT_TYPE: u32 = 6;
-    pub(super) const METADATA: u32 = 7;
-}
 
 /// What a handler answered: the fields of a [`wire::Result`] that do not name a call. Cheap to clone.
 #[derive(Debug, Clone, Default)]
@@ -65,8 +50,8 @@ impl CallResult {
     pub(crate) fn write(&self, slot: u32, into: &mut MessageWriter) {
         let ResultBody { fields, payload } = &self.body;
         into.push(|into| {
-            put_number(field::SLOT, slot.into(), into);
-            put_message(field::RESULT, payload.len(), into, |into| {
+            put_number(request::SLOT, slot.into(), into);
+            put_message(request::RESULT, payload.len(), into, |into| {
                 put_number(field::TAG, self.tag, into);
                 put_bytes(field::TOKEN, &self.token, into);
                 put_number(field::EPOCH, self.epoch, into);

@@ -5,33 +5,12 @@ use std::{collections::HashMap, time::Duration};
 use bytes::Bytes;
 use rollcall_proto::{
     device as wire,
+    field_numbers::device::{attach_response as response, call as field},
     fields::{Fields, Unusual, Value, text},
 };
 
 use super::{calls::duration, token::Token};
 use crate::limits;
-
-/// The numbers of the fields in `device.proto`.
-mod field {
-    /// Of `AttachResponse`.
-    pub(super) const SLOT: u32 = 1;
-    /// Of `AttachResponse`.
-    pub(super) const CALL: u32 = 5;
-
-    pub(super) const TAG: u32 = 1;
-    pub(super) const TOKEN: u32 = 2;
-    pub(super) const EPOCH: u32 = 3;
-    pub(super) const ACTION: u32 = 4;
-    pub(super) const REQUEST_ID: u32 = 5;
-    pub(super) const REMAINING: u32 = 6;
-    pub(super) const PAYLOAD: u32 = 7;
-    pub(super) const PAYLOAD_BYTES: u32 = 8;
-    pub(super) const CONTENT_TYPE: u32 = 9;
-    pub(super) const METADATA: u32 = 10;
-    pub(super) const IDEMPOTENT: u32 = 11;
-    pub(super) const GROUP: u32 = 12;
-    pub(super) const REPORT_START: u32 = 13;
-}
 
 /// A call, or the part of it that has come. The fields are those of [`wire::Call`].
 #[derive(Debug, Default, PartialEq, Eq)]
@@ -60,8 +39,8 @@ impl IncomingCall {
         let (mut slot, mut call) = (0, None);
         for field in Fields::of(message) {
             match field? {
-                (field::SLOT, Value::Number(number)) => slot = number as u32,
-                (field::CALL, Value::Bytes(fields)) if call.is_none() => call = Some(fields),
+                (response::SLOT, Value::Number(number)) => slot = number as u32,
+                (response::CALL, Value::Bytes(fields)) if call.is_none() => call = Some(fields),
                 _ => return Err(Unusual),
             }
         }
@@ -200,7 +179,7 @@ mod tests {
         fn fields_may_come_in_any_order_and_more_than_once(calls in prop::collection::vec(call(), 1..4)) {
             // Messages that are joined are one message.
             let fields: Vec<u8> = calls.iter().flat_map(Message::encode_to_vec).collect();
-            let mut message = vec![(field::CALL << 3 | 2) as u8];
+            let mut message = vec![(response::CALL << 3 | 2) as u8];
             prost::encoding::encode_varint(fields.len() as u64, &mut message);
             message.extend(fields);
             let message = message.into();

@@ -11,6 +11,10 @@ use crate::{
         Failure, InvokeRequest, InvokeResponse, InvokeStreamResponse, Timings,
         invoke_stream_response::Result as End,
     },
+    field_numbers::api::{
+        frame_packet, invoke_request, invoke_response, invoke_stream_request as request,
+        invoke_stream_response as result, timings,
+    },
     fields::{Fields, Unusual, Value, put_length, put_message, put_number, put_short_message},
 };
 
@@ -18,22 +22,6 @@ use crate::{
 const COPIED_BYTES: usize = 4 * 1024;
 /// What a message has beside a request, at most.
 const AROUND_BYTES: usize = 32;
-
-/// The numbers of the fields in `invoke.proto`.
-mod field {
-    pub(super) const TAG: u32 = 1;
-    pub(super) const CALL: u32 = 2;
-    pub(super) const CANCEL: u32 = 3;
-    pub(super) const PACKET: u32 = 4;
-    /// Of a packet.
-    pub(super) const FRAMES: u32 = 1;
-    /// Of a request.
-    pub(super) const PAYLOAD: u32 = 5;
-    /// Of an answer.
-    pub(super) const RESPONSE: u32 = 2;
-    pub(super) const FAILURE: u32 = 3;
-    pub(super) const MORE: u32 = 4;
-}
 
 /// An encoded `InvokeRequest`.
 #[derive(Debug, Default, PartialEq, Eq)]
@@ -50,7 +38,7 @@ impl EncodedCall {
         }
         let payload = std::mem::take(&mut request.payload);
         let mut head = request.encode_to_vec();
-        put_length(field::PAYLOAD, payload.len(), &mut head);
+        put_length(invoke_request::PAYLOAD, payload.len(), &mut head);
         request.payload = payload.clone();
         Self { head, payload }
     }
@@ -62,26 +50,26 @@ impl EncodedCall {
 
     /// Writes the frame that starts this call, but for its payload.
     pub(super) fn write(&self, tag: u64, into: &mut Vec<u8>) {
-        put_number(field::TAG, tag, into);
-        put_length(field::CALL, self.head.len() + self.payload.len(), into);
+        put_number(request::TAG, tag, into);
+        put_length(request::CALL, self.head.len() + self.payload.len(), into);
         into.extend_from_slice(&self.head);
     }
 }
 
 /// Writes the frame that cancels a call.
 pub(super) fn write_cancel(tag: u64, into: &mut Vec<u8>) {
-    put_number(field::TAG, tag, into);
-    put_short_message(field::CANCEL, into, |_| {});
+    put_number(request::TAG, tag, into);
+    put_short_message(request::CANCEL, into, |_| {});
 }
 
 /// Writes a message with several frames.
 pub(super) fn write_packet(into: &mut Vec<u8>, write: impl FnOnce(&mut Vec<u8>)) {
-    put_message(field::PACKET, 0, into, write);
+    put_message(request::PACKET, 0, into, write);
 }
 
 /// Writes a frame of such a message.
 pub(super) fn write_frame(into: &mut Vec<u8>, write: impl FnOnce(&mut Vec<u8>)) {
-    put_message(field::FRAMES, 0, into, write);
+    put_message(frame_packet::FRAMES, 0, into, write);
 }
 
 /// How a call ended, as it came.
@@ -103,7 +91,7 @@ pub(super) fn each_answer(message: &Bytes, mut found: impl FnMut(u64, Answer)) -
     found(tag, answer);
     for field in Fields::of(message) {
         // All fields were read before.
-        if let Ok((field::MORE, Value::Bytes(further))) = field {
+        if let Ok((result::MORE, Value::Bytes(further))) = field {
             let (tag, answer) = read_answer(further, message, false)?;
             found(tag, answer);
         }
@@ -128,14 +116,14 @@ fn read_usual_answer(answer: &[u8], buffer: &Bytes, is_first: bool) -> Result<(u
     let (mut tag, mut end) = (0, None);
     for field in Fields::of(answer) {
         let read = match field? {
-            (field::TAG, Value::Number(number)) => {
+            (result::TAG, Value::Number(number)) => {
                 tag = number;
                 continue;
             }
-            (field::RESPONSE, Value::Bytes(response)) => Answer::Response(buffer.slice_ref(response)),
-            (field::FAILURE, Value::Bytes(failure)) => Answer::Failure(Box::new(Failure::decode(failure)?)),
-            (field::MORE, Value::Bytes(_)) if is_first => continue,
-            (field::TAG..=field::MORE, _) => return Err(Unusual),
+            (result::RESPONSE, Value::Bytes(response)) => Answer::Response(buffer.slice_ref(response)),
+            (result::FAILURE, Value::Bytes(failure)) => Answer::Failure(Box::new(Failure::decode(failure)?)),
+            (result::MORE, Value::Bytes(_)) if is_first => continue,
+            (result::TAG..=result::MORE, _) => return Err(Unusual),
             // Of a newer node.
             _ => continue,
         };
@@ -159,23 +147,23 @@ fn read_usual_response(response: &Bytes) -> Result<InvokeResponse, Unusual> {
     let mut read = InvokeResponse::default();
     for field in Fields::of(response) {
         match field? {
-            (1, Value::Bytes(payload)) => read.payload = response.slice_ref(payload),
-            (2, value) => read.content_type = value.text()?.to_owned(),
-            (3, value) => {
+            (invoke_response::PAYLOAD, Value::Bytes(payload)) => read.payload = response.slice_ref(payload),
+            (invoke_response::CONTENT_TYPE, value) => read.content_type = value.text()?.to_owned(),
+            (invoke_response::METADATA, value) => {
                 let (key, value) = value.entry()?;
                 read.metadata.insert(key.to_owned(), value.to_owned());
             }
-            (4, value) => read.device_id = value.text()?.to_owned(),
-            (5, value) => read.epoch = value.number()?,
-            (6, value) => read.node = value.text()?.to_owned(),
-            (7, value) => read.request_id = value.text()?.to_owned(),
-            (8, value) => read.attempts = value.number()? as u32,
-            (9, value) => read.index = value.number()?,
-            (10, value) => read.cluster_id = value.text()?.to_owned(),
-            (11, Value::Bytes(timings)) if read.timings.is_none() => {
+            (invoke_response::DEVICE_ID, value) => read.device_id = value.text()?.to_owned(),
+            (invoke_response::EPOCH, value) => read.epoch = value.number()?,
+            (invoke_response::NODE, value) => read.node = value.text()?.to_owned(),
+            (invoke_response::REQUEST_ID, value) => read.request_id = value.text()?.to_owned(),
+            (invoke_response::ATTEMPTS, value) => read.attempts = value.number()? as u32,
+            (invoke_response::INDEX, value) => read.index = value.number()?,
+            (invoke_response::CLUSTER_ID, value) => read.cluster_id = value.text()?.to_owned(),
+            (invoke_response::TIMINGS, Value::Bytes(timings)) if read.timings.is_none() => {
                 read.timings = Some(read_timings(timings)?)
             }
-            (1 | 11, _) => return Err(Unusual),
+            (invoke_response::PAYLOAD | invoke_response::TIMINGS, _) => return Err(Unusual),
             // Of a newer node.
             _ => {}
         }
@@ -188,11 +176,11 @@ fn read_timings(timings: &[u8]) -> Result<Timings, Unusual> {
     for field in Fields::of(timings) {
         let (field, value) = field?;
         let part = match field {
-            1 => &mut read.queue,
-            2 => &mut read.forward,
-            3 => &mut read.write,
-            4 => &mut read.device,
-            5 => &mut read.total,
+            timings::QUEUE => &mut read.queue,
+            timings::FORWARD => &mut read.forward,
+            timings::WRITE => &mut read.write,
+            timings::DEVICE => &mut read.device,
+            timings::TOTAL => &mut read.total,
             _ => continue,
         };
         if part.replace(read_duration(value.bytes()?)?).is_some() {
@@ -312,7 +300,7 @@ mod tests {
 
     #[test]
     fn what_is_malformed_within_a_further_answer_is_refused() {
-        let key = (field::MORE << 3 | 2) as u8;
+        let key = (result::MORE << 3 | 2) as u8;
         let message = Bytes::from([&[key, 8, key, 6][..], b"nobody"].concat());
         assert_eq!((read(&message), decoded(&message)), (None, None));
     }

@@ -33,32 +33,19 @@ impl From<Malformed> for &'static str {
     }
 }
 
-/// The numbers of the fields of packets and frames.
+/// The field numbers of packets and frames.
 pub(crate) mod field {
-    /// `LinkRequest.frames` and `LinkResponse.frames`.
-    pub(crate) const FRAME: u32 = 1;
-    /// `LinkRequest.made_at_ms`.
-    pub(crate) const MADE_AT_MS: u32 = 2;
+    pub(crate) use rollcall_proto::field_numbers::peer::{
+        call_frame::{CALL, CALL_ID, CHUNK, REPLAY, REPLAY_CHUNK},
+        link_chunk::{DATA, LAST},
+        link_request::{FRAMES as FRAME, MADE_AT_MS},
+        reply_frame::{GROUP_CALLS, REPLY},
+    };
+    use rollcall_proto::field_numbers::peer::{link_response, reply_frame};
 
-    /// `CallFrame.call_id` and `ReplyFrame.call_id`.
-    pub(crate) const CALL_ID: u32 = 1;
-    /// `CallFrame.call`.
-    pub(crate) const CALL: u32 = 2;
-    /// `ReplyFrame.reply`.
-    pub(crate) const REPLY: u32 = 2;
-    /// `CallFrame.chunk` and `ReplyFrame.chunk`.
-    pub(crate) const CHUNK: u32 = 3;
-    /// `CallFrame.replay`.
-    pub(crate) const REPLAY: u32 = 7;
-    /// `CallFrame.replay_chunk`.
-    pub(crate) const REPLAY_CHUNK: u32 = 8;
-    /// `ReplyFrame.group_calls`.
-    pub(crate) const GROUP_CALLS: u32 = 15;
-
-    /// `LinkChunk.data`.
-    pub(crate) const DATA: u32 = 1;
-    /// `LinkChunk.last`.
-    pub(crate) const LAST: u32 = 2;
+    // Both directions of a link share the code that reads and writes these fields.
+    const _: () = assert!(FRAME == link_response::FRAMES);
+    const _: () = assert!(CALL_ID == reply_frame::CALL_ID && CHUNK == reply_frame::CHUNK);
 }
 
 /// The first part of a payload, as its frame begins it.

@@ -7,7 +7,7 @@ use prost::encoding::{
     WireType, encode_key, encode_varint, encoded_len_varint, int32, key_len, message, uint64,
 };
 use prost_types::Timestamp;
-use rollcall_proto::api::DisconnectReason;
+use rollcall_proto::{api::DisconnectReason, field_numbers::api::event as field};
 use rollcall_registry::{
     clock::wall_clock,
     model::{
@@ -79,20 +79,6 @@ impl Occurrence {
         }
         encoded.into()
     }
-}
-
-/// The numbers of the fields of `Event`.
-mod field {
-    pub(super) const NAMESPACE: u32 = 1;
-    pub(super) const DEVICE_ID: u32 = 2;
-    pub(super) const TOPIC: u32 = 3;
-    pub(super) const PAYLOAD: u32 = 4;
-    pub(super) const CONTENT_TYPE: u32 = 5;
-    pub(super) const TIME: u32 = 6;
-    pub(super) const NODE: u32 = 7;
-    pub(super) const EPOCH: u32 = 8;
-    pub(super) const GROUPS: u32 = 9;
-    pub(super) const DISCONNECT_REASON: u32 = 10;
 }
 
 #[cfg(test)]

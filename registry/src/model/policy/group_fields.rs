@@ -5,6 +5,7 @@
 //! to this version.
 
 use prost::encoding::{DecodeContext, decode_key, skip_field};
+use rollcall_proto::field_numbers::api::group_policy::{DEFAULT_TIMEOUT, MAX_TIMEOUT};
 
 use super::group::{GroupPolicy, InvalidPolicy};
 
@@ -17,10 +18,6 @@ pub enum ReplacedFields {
     /// The fields with these numbers in the API message.
     Numbered(Vec<u32>),
 }
-
-/// Field numbers of the timeouts in the API message.
-const DEFAULT_TIMEOUT: u32 = 3;
-const MAX_TIMEOUT: u32 = 4;
 
 impl GroupPolicy {
     /// Returns this policy with the `replaced` fields taken from `new`.

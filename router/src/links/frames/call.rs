@@ -7,6 +7,7 @@ use prost::{
     encoding::{WireType, encode_key},
 };
 use rollcall_proto::{
+    field_numbers::peer::{call_token, forward_call as field},
     fields::{
         Fields, LENGTH_WIDTH, padded_varint, put_bytes, put_entry, put_message, put_number, put_short_message,
     },
@@ -19,27 +20,6 @@ use crate::{
     limits,
     model::{call::Call, call_token::CallToken, delivery::Queueing, headers::Headers},
 };
-
-/// The numbers of the fields of `ForwardCall`.
-mod field {
-    pub(super) const TOKEN: u32 = 1;
-    pub(super) const NAMESPACE: u32 = 2;
-    pub(super) const GROUP: u32 = 3;
-    pub(super) const ACTION: u32 = 4;
-    pub(super) const DEVICE_ID: u32 = 5;
-    pub(super) const EPOCH: u32 = 6;
-    pub(super) const ROUTE_INDEX: u32 = 7;
-    pub(super) const REMAINING: u32 = 8;
-    pub(super) const PAYLOAD: u32 = 9;
-    pub(super) const PAYLOAD_BYTES: u32 = 10;
-    pub(super) const CONTENT_TYPE: u32 = 11;
-    pub(super) const METADATA: u32 = 12;
-    pub(super) const LABELS: u32 = 13;
-    pub(super) const REQUEST_ID: u32 = 14;
-    pub(super) const IDEMPOTENT: u32 = 15;
-    pub(super) const ATTEMPT: u32 = 16;
-    pub(super) const MAY_QUEUE: u32 = 17;
-}
 
 /// A call for another node, and how it was routed.
 #[derive(Debug, Clone, Copy)]
@@ -83,9 +63,9 @@ fn write_call(call_id: u64, routed: &RoutedCall<'_>, payload: FirstPart<'_>, int
     let RoutedCall { call, token, device, epoch, index, attempt, queueing } = *routed;
     put_short_message(field::REMAINING, into, |into| into.extend_from_slice(&remaining(Duration::ZERO)));
     put_short_message(field::TOKEN, into, |into| {
-        put_number(1, token.origin.0, into);
-        put_number(2, token.incarnation.0, into);
-        put_number(3, call_id, into);
+        put_number(call_token::ORIGIN, token.origin.0, into);
+        put_number(call_token::INCARNATION, token.incarnation.0, into);
+        put_number(call_token::CALL, call_id, into);
     });
     put_bytes(field::NAMESPACE, call.namespace.as_bytes(), into);
     put_bytes(field::GROUP, call.group.as_bytes(), into);

@@ -2,7 +2,10 @@
 //! late answer is awaited.
 
 use bytes::Bytes;
-use rollcall_proto::fields::{Fields, put_bytes, put_duration, put_entry, put_message, put_number};
+use rollcall_proto::{
+    field_numbers::peer::{forward_reply as field, replayed_answer},
+    fields::{Fields, put_bytes, put_duration, put_entry, put_message, put_number},
+};
 use rollcall_registry::model::ids::{DeviceKey, Epoch};
 
 use super::{FirstPart, Malformed, field as frame};
@@ -14,20 +17,6 @@ use crate::{
         headers::Headers,
     },
 };
-
-/// The numbers of the fields of `ForwardReply`.
-mod field {
-    pub(super) const PAYLOAD: u32 = 1;
-    pub(super) const PAYLOAD_BYTES: u32 = 2;
-    pub(super) const CONTENT_TYPE: u32 = 3;
-    pub(super) const METADATA: u32 = 4;
-    pub(super) const DEVICE_ID: u32 = 5;
-    pub(super) const EPOCH: u32 = 6;
-    pub(super) const QUEUE: u32 = 7;
-    pub(super) const WRITE: u32 = 8;
-    pub(super) const DEVICE: u32 = 9;
-    pub(super) const DETAILS: u32 = 10;
-}
 
 /// Writes the frame of a reply, up to a payload that is sent behind it.
 pub(crate) fn write(
@@ -61,11 +50,11 @@ pub(crate) fn write_replay(
         put_number(frame::CALL_ID, number, into);
         put_message(frame::REPLAY, following, into, |into| {
             let token = wire::token_to_proto(token);
-            prost::encoding::message::encode(1, &token, into);
-            put_bytes(2, device.namespace.as_bytes(), into);
-            put_bytes(3, device.device.as_bytes(), into);
-            put_number(4, epoch.0, into);
-            put_message(5, following, into, |into| write_reply(reply, payload, into));
+            prost::encoding::message::encode(replayed_answer::TOKEN, &token, into);
+            put_bytes(replayed_answer::NAMESPACE, device.namespace.as_bytes(), into);
+            put_bytes(replayed_answer::DEVICE_ID, device.device.as_bytes(), into);
+            put_number(replayed_answer::EPOCH, epoch.0, into);
+            put_message(replayed_answer::REPLY, following, into, |into| write_reply(reply, payload, into));
         });
     });
 }

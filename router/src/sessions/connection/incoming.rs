@@ -9,6 +9,7 @@ use bytes::Bytes;
 use prost::{DecodeError, Message};
 use rollcall_proto::{
     device::{self, AttachRequest, attach_request::Frame},
+    field_numbers::device::{attach_request as request_field, result as result_field},
     fields::{Fields, Unusual, Value, text},
 };
 use rollcall_registry::model::ids::Epoch;
@@ -108,8 +109,10 @@ impl DeviceResult {
         let (mut slot, mut result) = (0, None);
         for field in Fields::of(request) {
             match field? {
-                (1, Value::Number(number)) => slot = u32::try_from(number).map_err(|_| Unusual)?,
-                (6, Value::Bytes(bytes)) if result.is_none() => result = Some(bytes),
+                (request_field::SLOT, Value::Number(number)) => {
+                    slot = u32::try_from(number).map_err(|_| Unusual)?
+                }
+                (request_field::RESULT, Value::Bytes(bytes)) if result.is_none() => result = Some(bytes),
                 _ => return Err(Unusual),
             }
         }
@@ -117,13 +120,13 @@ impl DeviceResult {
         let (mut content_type, mut metadata) = ("", HashMap::new());
         for field in Fields::of(result.ok_or(Unusual)?) {
             match field? {
-                (1, Value::Number(number)) => tag = number,
-                (2, Value::Bytes(bytes)) => token = bytes,
-                (3, Value::Number(number)) => epoch = number,
-                (4, Value::Bytes(bytes)) => payload = bytes,
-                (5, Value::Number(number)) => payload_bytes = number,
-                (6, Value::Bytes(bytes)) => content_type = text(bytes)?,
-                (7, entry) => {
+                (result_field::TAG, Value::Number(number)) => tag = number,
+                (result_field::TOKEN, Value::Bytes(bytes)) => token = bytes,
+                (result_field::EPOCH, Value::Number(number)) => epoch = number,
+                (result_field::PAYLOAD, Value::Bytes(bytes)) => payload = bytes,
+                (result_field::PAYLOAD_BYTES, Value::Number(number)) => payload_bytes = number,
+                (result_field::CONTENT_TYPE, Value::Bytes(bytes)) => content_type = text(bytes)?,
+                (result_field::METADATA, entry) => {
                     let (key, value) = entry.entry()?;
                     metadata.insert(key.to_owned(), value.to_owned());
                 }

@@ -7,6 +7,7 @@ use bytes::{Buf, Bytes};
 use prost::Message;
 use rollcall_proto::{
     device::AttachResponse,
+    field_numbers::device::{attach_response as field, call, chunk},
     fields::{put_bytes, put_duration, put_entry, put_length, put_message, put_number},
 };
 use rollcall_registry::model::ids::Epoch;
@@ -52,36 +53,6 @@ pub struct OutgoingChunk {
     pub(crate) last: bool,
 }
 
-/// The numbers of the fields in `device.proto`.
-mod field {
-    /// Of `AttachResponse`.
-    pub(super) const SLOT: u32 = 1;
-    pub(super) const CALL: u32 = 5;
-    pub(super) const CHUNK: u32 = 6;
-
-    pub(super) mod call {
-        pub(crate) const TAG: u32 = 1;
-        pub(crate) const TOKEN: u32 = 2;
-        pub(crate) const EPOCH: u32 = 3;
-        pub(crate) const ACTION: u32 = 4;
-        pub(crate) const REQUEST_ID: u32 = 5;
-        pub(crate) const REMAINING: u32 = 6;
-        pub(crate) const PAYLOAD: u32 = 7;
-        pub(crate) const PAYLOAD_BYTES: u32 = 8;
-        pub(crate) const CONTENT_TYPE: u32 = 9;
-        pub(crate) const METADATA: u32 = 10;
-        pub(crate) const IDEMPOTENT: u32 = 11;
-        pub(crate) const GROUP: u32 = 12;
-        pub(crate) const REPORT_START: u32 = 13;
-    }
-
-    pub(super) mod chunk {
-        pub(crate) const TAG: u32 = 1;
-        pub(crate) const DATA: u32 = 2;
-        pub(crate) const LAST: u32 = 3;
-    }
-}
-
 impl OutgoingFrame {
     /// Writes the frame as an [`AttachResponse`], but for the payload at its end, which is returned.
     pub fn write(self, into: &mut Vec<u8>) -> Bytes {
@@ -123,7 +94,6 @@ impl OutgoingCall {
         let Self { slot, tag, epoch, remaining, delivery, payload, payload_bytes } = self;
         put_number(field::SLOT, slot.into(), into);
         put_message(field::CALL, payload.len(), into, |into| {
-            use field::call;
             put_number(call::TAG, tag.0, into);
             put_bytes(call::TOKEN, &delivery.token.to_array(), into);
             put_number(call::EPOCH, epoch.0, into);
@@ -146,7 +116,6 @@ impl OutgoingChunk {
     fn write(self, into: &mut Vec<u8>) -> Bytes {
         put_number(field::SLOT, self.slot.into(), into);
         put_message(field::CHUNK, self.data.len(), into, |into| {
-            use field::chunk;
             put_number(chunk::TAG, self.tag.0, into);
             put_number(chunk::LAST, self.last.into(), into);
             put_length(chunk::DATA, self.data.len(), into);

@@ -4,7 +4,10 @@
 
 use bytes::BufMut;
 use prost::encoding::{WireType, encode_key, encode_varint};
-use rollcall_proto::api::{SubscribeEventsRequest, SubscribeEventsResponse};
+use rollcall_proto::{
+    api::{SubscribeEventsRequest, SubscribeEventsResponse},
+    field_numbers::api::subscribe_events_response as field,
+};
 use tonic::{
     Status,
     codec::{Codec, EncodeBuf, Encoder},
@@ -12,13 +15,6 @@ use tonic::{
 use tonic_prost::ProstCodec;
 
 use crate::events::{Delivery, EncodedEvent};
-
-/// The numbers of the fields of `SubscribeEventsResponse`.
-mod field {
-    pub(crate) const EVENT: u32 = 1;
-    pub(crate) const LOST: u32 = 2;
-    pub(crate) const ENDING: u32 = 3;
-}
 
 /// A marker extension. On a request, it means that the client expects the response messages as
 /// JSON. On a response, it means that the gRPC frames already contain JSON.

@@ -10,32 +10,13 @@ use prost::Message;
 use prost_types::Duration;
 use rollcall_proto::{
     api::InvokeRequest,
+    field_numbers::api::invoke_request as field,
     fields::{Fields, Unusual, Value, text},
 };
 use tonic::Status;
 
 use super::service::{call_request, duration};
 use crate::calls::{CallRequest, Headers, InvalidField};
-
-/// The numbers of the fields in `invoke.proto`.
-mod field {
-    pub(super) const NAMESPACE: u32 = 1;
-    pub(super) const GROUP: u32 = 2;
-    pub(super) const ACTION: u32 = 3;
-    pub(super) const DEVICE_ID: u32 = 4;
-    pub(super) const PAYLOAD: u32 = 5;
-    pub(super) const CONTENT_TYPE: u32 = 6;
-    pub(super) const METADATA: u32 = 7;
-    pub(super) const LABELS: u32 = 8;
-    pub(super) const AFFINITY_KEY: u32 = 9;
-    pub(super) const REQUEST_ID: u32 = 10;
-    pub(super) const IDEMPOTENT: u32 = 11;
-    pub(super) const CONNECT_WAIT: u32 = 12;
-    pub(super) const TIMEOUT: u32 = 13;
-    pub(super) const MIN_INDEX: u32 = 14;
-    /// Those that newer callers may have beside them, up to the highest number of any field.
-    pub(super) const FURTHER: std::ops::Range<u32> = MIN_INDEX + 1..1 << 29;
-}
 
 /// A payload is copied out of a buffer larger than this if it fills less than half of the buffer.
 /// Full packets from Rollcall's own client are smaller.
@@ -83,7 +64,7 @@ fn read_usual(message: &[u8], buffer: &Bytes) -> Result<Result<CallRequest, Inva
                 timeout = Some(Duration::decode(value).map_err(|_malformed| Unusual)?);
             }
             (field::MIN_INDEX, Value::Number(value)) => request.min_index = value,
-            (field, _) if field::FURTHER.contains(&field) => {}
+            (field, _) if field::UNKNOWN_FIELDS.contains(&field) => {}
             _ => return Err(Unusual),
         }
     }

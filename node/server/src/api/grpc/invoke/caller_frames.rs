@@ -5,23 +5,12 @@ use bytes::Bytes;
 use prost::Message;
 use rollcall_proto::{
     api::InvokeStreamRequest,
+    field_numbers::api::{frame_packet, invoke_stream_request as field},
     fields::{Fields, Unusual, Value},
 };
 use tonic::Status;
 
 use crate::{field_limit, limits::STREAM_CALLS};
-
-/// The numbers of the fields in `invoke.proto`.
-mod field {
-    pub(super) const TAG: u32 = 1;
-    pub(super) const CALL: u32 = 2;
-    pub(super) const CANCEL: u32 = 3;
-    pub(super) const PACKET: u32 = 4;
-    /// Those that newer callers may have beside them, up to the highest number of any field.
-    pub(super) const FURTHER: std::ops::Range<u32> = PACKET + 1..1 << 29;
-    /// Of a packet.
-    pub(super) const FRAMES: u32 = 1;
-}
 
 /// A frame from the caller: a call's tag and the requested operation.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
@@ -103,7 +92,7 @@ fn read_usual(frame: &[u8]) -> Result<CallerFrame<'_>, Unusual> {
                 let count = frames(packet).try_fold(0, |count, frame| frame.map(|_| count + 1))?;
                 FrameKind::Packet(packet, count)
             }
-            (field, _) if field::FURTHER.contains(&field) => continue,
+            (field, _) if field::UNKNOWN_FIELDS.contains(&field) => continue,
             _ => return Err(Unusual),
         };
         // Leave the merging of repeated `oneof` fields to the generated type.
@@ -117,7 +106,7 @@ fn read_usual(frame: &[u8]) -> Result<CallerFrame<'_>, Unusual> {
 /// Iterates over the encoded frames of a packet.
 fn frames(packet: &[u8]) -> impl Iterator<Item = Result<&[u8], Unusual>> {
     Fields::of(packet).map(|field| match field? {
-        (field::FRAMES, Value::Bytes(frame)) => Ok(frame),
+        (frame_packet::FRAMES, Value::Bytes(frame)) => Ok(frame),
         _ => Err(Unusual),
     })
 }

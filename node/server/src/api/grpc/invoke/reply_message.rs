@@ -3,6 +3,7 @@
 
 use bytes::Bytes;
 use rollcall_proto::{
+    field_numbers::api::{invoke_response as field, timings},
     fields::{put_bytes, put_duration, put_entry, put_length, put_message, put_number},
     grpc_messages::{PREFIX_BYTES, prefix},
 };
@@ -10,21 +11,6 @@ use rollcall_router::Timings;
 use rollcall_transport::limits::UNCOUNTED_BYTES;
 
 use crate::calls::CallReply;
-
-/// The numbers of the fields in `invoke.proto`.
-mod field {
-    pub(super) const PAYLOAD: u32 = 1;
-    pub(super) const CONTENT_TYPE: u32 = 2;
-    pub(super) const METADATA: u32 = 3;
-    pub(super) const DEVICE_ID: u32 = 4;
-    pub(super) const EPOCH: u32 = 5;
-    pub(super) const NODE: u32 = 6;
-    pub(super) const REQUEST_ID: u32 = 7;
-    pub(super) const ATTEMPTS: u32 = 8;
-    pub(super) const INDEX: u32 = 9;
-    pub(super) const CLUSTER_ID: u32 = 10;
-    pub(super) const TIMINGS: u32 = 11;
-}
 
 /// The space reserved for a reply's fields other than the payload and metadata. It is almost always
 /// enough.
@@ -46,7 +32,8 @@ pub(super) fn write(answer: &CallReply, into: &mut Vec<u8>) {
     put_bytes(field::CLUSTER_ID, answer.cluster_id.as_bytes(), into);
     put_message(field::TIMINGS, 0, into, |into| {
         let Timings { queue, forward, write, device, total } = reply.timings;
-        for (part, field) in [queue, forward, write, device, total].into_iter().zip(1..) {
+        let fields = [timings::QUEUE, timings::FORWARD, timings::WRITE, timings::DEVICE, timings::TOTAL];
+        for (part, field) in [queue, forward, write, device, total].into_iter().zip(fields) {
             if let Some(part) = part {
                 put_duration(field, part, into);
             }

@@ -8,7 +8,10 @@ use std::collections::VecDeque;
 
 use bytes::Bytes;
 use prost::{Message, encoding::encoded_len_varint};
-use rollcall_proto::fields::{put_length, put_number};
+use rollcall_proto::{
+    field_numbers::api::invoke_stream_response as field,
+    fields::{put_length, put_number},
+};
 use rollcall_router::{Failure, Outcome, Reason};
 use rollcall_session::Payload;
 
@@ -18,14 +21,6 @@ use crate::{
     calls::CallReply,
     limits::{STREAM_PACKET_BYTES, STREAM_PACKET_FRAMES},
 };
-
-/// The numbers of the fields of `InvokeStreamResponse`.
-mod field {
-    pub(super) const TAG: u32 = 1;
-    pub(super) const RESPONSE: u32 = 2;
-    pub(super) const FAILURE: u32 = 3;
-    pub(super) const MORE: u32 = 4;
-}
 
 /// An encoded message with one or more results.
 #[derive(Debug, Default)]
