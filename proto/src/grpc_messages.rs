@@ -10,11 +10,81 @@ pub const PREFIX_BYTES: usize = 5;
 /// Payloads below this size are copied: a piece of their own costs more.
 const COPIED_BYTES: usize = 4 * 1024;
 
-/// What stands before a message of so many bytes.
+/// The prefix of a message, in gRPC and Connect streams alike.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub struct Prefix {
+    /// 0 for a plain message.
+    pub flags: u8,
+    /// The length of the message, without the prefix.
+    pub length: usize,
+}
+
+impl Prefix {
+    /// Reads the prefix at the start of `bytes`, or returns `None` if it is incomplete.
+    #[inline]
+    pub fn parse(bytes: &[u8]) -> Option<Self> {
+        let [flags, length @ ..] = *bytes.first_chunk::<PREFIX_BYTES>()?;
+        Some(Self { flags, length: u32::from_be_bytes(length) as usize })
+    }
+
+    /// Returns the encoded prefix.
+    #[inline]
+    pub fn encode(self) -> [u8; PREFIX_BYTES] {
+        let mut prefix = [self.flags; PREFIX_BYTES];
+        prefix[1..].copy_from_slice(&u32::try_from(self.length).unwrap_or(u32::MAX).to_be_bytes());
+        prefix
+    }
+}
+
+/// Returns the prefix of a plain message of `length` bytes.
 pub fn prefix(length: usize) -> [u8; PREFIX_BYTES] {
-    let mut prefix = [0; PREFIX_BYTES];
-    prefix[1..].copy_from_slice(&u32::try_from(length).unwrap_or(u32::MAX).to_be_bytes());
-    prefix
+    Prefix { flags: 0, length }.encode()
+}
+
+/// Tracks the message boundaries in a body without buffering its messages.
+#[derive(Debug, Clone, Copy, Default, PartialEq, Eq)]
+pub struct MessageScanner {
+    prefix: [u8; PREFIX_BYTES],
+    /// How many bytes of `prefix` have arrived.
+    filled: u8,
+    /// How many bytes of the message are missing, once the prefix is complete.
+    missing: u32,
+}
+
+impl MessageScanner {
+    /// Consumes `data` up to the end of the current message. Returns true if that end was reached.
+    #[inline]
+    pub fn advance(&mut self, data: &mut &[u8]) -> bool {
+        if self.missing == 0 {
+            while let Some(slot) = self.prefix.get_mut(usize::from(self.filled)) {
+                let Some(byte) = data.split_off_first() else { return false };
+                *slot = *byte;
+                self.filled += 1;
+            }
+            self.missing = Prefix::parse(&self.prefix).map_or(0, |prefix| prefix.length as u32);
+        }
+        let taken = data.len().min(self.missing as usize);
+        *data = &data[taken..];
+        self.missing -= taken as u32;
+        if self.missing == 0 {
+            self.filled = 0;
+        }
+        self.missing == 0
+    }
+
+    /// Consumes all of `data` and returns how many messages it completes.
+    pub fn count(&mut self, mut data: &[u8]) -> u64 {
+        let mut complete = 0;
+        while !data.is_empty() {
+            complete += u64::from(self.advance(&mut data));
+        }
+        complete
+    }
+
+    /// Returns how many bytes of the current message are missing, or 0 before its prefix is complete.
+    pub fn missing(&self) -> usize {
+        self.missing as usize
+    }
 }
 
 /// Why a body cannot be read on.
@@ -122,9 +192,8 @@ impl MessageReader {
 
     /// The length of the message that begins here, once its prefix is there.
     fn length_of(&self, begun: &[u8]) -> Result<Option<usize>, InvalidMessage> {
-        let Some(mut prefix) = begun.get(..PREFIX_BYTES) else { return Ok(None) };
-        let (flag, length) = (prefix.get_u8(), prefix.get_u32() as usize);
-        match flag {
+        let Some(Prefix { flags, length }) = Prefix::parse(begun) else { return Ok(None) };
+        match flags {
             0 if length <= self.most => Ok(Some(length)),
             0 => Err(InvalidMessage::TooLong(length)),
             _ => Err(InvalidMessage::Compressed),
@@ -230,6 +299,21 @@ mod tests {
             assert_eq!(found, payloads, "in pieces of {piece}");
             assert!(reader.is_empty());
         }
+    }
+
+    #[test]
+    fn the_scanner_counts_messages_however_their_bytes_are_split() {
+        let lengths = [0, 1, 0, 300, 70_000];
+        let message = |length| [&Prefix { flags: 1, length }.encode()[..], &vec![7; length]].concat();
+        let body = lengths.map(message).concat();
+        for piece in [1, 3, 5, 6, 299, body.len()] {
+            let mut scanner = MessageScanner::default();
+            let counted: u64 = body.chunks(piece).map(|data| scanner.count(data)).sum();
+            assert_eq!(counted, 5, "in pieces of {piece}");
+        }
+        let mut scanner = MessageScanner::default();
+        assert_eq!(scanner.count(&body[..body.len() - 3]), 4);
+        assert_eq!(scanner.missing(), 3);
     }
 
     #[test]

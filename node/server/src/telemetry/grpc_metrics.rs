@@ -15,13 +15,11 @@ use metrics::{Counter, Histogram, counter, histogram};
 use pin_project_lite::pin_project;
 use prost::Message;
 use prost_types::FileDescriptorSet;
+use rollcall_proto::grpc_messages::MessageScanner;
 use tonic::Code;
 use tower::{Layer, Service};
 
-use super::{
-    grpc_messages::Messages,
-    metric_names::{GRPC_HANDLED, GRPC_RECEIVED, GRPC_SECONDS, GRPC_SENT, GRPC_STARTED},
-};
+use super::metric_names::{GRPC_HANDLED, GRPC_RECEIVED, GRPC_SECONDS, GRPC_SENT, GRPC_STARTED};
 
 /// The gRPC status codes by number, spelled as in go-grpc-middleware.
 const CODES: [&str; 17] = [
@@ -178,7 +176,8 @@ where
         let method = self.methods.of(request.uri().path());
         let meter = Meter::start(Arc::clone(method));
         let received = method.received.clone();
-        let request = request.map(|inner| ReceivedBody { inner, messages: Messages::default(), received });
+        let request =
+            request.map(|inner| ReceivedBody { inner, messages: MessageScanner::default(), received });
         Metering { inner: self.inner.call(request), meter: Some(meter) }
     }
 }
@@ -257,7 +256,7 @@ where
             if let Some(meter) = &mut meter {
                 meter.end_by(response.headers());
             }
-            response.map(|inner| MeteredBody { inner, messages: Messages::default(), meter })
+            response.map(|inner| MeteredBody { inner, messages: MessageScanner::default(), meter })
         })
     }
 }
@@ -267,7 +266,7 @@ pin_project! {
     pub struct MeteredBody<A> {
         #[pin]
         inner: A,
-        messages: Messages,
+        messages: MessageScanner,
         meter: Option<Meter>,
     }
 }
@@ -288,7 +287,7 @@ impl<A: Body<Data = Bytes>> Body for MeteredBody<A> {
             match frame {
                 Some(Ok(frame)) => {
                     if let Some(data) = frame.data_ref() {
-                        meter.method.sent.increment(this.messages.completed_by(data));
+                        meter.method.sent.increment(this.messages.count(data));
                     }
                     if let Some(trailers) = frame.trailers_ref() {
                         meter.end_by(trailers);
@@ -315,7 +314,7 @@ pin_project! {
     pub struct ReceivedBody<B> {
         #[pin]
         inner: B,
-        messages: Messages,
+        messages: MessageScanner,
         received: Counter,
     }
 }
@@ -333,7 +332,7 @@ impl<B: Body<Data = Bytes>> Body for ReceivedBody<B> {
         if let Poll::Ready(Some(Ok(frame))) = &polled
             && let Some(data) = frame.data_ref()
         {
-            this.received.increment(this.messages.completed_by(data));
+            this.received.increment(this.messages.count(data));
         }
         polled
     }

@@ -3,7 +3,6 @@
 
 mod call_stats;
 mod cluster_gauges;
-mod grpc_messages;
 mod grpc_metrics;
 mod label_escaping;
 mod log_rate;

@@ -1,48 +1,42 @@
-//! Length-prefixed messages with their flags, as both gRPC and Connect streams carry them.
+//! Buffers messages that carry flags: compressed gRPC messages and the messages of Connect streams.
+//!
+//! Plain gRPC streams use `MessageReader`, which avoids the copy.
 
-use bytes::{Buf, BufMut, Bytes, BytesMut};
-
-/// A flag and four bytes of length.
-pub(crate) const HEAD_BYTES: usize = 5;
+use bytes::{Buf, Bytes, BytesMut};
+use rollcall_proto::grpc_messages::{PREFIX_BYTES, Prefix};
 
 /// The flag of a compressed message.
 pub(crate) const COMPRESSED: u8 = 1;
-/// The flag of the message that ends a stream of responses in Connect.
+/// The flag of the last message in a Connect response stream.
 pub(crate) const END: u8 = 2;
 
-/// A message with a head.
+/// Returns `message` with its prefix.
 pub(crate) fn frame(flags: u8, message: &[u8]) -> Bytes {
-    let mut frame = BytesMut::with_capacity(HEAD_BYTES + message.len());
-    frame.put_u8(flags);
-    frame.put_u32(u32::try_from(message.len()).unwrap_or(u32::MAX));
-    frame.put_slice(message);
-    frame.freeze()
+    [&Prefix { flags, length: message.len() }.encode()[..], message].concat().into()
 }
 
-/// Finds the messages in a stream of frames.
+/// Splits a body into messages.
 #[derive(Debug, Default)]
 pub(crate) struct Frames(BytesMut);
 
 impl Frames {
-    /// Adds what has arrived.
     pub(crate) fn push(&mut self, data: &[u8]) {
         self.0.extend_from_slice(data);
     }
 
-    /// The next message and its flags; `None` until it is complete.
+    /// Returns the flags and the next message, or `None` until it is complete.
     ///
     /// # Errors
-    /// It is longer than this; it has so many bytes.
-    pub(crate) fn next(&mut self, most: usize) -> Result<Option<(u8, Bytes)>, usize> {
-        let Some(mut head) = self.0.get(..HEAD_BYTES) else { return Ok(None) };
-        let (flags, length) = (head.get_u8(), head.get_u32() as usize);
-        if length > most {
+    /// Returns the length of a message that exceeds `max_bytes`.
+    pub(crate) fn next(&mut self, max_bytes: usize) -> Result<Option<(u8, Bytes)>, usize> {
+        let Some(Prefix { flags, length }) = Prefix::parse(&self.0) else { return Ok(None) };
+        if length > max_bytes {
             return Err(length);
         }
-        if self.0.len() < HEAD_BYTES + length {
+        if self.0.len() < PREFIX_BYTES + length {
             return Ok(None);
         }
-        self.0.advance(HEAD_BYTES);
+        self.0.advance(PREFIX_BYTES);
         let message = self.0.split_to(length).freeze();
         // An idle stream must not keep the buffer of its largest message.
         if self.0.is_empty() {
@@ -51,7 +45,7 @@ impl Frames {
         Ok(Some((flags, message)))
     }
 
-    /// Bytes of messages that are not complete.
+    /// Returns the number of buffered bytes.
     pub(crate) fn len(&self) -> usize {
         self.0.len()
     }
@@ -81,7 +75,7 @@ mod tests {
     #[test]
     fn a_message_that_is_too_long_is_known_by_its_head() {
         let mut frames = Frames::default();
-        frames.push(&frame(0, b"123456")[..HEAD_BYTES]);
+        frames.push(&frame(0, b"123456")[..PREFIX_BYTES]);
         assert_eq!(frames.next(5), Err(6));
         assert_eq!(frames.next(6), Ok(None));
     }

@@ -5,7 +5,7 @@ use prost::Message;
 use prost_reflect::{DynamicMessage, MessageDescriptor};
 use serde_json::Deserializer;
 
-pub(super) use crate::api::grpc::framing::{COMPRESSED, END, Frames, HEAD_BYTES, frame};
+pub(super) use crate::api::grpc::framing::{COMPRESSED, END, Frames, frame};
 use crate::{
     descriptors,
     field_limit::{FieldLimitError, MAX_FIELDS},

@@ -6,12 +6,13 @@ use futures::stream;
 use http::{HeaderValue, StatusCode, header};
 use http_body_util::BodyExt;
 use prost_reflect::MessageDescriptor;
+use rollcall_proto::grpc_messages::PREFIX_BYTES;
 use rollcall_router::Outcome;
 use rollcall_transport::ConnectionBudget;
 use serde_json::json;
 use tonic::{Code, Status, body::Body as GrpcBody};
 
-use super::codec::{END, Frames, HEAD_BYTES, frame, to_json};
+use super::codec::{END, Frames, frame, to_json};
 use crate::{
     api::{
         error::{json::Failure, status},
@@ -134,10 +135,10 @@ async fn one_message(body: GrpcBody, form: Form, connection: &ConnectionBudget) 
         return Err(status);
     }
     let mut message = body.to_bytes();
-    if message.len() < HEAD_BYTES {
+    if message.len() < PREFIX_BYTES {
         return Err(Status::internal("the service returned no response message"));
     }
-    let message = message.split_off(HEAD_BYTES);
+    let message = message.split_off(PREFIX_BYTES);
     match form {
         Form::Json(known) => {
             let json = to_json(known, message).await.map_err(Status::internal)?;
@@ -199,7 +200,7 @@ impl Messages {
 
     /// Joins `first` and all other complete JSON messages into one body chunk.
     fn join_json(&mut self, first: Bytes) -> Bytes {
-        let mut part = Vec::with_capacity(HEAD_BYTES + first.len() + self.frames.len());
+        let mut part = Vec::with_capacity(PREFIX_BYTES + first.len() + self.frames.len());
         let mut next = Some(first);
         while let Some(message) = next {
             if matches!(self.form, Form::Lines(_)) {

@@ -13,6 +13,7 @@ use http_body::Frame;
 use http_body_util::{BodyExt, StreamBody};
 use prost::Message;
 use rollcall_proto::api::{Device, ListDevicesRequest, ListDevicesResponse, WatchDevicesResponse};
+use rollcall_proto::grpc_messages::PREFIX_BYTES;
 use serde_json::{Value, json};
 use tonic::{Status, body::Body as GrpcBody};
 use tower::{service_fn, util::BoxCloneSyncService};
@@ -110,17 +111,17 @@ async fn a_stream_is_lines_to_plain_requests_and_frames_to_connect() {
     );
 
     let (_, kind, body) = ask(router.clone(), WATCH, "application/connect+proto", frame(0, b"")).await;
-    let (message, end) = body.split_at(2 * (codec::HEAD_BYTES + event.len()));
+    let (message, end) = body.split_at(2 * (PREFIX_BYTES + event.len()));
     assert_eq!(
         (&*kind, message),
         ("application/connect+proto", &[frame(0, &event), frame(0, &event)].concat()[..])
     );
     assert_eq!(end[0], codec::END);
-    let end: Value = serde_json::from_slice(&end[codec::HEAD_BYTES..]).unwrap();
+    let end: Value = serde_json::from_slice(&end[PREFIX_BYTES..]).unwrap();
     assert_eq!(end["error"]["code"], "unavailable");
 
     let (_, _, body) = ask(router, WATCH, "application/connect+json", frame(0, b"{}")).await;
-    assert_eq!((body[0], &body[codec::HEAD_BYTES..codec::HEAD_BYTES + 10]), (0, &b"{\"device\":"[..]));
+    assert_eq!((body[0], &body[PREFIX_BYTES..PREFIX_BYTES + 10]), (0, &b"{\"device\":"[..]));
 }
 
 #[tokio::test]

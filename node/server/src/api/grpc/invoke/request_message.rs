@@ -6,11 +6,9 @@ use std::pin::Pin;
 use bytes::{Buf, Bytes, BytesMut};
 use http_body::Body;
 use http_body_util::BodyExt;
+use rollcall_proto::grpc_messages::{PREFIX_BYTES, Prefix};
 use tonic::Status;
 use tower::BoxError;
-
-/// The size of the gRPC message prefix: a flag byte and a four-byte length.
-const PREFIX_BYTES: usize = 5;
 
 /// Reads a message of at most `most` bytes.
 ///
@@ -62,8 +60,7 @@ where
 
 /// Returns the length of the message including its prefix, or `None` if the prefix is incomplete.
 fn needed(received: &[u8]) -> Option<usize> {
-    let length = received.get(1..PREFIX_BYTES)?.try_into().ok()?;
-    Some(PREFIX_BYTES + u32::from_be_bytes(length) as usize)
+    Prefix::parse(received).map(|prefix| PREFIX_BYTES + prefix.length)
 }
 
 /// Rejects a compressed or oversized message as soon as its prefix has arrived.

@@ -15,6 +15,7 @@ use http::{Request, Response};
 use http_body::{Body as HttpBody, Frame, SizeHint};
 use metrics::counter;
 use pin_project_lite::pin_project;
+use rollcall_proto::grpc_messages::MessageScanner;
 use rollcall_router::Reason;
 use rollcall_transport::{ConnectionBudget, PartialRequest, Peer};
 use tokio::time::{Instant, Sleep, sleep_until};
@@ -196,7 +197,7 @@ struct Progress {
     bytes: u64,
     /// The message's total size according to its prefix.
     whole: u64,
-    left: Remaining,
+    scanner: MessageScanner,
 }
 
 /// How the messages of a request are timed.
@@ -210,24 +211,13 @@ enum Messages {
     Unseen,
 }
 
-/// The part of a message that is still missing: first its prefix (a flag byte and a four-byte
-/// length), then its content.
-#[derive(Debug, Clone, Copy, PartialEq, Eq)]
-enum Remaining {
-    Head { have: usize, length: u32 },
-    Rest(u64),
-}
-
-const HEAD_BYTES: usize = 5;
-const NOTHING_YET: Remaining = Remaining::Head { have: 0, length: 0 };
-
 impl Progress {
     fn of_one(begun: Instant) -> Self {
         Self { messages: Messages::One, begun: Some(begun), ..Self::of_messages() }
     }
 
     fn of_messages() -> Self {
-        Self { messages: Messages::Many, begun: None, bytes: 0, whole: 0, left: NOTHING_YET }
+        Self { messages: Messages::Many, begun: None, bytes: 0, whole: 0, scanner: MessageScanner::default() }
     }
 
     fn of_nobody() -> Self {
@@ -240,14 +230,11 @@ impl Progress {
             return;
         }
         while !data.is_empty() {
-            let was_head = matches!(self.left, Remaining::Head { .. });
-            let (taken, done) = self.left.take(data);
-            self.bytes += taken as u64;
-            data = &data[taken..];
-            if let Remaining::Rest(rest) = self.left
-                && was_head
-            {
-                self.whole = self.bytes + rest;
+            let before = data.len();
+            let done = self.scanner.advance(&mut data);
+            self.bytes += (before - data.len()) as u64;
+            if !done {
+                self.whole = self.bytes + self.scanner.missing() as u64;
             }
             if done && self.messages == Messages::Many {
                 *self = Self::of_messages();
@@ -268,33 +255,6 @@ impl Progress {
     fn due(&self, timeout: Duration) -> Option<Instant> {
         let long = Duration::from_millis(self.bytes * 1_000 / REQUEST_BYTES_PER_SECOND);
         Some(self.begun? + timeout + long)
-    }
-}
-
-impl Remaining {
-    /// Consumes the bytes of `data` (which must not be empty) that belong to the missing part.
-    /// Returns their number, and whether the message is complete.
-    fn take(&mut self, data: &[u8]) -> (usize, bool) {
-        let (taken, next) = match *self {
-            Self::Head { mut have, mut length } => {
-                let taken = data.len().min(HEAD_BYTES - have);
-                for byte in &data[..taken] {
-                    // The flag is shifted out by the length's four bytes.
-                    length = length << 8 | u32::from(*byte);
-                    have += 1;
-                }
-                let next =
-                    if have < HEAD_BYTES { Self::Head { have, length } } else { Self::Rest(length.into()) };
-                (taken, next)
-            }
-            Self::Rest(left) => {
-                let taken = usize::try_from(left).unwrap_or(usize::MAX).min(data.len());
-                (taken, Self::Rest(left - taken as u64))
-            }
-        };
-        let done = next == Self::Rest(0);
-        *self = if done { NOTHING_YET } else { next };
-        (taken, done)
     }
 }
 
