@@ -38,7 +38,7 @@ pub mod limits;
 mod links;
 mod load;
 mod load_sampler;
-mod metrics;
+pub mod metrics;
 pub mod model;
 mod observer;
 mod placement;

@@ -1,54 +1,94 @@
-//! Every metric of this crate, declared once. Handles of the hot ones are kept: looking one up
-//! costs ten times its use.
+//! The metrics of calls, sessions and links.
+//!
+//! `Metrics` keeps a handle for each series on the hot path, because looking one up costs ten
+//! times as much as updating it.
 
 use std::time::Duration;
 
-use metrics::{
-    Counter, Gauge, Histogram, Unit, counter, describe_counter, describe_gauge, describe_histogram, gauge,
-    histogram,
-};
+use metrics::{Counter, Gauge, Histogram, counter, gauge, histogram};
 use rollcall_proto::device::CloseCode;
+use rollcall_transport::{declare_metrics, metric_catalog::Metric};
 
 use crate::{
     load::pressure::Work,
     model::outcome::{Failure, Outcome, Reason},
 };
 
-const CALLS: &str = "rollcall_calls_total";
-const CALL_SECONDS: &str = "rollcall_call_seconds";
-const CALLS_IN_FLIGHT: &str = "rollcall_calls_in_flight";
-const OLDEST_CALL: &str = "rollcall_oldest_call_seconds";
-const BROADCASTS: &str = "rollcall_broadcasts";
-const DEVICE_CALLS: &str = "rollcall_device_calls";
-const ORPHANED_CALLS: &str = "rollcall_orphaned_calls";
-const HELD_REPLAYS: &str = "rollcall_held_replays";
-const IDEMPOTENT_RUNS: &str = "rollcall_idempotent_runs";
-const SESSIONS: &str = "rollcall_device_sessions";
-const SESSIONS_OPENED: &str = "rollcall_device_sessions_opened_total";
-const SESSIONS_CLOSED: &str = "rollcall_device_sessions_closed_total";
-const SESSIONS_AWAY: &str = "rollcall_device_sessions_away";
-const SESSIONS_LOST: &str = "rollcall_device_sessions_lost_total";
-const SESSIONS_RESUMED: &str = "rollcall_device_sessions_resumed_total";
-const REPLAYED: &str = "rollcall_replayed_answers_total";
-const PICKED: &str = "rollcall_picked_devices_total";
-const ATTACHES_REFUSED: &str = "rollcall_device_attaches_refused_total";
-const LATE: &str = "rollcall_late_replies_total";
-const RETRIES: &str = "rollcall_retries_total";
-const SUSPECT: &str = "rollcall_device_suspicions_total";
-const HEALTH_CALLS: &str = "rollcall_device_health_calls_total";
-const EJECTED: &str = "rollcall_device_ejections_total";
-const EJECTED_NOW: &str = "rollcall_devices_ejected";
-const PRESSURE: &str = "rollcall_pressure_ratio";
-const SHED: &str = "rollcall_shed_total";
-const ATTACHES_ADMITTED: &str = "rollcall_device_attaches_admitted_total";
-const DEVICE_EVENTS: &str = "rollcall_device_events_total";
-const FLAPS: &str = "rollcall_device_flaps_total";
-const SITES_LOST: &str = "rollcall_sites_lost_total";
-const LINK_UP: &str = "rollcall_link_up";
-const LINK_BREAKS: &str = "rollcall_link_breaks_total";
-const LINK_ROUND_TRIP: &str = "rollcall_link_round_trip_seconds";
-const LINK_SENT: &str = "rollcall_link_sent_bytes_total";
-const LINK_RECEIVED: &str = "rollcall_link_received_bytes_total";
+declare_metrics! {
+    /// Completed calls that entered the cluster through this node
+    Counter CALLS = "rollcall_calls_total", path, outcome, reason, fault;
+    /// Duration of routed calls that entered the cluster through this node
+    Histogram CALL_SECONDS = "rollcall_call_seconds", path;
+    /// Calls in progress that entered the cluster through this node
+    Gauge CALLS_IN_FLIGHT = "rollcall_calls_in_flight";
+    /// A lower bound on the age of the oldest call in progress on this node
+    Gauge OLDEST_CALL = "rollcall_oldest_call_seconds";
+    /// Broadcasts in progress on this node
+    Gauge BROADCASTS = "rollcall_broadcasts";
+    /// Calls that are queued for, being sent to or running on this node's devices
+    Gauge DEVICE_CALLS = "rollcall_device_calls";
+    /// Calls whose link to the holder broke and that wait for their device to reconnect
+    Gauge ORPHANED_CALLS = "rollcall_orphaned_calls";
+    /// Results from reconnected devices, held until the origin node is reachable
+    Gauge HELD_REPLAYS = "rollcall_held_replays";
+    /// Idempotent calls running on this node's devices
+    Gauge IDEMPOTENT_RUNS = "rollcall_idempotent_runs";
+    /// Results that a reconnected device delivered over a different connection than the call
+    Counter REPLAYED = "rollcall_replayed_answers_total";
+    /// Long-running group calls for which the holder reported the chosen device to this node
+    Counter PICKED = "rollcall_picked_devices_total";
+    /// Frames that were dropped because their call had already ended
+    Counter LATE = "rollcall_late_replies_total";
+    /// Retries of idempotent calls after an attempt with an unknown outcome
+    Counter RETRIES = "rollcall_retries_total";
+
+    /// Open device sessions on this node
+    Gauge SESSIONS = "rollcall_device_sessions";
+    /// Device sessions opened on this node
+    Counter SESSIONS_OPENED = "rollcall_device_sessions_opened_total";
+    /// Device sessions closed on this node, by close code
+    Counter SESSIONS_CLOSED = "rollcall_device_sessions_closed_total", reason;
+    /// Device sessions on this node that have no connection and can be resumed
+    Gauge SESSIONS_AWAY = "rollcall_device_sessions_away";
+    /// Device sessions that lost their connection without a graceful close
+    Counter SESSIONS_LOST = "rollcall_device_sessions_lost_total";
+    /// Device sessions that were resumed
+    Counter SESSIONS_RESUMED = "rollcall_device_sessions_resumed_total";
+    /// Attach requests admitted by this node
+    Counter ATTACHES_ADMITTED = "rollcall_device_attaches_admitted_total";
+    /// Attach requests refused by this node, by close code
+    Counter ATTACHES_REFUSED = "rollcall_device_attaches_refused_total", reason;
+    /// Events from this node's devices: accepted (taken), rate limited (too many) or invalid
+    Counter DEVICE_EVENTS = "rollcall_device_events_total", result in ["taken", "too many", "invalid"];
+    /// Times that agent processes took the same device from each other too often
+    Counter FLAPS = "rollcall_device_flaps_total";
+    /// Times that this node lost half of the devices of a site together
+    Counter SITES_LOST = "rollcall_sites_lost_total";
+
+    /// Times that failed calls made one of this node's devices suspect
+    Counter SUSPECT = "rollcall_device_suspicions_total";
+    /// Health calls sent to this node's suspect and ejected devices
+    Counter HEALTH_CALLS = "rollcall_device_health_calls_total";
+    /// Times that one of this node's devices was ejected after a failed health call
+    Counter EJECTED = "rollcall_device_ejections_total";
+    /// Devices of this node that are currently ejected
+    Gauge EJECTED_NOW = "rollcall_devices_ejected";
+    /// Overload of this node from 0 to 1, derived from task delays and queue lengths
+    Gauge PRESSURE = "rollcall_pressure_ratio";
+    /// Work that this node refused because of overload or a rate limit
+    Counter SHED = "rollcall_shed_total", work;
+
+    /// Links to each peer that accept calls; NaN for a removed peer
+    Gauge LINK_UP = "rollcall_link_up", peer;
+    /// Links to each peer that broke
+    Counter LINK_BREAKS = "rollcall_link_breaks_total", peer;
+    /// Round-trip time of the latest heartbeat to each peer; NaN before the first response
+    Gauge LINK_ROUND_TRIP = "rollcall_link_round_trip_seconds", peer;
+    /// Bytes of calls sent to each peer
+    Counter LINK_SENT = "rollcall_link_sent_bytes_total", peer;
+    /// Bytes of results received from each peer
+    Counter LINK_RECEIVED = "rollcall_link_received_bytes_total", peer;
+}
 
 /// By which way a call reached its device.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
@@ -83,9 +123,8 @@ fn failures(path: Path) -> [Counter; FAILURES] {
     })
 }
 
-/// Series appear before what they count happens: an increase from nothing to one is none to
-/// Prometheus.
-fn show_what_has_not_happened() {
+/// Creates the series whose label values come from enums, which a declaration cannot list.
+fn create_enumerated_series() {
     for code in (0..=i32::from(u8::MAX)).filter_map(|code| CloseCode::try_from(code).ok()) {
         if code != CloseCode::Unspecified {
             counter!(SESSIONS_CLOSED, "reason" => code.as_str_name()).absolute(0);
@@ -180,8 +219,8 @@ pub(crate) struct Metrics {
 impl Metrics {
     /// Declares the metrics. The recorder must be installed before.
     pub(crate) fn new() -> Self {
-        describe();
-        show_what_has_not_happened();
+        CATALOG.iter().for_each(Metric::register);
+        create_enumerated_series();
         Self {
             answered: PATHS.map(|path| {
                 counter!(CALLS, "path" => path.as_str(), "outcome" => "EXECUTED", "reason" => "", "fault" => "")
@@ -290,110 +329,4 @@ pub(crate) struct Traffic {
     pub(crate) sent: Counter,
     /// Of packets with answers.
     pub(crate) received: Counter,
-}
-
-fn describe() {
-    describe_counter!(
-        CALLS,
-        Unit::Count,
-        "Calls that entered through this node and ended, by path, outcome, reason and whose fault it is"
-    );
-    describe_histogram!(
-        CALL_SECONDS,
-        Unit::Seconds,
-        "How long calls took that entered through this node, from their arrival to their end, by path"
-    );
-    describe_gauge!(CALLS_IN_FLIGHT, Unit::Count, "Calls that entered through this node and have not ended");
-    describe_gauge!(
-        OLDEST_CALL,
-        Unit::Seconds,
-        "How long a call that entered through this node has been in flight, at least"
-    );
-    describe_gauge!(BROADCASTS, Unit::Count, "Broadcasts that run on this node");
-    describe_gauge!(
-        DEVICE_CALLS,
-        Unit::Count,
-        "Calls that the devices of this node have: waiting for room, on their way, running"
-    );
-    describe_gauge!(
-        ORPHANED_CALLS,
-        Unit::Count,
-        "Calls of this node whose link broke, and which wait for their devices to come back"
-    );
-    describe_gauge!(
-        HELD_REPLAYS,
-        Unit::Count,
-        "Answers of devices that came back, held until their callers' nodes can be reached"
-    );
-    describe_gauge!(IDEMPOTENT_RUNS, Unit::Count, "Idempotent calls that run on devices of this node");
-    describe_gauge!(SESSIONS, Unit::Count, "Open device sessions on this node");
-    describe_counter!(SESSIONS_OPENED, Unit::Count, "Device sessions opened on this node");
-    describe_counter!(SESSIONS_CLOSED, Unit::Count, "Device sessions ended on this node, by reason");
-    describe_gauge!(
-        SESSIONS_AWAY,
-        Unit::Count,
-        "Device sessions of this node without a connection, to which their devices may come back"
-    );
-    describe_counter!(
-        SESSIONS_LOST,
-        Unit::Count,
-        "Device sessions that lost their connection without goodbye"
-    );
-    describe_counter!(SESSIONS_RESUMED, Unit::Count, "Device sessions that their devices came back to");
-    describe_counter!(
-        REPLAYED,
-        Unit::Count,
-        "Answers of devices that came back, and reached their callers by another way than the calls went"
-    );
-    describe_counter!(
-        PICKED,
-        Unit::Count,
-        "Calls to groups that lasted, so that the holder told this node which device has them"
-    );
-    describe_counter!(ATTACHES_REFUSED, Unit::Count, "Attaches refused by this node, by reason");
-    describe_counter!(LATE, Unit::Count, "Frames for calls that nobody waited for any more, dropped");
-    describe_counter!(
-        RETRIES,
-        Unit::Count,
-        "Further attempts of idempotent calls after one of which nobody knows whether it ran"
-    );
-    describe_gauge!(PRESSURE, "How hard the node is pressed by late tasks and full queues: 0 to 1");
-    describe_counter!(
-        SHED,
-        Unit::Count,
-        "Work that this node did not take on for the pressure or by its rate, by kind"
-    );
-    describe_counter!(SITES_LOST, Unit::Count, "Sites of which this node lost half of its devices at once");
-    describe_counter!(
-        DEVICE_EVENTS,
-        Unit::Count,
-        "Events that devices of this node have sent, by whether they were taken"
-    );
-    describe_counter!(
-        FLAPS,
-        Unit::Count,
-        "Times that a device came to this node, taken over from another agent process once too often"
-    );
-    describe_counter!(ATTACHES_ADMITTED, Unit::Count, "Attaches that this node let in");
-    describe_counter!(SUSPECT, Unit::Count, "Devices of this node whose calls made them suspect");
-    describe_counter!(HEALTH_CALLS, Unit::Count, "Health calls to suspect and ejected devices of this node");
-    describe_counter!(
-        EJECTED,
-        Unit::Count,
-        "Devices of this node that failed a health call and were kept out"
-    );
-    describe_gauge!(EJECTED_NOW, Unit::Count, "Devices of this node that are kept out now");
-    describe_gauge!(LINK_UP, Unit::Count, "Links to each peer that take calls; NaN for one that was removed");
-    describe_counter!(LINK_BREAKS, Unit::Count, "Links to each peer that broke");
-    describe_gauge!(
-        LINK_ROUND_TRIP,
-        Unit::Seconds,
-        "How long the last beat to each peer and back took; NaN while none was answered"
-    );
-    describe_counter!(LINK_SENT, Unit::Bytes, "Bytes of calls that went over this node's links to each peer");
-    describe_counter!(
-        LINK_RECEIVED,
-        Unit::Bytes,
-        "Bytes of answers that came over this node's links to each peer"
-    );
 }

@@ -12,16 +12,16 @@ use clap::CommandFactory;
 use rollcall_cli::cli::Cli;
 use rollcall_router::{Outcome, Reason};
 use rollcall_server::{api::error::status, config::table};
+use rollcall_transport::metric_catalog::{Kind, Metric};
 
 use super::support::node::TestNode;
 
-const METRICS: &str = include_str!("../../../docs/reference/metrics.md");
 const CALLING: &str = include_str!("../../../docs/calling/calls.md");
-const DECLARED: [&str; 4] = [
-    include_str!("../../../proto/transport/src/metrics.rs"),
-    include_str!("../../server/src/telemetry/metric_names.rs"),
-    include_str!("../../../registry/src/metrics.rs"),
-    include_str!("../../../router/src/metrics.rs"),
+const CATALOGS: [(&str, &[Metric]); 4] = [
+    ("Calls, sessions and links", rollcall_router::metrics::CATALOG),
+    ("Server", rollcall_server::telemetry::metric_names::CATALOG),
+    ("Raft and storage", rollcall_registry::metrics::CATALOG),
+    ("Connections", rollcall_transport::metrics::CATALOG),
 ];
 
 /// The part of a document between these markers.
@@ -153,41 +153,40 @@ fn the_list_of_commands_is_the_programs() {
     );
 }
 
-/// A metric as the document has it.
-struct Documented {
-    kind: String,
-    labels: String,
-    help: String,
-}
-
-/// The document's metrics by their names. Twice there is an error.
-fn documented() -> BTreeMap<String, Documented> {
+/// Returns the declared metrics by name.
+fn declared() -> BTreeMap<&'static str, &'static Metric> {
     let mut metrics = BTreeMap::new();
-    for row in part(METRICS, "metrics").lines().skip(2) {
-        let cells: Vec<&str> = row.trim_matches('|').split(" | ").map(str::trim).collect();
-        let [name, kind, labels, help] = cells[..] else { panic!("not four cells: {row}") };
-        let documented = Documented { kind: kind.into(), labels: labels.into(), help: help.into() };
-        let former = metrics.insert(name.trim_matches('`').to_owned(), documented);
-        assert!(former.is_none(), "{name} is there twice");
+    for metric in CATALOGS.iter().flat_map(|(_, catalog)| *catalog) {
+        assert!(metrics.insert(metric.name, metric).is_none(), "{} is declared twice", metric.name);
     }
     metrics
 }
 
+fn kind_name(metric: &Metric) -> String {
+    format!("{:?}", metric.kind).to_lowercase()
+}
+
 #[test]
-fn every_declared_metric_is_documented_and_no_other() {
-    let mut declared = Vec::new();
-    for line in DECLARED.iter().flat_map(|source| source.lines()) {
-        let Some((_, text)) = line.split_once(": &str = \"") else { continue };
-        let name = text.trim_end_matches("\";");
-        if ["rollcall_", "grpc_server_", "process_"].iter().any(|prefix| name.starts_with(prefix)) {
-            declared.push(name);
+fn the_metrics_table_matches_the_declarations() {
+    let mut expected = String::new();
+    for (title, catalog) in CATALOGS {
+        writeln!(expected, "\n### {title}\n\n| metric | kind | labels | description |\n|---|---|---|---|")
+            .expect("a line");
+        for metric in catalog {
+            let labels = metric.labels.iter().map(|label| match label.values {
+                [] => format!("`{}`", label.name),
+                values => format!("`{}` ({})", label.name, values.join(", ")),
+            });
+            let labels = labels.collect::<Vec<_>>().join(", ");
+            writeln!(expected, "| `{}` | {} | {labels} | {} |", metric.name, kind_name(metric), metric.help)
+                .expect("a line");
         }
     }
-    declared.sort_unstable();
-    let written: Vec<String> = documented().into_keys().collect();
-    assert_eq!(
-        written, declared,
-        "docs/reference/metrics.md has the left ones, the crates declare the right ones"
+    assert_generated(
+        "docs/reference/metrics.md",
+        "<!-- metrics: begin -->\n",
+        "<!-- metrics: end -->",
+        &expected,
     );
 }
 
@@ -196,9 +195,9 @@ async fn a_fresh_node_shows_every_counter() {
     let node = TestNode::ready(&[]).await;
     node.wait_for_page("/metrics", "200 OK", "#").await;
     let (_, page) = node.page("/metrics").await;
-    for (name, metric) in documented() {
+    for (name, metric) in declared() {
         // Who the peers are is not known; there are none here.
-        if metric.kind == "counter" && !metric.labels.contains("`peer`") {
+        if metric.kind == Kind::Counter && metric.labels.iter().all(|label| label.name != "peer") {
             assert!(page.contains(&format!("# TYPE {name} counter")), "{name} is missing");
         }
     }
@@ -211,17 +210,16 @@ async fn what_a_node_shows_is_in_the_catalogue() {
     let node = TestNode::ready(&[]).await;
     node.wait_for_page("/metrics", "200 OK", "#").await;
     let (_, page) = node.page("/metrics").await;
-    let catalogue = documented();
+    let catalogue = declared();
     let mut shown = 0;
     for line in page.lines().filter(|line| !line.is_empty()) {
         if let Some(help) = line.strip_prefix("# HELP ") {
             let (name, help) = help.split_once(' ').expect("a help text");
-            let known =
-                catalogue.get(name).unwrap_or_else(|| panic!("{name} is not in docs/reference/metrics.md"));
+            let known = catalogue.get(name).unwrap_or_else(|| panic!("{name} is not declared"));
             assert_eq!(known.help, help, "{name}");
         } else if let Some(kind) = line.strip_prefix("# TYPE ") {
             let (name, kind) = kind.split_once(' ').expect("a kind");
-            assert_eq!(catalogue[name].kind, kind, "{name}");
+            assert_eq!(kind_name(catalogue[name]), kind, "{name}");
             shown += 1;
         } else if let Some((name, labels)) = line.split_once('{') {
             let family =
@@ -230,7 +228,7 @@ async fn what_a_node_shows_is_in_the_catalogue() {
             let (labels, _) = labels.rsplit_once('}').expect("the end of the labels");
             for (label, _) in labels.split("\",").filter_map(|label| label.split_once("=\"")) {
                 assert!(
-                    label == "le" || known.labels.contains(&format!("`{label}`")),
+                    label == "le" || known.labels.iter().any(|known| known.name == label),
                     "{name} has the label {label}"
                 );
             }

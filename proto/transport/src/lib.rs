@@ -26,6 +26,7 @@ mod identity_limiter;
 mod incoming;
 mod last_session;
 pub mod limits;
+pub mod metric_catalog;
 pub mod metrics;
 mod network;
 mod never_sent;

@@ -1,61 +1,36 @@
-//! All metrics of this crate.
+//! The metrics of listeners and their connections.
 
-use metrics::{counter, describe_counter, describe_gauge, gauge};
+use metrics::{counter, gauge};
 
-/// Handshakes by `listener` and `result`.
-pub const HANDSHAKES: &str = "rollcall_tls_handshakes_total";
+use crate::{declare_metrics, metric_catalog::Metric};
 
-/// Connections that were refused, by `listener` and `why`.
-pub const TURNED_AWAY: &str = "rollcall_connections_turned_away_total";
+declare_metrics! {
+    /// TLS handshakes: completed, failed, timed out (late), or evicted for a newer one (crowded
+    /// out)
+    Counter HANDSHAKES = "rollcall_tls_handshakes_total",
+        listener in LISTENERS, result in ["done", "failed", "late", "crowded out"];
+    /// Connections closed on accept because of a per-address limit, a full accept queue, an invalid
+    /// PROXY header or a shortage of file descriptors
+    Counter TURNED_AWAY = "rollcall_connections_turned_away_total", listener in LISTENERS, why in REJECTIONS;
+    /// Open connections closed because the client sent no preface in time, was idle, stopped
+    /// reading, or abused HTTP/2
+    Counter CUT = "rollcall_connections_cut_total",
+        listener in LISTENERS, why in ["no greeting", "idle", "takes nothing", "abuse of HTTP/2"];
+    /// Connections queued by the accept rate limit
+    Gauge WAITING = "rollcall_connections_waiting", listener;
+    /// Connections that reached their maximum age: closed gracefully, or cut after the grace period
+    Counter RETIRED = "rollcall_connections_retired_total",
+        listener in ["services"], end in ["closed", "cut"];
+}
 
-/// Connections that were cut, by `listener` and `why`.
-pub const CUT: &str = "rollcall_connections_cut_total";
-
-/// Connections that wait because of the rate, by `listener`.
-pub const WAITING: &str = "rollcall_connections_waiting";
-
-/// Connections that had reached their maximum age when they ended, by `listener` and `end`: `closed`, `cut`.
-pub const RETIRED: &str = "rollcall_connections_retired_total";
-
-/// The label values of a node's listeners.
 const LISTENERS: [&str; 4] = ["services", "devices", "peers", "pages"];
-/// The results of handshakes.
-const RESULTS: [&str; 4] = ["done", "failed", "late", "crowded out"];
-/// Why connections are refused.
-const REASONS: [&str; 6] =
+const REJECTIONS: [&str; 6] =
     ["too many", "too fast", "too many handshakes", "proxy header", "too many wait", "open files"];
-/// Why open connections are cut.
-const CUTS: [&str; 4] = ["no greeting", "idle", "takes nothing", "abuse of HTTP/2"];
 
-/// Describes all metrics, and sets counters with known labels to 0.
+/// Registers the metrics with the installed recorder.
 pub fn describe() {
-    describe_counter!(
-        RETIRED,
-        "Connections that ended because of their age: closed once nothing was open on them, or cut after the grace"
-    );
-    for end in ["closed", "cut"] {
-        counter!(RETIRED, "listener" => "services", "end" => end).absolute(0);
-    }
-    describe_counter!(
-        TURNED_AWAY,
-        "Connections that were closed at once: their address has or opens too many, too many wait for their turn, a trusted proxy did not say whose they are, or the last open files are left to the node"
-    );
-    describe_counter!(
-        CUT,
-        "Connections that were cut because their client did not greet in time, asked for nothing, took nothing of what there was for it, or abused HTTP/2"
-    );
-    describe_gauge!(WAITING, "Connections that wait for the rate at which they are let in");
-    gauge!(WAITING, "listener" => "devices").set(0.0);
-    describe_counter!(HANDSHAKES, "TLS handshakes of a listener, by how they ended");
-    for listener in LISTENERS {
-        RESULTS
-            .iter()
-            .for_each(|result| counter!(HANDSHAKES, "listener" => listener, "result" => *result).absolute(0));
-        CUTS.iter().for_each(|why| counter!(CUT, "listener" => listener, "why" => *why).absolute(0));
-        REASONS
-            .iter()
-            .for_each(|why| counter!(TURNED_AWAY, "listener" => listener, "why" => *why).absolute(0));
-    }
+    CATALOG.iter().for_each(Metric::register);
+    waiting("devices", 0);
 }
 
 pub(crate) fn handshake(listener: &'static str, result: &'static str) {

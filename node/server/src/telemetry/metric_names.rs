@@ -1,212 +1,150 @@
-//! Every metric of this crate, declared once: name, kind, unit, description.
+//! The metrics of the server.
 //!
-//! The gRPC ones have go-grpc-middleware's names and labels and the process' own have those of
-//! Prometheus' client libraries, so that dashboards made for them work.
+//! The gRPC metrics use the names and labels of go-grpc-middleware, and the process metrics those
+//! of the Prometheus client libraries, so that existing dashboards work.
 
 use std::time::Duration;
 
-use metrics::{Unit, counter, describe_counter, describe_gauge, describe_histogram, gauge};
+use metrics::{counter, gauge};
+use rollcall_transport::{declare_metrics, metric_catalog::Metric};
 
-/// 1, with the labels `version` and `node`.
-pub const BUILD_INFO: &str = "rollcall_build_info";
-/// RPCs started, by `grpc_type`, `grpc_service`, `grpc_method`.
-pub const GRPC_STARTED: &str = "grpc_server_started_total";
-/// RPCs ended, by the same and `grpc_code`.
-pub const GRPC_HANDLED: &str = "grpc_server_handled_total";
-/// Messages of requests that arrived, by `grpc_type`, `grpc_service`, `grpc_method`.
-pub const GRPC_RECEIVED: &str = "grpc_server_msg_received_total";
-/// Messages of responses that were sent, by the same.
-pub const GRPC_SENT: &str = "grpc_server_msg_sent_total";
-/// How long they took, by `grpc_type`, `grpc_service`, `grpc_method`.
-pub const GRPC_SECONDS: &str = "grpc_server_handling_seconds";
-/// The longest deadline that a call may have here.
-pub const MAX_TIMEOUT: &str = "rollcall_max_timeout_seconds";
-/// Calls by `group` and `fault`; beyond some groups, `_other`.
-pub const GROUP_CALLS: &str = "rollcall_group_calls_total";
-/// Log lines that were dropped because stderr was slower than the node.
-pub const LOG_LINES_DROPPED: &str = "rollcall_log_lines_dropped_total";
-/// Spans that were recorded and reached no collector.
-pub const TRACES_DROPPED: &str = "rollcall_traces_dropped_total";
-/// 1 while `/readyz` answers 200.
-pub const READY: &str = "rollcall_ready";
-/// 1 while the node is ready without a leader anywhere.
-pub const DEGRADED: &str = "rollcall_degraded";
-/// 1 while this node knows a leader.
-pub const HAS_LEADER: &str = "rollcall_raft_has_leader";
-/// 1 while this node leads.
-pub const IS_LEADER: &str = "rollcall_raft_is_leader";
-/// 1 while this node is a learner.
-pub const IS_LEARNER: &str = "rollcall_raft_is_learner";
-/// Leaders that this node has seen follow another one.
-pub const LEADER_CHANGES: &str = "rollcall_raft_leader_changes_total";
-/// The Raft term.
-pub const TERM: &str = "rollcall_raft_term";
-/// The last log index that this node knows to be committed.
-pub const COMMITTED_INDEX: &str = "rollcall_raft_committed_index";
-/// The last log index that this node applied.
-pub const APPLIED_INDEX: &str = "rollcall_raft_applied_index";
-/// The last index of this node's log.
-pub const LAST_LOG_INDEX: &str = "rollcall_raft_last_log_index";
-/// About how many bytes the entries of this node's log take.
-pub const LOG_BYTES: &str = "rollcall_raft_log_bytes";
-/// Nodes that vote.
-pub const VOTERS: &str = "rollcall_raft_voters";
-/// Learners.
-pub const LEARNERS: &str = "rollcall_raft_learners";
-/// How many voters may still be lost.
-pub const FAILURE_TOLERANCE: &str = "rollcall_failure_tolerance";
-/// How long this node's lease holds without another heartbeat.
-pub const LEASE_REMAINING: &str = "rollcall_lease_remaining_seconds";
-/// The feature level that all members can take part in, and write by now.
-pub const FEATURE_LEVEL: &str = "rollcall_feature_level";
-/// Devices that the registry knows.
-pub const REGISTRY_DEVICES: &str = "rollcall_registry_devices";
-/// Sessions of all nodes, as this node's replica has them.
-pub const REGISTRY_SESSIONS: &str = "rollcall_registry_sessions";
-/// Device commands that have not ended.
-pub const DEVICE_COMMANDS_OPEN: &str = "rollcall_device_commands_open";
-/// About how many bytes all device commands take in the memory of each node.
-pub const DEVICE_COMMANDS_BYTES: &str = "rollcall_device_commands_bytes";
-/// Device commands that have ended, by `state`, as this node's replica has seen it.
-pub const DEVICE_COMMANDS_ENDED: &str = "rollcall_device_commands_ended_total";
-/// A namespace's use of a shared resource, by `namespace` and `resource`.
-pub const NAMESPACE_USED: &str = "rollcall_namespace_used";
-/// Its quota or current fair share, by the same labels.
-pub const NAMESPACE_LIMIT: &str = "rollcall_namespace_limit";
-/// Free bytes on the data folder's file system.
-pub const DISK_FREE: &str = "rollcall_data_dir_free_bytes";
-/// How large that file system is.
-pub const DISK_SIZE: &str = "rollcall_data_dir_size_bytes";
-/// Tasks of the runtime that have not ended.
-pub const RUNTIME_TASKS: &str = "rollcall_runtime_tasks";
-/// Tasks that wait for a thread of the runtime.
-pub const RUNTIME_QUEUED: &str = "rollcall_runtime_queued_tasks";
-/// Time on processors.
-pub const PROCESS_CPU: &str = "process_cpu_seconds_total";
-/// Memory in use.
-pub const PROCESS_RESIDENT: &str = "process_resident_memory_bytes";
-/// Of that, what the program itself has allocated and not freed.
-pub const PROCESS_HEAP: &str = "process_heap_bytes";
-/// Address space in use.
-pub const PROCESS_VIRTUAL: &str = "process_virtual_memory_bytes";
-/// Open files and sockets.
-pub const PROCESS_OPEN_FDS: &str = "process_open_fds";
-/// How many there may be.
-pub const PROCESS_MAX_FDS: &str = "process_max_fds";
-/// Threads.
-pub const PROCESS_THREADS: &str = "process_threads";
-/// When the process began, as Unix time.
-pub const PROCESS_START: &str = "process_start_time_seconds";
+declare_metrics! {
+    /// Always 1; the labels identify the node and its version
+    Gauge BUILD_INFO = "rollcall_build_info", version, node;
+    /// 1 while the node is ready
+    Gauge READY = "rollcall_ready";
+    /// 1 while the node serves calls although no node has a leader
+    Gauge DEGRADED = "rollcall_degraded";
+    /// The longest timeout that a call may have (the setting max_timeout)
+    Gauge MAX_TIMEOUT = "rollcall_max_timeout_seconds";
+    /// Log lines dropped because stderr was too slow
+    Counter LOG_LINES_DROPPED = "rollcall_log_lines_dropped_total";
+    /// Spans dropped because the collector was slow or unreachable
+    Counter TRACES_DROPPED = "rollcall_traces_dropped_total";
 
-/// When the certificate of a `listener` ends, in seconds since 1970.
-pub const CERTIFICATE_EXPIRY: &str = "rollcall_certificate_expiry_timestamp_seconds";
-/// Changed certificates that were read again, by `listener` and `result`.
-pub const CERTIFICATE_RELOADS: &str = "rollcall_certificate_reloads_total";
+    /// RPCs started on the server
+    Counter GRPC_STARTED = "grpc_server_started_total", grpc_type, grpc_service, grpc_method;
+    /// RPCs completed on the server, with any status code
+    Counter GRPC_HANDLED = "grpc_server_handled_total", grpc_type, grpc_service, grpc_method, grpc_code;
+    /// RPC messages received by the server
+    Counter GRPC_RECEIVED = "grpc_server_msg_received_total", grpc_type, grpc_service, grpc_method;
+    /// RPC messages sent by the server
+    Counter GRPC_SENT = "grpc_server_msg_sent_total", grpc_type, grpc_service, grpc_method;
+    /// Duration of RPCs on the server, including streams
+    Histogram GRPC_SECONDS = "grpc_server_handling_seconds", grpc_type, grpc_service, grpc_method;
+    /// HTTP calls, by response status
+    Counter HTTP_CALLS = "rollcall_http_calls_total", status in HTTP_STATUSES;
+    /// Routed calls that entered the cluster through this node, by group and by the party at fault
+    Counter GROUP_CALLS = "rollcall_group_calls_total", group, fault;
+    /// Calls and other requests refused by a caller or group limit, by setting
+    Counter RATE_LIMITED = "rollcall_calls_rate_limited_total",
+        limit in ["caller_rate", "caller_in_flight", "group_rate"];
+    /// Calls that a group policy rule refused, steered or replied to
+    Counter POLICY_RULES = "rollcall_policy_rule_actions_total", group, rule, kind;
+    /// Requests aborted because their messages arrived too slowly
+    Counter REQUESTS_TOO_SLOW = "rollcall_requests_too_slow_total";
+    /// Partial requests, calls and replies dropped because their connection exceeded
+    /// connection_bytes
+    Counter TOO_HEAVY = "rollcall_connection_bytes_exceeded_total", what in ["request", "call", "answer"];
 
-/// Calls by plain HTTP, by the `status` of the response.
-pub const HTTP_CALLS: &str = "rollcall_http_calls_total";
+    /// Requests that failed authentication or authorization
+    Counter ACCESS_REFUSED = "rollcall_access_refused_total", why in REFUSALS;
+    /// Reloads of changed access rules
+    Counter ACCESS_RELOADS = "rollcall_access_reloads_total", result in RESULTS;
+    /// Fetches of JSON Web Key Sets from their URLs
+    Counter KEY_FETCHES = "rollcall_access_key_fetches_total", result in RESULTS;
+    /// Unix time at which the listener's certificate or the last CA that it trusts expires
+    Gauge CERTIFICATE_EXPIRY = "rollcall_certificate_expiry_timestamp_seconds", listener;
+    /// Reloads of changed certificates
+    Counter CERTIFICATE_RELOADS = "rollcall_certificate_reloads_total",
+        listener in TLS_LISTENERS, result in RESULTS;
 
-/// Requests that were refused, by `why`.
-pub const ACCESS_REFUSED: &str = "rollcall_access_refused_total";
+    /// Device events delivered to subscribers on this node
+    Counter EVENTS_SENT = "rollcall_events_sent_total";
+    /// Device events dropped on this node because a queue was full
+    Counter EVENTS_LOST = "rollcall_events_lost_total", cause in ["slow subscriber", "slow node"];
+    /// Attempts to post a batch of events to a webhook; a failed batch is retried until it is given
+    /// up
+    Counter WEBHOOK_BATCHES = "rollcall_webhook_batches_total",
+        result in ["delivered", "failed", "given up"];
+    /// Device events dropped because a webhook was slow or unreachable
+    Counter WEBHOOK_EVENTS_LOST = "rollcall_webhook_events_lost_total";
+    /// Device commands that are waiting or running in the cluster
+    Gauge DEVICE_COMMANDS_OPEN = "rollcall_device_commands_open";
+    /// Approximate memory that all device commands use on each node
+    Gauge DEVICE_COMMANDS_BYTES = "rollcall_device_commands_bytes";
+    /// Device commands in the cluster that have ended since this node started
+    Counter DEVICE_COMMANDS_ENDED = "rollcall_device_commands_ended_total",
+        state in ["succeeded", "failed", "expired", "cancelled"];
+    /// A namespace's use of a shared resource
+    Gauge NAMESPACE_USED = "rollcall_namespace_used", namespace, resource;
+    /// A namespace's quota for a shared resource, or its current fair share
+    Gauge NAMESPACE_LIMIT = "rollcall_namespace_limit", namespace, resource;
 
-/// Calls, and other requests, that were refused because of their caller's or group's limit, by
-/// `limit`, the setting.
-pub const RATE_LIMITED: &str = "rollcall_calls_rate_limited_total";
+    /// 1 while this node has a leader that reaches a quorum
+    Gauge HAS_LEADER = "rollcall_raft_has_leader";
+    /// 1 while this node is the leader
+    Gauge IS_LEADER = "rollcall_raft_is_leader";
+    /// 1 while this node is a learner
+    Gauge IS_LEARNER = "rollcall_raft_is_learner";
+    /// Leader changes observed by this node
+    Counter LEADER_CHANGES = "rollcall_raft_leader_changes_total";
+    /// The current Raft term
+    Gauge TERM = "rollcall_raft_term";
+    /// The highest log index known to be committed
+    Gauge COMMITTED_INDEX = "rollcall_raft_committed_index";
+    /// The highest log index applied on this node
+    Gauge APPLIED_INDEX = "rollcall_raft_applied_index";
+    /// The index of the last entry in this node's log
+    Gauge LAST_LOG_INDEX = "rollcall_raft_last_log_index";
+    /// Approximate size of the entries in this node's log
+    Gauge LOG_BYTES = "rollcall_raft_log_bytes";
+    /// Voters in the cluster
+    Gauge VOTERS = "rollcall_raft_voters";
+    /// Learners in the cluster
+    Gauge LEARNERS = "rollcall_raft_learners";
+    /// How many more voters can fail before the cluster loses its quorum, as observed by this node
+    Gauge FAILURE_TOLERANCE = "rollcall_failure_tolerance";
+    /// Time until this node's lease expires unless it is renewed
+    Gauge LEASE_REMAINING = "rollcall_lease_remaining_seconds";
+    /// The cluster's feature level, which all members support and which never decreases
+    Gauge FEATURE_LEVEL = "rollcall_feature_level";
+    /// Devices in the registry
+    Gauge REGISTRY_DEVICES = "rollcall_registry_devices";
+    /// Device sessions on all nodes, according to this node's replica
+    Gauge REGISTRY_SESSIONS = "rollcall_registry_sessions";
 
-/// Events that subscribers on this node have got.
-pub const EVENTS_SENT: &str = "rollcall_events_sent_total";
-/// Events that found no room, by `cause`.
-pub const EVENTS_LOST: &str = "rollcall_events_lost_total";
-/// Batches of events that were posted to webhooks, by `result`.
-pub const WEBHOOK_BATCHES: &str = "rollcall_webhook_batches_total";
-/// Events that webhooks have not got.
-pub const WEBHOOK_EVENTS_LOST: &str = "rollcall_webhook_events_lost_total";
-
-/// How often rules of groups' policies have acted, by `group`, `rule` and `kind`; beyond some rules, `_other`.
-pub const POLICY_RULES: &str = "rollcall_policy_rule_actions_total";
-
-/// Requests that were ended because they arrived too slowly.
-pub const REQUESTS_TOO_SLOW: &str = "rollcall_requests_too_slow_total";
-
-/// Requests, calls and answers that were refused or given up because their connection held as many
-/// bytes as it may, by `what`.
-pub const TOO_HEAVY: &str = "rollcall_connection_bytes_exceeded_total";
-
-/// Changed rules that were read again, by `result`.
-pub const ACCESS_RELOADS: &str = "rollcall_access_reloads_total";
-
-/// Fetches of key sets behind URLs, by `result`.
-pub const KEY_FETCHES: &str = "rollcall_access_key_fetches_total";
-
-/// Describes all of them, and sets those that never change or have not happened yet.
-pub fn describe(node: &str, max_timeout: Duration) {
-    describe_gauge!(BUILD_INFO, "Always 1; the labels say what runs");
-    describe_counter!(GRPC_STARTED, "RPCs started on the server");
-    describe_counter!(GRPC_HANDLED, "RPCs completed on the server, whatever their code");
-    describe_counter!(GRPC_RECEIVED, "Messages of RPCs received on the server");
-    describe_counter!(GRPC_SENT, "Messages of RPCs sent by the server");
-    describe_histogram!(GRPC_SECONDS, Unit::Seconds, "How long RPCs took on the server, streams included");
-    describe_counter!(
-        GROUP_CALLS,
-        "Calls that entered through this node and were routed, by group and whose fault their failure is"
-    );
-    describe_gauge!(
-        MAX_TIMEOUT,
-        Unit::Seconds,
-        "The longest deadline that a call may have: the setting max_timeout"
-    );
-    describe_counter!(LOG_LINES_DROPPED, "Log lines dropped because stderr was too slow");
-    describe_counter!(TRACES_DROPPED, "Spans dropped because the collector was too slow or gone");
-    describe_gauge!(READY, "Whether the node is ready");
-    describe_gauge!(DEGRADED, "Whether the node is ready although no leader is known anywhere");
-    describe_cluster();
-    describe_process();
-    describe_gauge!(
-        CERTIFICATE_EXPIRY,
-        Unit::Seconds,
-        "When the listener's certificate ends, or the last authority that it takes others' from, since 1970"
-    );
-    describe_counter!(CERTIFICATE_RELOADS, "Changed certificates that were read again, by result");
-    describe_counter!(HTTP_CALLS, "Calls by plain HTTP, by the status of the response");
-    describe_counter!(ACCESS_REFUSED, "Requests of nobody known, or for what is not permitted, by why");
-    describe_counter!(
-        RATE_LIMITED,
-        "Calls and other requests refused by a limit of callers or groups, by the setting"
-    );
-    describe_counter!(EVENTS_SENT, "Events of devices that subscribers on this node have got");
-    describe_counter!(
-        EVENTS_LOST,
-        "Events of devices that found no room on this node, by who read too slowly"
-    );
-    describe_counter!(
-        WEBHOOK_BATCHES,
-        "Batches of events posted to webhooks, by result; one that has failed is sent again until it is given up"
-    );
-    describe_counter!(WEBHOOK_EVENTS_LOST, "Events of devices that webhooks were too slow for, or gone");
-    describe_counter!(
-        POLICY_RULES,
-        "Calls that a rule of a group's policy refused, steered or answered, by group, rule and kind"
-    );
-    describe_counter!(REQUESTS_TOO_SLOW, "Requests cut off because their messages came too slowly");
-    describe_counter!(
-        TOO_HEAVY,
-        "Half sent requests and calls that were refused, and answers that were given up, because their connection held too many bytes"
-    );
-    describe_counter!(KEY_FETCHES, "Fetches of key sets that are behind a URL, by result");
-    describe_counter!(ACCESS_RELOADS, "Changed rules of who may do what that were read again, by result");
-    gauge!(BUILD_INFO, "version" => env!("CARGO_PKG_VERSION"), "node" => node.to_owned()).set(1.0);
-    gauge!(MAX_TIMEOUT).set(max_timeout.as_secs_f64());
-    counter!(LOG_LINES_DROPPED).absolute(0);
-    counter!(TRACES_DROPPED).absolute(0);
-    counter!(LEADER_CHANGES).absolute(0);
-    show_what_has_not_happened();
+    /// Free space on the file system of the data directory
+    Gauge DISK_FREE = "rollcall_data_dir_free_bytes";
+    /// Size of the file system of the data directory
+    Gauge DISK_SIZE = "rollcall_data_dir_size_bytes";
+    /// Live tasks in the async runtime
+    Gauge RUNTIME_TASKS = "rollcall_runtime_tasks";
+    /// Tasks waiting for a thread of the async runtime
+    Gauge RUNTIME_QUEUED = "rollcall_runtime_queued_tasks";
+    /// User and system CPU time
+    Counter PROCESS_CPU = "process_cpu_seconds_total";
+    /// Resident memory
+    Gauge PROCESS_RESIDENT = "process_resident_memory_bytes";
+    /// Memory that is allocated and not yet freed
+    Gauge PROCESS_HEAP = "process_heap_bytes";
+    /// Virtual memory
+    Gauge PROCESS_VIRTUAL = "process_virtual_memory_bytes";
+    /// Open file descriptors
+    Gauge PROCESS_OPEN_FDS = "process_open_fds";
+    /// The limit on open file descriptors
+    Gauge PROCESS_MAX_FDS = "process_max_fds";
+    /// Threads in the process
+    Gauge PROCESS_THREADS = "process_threads";
+    /// Unix time at which the process started
+    Gauge PROCESS_START = "process_start_time_seconds";
 }
 
-/// Results of reading or fetching again.
 const RESULTS: [&str; 2] = ["done", "failed"];
-/// The listeners that have certificates of their own; devices are shown those of services.
-const CERTIFIED: [&str; 3] = ["services", "pages", "peers"];
-/// Why requests are refused.
+/// The device listener is absent because it uses the certificate of `services`.
+const TLS_LISTENERS: [&str; 3] = ["services", "pages", "peers"];
+const HTTP_STATUSES: [&str; 12] =
+    ["200", "400", "401", "403", "404", "408", "409", "413", "424", "429", "500", "503"];
 const REFUSALS: [&str; 16] = [
     "malformed",
     "no credentials",
@@ -225,105 +163,11 @@ const REFUSALS: [&str; 16] = [
     "another node's certificate",
     "another cluster's node",
 ];
-/// The statuses of calls by HTTP.
-const HTTP_STATUSES: [&str; 12] =
-    ["200", "400", "401", "403", "404", "408", "409", "413", "424", "429", "500", "503"];
-/// Who reads events too slowly.
-const SLOW_READERS: [&str; 2] = ["slow subscriber", "slow node"];
-/// What becomes of a batch that is posted to a webhook.
-const WEBHOOK_RESULTS: [&str; 3] = ["delivered", "failed", "given up"];
-/// The settings that limit calls.
-const RATE_LIMITS: [&str; 3] = ["caller_rate", "caller_in_flight", "group_rate"];
-/// The ends of device commands.
-const COMMAND_ENDS: [&str; 4] = ["succeeded", "failed", "expired", "cancelled"];
-/// The values of `what` in [`TOO_HEAVY`].
-const HEAVY: [&str; 3] = ["request", "call", "answer"];
 
-/// Series appear before what they count happens: an increase from nothing to one is none to
-/// Prometheus.
-fn show_what_has_not_happened() {
-    counter!(REQUESTS_TOO_SLOW).absolute(0);
-    for result in RESULTS {
-        counter!(ACCESS_RELOADS, "result" => result).absolute(0);
-        counter!(KEY_FETCHES, "result" => result).absolute(0);
-        for listener in CERTIFIED {
-            counter!(CERTIFICATE_RELOADS, "listener" => listener, "result" => result).absolute(0);
-        }
-    }
-    for why in REFUSALS {
-        counter!(ACCESS_REFUSED, "why" => why).absolute(0);
-    }
-    for status in HTTP_STATUSES {
-        counter!(HTTP_CALLS, "status" => status).absolute(0);
-    }
-    for state in COMMAND_ENDS {
-        counter!(DEVICE_COMMANDS_ENDED, "state" => state).absolute(0);
-    }
-    for what in HEAVY {
-        counter!(TOO_HEAVY, "what" => what).absolute(0);
-    }
+/// Registers the metrics with the installed recorder and sets the constant gauges.
+pub fn describe(node: &str, max_timeout: Duration) {
+    CATALOG.iter().for_each(Metric::register);
+    gauge!(BUILD_INFO, "version" => env!("CARGO_PKG_VERSION"), "node" => node.to_owned()).set(1.0);
+    gauge!(MAX_TIMEOUT).set(max_timeout.as_secs_f64());
     counter!(POLICY_RULES, "group" => "_other", "rule" => "_other", "kind" => "").absolute(0);
-    counter!(EVENTS_SENT).absolute(0);
-    for cause in SLOW_READERS {
-        counter!(EVENTS_LOST, "cause" => cause).absolute(0);
-    }
-    for result in WEBHOOK_RESULTS {
-        counter!(WEBHOOK_BATCHES, "result" => result).absolute(0);
-    }
-    counter!(WEBHOOK_EVENTS_LOST).absolute(0);
-    for limit in RATE_LIMITS {
-        counter!(RATE_LIMITED, "limit" => limit).absolute(0);
-    }
-}
-
-fn describe_cluster() {
-    describe_gauge!(HAS_LEADER, "Whether this node has a leader that reaches a quorum");
-    describe_gauge!(IS_LEADER, "Whether this node leads");
-    describe_gauge!(IS_LEARNER, "Whether this node is a member without a vote");
-    describe_counter!(LEADER_CHANGES, "Leaders that this node has seen follow another one");
-    describe_gauge!(TERM, "The Raft term");
-    describe_gauge!(COMMITTED_INDEX, "The last log index that this node knows to be committed");
-    describe_gauge!(APPLIED_INDEX, "The last log index that this node applied");
-    describe_gauge!(LAST_LOG_INDEX, "The last index of this node's log");
-    describe_gauge!(LOG_BYTES, Unit::Bytes, "About how many bytes the entries of this node's log take");
-    describe_gauge!(VOTERS, "Nodes that vote");
-    describe_gauge!(LEARNERS, "Nodes that have no vote");
-    describe_gauge!(
-        FAILURE_TOLERANCE,
-        "How many voters may still be lost before nothing can change any more, as this node sees it"
-    );
-    describe_gauge!(LEASE_REMAINING, Unit::Seconds, "How long this node's lease holds if no beat follows");
-    describe_gauge!(
-        FEATURE_LEVEL,
-        "The cluster's feature level: what all members can take part in, and never less again"
-    );
-    describe_gauge!(REGISTRY_DEVICES, "Devices that the registry knows");
-    describe_gauge!(REGISTRY_SESSIONS, "Sessions of devices on all nodes, as this node's replica has them");
-    describe_gauge!(NAMESPACE_USED, "A namespace's use of a shared resource");
-    describe_gauge!(NAMESPACE_LIMIT, "A namespace's quota for a shared resource, or its current fair share");
-    describe_gauge!(DEVICE_COMMANDS_OPEN, "Device commands that wait or run, in the whole cluster");
-    describe_gauge!(
-        DEVICE_COMMANDS_BYTES,
-        Unit::Bytes,
-        "About what all device commands take in the memory of each node"
-    );
-    describe_counter!(
-        DEVICE_COMMANDS_ENDED,
-        "Device commands of the whole cluster that have ended while this node ran, by state"
-    );
-}
-
-fn describe_process() {
-    describe_gauge!(DISK_FREE, Unit::Bytes, "What is free on the file system of the data folder");
-    describe_gauge!(DISK_SIZE, Unit::Bytes, "How large the file system of the data folder is");
-    describe_gauge!(RUNTIME_TASKS, "Tasks of the runtime that have not ended");
-    describe_gauge!(RUNTIME_QUEUED, "Tasks that wait for a thread of the runtime");
-    describe_counter!(PROCESS_CPU, Unit::Seconds, "User and system CPU time spent");
-    describe_gauge!(PROCESS_RESIDENT, Unit::Bytes, "Resident memory");
-    describe_gauge!(PROCESS_HEAP, Unit::Bytes, "Memory that is allocated and not freed");
-    describe_gauge!(PROCESS_VIRTUAL, Unit::Bytes, "Virtual memory");
-    describe_gauge!(PROCESS_OPEN_FDS, "Open file descriptors");
-    describe_gauge!(PROCESS_MAX_FDS, "The limit on open file descriptors");
-    describe_gauge!(PROCESS_THREADS, "Threads");
-    describe_gauge!(PROCESS_START, Unit::Seconds, "When the process began, since the Unix epoch");
 }
