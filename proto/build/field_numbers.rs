@@ -23,7 +23,11 @@ pub(crate) fn generate(descriptors: &FileDescriptorSet) -> Result<String, fmt::E
                 writeln!(source, "        pub const {name}: u32 = {};", field.number())?;
             }
             let last = message.field.iter().map(|field| field.number()).max().unwrap_or_default();
-            writeln!(source, "        pub const UNKNOWN_FIELDS: std::ops::Range<u32> = {}..1 << 29;", last + 1)?;
+            writeln!(
+                source,
+                "        pub const UNKNOWN_FIELDS: std::ops::Range<u32> = {}..1 << 29;",
+                last + 1
+            )?;
             writeln!(source, "    }}")?;
         }
         writeln!(source, "}}")?;

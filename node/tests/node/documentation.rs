@@ -8,8 +8,6 @@ use std::{
     path::Path,
 };
 
-use clap::CommandFactory;
-use rollcall_cli::cli::Cli;
 use rollcall_router::{Outcome, Reason};
 use rollcall_server::{api::error::status, config::table};
 use rollcall_transport::metric_catalog::{Kind, Metric};
@@ -32,7 +30,7 @@ fn part<'a>(document: &'a str, name: &str) -> &'a str {
 }
 
 /// Compares a generated part of a file with what is there. With `UPDATE_GOLDEN=1` in the environment it writes the part instead.
-fn assert_generated(path: &str, begin: &str, end: &str, expected: &str) {
+pub(super) fn assert_generated(path: &str, begin: &str, end: &str, expected: &str) {
     let path = Path::new(env!("CARGO_MANIFEST_DIR")).join("..").join(path);
     let text = fs::read_to_string(&path).expect("the file");
     let (before, rest) = text.split_once(begin).expect("the begin marker");
@@ -52,7 +50,7 @@ fn assert_generated(path: &str, begin: &str, end: &str, expected: &str) {
 fn the_settings_table_is_the_programs() {
     let table = |audience| {
         let mut table =
-            String::from("| setting | default | what it does | why this default |\n|---|---|---|---|\n");
+            String::from("| setting | default | description | reason for the default |\n|---|---|---|---|\n");
         for setting in table::ALL.iter().filter(|setting| setting.audience == audience) {
             let default = match setting.default {
                 table::DefaultValue::Text("")
@@ -67,7 +65,8 @@ fn the_settings_table_is_the_programs() {
         table
     };
     let (usual, advanced) = (table(table::Audience::Usual), table(table::Audience::Advanced));
-    let expected = format!("{usual}\n### Advanced settings\nFew clusters need them.\n\n{advanced}");
+    let expected =
+        format!("{usual}\n### Advanced settings\n\nMost clusters can keep these defaults.\n\n{advanced}");
     assert_generated(
         "docs/reference/settings.md",
         "<!-- settings: begin -->\n",
@@ -119,37 +118,6 @@ fn the_reasons_table_is_the_programs() {
     assert!(
         written == expected,
         "docs/calling/calls.md should have between its markers, with an explanation in a fourth column:\n{expected}"
-    );
-}
-
-/// The commands below one, by their whole names, with what each does.
-fn commands_below(command: &clap::Command, before: &str, found: &mut String) {
-    let name = format!("{before}{}", command.get_name());
-    let below: Vec<_> = command.get_subcommands().filter(|below| below.get_name() != "help").collect();
-    for below in &below {
-        commands_below(below, &format!("{name} "), found);
-    }
-    if below.is_empty() || command.get_positionals().next().is_some() {
-        let arguments = command.get_positionals().fold(String::new(), |text, argument| {
-            let named = argument.get_value_names().and_then(|names| names.first());
-            let word =
-                named.map_or_else(|| argument.get_id().to_string().to_uppercase(), ToString::to_string);
-            text + &if argument.is_required_set() { format!(" {word}") } else { format!(" [{word}]") }
-        });
-        let about = command.get_about().map(ToString::to_string).unwrap_or_default();
-        writeln!(found, "| `{name}{arguments}` | {} |", about.trim_end_matches('.')).expect("a line");
-    }
-}
-
-#[test]
-fn the_list_of_commands_is_the_programs() {
-    let mut expected = String::from("| command | what it does |\n|---|---|\n");
-    commands_below(&Cli::command(), "", &mut expected);
-    assert_generated(
-        "docs/reference/cli.md",
-        "<!-- commands: begin -->\n",
-        "<!-- commands: end -->",
-        &expected,
     );
 }
 

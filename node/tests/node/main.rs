@@ -14,6 +14,7 @@ mod outcomes;
 mod policies;
 mod ports;
 mod records;
+mod reference;
 mod services;
 mod statuses;
 mod support;

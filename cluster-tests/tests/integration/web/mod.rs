@@ -6,6 +6,7 @@ mod connect_clients;
 mod console;
 mod curl;
 mod hidden;
+mod openapi;
 mod pages;
 mod slow_line;
 

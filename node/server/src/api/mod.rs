@@ -7,6 +7,7 @@
 //! | `websocket` | the device protocol over WebSocket |
 //! | `sekiro` | the protocols of Sekiro's callers and devices |
 //! | `console` | the web console |
+//! | `openapi` | the OpenAPI description of the HTTP API |
 //! | `probes` | `/livez`, `/readyz` and `/metrics` |
 //!
 //! Front ends do not import each other. `port` and `routes` combine them on a listener. `error` and
@@ -19,6 +20,7 @@ pub mod error;
 pub mod grpc;
 mod header_text;
 pub mod http;
+pub mod openapi;
 mod port;
 pub(crate) mod probes;
 pub(crate) mod routes;

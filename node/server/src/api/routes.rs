@@ -8,6 +8,7 @@ use super::{
     browsers, console,
     grpc::connect::{Connect, GrpcServices},
     http::call_route,
+    openapi,
 };
 use crate::{access::Origins, config::Settings};
 
@@ -33,5 +34,6 @@ pub(crate) fn routes(api: ApiRoutes) -> Router {
         .fallback(Connect::serve)
         .with_state(connect)
         .merge(console)
+        .merge(openapi::routes())
         .layer(from_fn_with_state(api.origins, browsers::inform))
 }

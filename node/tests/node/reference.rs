@@ -1,0 +1,93 @@
+//! Generates the reference pages of the CLI and the API from the program itself.
+
+use std::{collections::BTreeMap, fmt::Write};
+
+use clap::{Arg, Command, CommandFactory};
+use rollcall_cli::cli::Cli;
+use rollcall_server::{api::openapi, config::table};
+
+use super::documentation::assert_generated;
+
+/// An option that at least this many commands share is listed once.
+const COMMON: usize = 25;
+const TABLE_HEAD: &str = "\n| argument | description |\n|---|---|\n";
+
+/// Collects the commands that can be run, with their full names.
+fn runnable<'a>(command: &'a Command, name: String, found: &mut Vec<(String, &'a Command)>) {
+    if !command.has_subcommands() || command.get_positionals().next().is_some() {
+        found.push((name.clone(), command));
+    }
+    for child in command.get_subcommands().filter(|child| child.get_name() != "help" && !child.is_hide_set())
+    {
+        runnable(child, format!("{name} {}", child.get_name()), found);
+    }
+}
+
+fn placeholder(argument: &Arg) -> String {
+    let name = argument.get_value_names().and_then(|names| names.first());
+    name.map_or_else(|| argument.get_id().as_str().to_uppercase(), ToString::to_string)
+}
+
+/// Returns the table row of an argument, unless it is hidden, `--help` or a node setting.
+fn row(command: &Command, argument: &Arg) -> Option<String> {
+    let is_setting = |long: &str| table::ALL.iter().any(|setting| setting.key.replace('_', "-") == long);
+    let takes_settings = command.get_arguments().any(|other| other.get_long() == Some("bootstrap-expect"));
+    let long = argument.get_long();
+    if argument.is_hide_set() || long == Some("help") || (takes_settings && long.is_some_and(is_setting)) {
+        return None;
+    }
+    let takes_value = argument.get_action().takes_values();
+    let mut words = Vec::from_iter(argument.get_short().map(|short| format!("-{short},")));
+    words.extend(long.map(|long| format!("--{long}")));
+    words.extend(takes_value.then(|| placeholder(argument)));
+    let mut help = argument.get_long_help().or(argument.get_help())?.to_string().replace('\n', " ");
+    if let Some(default) = argument.get_default_values().first().filter(|_| takes_value) {
+        write!(help, " [default: {}]", default.to_string_lossy()).expect("a string");
+    }
+    let [name, help] = [words.join(" "), help].map(|cell| cell.replace('|', "\\|"));
+    Some(format!("| `{name}` | {help} |\n"))
+}
+
+#[test]
+fn the_cli_reference_matches_the_help() {
+    let mut root = Cli::command();
+    root.build();
+    let mut commands = Vec::new();
+    runnable(&root, "rollcall".to_owned(), &mut commands);
+    let rows = |command: &Command| -> Vec<String> {
+        command.get_arguments().filter_map(|argument| row(command, argument)).collect()
+    };
+    let mut uses = BTreeMap::<String, usize>::new();
+    for row in commands.iter().flat_map(|(_, command)| rows(command)) {
+        *uses.entry(row).or_default() += 1;
+    }
+
+    let mut page = format!("\n## Common options\n{TABLE_HEAD}");
+    page.extend(uses.iter().filter(|(_, uses)| **uses >= COMMON).map(|(row, _)| row.as_str()));
+    page.push_str("\n## Commands\n");
+    for (name, command) in commands {
+        let about = command.get_long_about().or(command.get_about()).expect("a description");
+        writeln!(page, "\n### {name}\n\n{about}").expect("a string");
+        let own: String = rows(command).into_iter().filter(|row| uses[row] < COMMON).collect();
+        if !own.is_empty() {
+            write!(page, "{TABLE_HEAD}{own}").expect("a string");
+        }
+    }
+    assert_generated("docs/reference/cli.md", "<!-- commands: begin -->\n", "<!-- commands: end -->", &page);
+}
+
+#[test]
+fn the_api_reference_lists_the_operations() {
+    let mut table = String::from("| `POST` to | description |\n|---|---|\n");
+    let document = openapi::document();
+    for (path, item) in document["paths"].as_object().expect("paths") {
+        let summary = item["post"]["summary"].as_str().expect("a summary");
+        writeln!(table, "| `{path}` | {summary} |").expect("a string");
+    }
+    assert_generated(
+        "docs/reference/api.md",
+        "<!-- operations: begin -->\n",
+        "<!-- operations: end -->",
+        &table,
+    );
+}
