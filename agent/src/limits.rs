@@ -36,8 +36,6 @@ pub const EVENTS_WAITING_KIB: usize = 4_096;
 
 /// Frames that the worker handles before other tasks have their turn on its thread: a tenth of a millisecond.
 pub const FRAMES_A_TURN: usize = 128;
-/// Handlers that one task begins before others have their turn on its thread: as many as tokio lets a task do without a pause.
-pub const HANDLERS_A_TURN: usize = 64;
 /// How often somebody looks for handlers that hold up the worker. After two looks within one turn another thread goes on with it.
 pub const LOOK_INTERVAL: Duration = Duration::from_millis(20);
 /// Handlers that hold their thread for longer, on average, run on all threads: to wake another one costs some microseconds.

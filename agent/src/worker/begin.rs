@@ -11,6 +11,7 @@ use futures::{
     future::{AbortHandle, AbortRegistration, Abortable},
 };
 use tokio::{
+    runtime::Handle,
     sync::mpsc,
     time::{Instant, timeout_at},
 };
@@ -22,15 +23,6 @@ use crate::{
     handler::{DynHandler, HandlerFuture},
     limits,
 };
-
-/// What became of a handler.
-#[derive(Debug)]
-pub(super) enum HandlerReport {
-    /// It waits for something. This stops it.
-    Pending(CallId, AbortHandle),
-    /// It ended. Comes once for each call, after `Pending`.
-    Ended(CallId, HandlerOutcome),
-}
 
 /// A call whose handler has not begun.
 pub(super) struct ReadyCall {
@@ -66,6 +58,12 @@ impl ReadyCall {
         begun.unwrap_or_else(|panic| FirstPoll::Ready(panicked(panic.as_ref())))
     }
 
+    /// Prepares the handler for a task, without polling it.
+    pub(super) fn defer(self) -> PendingHandler {
+        let deadline = self.deadline;
+        PendingHandler::new(self.start(), deadline)
+    }
+
     /// Nothing runs before the future is polled.
     fn start(self) -> HandlerFuture {
         let Self { handler, call, namespace, device_id, emitter, deadline, .. } = self;
@@ -86,7 +84,7 @@ impl ReadyCall {
     }
 }
 
-/// A handler that waits for something.
+/// A handler that continues in a task.
 pub(super) struct PendingHandler {
     running: HandlerFuture,
     deadline: Option<Instant>,
@@ -105,12 +103,12 @@ impl PendingHandler {
         self.stop.clone()
     }
 
-    /// Lets it run on in a task of the present runtime, whose end the guard reports. It is dropped soon after the call's deadline, in case
-    /// the node's Cancel does not come.
-    pub(super) fn run_on(self, guard: OutcomeGuard) {
+    /// Runs the handler in a task of `runtime`, and reports its outcome through `guard`. The handler
+    /// is dropped soon after the call's deadline, in case the node's `Cancel` does not arrive.
+    pub(super) fn spawn(self, runtime: &Handle, guard: OutcomeGuard) {
         let Self { running, deadline, registration, .. } = self;
         let until = deadline.map_or_else(|| Instant::now() + FOR_EVER, |at| at + limits::DEADLINE_SLACK);
-        tokio::spawn(async move {
+        runtime.spawn(async move {
             let mut guard = guard;
             let running = timeout_at(until, AssertUnwindSafe(running).catch_unwind());
             guard.outcome = Some(match Abortable::new(running, registration).await {
@@ -129,14 +127,14 @@ const FOR_EVER: Duration = Duration::from_secs(365 * 24 * 60 * 60);
 pub(super) struct OutcomeGuard {
     pub(super) call: CallId,
     pub(super) outcome: Option<HandlerOutcome>,
-    pub(super) reports: mpsc::UnboundedSender<HandlerReport>,
+    pub(super) reports: mpsc::UnboundedSender<(CallId, HandlerOutcome)>,
 }
 
 impl Drop for OutcomeGuard {
     fn drop(&mut self) {
         let outcome = self.outcome.take().unwrap_or(HandlerOutcome::Stopped);
         // Nobody listens any more only when the agent itself is gone.
-        let _ = self.reports.send(HandlerReport::Ended(self.call, outcome));
+        let _ = self.reports.send((self.call, outcome));
     }
 }
 

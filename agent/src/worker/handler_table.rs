@@ -1,7 +1,12 @@
-//! Where handlers run, and what stops each of them.
+//! Decides where handlers run, and tracks how to stop them.
+//!
+//! Most handlers reply without awaiting anything, so the worker polls each one once in its own task
+//! and spawns a task only for a handler that is still pending. A handler is *offloaded*, which means
+//! that it gets a task before its first poll, if handlers have a dedicated runtime or if recent ones
+//! were slow: either their average poll was long, or the watchdog found one blocking its thread.
 
 use std::{
-    task::{Context, Poll},
+    task::{Context, Poll, ready},
     time::Duration,
 };
 
@@ -9,48 +14,44 @@ use futures::future::AbortHandle;
 use hashbrown::{HashMap, HashSet};
 use tokio::{runtime::Handle, sync::mpsc};
 
-use super::{
-    begin::{FirstPoll, HandlerReport, OutcomeGuard, PendingHandler, ReadyCall},
-    run::HandlerPool,
-};
+use super::begin::{FirstPoll, OutcomeGuard, PendingHandler, ReadyCall};
 use crate::{
     core::{CallId, HandlerOutcome},
     limits,
 };
 
-/// The handlers of a worker. Each is polled for the first time in the worker's task, or by the pool if such handlers would hold up that
-/// task.
+/// The running handlers of a worker.
 pub(super) struct HandlerTable {
-    pool: HandlerPool,
-    /// How many of the next handlers go to the pool.
-    pooled_next: u32,
-    /// How long a first poll in the worker's task takes, on average of the last ones.
-    average_poll: Duration,
-    /// True if handlers have a runtime of their own: all of them go to the pool.
+    runtime: Handle,
+    /// True if `runtime` is not the worker's. All handlers are offloaded then.
     has_own_runtime: bool,
-    /// Pending handlers that have no task yet. At most one for each frame of a turn.
+    /// How many of the next handlers are offloaded.
+    offloaded_next: u32,
+    /// The moving average of first polls in the worker's task.
+    average_poll: Duration,
+    /// Handlers that have no task yet; at most one for each frame of a turn.
     unspawned: Vec<(CallId, PendingHandler)>,
-    /// What stops pending handlers.
+    /// True if `unspawned` has a handler that may block the worker's thread.
+    may_block: bool,
     pending: HashMap<CallId, AbortHandle>,
-    /// Calls that were stopped before their handlers were pending or had ended.
+    /// Calls that were cancelled while their first poll was blocking a previous driver.
     stop_requested: HashSet<CallId>,
-    reporter: mpsc::UnboundedSender<HandlerReport>,
-    /// Unbounded, but never longer than twice the table of calls, which the capacity bounds.
-    reports: mpsc::UnboundedReceiver<HandlerReport>,
+    reporter: mpsc::UnboundedSender<(CallId, HandlerOutcome)>,
+    /// Holds at most one outcome per call, so the devices' capacity bounds it.
+    reports: mpsc::UnboundedReceiver<(CallId, HandlerOutcome)>,
 }
 
 impl HandlerTable {
-    /// With a `runtime`, handlers run there alone.
+    /// With a `runtime`, all handlers run there.
     pub(super) fn new(runtime: Option<Handle>) -> Self {
         let (reporter, reports) = mpsc::unbounded_channel();
-        let has_own_runtime = runtime.is_some();
-        let pool = HandlerPool::new(runtime.unwrap_or_else(Handle::current), reporter.clone());
         Self {
-            pool,
-            pooled_next: 0,
+            has_own_runtime: runtime.is_some(),
+            runtime: runtime.unwrap_or_else(Handle::current),
+            offloaded_next: 0,
             average_poll: Duration::ZERO,
-            has_own_runtime,
             unspawned: Vec::new(),
+            may_block: false,
             pending: HashMap::new(),
             stop_requested: HashSet::new(),
             reporter,
@@ -58,12 +59,13 @@ impl HandlerTable {
         }
     }
 
-    /// Gives the next handlers to the pool, as they would hold up the worker.
+    /// Offloads the next handlers, because slow handlers rarely come alone.
     pub(super) fn offload_next(&mut self) {
-        self.pooled_next = limits::HANDLERS_APART;
+        self.offloaded_next = limits::HANDLERS_APART;
     }
 
-    /// A first poll has taken this long. A single long one changes nothing: the thread may have been interrupted.
+    /// Records the duration of a first poll. A single long one does not start offloading, because
+    /// the thread may only have been preempted.
     pub(super) fn record_poll(&mut self, time: Duration) {
         self.average_poll = (self.average_poll * 15 + time.min(8 * limits::LONG_HANDLER)) / 16;
         if self.average_poll > limits::LONG_HANDLER {
@@ -72,28 +74,33 @@ impl HandlerTable {
         }
     }
 
-    /// Gives a handler to the pool, or returns it if the worker is to poll it.
+    /// Offloads the handler of `call`, or returns the call if the worker is to poll it.
     pub(super) fn start(&mut self, call: ReadyCall) -> Option<ReadyCall> {
-        if !self.has_own_runtime && self.pooled_next == 0 {
+        if !self.has_own_runtime && self.offloaded_next == 0 {
             return Some(call);
         }
-        self.pooled_next = self.pooled_next.saturating_sub(1);
-        self.pool.add(call);
+        self.offloaded_next = self.offloaded_next.saturating_sub(1);
+        self.may_block = !self.has_own_runtime;
+        self.add_pending(call.id, call.defer());
         None
     }
 
-    /// Starts the pool's new handlers, and spawns a task for each pending one.
+    /// Spawns a task for each new handler. Call this only at the end of a turn: tokio keeps the
+    /// newest task in the thread's LIFO slot, where a handler that blocks the worker would strand it.
     ///
-    /// The worker must yield before it polls another handler: tokio keeps the newest task in the thread's LIFO slot, from which other
-    /// threads cannot steal, and a handler that blocks would hold it up.
-    pub(super) fn flush(&mut self) {
+    /// The newest task runs next on this thread. If it blocks while the other threads sleep, no
+    /// thread polls for I/O, so the worker reschedules itself, which makes tokio wake another thread.
+    pub(super) fn flush(&mut self, cx: &Context<'_>) {
         for (call, handler) in self.unspawned.drain(..) {
-            handler.run_on(OutcomeGuard { call, outcome: None, reports: self.reporter.clone() });
+            handler
+                .spawn(&self.runtime, OutcomeGuard { call, outcome: None, reports: self.reporter.clone() });
         }
-        self.pool.start();
+        if std::mem::take(&mut self.may_block) {
+            cx.waker().wake_by_ref();
+        }
     }
 
-    /// The worker has polled a handler for the first time. Returns its outcome if it has ended.
+    /// Records the result of a first poll by the worker. Returns the outcome if the handler has ended.
     pub(super) fn begun(&mut self, call: CallId, begun: FirstPoll) -> Option<HandlerOutcome> {
         match begun {
             FirstPoll::Ready(outcome) => {
@@ -101,27 +108,18 @@ impl HandlerTable {
                 Some(outcome)
             }
             FirstPoll::Pending(handler) => {
-                self.add_pending(call, handler.stop_handle());
-                self.unspawned.push((call, handler));
+                self.add_pending(call, handler);
                 None
             }
         }
     }
 
-    /// The next call whose handler has ended elsewhere.
+    /// Polls for the next handler that has ended in a task.
     pub(super) fn poll_ended(&mut self, cx: &mut Context<'_>) -> Poll<(CallId, HandlerOutcome)> {
         // Never `None`: `reporter` keeps the channel open.
-        while let Poll::Ready(Some(report)) = self.reports.poll_recv(cx) {
-            match report {
-                HandlerReport::Pending(call, stop) => self.add_pending(call, stop),
-                HandlerReport::Ended(call, outcome) => {
-                    self.pending.remove(&call);
-                    self.stop_requested.remove(&call);
-                    return Poll::Ready((call, outcome));
-                }
-            }
-        }
-        Poll::Pending
+        let Some((call, outcome)) = ready!(self.reports.poll_recv(cx)) else { return Poll::Pending };
+        self.pending.remove(&call);
+        Poll::Ready((call, outcome))
     }
 
     /// Asks a handler to stop. Its outcome is still reported.
@@ -130,16 +128,17 @@ impl HandlerTable {
             Some(handler) => handler.abort(),
             None => {
                 self.stop_requested.insert(call);
-                self.pool.give_up(call);
             }
         }
     }
 
-    fn add_pending(&mut self, call: CallId, stop: AbortHandle) {
+    fn add_pending(&mut self, call: CallId, handler: PendingHandler) {
+        let stop = handler.stop_handle();
         if self.stop_requested.remove(&call) {
             stop.abort();
         }
         self.pending.insert(call, stop);
+        self.unspawned.push((call, handler));
     }
 }
 
@@ -147,12 +146,70 @@ impl Drop for HandlerTable {
     /// Stops all handlers.
     fn drop(&mut self) {
         self.pending.values().for_each(AbortHandle::abort);
-        // Some may have begun to wait since.
-        self.reports.close();
-        while let Ok(report) = self.reports.try_recv() {
-            if let HandlerReport::Pending(_, stop) = report {
-                stop.abort();
-            }
-        }
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use std::{future::poll_fn, sync::Arc, task::Waker};
+
+    use super::*;
+    use crate::{
+        call::{Call, Reply},
+        event::Emitter,
+        handler::Handler,
+    };
+
+    /// Starts `handler` in a table that offloads it.
+    fn start(table: &mut HandlerTable, id: u64, handler: impl Handler) {
+        let call = ReadyCall {
+            id: CallId(id),
+            handler: Arc::new(handler),
+            call: Box::default(),
+            namespace: "default".into(),
+            device_id: "d".into(),
+            emitter: Emitter::of_nobody(),
+            deadline: None,
+        };
+        assert!(table.start(call).is_none());
+    }
+
+    async fn ended(table: &mut HandlerTable) -> (u64, HandlerOutcome) {
+        table.flush(&Context::from_waker(Waker::noop()));
+        let next = tokio::time::timeout(Duration::from_secs(60), poll_fn(|cx| table.poll_ended(cx)));
+        let (CallId(id), outcome) = next.await.expect("a handler ends");
+        (id, outcome)
+    }
+
+    #[tokio::test]
+    async fn a_pending_handler_can_be_stopped_and_a_panic_fails_its_call() {
+        let mut table = HandlerTable::new(Some(Handle::current()));
+        start(&mut table, 1, |_| std::future::pending());
+        start(&mut table, 2, |call: Call| async move {
+            assert!(call.deadline.is_some(), "broken");
+            Ok(Reply::default())
+        });
+        let (id, outcome) = ended(&mut table).await;
+        assert!(matches!(outcome, HandlerOutcome::Failed(message) if id == 2 && message.ends_with("broken")));
+        table.stop(CallId(1));
+        assert!(matches!(ended(&mut table).await, (1, HandlerOutcome::Stopped)));
+    }
+
+    #[tokio::test]
+    async fn a_call_that_is_stopped_before_its_first_poll_never_runs() {
+        let mut table = HandlerTable::new(Some(Handle::current()));
+        start(&mut table, 1, |_| async { Ok(Reply::default()) });
+        table.stop(CallId(1));
+        assert!(matches!(ended(&mut table).await, (1, HandlerOutcome::Stopped)));
+    }
+
+    #[tokio::test]
+    async fn calls_end_when_their_runtime_has_shut_down() {
+        let runtime =
+            tokio::runtime::Builder::new_multi_thread().worker_threads(1).build().expect("a runtime");
+        let mut table = HandlerTable::new(Some(runtime.handle().clone()));
+        std::thread::spawn(move || drop(runtime)).join().expect("the runtime shuts down");
+        start(&mut table, 1, |_| async { Ok(Reply::default()) });
+        assert!(matches!(ended(&mut table).await, (1, HandlerOutcome::Stopped)));
     }
 }

@@ -8,7 +8,6 @@ mod dial;
 mod driver;
 mod frame_reader;
 mod handler_table;
-mod run;
 mod shell;
 #[cfg(test)]
 mod tests;

@@ -214,3 +214,22 @@ async fn a_turn_ends_early_if_it_has_woken_a_task_or_lasts_for_long() {
     worker.end_long_turn();
     assert!(matches!(worker.next_step(&mut cx), Step::Yield));
 }
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 3)]
+async fn offloaded_handlers_that_block_do_not_hold_up_the_connection() {
+    let mut node = Node::start("n1").await;
+    let (release, block) = blocks();
+    let _agent = agent(&node).action("block", block).start();
+    let (mut connection, _) = node.attach(1).await;
+    // In the first round the watchdog notices the blocked handler; later rounds are offloaded.
+    for first in (1..=60).step_by(3) {
+        for (tag, action) in (first..).zip(["echo", "echo", "block"]) {
+            connection.call(tag, action, Bytes::from(tag.to_string())).await;
+        }
+        let mut tags = [connection.result().await.tag, connection.result().await.tag];
+        tags.sort_unstable();
+        assert_eq!(tags, [first, first + 1]);
+        release.send(()).expect("the handler waits");
+        next_result(&mut connection, first + 2).await;
+    }
+}

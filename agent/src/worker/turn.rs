@@ -87,10 +87,10 @@ impl Worker {
                 if self.core.wake_at().is_some_and(|wake| wake <= self.at.now) {
                     self.input(Input::Tick);
                 }
-                self.end_turn();
+                self.end_turn(cx);
                 return Step::Yield;
             } else if self.poll_frame(cx).is_pending() && self.poll_alarm(cx).is_pending() {
-                self.end_turn();
+                self.end_turn(cx);
                 return Step::Wait;
             }
         }
@@ -104,8 +104,8 @@ impl Worker {
     }
 
     /// Sends what this turn has brought.
-    fn end_turn(&mut self) {
-        self.handlers.flush();
+    fn end_turn(&mut self, cx: &Context<'_>) {
+        self.handlers.flush(cx);
         self.connections.iter().for_each(|open| open.outbox.flush());
         // None is always read first.
         if self.connections.len() > 1 {
