@@ -1,4 +1,4 @@
-//! Calls with an affinity key: the same key goes to the same device, while that has room.
+//! Calls with the same affinity key go to the same device while it has spare capacity.
 
 use std::collections::BTreeSet;
 
@@ -51,7 +51,7 @@ async fn while_a_keys_device_has_no_room_the_next_one_answers() {
     let second = invoke(cluster.router(1), keyed("k"));
     let received = free.next_call().await;
     let third = invoke(cluster.router(1), keyed("k"));
-    // Its first two attempts are refused, and so nobody's.
+    // The third call is refused by both devices and then queues at its preferred one.
     wait_until("the third call waits", || cluster.router(2).device_calls() == 3).await;
     free.answer(1, &received, Bytes::new()).await;
     assert_eq!(reply(second).await.attempts, 2);

@@ -1,5 +1,5 @@
-//! Broadcasts: one result for each device, at the reader's pace, and nothing more once nobody
-//! listens.
+//! Broadcasts yield one result per device, apply the reader's backpressure, and stop when the
+//! reader is dropped.
 
 use std::{collections::BTreeMap, time::Duration};
 
@@ -18,7 +18,7 @@ use crate::testbed::{
     wait_until,
 };
 
-/// To the group `g`, action `echo`, as fast as is allowed, over in ten seconds.
+/// Returns an `echo` broadcast to group `g` at the maximum rate, with a ten-second deadline.
 fn to_group() -> Broadcast {
     let arrived = Instant::now();
     Broadcast {
@@ -47,7 +47,7 @@ async fn next(started: &mut RunningBroadcast) -> BroadcastEvent {
     event.expect("an event in time").expect("the summary comes last")
 }
 
-/// All results and the summary, whose counts must be theirs.
+/// Collects all results and the summary, and checks that the summary's counts match them.
 async fn all(mut started: RunningBroadcast) -> (Results, Summary) {
     let mut results = Results::new();
     let summary = loop {
@@ -71,7 +71,7 @@ async fn all(mut started: RunningBroadcast) -> (Results, Summary) {
     (results, summary)
 }
 
-/// A connection with this many devices, `<name>-1` and so on.
+/// Opens one connection with `devices` devices, named `<name>-1`, `<name>-2` and so on.
 async fn site(router: &Router<FakeRegistrar>, name: &str, devices: u32) -> Agent {
     let mut agent = Agent::connect(router).await;
     for slot in 1..=devices {
@@ -153,7 +153,8 @@ async fn a_device_that_moves_meanwhile_is_called_where_it_comes_up() {
     let mut mover = Agent::connect(cluster.router(2)).await;
     let before = mover.attach(1, attach("mover", 9, 1, profile(1))).await;
     let (broadcast, router) = (Broadcast { in_flight: 1, ..to_group() }, cluster.router(1));
-    // Both are targets, and then the mover is gone; in whichever order they are called.
+    // Both devices are listed as targets before the mover disconnects. The call order does not
+    // matter.
     let started = router.broadcast(broadcast).await.expect("it begins");
     drop(mover);
     let answers = tokio::spawn(all(started));
@@ -175,7 +176,8 @@ async fn a_device_that_moves_meanwhile_is_called_where_it_comes_up() {
     let moved = moved.echo();
     let (results, summary) = answers.await.expect("the task ends");
     let first = answered.await.expect("the task ends");
-    // If the mover was sent the call when it went, it says on its return that it never got it.
+    // If the call was sent just as the mover disconnected, its resume report shows that it never
+    // arrived.
     let reply = results["mover"].as_ref().expect("it is called again");
     assert_eq!((reply.node.as_str(), summary.answered), ("n3", 2));
     drop((first, moved));

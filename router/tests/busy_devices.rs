@@ -1,4 +1,4 @@
-//! A transport learns when it pays to wait for more calls before it writes.
+//! Tests the hint that tells a transport to wait for more calls before it writes.
 
 use tokio::task::yield_now;
 

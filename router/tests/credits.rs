@@ -1,4 +1,5 @@
-//! Long payloads on a device's connection wait for credit, one by one, and hold nobody else up.
+//! Flow control on device connections: each long payload waits for its own credit without blocking
+//! other calls.
 
 use std::{collections::HashMap, time::Duration};
 
@@ -18,14 +19,14 @@ use crate::testbed::{
 
 const LARGE: usize = 1024 * 1024;
 
-/// A device whose agent waits for credit, and gives it.
+/// Attaches a device whose agent uses credit-based flow control.
 async fn device(cluster: &Cluster, capacity: u32) -> Agent {
     let mut agent = Agent::connect_on_credit(cluster.router(1)).await;
     agent.attach(1, attach("d", 5, 1, profile(capacity))).await;
     agent
 }
 
-/// The first part of a large result; the rest is yet to be sent.
+/// Sends the first part of a large result.
 async fn begin_result(agent: &mut Agent, call: &device::Call) {
     let result = device::Result {
         tag: call.tag,
@@ -38,7 +39,7 @@ async fn begin_result(agent: &mut Agent, call: &device::Call) {
     let _ = agent.say(1, Up::Result(result.into())).await;
 }
 
-/// The rest of it.
+/// Sends the remaining chunks of a large result.
 async fn end_result(agent: &mut Agent, tag: u64) {
     let parts = LARGE / CHUNK_BYTES - 1;
     for part in 1..=parts {
@@ -68,7 +69,7 @@ async fn of_a_hundred_large_replies_a_few_come_at_a_time_and_small_ones_pass_the
     }
     assert!(agent.hears_nothing().await, "there is room for {at_once}");
 
-    // Neither the device itself nor another one is held up.
+    // Other calls are not blocked, whether to this device or to another.
     let small = invoke(router, call_to("d"));
     let received = agent.next_call().await;
     agent.answer(1, &received, Bytes::from_static(b"small")).await;
@@ -113,7 +114,8 @@ async fn a_large_call_waits_for_the_device_and_delays_no_other() {
     agent.answer(1, &received, Bytes::new()).await;
     reply(small).await;
 
-    // It gave no credit: the caller's time runs out, and its place is free when it says so.
+    // Without credit the call times out. Its capacity is freed when the agent acknowledges the
+    // cancellation.
     let failure = late.await.expect("the task ends").expect_err("it is late");
     assert_eq!((failure.reason, failure.outcome), (Reason::Deadline, Outcome::Unknown));
     assert!(matches!(agent.next().await, Down::Cancel(cancel) if cancel.tag == never.tag));
@@ -125,7 +127,7 @@ async fn a_large_call_waits_for_the_device_and_delays_no_other() {
     let waiting = invoke(router, Call { payload: payload.clone(), ..call_to("d") });
     let Down::Call(call) = agent.next().await else { panic!("no call") };
     let mut arrived = HashMap::from([(call.tag, call.payload.to_vec())]);
-    // Less than a chunk, then the rest.
+    // Grant less than a chunk, then the rest.
     for bytes in [1_000, LARGE - CHUNK_BYTES - 1_000] {
         let credit = device::Credit { tag: call.tag, bytes: bytes as u64, messages: 0 };
         let _ = agent.say(1, Up::Credit(credit)).await;
