@@ -1,5 +1,5 @@
-//! Devices that are asked to move: spread over a time, without a gap, and how long a drain waits
-//! for them.
+//! Draining and rebalancing: moves are spread over time, cause no gap in service, and bound how
+//! long a drain waits.
 
 use std::time::Duration;
 
@@ -44,7 +44,7 @@ async fn each_device_of_a_node_that_drains_is_given_a_time_of_its_own() {
         let begins = Duration::from_millis(50) * turn as u32;
         assert!(*wait >= begins && *wait <= begins + Duration::from_millis(50), "{turn}: {waits:?}");
     }
-    // They have gone elsewhere.
+    // Simulate the agents having moved to another node.
     agents.into_iter().for_each(Agent::finish);
     drained.await.expect("the drain ends");
 }
@@ -97,7 +97,7 @@ async fn a_surplus_is_asked_to_move_at_a_rate_and_nobody_twice() {
     assert_eq!(cluster.router(1).rebalance(2), asked_to_move);
     let mut waits = Vec::new();
     for agent in &mut agents {
-        // Whoever is asked has it waiting already.
+        // Any `GoAway` has already been queued, so a short timeout is enough.
         if let Ok(go_away) = timeout(Duration::from_millis(50), asked(agent)).await {
             waits.push(wait_of(&go_away));
         }
@@ -108,7 +108,7 @@ async fn a_surplus_is_asked_to_move_at_a_rate_and_nobody_twice() {
         waits.iter().zip(1..).all(|(wait, turn)| *wait <= Duration::from_millis(500) * turn),
         "{waits:?}"
     );
-    // They stay until they have gone by themselves, and are counted; but nobody is asked twice.
+    // The devices still count until they leave, but none is asked twice.
     assert_eq!(cluster.router(1).device_count(), 8);
     assert_eq!(cluster.router(1).rebalance(2).devices, 4, "the others, while nobody has gone");
     assert_eq!(cluster.router(1).rebalance(2).devices, 0);
@@ -138,9 +138,9 @@ async fn a_node_that_has_slept_reads_before_it_judges() {
     })
     .await;
     let mut agent = Agent::attached(cluster.router(1), "d", 1).await;
-    // The only thread of this runtime: nothing of the node runs meanwhile.
+    // Block the runtime's only thread to simulate a paused process.
     std::thread::sleep(heartbeat * 3);
-    // The sweep comes first, and what the agent has said all the while is read only then.
+    // Let the sweeper run before the frames that the agent sent during the pause are read.
     for _ in 0..1_000 {
         tokio::task::yield_now().await;
     }

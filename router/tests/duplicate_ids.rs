@@ -1,4 +1,4 @@
-//! Agent processes that take one device from each other.
+//! Takeovers between agent processes that use the same device ID.
 
 use std::time::Duration;
 
@@ -14,7 +14,7 @@ use crate::testbed::{
     registrar::FakeRegistrar,
 };
 
-/// A process attaches, and hears whether it may.
+/// Attaches as the agent process `instance`. Returns the retry delay if the attach is refused.
 async fn comes(router: &Router<FakeRegistrar>, instance: u64, number: u64) -> Result<Agent, Duration> {
     let mut agent = Agent::connect(router).await;
     assert!(agent.say(1, Up::Attach(attach("d", instance, number, profile(1)))).await.is_continue());
@@ -28,7 +28,7 @@ async fn comes(router: &Router<FakeRegistrar>, instance: u64, number: u64) -> Re
     }
 }
 
-/// As many takeovers as are one too many; the last process has the device.
+/// Performs just enough takeovers to trigger the hold time, and returns the last agent.
 async fn contested(router: &Router<FakeRegistrar>) -> Agent {
     for instance in 1..=3 {
         assert!(comes(router, instance, 1).await.is_ok(), "{instance} is let in");
@@ -36,8 +36,7 @@ async fn contested(router: &Router<FakeRegistrar>) -> Agent {
     comes(router, 4, 1).await.expect("the fourth is let in")
 }
 
-/// A process that is there: answers its pings and calls, until another one has taken the device
-/// over.
+/// Runs a responsive agent that answers pings and calls until it is superseded.
 fn is_there(mut agent: Agent) -> JoinHandle<()> {
     tokio::spawn(async move {
         while let Some(frame) = agent.next_frame().await {
@@ -73,7 +72,7 @@ async fn who_has_the_device_keeps_it_while_the_other_waits_for_its_turn() {
 async fn a_process_that_does_not_answer_keeps_nobody_out() {
     let cluster = Cluster::start(1).await;
     let router = cluster.router(1);
-    // Nobody reads what they are sent.
+    // These agents never read their frames.
     let mut silent = vec![contested(router).await];
     for instance in 5..9 {
         silent.push(comes(router, instance, 1).await.expect("the former one is dead"));

@@ -1,4 +1,4 @@
-//! What devices say without being asked reaches the node as it is, and no device can say too much.
+//! Device events reach the event sink unchanged, subject to size and rate limits.
 
 use std::{collections::BTreeMap, sync::Arc, time::Duration};
 
@@ -22,7 +22,7 @@ use crate::testbed::{
 struct Heard(Mutex<Vec<DeviceEvent>>, Mutex<BTreeMap<String, u64>>);
 
 impl Heard {
-    /// The numbers of delivered and of dropped events of a topic.
+    /// Returns the numbers of delivered and dropped events for `topic`.
     fn of(&self, topic: &str) -> (u64, u64) {
         let delivered = self.0.lock().iter().filter(|event| event.topic == topic).count();
         (delivered as u64, self.1.lock().get(topic).copied().unwrap_or_default())

@@ -1,6 +1,7 @@
-//! What is promised to every call, whatever its device and the nodes do meanwhile: the device
-//! moves, is lost and comes back, nodes hear of it late or lose their place for a moment. One
-//! device, two nodes, scenarios drawn from a fixed seed.
+//! Randomised tests of the delivery guarantees, with one device and two nodes.
+//!
+//! Scenarios are generated from a fixed seed. In them, the device moves, disconnects and
+//! reconnects, while nodes lag behind the registry or briefly lose their lease.
 
 use std::{collections::HashMap, sync::Arc, time::Duration};
 
@@ -20,29 +21,30 @@ use crate::testbed::{
 };
 
 const SCENARIOS: usize = 24;
-/// The payload of calls whose handlers answer at once.
+/// The payload that makes a handler reply immediately.
 const AT_ONCE: &[u8] = b"now";
 
 #[derive(Debug, Clone, Copy)]
 enum Step {
-    /// A call through a node; its handler answers at once, or only when it is told to.
+    /// Makes a call through a node. Its handler replies either immediately or at the next `Answer`
+    /// step.
     Call {
         node: u64,
         named: bool,
         at_once: bool,
     },
-    /// The device attaches at a node, beside the connection that it has.
+    /// Attaches the device to a node while its current connection stays open.
     Move(u64),
-    /// Its newest connection is lost.
+    /// Drops the device's newest connection.
     Lose,
-    /// Its handlers answer.
+    /// Lets all running handlers reply.
     Answer,
-    /// A node applies nothing any more, or applies what it has missed.
+    /// Stops a node from applying registry entries until `CatchUp`.
     HoldBack(u64),
     CatchUp,
-    /// A node loses its lease and is registered again.
+    /// Expires a node's lease and registers the node again.
     Lapse(u64),
-    /// Whatever is under way goes on for a moment.
+    /// Lets pending work run for a moment.
     Pause(u64),
 }
 
@@ -61,32 +63,32 @@ fn step() -> impl Strategy<Value = Step> {
     ]
 }
 
-/// What the agent knows across its connections.
+/// Agent state that is shared across its connections.
 #[derive(Default)]
 struct Known {
     attaches: u64,
     newest: Option<Attached>,
-    /// Calls whose handlers run, with the connection that they came by.
+    /// The running calls, each with the connection that it arrived on.
     running: Vec<(u64, device::Call)>,
-    /// Tokens of those that have ended.
+    /// Tokens of the completed calls.
     past: Vec<Bytes>,
-    /// How often each request was executed.
+    /// Number of executions by request ID.
     executed: HashMap<String, u32>,
-    /// What must not be.
+    /// Guarantee violations observed so far.
     broken: Vec<String>,
 }
 
-/// A connection of the agent.
+/// One connection of the agent.
 struct Link {
     number: u64,
-    /// Calls to answer: under their tags, or by their tokens under tag 0.
+    /// Calls to reply to, either by tag or, with tag 0, by token.
     answers: mpsc::UnboundedSender<device::Call>,
     takes_replays: bool,
     task: JoinHandle<()>,
 }
 
-/// Serves a connection as an agent has to: until it is lost, or its node knows of the move and
-/// nothing is owed to it.
+/// Serves a connection like a conforming agent, until it is lost or has been superseded with no
+/// results outstanding.
 async fn serve(
     mut agent: Agent,
     (number, mut epoch): (u64, u64),
@@ -138,7 +140,7 @@ enum Verdict {
 }
 
 impl Known {
-    /// A call came on a connection whose session has this epoch.
+    /// Decides how to handle a call that arrived on a connection whose session has `epoch`.
     fn begins(&mut self, link: u64, epoch: u64, call: &device::Call) -> Verdict {
         if call.epoch != epoch {
             self.broken.push(format!("a call routed by epoch {} on a session of {epoch}", call.epoch));
@@ -166,8 +168,8 @@ impl Known {
         }
     }
 
-    /// The next attach, with what it has to say of earlier calls. `alone`: no older connection is
-    /// in use.
+    /// Builds the next attach, with its report of earlier calls. `alone` means that no older
+    /// connection is in use.
     fn attach(&mut self, alone: bool) -> device::Attach {
         self.attaches += 1;
         let newest = self.newest.clone().unwrap_or_default();
@@ -183,7 +185,7 @@ impl Known {
     }
 }
 
-/// A scenario under way.
+/// A running scenario.
 struct Scene {
     cluster: Cluster,
     known: Arc<Mutex<Known>>,
@@ -231,7 +233,8 @@ impl Scene {
         self.calls.push((request_id, tokio::spawn(async move { router.invoke(call).await })));
     }
 
-    /// A node without the log cannot open a session.
+    /// Attaches the device to `node`. A node that is not applying registry entries cannot open a
+    /// session.
     async fn attach(&mut self, node: u64) {
         if self.held_back == Some(node) {
             return;
@@ -256,7 +259,7 @@ impl Scene {
         }
     }
 
-    /// By the connections that the calls came by, or by their tokens on the newest one.
+    /// Replies to each running call on its original connection, or by token on the newest one.
     fn answer(&mut self) {
         let running = self.known.lock().running.clone();
         for (came_by, call) in running {
@@ -277,7 +280,7 @@ impl Scene {
         }
     }
 
-    /// Lets everything end, and looks at what was promised.
+    /// Lets all calls finish and checks the guarantees.
     async fn end(mut self) -> Result<(), String> {
         self.catch_up();
         self.attach(1).await;
@@ -311,7 +314,7 @@ impl Scene {
 
 #[tokio::test]
 async fn every_call_ends_once_and_honestly_and_runs_once_at_most() {
-    // The same scenarios each time.
+    // Generate the same scenarios on every run.
     let mut runner = TestRunner::deterministic();
     for _ in 0..SCENARIOS {
         let steps = prop::collection::vec(step(), 5..60).new_tree(&mut runner).expect("steps").current();

@@ -1,4 +1,4 @@
-//! A caller inside the node can learn that the handler of its call runs.
+//! An in-process caller can observe when the handler of its call starts.
 
 use std::{sync::Arc, time::Duration};
 

@@ -1,5 +1,5 @@
-//! Devices whose handlers hang, and devices that are only slow: who is kept out, and who comes
-//! back.
+//! Health checks eject devices whose handlers hang, readmit them when they recover, and leave
+//! merely slow devices alone.
 
 use std::{
     sync::{
@@ -17,20 +17,20 @@ use rollcall_router::{Call, Failure, Outcome, Reason, Reply};
 
 use crate::testbed::{Cluster, agent::Agent, call, call_within};
 
-/// What the handlers of a device do.
+/// Switches that control a simulated device's handlers.
 #[derive(Default)]
 struct Handlers {
-    /// They answer calls; otherwise calls take for ever, and stop when they are cancelled.
+    /// If set, handlers reply. Otherwise calls run until they are cancelled.
     quick: AtomicBool,
-    /// They hang: nothing is answered, nothing stops.
+    /// If set, handlers hang: they neither reply nor stop when cancelled.
     frozen: AtomicBool,
-    /// The agent knows no health action.
+    /// If set, the agent does not implement the health action.
     old: AtomicBool,
     health_calls: AtomicU32,
 }
 
 impl Handlers {
-    /// Lets a device's agent do what these handlers do.
+    /// Spawns a task that serves `agent` according to these switches.
     fn run(self: &Arc<Self>, mut agent: Agent) {
         let me = Arc::clone(self);
         tokio::spawn(async move {
@@ -74,7 +74,7 @@ async fn one_second(cluster: &Cluster) -> Result<Reply, Failure> {
     cluster.router(1).invoke(call_within("d", Duration::from_secs(1))).await
 }
 
-/// Calls until the device is kept out.
+/// Makes calls until the device is ejected, and returns that failure.
 async fn ejected(cluster: &Cluster) -> Failure {
     for _ in 0..60 {
         match one_second(cluster).await.expect_err("the handlers hang") {

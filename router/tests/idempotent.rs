@@ -1,5 +1,5 @@
-//! Idempotent calls: tried again by themselves, executed once at a time, answered from what is
-//! kept.
+//! Idempotent calls are retried automatically, share one execution, and are served from stored
+//! results.
 
 use std::time::Duration;
 
@@ -118,7 +118,7 @@ async fn what_the_callers_node_took_with_it_is_found_through_another_one() {
     let mut agent = Agent::attached(cluster.router(2), "d", 4).await;
     let lost = invoke(cluster.router(1), named("r", "x"));
     let received = agent.next_call().await;
-    // The proxy in front of node 2 carries node 1's link.
+    // Cutting the proxy in front of node 2 breaks node 1's link to it.
     cluster.cut(2);
     wait_until("the link is down", || cluster.router(1).link(NodeId(2)).is_some_and(|link| !link.up)).await;
     lost.abort();
@@ -138,7 +138,7 @@ async fn a_call_of_a_lost_session_is_tried_again_in_the_next_one() {
     let waiting = invoke(cluster.router(1), named("r", "x"));
     agent.next_call().await;
     drop(agent);
-    // Another agent process: nobody can say what the former one did.
+    // A different agent process cannot report whether the previous one executed the call.
     let mut agent = Agent::connect(cluster.router(2)).await;
     let attached = agent.attach(1, attach("d", 6, 1, profile(1))).await;
     let received = agent.next_call().await;

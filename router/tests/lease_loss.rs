@@ -1,5 +1,4 @@
-//! A node that lost its lease and is registered again: which of its devices' streams go on, and
-//! which do not.
+//! Tests which device sessions survive when a node loses its lease and registers again.
 
 use std::time::Duration;
 
@@ -24,7 +23,7 @@ fn invoke(router: &Router<FakeRegistrar>, call: rollcall_router::Call) -> JoinHa
     tokio::spawn(async move { router.invoke(call).await })
 }
 
-/// Who holds the device, as this node's replica has it.
+/// Returns the holder of `device` according to node 1's registry replica.
 fn holder(cluster: &Cluster, device: &str) -> Option<NodeId> {
     match cluster.registrar(1).view().route("default", device) {
         Route::Held { session, .. } => Some(session.node),
@@ -123,7 +122,8 @@ async fn a_stream_that_its_own_device_left_for_another_node_and_then_left_that_i
 async fn a_stream_that_does_not_answer_gets_no_calls_until_it_does() {
     let cluster = Cluster::start(1).await;
     let mut agent = Agent::attached(cluster.router(1), "d", 1).await;
-    // Heard long enough ago that it may be gone, and not so long that it is dropped.
+    // Long enough for the device to no longer count as recently active, but shorter than the
+    // heartbeat timeout.
     tokio::time::sleep(Duration::from_secs(4)).await;
     cluster.down(1);
     cluster.up(1, 2);

@@ -1,4 +1,4 @@
-//! Several nodes: calls that are forwarded over loopback links.
+//! Calls that are forwarded between nodes over loopback links.
 
 use std::{sync::atomic::Ordering, time::Duration};
 
@@ -76,7 +76,7 @@ async fn large_payloads_beyond_a_links_room_wait_for_each_other_only() {
     let mut calls: Vec<_> = (0..count).map(|_| large()).collect();
     reply(invoke(cluster.router(1), call_to("d"))).await;
     assert!(!calls.iter().all(JoinHandle::is_finished), "a small call overtook large ones");
-    // One that gives up leaves its room to the others.
+    // Cancelling one call releases its credit to the others.
     calls.swap_remove(0).abort();
     for call in calls {
         assert_eq!(reply(call).await.payload.len(), payload.len());
@@ -110,7 +110,7 @@ async fn cancel_and_deadline_reach_the_device() {
     let received = agent.next_call().await;
     dropped.abort();
     assert!(matches!(agent.next().await, Down::Cancel(cancel) if cancel.tag == received.tag));
-    // It takes the device's only place until its agent answers.
+    // This call occupies the device's entire capacity until the agent replies.
     let make = |call| failure(invoke(cluster.router(1), call));
     let (_, late) = late_at(Stage::Queue, "d", make).await;
     assert_eq!(late.outcome, Outcome::NotExecuted);
@@ -208,11 +208,11 @@ async fn a_second_try_at_the_holder_still_asks_for_the_labels() {
     let mut labelled = Agent::connect(cluster.router(2)).await;
     let labels = [("site".to_owned(), "a".to_owned())].into();
     labelled.attach(1, attach("labelled", 5, 1, device::Profile { labels, ..profile(4) })).await;
-    // The first node does not hear that it has left.
+    // Keep the first node from seeing that the device has left.
     cluster.log.hold_back(0);
     let _ = labelled.say(1, Up::Detach(device::Detach::default())).await;
     wait_until("it has left", || cluster.router(2).device_count() == 1).await;
-    // While a device attaches, the holder tries again.
+    // A pending attach makes the holder try the delivery a second time.
     let _gate = cluster.registrar(2).gate.lock().await;
     let mut third = Agent::connect(cluster.router(2)).await;
     let _ = third.say(1, Up::Attach(attach("third", 6, 1, profile(1)))).await;
@@ -240,7 +240,8 @@ async fn a_replica_that_is_behind_waits_for_the_index_that_a_caller_names() {
 
 #[tokio::test]
 async fn a_groups_call_prefers_its_own_node_and_overflows_to_others() {
-    // While a busy machine holds up the heartbeats of a link, no call is sent over it: then it is tried anew.
+    // On a loaded machine, delayed heartbeats can mark the link as down so that no call is
+    // forwarded. Start over in that case.
     for _ in 0..6 {
         if timeout(Duration::from_secs(10), overflows_to_others()).await.is_ok() {
             return;
@@ -308,7 +309,7 @@ async fn a_cut_link_takes_no_calls_and_those_that_run_are_answered_by_another_wa
     let refused = failure(invoke(cluster.router(1), call_to("d"))).await;
     assert_eq!((refused.reason, refused.outcome), (Reason::HolderUnreachable, Outcome::NotExecuted));
     assert!(agent.hears_nothing().await, "no Cancel");
-    // Through the links that the holder keeps to the caller's node.
+    // The result returns as a late result, over the holder's own links to the origin.
     agent.answer(1, &received, Bytes::from_static(b"x")).await;
     assert_eq!(&reply(executing).await.payload[..], b"x");
     cluster.mend(2);
@@ -367,14 +368,14 @@ async fn time_that_a_link_has_cost_is_not_given_to_the_device() {
     let cluster = Cluster::start(2).await;
     let mut agent = Agent::attached(cluster.router(2), "d", 64).await;
     let held_up = Duration::from_millis(400);
-    // What is usual must have been seen, on each of a peer's links: calls take turns over them.
+    // Establish the baseline delay first, on every link that the calls may use.
     for _ in 0..16 {
         let usual = invoke(cluster.router(1), call_to("d"));
         let received = agent.next_call().await;
         agent.answer(1, &received, Bytes::new()).await;
         reply(usual).await;
     }
-    // A link that is silent for too long is given up, which is no time that it has cost.
+    // If the stall lasts long enough to break the link, there is no delay to measure, so try again.
     for _ in 0..10 {
         cluster.stall(2, true);
         let mut waiting = invoke(cluster.router(1), call_to("d"));

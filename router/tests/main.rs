@@ -1,5 +1,7 @@
-//! Whole routers, over channels and loopback links. One program, as each one more takes as long to
-//! link as it runs; `refusals.rs` alone is a program of its own.
+//! Integration tests of complete routers, connected by channels and loopback links.
+//!
+//! They share one binary because linking another takes as long as running its tests. Only
+//! `refusals.rs` is built separately.
 
 #![allow(clippy::expect_used, clippy::panic, reason = "tests fail by panicking")]
 

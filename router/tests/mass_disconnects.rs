@@ -1,4 +1,4 @@
-//! Many devices at once: a site that is lost, and devices that all come back together.
+//! Correlated failures: the loss of a site, and reconnect storms.
 
 use std::time::Duration;
 
@@ -62,7 +62,7 @@ async fn calls_for_a_lost_site_are_shed_at_once_and_pass_as_its_devices_give_sig
         assert_eq!(reply.device_id, "sh");
     }
 
-    // The ping that the loss has caused is answered as soon as the agent reads.
+    // The agent responds to the ping triggered by the site loss as soon as it reads its frames.
     let alive = here.remove(0);
     alive.echo();
     let answered = async || cluster.router(1).invoke(call_to("hz-6")).await;

@@ -1,5 +1,5 @@
-//! Calls that meet a device on its way to another node: refused by its agent, not lost, and not the
-//! caller's affair.
+//! A call that races with its device's move to another node is refused by the agent and rerouted,
+//! transparently to the caller.
 
 use std::future::poll_fn;
 
@@ -14,8 +14,8 @@ use crate::testbed::{
     call,
 };
 
-/// A group's only device, attached on the first node and then on the second, of which the first has
-/// not heard yet.
+/// A group's only device, which has moved from the first node to the second. The first node has not
+/// applied the move yet.
 struct Moving {
     cluster: Cluster,
     old: Agent,
@@ -33,8 +33,7 @@ impl Moving {
         Self { cluster, old, new }
     }
 
-    /// The old session's call is refused, as an agent refuses calls of an older epoch than its
-    /// newest.
+    /// Refuses the call on the old session, as an agent does for any epoch older than its newest.
     async fn refuse(&mut self) {
         let call = self.old.next_call().await;
         let reason = RefusedReason::StaleEpoch.into();
@@ -44,7 +43,7 @@ impl Moving {
             .await;
     }
 
-    /// The first node hears of the move, after the call has been refused.
+    /// Lets the first node apply the move, after the call has been refused.
     async fn hear(&self) {
         for _ in 0..100 {
             tokio::task::yield_now().await;
@@ -52,7 +51,7 @@ impl Moving {
         self.cluster.log.catch_up(0);
     }
 
-    /// The new session has the call, and answers it.
+    /// Receives the call on the new session and replies.
     async fn answer(&mut self) {
         let call = self.new.next_call().await;
         self.new.answer(1, &call, Bytes::from_static(b"there")).await;

@@ -1,4 +1,4 @@
-//! Calls to one session of this node: once, or not at all.
+//! Calls pinned to one local session are attempted at most once.
 
 use std::{sync::Arc, time::Duration};
 
@@ -29,7 +29,7 @@ async fn a_call_to_a_session_is_not_sent_to_the_next_one() {
     agent.next_call().await;
     drop(agent);
 
-    // Another agent process: nobody can say what the former one did.
+    // A different agent process cannot report whether the previous one executed the call.
     let mut agent = Agent::connect(cluster.router(1)).await;
     let second = agent.attach(1, attach("d", 6, 1, profile(2))).await.epoch;
     let failed = failure(waiting).await;

@@ -1,4 +1,4 @@
-//! Many calls of one caller in one task: each ends as it would have by itself.
+//! Calls in a pipeline have the same results as individual calls.
 
 use std::{
     collections::BTreeMap,
@@ -113,7 +113,7 @@ async fn a_holder_that_says_nothing_is_not_waited_for() {
     assert_eq!(cluster.router(1).calls_in_flight(), 0);
 }
 
-/// Counts how often it is woken.
+/// A waker that counts its wakeups.
 #[derive(Default)]
 struct Wakes(AtomicUsize);
 
@@ -132,7 +132,8 @@ async fn an_answer_that_has_come_counts_though_its_caller_looks_late() {
     pipeline.start(1, call_within("d", timeout));
     let _received = agent.next_call().await;
     tokio::time::sleep(timeout).await;
-    // The call is cancelled now, and its holder says where its time ran out.
+    // The call is cancelled at this point, and its holder reports the stage in which the deadline
+    // expired.
     let wakes = Arc::<Wakes>::default();
     let waker = Waker::from(Arc::clone(&wakes));
     assert!(pipeline.poll_ended(&mut Context::from_waker(&waker)).is_pending());
@@ -153,8 +154,8 @@ async fn what_one_node_cannot_take_goes_to_another() {
     let second = there.next_call().await;
     here.answer(1, &first, Bytes::from_static(b"a")).await;
     assert_eq!(ended(&mut pipeline).await.tag, 1);
-    // The agent is full though its node did not know: nothing was executed, so that the other one
-    // gets it.
+    // The agent refuses the call as busy although its node saw spare capacity. The call was not
+    // executed, so it is rerouted to the other device.
     let reason = device::RefusedReason::Busy.into();
     let refused = device::Refused { tag: second.tag, reason, message: String::new() };
     let _ = there.say(1, Up::Refused(refused)).await;

@@ -1,5 +1,8 @@
-//! Devices that lose their connection with calls in flight, and come back: to their session
-//! (`own_session`), to a new one, often on another node, or by `detours`.
+//! Devices that lose their connection with calls in flight and then open a new session, often on
+//! another node.
+//!
+//! `own_session` covers resuming the same session, and `detours` covers repeated losses and unusual
+//! orderings.
 
 mod detours;
 mod own_session;
@@ -40,7 +43,7 @@ fn holder(cluster: &Cluster, seen_from: u64) -> Option<NodeId> {
     }
 }
 
-/// A device with instance 5 on a node.
+/// Attaches a device with instance ID 5 to `node`.
 async fn device(cluster: &Cluster, node: u64, capacity: u32) -> (Agent, Attached) {
     let mut agent = Agent::connect(cluster.router(node)).await;
     let attached = agent.attach(1, attach("d", 5, 1, profile(capacity))).await;
@@ -48,7 +51,7 @@ async fn device(cluster: &Cluster, node: u64, capacity: u32) -> (Agent, Attached
     (agent, attached)
 }
 
-/// The next attach of the same agent, which has lost its connection and names all its calls.
+/// Builds the same agent's next attach after a connection loss, with a complete resume report.
 fn again(former: &Attached, number: u64, capacity: u32) -> device::Attach {
     device::Attach {
         cluster_id: former.cluster_id.clone(),
@@ -59,7 +62,7 @@ fn again(former: &Attached, number: u64, capacity: u32) -> device::Attach {
     }
 }
 
-/// Answers a call by its token alone, as a device does that got it on an earlier connection.
+/// Replies to a call by token, as a device does for a call from an earlier connection.
 async fn replay(agent: &mut Agent, call: &device::Call, payload: &'static [u8]) {
     let call = device::Call { tag: 0, ..call.clone() };
     agent.answer(1, &call, Bytes::from_static(payload)).await;
@@ -125,7 +128,7 @@ async fn a_call_outlives_the_node_that_held_its_device() {
     let received_grouped = agent.next_call().await;
     let never = invoke(cluster.router(1), call_to("d"));
     agent.next_call().await;
-    // The holder says whom it picked only of calls that last.
+    // The holder reports the picked device only for long-running calls.
     let told = || cluster.router(1).link(NodeId(2)).is_some_and(|link| link.picked == 1);
     wait_until("the holder says which device has the group's call", told).await;
     cluster.cut(2);
@@ -137,7 +140,7 @@ async fn a_call_outlives_the_node_that_held_its_device() {
     agent.attach(1, attach).await;
     let never = tokio::select! {
         never = failure(never) => never,
-        // It is pinged before its word is taken.
+        // Keep reading, because the node pings the device before it trusts the resume report.
         frame = agent.next() => panic!("expected nothing, got {frame:?}"),
     };
     assert_eq!((never.reason, never.outcome), (Reason::DeviceLost, Outcome::NotExecuted));
@@ -152,7 +155,7 @@ async fn an_attach_that_was_given_up_says_nothing_of_later_calls() {
     let cluster = Cluster::start(3).await;
     let (mut agent, first) = device(&cluster, 2, 1).await;
     agent.answers_pings = false;
-    // The device turns to the third node, has no answer, and comes back.
+    // The device tries the third node, gets no response, and returns to its previous node.
     let gate = cluster.registrar(3).gate.lock().await;
     let mut given_up = Agent::connect(cluster.router(3)).await;
     let _ = given_up.say(1, Up::Attach(again(&first, 2, 1))).await;
@@ -164,7 +167,7 @@ async fn an_attach_that_was_given_up_says_nothing_of_later_calls() {
     cluster.cut(2);
     drop(agent);
     wait_until("the link is down", || cluster.router(1).link(NodeId(2)).is_some_and(|link| !link.up)).await;
-    // Now its attach there is committed, and nobody has noticed that it is gone.
+    // The abandoned attach now commits, before the third node has detected that the device is gone.
     drop(gate);
     wait_until("the third node has it", || holder(&cluster, 1) == Some(NodeId(3))).await;
     let mut agent = Agent::connect(cluster.router(3)).await;
@@ -190,7 +193,7 @@ async fn an_attach_says_nothing_of_calls_that_came_over_it() {
     cluster.mend(2);
     wait_until("the link is up again", || cluster.router(1).link(NodeId(2)).is_some_and(|link| link.up))
         .await;
-    // The same stream goes on under a newer epoch.
+    // The session continues on the same connection with a new epoch.
     cluster.down(2);
     cluster.up(2, 2);
     assert!(matches!(agent.next().await, Down::Attached(renewed) if renewed.epoch > first.epoch));
@@ -207,7 +210,7 @@ async fn an_answer_is_taken_only_from_the_device_that_has_the_call() {
     let (mut agent, first) = device(&cluster, 2, 1).await;
     let waiting = invoke(cluster.router(1), call_to("d"));
     let received = agent.next_call().await;
-    // Another device, which had a session of its own before and now claims the call.
+    // A different device, with a valid previous session of its own, claims the call.
     let mut thief = Agent::connect(cluster.router(3)).await;
     let own = thief.attach(1, attach("e", 9, 1, profile(1))).await;
     thief.finish();
@@ -261,7 +264,8 @@ async fn a_place_that_a_former_call_took_ends_with_its_session() {
     let again = invoke(cluster.router(2), again);
     agent.next_call().await;
     assert_eq!(cluster.router(2).device_calls(), 2, "the former call has its place");
-    // Superseded while it has a call that does not wait for the device's return, and then lost.
+    // The session is superseded while it has a call that does not wait for a reconnect, and then
+    // loses its connection.
     let mut next = Agent::connect(cluster.router(1)).await;
     next.attach(1, device::Attach { attach_number: 3, ..attach }).await;
     drop(agent);

@@ -1,5 +1,6 @@
-//! Calls to a group that nobody is in: refused at once, and nothing is left of them. Alone in its
-//! binary, because it counts what the whole process allocates.
+//! Calls to an empty group are refused immediately and leak nothing.
+//!
+//! This test has its own binary because it counts the allocations of the whole process.
 
 #![allow(clippy::expect_used, clippy::panic, reason = "tests fail by panicking")]
 
@@ -24,13 +25,14 @@ use tracing::{Event, Metadata, Subscriber, span};
 static ALLOCATOR: &StatsAlloc<System> = &INSTRUMENTED_SYSTEM;
 
 const REFUSALS: u64 = 10_000;
-/// What the rest of the process may keep meanwhile: less than a byte for each refusal would be.
+/// Allowance for memory that the rest of the process retains during the test. It is less than one
+/// byte per refusal.
 const ELSEWHERE_BYTES: usize = 8 * 1024;
-/// Allocations of one refusal: the call itself, its names and the answer. It had none of a table, a
-/// timer or a task.
+/// Allocations allowed per refusal: the call, its names and the failure, but no table entry, timer
+/// or task.
 const ALLOCATIONS: usize = 8;
 
-/// Counts what is logged.
+/// Counts log lines.
 struct Lines(Arc<AtomicUsize>);
 
 impl Subscriber for Lines {
@@ -57,7 +59,7 @@ impl Subscriber for Lines {
     fn exit(&self, _: &span::Id) {}
 }
 
-/// So many calls, a hundred at a time; each is refused.
+/// Makes `calls` calls in batches of a hundred, and checks that each is refused.
 async fn refuse(pipeline: &mut Pipeline<FakeRegistrar>, calls: u64) {
     for first in (0..calls).step_by(100) {
         (first..first + 100).for_each(|tag| pipeline.start(tag, call()));

@@ -1,8 +1,7 @@
-//! An agent of a released version at a node of this one: it says the frames that were recorded, and
-//! is served.
+//! Compatibility test: replays the recorded frames of a released agent against the current router.
 //!
-//! `agent/tests/released_node.rs` explains the recording. A node chooses epochs, tags and tokens
-//! itself, so they are put into the recorded frames as the agent would have put them.
+//! `agent/tests/released_node.rs` describes the recording. The node chooses epochs, tags and
+//! tokens, so the test substitutes them into the recorded frames as the agent would have.
 
 use std::time::Duration;
 
@@ -17,7 +16,7 @@ use crate::testbed::{Cluster, agent::Agent, registrar::FakeRegistrar};
 
 const CONVERSATION: &str = include_str!("../../proto/session/released/conversation.txt");
 
-/// The agent's frames, in order.
+/// Returns the agent's recorded frames, in order.
 fn recorded() -> impl Iterator<Item = Up> {
     CONVERSATION.lines().filter_map(|line| line.strip_prefix("agent ")).map(|line| {
         let (_, digits) = line.split_once(' ').expect("a slot and a frame");
@@ -35,7 +34,7 @@ fn invoke(router: &Router<FakeRegistrar>) -> JoinHandle<Result<Reply, Failure>> 
     tokio::spawn(async move { router.invoke(call).await })
 }
 
-/// Says Hello and hears that both sides wait for credit.
+/// Sends `Hello` and checks that credit-based flow control is negotiated.
 async fn greet(agent: &mut Agent, hello: Up) {
     assert!(matches!(hello, Up::Hello(_)));
     let _ = agent.say(0, hello).await;
@@ -71,7 +70,7 @@ async fn a_released_agent_attaches_answers_and_comes_back() {
     let _ = agent.say(1, Up::Result(result)).await;
     assert_eq!(&short.await.expect("the task ends").expect("a reply").payload[..], b"short");
 
-    // A long one, which waits for credit.
+    // A long result, which waits for credit.
     let long = invoke(router);
     let second_call = agent.next_call().await;
     let tag = second_call.tag;
@@ -97,7 +96,7 @@ async fn a_released_agent_attaches_answers_and_comes_back() {
     let failure = refused.await.expect("the task ends").expect_err("it is refused");
     assert_eq!(failure.reason, Reason::ActionUnknown);
 
-    // Its connection breaks, and it resumes the session by another one.
+    // The connection breaks, and the agent resumes its session on a new one.
     drop(agent);
     let mut agent = Agent::silent(router);
     greet(&mut agent, next()).await;
@@ -108,7 +107,7 @@ async fn a_released_agent_attaches_answers_and_comes_back() {
     let resumed = attach(&mut agent, again).await;
     assert!(resumed.resumed && resumed.epoch == session.epoch, "{resumed:?}");
 
-    // It sends its results again, of which nobody waits for any, and detaches.
+    // The agent resends its results, which no caller is waiting for, and detaches.
     for frame in frames {
         assert!(agent.say(1, frame).await.is_continue());
     }

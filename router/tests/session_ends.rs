@@ -1,4 +1,5 @@
-//! One node, and how its device sessions end: lost, superseded, closed, cut, drained.
+//! The ways in which a session on a single node ends: connection loss, supersession, closure,
+//! timeout and draining.
 
 use std::time::Duration;
 
@@ -143,7 +144,7 @@ async fn a_connection_that_does_not_read_is_cut_and_nobody_waits_for_it() {
     let cluster = Cluster::start(1).await;
     let mut agent = Agent::attached(cluster.router(1), "d", 1).await;
     let stuck = invoke(cluster.router(1), call_within("d", HEARTBEAT_INTERVAL * 6));
-    // It writes, but does not read.
+    // The agent keeps writing but never reads.
     for _ in 0..12 {
         tokio::time::sleep(HEARTBEAT_INTERVAL / 5).await;
         let _ = agent.say(0, Up::Pong(device::Pong { number: 0 })).await;

@@ -1,4 +1,4 @@
-//! One node, its devices and their calls, over channels.
+//! Sessions and calls on a single node, with devices connected over channels.
 
 use std::time::Duration;
 
@@ -81,7 +81,7 @@ async fn a_caller_that_names_another_group_learns_nothing_of_a_device() {
     let _agent = Agent::attached(router, "e", 1).await;
     cluster.disable("e");
     assert_eq!(asked("e").await, unknown, "disabled");
-    // Its own group may know.
+    // Only callers of the device's own group see that it is disabled.
     assert_eq!(failure(invoke(router, of_group("g", "e"))).await.reason, Reason::DeviceDisabled);
     assert_eq!(failure(invoke(router, of_group("g", "d"))).await.reason, Reason::NotConnected);
 }
@@ -167,7 +167,7 @@ async fn a_call_of_twenty_seconds_is_answered() {
     let mut agent = Agent::attached(cluster.router(1), "d", 1).await;
     let waiting = invoke(cluster.router(1), call_within("d", Duration::from_secs(30)));
     let received = agent.next_call().await;
-    // Stays alive by answering Pings.
+    // Reading frames keeps the connection alive, because the agent responds to pings.
     let asleep = tokio::time::timeout(Duration::from_secs(20), agent.next_frame()).await;
     assert!(asleep.is_err());
     agent.answer(1, &received, Bytes::from_static(b"slow")).await;
@@ -317,7 +317,7 @@ async fn the_next_session_of_a_slot_gets_nothing_of_the_former_one() {
     let first = agent.attach(1, attach("d", 5, 1, profile(1))).await;
     let ended = invoke(cluster.router(1), large(1));
     assert!(matches!(agent.next().await, Down::Call(call) if call.payload.len() < 500_000));
-    // An operator ends the session while the rest is on its way.
+    // An operator ends the session while the remaining chunks are in transit.
     cluster.log.change(NodeId(1), DeviceKey::new("", "d"), ChangeKind::Close(Epoch(first.epoch)));
     assert!(matches!(agent.next().await, Down::Closed(_)));
     assert_eq!(failure(ended).await.outcome, Outcome::Unknown);

@@ -1,5 +1,4 @@
-//! Hostile devices and peers speak to a whole router: the stories that fuzzing kept, and some new
-//! ones, the same each time.
+//! Runs the fuzz harnesses in `hostile` on their saved corpus and on deterministic random inputs.
 
 use std::{fs, path::PathBuf};
 
@@ -7,15 +6,17 @@ use rand::{Rng, SeedableRng, rngs::StdRng};
 
 use crate::hostile::{device_stream, inbound_link, outbound_link};
 
-/// The same each time: what is found is found again.
+/// A fixed seed makes failures reproducible.
 const SEED: u64 = 0x0ddb_17e5;
-/// New stories of each kind; of those over a real connection a tenth.
+/// Number of random inputs per harness. The harness that uses a real connection runs a tenth as
+/// many.
 const STORIES: usize = 1_000;
-/// The longest of them, in bytes.
+/// Maximum length of a random input, in bytes.
 const LONGEST: usize = 2_000;
 
-/// Tells the stories that the fuzz target of this name has kept, then new ones. In one of ten at
-/// least, on average, a call gets to a device: otherwise they are all over before they begin.
+/// Runs `story` on the corpus of the fuzz target `target`, then on `new` random inputs. Requires an
+/// average of one delivered call per ten inputs, to show that the inputs are not all rejected
+/// early.
 fn tell(target: &str, story: fn(&[u8]) -> usize, new: usize) {
     let corpus: PathBuf =
         [env!("CARGO_MANIFEST_DIR"), "../cluster-tests/fuzz/corpus", target].iter().collect();

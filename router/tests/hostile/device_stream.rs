@@ -1,5 +1,5 @@
-//! A hostile agent: it says what an agent may say, of calls that it got, of others and of none, on
-//! two connections.
+//! Fuzzes the device protocol. A misbehaving agent sends well-formed frames on two connections,
+//! referring to its own calls, other devices' calls and calls that do not exist.
 
 use std::time::Duration;
 
@@ -17,13 +17,13 @@ use super::{
 };
 use crate::testbed::{agent::incoming, registrar::FakeRegistrar};
 
-/// How long nothing must come before everything is taken for heard.
+/// The idle time after which all pending frames are assumed to have been received.
 const MOMENT: Duration = Duration::from_millis(1);
-/// Frames that are heard at once: what repeats itself for ever is heard later.
+/// Maximum number of frames read per step, so that an endless stream cannot block the run.
 const HEARD: usize = 256;
 
-/// The story of an agent that speaks to a whole router, frame by frame. Gives how many calls it
-/// got.
+/// Runs the fuzz input `bytes` as an agent against a complete router. Returns the number of calls
+/// that the agent received.
 pub(crate) fn device_stream(bytes: &[u8]) -> usize {
     play(async |stage: &mut Stage| {
         let mut script = Script::new(bytes);
@@ -41,12 +41,13 @@ pub(crate) fn device_stream(bytes: &[u8]) -> usize {
 struct Line {
     connection: DeviceConnection,
     outgoing: OutgoingFrames,
-    /// Frames that will come together with the next.
+    /// Frames to be delivered in one batch with the next frame.
     held_back: Vec<IncomingFrame>,
 }
 
 impl Line {
-    /// A connection, greeted as a rule: without a Hello nothing else is heard on it.
+    /// Opens a connection and usually sends `Hello`, without which the node rejects all other
+    /// frames.
     async fn open(router: &Router<FakeRegistrar>, script: &mut Script<'_>) -> Self {
         let (mut connection, outgoing) = router.connect("192.0.2.66:6666".to_owned());
         if !script.rarely() {
@@ -63,12 +64,12 @@ fn hello(script: &mut Script<'_>) -> Up {
     Up::Hello(device::Hello { protocol_min, protocol_max: 1, agent, credit })
 }
 
-/// What the agent has of the node.
+/// The misbehaving agent's state.
 struct Stranger {
     lines: [Line; 2],
     calls: Vec<device::Call>,
     attached: Vec<device::Attached>,
-    /// How many attaches it has said.
+    /// Number of attaches sent so far.
     attaches: u64,
 }
 
@@ -78,7 +79,7 @@ impl Stranger {
         Self { lines, calls: Vec::new(), attached: Vec::new(), attaches: 0 }
     }
 
-    /// The first bit says on which connection.
+    /// Runs one step. The first bit of its input selects the connection.
     async fn step(&mut self, script: &mut Script<'_>, stage: &mut Stage) {
         let byte = script.byte();
         let at = usize::from(byte % 2);
@@ -97,7 +98,7 @@ impl Stranger {
                 let (line, then) = (&mut self.lines[at], script.one_of(8));
                 line.held_back.push(incoming(&request));
                 if then == 0 {
-                    // It comes together with the next.
+                    // Batch this frame with the next one.
                     return;
                 }
                 let goes_on = line.connection.received(&mut line.held_back).await.is_continue();
@@ -166,7 +167,7 @@ impl Stranger {
                 return (request.frame.is_some() && !speaks_for_another).then_some(request);
             }
         };
-        // Each of the two devices has its slot, as a rule.
+        // Usually address each of the two devices by its correct slot.
         let slot = match &frame {
             Up::Attach(attach) if attach.device_id == "a" => 1,
             Up::Attach(_) => 2,
@@ -207,7 +208,7 @@ impl Stranger {
         }
     }
 
-    /// One of the last calls that came.
+    /// Picks one of the most recently received calls.
     fn call(&self, script: &mut Script<'_>) -> Option<&device::Call> {
         self.calls.iter().nth_back(script.one_of(4))
     }

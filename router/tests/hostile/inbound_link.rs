@@ -1,5 +1,5 @@
-//! A hostile peer that sends calls: payloads that do not add up, names that came before, times that
-//! are none, answers that nobody asked for.
+//! Fuzzes the holder's end of a link. A misbehaving origin sends inconsistent payload lengths,
+//! duplicate IDs, invalid durations and unsolicited results.
 
 use std::{sync::Arc, time::Duration};
 
@@ -27,15 +27,15 @@ use super::{
 };
 use crate::testbed::agent::Agent;
 
-/// How long nothing must come before everything is taken for heard.
+/// The idle time after which all pending packets are assumed to have been received.
 const MOMENT: Duration = Duration::from_millis(1);
-/// Packets that are heard at once.
+/// Maximum number of packets read per step.
 const HEARD: usize = 256;
-/// A device that has calls and never says a word of them.
+/// A device that receives calls but never replies.
 const MUTE: &str = "b";
 
-/// The story of a peer that speaks over a link to a whole router, frame by frame. Gives how many
-/// calls got to a device.
+/// Runs the fuzz input `bytes` as an origin against a complete router. Returns the number of calls
+/// that reached a device.
 pub(crate) fn inbound_link(bytes: &[u8]) -> usize {
     play(async |stage: &mut Stage| {
         let mut script = Script::new(bytes);
@@ -69,7 +69,7 @@ pub(crate) fn inbound_link(bytes: &[u8]) -> usize {
     })
 }
 
-/// Keeps the tokens of all calls; answers pings alone.
+/// Records the token of each call and responds only to pings.
 async fn listen(mut agent: Agent, tokens: Arc<Mutex<Vec<CallToken>>>) {
     while let Some(response) = agent.next_frame().await {
         if let Some(Down::Call(call)) = response.frame {
@@ -78,7 +78,7 @@ async fn listen(mut agent: Agent, tokens: Arc<Mutex<Vec<CallToken>>>) {
     }
 }
 
-/// The call that a device's token names.
+/// Decodes a call token as a device receives it.
 pub(super) fn named(token: &[u8]) -> CallToken {
     let number = |at: usize| {
         let part = token.get(at..at + 8).and_then(|part| part.try_into().ok());
@@ -104,12 +104,12 @@ impl Origin {
         ] {
             request.metadata_mut().insert(name, value.parse().expect("a value"));
         }
-        // Without a connection: what is sent is encoded and read all the same.
+        // There is no network connection, but frames are still encoded and decoded.
         let opened = LinkServiceClient::new(stage.router().link_service()).link(request).await;
         Self { packets, answers: opened.expect("the link opens").into_inner() }
     }
 
-    /// Over another link, if this one was given up.
+    /// Sends a packet, opening a new link first if the router has closed this one.
     async fn say(&mut self, packet: LinkRequest, stage: &Stage) {
         if self.packets.send(packet).await.is_err() {
             *self = Self::open(stage).await;
@@ -154,7 +154,7 @@ fn chunk(script: &mut Script<'_>) -> LinkChunk {
     LinkChunk { data: script.payload(), last: script.flag() }
 }
 
-/// A device, and its epoch as a rule.
+/// Picks a device and, usually, its correct epoch.
 fn device(script: &mut Script<'_>, stage: &Stage) -> (&'static str, u64) {
     let device = [BYSTANDER, MUTE, "nobody", ""][script.one_of(4)];
     let known = stage.cluster.registrar(1).view().device(&DeviceKey::new("", device));
@@ -217,7 +217,7 @@ fn replay(script: &mut Script<'_>, stage: &Stage, tokens: &[CallToken]) -> Repla
     }
 }
 
-/// A device's answer, with times that need not be any.
+/// Generates a reply whose timings may be invalid.
 pub(super) fn reply(script: &mut Script<'_>) -> ForwardReply {
     let payload = script.payload();
     ForwardReply {

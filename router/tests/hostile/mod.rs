@@ -1,11 +1,13 @@
-//! Strangers who know the protocol and do not keep to it: arbitrary bytes decide what they say, in
-//! which order, and when they leave. Each story ends with a router that serves others and has
-//! nothing left of it.
+//! Fuzz harnesses in which agents and peers violate their protocols.
 //!
-//! `tests/strangers.rs` tells some of them each time, `cluster-tests/fuzz` for as long as one
-//! likes.
+//! The fuzz input determines which frames they send, in which order, and when they disconnect.
+//! After each run, the router must still serve other devices and must have released all state from
+//! the run.
+//!
+//! `tests/strangers.rs` runs a fixed set of inputs in every test run, and `cluster-tests/fuzz` runs
+//! the same harnesses under a fuzzer.
 
-#![allow(dead_code, reason = "each fuzz target tells one kind of story")]
+#![allow(dead_code, reason = "each fuzz target uses only one harness")]
 
 pub(crate) mod device_stream;
 pub(crate) mod inbound_link;

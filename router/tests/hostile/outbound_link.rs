@@ -1,5 +1,5 @@
-//! A hostile peer that holds a device: it answers the calls of the router with whatever an answer
-//! may be, and with what it may not. The router dials it, so that this one goes over a real
+//! Fuzzes the origin's end of a link. A misbehaving holder responds to the router's calls with both
+//! valid and invalid frames. The router dials the holder, so this harness uses a real loopback
 //! connection.
 
 use std::{net::SocketAddr, sync::Arc, time::Duration};
@@ -38,17 +38,17 @@ use super::{
 };
 use crate::testbed::wait_until;
 
-/// How long nothing must come before everything is taken for heard. The clock jumps while packets
-/// are on their way.
+/// The idle time after which all pending packets are assumed to have been received. It is long
+/// because the paused clock advances while packets are in transit.
 const MOMENT: Duration = Duration::from_millis(100);
-/// How long a router may need to dial.
+/// Time allowed for the router to dial.
 const DIALLED: Duration = Duration::from_secs(30);
-/// Packets that are heard at once.
+/// Maximum number of packets read per step.
 const HEARD: usize = 16;
 const HOLDER: NodeId = NodeId(2);
 
-/// The story of a peer that answers a whole router's calls, frame by frame. Gives how many calls
-/// its last link brought.
+/// Runs the fuzz input `bytes` as a holder against a complete router. Returns the number of calls
+/// received on the last link.
 pub(crate) fn outbound_link(bytes: &[u8]) -> usize {
     play(async |stage: &mut Stage| {
         let mut script = Script::new(bytes);
@@ -56,7 +56,7 @@ pub(crate) fn outbound_link(bytes: &[u8]) -> usize {
         join(stage, listener.local_addr().expect("an address"));
         let (opened, mut links) = mpsc::channel(4);
         let server = tokio::spawn(serve(listener, Holder { opened }));
-        // A clock that jumps would end the dial before the greetings have arrived.
+        // With a paused clock, the dial would time out before the handshake completes.
         resume();
         let mut link = timeout(DIALLED, links.recv()).await.expect("the holder is dialled").expect("a link");
         let is_up = || stage.router().link(HOLDER).is_some_and(|link| link.up);
@@ -89,7 +89,7 @@ pub(crate) fn outbound_link(bytes: &[u8]) -> usize {
     })
 }
 
-/// The registry knows the holder, and that it has the devices that are called.
+/// Registers the holder at `address`, with sessions for the devices that will be called.
 fn join(stage: &Stage, address: SocketAddr) {
     let log = &stage.cluster.log;
     let addresses = Addresses { peer: address.to_string(), ..Addresses::default() };
@@ -119,7 +119,7 @@ fn join(stage: &Stage, address: SocketAddr) {
 }
 
 async fn serve(listener: TcpListener, holder: Holder) {
-    // Thousands of stories would use up the ports of this machine if each connection lingered.
+    // Lingering connections from thousands of runs would exhaust the machine's ports.
     let incoming = TcpListenerStream::new(listener).map(|accepted| {
         let connection = accepted?;
         connection.set_zero_linger()?;
@@ -148,11 +148,11 @@ impl LinkService for Holder {
     }
 }
 
-/// One link, as the holder has it.
+/// The holder's end of one link.
 struct Link {
     calls: Streaming<LinkRequest>,
     answers: mpsc::Sender<Result<LinkResponse, Status>>,
-    /// The calls that came, by their names on the link.
+    /// IDs of the calls received so far.
     heard: Vec<u64>,
 }
 
@@ -174,7 +174,8 @@ impl Link {
         }
     }
 
-    /// Nobody hears it if the router has given the link up: it opens another one.
+    /// Sends a packet. It is lost if the router has closed the link, in which case the router
+    /// redials.
     async fn say(&self, packet: LinkResponse) {
         let _ = timeout(DIALLED, self.answers.send(Ok(packet))).await;
     }

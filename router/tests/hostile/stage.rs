@@ -1,5 +1,5 @@
-//! Where strangers meet a router: one thread, a clock that jumps from one event to the next, a
-//! registry in memory, and a device that must be served whatever happens.
+//! The fuzzing environment: a router on one thread with a paused clock and an in-memory registry,
+//! plus a well-behaved device that must be served throughout.
 
 use std::{
     cell::Cell,
@@ -18,32 +18,30 @@ use tokio::{
 use super::script::Script;
 use crate::testbed::{Cluster, agent::Agent, call, call_to, registrar::FakeRegistrar};
 
-/// Whom strangers may not speak for.
+/// ID of the well-behaved device, which the fuzzed agents and peers never use.
 pub(crate) const BYSTANDER: &str = "bystander";
-/// Steps of a story: what comes after them says nothing new.
+/// Maximum number of steps per run. Longer runs reach no new states.
 pub(crate) const STEPS: usize = 300;
-/// Calls of a story.
+/// Maximum number of calls per run.
 const CALLS: usize = 64;
-/// Longer than any deadline, window and sweep of the stage.
+/// Longer than any deadline, resume window or sweep interval in the environment.
 const PATIENCE: Duration = Duration::from_secs(60);
 const HEARTBEAT: Duration = Duration::from_secs(1);
 
 static WATCH: Once = Once::new();
 
 thread_local! {
-    /// Tasks that panic end alone: somebody has to notice.
+    /// Set by the panic hook, because a panic in a spawned task would otherwise go unnoticed.
     static PANICKED: Cell<bool> = const { Cell::new(false) };
 }
 
-/// One node, the device that it is to serve, and who calls.
+/// One node, with its well-behaved device and the calls made so far.
 pub(crate) struct Stage {
-    /// The node, and the log of its registry.
     pub(crate) cluster: Cluster,
     calls: Vec<JoinHandle<Result<Reply, Failure>>>,
 }
 
-/// Plays a story on a stage of its own, and sees that nothing is left of it. Gives what the story
-/// gives.
+/// Runs `story` in a fresh environment, checks that no state has leaked, and returns its result.
 pub(crate) fn play<T>(story: impl AsyncFnOnce(&mut Stage) -> T) -> T {
     WATCH.call_once(|| {
         let told = panic::take_hook();
@@ -78,12 +76,11 @@ impl Stage {
         Self { cluster, calls: Vec::new() }
     }
 
-    /// The node's router.
     pub(crate) fn router(&self) -> &Router<FakeRegistrar> {
         self.cluster.router(1)
     }
 
-    /// Somebody calls a device, or any of a group.
+    /// Starts a call to a named device or to a group, as `script` decides.
     pub(crate) fn call(&mut self, script: &mut Script<'_>) {
         let sent = match script.one_of(3) {
             0 => call(),
@@ -103,8 +100,8 @@ impl Stage {
         }
     }
 
-    /// All strangers have gone: each call has an end, nothing is pending, and the bystander is
-    /// served as before.
+    /// Checks, after the fuzzed parties have disconnected, that every call has ended, that nothing
+    /// is pending, and that the well-behaved device is still served.
     async fn clear(self) -> Weak<FakeRegistrar> {
         let Self { cluster, calls } = self;
         for call in calls {
@@ -119,7 +116,7 @@ impl Stage {
         }
         let reply = router.invoke(call_to(BYSTANDER)).await.expect("the bystander is served");
         assert_eq!(reply.device_id, BYSTANDER);
-        // A session and its connection keep each other until one of them ends.
+        // A session and its connection refer to each other until one of them is closed.
         router.drain(Duration::ZERO).await;
         Arc::downgrade(&cluster.nodes[0].registrar)
     }

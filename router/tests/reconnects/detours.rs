@@ -1,4 +1,4 @@
-//! Devices whose way back is not straight, and what comes before it is expected.
+//! Reconnects that take several attempts, and messages that arrive in an unusual order.
 
 use super::*;
 
@@ -15,7 +15,8 @@ async fn an_answer_may_overtake_the_word_on_who_was_picked() {
     let received = agent.next_call().await;
     let lost = invoke(cluster.router(1), call());
     agent.next_call().await;
-    // The holder says whom it picked only of calls that last; this device is back before that.
+    // The holder reports the picked device only for long-running calls, and this device reconnects
+    // before that.
     drop(agent);
     let mut agent = Agent::connect(cluster.router(3)).await;
     let mut attach = again(&first, 2, 2);
@@ -24,7 +25,7 @@ async fn an_answer_may_overtake_the_word_on_who_was_picked() {
     replay(&mut agent, &received, b"x").await;
     assert!(cluster.router(1).link(NodeId(2)).is_some_and(|link| link.picked == 0), "it was quick enough");
     assert_eq!(&reply(answered).await.payload[..], b"x");
-    // The device does not know the other one: it surely did not begin, and may be sent anew.
+    // The resume report omits the other call, so it was never started and is sent again.
     let received = agent.next_call().await;
     agent.answer(1, &received, Bytes::from_static(b"y")).await;
     assert_eq!(&reply(lost).await.payload[..], b"y");
@@ -36,7 +37,7 @@ async fn a_device_that_is_lost_again_at_once_is_asked_again() {
     let (mut agent, first) = device(&cluster, 2, 1).await;
     let never = invoke(cluster.router(1), call_to("d"));
     agent.next_call().await;
-    // The holder is gone: it asks nobody itself.
+    // Take the holder down so that it cannot query the new session itself.
     cluster.log.hold_back(1);
     cluster.cut(2);
     drop(agent);
@@ -46,7 +47,7 @@ async fn a_device_that_is_lost_again_at_once_is_asked_again() {
     agent.answers_pings = false;
     let second = agent.attach(1, again(&first, 2, 1)).await;
     drop(agent);
-    // Nobody can say now whether it was there after the call.
+    // The session cannot be confirmed without its device, so the call must keep waiting.
     tokio::time::sleep(Duration::from_secs(3)).await;
     assert!(!never.is_finished(), "{:?}", never.await);
     let mut agent = Agent::connect(cluster.router(3)).await;
@@ -64,7 +65,7 @@ async fn a_device_is_asked_by_its_newest_session_whatever_came_before() {
     let never = invoke(cluster.router(2), call_to("d"));
     agent.next_call().await;
     drop(agent);
-    // Its first attach elsewhere is committed only after it was given up.
+    // The first attach to another node commits only after the agent has abandoned it.
     let gate = cluster.registrar(3).gate.lock().await;
     let mut given_up = Agent::connect(cluster.router(3)).await;
     let _ = given_up.say(1, Up::Attach(again(&first, 2, 1))).await;

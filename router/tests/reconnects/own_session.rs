@@ -1,4 +1,4 @@
-//! Devices that come back to the node that has their session.
+//! Devices that resume their session on the node that holds it.
 
 use super::*;
 
@@ -38,7 +38,7 @@ async fn a_device_that_comes_back_goes_on_with_its_session_and_its_calls() {
     let reply = reply(here).await;
     assert_eq!((&reply.payload[..], reply.epoch.0), (&b"done"[..], first.epoch));
     assert!(reply.timings.device.is_some());
-    // Twice the same is once too often.
+    // A duplicate result is ignored.
     replay(&mut agent, &received_here, b"again").await;
     assert!(agent.hears_nothing().await);
 }
@@ -56,7 +56,7 @@ async fn a_connection_is_forgotten_once_its_session_has_moved_to_another() {
     };
     let TestNode { router, registrar, .. } = nodes.remove(0);
     drop(router);
-    // Each connection holds all of its node's sessions, and with them the registrar.
+    // Each connection keeps its node's sessions alive, and through them the registrar.
     wait_until("nothing is left of the node", || Arc::strong_count(&registrar) == 1).await;
 }
 
