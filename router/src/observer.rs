@@ -131,7 +131,7 @@ fn farewell(cause: CloseCause) -> (CloseCode, &'static str) {
         CloseCause::Asked => (CloseCode::Disconnected, "an operator ended the session"),
         CloseCause::Disabled => (CloseCode::Forbidden, "an administrator disabled the device"),
         CloseCause::Deleted => (CloseCode::Disconnected, "an administrator deleted the device's record"),
-        CloseCause::NodeLost => (CloseCode::GoingAway, "the node lost its place in the cluster"),
+        CloseCause::NodeLost => (CloseCode::GoingAway, "the node lost its lease in the cluster"),
     }
 }
 
@@ -141,7 +141,7 @@ async fn close_orphans<R: Registrar>(
 ) {
     while let Some((device, epoch)) = orphans.recv().await {
         let Some(sessions) = sessions.upgrade() else { return };
-        tracing::debug!(%device, %epoch, "closing a session whose attach was given up");
+        tracing::debug!(%device, %epoch, "closing the session of an abandoned attach");
         sessions.table.registry.close(device, epoch);
     }
 }

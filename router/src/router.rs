@@ -297,7 +297,11 @@ impl<R: Registrar> Router<R> {
     /// its own choice before it leaves this one, so a second round may be needed.
     pub fn rebalance(&self, per_second: u32) -> DeviceMoves {
         let moves = self.balance().moves;
-        self.inner.sessions.move_some(&moves, per_second, "the node has more devices than others")
+        self.inner.sessions.move_some(
+            &moves,
+            per_second,
+            "rebalancing: this node has more than its share of the devices",
+        )
     }
 
     /// Drains the node before shutdown.

@@ -259,7 +259,7 @@ impl Permit {
         if before < limits::BROADCASTS {
             return Ok(permit);
         }
-        let message = format!("{} broadcasts run on this node", limits::BROADCASTS);
+        let message = format!("too many concurrent broadcasts on this node (limit {})", limits::BROADCASTS);
         Err(Failure::not_executed(Reason::Overloaded, message).retry_after(limits::BROADCAST_PAUSE))
     }
 }
@@ -292,9 +292,10 @@ async fn find<R: Registrar>(
     });
     let (targets, index) = found
         .await
-        .map_err(|_stopping| Failure::not_executed(Reason::ShuttingDown, "the node shuts down"))?;
+        .map_err(|_stopping| Failure::not_executed(Reason::ShuttingDown, "the node is shutting down"))?;
     if targets.overflowed() {
-        let message = format!("more than {} devices match: narrow it by labels", targets.len());
+        let message =
+            format!("more than {} devices match the broadcast; use labels to select fewer", targets.len());
         return Err(Failure::not_executed(Reason::Overloaded, message));
     }
     if targets.len() == 0 { Err(no_device()) } else { Ok((targets, index)) }

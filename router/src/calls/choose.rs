@@ -140,7 +140,7 @@ impl<R: Registrar> Engine<R> {
                 active.search.followed = true;
                 return Next::Attempt;
             }
-            Ok(_) => Failure::not_executed(Reason::StaleRoute, "the device has another session"),
+            Ok(_) => Failure::not_executed(Reason::StaleRoute, "the device has moved to a different session"),
             Err(failure) => failure,
         };
         Next::End(Box::new(failure))

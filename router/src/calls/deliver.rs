@@ -83,9 +83,11 @@ impl SentAttempt {
         }
         match answered {
             Ok(Ok(answer)) => answer,
-            Ok(Err(_lost)) => {
-                Err(Failure::new(Reason::Internal, Outcome::Unknown, "the call's answer was lost"))
-            }
+            Ok(Err(_lost)) => Err(Failure::new(
+                Reason::Internal,
+                Outcome::Unknown,
+                "the call's result was lost inside the node",
+            )),
             Err(_elapsed) => Err(self.give_up()),
         }
     }

@@ -88,7 +88,11 @@ impl<R: Registrar> Engine<R> {
     /// Completes the accounting of a call that its caller abandoned.
     pub(super) fn cancelled(&self, active: &ActiveCall) {
         let took = self.leave(active, Instant::now());
-        let failure = Failure::new(Reason::Cancelled, Outcome::Unknown, "the caller went away");
+        let failure = Failure::new(
+            Reason::Cancelled,
+            Outcome::Unknown,
+            "the caller cancelled the call or disconnected",
+        );
         self.failed(active, &failure, took);
     }
 
@@ -124,11 +128,12 @@ impl<R: Registrar> Engine<R> {
     /// Fails if the node is shutting down or `payload` exceeds the size limit.
     pub(super) fn check(&self, payload: &[u8]) -> Result<(), Failure> {
         if self.stopped.load(Ordering::Relaxed) {
-            return Err(Failure::not_executed(Reason::ShuttingDown, "the node shuts down"));
+            return Err(Failure::not_executed(Reason::ShuttingDown, "the node is shutting down"));
         }
         let limit = self.context.config.max_payload_bytes;
         if payload.len() > limit {
-            let message = format!("the payload has {} bytes, the limit is {limit}", payload.len());
+            let message =
+                format!("the payload of {} bytes exceeds the limit of {limit} bytes", payload.len());
             return Err(Failure::not_executed(Reason::PayloadTooLarge, message));
         }
         Ok(())

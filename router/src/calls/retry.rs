@@ -65,7 +65,7 @@ impl<R: Registrar> Engine<R> {
             let Some(_counted) = WaitingGuard::start(&self.waiting) else {
                 return Err(Failure::not_executed(
                     Reason::Overloaded,
-                    "too many calls wait for devices to connect",
+                    "too many calls are waiting for devices to connect",
                 ));
             };
             // Also poll: a device that resumes its session on another node causes no registry

@@ -36,7 +36,7 @@ use super::{
 use crate::{context::RouterContext, limits};
 
 /// The reason reported when the `LinksCut` failpoint closes a link.
-pub(super) const CUT_OFF: &str = "cut off on purpose";
+pub(super) const CUT_OFF: &str = "link cut by fault injection";
 
 /// The peer to dial.
 pub(crate) struct Target {
@@ -64,10 +64,12 @@ impl<R: Registrar> Dialer<R> {
                     let reason = self.attend(answers).await;
                     self.link.broken(Instant::now() + self.context.config.resume_window);
                     self.context.metrics.link_broke(&self.target.name);
-                    tracing::info!(peer = %self.target.name, reason, "the link to a node broke; dialling again");
+                    tracing::info!(peer = %self.target.name, reason, "lost link to peer; reconnecting");
                 }
-                Ok(Err(error)) => tracing::debug!(peer = %self.target.name, %error, "dialling a node failed"),
-                Err(_elapsed) => tracing::debug!(peer = %self.target.name, "dialling a node timed out"),
+                Ok(Err(error)) => {
+                    tracing::debug!(peer = %self.target.name, %error, "failed to connect to peer")
+                }
+                Err(_elapsed) => tracing::debug!(peer = %self.target.name, "timed out connecting to peer"),
             }
             let jittered = pause.mul_f64((1.0 + rng::random::<f64>()) / 2.0);
             tokio::select! {
@@ -111,7 +113,7 @@ impl<R: Registrar> Dialer<R> {
             return Err(DialError::NoNode(response.status()));
         }
         self.link.opened();
-        tracing::debug!(peer = %self.target.name, "the link to a node is open");
+        tracing::debug!(peer = %self.target.name, "connected to peer");
         Ok(IncomingPackets::new(response.into_body()))
     }
 
@@ -129,7 +131,7 @@ impl<R: Registrar> Dialer<R> {
                         return CUT_OFF;
                     }
                     if !self.link.tick(wire::beat(&self.context), due.elapsed()) {
-                        return "nothing was heard";
+                        return "heartbeat timeout";
                     }
                 }
                 packet = answers.next() => match packet {
@@ -154,7 +156,7 @@ impl<R: Registrar> Dialer<R> {
 enum DialError {
     #[error("{}", CUT_OFF)]
     CutOff,
-    #[error("this node belongs to no cluster yet")]
+    #[error("this node has not joined a cluster yet")]
     NoCluster,
     #[error(transparent)]
     Transport(#[from] tonic::transport::Error),
@@ -164,7 +166,7 @@ enum DialError {
     Failed(StdError),
     #[error("{}", .0.message())]
     Refused(Box<Status>),
-    #[error("the answer has the HTTP status {0}: it is not from a node")]
+    #[error("unexpected HTTP status {0}; check that the peer address points to a Rollcall node")]
     NoNode(StatusCode),
 }
 

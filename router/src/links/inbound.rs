@@ -131,7 +131,7 @@ impl Inbound {
                 self.push(|state| state.outbox.add_credit(call_id, bytes));
             }
             Some(call_frame::Kind::Call(_) | call_frame::Kind::Chunk(_)) | None => {
-                return Err("a frame of no known kind");
+                return Err("unknown frame type");
             }
         }
         Ok(None)
@@ -151,17 +151,20 @@ impl Inbound {
         let (arrived, expected) = (call.payload.len() as u64, call.payload_bytes);
         let mut state = self.state.lock();
         if state.outbox.queued() > 2 * limits::LINK_CALLS {
-            return Err("the origin does not read its replies");
+            return Err("the origin node is not reading its replies");
         }
         let room = state.calls.len() < limits::LINK_CALLS;
-        let Entry::Vacant(vacant) = state.calls.entry(call_id) else { return Err("a call id came twice") };
+        let Entry::Vacant(vacant) = state.calls.entry(call_id) else { return Err("duplicate call ID") };
         let refusal = if expected.max(arrived) > self.max_payload_bytes {
             Some(Failure::not_executed(
                 Reason::PayloadTooLarge,
-                "the payload is larger than the holder's limit",
+                "the payload exceeds the size limit of the device's node",
             ))
         } else if !room {
-            Some(Failure::not_executed(Reason::Overloaded, "the holder has too many calls of this link"))
+            Some(Failure::not_executed(
+                Reason::Overloaded,
+                "the device's node has too many forwarded calls in flight",
+            ))
         } else {
             None
         };
@@ -197,7 +200,9 @@ impl Inbound {
         let mut state = self.state.lock();
         // Ignore chunks of a call that has been refused or cancelled.
         let Some(call) = state.calls.get_mut(&call_id) else { return Ok(None) };
-        let Call::Assembling(arriving) = call else { return Err("a chunk of a call that is complete") };
+        let Call::Assembling(arriving) = call else {
+            return Err("received a chunk for a call that is already complete");
+        };
         match arriving.assembly.push(data, last) {
             Assembled::Partly => Ok(None),
             Assembled::Mismatch => Err("a call's chunks do not add up to its payload_bytes"),

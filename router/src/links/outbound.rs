@@ -116,7 +116,7 @@ impl OutboundLink {
             if state.outbox.is_full(payload.len() as u64) {
                 return Err(Failure::not_executed(
                     Reason::Overloaded,
-                    "the link to the device's node is full",
+                    "the send queue of the link to the device's node is full",
                 ));
             }
             let call_id = state.pending.insert(routed.token.call, waiter, sent);
@@ -277,7 +277,7 @@ fn unsent(why: CancelReason) -> Failure {
     match why {
         CancelReason::Deadline => Failure::deadline(Stage::Forward, Outcome::NotExecuted),
         CancelReason::Cancelled | CancelReason::Lost => {
-            Failure::not_executed(Reason::Cancelled, "the caller cancelled")
+            Failure::not_executed(Reason::Cancelled, "the caller cancelled the call")
         }
     }
 }

@@ -102,7 +102,7 @@ impl State {
             return Ok(FrameStatus::Late);
         };
         if pending.partial.is_some() {
-            return Err("a reply began twice");
+            return Err("duplicate first frame of a reply");
         }
         let first = std::mem::take(&mut reply.payload).into_bytes();
         let missing = payload_bytes - first.len() as u64;
@@ -122,7 +122,9 @@ impl State {
         answers: &mut SettledResults,
     ) -> Result<FrameStatus, &'static str> {
         let Some(pending) = self.pending.get_mut(call_id) else { return Ok(FrameStatus::Late) };
-        let Some(partial) = &mut pending.partial else { return Err("a chunk before its reply") };
+        let Some(partial) = &mut pending.partial else {
+            return Err("received a chunk before the first frame of its reply");
+        };
         match partial.assembly.push(data, last) {
             Assembled::Partly => Ok(FrameStatus::Expected),
             Assembled::Mismatch => Err("a reply's chunks do not add up to its payload_bytes"),

@@ -118,10 +118,12 @@ impl IncomingPackets {
     /// # Cancel safety
     /// No data is lost if the future is dropped.
     pub(crate) async fn next(&mut self) -> Result<Bytes, &'static str> {
-        const CLOSED: &str = "the other node closed it";
-        const FAILED: &str = "the transport failed";
+        const CLOSED: &str = "closed by peer";
+        const FAILED: &str = "transport error";
         loop {
-            if let Some(packet) = self.messages.next_message().map_err(|_| "a message that cannot be read")? {
+            if let Some(packet) =
+                self.messages.next_message().map_err(|_| "invalid or oversized gRPC message")?
+            {
                 return Ok(packet);
             }
             match self.body.frame().await.ok_or(CLOSED)?.map_err(|_| FAILED)?.into_data() {
@@ -170,15 +172,15 @@ mod tests {
             incoming(vec![data(b"\0\0\0\0\x03one\0\0"), data(b"\0\0\x03t"), data(b"wo"), status("0")]);
         assert_eq!(packets.next().await, Ok(Bytes::from_static(b"one")));
         assert_eq!(packets.next().await, Ok(Bytes::from_static(b"two")));
-        assert_eq!(packets.next().await, Err("the other node closed it"));
+        assert_eq!(packets.next().await, Err("closed by peer"));
     }
 
     #[tokio::test]
     async fn a_failure_and_a_message_above_the_limit_end_the_link() {
-        assert_eq!(incoming(vec![status("14")]).next().await, Err("the transport failed"));
+        assert_eq!(incoming(vec![status("14")]).next().await, Err("transport error"));
         assert_eq!(
             incoming(vec![data(b"\0\0\x40\0\x01")]).next().await,
-            Err("a message that cannot be read")
+            Err("invalid or oversized gRPC message")
         );
     }
 }

@@ -43,7 +43,7 @@ impl<R: Registrar> LinkReader<R> {
                 // link.
                 biased;
                 packet = tokio::time::timeout(limits::LINK_DEAD, packets.next()) => packet,
-                () = self.link.over.notified() => break "the transport is gone",
+                () = self.link.over.notified() => break "transport closed",
             };
             match packet {
                 Ok(Ok(_)) if faults::is_on(Failpoint::LinksCut) => break CUT_OFF,
@@ -53,10 +53,10 @@ impl<R: Registrar> LinkReader<R> {
                     }
                 }
                 Ok(Err(ended)) => break ended,
-                Err(_elapsed) => break "nothing was heard",
+                Err(_elapsed) => break "heartbeat timeout",
             }
         };
-        tracing::debug!(reason = broken, "the link of a node ended");
+        tracing::debug!(reason = broken, "inbound link closed");
         let Self { server, link, .. } = self;
         link.close();
         let window = server.sessions.table.context.config.resume_window;

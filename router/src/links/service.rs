@@ -75,7 +75,7 @@ impl<R: Registrar> Service<Request<Body>> for LinkServer<R> {
 impl<R: Registrar> LinkServer<R> {
     fn link(&self, request: Request<Body>) -> Result<Response<Body>, Status> {
         if request.uri().path() != wire::LINK_METHOD {
-            return Err(Status::unimplemented("there is no such method"));
+            return Err(Status::unimplemented("unknown gRPC method"));
         }
         if faults::is_on(Failpoint::LinksCut) {
             return Err(Status::unavailable(CUT_OFF));
@@ -98,13 +98,19 @@ impl<R: Registrar> LinkServer<R> {
         let given = |name: &str| metadata.get(name).and_then(|value| value.to_str().ok()).unwrap_or_default();
         let cluster = registry.view().cluster_id().map(|id| id.to_string());
         if cluster.as_deref() != Some(given(wire::CLUSTER_ID)) {
-            return Err(Status::failed_precondition("the link belongs to another cluster"));
+            return Err(Status::failed_precondition(
+                "link refused: the dialling node belongs to another cluster",
+            ));
         }
         if given(wire::TARGET_ID) != registry.node().to_string() {
-            return Err(Status::failed_precondition("the link is meant for another node"));
+            return Err(Status::failed_precondition(
+                "link refused: it is addressed to another node; check the peer address",
+            ));
         }
         if source(metadata) == NodeId(0) {
-            return Err(Status::failed_precondition("the link does not say which node opens it"));
+            return Err(Status::failed_precondition(
+                "link refused: the rollcall-source-id header is missing or invalid",
+            ));
         }
         Ok(())
     }

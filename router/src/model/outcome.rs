@@ -168,10 +168,10 @@ impl Failure {
     /// Creates a failure for a deadline that expired in `stage`.
     pub fn deadline(stage: Stage, outcome: Outcome) -> Self {
         let message = match stage {
-            Stage::Queue => "the deadline passed before a device had room",
-            Stage::Forward => "the deadline passed on the way to the device's node",
-            Stage::Write => "the deadline passed before the device's transport took the call",
-            Stage::Device => "the deadline passed while the device had the call",
+            Stage::Queue => "the deadline passed while waiting for an available device",
+            Stage::Forward => "the deadline passed while forwarding the call to the device's node",
+            Stage::Write => "the deadline passed before the call could be sent to the device",
+            Stage::Device => "the deadline passed while waiting for the device to reply",
         };
         Self { stage: Some(stage), ..Self::new(Reason::Deadline, outcome, message) }
     }

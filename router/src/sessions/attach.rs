@@ -91,7 +91,11 @@ impl<R: Registrar> Attaches<R> {
             }
             Err(wait) => {
                 context.metrics.shed(attach.work);
-                Err(later(CloseCode::Overloaded, "more devices come back than the node takes at once", wait))
+                Err(later(
+                    CloseCode::Overloaded,
+                    "the node is limiting the rate of attaches; retry later",
+                    wait,
+                ))
             }
         }
     }

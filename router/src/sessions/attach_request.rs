@@ -67,7 +67,7 @@ fn former(attach: &device::Attach) -> Option<Box<FormerSession>> {
 /// Returns a message that names the invalid field.
 pub(crate) fn check_attach(attach: device::Attach) -> Result<AttachRequest, String> {
     if attach.namespace.len() > limits::NAME_BYTES {
-        return Err(format!("namespace: longer than {} bytes", limits::NAME_BYTES));
+        return Err(format!("namespace: must not be longer than {} bytes", limits::NAME_BYTES));
     }
     check_name("device_id", &attach.device_id)?;
     if attach.instance == 0 {
@@ -95,7 +95,7 @@ pub(crate) fn check_attach(attach: device::Attach) -> Result<AttachRequest, Stri
 /// Returns a message that names the invalid field.
 pub(crate) fn check_profile(profile: device::Profile) -> Result<Profile, String> {
     if profile.groups.is_empty() {
-        return Err("profile.groups: at least one is needed".to_owned());
+        return Err("profile.groups: at least one group is required".to_owned());
     }
     check_count("profile.groups", profile.groups.len(), limits::GROUPS)?;
     check_count("profile.labels", profile.labels.len(), limits::LABELS)?;
@@ -112,7 +112,7 @@ pub(crate) fn check_profile(profile: device::Profile) -> Result<Profile, String>
         }
     }
     if profile.capacity > limits::CAPACITY {
-        return Err(format!("profile.capacity: more than {}", limits::CAPACITY));
+        return Err(format!("profile.capacity: must not be more than {}", limits::CAPACITY));
     }
     Ok(Profile::new(profile.groups, profile.labels, profile.actions, profile.capacity))
 }
@@ -121,7 +121,7 @@ fn check_name(field: &str, name: &str) -> Result<(), String> {
     match name.len() {
         0 => Err(format!("{field}: must not be empty")),
         1..=limits::NAME_BYTES => Ok(()),
-        _ => Err(format!("{field}: longer than {} bytes", limits::NAME_BYTES)),
+        _ => Err(format!("{field}: must not be longer than {} bytes", limits::NAME_BYTES)),
     }
 }
 

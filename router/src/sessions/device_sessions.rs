@@ -62,19 +62,19 @@ impl<R: Registrar> DeviceSessions<R> {
     /// Stops accepting devices and asks the attached ones to move before `within` has elapsed.
     pub(crate) fn start_draining(&self, within: Duration) -> DeviceMoves {
         self.table.context.start_draining();
-        self.move_all(within, "the node shuts down")
+        self.move_all(within, "the node is shutting down")
     }
 
     /// Closes the sessions that emit events. Returns the connections on which events may still arrive.
     pub(crate) fn stop_events(&self) -> Vec<Arc<Connection>> {
         let mut connections = self.connections.all();
-        connections.retain(|connection| connection.stop_events("the node shuts down"));
+        connections.retain(|connection| connection.stop_events("the node is shutting down"));
         connections
     }
 
     /// Closes all connections and ends all sessions, including detached ones.
     pub(crate) fn shut_down(&self) {
-        let shut_down = |connection: &Arc<Connection>| connection.shut_down("the node shuts down");
+        let shut_down = |connection: &Arc<Connection>| connection.shut_down("the node is shutting down");
         self.connections.all().iter().for_each(shut_down);
         self.table.detached.connections().iter().for_each(shut_down);
     }

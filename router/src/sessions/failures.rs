@@ -36,20 +36,26 @@ pub(crate) enum EndCause {
 pub(crate) fn given_up(why: CancelReason, stage: Stage, outcome: Outcome) -> Failure {
     match why {
         CancelReason::Deadline => Failure::deadline(stage, outcome),
-        CancelReason::Cancelled => Failure::new(Reason::Cancelled, outcome, "the caller cancelled"),
-        CancelReason::Lost => Failure::new(Reason::Cancelled, outcome, "the caller's node is gone"),
+        CancelReason::Cancelled => Failure::new(Reason::Cancelled, outcome, "the caller cancelled the call"),
+        CancelReason::Lost => {
+            Failure::new(Reason::Cancelled, outcome, "the link to the caller's node was lost")
+        }
     }
 }
 
 /// Returns the failure for a call whose session ended.
 pub(crate) fn session_ended(cause: EndCause, outcome: Outcome) -> Failure {
     if outcome != Outcome::NotExecuted {
-        return Failure::new(Reason::DeviceLost, outcome, "the device's session ended while it had the call");
+        return Failure::new(
+            Reason::DeviceLost,
+            outcome,
+            "the device's session ended while the call was in flight",
+        );
     }
     match cause {
         EndCause::Lost => Failure::not_executed(
             Reason::DeviceLost,
-            "the device's connection was lost before it got the call",
+            "the device's connection was lost before the call was sent",
         ),
         EndCause::Superseded => {
             Failure::not_executed(Reason::StaleRoute, "a newer session of the device took over")
@@ -62,11 +68,9 @@ pub(crate) fn session_ended(cause: EndCause, outcome: Outcome) -> Failure {
 /// capacity, which becomes the retry delay.
 pub(crate) fn not_admitted(refusal: Refusal, backlog: Option<Duration>) -> Failure {
     let failure = match refusal {
-        Refusal::Busy => {
-            Failure::not_executed(Reason::DeviceBusy, "the device runs as many calls as its capacity allows")
-        }
+        Refusal::Busy => Failure::not_executed(Reason::DeviceBusy, "the device is at capacity"),
         Refusal::QueueFull => {
-            Failure::not_executed(Reason::QueueFull, "the queue in front of the device is full")
+            Failure::not_executed(Reason::QueueFull, "the device is at capacity and its call queue is full")
         }
         Refusal::Ejected => ejected(),
         Refusal::Superseded => {
@@ -86,12 +90,12 @@ pub(crate) fn not_admitted(refusal: Refusal, backlog: Option<Duration>) -> Failu
 
 /// Returns the failure for a call that is refused because the holder has lost its lease.
 pub(crate) fn fenced() -> Failure {
-    Failure::not_executed(Reason::HolderFenced, "the holder has lost touch with its cluster")
+    Failure::not_executed(Reason::HolderFenced, "the device's node has lost contact with its cluster")
 }
 
 /// Returns the failure for a new call to a detached session.
 pub(crate) fn detached() -> Failure {
-    Failure::not_executed(Reason::NotConnected, "the device's connection was lost; it may come back soon")
+    Failure::not_executed(Reason::NotConnected, "the device's connection was lost; it may reconnect shortly")
 }
 
 /// Returns the failure that a resume report implies for a call, or `None` if the call should keep
@@ -101,12 +105,13 @@ pub(crate) fn failure_after_resume(disposition: CallDisposition) -> Option<Failu
         CallDisposition::Wait => None,
         CallDisposition::NeverBegan => Some(Failure::not_executed(
             Reason::DeviceLost,
-            "the device came back without the call: it never got it",
+            "the device reconnected and reported that it never received the call",
         )),
         CallDisposition::ReplyLost => Some(Failure::new(
             Reason::ReplyLost,
             Outcome::Executed,
-            "the call ran while the device was away, and its result was evicted: the agent's buffer was full",
+            "the call was executed while the device was disconnected, but the agent's buffer was full \
+             and the result was evicted",
         )),
     }
 }
@@ -115,14 +120,15 @@ pub(crate) fn failure_after_resume(disposition: CallDisposition) -> Option<Failu
 pub(crate) fn ejected() -> Failure {
     Failure::not_executed(
         Reason::DeviceEjected,
-        "the device's handlers do not answer: it is ejected until a health call succeeds",
+        "the device's handlers are unresponsive; it is ejected until a health check succeeds",
     )
     .retry_after(limits::PROBE_PAUSE)
 }
 
 /// Returns the failure for a call to a device whose site is considered lost.
 pub(crate) fn site_lost() -> Failure {
-    let message = "most devices of the site were lost at once, and this one has given no sign of life since";
+    let message =
+        "most devices of the site disconnected at the same time, and this device has not responded since";
     Failure::not_executed(Reason::SiteLost, message).retry_after(limits::SITE_RETRY_AFTER)
 }
 
@@ -146,11 +152,12 @@ pub(crate) fn refused(reason: RefusedReason, message: String) -> Failure {
         RefusedReason::ActionUnknown => (Reason::ActionUnknown, "the agent does not offer the action"),
         RefusedReason::Stopping => (Reason::NotConnected, "the agent is stopping"),
         RefusedReason::TooLarge => (Reason::PayloadTooLarge, "the payload is too large for the agent"),
-        RefusedReason::RequestIdConflict => {
-            (Reason::RequestIdConflict, "the agent knows the request id with another action or payload")
-        }
+        RefusedReason::RequestIdConflict => (
+            Reason::RequestIdConflict,
+            "the request ID was already used on the agent with a different action or payload",
+        ),
         RefusedReason::ReplyLost => {
-            (Reason::ReplyLost, "the call ran before, and the agent no longer has its result")
+            (Reason::ReplyLost, "the call was already executed, but the agent no longer has its result")
         }
         RefusedReason::Expired => return Failure::deadline(Stage::Device, Outcome::NotExecuted),
     };

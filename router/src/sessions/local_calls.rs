@@ -77,9 +77,10 @@ impl<R: Registrar> LocalCalls<R> {
         match self.table.live.get(epoch) {
             Some(live) => self.hand_over(live, delivery, terms, reply),
             None if self.table.detached.is_resumable(epoch) => Err((reply, failures::detached())),
-            None => {
-                Err((reply, Failure::not_executed(Reason::StaleRoute, "the session is no longer held here")))
-            }
+            None => Err((
+                reply,
+                Failure::not_executed(Reason::StaleRoute, "the device's session is no longer on this node"),
+            )),
         }
     }
 
@@ -99,7 +100,10 @@ impl<R: Registrar> LocalCalls<R> {
         for _ in 0..PICKS {
             let Some((live, readiness)) = self.table.live.pick(query) else { break };
             if readiness == Readiness::Busy && terms.queueing == Queueing::Forbidden {
-                let failure = Failure::not_executed(Reason::DeviceBusy, "no device of the group has room");
+                let failure = Failure::not_executed(
+                    Reason::DeviceBusy,
+                    "all matching devices of the group on this node are at capacity",
+                );
                 return Err((reply, failure));
             }
             if readiness == Readiness::Ejected {
@@ -118,10 +122,13 @@ impl<R: Registrar> LocalCalls<R> {
             }
         }
         let gone = || match (self.table.context.is_draining(), self.table.detached.resumable()) {
-            (true, _) => Failure::not_executed(Reason::HolderDraining, "the holder is about to stop"),
-            (false, 0) => {
-                Failure::not_executed(Reason::StaleRoute, "no such device of the group is held here")
+            (true, _) => {
+                Failure::not_executed(Reason::HolderDraining, "the device's node is draining before shutdown")
             }
+            (false, 0) => Failure::not_executed(
+                Reason::StaleRoute,
+                "no matching device of the group is connected to this node",
+            ),
             (false, _) => failures::detached(),
         };
         Err((reply, refused.unwrap_or_else(gone)))

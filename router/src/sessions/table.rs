@@ -37,7 +37,7 @@ use crate::{context::RouterContext, limits};
 
 /// Close message for an agent that loses its session because it failed a liveness check.
 const TAKEN_IN_SILENCE: &str =
-    "another agent process takes the device: this one did not answer when it was asked";
+    "another agent process is taking over the device because this one did not respond to a ping";
 
 pub(crate) struct SessionTable<R> {
     me: Weak<Self>,
@@ -104,7 +104,10 @@ impl<R: Registrar> SessionTable<R> {
     /// Moves a session that has lost its connection from the live table to the detached one.
     pub(crate) fn connection_lost(&self, live: Arc<LiveDevice>, code: CloseCode) {
         if self.is_carried(&live) {
-            tracing::debug!(device = %live.key, epoch = %live.epoch, code = code.as_str_name(), "device lost its connection");
+            tracing::debug!(
+                device = %live.key, epoch = %live.epoch, code = code.as_str_name(),
+                "device connection lost"
+            );
             live.status.lose(code);
             self.detached.insert(Arc::clone(&live), DetachedState::Resumable);
             self.live.remove(live.epoch);
@@ -171,7 +174,7 @@ impl<R: Registrar> SessionTable<R> {
         if self.answers(&device, epoch).await {
             return;
         }
-        tracing::debug!(%device, %epoch, "ending a silent session: another agent process waits for its device");
+        tracing::debug!(%device, %epoch, "closing an unresponsive session so another agent can take over");
         match self.get(epoch) {
             // If the agent recovers, the close code shows that another process has taken over.
             Some(live) => live.connection.close(&live, CloseCode::Superseded, TAKEN_IN_SILENCE),

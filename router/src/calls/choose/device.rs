@@ -70,11 +70,14 @@ fn check(call: &Call, route: Route) -> Result<SessionView, (Reason, &'static str
             return Err((Reason::DeviceDisabled, "an administrator disabled the device"));
         }
         Route::Held { .. } | Route::Disabled { .. } | Route::NotConnected => {
-            return Err((Reason::NotConnected, "the group has no such device that is connected"));
+            return Err((
+                Reason::NotConnected,
+                "the device is not connected or does not belong to the group",
+            ));
         }
     };
     if !profile.carries(call.labels()) {
-        return Err((Reason::NoDevice, "the device does not carry the labels"));
+        return Err((Reason::NoDevice, "the device does not have the requested labels"));
     }
     if !profile.offers(&call.action) {
         return Err((Reason::ActionUnknown, "the device does not offer the action"));

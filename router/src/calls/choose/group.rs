@@ -159,5 +159,5 @@ pub(super) fn check(found: GroupMatch) -> Result<(), Failure> {
 
 /// Returns the failure for a call that no connected device matches.
 pub(in crate::calls) fn no_device() -> Failure {
-    Failure::not_executed(Reason::NoDevice, "no connected device of the group matches")
+    Failure::not_executed(Reason::NoDevice, "no connected device matches the requested group and labels")
 }

@@ -178,7 +178,8 @@ impl OutboundLink {
                 if orphaned.is_some_and(|orphaned| orphaned.until <= now)
                     && let Some(pending) = table.remove(*call_id)
                 {
-                    let message = "the link to the device's node broke, and its device has not come back with an answer";
+                    let message =
+                        "the link to the device's node broke, and no result arrived within the resume window";
                     let failure = Failure::new(Reason::HolderUnreachable, Outcome::Unknown, message);
                     let device = pending.sent.target.device.device;
                     answers.push(pending.waiter, Err(failure.on_device(device)));

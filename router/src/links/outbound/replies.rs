@@ -114,7 +114,7 @@ impl OutboundLink {
                     ReplyFrame { call_id, group_calls, kind: Some(kind) }.encode_to_vec().into();
                 return self.reply_frame(&usual, &usual, now);
             }
-            None => return Err("a frame of no known kind"),
+            None => return Err("unknown frame type"),
         }
         Ok(FrameStatus::Expected)
     }

@@ -47,7 +47,7 @@ async fn a_reply_that_begins_twice_ends_the_link() {
         LinkResponse { frames: vec![frame(call_id, reply)] }.encode_to_vec().into()
     };
     assert!(link.received(&begins(), Instant::now()).is_ok());
-    assert_eq!(link.received(&begins(), Instant::now()).err(), Some("a reply began twice"));
+    assert_eq!(link.received(&begins(), Instant::now()).err(), Some("duplicate first frame of a reply"));
 }
 
 #[tokio::test]

@@ -1,8 +1,8 @@
 //! Golden script and property tests for the health state machine. The script's inputs are:
 //!
 //! - `TIME answered` and `TIME timeout`, for the end of an ordinary call
-//! - `TIME tick [SINCE]`, where `SINCE` is the cancellation time of a call that still occupies a
-//!   slot
+//! - `TIME tick [SINCE]`, where `SINCE` is the cancellation time of a call that still occupies
+//!   capacity
 //! - `TIME alive`, `TIME failed`, `TIME refused` and `TIME unknown`, for the result of a probe
 //!
 //! Times are in milliseconds.

@@ -46,7 +46,10 @@ pub(crate) async fn announce<R: Registrar>(attaches: Weak<Attaches<R>>, lapsed: 
             }
             if since.0 != incarnation {
                 since = (incarnation, Instant::now());
-                tracing::info!(sessions = left.len(), %incarnation, "the node has a new lease: asking devices of the former one whether they are still here");
+                tracing::info!(
+                    sessions = left.len(), %incarnation,
+                    "acquired a new lease; pinging devices to re-register their sessions"
+                );
                 left.iter().for_each(|live| live.connection.probe());
             }
             attaches.announce_answered(&left, since.1.elapsed()).await;
@@ -121,7 +124,7 @@ impl<R: Registrar> Attaches<R> {
         // it was in the table.
         match live.connection.location(&live) {
             Location::Slot if goes_on => {
-                tracing::debug!(device = %live.key, epoch = %live.epoch, "device announced again");
+                tracing::debug!(device = %live.key, epoch = %live.epoch, "re-registered device session");
                 self.table.compare(&live);
             }
             Location::Detached if goes_on => {
@@ -153,7 +156,7 @@ impl<R: Registrar> Attaches<R> {
             | ChangeError::QueueFull { .. }
             | ChangeError::Lapsed
             | ChangeError::Stopping => {
-                tracing::debug!(device = %live.key, %error, "announcing a device again failed; trying again");
+                tracing::debug!(device = %live.key, %error, "failed to re-register device session; retrying");
             }
         }
     }

@@ -50,7 +50,8 @@ impl<R: Registrar> Attaches<R> {
         if flap.log == TakeoverLog::Now {
             tracing::warn!(
                 %device, from, former_from = %flap.former_from, takeovers = flap.takeovers,
-                "agent processes take a device from each other: two devices use one id, or the device restarts all the time"
+                "device is repeatedly taken over by different agent processes; check for a duplicate \
+                 device ID or a restart loop"
             );
         }
     }
@@ -84,7 +85,8 @@ impl<R: Registrar> Attaches<R> {
             TakeoverDecision::Wait(_) if self.has_lost(&rival) => return Ok(()),
             TakeoverDecision::Ask(wait) | TakeoverDecision::Wait(wait) => wait,
         };
-        let message = "another agent process has the device, which has changed hands too often";
+        let message = "another agent process is connected with this device ID after repeated takeovers; \
+                       check for a duplicate ID";
         // Keep the delay short, because the other process may exit at any time.
         let wait = wait.clamp(limits::MIN_RETRY_AFTER, limits::TAKEOVER_RETRY_MAX);
         Err(later(CloseCode::Superseded, message, wait))

@@ -13,7 +13,7 @@ use rollcall_registry::{
 /// Returns a message that names the offending field.
 pub(crate) fn check(key: &DeviceKey, profile: &Profile, known: Option<&DeviceView>) -> Result<(), String> {
     let refuse = |field: &str, name: &str| {
-        Err(format!("{field}: `{}` has a control character; names are plain text", escape(name)))
+        Err(format!("{field}: `{}` has a control character, which is not allowed in names", escape(name)))
     };
     if known.is_none() {
         for (field, name) in [("namespace", &key.namespace), ("device_id", &key.device)] {
@@ -76,7 +76,7 @@ mod tests {
         let said = |id: &str, profile| check(&DeviceKey::new("", id), &profile, None).unwrap_err();
         let plain = profile("sign", "größe", "echo");
         assert_eq!(check(&DeviceKey::new("", "phone-1"), &plain, None), Ok(()));
-        let escaped = "device_id: `phone\\n` has a control character; names are plain text";
+        let escaped = "device_id: `phone\\n` has a control character, which is not allowed in names";
         assert_eq!(said("phone\n", plain), escaped);
         assert!(said("phone", profile("sign\u{1b}[2J", "hz", "echo")).starts_with("profile.groups:"));
         assert!(said("phone", profile("sign", "\u{202e}zh", "echo")).starts_with("profile.labels:"));

@@ -78,9 +78,11 @@ impl<R: Registrar> Attaches<R> {
         let opened = match self.admit(&attach) {
             Err(refused) => Err(refused),
             Ok(()) if waiting < limits::OPENINGS => self.commit(&connection, &attach).await,
-            Ok(()) => {
-                Err(later(CloseCode::Overloaded, "too many devices attach at once", Duration::from_secs(1)))
-            }
+            Ok(()) => Err(later(
+                CloseCode::Overloaded,
+                "too many attaches are in progress; retry later",
+                Duration::from_secs(1),
+            )),
         };
         self.waiting.fetch_sub(1, Ordering::Relaxed);
         match opened {
@@ -104,10 +106,11 @@ impl<R: Registrar> Attaches<R> {
         attach: &AttachRequest,
     ) -> Result<Opened, device::AttachRefused> {
         if self.table.context.is_draining() {
-            return Err(self.elsewhere(CloseCode::GoingAway, "the node shuts down"));
+            return Err(self.elsewhere(CloseCode::GoingAway, "the node is shutting down"));
         }
         if !self.table.registry.lease_held() {
-            let refused = self.elsewhere(CloseCode::Unavailable, "the node has lost touch with its cluster");
+            let refused =
+                self.elsewhere(CloseCode::Unavailable, "the node has lost contact with its cluster");
             return Err(device::AttachRefused {
                 retry_after: duration(limits::LAPSED_RETRY_AFTER),
                 ..refused
@@ -246,7 +249,7 @@ impl<R: Registrar> Attaches<R> {
     }
 
     fn close_after_failed_update(&self, live: &LiveDevice) {
-        live.connection.close(live, CloseCode::Unavailable, "the cluster did not commit the update");
+        live.connection.close(live, CloseCode::Unavailable, "the cluster did not commit the profile update");
     }
 
     fn refusal_of(&self, error: &ChangeError) -> device::AttachRefused {
@@ -260,7 +263,7 @@ impl<R: Registrar> Attaches<R> {
                 device::AttachRefused { retry_after: duration(*retry_after), ..refused }
             }
             ChangeError::QueueFull { retry_after } => {
-                later(CloseCode::Overloaded, "too many devices attach at once", *retry_after)
+                later(CloseCode::Overloaded, "too many attaches are in progress; retry later", *retry_after)
             }
             ChangeError::Refused(rejection) => match rejection {
                 ChangeRefusal::OlderAttach { .. } | ChangeRefusal::EpochMismatch { .. } => {
@@ -271,8 +274,11 @@ impl<R: Registrar> Attaches<R> {
                 }
             },
             ChangeError::TooLarge { .. } => refusal(CloseCode::Invalid, error.to_string()),
-            ChangeError::Lapsed => self.elsewhere(CloseCode::Unavailable, "the node registers again"),
-            ChangeError::Stopping => self.elsewhere(CloseCode::GoingAway, "the node shuts down"),
+            ChangeError::Lapsed => self.elsewhere(
+                CloseCode::Unavailable,
+                "the node lost its lease and is re-registering with its cluster",
+            ),
+            ChangeError::Stopping => self.elsewhere(CloseCode::GoingAway, "the node is shutting down"),
         }
     }
 }

@@ -60,9 +60,10 @@ impl<R: Registrar> Attaches<R> {
         };
         match decide(&claim, &held, cluster) {
             Decision::OpenAnew => None,
-            Decision::Outdated => {
-                Some(Err(refusal(CloseCode::Superseded, "the device itself has attached since".to_owned())))
-            }
+            Decision::Outdated => Some(Err(refusal(
+                CloseCode::Superseded,
+                "superseded by a later attach from the same agent".to_owned(),
+            ))),
             Decision::Resume => {
                 let renewed = Arc::new(LiveDevice {
                     connection: Arc::clone(connection),

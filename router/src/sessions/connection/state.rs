@@ -239,7 +239,7 @@ impl State {
             return Err((reply, failures::detached().on_device(live.key.device.clone())));
         }
         let Some((outbox, open)) = self.open_slot(live.slot, live.epoch) else {
-            let failure = Failure::not_executed(Reason::StaleRoute, "the device's session is over");
+            let failure = Failure::not_executed(Reason::StaleRoute, "the device's session has ended");
             return Err((reply, failure.on_device(live.key.device.clone())));
         };
         let accepted = open.deliver(delivery, terms, reply, outbox);

@@ -136,7 +136,11 @@ impl Drop for Execution {
     fn drop(&mut self) {
         // If a result was delivered, no waiters remain and this does nothing.
         for (_, reply) in self.runs.end(&self.key, self.run, Ending::Void) {
-            reply.send(Err(Failure::new(Reason::Internal, Outcome::Unknown, "the call's answer was lost")));
+            reply.send(Err(Failure::new(
+                Reason::Internal,
+                Outcome::Unknown,
+                "the call's result was lost inside the node",
+            )));
         }
     }
 }
@@ -205,15 +209,16 @@ fn refused(refusal: Refusal) -> Failure {
     match refusal {
         Refusal::Conflict => Failure::not_executed(
             Reason::RequestIdConflict,
-            "the device knows the request id with another action or payload",
+            "the request ID was already used for this device with a different action or payload",
         ),
         Refusal::Lost => Failure::new(
             Reason::ReplyLost,
             Outcome::Executed,
-            "the call ran before, and its reply was given up",
+            "the call was already executed, but its stored reply has been evicted",
         ),
-        Refusal::Crowded => {
-            Failure::not_executed(Reason::Overloaded, "too many calls wait for the same execution")
-        }
+        Refusal::Crowded => Failure::not_executed(
+            Reason::Overloaded,
+            "too many calls with this request ID are waiting for the same execution",
+        ),
     }
 }

@@ -62,7 +62,7 @@ impl<R: Registrar> SessionTable<R> {
             // The record's session is invalid only because this node's lease expired. The announcer
             // will register it again.
             None if live.incarnation != self.registry.incarnation() => self.lapsed.notify_one(),
-            None => self.ended(live.epoch, CloseCode::GoingAway, "the registry no longer has the session"),
+            None => self.ended(live.epoch, CloseCode::GoingAway, "the session is no longer in the registry"),
         }
     }
 }

@@ -83,7 +83,7 @@ impl<R: Registrar> SessionTable<R> {
         tracing::warn!(
             site,
             devices = rest.len(),
-            "half of a site was lost at once: asking its other devices for a sign of life"
+            "at least half of a site's devices disconnected together; pinging the remaining devices"
         );
         for live in rest {
             live.status.suspect();

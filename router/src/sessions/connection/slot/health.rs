@@ -43,14 +43,14 @@ impl OpenSlot {
             HealthAction::Eject => {
                 metrics.ejected.increment(1);
                 metrics.ejected_now.increment(1.0);
-                tracing::info!(device = %self.live.key, "ejecting a device: its handlers do not answer health calls");
+                tracing::info!(device = %self.live.key, "ejecting device after a failed health check");
                 let mut ended = Vec::new();
                 self.device.eject(&mut ended);
                 self.report(ended, outbox, effects, |_| failures::ejected());
             }
             HealthAction::LetBack => {
                 metrics.ejected_now.decrement(1.0);
-                tracing::info!(device = %self.live.key, "readmitting a device: its handlers answer health calls again");
+                tracing::info!(device = %self.live.key, "readmitting device after a successful health check");
                 self.device.readmit(now);
             }
         }

@@ -69,7 +69,7 @@ impl OpenSlot {
             let failure = Failure::new(
                 Reason::PayloadTooLarge,
                 Outcome::Executed,
-                "the reply is larger than the limit",
+                "the device's reply exceeds the size limit",
             );
             return self.finish(tag, inbox, |_| Err(failure));
         }
@@ -78,8 +78,11 @@ impl OpenSlot {
             return self.answer(result, payload, inbox);
         }
         if inbox.receiving.begin((self.live.slot, tag), result.missing(), inbox.outbox.flow()).is_err() {
-            let failure =
-                Failure::new(Reason::Overloaded, Outcome::Executed, "too many large replies arrive at once");
+            let failure = Failure::new(
+                Reason::Overloaded,
+                Outcome::Executed,
+                "too many large replies are being received on the device's connection",
+            );
             return self.finish(tag, inbox, |_| Err(failure));
         }
         let assembly = Assembly::new(std::mem::take(&mut result.payload), result.payload_bytes);
@@ -174,11 +177,13 @@ impl OpenSlot {
         // Only one chunked result with tag 0 may be in progress, but a short one may overtake it
         // while it waits for credit.
         if self.replay.is_some() && result.missing() > 0 {
-            return FrameStatus::Invalid("a result under tag 0 came before the chunks of the last one");
+            return FrameStatus::Invalid(
+                "a chunked result with tag 0 started before the previous one was complete",
+            );
         }
         let Some(call) = result.former.as_deref().copied() else { return FrameStatus::Late };
         if is_too_large(&result, inbox.max_payload_bytes) {
-            let message = "the reply is larger than the limit";
+            let message = "the device's reply exceeds the size limit";
             let failure = Failure::new(Reason::PayloadTooLarge, Outcome::Executed, message);
             return self.replayed_answer(call, Err(failure), inbox);
         }
@@ -187,7 +192,7 @@ impl OpenSlot {
             return self.replayed_whole(call, result, payload, inbox);
         }
         if inbox.receiving.begin((self.live.slot, Tag(0)), result.missing(), inbox.outbox.flow()).is_err() {
-            let message = "too many large replies arrive at once";
+            let message = "too many large replies are being received on the device's connection";
             let failure = Failure::new(Reason::Overloaded, Outcome::Executed, message);
             return self.replayed_answer(call, Err(failure), inbox);
         }

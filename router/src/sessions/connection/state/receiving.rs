@@ -82,7 +82,7 @@ impl State {
         use attach_request::Frame as In;
         let slot = request.slot;
         let Some(frame) = request.frame else {
-            return self.close_for_protocol_error(now, "a frame of no known kind", effects);
+            return self.close_for_protocol_error(now, "unknown frame type", effects);
         };
         match (self.phase, frame) {
             (Phase::Ending, _) => {}
@@ -90,7 +90,9 @@ impl State {
                 self.hello(&hello, welcome.unwrap_or_default(), now, effects)
             }
             (Phase::AwaitingHello, _) => self.close_without_hello(now, effects),
-            (Phase::Talking, In::Hello(_)) => self.close_for_protocol_error(now, "Hello came twice", effects),
+            (Phase::Talking, In::Hello(_)) => {
+                self.close_for_protocol_error(now, "received a second Hello frame", effects)
+            }
             (Phase::Talking, In::Attach(attach)) => self.attach(slot, attach, now, effects),
             (Phase::Talking, In::Update(update)) => self.update(slot, update, effects),
             (Phase::Talking, In::Detach(_)) => {
@@ -133,7 +135,7 @@ impl State {
     fn hello(&mut self, hello: &device::Hello, welcome: Welcome, now: Instant, effects: &mut Effects) {
         if hello.protocol_min > PROTOCOL || hello.protocol_max < PROTOCOL {
             let message = format!(
-                "this node speaks protocol {PROTOCOL}, the agent {} to {}",
+                "protocol version mismatch: this node supports {PROTOCOL}, the agent supports {} to {}",
                 hello.protocol_min, hello.protocol_max
             );
             attach_refused(CloseCode::Version);
@@ -150,12 +152,12 @@ impl State {
 
     fn attach(&mut self, slot: u32, attach: device::Attach, now: Instant, effects: &mut Effects) {
         if self.slots.contains_key(&slot) {
-            return self.close_for_protocol_error(now, "Attach on a slot that is in use", effects);
+            return self.close_for_protocol_error(now, "received Attach for a slot that is in use", effects);
         }
         self.forget_closed_slot(slot, effects);
         let most = self.context.config.devices_per_connection;
         if self.slots.len() >= most as usize {
-            let message = format!("a connection carries at most {most} devices");
+            let message = format!("too many devices on one connection (limit {most})");
             attach_refused(CloseCode::Overloaded);
             return self.refuse(slot, refusal(CloseCode::Overloaded, message));
         }

@@ -17,7 +17,7 @@ impl State {
         if sweep == Sweep::Strict && self.silence(now) >= interval * 2 {
             return self.close_with(
                 CloseCode::Heartbeat,
-                "nothing was heard for two heartbeat intervals".to_owned(),
+                "heartbeat timeout: no frame received for two heartbeat intervals".to_owned(),
                 now,
                 effects,
             );
@@ -26,7 +26,7 @@ impl State {
             self.stuck_since.is_some_and(|since| now.saturating_duration_since(since) >= interval * 2);
         let stuck = stuck && sweep == Sweep::Strict;
         if stuck || self.outbox.queued_control() > limits::OUTBOX_CONTROL_FRAMES {
-            let message = "the agent does not read what it is sent".to_owned();
+            let message = "the agent is not reading from its connection fast enough".to_owned();
             return self.close_with(CloseCode::TooSlow, message, now, effects);
         }
         if now.saturating_duration_since(self.last_ping) >= interval {
