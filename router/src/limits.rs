@@ -244,8 +244,8 @@ pub const LINK_QUEUE_KEPT_BYTES: usize = 1024 * 1024;
 /// Maximum HTTP/2 frame size on a link, large enough for a whole packet. Each frame costs a write
 /// and a read, and the default is only 16 KiB.
 pub const LINK_FRAME_BYTES: u32 = 256 * 1024;
-/// Maximum combined size of a reply's content type, metadata and details. They are never chunked,
-/// so they must fit into a 4 MiB link message.
+/// Maximum combined size of a reply's content type and metadata. They are never chunked, so they
+/// must fit into a 4 MiB link message.
 pub const REPLY_HEADERS_BYTES: usize = 1024 * 1024;
 /// Interval between link heartbeats.
 pub const LINK_HEARTBEAT: Duration = Duration::from_millis(200);
