@@ -1,10 +1,11 @@
-"""Writes what all devices say into a stream of NATS JetStream, so that they can be read later.
+"""Forwards all device events to a NATS JetStream stream, so that they can be read later.
 
     pip install ./agent/python nats-py
     ROLLCALL_TOKEN_FILE=events.token python events_to_nats.py https://rollcall.example.com:7400 nats://127.0.0.1:4222
 
-Without the variable it has no token. While a node or the server of NATS is away, it waits. Run two of them: they share
-the events, and one stands in while the other has no connection.
+Without `ROLLCALL_TOKEN_FILE`, no token is sent. The script retries while a node or the NATS server
+is unreachable. Run two instances for availability: they share the events through a queue, and one
+takes over while the other is disconnected.
 """
 
 import asyncio
@@ -30,7 +31,7 @@ def as_text(value: bytes | datetime) -> str:
 
 async def write(stream: JetStreamContext, event: DeviceEvent) -> None:
     text = json.dumps(asdict(event), default=as_text).encode()
-    # Under one name the stream has it once, however often it is sent within two minutes.
+    # JetStream de-duplicates by message id for two minutes, so retries are stored only once.
     name = {"Nats-Msg-Id": str(uuid4())}
     while True:
         with suppress(nats.errors.Error):

@@ -1,6 +1,7 @@
-"""Devices and callers for Rollcall, a device gateway.
+"""Device and caller library for Rollcall, a device gateway.
 
-A `Device` offers functions to services; a `Client` or an `AsyncClient` calls them.
+A `Device` connects to a cluster and serves actions. A `Client` (blocking) or an `AsyncClient`
+(asyncio) calls those actions, sends device commands and subscribes to device events.
 """
 
 from __future__ import annotations
@@ -47,7 +48,7 @@ _OF_DEVICES = {"Device": ".device", "DeviceRefused": ".device", "Call": "._worke
 
 
 def __getattr__(name: str) -> Any:
-    """Loads what a device needs when it is asked for: callers do without `websockets`."""
+    """Imports the device API lazily, so that callers do not need `websockets`."""
     if name not in _OF_DEVICES:
         raise AttributeError(f"module {__name__!r} has no attribute {name!r}")
     return getattr(import_module(_OF_DEVICES[name], __name__), name)

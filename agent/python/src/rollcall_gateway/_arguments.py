@@ -20,7 +20,7 @@ from ._session.limits import DURATION_MAX
 
 
 def text(argument: str, value: object) -> str:
-    """A plain `str` that UTF-8 can encode. Integers, UUIDs and the values of enums are converted."""
+    """Returns a plain `str` that UTF-8 can encode. Converts integers, UUIDs and enum values."""
     if isinstance(value, Enum):
         value = value.value
     if isinstance(value, (Integral, UUID)) and not isinstance(value, bool):
@@ -34,12 +34,12 @@ def text(argument: str, value: object) -> str:
 
 
 def optional_text(argument: str, value: object) -> str | None:
-    """As `text`, for an option where an empty string means the same as `None`."""
+    """Like `text`, for an option where an empty string is equivalent to `None`."""
     return None if value is None else text(argument, value) or None
 
 
 def name(argument: str, value: object) -> str:
-    """As `text`, and not empty."""
+    """Like `text`, but rejects an empty string."""
     converted = text(argument, value)
     if not converted:
         raise ValueError(f"{argument} must not be empty")
@@ -47,18 +47,18 @@ def name(argument: str, value: object) -> str:
 
 
 def optional_name(argument: str, value: object) -> str | None:
-    """As `name`, for an option that narrows the targets. Nodes would read an empty string as "any"."""
+    """Like `name`, for an optional filter. Nodes would treat an empty string as matching everything."""
     return None if value is None else name(argument, value)
 
 
 def names(argument: str, value: object) -> list[str]:
-    """One name or several."""
+    """Accepts one name or an iterable of names."""
     is_one = isinstance(value, (str, bytes, Enum))
     return [name(argument, each) for each in (value if isinstance(value, Iterable) and not is_one else [value])]
 
 
 def text_map(argument: str, value: Any) -> dict[str, str]:
-    """Labels or metadata. In addition to what `text` converts, booleans become `true` and `false`."""
+    """Converts labels or metadata. Values are converted as by `text`, and booleans become `true` or `false`."""
     if value is None:
         return {}
     try:
@@ -75,7 +75,7 @@ def text_map(argument: str, value: Any) -> dict[str, str]:
 
 
 def media_type(value: object) -> str:
-    """A `content_type` that an HTTP header can carry; empty for `None`."""
+    """Returns a `content_type` that is valid in an HTTP header, or an empty string for `None`."""
     converted = optional_text("content_type", value) or ""
     if not converted.isascii() or not converted.replace("\t", " ").isprintable():
         raise ValueError(f"content_type must be printable ASCII, not {converted!r}")
@@ -83,7 +83,7 @@ def media_type(value: object) -> str:
 
 
 def integer(argument: str, value: object, least: int) -> int:
-    """An `int` of at least `least`. Whole floats and strings of digits are converted."""
+    """Returns an `int` of at least `least`. Converts whole floats and strings of digits."""
     if (isinstance(value, float) and value.is_integer()) or (isinstance(value, str) and value.isdecimal()):
         value = int(value)
     if not isinstance(value, Integral) or isinstance(value, bool):
@@ -94,12 +94,12 @@ def integer(argument: str, value: object, least: int) -> int:
 
 
 def optional_integer(argument: str, value: object) -> int | None:
-    """As `integer`, from 0."""
+    """Like `integer` with a minimum of 0, but allows `None`."""
     return None if value is None else integer(argument, value, 0)
 
 
 def seconds(argument: str, value: object) -> float:
-    """A number or `timedelta` in seconds, limited to a year in either direction so that timers do not overflow."""
+    """Converts a number or `timedelta` to seconds, clamped to plus or minus a year so that timers do not overflow."""
     if isinstance(value, timedelta):
         value = value.total_seconds()
     if not isinstance(value, (Real, Decimal)) or isinstance(value, bool):
@@ -110,19 +110,19 @@ def seconds(argument: str, value: object) -> float:
 
 
 def optional_seconds(argument: str, value: object) -> float | None:
-    """As `seconds`."""
+    """Like `seconds`, but allows `None`."""
     return None if value is None else seconds(argument, value)
 
 
 def flag(argument: str, value: object) -> bool:
-    """A `bool`. Strings are refused, because `"false"` is truthy."""
+    """Returns a `bool`. Rejects strings, because `"false"` is truthy."""
     if value not in (None, False, True):
         raise _wrong_type(argument, "True or False", value)
     return bool(value)
 
 
 def urls(what: str, values: Iterable[object], schemes: tuple[str, ...]) -> list[SplitResult]:
-    """The addresses of nodes, given one by one or in lists. The first of `schemes` is suggested in errors."""
+    """Parses node addresses, given individually or in lists. Error messages suggest the first of `schemes`."""
     addresses: list[object] = []
     for value in values:
         addresses += value if isinstance(value, Iterable) and not isinstance(value, (str, bytes)) else [value]
@@ -138,7 +138,7 @@ def _url(what: str, address: object, schemes: tuple[str, ...]) -> SplitResult:
     invalid = ValueError(f"{url!r} is no {what}: expected {schemes[0]}://HOST:PORT, or a list of such addresses")
     try:
         parts = urlsplit(url)
-        # Both raise `ValueError`: for a port that is not a number, and for a host name that DNS cannot carry.
+        # `ValueError` is raised for a non-numeric port and for a host name that is invalid in DNS.
         port, host = parts.port, (parts.hostname or "").encode("idna")
     except ValueError:
         raise invalid from None

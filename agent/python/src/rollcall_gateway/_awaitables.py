@@ -9,12 +9,13 @@ from concurrent.futures import Future
 from functools import partial
 from typing import Any
 
-#: How many awaitables may wrap a result. An awaitable that returns itself must not block the event loop.
+#: Maximum nesting of awaitables in a result, so that an awaitable that returns itself cannot block
+#: the event loop.
 NESTING = 32
 
 
 def implementation(function: Callable[..., Any]) -> Callable[..., Any]:
-    """The function that runs when a `functools.partial` or a callable object is called."""
+    """Returns the underlying function of a `functools.partial` or a callable object."""
     while isinstance(function, partial):
         function = function.func
     return function if inspect.isroutine(function) else type(function).__call__

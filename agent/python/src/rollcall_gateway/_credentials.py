@@ -18,9 +18,10 @@ from ._exceptions import is_from_signal, reason
 from ._worker.threads import Threads
 
 File = str | PathLike[str]
-#: A token, or a function that gets one. A function may block: it is called in a thread where that matters.
+#: A token, or a function that returns one. The function may block: it runs in a thread where
+#: necessary.
 TokenSource = str | Callable[[], str]
-#: Where there is an event loop, the function may also be asynchronous.
+#: Like `TokenSource`, but the function may also be asynchronous.
 AsyncTokenSource = TokenSource | Callable[[], Awaitable[str]]
 
 _TOO_SLOW = "the token function did not return in time"
@@ -43,21 +44,21 @@ class Token:
 
     @property
     def is_renewable(self) -> bool:
-        """True if asking again may produce another token."""
+        """True if the token comes from a file or function, and can therefore change."""
         return self._file is not None or callable(self._source)
 
     def get(self) -> str | None:
-        """The current token; None if none is configured.
+        """Returns the current token, or None if none is configured.
 
         Raises:
-            Exception: the file cannot be read, the function failed, or the token is not usable.
+            Exception: The file cannot be read, the function failed, or the token is malformed.
         """
         if self._file is not None:
             return self._read(self._file)
         return self._checked(self._source()) if callable(self._source) else self._source
 
     def get_within(self, timeout: float) -> str | None:
-        """As `get`, but a function runs in a thread, and whatever it raises becomes a `TokenError`."""
+        """Like `get`, but runs a function in a thread with a timeout, and wraps its exceptions in `TokenError`."""
         if not callable(self._source):
             return self.get()
         result = _start_thread(self._source)
@@ -75,7 +76,7 @@ class Token:
             raise TokenError(f"no token in {file}") from None
 
     async def get_async(self, timeout: float | None = None) -> str | None:
-        """As `get`, without blocking the event loop. Whatever a function raises becomes a `TokenError`."""
+        """Like `get`, but does not block the event loop, and wraps a function's exceptions in `TokenError`."""
         if not callable(self._source):
             return self.get()
         # A separate task tells a `CancelledError` from the function apart from the cancellation of this coroutine.
@@ -120,7 +121,8 @@ def _start_thread(function: Callable[[], object]) -> Future[object]:
             # An asyncio future cannot carry every exception, for example `StopIteration`.
             raise TokenError(reason(error)) from error
 
-    # A thread of its own: one that hangs holds up neither the program's end nor others of asyncio's pool.
+    # Use a dedicated daemon thread, so that a hung function blocks neither interpreter exit nor
+    # asyncio's default executor.
     threads = Threads(1)
     result = threads.submit(partial(copy_context().run, call))
     threads.close()
@@ -135,7 +137,7 @@ def _file(argument: str, path: File) -> Path:
 
 
 class Tls:
-    """The certificates to show and to trust."""
+    """The CA and client certificate for TLS connections."""
 
     def __init__(self, ca: File | None, cert: File | None, key: File | None) -> None:
         if (cert is None) != (key is None):
@@ -147,10 +149,10 @@ class Tls:
         self._context: ssl.SSLContext | None = None
 
     def context(self) -> ssl.SSLContext:
-        """The context for a new connection.
+        """Returns the context for a new connection, and reloads it if a file has changed.
 
         Raises:
-            OSError: a file cannot be read, or is none of these.
+            OSError: A file cannot be read, or is not a valid certificate or key.
         """
         read_at = [file.stat().st_mtime_ns for file in (self._ca, self._cert, self._key) if file]
         if self._context is None or read_at != self._read_at:

@@ -16,14 +16,14 @@ log = logging.getLogger("rollcall_gateway")
 
 
 def reason(error: BaseException) -> str:
-    """The message of an exception, or its type if it has none, as is the case for timeouts."""
+    """Returns the message of an exception, or its type name if the message is empty, as it is for timeouts."""
     with suppress(BaseException):
         return _encodable(str(error)) or _type_name(error)
     return _type_name(error)
 
 
 def describe(error: BaseException) -> str:
-    """The type and message of an exception, as in the last line of a traceback."""
+    """Returns the type and message of an exception, as in the last line of a traceback."""
     with suppress(BaseException):
         return _encodable("".join(traceback.format_exception_only(type(error), error)).strip())
     return f"{_type_name(error)}: {reason(error)}"

@@ -1,4 +1,4 @@
-"""The metadata of calls, replies and commands, as programs read it."""
+"""The mapping type for the metadata of calls, replies and commands."""
 
 from __future__ import annotations
 
@@ -25,15 +25,15 @@ class Metadata(dict[str, str]):
         super().__delitem__(self._stored_name(name))
 
     def get(self, name: str, default: Any = None, /) -> Any:
-        """As `dict.get`."""
+        """Like `dict.get`, with the case-insensitive fallback."""
         return super().get(self._stored_name(name), default)
 
     def pop(self, name: str, /, *default: Any) -> Any:
-        """As `dict.pop`."""
+        """Like `dict.pop`, with the case-insensitive fallback."""
         return super().pop(self._stored_name(name), *default)
 
     def copy(self) -> Metadata:
-        """As `dict.copy`."""
+        """Returns a shallow copy that is also a `Metadata`."""
         return Metadata(self)
 
     def _stored_name(self, name: Any) -> Any:

@@ -1,4 +1,4 @@
-"""How Python's values travel: JSON in and out, bytes stay bytes."""
+"""Converts between Python values and payloads. Bytes are sent unchanged, and other values as JSON."""
 
 from __future__ import annotations
 
@@ -24,11 +24,11 @@ _CODECS = {*aliases.values(), "cp720", "cp737", "cp856", "cp874", "cp875", "koi8
 
 
 def encode_value(value: Any) -> tuple[bytes, str]:
-    """The payload and the media type of a value. None is an empty payload without a type.
+    """Returns the payload and media type for `value`. `None` is an empty payload without a media type.
 
     Raises:
-        TypeError: JSON has no representation for a part of the value.
-        ValueError: it contains NaN or infinity, contains itself, or is nested too deeply.
+        TypeError: Part of the value is not JSON-serializable.
+        ValueError: The value contains NaN or infinity, is circular, or is nested too deeply.
     """
     if value is None:
         return b"", ""
@@ -38,7 +38,7 @@ def encode_value(value: Any) -> tuple[bytes, str]:
         try:
             text = _dumps(value)
         except TypeError:
-            # Only values that need it pay for a conversion in Python.
+            # The conversion in Python is slow, so it is used only when needed.
             text = _dumps(_plain(value))
     except RecursionError:
         raise ValueError("the value contains itself, or is nested too deeply for JSON") from None
@@ -47,10 +47,10 @@ def encode_value(value: Any) -> tuple[bytes, str]:
 
 
 def encode_text(text: str, content_type: str) -> bytes:
-    """A string in the charset that `content_type` names, UTF-8 by default.
+    """Encodes `text` in the charset of `content_type`, which defaults to UTF-8.
 
     Raises:
-        ValueError: the charset is unknown, or cannot encode the string.
+        ValueError: The charset is unknown, or cannot encode the string.
     """
     codec = _codec(content_type)
     if codec is None:
@@ -59,10 +59,10 @@ def encode_text(text: str, content_type: str) -> bytes:
 
 
 def decode_value(payload: bytes, content_type: str) -> Any:
-    """The value of a payload: what its JSON says, a text, or the bytes as they are.
+    """Decodes a payload to a JSON value, a `str` or bytes, depending on `content_type`.
 
     Raises:
-        ValueError: the payload is not the JSON or text that its media type declares.
+        ValueError: The payload is not the JSON or text that its media type declares.
     """
     if not content_type and not payload:
         return None
@@ -86,7 +86,7 @@ def decode_value(payload: bytes, content_type: str) -> Any:
 
 
 def is_json(content_type: str) -> bool:
-    """True for the media types of JSON."""
+    """Returns True for `application/json` and `+json` media types."""
     kind = _essence(content_type)
     return kind == JSON or kind.endswith("+json")
 
@@ -96,7 +96,7 @@ def _essence(content_type: str) -> str:
 
 
 def _codec(content_type: str) -> str | None:
-    """The codec for the `charset` parameter; None if it is unknown."""
+    """Returns the codec for the `charset` parameter, or None if the charset is unknown."""
     charset = _CHARSET.search(content_type)
     name = normalize_encoding(charset[1].lower()) if charset else "utf_8"
     name = aliases.get(name, name)
@@ -108,7 +108,7 @@ def _dumps(value: Any) -> str:
 
 
 def _plain(value: Any) -> Any:
-    """Converts the types that `json` does not know. Anything else is left for `json` to refuse."""
+    """Converts additional types to ones that `json` supports. Anything else is left for `json` to reject."""
     if isinstance(value, Enum):
         return _plain(value.value)
     if isinstance(value, Mapping):

@@ -1,4 +1,4 @@
-"""Calls for asyncio."""
+"""The asyncio client."""
 
 from __future__ import annotations
 
@@ -28,10 +28,25 @@ T = TypeVar("T")
 
 
 class AsyncClient(Caller[Coroutine[Any, Any, Answer], AsyncStream[DeviceEvent]]):
-    """Calls devices through one or several nodes. Await `call`; cancelling that cancels the call at the device.
+    """An asyncio client that calls devices through one or more nodes.
 
-    A client may be used from several event loops. `connections` says how many calls may be on their way at once in
-    each. Further ones wait, within their time. The other arguments are those of `Caller`.
+    Cancelling a task that awaits `call` also cancels the call on the device. A client may be used
+    from several event loops. Use `async with` or `close` to release its connections.
+
+    Args:
+        nodes: API addresses such as `https://HOST:PORT`, individually or in a list. Calls rotate over
+            them and skip unreachable nodes.
+        token: A bearer token, or a plain or async function that returns one for each request.
+        token_file: A file that contains the token and is read for each request. Excludes `token`.
+        ca: A PEM file with the CA of the nodes' certificates. Defaults to the system trust store.
+        cert: A PEM file with a client certificate. Requires `key`.
+        key: A PEM file with the private key of `cert`.
+        connections: Maximum concurrent calls per event loop. Defaults to 100. Further calls wait,
+            which counts against their timeout.
+
+    Raises:
+        TypeError: An argument has the wrong type.
+        ValueError: An address is invalid, or the credential arguments are inconsistent.
     """
 
     def __init__(
@@ -51,11 +66,11 @@ class AsyncClient(Caller[Coroutine[Any, Any, Answer], AsyncStream[DeviceEvent]])
     def commands(
         self,
     ) -> Commands[Coroutine[Any, Any, SentCommands], Coroutine[Any, Any, Command], AsyncStream[Command]]:
-        """Calls that wait for their device."""
+        """The API for device commands, which the cluster stores until the device replies."""
         return Commands(self._attempts, self._send, self._stream, has_renewable_token=self._token.is_renewable)
 
     async def close(self) -> None:
-        """Closes the connections that are kept."""
+        """Closes the idle pooled connections. Calls in progress and streams are not affected."""
         self._pools.close()
 
     async def __aenter__(self) -> AsyncClient:
@@ -88,7 +103,7 @@ class AsyncClient(Caller[Coroutine[Any, Any, Answer], AsyncStream[DeviceEvent]])
         return AsyncStream(steps, self._exchange, self._open)
 
     async def _open(self, exchange: Exchange) -> tuple[Streams, bytes] | Broken:
-        """A connection for a response without an end, and the request that is to be sent there."""
+        """Opens a dedicated connection for a stream, and returns it with the serialized request."""
         connected = await self._connected(exchange, is_new=True)
         if isinstance(connected, Broken):
             return connected
@@ -96,7 +111,7 @@ class AsyncClient(Caller[Coroutine[Any, Any, Answer], AsyncStream[DeviceEvent]])
         return streams, self._encode(exchange.request, self._nodes[exchange.node], exchange.timeout, token)
 
     async def _connected(self, exchange: Exchange, *, is_new: bool = False) -> tuple[Streams, str | None] | Broken:
-        """A connection, and the token that counts now."""
+        """Obtains the current token and a connection, which is taken from the pool unless `is_new`."""
         node = self._nodes[exchange.node]
         try:
             token = await self._token.get_async(exchange.timeout * limits.TOKEN_SHARE)
@@ -138,14 +153,14 @@ class AsyncClient(Caller[Coroutine[Any, Any, Answer], AsyncStream[DeviceEvent]])
             response = await asyncio.wait_for(_converse(streams, request), left + limits.ANSWER_TIMEOUT)
             return response
         except asyncio.TimeoutError:
-            # Its host may be lost, and the other connections to it with it.
+            # The host may be down, so its other pooled connections are suspect too.
             pool.close(node)
             return Broken(f"no answer by {node.authority} in time", was_sent=True, reason=DEADLINE)
         except (OSError, BadResponse) as error:
             return Broken(f"the connection to {node.authority} broke: {error}", was_sent=True)
         finally:
             transport = streams[1].transport
-            # A node that refuses a long request answers before all of it is sent.
+            # A node that rejects a large request responds before all of it has been sent.
             is_reusable = response and response.is_reusable and not transport.get_write_buffer_size()
             if is_reusable:
                 pool.put(node, streams)
@@ -160,8 +175,9 @@ class AsyncClient(Caller[Coroutine[Any, Any, Answer], AsyncStream[DeviceEvent]])
 async def _converse(streams: Streams, request: bytes) -> Response:
     reader, writer = streams
     writer.write(request)
-    # The response is read while a long request is written, because a node that refuses it does not read on. When the
-    # write then fails, asyncio closes the socket with the refusal unread, so a duplicate keeps that readable.
+    # Read the response while a large request is still being written, because a node that rejects it
+    # stops reading. If the write then fails, asyncio closes the socket with the response unread, so
+    # keep a duplicate of the socket to read it from.
     is_unsent = writer.transport.get_write_buffer_size() and not writer.get_extra_info("sslcontext")
     with writer.get_extra_info("socket").dup() if is_unsent else nullcontext() as duplicate:
         response, answer = None, ResponseReader()

@@ -1,4 +1,4 @@
-"""Commands and events, one after the other, for asyncio."""
+"""Asynchronous iteration over events and device commands."""
 
 from __future__ import annotations
 
@@ -20,10 +20,11 @@ Step = Exchange | Pause | Read | Begun | Item[T]
 
 
 class AsyncStream(AsyncIterator[T]):
-    """Items that come one after the other, by a connection of their own.
+    """An asynchronous iterator over events or device commands. A subscription has a dedicated connection.
 
-    A wait for the next item may be cancelled: another one goes on where it was. The stream ends when it is closed, or
-    nobody refers to it any more, as after `async for event in client.events():`.
+    Waiting for an item is cancellation-safe: the next wait continues where the cancelled one
+    stopped. The stream ends when it is closed or garbage-collected, for example after leaving
+    `async for event in client.events():`.
     """
 
     def __init__(
@@ -33,21 +34,21 @@ class AsyncStream(AsyncIterator[T]):
         connect: Callable[[Exchange], Awaitable[tuple[Streams, bytes] | Broken]],
     ) -> None:
         self._steps, self._exchange, self._connect = steps, exchange, connect
-        #: The step that is not done, and what the one before has led to.
+        #: The step in progress. `_result` is the result of the previous step.
         self._step: Step[T] | None = None
         self._result: Response | Broken | None = None
         self._streams: Streams | None = None
-        #: The process and the event loop that opened the connection. No other one can use it.
+        #: The process and event loop that opened the connection. No other can use it.
         self._process = os.getpid()
         self._loop: asyncio.AbstractEventLoop | None = None
         self._reader = ResponseReader()
         self._has_begun = self._is_closed = False
 
     async def ready(self) -> None:
-        """Returns once a node has begun to answer: nothing that happens from then on is missed.
+        """Opens the stream and waits until a node has accepted it, so that later events are not missed.
 
         Raises:
-            CallError: none does.
+            CallError: The request was rejected, or no node responded within the timeout.
         """
         with suppress(StopAsyncIteration):
             while not self._has_begun:
@@ -57,7 +58,7 @@ class AsyncStream(AsyncIterator[T]):
         """Waits for the next item.
 
         Raises:
-            CallError: there will be none.
+            CallError: The stream failed and cannot be reopened.
         """
         while True:
             item = await self._advance()
@@ -65,7 +66,7 @@ class AsyncStream(AsyncIterator[T]):
                 return item.value
 
     def close(self) -> None:
-        """Ends it, and a loop that waits for its next item. May be called from any thread."""
+        """Closes the stream, and ends any loop that is waiting for an item. Thread-safe."""
         self._is_closed = True
         self._hang_up()
 
@@ -81,9 +82,9 @@ class AsyncStream(AsyncIterator[T]):
         self.close()
 
     async def _advance(self) -> Item[T] | None:
-        """Does what is next, and returns an item if that is one."""
+        """Executes one step, and returns it if it is an `Item`."""
         if self._is_closed:
-            # It may have been closed while it was connecting.
+            # `close` may have been called while connecting.
             self._hang_up()
             raise StopAsyncIteration
         if self._step is None:
@@ -91,7 +92,7 @@ class AsyncStream(AsyncIterator[T]):
                 self._step = self._steps.send(self._result)
             except StopIteration:
                 raise StopAsyncIteration from None
-        # A cancelled step is done again.
+        # If this is cancelled, `_step` stays set and the step is repeated.
         self._result = await self._do(self._step)
         step, self._step = self._step, None
         return step if isinstance(step, Item) else None

@@ -1,4 +1,4 @@
-"""Calls for plain code."""
+"""The blocking client."""
 
 from __future__ import annotations
 
@@ -30,10 +30,23 @@ T = TypeVar("T")
 
 
 class Client(Caller[Answer, Stream[DeviceEvent]]):
-    """Calls devices through one or several nodes, and waits for their answers.
+    """A blocking client that calls devices through one or more nodes.
 
-    Threads may share a client: each has a connection of its own while it calls. Connections are kept for later calls.
-    The arguments are those of `Caller`.
+    Threads may share a client: each call uses its own connection, which is then pooled for reuse.
+    Use `with` or `close` to release the connections.
+
+    Args:
+        nodes: API addresses such as `https://HOST:PORT`, individually or in a list. Calls rotate over
+            them and skip unreachable nodes.
+        token: A bearer token, or a function that returns one for each request.
+        token_file: A file that contains the token and is read for each request. Excludes `token`.
+        ca: A PEM file with the CA of the nodes' certificates. Defaults to the system trust store.
+        cert: A PEM file with a client certificate. Requires `key`.
+        key: A PEM file with the private key of `cert`.
+
+    Raises:
+        TypeError: An argument has the wrong type, or `token` is an async function.
+        ValueError: An address is invalid, or the credential arguments are inconsistent.
     """
 
     def __init__(
@@ -52,11 +65,11 @@ class Client(Caller[Answer, Stream[DeviceEvent]]):
 
     @property
     def commands(self) -> Commands[SentCommands, Command, Stream[Command]]:
-        """Calls that wait for their device."""
+        """The API for device commands, which the cluster stores until the device replies."""
         return Commands(self._attempts, self._send, self._stream, has_renewable_token=self._token.is_renewable)
 
     def close(self) -> None:
-        """Closes the connections that are kept."""
+        """Closes the idle pooled connections. Calls in progress and streams are not affected."""
         self._pool.close()
 
     def __enter__(self) -> Client:
@@ -89,7 +102,7 @@ class Client(Caller[Answer, Stream[DeviceEvent]]):
         return Stream(steps, self._exchange, self._open)
 
     def _open(self, exchange: Exchange) -> tuple[socket.socket, bytes] | Broken:
-        """A connection for a response without an end, and the request that is to be sent there."""
+        """Opens a dedicated connection for a stream, and returns it with the serialized request."""
         connected = self._connected(exchange, is_new=True)
         if isinstance(connected, Broken):
             return connected
@@ -97,10 +110,10 @@ class Client(Caller[Answer, Stream[DeviceEvent]]):
         return connection, self._encode(exchange.request, self._nodes[exchange.node], exchange.timeout, token)
 
     def _connected(self, exchange: Exchange, *, is_new: bool = False) -> tuple[socket.socket, str | None] | Broken:
-        """A connection, and the token that counts now."""
+        """Obtains the current token and a connection, which is taken from the pool unless `is_new`."""
         node = self._nodes[exchange.node]
         try:
-            # A stream has no caller that could give up on a token function that hangs.
+            # Streams reconnect unattended, so a hung token function needs a timeout.
             is_stream = exchange.request.is_endless
             token = self._token.get_within(exchange.timeout * limits.TOKEN_SHARE) if is_stream else self._token.get()
         except Exception as error:  # noqa: BLE001 the program's function may fail in any way
@@ -121,7 +134,8 @@ class Client(Caller[Answer, Stream[DeviceEvent]]):
         was_sent = False
         reader = ResponseReader()
         response = None
-        # The node says where the time ran out, if its answer is waited for a little longer.
+        # Wait slightly past the deadline for the node's response, which reports the stage that
+        # timed out.
         until = deadline + limits.ANSWER_TIMEOUT
         try:
             left = deadline - time.monotonic()
@@ -133,14 +147,15 @@ class Client(Caller[Answer, Stream[DeviceEvent]]):
                 connection.sendall(request)
                 was_sent = True
             except OSError:
-                # A node that refuses a long request answers, and does not read on: sending fails or times out.
+                # A node that rejects a large request responds and stops reading, so the send fails
+                # or times out. The response is read below.
                 pass
             while response is None:
                 connection.settimeout(max(until - time.monotonic(), 0.001))
                 response = reader.feed(connection.recv(256 * 1024))
             return response
         except TimeoutError:
-            # Its host may be lost, and the other connections to it with it.
+            # The host may be down, so its other pooled connections are suspect too.
             self._pool.close(node)
             return Broken(f"no answer by {node.authority} in time", was_sent, DEADLINE)
         except (OSError, BadResponse) as error:
@@ -165,14 +180,14 @@ def _connect(node: Node, tls: Tls, timeout: float) -> socket.socket:
 
 
 def _is_silent(connection: socket.socket) -> bool:
-    """True if nothing has come on an idle connection: neither its end nor anything that nobody asked for."""
+    """Returns True if an idle connection has received neither EOF nor unexpected data."""
     with selectors.DefaultSelector() as selector:
         selector.register(connection, selectors.EVENT_READ)
         return not selector.select(0)
 
 
 class _Pool:
-    """Connections that nobody uses."""
+    """A thread-safe pool of idle connections."""
 
     def __init__(self) -> None:
         self._lock = threading.Lock()
@@ -180,7 +195,7 @@ class _Pool:
         self._process = os.getpid()
 
     def take(self, node: Node) -> socket.socket | None:
-        """The connection to a node that was used last, if it is still good."""
+        """Takes the most recently used connection to `node` that is still usable."""
         self._leave_parent()
         oldest = time.monotonic() - limits.IDLE_TIMEOUT
         while True:
@@ -194,7 +209,7 @@ class _Pool:
             found[2].close()
 
     def put(self, node: Node, connection: socket.socket) -> None:
-        """Keeps a connection."""
+        """Returns a connection to the pool, and closes expired and surplus connections."""
         now, surplus = time.monotonic(), []
         with self._lock:
             self._idle.append((now, node, connection))
@@ -204,7 +219,7 @@ class _Pool:
             old.close()
 
     def close(self, node: Node | None = None) -> None:
-        """Closes those to a node, or all of them."""
+        """Closes the idle connections to `node`, or to all nodes."""
         self._leave_parent()
         with self._lock:
             idle = list(self._idle)
@@ -214,7 +229,7 @@ class _Pool:
                 connection.close()
 
     def _leave_parent(self) -> None:
-        """After a fork the connections are the parent's, and one of the parent's threads may have held the lock."""
+        """Resets the pool after a fork: the connections belong to the parent, and the lock may be held."""
         if self._process != os.getpid():
             inherited = self._idle
             self._lock = threading.Lock()

@@ -1,4 +1,4 @@
-"""A device: functions that services can call from anywhere."""
+"""The device API: serves Python functions as actions that callers invoke through the cluster."""
 
 from __future__ import annotations
 
@@ -26,12 +26,12 @@ from ._worker.worker import Worker
 
 F = TypeVar("F", bound=Callable[..., Any])
 
-#: Characters that nodes refuse in new names.
+#: Control and bidirectional formatting characters, which nodes reject in new names.
 _CONTROL = re.compile(r"[\x00-\x1f\x7f-\x9f\u061c\u200e\u200f\u2028-\u202e\u2066-\u2069]")
 
 
 class DeviceRefused(Exception):
-    """The cluster does not take the device, and trying again cannot help: its program or its settings must change."""
+    """The cluster rejected the device permanently. The program or its configuration has to change."""
 
     def __init__(self, code: str, message: str) -> None:
         super().__init__(f"{code}: {message}")
@@ -45,7 +45,7 @@ def _servers(servers: Iterable[object]) -> list[str]:
 
 
 def _check_profile(device_id: str, namespace: str, groups: list[str], labels: Mapping[str, str]) -> None:
-    """Raises `ValueError` for what every node would refuse."""
+    """Raises `ValueError` if the profile exceeds limits that every node enforces."""
     if len(groups) > GROUPS or len(labels) > LABELS:
         raise ValueError(f"a device has at most {GROUPS} groups and {LABELS} labels")
     for name in (device_id, namespace, *groups, *labels, *labels.values()):
@@ -54,15 +54,19 @@ def _check_profile(device_id: str, namespace: str, groups: list[str], labels: Ma
 
 
 class Device:
-    """A device and its actions.
+    """A device that serves actions. Register handlers with `action`, then await `serve`.
 
     Args:
-        device_id: its name, unique in its namespace.
-        group: the group that services call, or several.
-        labels: what services can choose it by.
-        capacity: how many calls run at once; more are refused, and go to other devices. Plain functions have as many
-            threads.
-        namespace: where group and name live; empty: `default`.
+        device_id: The device's id, unique in its namespace. At most 128 bytes.
+        group: The group through which callers reach the device, or up to 16 groups.
+        labels: Up to 32 key-value pairs by which callers can select the device.
+        capacity: Maximum concurrent calls, and the size of the thread pool for plain functions.
+            Defaults to 16. Further calls are refused and routed to other devices.
+        namespace: The namespace of the device and its groups. Empty means `default`.
+
+    Raises:
+        TypeError: An argument has the wrong type.
+        ValueError: An argument is empty or exceeds a limit.
     """
 
     def __init__(
@@ -96,11 +100,19 @@ class Device:
     def action(self, name: str, /) -> Callable[[F], F]: ...
 
     def action(self, function_or_name: F | str, /) -> F | Callable[[F], F]:
-        """Makes a function an action, under its own name or the one that is given.
+        """Registers a handler, as `@device.action` under the function's name or as `@device.action("NAME")`.
 
-        It gets the value that the caller sent and, if it takes a second argument, the `Call`. What it returns is the
-        answer, an exception is the failure. Coroutines run in the event loop, plain functions in threads. `*` takes
-        calls of all actions that have no function. Actions may be added while the device is served, from any thread.
+        The handler receives the caller's value and, if it has a second required parameter, the
+        `Call`. Its return value is the reply: a JSON-serializable value, bytes or a `Reply`. An
+        exception fails only that call. Coroutine functions run in the event loop, and plain
+        functions in threads.
+
+        The action `*` receives calls for all actions that have no handler. Actions may be added
+        from any thread, even while the device is being served.
+
+        Raises:
+            TypeError: The handler is a generator, has no name, or requires more than two arguments.
+            ValueError: The name is invalid or already registered, or the device has 256 actions.
         """
         if not callable(function_or_name):
             name = arguments.name("the name of an action", function_or_name)
@@ -118,7 +130,8 @@ class Device:
             raise ValueError(f"the name of an action has at most {NAME_BYTES} bytes: {name!r}")
         if len(self._actions) >= ACTIONS:
             raise ValueError(f'a device has at most {ACTIONS} actions; the action "*" takes any number of names')
-        # Before `serve` the node decides, because it still accepts such a name if it has stored it.
+        # Before `serve`, leave this check to the node, which accepts such a name if it has already
+        # stored it.
         if self._worker and _CONTROL.search(name):
             raise ValueError(f"the name of an action must not have control characters: {name!r}")
         self._actions[name] = action
@@ -128,24 +141,26 @@ class Device:
 
     @property
     def is_attached(self) -> bool:
-        """True while the device takes calls."""
+        """True while the device is attached to a node and can receive calls."""
         worker = self._worker
         return worker is not None and isinstance(worker.state, AttachedTo)
 
     def emit(self, topic: str, value: Any = None, *, content_type: str | None = None) -> bool:
-        """Says something to services without being asked. May be called from any thread.
-
-        It is sent now or never. False means that it was dropped: there is no connection, too much waits for it, or the
-        nodes pass no events on.
+        """Publishes an event to subscribers, with at-most-once delivery. Thread-safe and non-blocking.
 
         Args:
-            topic: what it is about, in at most 128 bytes; not `rollcall.` and what begins so.
-            value: anything that JSON can say, or bytes; at most 64 KiB.
-            content_type: the media type, if `value` is bytes; in at most 512 bytes.
+            topic: The topic, of 1 to 128 bytes. The prefix `rollcall.` is reserved.
+            value: A JSON-serializable value or bytes, at most 64 KiB when encoded.
+            content_type: The media type of `value` if it is bytes, at most 512 bytes. Defaults to
+                `application/octet-stream`.
+
+        Returns:
+            True if the event was queued. False if it was dropped because the device is disconnected, the
+            send queue is full, or the node does not forward events.
 
         Raises:
-            TypeError: an argument has a type that cannot be sent.
-            ValueError: the topic, the value or the size is not allowed.
+            TypeError: An argument has a type that cannot be sent.
+            ValueError: The topic or value is invalid, or exceeds its size limit.
         """
         topic = arguments.text("topic", topic)
         payload, kind = encode_value(value)
@@ -170,25 +185,31 @@ class Device:
         grace: float = limits.STOP_GRACE,
         stop_on_sigterm: bool = False,
     ) -> None:
-        """Connects and answers calls until `stop` is called; reconnects for as long as that takes.
+        """Connects and serves calls until `stop` is called, reconnecting automatically.
 
         Args:
-            servers: the device ports of one or several nodes, as `wss://HOST:PORT` or in a list. Others are learned.
-            token: a bearer token, or a plain or async function for it; it is asked again before the old one ends.
-            token_file: a file with the token, which is read again.
-            ca: the authority of the nodes' certificates, unless the system trusts it.
-            cert: a client certificate, and with `key` its key.
-            key: see `cert`.
-            grace: how many seconds running handlers may take after a stop.
-            stop_on_sigterm: SIGTERM calls `stop`.
+            servers: Device port addresses such as `wss://HOST:PORT`, individually or in a list. The
+                device learns the addresses of other nodes from the cluster.
+            token: A bearer token, or a plain or async function that returns one. The function is called
+                for each connection, and again before the token expires.
+            token_file: A file that contains the token and is read at the same times. Excludes `token`.
+            ca: A PEM file with the CA of the nodes' certificates. Defaults to the system trust store.
+            cert: A PEM file with a client certificate. Requires `key`.
+            key: A PEM file with the private key of `cert`.
+            grace: How long running handlers may continue after `stop`, in seconds. Defaults to 10.
+            stop_on_sigterm: If True, SIGTERM calls `stop`. Works only in the main thread.
 
         Raises:
-            DeviceRefused: the cluster does not take the device, and trying again cannot help.
+            DeviceRefused: The cluster rejected the device permanently.
+            RuntimeError: The device is already being served, or `stop_on_sigterm` was set outside the
+                main thread.
+            TypeError: An argument has the wrong type.
+            ValueError: An address is invalid, or the credential arguments are inconsistent.
         """
         if self._worker is not None:
             raise RuntimeError(f"{self.device_id} is served already")
         urls = _servers(servers)
-        # Devices with one list are to spread over its nodes.
+        # Spread devices that share a server list over its nodes.
         RANDOM.shuffle(urls)
         self._grace = arguments.seconds("grace", grace)
         stop_on_sigterm = arguments.flag("stop_on_sigterm", stop_on_sigterm)
@@ -210,10 +231,10 @@ class Device:
             raise DeviceRefused(worker.state.code.name, worker.state.message)
 
     def stop(self) -> None:
-        """Refuses new calls, lets running ones finish, and ends `serve`.
+        """Starts a graceful shutdown: refuses new calls, lets running ones finish, and makes `serve` return.
 
-        It returns immediately, and may be called from any thread, a handler or a signal handler. If the first `serve`
-        has not started yet, that will return as soon as it does.
+        Returns immediately, and may be called from any thread, a handler or a signal handler. If it
+        is called before the first `serve`, that `serve` returns as soon as it starts.
         """
         self._was_stopped = True
         if not self._stop_worker():

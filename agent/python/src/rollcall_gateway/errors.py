@@ -1,12 +1,12 @@
-"""Why a call failed: the type says whether the device ran it."""
+"""Exceptions for failed calls. The exception type indicates whether the device ran the handler."""
 
 from __future__ import annotations
 
 
 class CallError(Exception):
-    """A call failed."""
+    """A call or another request failed. Catch a subclass to determine whether a retry is safe."""
 
-    #: The outcome as nodes name it.
+    #: The outcome: `NOT_EXECUTED`, `UNKNOWN` or `EXECUTED`.
     outcome = "UNKNOWN"
 
     def __init__(
@@ -22,36 +22,37 @@ class CallError(Exception):
     ) -> None:
         super().__init__(message)
         self.message = message
-        #: Why, for programs, such as `NOT_CONNECTED`; empty if no node said so.
+        #: The machine-readable reason, such as `NOT_CONNECTED`. Empty if none was reported, as for
+        #: a connection error.
         self.reason = reason
-        #: The kind of failure, such as `unavailable`.
+        #: The status code, such as `unavailable`.
         self.code = code
-        #: The device that was chosen, if one was.
+        #: The device that the call was routed to, if any.
         self.device_id = device_id
         #: The node on which the call failed, if known.
         self.node = node
-        #: For `DEADLINE`: where the time ran out.
+        #: For the reason `DEADLINE`, the stage at which the call timed out.
         self.stage = stage
-        #: In how many seconds calling again may help.
+        #: The suggested delay before a retry, in seconds.
         self.retry_after = retry_after
 
     def __str__(self) -> str:
-        """Reason and message."""
+        """Returns the message, prefixed with the reason if there is one."""
         return f"{self.reason}: {self.message}" if self.reason else self.message
 
 
 class NotExecuted(CallError):
-    """The device's handler never started: calling again is safe."""
+    """The handler did not start, so it is safe to retry."""
 
     outcome = "NOT_EXECUTED"
 
 
 class PerhapsExecuted(CallError):
-    """The device may have run the call: call again only if it may run twice."""
+    """The device may have run the handler. Retry only if the call is idempotent."""
 
 
 class Executed(CallError):
-    """The handler ran; it failed, or its reply was lost. Do not call again blindly."""
+    """The handler ran and failed, or its reply was lost. A retry runs it again."""
 
     outcome = "EXECUTED"
 

@@ -1,4 +1,4 @@
-"""Commands and events, one after the other, for plain code."""
+"""Blocking iteration over events and device commands."""
 
 from __future__ import annotations
 
@@ -19,9 +19,10 @@ T = TypeVar("T")
 
 
 class Stream(Iterator[T]):
-    """Items that come one after the other, by a connection of their own.
+    """A blocking iterator over events or device commands. A subscription has a dedicated connection.
 
-    It ends when it is closed, or nobody refers to it any more, as after `for event in client.events():`.
+    The stream ends when it is closed or garbage-collected, for example after leaving
+    `for event in client.events():`.
     """
 
     def __init__(
@@ -31,7 +32,7 @@ class Stream(Iterator[T]):
         connect: Callable[[Exchange], tuple[socket.socket, bytes] | Broken],
     ) -> None:
         self._steps, self._exchange, self._connect = steps, exchange, connect
-        #: What the last step has led to.
+        #: The result of the previous step.
         self._result: Response | Broken | None = None
         self._connection: socket.socket | None = None
         #: The process that opened the connection.
@@ -40,10 +41,10 @@ class Stream(Iterator[T]):
         self._has_begun = self._is_closed = False
 
     def ready(self) -> None:
-        """Returns once a node has begun to answer: nothing that happens from then on is missed.
+        """Opens the stream and waits until a node has accepted it, so that later events are not missed.
 
         Raises:
-            CallError: none does.
+            CallError: The request was rejected, or no node responded within the timeout.
         """
         with suppress(StopIteration):
             while not self._has_begun:
@@ -53,7 +54,7 @@ class Stream(Iterator[T]):
         """Waits for the next item.
 
         Raises:
-            CallError: there will be none.
+            CallError: The stream failed and cannot be reopened.
         """
         while True:
             item = self._step()
@@ -61,7 +62,7 @@ class Stream(Iterator[T]):
                 return item.value
 
     def close(self) -> None:
-        """Ends it, and a loop that waits for its next item. May be called from any thread."""
+        """Closes the stream, and ends any loop that is waiting for an item. Thread-safe."""
         self._is_closed = True
         self._hang_up()
 
@@ -77,9 +78,9 @@ class Stream(Iterator[T]):
         self.close()
 
     def _step(self) -> Item[T] | None:
-        """Does what is next, and returns an item if that is one."""
+        """Executes one step, and returns it if it is an `Item`."""
         if self._is_closed:
-            # It may have been closed while it was connecting.
+            # `close` may have been called while connecting.
             self._hang_up()
             raise StopIteration
         step = self._steps.send(self._result)
@@ -116,7 +117,7 @@ class Stream(Iterator[T]):
             return Broken(f"the connection broke: {error}", was_sent=True)
         response = self._read()
         with suppress(OSError):
-            # It may have ended already.
+            # The connection may already be closed.
             connection.settimeout(None)
         return response
 
@@ -133,7 +134,7 @@ class Stream(Iterator[T]):
                     return response
             return part
         except (OSError, BadResponse) as error:
-            # One with a number comes from the system: keep-alive has found the node dead.
+            # A `TimeoutError` with an errno comes from TCP keepalive, not from the socket timeout.
             if isinstance(error, TimeoutError) and error.errno is None:
                 return Broken("the node does not answer in time", was_sent=True, reason=DEADLINE)
             return Broken(f"the connection broke: {error}", was_sent=True)
@@ -141,7 +142,8 @@ class Stream(Iterator[T]):
     def _hang_up(self) -> None:
         connection, self._connection = self._connection, None
         if connection:
-            # A shutdown wakes a thread that waits there. In a forked child it would also cut the parent's stream.
+            # `shutdown` wakes a thread that is blocked in `recv`. In a forked child, it would also
+            # end the parent's stream.
             if self._process == os.getpid():
                 with suppress(OSError):
                     connection.shutdown(socket.SHUT_RDWR)

@@ -1,1 +1,6 @@
-"""Calls by HTTP: everything that plain and asyncio callers share is here, without I/O."""
+"""The HTTP caller logic that `Client` and `AsyncClient` share.
+
+Retries, failover and stream reconnection are written as generators that perform no I/O. They yield
+steps such as "send this request" or "sleep", and each client executes the steps with blocking
+sockets or with asyncio.
+"""

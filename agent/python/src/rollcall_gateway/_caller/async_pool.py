@@ -1,4 +1,4 @@
-"""The connections of an `AsyncClient`. An asyncio connection works only in its own event loop, so each has a pool."""
+"""Connection pools for `AsyncClient`, one per event loop, because an asyncio connection is bound to its loop."""
 
 from __future__ import annotations
 
@@ -15,16 +15,16 @@ Streams = tuple[asyncio.StreamReader, asyncio.StreamWriter]
 
 
 class Pool:
-    """The connections in one event loop."""
+    """The connection pool of one event loop."""
 
     def __init__(self, connections: int) -> None:
         #: One permit for each call in flight.
         self.permits = asyncio.Semaphore(connections)
-        #: Connections that nobody uses, the one that was used last at the end.
+        #: Idle connections, with the most recently used last.
         self._idle: list[tuple[float, Node, Streams]] = []
 
     def take(self, node: Node) -> Streams | None:
-        """The connection to a node that was used last, if it is still good."""
+        """Takes the most recently used connection to `node`, if it is still usable."""
         oldest = time.monotonic() - limits.IDLE_TIMEOUT
         for entry in reversed(self._idle):
             used_at, to, (reader, writer) = entry
@@ -36,14 +36,14 @@ class Pool:
         return None
 
     def put(self, node: Node, streams: Streams) -> None:
-        """Keeps a connection."""
+        """Returns a connection to the pool, and closes expired and surplus connections."""
         now = time.monotonic()
         self._idle.append((now, node, streams))
         while len(self._idle) > limits.IDLE_CONNECTIONS or self._idle[0][0] < now - limits.IDLE_TIMEOUT:
             self._idle.pop(0)[2][1].close()
 
     def close(self, node: Node | None = None) -> None:
-        """Closes the idle connections to a node, or all of them."""
+        """Closes the idle connections to `node`, or to all nodes."""
         idle = self._idle
         self._idle = [entry for entry in idle if node not in (None, entry[1])]
         for _, to, (_, writer) in idle:
@@ -57,11 +57,12 @@ class Pools:
 
     def __init__(self, connections: int) -> None:
         self._connections = connections
-        #: By process and loop. A forked child must not touch the inherited pools: it shares their selectors.
+        #: Keyed by process id and loop. A forked child must not touch inherited pools, because it
+        #: shares their selectors with the parent.
         self._pools: dict[tuple[int, asyncio.AbstractEventLoop], tuple[Pool, AsyncGenerator[None, None]]] = {}
 
     async def current(self) -> Pool:
-        """The pool of the running loop."""
+        """Returns the pool of the running loop, creating it if necessary."""
         key = (os.getpid(), asyncio.get_running_loop())
         if key not in self._pools:
             for other in self._pools.copy():

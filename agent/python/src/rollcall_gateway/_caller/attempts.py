@@ -1,6 +1,12 @@
-"""Which node a call goes through, and whether it is sent again: a generator that its driver feeds with what happened.
+"""Node selection, failover and retries.
 
-The rules are those of the client in Rust, which `docs/calling/grpc.md` describes.
+`Nodes.run` is a generator that performs no I/O. It yields an `Exchange` or a `Pause`; the client
+executes that step and sends back the `Response`, or `Broken` if there was none.
+
+Requests rotate over the nodes. If a node is unreachable and the request was not sent, the next node
+is tried immediately. Other retries use exponential backoff, and are limited by `limits.ATTEMPTS`,
+the deadline and a `RetryBudget`. A call that may have executed is retried only if it is idempotent.
+These are the rules of the Rust client, described in `docs/calling/grpc.md`.
 """
 
 from __future__ import annotations
@@ -25,39 +31,39 @@ BACKOFF = Backoff(limits.BACKOFF_MIN, limits.BACKOFF_MAX, A_FIFTH)
 
 
 class Exchange(NamedTuple):
-    """Send a request to a node, and wait for its response, or for the first part of one without an end."""
+    """Step: send a request to a node and wait for the response, or for the first part of a streaming response."""
 
     request: Request[Any]
-    #: The node's place in the list.
+    #: Index into the client's list of nodes.
     node: int
-    #: How long a connection may take, in seconds.
+    #: Timeout for connecting, in seconds.
     connect_timeout: float
-    #: How many seconds the response may take.
+    #: Timeout for the response, in seconds.
     timeout: float
 
 
 class Pause(NamedTuple):
-    """Wait for so many seconds."""
+    """Step: sleep before the next attempt."""
 
     seconds: float
 
 
 class Broken(NamedTuple):
-    """There is no response."""
+    """The result of an `Exchange` that produced no response."""
 
     message: str
-    #: False if no node can have read the request.
+    #: False if the node cannot have received the request.
     was_sent: bool
-    #: `DEADLINE` if the time was over, `UNAUTHENTICATED` if there is no token.
+    #: `DEADLINE` after a timeout, `UNAUTHENTICATED` if no token could be obtained, otherwise empty.
     reason: str = ""
 
     @property
     def says_node_is_away(self) -> bool:
-        """True if the node cannot be reached, or has said nothing for longer than it may."""
+        """True if the node was unreachable, or did not respond before the timeout."""
         return not self.reason if not self.was_sent else self.reason == DEADLINE
 
 
-#: The time was over before anything could be sent.
+#: The deadline passed before the request could be sent.
 TOO_LATE = Broken("the time was over before there was a connection", was_sent=False, reason=DEADLINE)
 
 Steps = Generator[Exchange | Pause, Response | Broken | None, T]
@@ -73,51 +79,51 @@ class RetryBudget:
         self._tokens = limits.RETRY_TOKENS
 
     def earn(self) -> None:
-        """A call did not fail, or failed in a way that says nothing about the cluster."""
+        """Credits the budget after a success, or after a failure that is not retryable."""
         self._tokens = min(self._tokens + limits.RETRY_EARNS, limits.RETRY_TOKENS)
 
     def charge(self) -> bool:
-        """An attempt failed. True if more than half of the tokens are left, so that it may be retried."""
+        """Charges a failed attempt. Returns True if more than half of the tokens remain, which allows a retry."""
         self._tokens = max(self._tokens - 1, 0)
         return self._tokens > limits.RETRY_TOKENS / 2
 
 
 def may_retry(error: CallError, *, idempotent: bool) -> bool:
-    """True if a failed call may be sent again."""
+    """Returns True if it is safe and useful to retry after `error`."""
     if isinstance(error, NotExecuted):
         return error.code == "unavailable" or (error.code == "resource_exhausted" and error.retry_after is not None)
     if isinstance(error, PerhapsExecuted):
-        # Without a reason, the connection failed, or a proxy.
+        # An error without a reason comes from the connection or from a proxy.
         was_lost = error.code == "aborted" or not error.reason
         return idempotent and was_lost and error.reason not in ("DEADLINE", "CANCELLED")
     return False
 
 
 class Nodes:
-    """The nodes that calls go through, by turns."""
+    """Round-robin selection and retry state for a client's nodes."""
 
     def __init__(self, count: int) -> None:
         self._count = count
         self._turn = RANDOM.randrange(count)
-        #: Until when nodes that could not be reached are passed over.
+        #: For each node, the time until which it is skipped because it was unreachable.
         self._away = [0.0] * count
         self._budget = RetryBudget()
 
     def run(self, request: Request[T]) -> Steps[T]:
-        """Yields what is to be done for a request, and returns its answer.
+        """Yields the steps that perform `request`, and returns its decoded response.
 
         Raises:
-            CallError: it failed.
+            CallError: The request failed and cannot be retried.
         """
         deadline = time.monotonic() + request.timeout
         former, uncertain, untried, attempts = -1, None, self._count, 1
         while True:
             node = self._next(former)
             left = deadline - time.monotonic()
-            # A node that does not answer gets its share of the time, and no more.
+            # Divide the remaining time among the untried nodes, so that one cannot use it all.
             share = max(left / max(untried, 1), limits.CONNECT_MIN)
             connect_timeout = min(share, limits.CONNECT_TIMEOUT)
-            # A node that hangs does not hold up for long what goes on anywhere.
+            # Any node can serve a stream, so give up early on one that hangs.
             patience = min(left, limits.BEGIN_TIMEOUT) if request.is_endless else left
             response = yield Exchange(request, node, connect_timeout, patience)
             former = node
@@ -132,7 +138,7 @@ class Nodes:
             if isinstance(response, Broken) and response.says_node_is_away:
                 self._away[node] = time.monotonic() + limits.REDIAL_INTERVAL
                 untried -= 1
-                # If no node has seen this attempt, another one adds no load.
+                # The request was not sent, so failing over adds no load and is not charged.
                 if not response.was_sent and untried > 0 and time.monotonic() < deadline:
                     continue
             pause = self._pause(failure, request, attempts)
@@ -144,14 +150,14 @@ class Nodes:
             attempts += 1
 
     def _next(self, former: int) -> int:
-        """The next node: one that could be reached lately if there is one, and another than the former."""
+        """Picks the next node, preferring reachable nodes, and then any node other than `former`."""
         self._turn += 1
         now = time.monotonic()
         order = [(self._turn + step) % self._count for step in range(self._count)]
         return min(order, key=lambda node: (self._away[node] > now, node == former))
 
     def _pause(self, error: CallError, request: Request[T], attempts: int) -> float | None:
-        """How long to wait before the next attempt; None: there is none."""
+        """Returns the delay before the next attempt in seconds, or None if the request must not be retried."""
         has_hung = request.is_endless and error.reason == DEADLINE
         if not has_hung and not may_retry(error, idempotent=request.is_idempotent):
             self._budget.earn()
@@ -164,10 +170,10 @@ class Nodes:
 
 
 def whole(response: Response | Broken | None) -> Response:
-    """The response, if there is one.
+    """Returns `response` if it is a `Response`.
 
     Raises:
-        CallError: there is none.
+        CallError: The exchange was `Broken`.
     """
     if isinstance(response, Response):
         return response
@@ -177,5 +183,5 @@ def whole(response: Response | Broken | None) -> Response:
 
 
 def _sum_up(last: CallError, uncertain: CallError | None) -> CallError:
-    """What is known of a call after its last attempt: never less than after an earlier one."""
+    """Picks the error to report. A call that may have executed earlier is never reported as `NotExecuted`."""
     return uncertain if uncertain and isinstance(last, NotExecuted) else last

@@ -1,4 +1,4 @@
-"""A call as an HTTP request, and what its response says."""
+"""Encodes a call as an HTTP request and decodes its response."""
 
 from __future__ import annotations
 
@@ -17,50 +17,52 @@ from .request import Request
 
 @dataclass(frozen=True)
 class Answer:
-    """A device's answer."""
+    """A device's reply to a call. `value` is the decoded payload."""
 
-    #: As the device's handler returned it.
+    #: The raw payload of the reply.
     payload: bytes
-    #: The media type of the payload; empty if the device gave none.
+    #: The media type of the payload; empty if the device did not set one.
     content_type: str
-    #: From the device.
+    #: The metadata that the handler attached to the reply.
     metadata: dict[str, str]
-    #: The device that answered.
+    #: The device that replied.
     device_id: str
-    #: The name of the node that holds the device.
+    #: The name of the node that holds the device's session.
     node: str
-    #: The request's, or the one that was made for it.
+    #: The caller's request id, or a generated one.
     request_id: str
-    #: The registry's index by which the call was routed.
+    #: The registry index that was used to route the call. Can be passed as `min_index`.
     index: int
 
     @cached_property
     def value(self) -> Any:
-        """What the payload says: JSON's values, a text, or bytes.
+        """The decoded payload: a JSON value, a `str` for text media types, or `bytes` for other types.
+
+        It is `None` if the reply has neither a payload nor a media type.
 
         Raises:
-            ValueError: the payload is not the JSON or text that its media type declares.
+            ValueError: The payload is not the JSON or text that its media type declares.
         """
         return decode_value(self.payload, self.content_type)
 
 
 @dataclass(frozen=True)
 class CallRequest(Request[Answer]):
-    """A call."""
+    """The HTTP request for a call."""
 
-    #: Without the time-out.
+    #: Query parameters, except `timeout`, which is computed for each attempt.
     parameters: dict[str, str]
 
     def target(self, left: float) -> str:
-        """Path and parameters, with the seconds that are left."""
+        """Returns the path and query string, with `left` seconds as the timeout."""
         parameters = {**self.parameters, "timeout": milliseconds(left)}
         return f"{self.path}?{urlencode(parameters, quote_via=quote)}"
 
     def read(self, response: Response) -> Answer:
-        """The device's answer.
+        """Decodes the device's reply.
 
         Raises:
-            CallError: there is none.
+            CallError: The response reports a failure.
         """
         headers = response.headers
         if response.status != 200 or "rollcall-request-id" not in headers:
@@ -81,11 +83,11 @@ class CallRequest(Request[Answer]):
 
 
 def log_index(min_index: object) -> str | None:
-    """The argument `min_index` as a parameter."""
+    """Validates `min_index` and formats it as a parameter."""
     index = arguments.optional_integer("min_index", min_index)
     return None if index is None else str(index)
 
 
 def milliseconds(seconds: float) -> str:
-    """A duration as a parameter."""
+    """Formats a duration as a query parameter, with a minimum of 1 ms."""
     return f"{max(round(seconds * 1_000), 1)}ms"

@@ -1,4 +1,4 @@
-"""Commands: calls that the cluster keeps until their device has answered them."""
+"""Device commands: calls that the cluster stores and delivers until the device replies."""
 
 from __future__ import annotations
 
@@ -31,60 +31,67 @@ Many = TypeVar("Many", covariant=True)
 
 @dataclass(frozen=True)
 class Command:
-    """A command for one device."""
+    """A snapshot of a device command, which is addressed to one device."""
 
     command_id: str
     namespace: str
     group: str
     device_id: str
     action: str
-    #: The sender's name for it.
+    #: The sender's idempotency key.
     key: str
     state: CommandState
-    #: How often it was sent to the device, and how often it may be.
+    #: The number of deliveries so far. `max_attempts` is the limit.
     attempts: int
     max_attempts: int
     create_time: datetime
     expire_time: datetime
-    #: When it was last sent to the device.
+    #: When the command was last sent to the device.
     send_time: datetime | None
-    #: When the device last said that its handler runs. Who answers at once does not say it.
+    #: When the device last reported that the handler started. A device that replies immediately
+    #: does not report this.
     start_time: datetime | None
-    #: When it ended. If it has expired or was cancelled, its result may still come.
+    #: When the command ended. The result of an expired or cancelled command may still arrive.
     end_time: datetime | None
-    #: The device's answer.
+    #: The device's reply, if there is one.
     answer: Answer | None
-    #: Why there is none. Its type says whether the device ran the last attempt.
+    #: The failure, if there is one. Its type indicates whether the device ran the last attempt.
     error: CallError | None
-    #: What the device's handler gets. Only `Commands.get` has it, with its media type and metadata.
+    #: The handler's input. Only `Commands.get` fills in `payload`, `content_type` and `metadata`.
     payload: bytes = b""
     content_type: str = ""
     metadata: dict[str, str] = field(default_factory=dict)
 
     @cached_property
     def value(self) -> Any:
-        """What the payload says."""
+        """The decoded `payload`; see `Answer.value`."""
         return decode_value(self.payload, self.content_type)
 
 
 @dataclass(frozen=True)
 class SentCommands:
-    """What became of a request to store commands."""
+    """The result of `Commands.send`."""
 
-    #: The command, if the request named a device.
+    #: The stored command, if the request named a single device.
     command: Command | None
-    #: The key of all of them.
+    #: The key that all of the commands share.
     key: str
-    #: How many there are.
+    #: The number of commands.
     count: int
-    #: How many devices have got none, because too many commands wait for them already, or another one has the key.
+    #: The number of devices that got no command, because their queue is full or a different command
+    #: has the same key.
     refused: int
-    #: The registry's index at which they were stored.
+    #: The registry index at which the commands were stored. Can be passed as `min_index`.
     index: int
 
 
 class Commands(Generic[Sent, One, Many]):
-    """Commands, through the client that has this object. All functions raise `CallError`s."""
+    """The device command API, available as `client.commands`.
+
+    With an `AsyncClient`, await `send`, `get` and `cancel`, and iterate over `list` and `watch`
+    with `async for`. Failed requests raise `CallError`. Invalid arguments raise `TypeError` or
+    `ValueError` before anything is sent.
+    """
 
     def __init__(
         self,
@@ -113,24 +120,31 @@ class Commands(Generic[Sent, One, Many]):
         content_type: str | None = None,
         namespace: str | None = None,
     ) -> Sent:
-        """Stores a command for a device, or for each one of a group, connected or not.
+        """Stores a command for one device or for every device of a group, connected or not.
+
+        Returns `SentCommands` once the cluster has stored the commands, without waiting for
+        results.
 
         Args:
-            group: the device's group.
-            action: the action to run.
-            value: what the handler gets: anything that JSON can say, or bytes; at most 64 KiB.
-            device: this device; without it each device of the group.
-            labels: only devices that carry all of them.
-            key: your name for the command: while a device has one of this name, another is not stored.
-            ttl: how many seconds it may wait and run altogether; a day unless it is given.
-            max_attempts: how often it may be sent to the device; 10 unless it is given, and 1 means at most once.
-            timeout: how many seconds the device may take each time.
-            metadata: more texts for the handler.
-            content_type: the media type, if `value` is bytes.
-            namespace: where the group lives.
+            group: The group of the devices.
+            action: The name of the action.
+            value: The handler's argument: a JSON-serializable value or bytes, at most 64 KiB.
+            device: The id of the target device. By default, every device of the group gets a command.
+            labels: Selects only devices that have all of these labels.
+            key: An idempotency key: while a device has a command with this key, no other is stored for
+                it. A random key is generated by default.
+            ttl: Total time for waiting and running, in seconds. Defaults to one day.
+            max_attempts: Maximum number of deliveries. Defaults to 10; use 1 for at-most-once delivery.
+            timeout: Timeout for each delivery, in seconds.
+            metadata: String key-value pairs, which the handler receives as `Call.metadata`.
+            content_type: The media type of `value` if it is bytes. Defaults to `application/octet-stream`.
+            namespace: The namespace of the group.
+
+        Raises:
+            CallError: The request failed.
         """
         payload, kind = encode_value(value)
-        # By this name a repeat does no harm.
+        # Always send a key, so that a retry cannot store the command twice.
         name = arguments.optional_name("key", key) or secrets.token_hex(12)
         message = {
             "namespace": arguments.optional_text("namespace", namespace),
@@ -161,11 +175,15 @@ class Commands(Generic[Sent, One, Many]):
         return sent
 
     def get(self, command_id: str, *, min_index: int | None = None) -> One:
-        """A command, with what was sent and its result.
+        """Returns a `Command`, including its payload and result.
 
         Args:
-            command_id: its name, which the cluster has made.
-            min_index: wait until the node knows as much as this `SentCommands.index`.
+            command_id: The id that the cluster assigned to the command.
+            min_index: Waits until the node has applied this registry index. Pass `SentCommands.index`
+                to read a command that was just sent.
+
+        Raises:
+            CallError: The command does not exist, or the request failed.
         """
         message = {"command_id": arguments.name("command_id", command_id), "min_index": log_index(min_index)}
         request = _request("GetCommand", message, lambda answer: _command(answer["command"], answer))
@@ -173,7 +191,14 @@ class Commands(Generic[Sent, One, Many]):
         return command
 
     def cancel(self, command_id: str) -> One:
-        """Cancels a command that has not ended, and returns it."""
+        """Cancels a command that has not ended, and returns the updated `Command`.
+
+        Args:
+            command_id: The id that the cluster assigned to the command.
+
+        Raises:
+            CallError: The request failed.
+        """
         message = {"command_id": arguments.name("command_id", command_id)}
         request = _request("CancelCommand", message, lambda answer: _command(answer["command"]))
         command: One = self._send(request)
@@ -189,7 +214,16 @@ class Commands(Generic[Sent, One, Many]):
         min_index: int | None = None,
         namespace: str | None = None,
     ) -> Many:
-        """Commands by group, device, key and state, the oldest first."""
+        """Returns a stream of the matching commands, oldest first. Pages are fetched as needed.
+
+        Args:
+            group: Selects only commands for this group.
+            device: Selects only commands for this device.
+            key: Selects only commands with this key.
+            states: Selects only commands in these states. Defaults to all states.
+            min_index: Waits until the node has applied this registry index; see `SentCommands.index`.
+            namespace: The namespace of the commands.
+        """
         message = {
             **_filter(namespace, group, device, key),
             "states": [_state(state) for state in arguments.names("states", () if states is None else states)],
@@ -214,13 +248,19 @@ class Commands(Generic[Sent, One, Many]):
         key: str | None = None,
         namespace: str | None = None,
     ) -> Many:
-        """Commands as they are now, then each one that changes, without an end.
+        """Returns an endless stream of the matching commands, followed by each change to them.
 
-        After a lost connection it begins anew.
+        After a lost connection, the stream reconnects and starts again with all matching commands.
+
+        Args:
+            group: Selects only commands for this group.
+            device: Selects only commands for this device.
+            key: Selects only commands with this key.
+            namespace: The namespace of the commands.
         """
 
         def read(message: Message, _: bool) -> Command | None:
-            # One message has none: all that existed have been sent.
+            # A message without a command marks the end of the initial snapshot.
             return _command(message["command"]) if "command" in message else None
 
         fields = request_of(_filter(namespace, group, device, key), limits.TIMEOUT)
@@ -248,7 +288,7 @@ def _request(method: str, message: Message, take: Callable[[Message], T]) -> Met
 
 
 def _command(said: Message, sent: Message | None = None) -> Command:
-    """The command of a message, perhaps with what was sent."""
+    """Decodes a command from `said`, and its payload and metadata from `sent` if given."""
     sent = sent or {}
     response, failure = said.get("response"), said.get("failure")
     return Command(
@@ -288,11 +328,11 @@ def _answer(response: Message) -> Answer:
 
 def _error(failure: Message) -> CallError:
     names = {
-        # A number here, and a name everywhere else.
+        # The code is numeric in this message, whereas `CallError.code` is a name.
         "code": "",
         "reason": failure.get("reason", "").removeprefix("REASON_"),
         "outcome": failure.get("outcome", "UNKNOWN").removeprefix("OUTCOME_"),
-        # It is for the one who has sent the attempt.
+        # The retry hint was meant for the node that delivered the attempt.
         "retry_after": None,
     }
     return of_words({**failure, **names})

@@ -1,4 +1,4 @@
-"""What devices say without being asked, as callers read it."""
+"""Subscriptions to device events."""
 
 from __future__ import annotations
 
@@ -16,45 +16,48 @@ from .method import Message, StreamRequest, request_of, time_of
 
 @dataclass(frozen=True)
 class DeviceEvent:
-    """What a device has said, or what happened to it."""
+    """An event that a device emitted, or a notification that it connected or disconnected."""
 
     namespace: str
     device_id: str
-    #: `rollcall.connected` and `rollcall.disconnected` come from the nodes.
+    #: The topics `rollcall.connected` and `rollcall.disconnected` are published by nodes.
     topic: str
-    #: As the device sent it.
+    #: The raw payload. `value` decodes it.
     payload: bytes
     content_type: str
-    #: When the device's node received it.
+    #: When the device's node received the event.
     time: datetime
     node: str
     epoch: int
     groups: list[str]
-    #: For `rollcall.disconnected`: why, such as `CLOSED`.
+    #: For `rollcall.disconnected`, the disconnect reason, such as `CLOSED`.
     reason: str
-    #: How many events this subscriber has lost before it, because it read too slowly.
+    #: The number of events dropped before this one because the subscriber read too slowly.
     lost: int
-    #: The connection was lost before it, and nobody has counted what was missed.
+    #: True if the stream reconnected before this event, so that an unknown number of events were
+    #: missed.
     after_gap: bool
 
     @cached_property
     def value(self) -> Any:
-        """What the payload says: JSON's values, a text, or bytes.
+        """The decoded payload: a JSON value, a `str` for text media types, or `bytes` for other types.
+
+        It is `None` if the event has neither a payload nor a media type.
 
         Raises:
-            ValueError: the payload is not the JSON or text that its media type declares.
+            ValueError: The payload is not the JSON or text that its media type declares.
         """
         return decode_value(self.payload, self.content_type)
 
 
 class EventReader:
-    """Makes events of messages."""
+    """Converts stream messages to events, and carries loss information over to the next event."""
 
     def __init__(self) -> None:
         self._lost, self._after_gap = 0, False
 
     def __call__(self, message: Message, after_gap: bool) -> DeviceEvent | None:
-        """The event of a message. Some only count, and the first one of each connection says that it has begun."""
+        """Returns the event in `message`, or None if it only reports losses or confirms the subscription."""
         self._lost += int(message.get("lost", 0))
         self._after_gap |= after_gap
         event = message.get("event")
@@ -87,7 +90,7 @@ def subscription(
     queue: str | None,
     timeout: float,
 ) -> StreamRequest:
-    """Asks for events."""
+    """Builds the `SubscribeEvents` request."""
     message = {
         "namespace": arguments.optional_text("namespace", namespace),
         "group": arguments.optional_name("group", group),

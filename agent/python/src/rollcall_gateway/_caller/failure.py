@@ -1,4 +1,4 @@
-"""Failures as nodes say them."""
+"""Converts error responses from nodes and proxies to `CallError` exceptions."""
 
 from __future__ import annotations
 
@@ -9,14 +9,14 @@ from .._values import JSON
 from ..errors import OUTCOMES, CallError, NotExecuted, PerhapsExecuted
 from .http1 import Response
 
-#: Codes of requests that are no calls, after which the change may have been made.
+#: Error codes after which a request other than a call may still have taken effect.
 _OPEN = ("aborted", "internal", "unknown")
 #: Statuses for a request whose URL or headers are too long. No server forwards or executes such a request.
 _HEAD_TOO_LARGE = (414, 431)
 
 
 def of_call(response: Response) -> CallError:
-    """The failure of a call. Without an outcome it was said by a proxy, and nothing is known."""
+    """Decodes a failed call. A response without an outcome header comes from a proxy, so the outcome is unknown."""
     outcome = response.headers.get("rollcall-outcome")
     said = _words(response) if outcome else None
     if said is None and response.status in _HEAD_TOO_LARGE:
@@ -29,16 +29,16 @@ def of_call(response: Response) -> CallError:
 
 
 def of_request(response: Response) -> CallError:
-    """The failure of a request that is no call."""
+    """Decodes the failure of a request other than a call."""
     said = _words(response)
     if said is not None and isinstance(said.get("code"), str):
         return of_words(said)
-    # A proxy that cannot reach a node says so by a status from 500 on.
+    # A proxy responds with 5xx when it cannot reach or loses the node, so the outcome is unknown.
     return _stranger(response, NotExecuted if response.status < 500 else PerhapsExecuted)
 
 
 def of_words(said: dict[str, Any]) -> CallError:
-    """The failure that a node describes. Only calls have an outcome."""
+    """Decodes a node's JSON error. Only calls have an outcome; for other requests it is derived from the code."""
     code, outcome, retry_after = str(said.get("code", "")), said.get("outcome"), said.get("retry_after")
     kind = (PerhapsExecuted if code in _OPEN else NotExecuted) if outcome is None else OUTCOMES.get(outcome)
     return (kind or PerhapsExecuted)(
@@ -53,7 +53,7 @@ def of_words(said: dict[str, Any]) -> CallError:
 
 
 def json_object(body: bytes) -> dict[str, Any] | None:
-    """The JSON object in `body`; None if it holds anything else."""
+    """Parses `body` as a JSON object. Returns None if it is anything else."""
     try:
         value = json.loads(body)
     except (ValueError, RecursionError):

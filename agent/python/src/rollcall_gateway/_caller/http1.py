@@ -1,4 +1,4 @@
-"""HTTP/1.1 for a caller, without I/O: one request out, one response in."""
+"""A minimal HTTP/1.1 client codec that performs no I/O."""
 
 from __future__ import annotations
 
@@ -13,22 +13,22 @@ _LISTS = ("connection", "rollcall-metadata")
 
 
 class BadResponse(ValueError):
-    """The peer does not speak HTTP/1.1."""
+    """The response is malformed, truncated or too large."""
 
 
 @dataclass
 class Response:
-    """A response that has arrived."""
+    """A complete response, or one part of a streaming response."""
 
     status: int
     headers: dict[str, str]
     body: bytes
-    #: The connection can carry another request.
+    #: True if the connection can be used for another request.
     is_reusable: bool
 
 
 def encode_request(target: str, host: str, headers: Iterable[tuple[str, str]], body: bytes) -> bytes:
-    """A POST request. Names and values are ASCII without line ends."""
+    """Serializes a POST request. Header names and values must be ASCII without line breaks."""
     lines = [f"POST {target} HTTP/1.1", f"host: {host}", f"content-length: {len(body)}"]
     lines += (f"{name}: {value}" for name, value in headers)
     head = "\r\n".join(lines)
@@ -38,26 +38,27 @@ def encode_request(target: str, host: str, headers: Iterable[tuple[str, str]], b
 
 
 class ResponseReader:
-    """Puts one response together from the bytes of a connection.
+    """Parses one response incrementally.
 
-    The parser is a generator that yields when it needs more input, so it reads each byte once however the input is cut.
+    The parser is a generator that yields when it needs more input, so it reads each byte once
+    regardless of how the input is split.
     """
 
     def __init__(self) -> None:
-        #: True if anything has arrived.
+        #: True once any bytes have been received.
         self.has_begun = False
         self._input = _Input()
         self._parser = _parse(self._input)
         self._head: Response | None = None
         self._body = bytearray()
-        #: How many bytes at the start of `_body` are known to hold no line end.
+        #: The length of the prefix of `_body` that is known to contain no newline.
         self._searched = 0
 
     def feed(self, data: bytes) -> Response | None:
-        """Takes what has arrived; no bytes mean that the connection has ended. Returns the response once it is whole.
+        """Consumes received bytes, where empty `data` means EOF. Returns the response once it is complete.
 
         Raises:
-            BadResponse: it is none, it is too long, or it was cut off.
+            BadResponse: The response is malformed, truncated or too large.
         """
         self.has_begun |= bool(data)
         self._input.buffer += data
@@ -79,7 +80,7 @@ class ResponseReader:
         return Response(self._head.status, self._head.headers, bytes(self._body), is_reusable)
 
     def part(self) -> Response | None:
-        """The lines that have arrived of a response without an end, or none yet. They are taken out."""
+        """Removes and returns the complete lines of a streaming response, or None if there are none yet."""
         if self._head is None or self._head.status != 200:
             return None
         end = self._body.rfind(b"\n", self._searched) + 1
@@ -130,14 +131,14 @@ class _Input:
 
 
 def _parse(source: _Input) -> Generator[Response | bytearray | None, None, None]:
-    """Yields the head of a response, then the pieces of its body, and None whenever it needs more input."""
+    """Yields the response head, then pieces of the body, and None whenever more input is needed."""
     most = limits.HEADER_BYTES
     while True:
         lines = yield from source.lines(most)
         head = _head(lines)
         if head.status >= 200:
             break
-        # An interim response: the real one follows.
+        # Skip an interim (1xx) response.
         most -= sum(map(len, lines))
     yield head
     if head.headers.get("transfer-encoding", "").lower() == "chunked":
@@ -150,14 +151,14 @@ def _parse(source: _Input) -> Generator[Response | bytearray | None, None, None]
     elif "content-length" in head.headers:
         yield from source.body(_number(head.headers["content-length"], 10))
     elif head.status not in (204, 304):
-        # The body lasts as long as the connection.
+        # The body extends to the end of the connection.
         while source.buffer or not source.has_ended:
             yield source.take(len(source.buffer)) or None
     source.is_parsed = True
 
 
 def _head(lines: list[str]) -> Response:
-    """A response without its body."""
+    """Parses the status line and headers into a `Response` with an empty body."""
     version, _, rest = (lines[0] if lines else "").partition(" ")
     if not version.startswith("HTTP/1."):
         raise BadResponse("the response is not HTTP/1.1")

@@ -1,4 +1,4 @@
-"""Finds out that the other end of a silent connection is gone."""
+"""TCP keepalive, which detects a dead peer on an idle stream."""
 
 from __future__ import annotations
 
@@ -9,14 +9,14 @@ from . import limits
 
 
 class Socket(Protocol):
-    """A socket, or what asyncio shows of one."""
+    """A `socket.socket` or asyncio's `TransportSocket`."""
 
     def setsockopt(self, level: int, option: int, value: int, /) -> None:
-        """Sets an option."""
+        """Sets a socket option."""
 
 
 def keep_alive(connection: Socket) -> None:
-    """Lets the system ask whether the connection still lives. The names of the options differ by system."""
+    """Enables TCP keepalive. The names of the options differ between operating systems."""
     connection.setsockopt(socket.SOL_SOCKET, socket.SO_KEEPALIVE, 1)
     options = {
         "TCP_KEEPIDLE": limits.KEEPALIVE_INTERVAL,

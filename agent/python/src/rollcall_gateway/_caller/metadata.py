@@ -24,7 +24,7 @@ _PRINTABLE = string.ascii_letters + string.digits + string.punctuation.replace("
 
 
 def metadata_headers(metadata: Mapping[str, str]) -> list[tuple[str, str]]:
-    """The request headers for `metadata`."""
+    """Encodes `metadata` as request headers."""
     spellings = Counter(name.lower() for name in metadata)
     headers, fallbacks, items = [], [], []
     for name, value in metadata.items():
@@ -44,7 +44,7 @@ def metadata_headers(metadata: Mapping[str, str]) -> list[tuple[str, str]]:
 
 
 def read_metadata(headers: Mapping[str, str]) -> Metadata:
-    """The metadata in the headers of a reply, in either form."""
+    """Decodes the metadata in a reply's headers, in either form."""
     prefixed = ((name.removeprefix(_PREFIX), value) for name, value in headers.items() if name.startswith(_PREFIX))
     exact = (item.strip().partition("=")[::2] for item in headers.get(EXACT, "").split(",") if item.strip())
     return Metadata((unquote(name), unquote(value)) for name, value in (*prefixed, *exact))

@@ -1,4 +1,4 @@
-"""Methods of the API in JSON, by the Connect protocol: https://connectrpc.com/docs/protocol."""
+"""API methods as JSON over the Connect protocol: https://connectrpc.com/docs/protocol."""
 
 from __future__ import annotations
 
@@ -16,30 +16,30 @@ from .request import Request
 
 T = TypeVar("T")
 
-#: A message as its JSON has it: what is not set is not there.
+#: A protobuf message in its JSON form. Unset fields are absent.
 Message = dict[str, Any]
 
 
 @dataclass(frozen=True)
 class MethodRequest(Request[T]):
-    """A request that one message answers."""
+    """A request for a unary method."""
 
-    #: Makes of the message what the program gets.
+    #: Converts the response message to the value that is returned to the application.
     take: Callable[[Message], T]
 
-    def target(self, left: float) -> str:  # noqa: ARG002 a header says it
-        """The path."""
+    def target(self, left: float) -> str:  # noqa: ARG002 the timeout is sent in a header
+        """Returns the path of the method."""
         return self.path
 
     def headers_for(self, left: float) -> list[tuple[str, str]]:
-        """The headers, with the seconds that are left."""
+        """Returns the headers, with `left` seconds as the timeout."""
         return [*self.headers, ("connect-timeout-ms", str(max(round(left * 1_000), 1)))]
 
     def read(self, response: Response) -> T:
-        """What the message says.
+        """Decodes the response message and converts it with `take`.
 
         Raises:
-            CallError: there is none.
+            CallError: The response reports a failure or is not a JSON object.
         """
         if response.status != 200:
             raise of_request(response)
@@ -48,27 +48,28 @@ class MethodRequest(Request[T]):
 
 @dataclass(frozen=True)
 class StreamRequest(Request[list[Message]]):
-    """A request that messages answer without an end, each on a line."""
+    """A request for a server-streaming method, whose response has one JSON message per line."""
 
     @property
     def is_endless(self) -> bool:
-        """True."""
+        """Always True."""
         return True
 
-    def target(self, left: float) -> str:  # noqa: ARG002 the node is to go on
-        """The path."""
+    def target(self, left: float) -> str:  # noqa: ARG002 a stream has no deadline
+        """Returns the path of the method."""
         return self.path
 
     def read(self, response: Response) -> list[Message]:
-        """The messages of a part of the response. The last one may say by `error` why there are no more.
+        """Decodes the messages in one part of the response. The last may be an `error` that ends the stream.
 
         Raises:
-            CallError: there is none.
+            CallError: The stream was rejected or has ended.
         """
         if response.status != 200:
             raise of_request(response)
         *lines, rest = response.body.split(b"\n")
-        # Behind a proxy that does not use chunks, a lost connection looks like an end in the middle of a message.
+        # Behind a proxy without chunked encoding, a lost connection looks like a normal end with a
+        # truncated last message.
         if not rest.startswith(b"{") or json_object(rest) is not None:
             lines.append(rest)
         messages = [_message(line) for line in lines if line.strip()]
@@ -80,19 +81,19 @@ class StreamRequest(Request[list[Message]]):
 
 
 def request_of(message: Message, timeout: float) -> dict[str, Any]:
-    """What the requests of all methods have in common. Fields without a value are left out."""
+    """Returns the `Request` fields that all methods share. Omits message fields that are None."""
     fields = {name: value for name, value in message.items() if value is not None}
     headers = [("content-type", JSON)]
     return {"headers": headers, "body": json.dumps(fields).encode(), "timeout": timeout, "is_idempotent": True}
 
 
 def duration(seconds: float | None) -> str | None:
-    """A duration as JSON has it."""
+    """Formats seconds as a protobuf JSON duration."""
     return None if seconds is None else f"{seconds:.9f}".rstrip("0").rstrip(".") + "s"
 
 
 def time_of(text: str | None) -> datetime | None:
-    """The time of a text such as `2026-12-21T10:00:00.123456789Z`, in microseconds."""
+    """Parses a timestamp such as `2026-12-21T10:00:00.123456789Z`, truncated to microseconds."""
     if text is None:
         return None
     seconds, _, fraction = text.removesuffix("Z").partition(".")

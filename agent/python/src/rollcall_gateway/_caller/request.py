@@ -1,4 +1,4 @@
-"""What is asked of a node by HTTP."""
+"""The base class of HTTP requests to a node."""
 
 from __future__ import annotations
 
@@ -13,33 +13,33 @@ T = TypeVar("T")
 
 @dataclass(frozen=True)
 class Request(ABC, Generic[T]):
-    """A request whose answer is a `T`, ready to be sent."""
+    """A request whose response decodes to a `T`."""
 
     path: str
     headers: list[tuple[str, str]]
     body: bytes
-    #: How many seconds it may take altogether.
+    #: Total timeout including retries, in seconds.
     timeout: float
-    #: It may also be sent again when nobody knows what became of it.
+    #: True if the request may be retried when its outcome is unknown.
     is_idempotent: bool
 
     @property
     def is_endless(self) -> bool:
-        """True if its response has no end. It is then sent again for as long as there is time."""
+        """True for streaming requests, which are retried until the timeout without a limit on attempts."""
         return False
 
     @abstractmethod
     def target(self, left: float) -> str:
-        """Path and parameters, with the seconds that are left."""
+        """Returns the path and query string for an attempt with `left` seconds remaining."""
 
     def headers_for(self, left: float) -> list[tuple[str, str]]:  # noqa: ARG002 subclasses send the time that is left
-        """The headers, with the seconds that are left."""
+        """Returns the headers for an attempt with `left` seconds remaining."""
         return self.headers
 
     @abstractmethod
     def read(self, response: Response) -> T:
-        """The answer that a response carries.
+        """Decodes `response`.
 
         Raises:
-            CallError: it carries a failure.
+            CallError: The response reports a failure.
         """

@@ -1,4 +1,7 @@
-"""Items that come one after the other: generators that yield them, and in between what is to be done."""
+"""Subscriptions and paginated lists, as generators that yield items interleaved with I/O steps.
+
+`Stream` and `AsyncStream` execute the steps and pass each `Item` to the application.
+"""
 
 from __future__ import annotations
 
@@ -21,26 +24,26 @@ T = TypeVar("T")
 
 
 class Read(NamedTuple):
-    """Wait for the next part of the last response."""
+    """Step: wait for the next part of the current response."""
 
 
 class Begun(NamedTuple):
-    """The node has begun to answer."""
+    """Step: the node has accepted the request, so `ready` can return."""
 
 
 @dataclass(frozen=True)
 class Item(Generic[T]):
-    """Something for the program."""
+    """Step: deliver `value` to the application."""
 
     value: T
 
 
 @dataclass(frozen=True)
 class Page(Generic[T]):
-    """A part of a list."""
+    """One page of a list."""
 
     items: list[T]
-    #: Asks for the next one; None: this is the last.
+    #: The request for the next page, or None on the last page.
     following: MethodRequest[Page[T]] | None
 
 
@@ -50,15 +53,16 @@ ItemSteps = Generator[Exchange | Pause | Read | Begun | Item[T], Response | Brok
 def follow(
     nodes: Nodes, request: StreamRequest, read: Callable[[Message, bool], T | None], *, has_renewable_token: bool
 ) -> ItemSteps[T]:
-    """The messages of a method that answers without an end, which is asked again when its connection ends.
+    """Yields the items of a streaming method, and reopens the stream whenever its connection ends.
 
-    `read` makes items of messages, and is told whether the connection was lost before one.
+    `read` converts a message to an item. Its second argument is True for the first message after a
+    reconnection.
 
-    A node also ends a stream when its token expires or the access rules change. The stream is then reopened with the
-    current token, and the node's response to that decides whether it goes on.
+    A node also ends a stream when its token expires or the access rules change. The stream is then
+    reopened with the current token, and fails only if the node rejects that request.
 
     Raises:
-        CallError: no other try can help, or there was no connection for as long as the request may take.
+        CallError: The failure is not retryable, or the stream could not be opened within the timeout.
     """
     failures, after_gap = 0, False
     while True:
@@ -81,7 +85,7 @@ def follow(
             if error.code not in ("unauthenticated", "permission_denied") and not may_retry(error, idempotent=True):
                 raise
         after_gap = True
-        # What ends again and again is not asked for without a pause.
+        # Back off if the stream keeps ending shortly after it was opened.
         failures = 0 if time.monotonic() > begun_at + limits.STABLE_STREAM else failures
         if failures:
             yield Pause(BACKOFF.pause(failures, 0.5))
@@ -107,10 +111,10 @@ def _open(nodes: Nodes, request: StreamRequest, attempts: float) -> Steps[list[M
 
 
 def pages(nodes: Nodes, request: MethodRequest[Page[T]]) -> ItemSteps[T]:
-    """The items of a list.
+    """Yields the items of a paginated list.
 
     Raises:
-        CallError: a page cannot be had.
+        CallError: A page could not be fetched.
     """
     following: MethodRequest[Page[T]] | None = request
     while following:

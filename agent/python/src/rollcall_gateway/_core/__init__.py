@@ -1,5 +1,7 @@
-"""The device's state machine: inputs, the time and a random number in, effects out.
+"""The device's state machine.
 
-It has no clock, I/O or randomness of its own. It does what `agent/src/core` does in Rust for one device, and passes the
-same scripts.
+`Core.handle` takes an input, the current time and a random number, and returns the effects to
+perform. It has no clock, I/O or randomness of its own, so it is deterministic; `_worker` drives it.
+It is the single-device equivalent of the Rust agent's `agent/src/core`, and passes the same golden
+scripts.
 """

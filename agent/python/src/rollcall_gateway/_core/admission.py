@@ -1,4 +1,4 @@
-"""Which calls a device takes."""
+"""Admission checks for incoming calls."""
 
 from __future__ import annotations
 
@@ -6,23 +6,24 @@ from typing import NamedTuple
 
 from .._session.messages import Call, Profile, RefusedReason
 
-#: The action by which a node asks whether handlers are alive. It runs beside the capacity, one at a time.
+#: The action that nodes call to check that handlers are responsive. It runs one at a time and does
+#: not count against the capacity.
 HEALTH_ACTION = "rollcall.health"
-#: The action whose function takes calls of all that have none.
+#: The wildcard action, whose handler receives calls for actions that have no handler.
 ANY_ACTION = "*"
-#: The slot of the device on each connection. 0 is the connection's own.
+#: The device's slot on every connection. Slot 0 carries connection-level frames.
 SLOT = 1
 
 
 class Route(NamedTuple):
-    """Where a call came from, and where its answer goes."""
+    """The connection and tag of a call, which its result must use."""
 
     connection: int
     tag: int
 
 
 class Admission(NamedTuple):
-    """What decides whether a call is admitted."""
+    """The device and connection state that admission depends on."""
 
     profile: Profile
     #: The newest epoch that the device has held.
@@ -33,7 +34,7 @@ class Admission(NamedTuple):
 
 
 def refusal_of(call: Call, by: Admission) -> tuple[RefusedReason, str] | None:
-    """Why a call is refused before its handler starts; None: it is not."""
+    """Returns the reason and message for refusing `call`, or None if it passes the checks."""
     size = max(call.payload_bytes, len(call.payload))
     if by.stopping:
         return RefusedReason.STOPPING, "the device is stopping"

@@ -1,4 +1,14 @@
-"""The table of calls: admits or refuses them, follows each to its end, keeps results for a reconnect."""
+"""The call table: admits calls, tracks them until their results are sent, and keeps results for replay.
+
+A call is `RECEIVING` until its payload is complete, `RUNNING` while its handler runs, and
+`REPLYING` until its result is written; a cancellation moves a running call to `STOPPING`. It holds
+one unit of the device's capacity throughout. A duplicate of an idempotent call joins the running
+execution or gets the cached result instead.
+
+Handlers keep running when their connection is lost. Their results are buffered, and replayed by
+call token after the next attach. `Attach` lists the running and finished calls, so that the node
+can determine which calls never started.
+"""
 
 from __future__ import annotations
 
@@ -30,7 +40,7 @@ from .results import EndedCalls, ReplayBuffer
 
 
 class Calls:
-    """All calls of a device that have not ended."""
+    """The in-flight calls of a device, and the records of recently finished ones."""
 
     def __init__(self) -> None:
         self._table: dict[int, Entry] = {}
@@ -39,33 +49,34 @@ class Calls:
         self._ended = EndedCalls()
         bounds = Bounds(limits.IDEMPOTENT_BYTES, limits.IDEMPOTENT_CALLS, IDEMPOTENT_FOR, JOINED_CALLS + 1)
         self._executions: IdempotencyTable[Caller, Result] = IdempotencyTable(bounds)
-        #: Those of device commands, which the cluster sends again when the device comes back.
+        #: Device commands are tracked separately and for longer, because the cluster redelivers
+        #: them when the device reconnects.
         self._commands: IdempotencyTable[Caller, Result] = IdempotencyTable(
             bounds._replace(bytes=limits.COMMAND_RESULT_BYTES, age=limits.COMMANDS_KNOWN_FOR)
         )
         self._receive_credit: ReceiveCredit[int] = ReceiveCredit(RECEIVE_CREDIT_BYTES)
-        #: How many ordinary calls (False) and health calls (True) have not ended.
+        #: The number of in-flight ordinary calls (key False) and health calls (key True).
         self._busy = {False: 0, True: 0}
         self._last = 0
         self.remember_for(HEARTBEAT_INTERVAL, RESUME_WINDOW)
 
     def __len__(self) -> int:
-        """How many have not ended."""
+        """Returns the number of in-flight calls."""
         return len(self._table)
 
     def remember_for(self, heartbeat: float, window: float) -> None:
-        """A node named its heartbeat interval and its resume window."""
+        """Derives the retention times of results from the node's heartbeat interval and resume window."""
         #: How long a caller may wait for a result that was sent into a dead connection.
         self._awaited_for = heartbeat * limits.NOTICED_INTERVALS + window
-        #: How long a result is kept that could not be sent.
+        #: How long an unsent result is kept.
         self._unsent_for = max(self._awaited_for, limits.REPLAY_FOR)
 
     def owed_on(self, connection: int) -> bool:
-        """True if answers are still to be sent on a connection."""
+        """Returns True if results are still due on `connection`."""
         return any(route.connection == connection for route in self._routes)
 
     def call(self, route: Route, call: Call, by: Admission, now: float) -> Iterator[Effect]:
-        """A call came."""
+        """Handles a `Call` frame: refuses it, de-duplicates it, starts its handler or waits for its chunks."""
         if route in self._routes:
             return
         refusal = refusal_of(call, by)
@@ -73,7 +84,7 @@ class Calls:
             yield refused(route, *refusal)
             return
         is_whole = call.payload_bytes <= len(call.payload)
-        # A repeated call needs no permit: it must not wait for the one that it holds itself.
+        # Check duplicates before capacity: the original execution may hold the last free unit.
         known = self._repeated(route, call, now) if is_whole else None
         if known is not None:
             yield from known
@@ -95,14 +106,14 @@ class Calls:
             self._receive_credit.begin(self._last, call.payload_bytes - len(call.payload))
 
     def chunk(self, route: Route, chunk: Chunk, now: float) -> Iterator[Effect]:
-        """A further part of a payload came.
+        """Handles a `Chunk` frame, and starts the call once its payload is complete.
 
         Raises:
-            ValueError: the parts do not add up to the length that was announced.
+            ValueError: The chunks do not add up to the announced length.
         """
         call_id = self._routes.get(route)
         if call_id is None:
-            # Parts of a call that was refused or cancelled were on their way already.
+            # The call was refused or cancelled while this chunk was in transit.
             return
         entry = self._table[call_id]
         if entry.assembly is None:
@@ -117,7 +128,7 @@ class Calls:
             yield refused(route, RefusedReason.EXPIRED, "the caller's time had run out")
             return
         entry.request.payload = payload
-        # The call gives its permit back before it joins the execution that it repeats.
+        # Release the call's capacity first, in case it joins an existing execution.
         self._remove(call_id)
         known = self._repeated(route, entry.request, now)
         if known is not None:
@@ -128,7 +139,7 @@ class Calls:
         yield from self._start(route, call_id, entry)
 
     def cancel(self, caller: Route | bytes, home: int, now: float) -> Iterator[Effect]:
-        """A caller gave its call up, which a route names, or a token if it came on an earlier connection."""
+        """Handles a `Cancel` frame. `caller` is a route, or a token if the call arrived on an earlier connection."""
         found = self._find(caller)
         if found is None:
             return
@@ -138,21 +149,21 @@ class Calls:
             yield from cancelled(waiter, None, executed=False)
         elif entry.stage is Stage.RUNNING:
             if entry.execution.leave(waiter):
-                # Others still want the answer.
+                # Other callers still wait for this execution.
                 yield from cancelled(waiter, home)
                 if waiter.route:
                     del self._routes[waiter.route]
                 return
             entry.stage = Stage.STOPPING
-            # The same call again is a new one.
+            # Forget the execution, so that a retry runs the handler again.
             self._remembered(entry.request).finish(entry.execution, None, now)
             yield Abort(call_id)
-        # Else the result has won the race, or the stop is under way.
+        # In the other stages, the handler has already finished or is being stopped.
 
     def finished(
         self, call_id: int, outcome: Reply | Failed | None, max_payload: int, home: int | None, now: float
     ) -> Iterator[Effect]:
-        """A handler ended. `home` is the connection for results of calls that came on an earlier one."""
+        """Delivers a handler's outcome. Results of calls from earlier connections are sent on `home`."""
         entry = self._table.get(call_id)
         if entry is None:
             return
@@ -176,14 +187,14 @@ class Calls:
             self._remove(call_id)
 
     def written(self, call_id: int, now: float) -> None:
-        """A result was handed to the transport: its share of the capacity is free."""
+        """Releases a call's capacity after its result was handed to the transport."""
         entry = self._table.get(call_id)
         if entry and entry.result:
             self._replay_buffer.keep_sent(entry.result, now + self._awaited_for)
             self._remove(call_id)
 
     def connection_lost(self, connection: int, now: float) -> None:
-        """The connection, or the session on it, is gone: its handlers run on, and its waiting results are kept."""
+        """Handles the loss of a connection or its session. Handlers keep running, and unsent results are kept."""
         for route, call_id in list(self._routes.items()):
             if route.connection != connection:
                 continue
@@ -199,14 +210,14 @@ class Calls:
                     waiter.route = None if waiter.route == route else waiter.route
 
     def abort_all(self) -> Iterator[Effect]:
-        """Stops all handlers."""
+        """Aborts all running handlers."""
         for call_id, entry in self._table.items():
             if entry.stage is Stage.RUNNING:
                 entry.stage = Stage.STOPPING
                 yield Abort(call_id)
 
     def list_in(self, attach: Attach, now: float) -> None:
-        """Lists the earlier calls in an Attach."""
+        """Fills in the lists of running and finished calls in `attach`."""
         self.expire(now)
         begun = (entry for entry in self._table.values() if entry.stage is not Stage.RECEIVING)
         attach.running = [waiter.token for entry in begun for waiter in entry.execution.waiters if waiter.token]
@@ -215,11 +226,11 @@ class Calls:
         attach.lists_all = self._ended.is_complete(now)
 
     def replay(self, now: float) -> list[Result]:
-        """The kept results, to be sent after an attach."""
+        """Returns the buffered results to send after an attach."""
         return self._replay_buffer.replay(now + self._awaited_for)
 
     def give_credit(self) -> Iterator[Effect]:
-        """Tells the nodes of the credit that their payloads have now."""
+        """Sends newly granted credit for incoming payloads."""
         while credit := self._receive_credit.next_credit():
             entry = self._table.get(credit[0])
             route = entry.execution.waiters[0].route if entry else None
@@ -227,18 +238,18 @@ class Calls:
                 yield Send(route.connection, SLOT, Credit(route.tag, credit[1]))
 
     def expire(self, now: float) -> None:
-        """Forgets what is too old."""
+        """Removes expired results and idempotency records."""
         self._replay_buffer.expire(now)
         self._ended.expire(now)
         self._executions.expire(now)
         self._commands.expire(now)
 
     def _remembered(self, call: Call) -> IdempotencyTable[Caller, Result]:
-        """Only of device commands does a node want to know when the handler runs."""
+        """Returns the idempotency table for `call`. Only device commands set `report_start`."""
         return self._commands if call.report_start else self._executions
 
     def _repeated(self, route: Route, call: Call, now: float) -> Iterator[Effect] | None:
-        """What follows if this idempotent call came before and is remembered; None: it needs a handler of its own."""
+        """Returns the effects for a duplicate of a known idempotent call, or None if the call must be executed."""
         if not (call.idempotent and call.request_id):
             return None
         known = self._remembered(call).find(call.request_id, call_digest(call.action, call.payload), now)
@@ -270,7 +281,7 @@ class Calls:
         yield Start(call_id, call, entry.deadline)
 
     def _deliver(self, waiter: Caller, result: Result, home: int | None, now: float) -> Iterator[Effect]:
-        """Sends a result that holds no permit, or keeps it until there is a connection."""
+        """Sends a result that holds no capacity, or buffers it until there is a connection."""
         answer = waiter.answer(result)
         connection = waiter.route.connection if waiter.route else home
         if connection is None:

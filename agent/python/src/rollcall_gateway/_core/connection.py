@@ -13,29 +13,31 @@ from . import limits
 class Phase(Enum):
     """The phase of a connection."""
 
-    #: It is being opened; with a short time if its server fell silent before.
+    #: The connection is being opened, with a shorter timeout if the server recently went silent.
     DIALLING = auto()
-    #: Hello was sent.
+    #: `Hello` was sent.
     GREETING = auto()
-    #: Welcome came: the device attaches.
+    #: `Welcome` was received, so the device can attach.
     OPEN = auto()
-    #: The node will end it: no new attach; calls go on.
+    #: The node is about to close the connection. Calls continue, but the device does not attach
+    #: again.
     LEAVING = auto()
-    #: The device has moved: it delivers results, and refuses new calls.
+    #: The device has moved to another connection. This one delivers its remaining results and
+    #: refuses new calls.
     RETIRING = auto()
-    #: Its last frames are on their way.
+    #: The last frames are being flushed.
     ENDING = auto()
 
 
 class Slot(Enum):
-    """The state of the device on a connection."""
+    """The state of the device's session on a connection."""
 
     FREE = auto()
-    #: Attach was sent.
+    #: `Attach` was sent.
     ATTACHING = auto()
-    #: It takes calls.
+    #: The device receives calls.
     ATTACHED = auto()
-    #: A newer session of the device took over.
+    #: A newer session has superseded this one.
     OVER = auto()
 
 
@@ -52,24 +54,24 @@ _LATE = {
 
 @dataclass
 class Connection:
-    """One connection."""
+    """The state of one connection to a node."""
 
     server: str
-    #: When a frame last came.
+    #: When the last frame was received.
     heard: float
     phase: Phase = Phase.DIALLING
-    #: When the phase has lasted too long.
+    #: The deadline of the current phase.
     until: float | None = None
     node: str = ""
     heartbeat: float = HEARTBEAT_INTERVAL
     max_payload: int = PAYLOAD_BYTES
     on_credit: bool = False
-    #: True if the node passes events on.
+    #: True if the node forwards events.
     takes_events: bool = False
     slot: Slot = Slot.FREE
-    #: Since when the slot is in its state.
+    #: When `slot` last changed.
     since: float = 0.0
-    #: True if the node passes on results of calls that came on earlier connections.
+    #: True if the node accepts results of calls from earlier connections.
     takes_replays: bool = False
     #: The profile that was last sent here, in an Attach or an Update; None if the node may have lost it.
     profile: Profile | None = None
@@ -77,7 +79,7 @@ class Connection:
     pending_update: int | None = None
 
     def welcome(self, welcome: Welcome) -> None:
-        """Takes the node's name and settings from its Welcome."""
+        """Stores the node's name and settings from its `Welcome`."""
         self.phase, self.until = Phase.OPEN, None
         self.node = welcome.node
         self.heartbeat = welcome.heartbeat_interval or self.heartbeat
@@ -87,25 +89,25 @@ class Connection:
 
     @property
     def is_attached(self) -> bool:
-        """True if the device takes calls here."""
+        """True if the device is attached on this connection."""
         return self.slot is Slot.ATTACHED
 
     @property
     def has_device(self) -> bool:
-        """True if the device is attached here, and will be for a while."""
+        """True if the device is attached and the connection is not closing."""
         return self.is_attached and self.phase is not Phase.ENDING
 
     @property
     def in_use(self) -> bool:
-        """True if the device is attached or attaching here."""
+        """True if the device is attached or attaching on this connection."""
         return self.slot in (Slot.ATTACHED, Slot.ATTACHING)
 
     def lasted(self, now: float) -> bool:
-        """True if the device has been attached for so long that its back-off starts afresh."""
+        """Returns True if the session has lasted long enough to reset the backoff."""
         return self.is_attached and now >= self.since + limits.STABLE_SESSION
 
     def timeout(self) -> tuple[float, str] | None:
-        """When the connection is dropped unless something comes, and the reason."""
+        """Returns the earliest deadline at which the connection is dropped, and the reason to report."""
         timeouts = []
         if self.until is not None:
             timeouts.append((self.until, _LATE[self.phase]))

@@ -1,7 +1,10 @@
-"""Opens, replaces and ends connections.
+"""Opens, replaces and closes connections.
 
-At most one connection is *primary* and takes calls; a *next* one is opened beside it when a node asks its devices to
-move; old ones *retire*: they deliver their last results until their nodes know of the move.
+At most one connection is the *primary*, which receives calls. When a node drains, a *next*
+connection is opened alongside it and promoted once the device has attached there. The previous
+primary then *retires*: it delivers its remaining results until its node confirms the move. Failed
+connections are retried with jittered exponential backoff, as `RECONNECT` specifies for each close
+code.
 """
 
 from __future__ import annotations
@@ -38,12 +41,12 @@ REFUSED = Backoff(limits.REFUSED_BACKOFF_MIN, limits.SUPERSEDED_WAIT, HALF_RANDO
 
 
 def dial_pause(failures: int, servers: int, random: float) -> float:
-    """The pause before the next dial. Each server gets its turn before it doubles."""
+    """Returns the backoff before the next dial. It doubles only after every server has been tried."""
     return DIAL.pause(failures // max(servers, 1), random)
 
 
 def minute(random: float) -> float:
-    """The wait after a refusal that says "not for a minute": one to one and a half."""
+    """Returns a jittered delay of 60 to 90 seconds, for `Reconnect.AFTER_MINUTE`."""
     return limits.SUPERSEDED_WAIT * (1 + random / 2)
 
 
@@ -54,22 +57,23 @@ class Session:
     namespace: str
     device_id: str
     profile: Profile
-    #: The cluster of `newest`.
+    #: The cluster that issued `newest`.
     cluster_id: str = ""
-    #: The newest epoch held; 0: none.
+    #: The newest epoch that the device has held, or 0 if it has never attached.
     newest: int = 0
     resume_token: bytes = b""
-    #: No attach before this.
+    #: The earliest time of the next attach.
     retry_at: float = 0.0
-    #: A refusal that came while the device was attached on an older connection. It is reported once that has ended.
+    #: A refusal received while the device was still attached on an older connection. It is reported
+    #: when that connection ends.
     unreported: tuple[CloseCode, str] | None = None
-    #: Refusals in a row.
+    #: The number of consecutive refusals.
     failures: int = 0
-    #: The device has stopped for good.
+    #: True if the device has stopped permanently.
     is_over: bool = False
 
     def attach(self, instance: int, attach_number: int) -> Attach:
-        """Its Attach, without the lists of calls."""
+        """Builds an `Attach` without the lists of calls."""
         return Attach(
             namespace=self.namespace,
             device_id=self.device_id,
@@ -82,7 +86,7 @@ class Session:
         )
 
     def attached(self, attached: Attached) -> None:
-        """It is attached. Epochs compare only within one cluster."""
+        """Records a successful attach. Epochs are comparable only within one cluster."""
         self.unreported = None
         if self.cluster_id != attached.cluster_id:
             self.cluster_id, self.newest = attached.cluster_id, 0
@@ -101,11 +105,11 @@ class Connections:
         self._primary: int | None = None
         self._next: int | None = None
         self._last_connection = 0
-        #: No dial before this.
+        #: The earliest time of the next dial.
         self._dial_at = 0.0
-        #: Connections in a row that came to nothing.
+        #: The number of consecutive failed connections.
         self._failures = 0
-        #: Connections in a row that were refused for their credentials.
+        #: The number of consecutive connections whose credentials were rejected.
         self._refusals = 0
         self._is_stopping = False
 
@@ -114,18 +118,18 @@ class Connections:
         return any(connection.has_device for connection in self._open.values())
 
     def event_connection(self) -> int | None:
-        """The connection for the device's events: the newest that has the device, if its node passes events on."""
+        """Returns the newest attached connection, or None if there is none or its node does not forward events."""
         attached = (one for one, connection in self._open.items() if connection.has_device)
         newest = max(attached, default=0)
         return newest if newest and self._open[newest].takes_events else None
 
     def _beside(self, connection_id: int) -> list[Connection]:
-        """The other connections that have not ended."""
+        """Returns the other connections that are not closing."""
         others = (other for other_id, other in self._open.items() if other_id != connection_id)
         return [other for other in others if other.phase is not Phase.ENDING]
 
     def _dial_due(self) -> float | None:
-        """When the next dial is due: not before the device may attach. None: none is needed."""
+        """Returns the time of the next dial, which is not before the next attach, or None if no dial is needed."""
         primary = self._open.get(self._primary or 0)
         is_settled = primary is not None and primary.phase is not Phase.LEAVING
         if is_settled or self._next is not None or self._is_stopping or self.session.is_over:
@@ -151,7 +155,7 @@ class Connections:
         yield Dial(self._last_connection, server)
 
     def _promote(self, now: float) -> None:
-        """The next connection takes over once it has the device, if the primary has it."""
+        """Promotes the next connection to primary. If the primary is attached, waits until the next one is too."""
         new = self._open.get(self._next or 0)
         if new is None:
             return
@@ -163,10 +167,11 @@ class Connections:
         self._primary, self._next = self._next, None
 
     def _end_idle(self, now: float) -> Iterator[Effect]:
-        """Ends retired connections to which nothing is owed, and one on which the device will not attach soon.
+        """Closes retired connections without pending results, and idle ones on which no attach is due soon.
 
-        The device knows of its new session before the old node does. Until the old node says so, calls from it may be
-        on their way, and their callers would get no answer if the connection ended.
+        The device learns of its new session before the old node does. Until the old node confirms
+        the move, calls from it may be in transit, and closing the connection would leave them
+        without a result.
         """
         soon = not self.session.is_over and self.session.retry_at <= now + limits.IDLE_CONNECTION
         for connection_id, connection in list(self._open.items()):
@@ -175,7 +180,7 @@ class Connections:
                 yield self._end(connection_id, now)
 
     def _leave(self, connection_id: int, now: float) -> Iterator[Effect]:
-        """Opens another connection in place of this one, which goes on until then if it is in use."""
+        """Arranges to replace a connection. If it is in use, it stays open until the replacement is ready."""
         connection = self._open[connection_id]
         is_replaceable = self._primary == connection_id or connection.phase is not Phase.OPEN
         if not is_replaceable or not (connection.in_use or self.calls.owed_on(connection_id)):
@@ -184,7 +189,7 @@ class Connections:
             connection.phase = Phase.LEAVING
 
     def _end(self, connection_id: int, now: float) -> Effect:
-        """Ends a connection after its last frames."""
+        """Closes a connection after flushing its queued frames."""
         connection = self._open[connection_id]
         connection.phase, connection.until = Phase.ENDING, now + limits.CLOSE_TIMEOUT
         self._forget_role(connection_id)
@@ -201,7 +206,7 @@ class Connections:
             yield from self._lost(Lost(connection_id, timeout[1]), now, random)
 
     def _lost(self, lost: Lost, now: float, random: float, advice: float | None = None) -> Iterator[Effect]:
-        """A connection was lost, or could not be opened; `advice` is the pause that its node named."""
+        """Handles a lost or failed connection. `advice` is the reconnect delay that the node requested."""
         connection = self._open.pop(lost.connection, None)
         if connection is None:
             return
@@ -223,13 +228,13 @@ class Connections:
             pause = minute(random)
         else:
             pause = dial_pause(failures, len(self._servers), random)
-        # A node that named a time has set it already.
+        # Keep a dial time that an earlier `GoAway` has set.
         if connection.phase is not Phase.LEAVING or self._dial_at <= now:
             self._dial_at = now + (pause if advice is None else advice)
         yield from self._report_wait(lost.code, lost.message, now)
 
     def _report_wait(self, code: CloseCode, message: str, now: float) -> Iterator[Effect]:
-        """Reports that the device waits, if it has no session."""
+        """Reports that the device is waiting to reconnect, unless it is still attached."""
         session = self.session
         if session.is_over or self.is_attached():
             return
@@ -253,7 +258,7 @@ class Connections:
             yield Report(Stopped(code, message))
 
     def _detach(self, now: float) -> Iterator[Effect]:
-        """Ends the session, and all connections."""
+        """Ends the session and closes all connections."""
         for connection_id, connection in list(self._open.items()):
             if connection.phase is Phase.ENDING:
                 continue
@@ -267,7 +272,7 @@ class Connections:
             yield self._end(connection_id, now)
 
     def _forget_role(self, connection_id: int) -> bool:
-        """Takes a connection's role away; true if it had one. The next connection replaces a lost primary."""
+        """Clears a connection's role and returns True if it had one. The next connection replaces a lost primary."""
         if self._next == connection_id:
             self._next = None
             return True

@@ -1,4 +1,8 @@
-"""The state machine of one device."""
+"""The entry point of the state machine: input dispatch, the session lifecycle and shutdown.
+
+Each input is processed in two steps. `_take` applies the input to the state, and `_settle` then
+performs whatever has become due: timeouts, attaches, profile updates, dials and shutdown.
+"""
 
 from __future__ import annotations
 
@@ -66,7 +70,7 @@ class _Stopping(Enum):
 
 
 class _Refusal(NamedTuple):
-    """The refusal or the end of a session, from any of the frames that can say so."""
+    """The common fields of the frames that refuse or end a session."""
 
     code: CloseCode
     message: str
@@ -75,7 +79,7 @@ class _Refusal(NamedTuple):
 
 
 class Core(Connections):
-    """All state of a device."""
+    """The state machine of one device."""
 
     def __init__(self, instance: int, servers: list[str], session: Session) -> None:
         super().__init__(servers, session)
@@ -83,15 +87,15 @@ class Core(Connections):
         self._attach_number = 0
         self._update_number = 0
         self._stopping: _Stopping | None = None
-        #: How long handlers may run on after a stop.
+        #: The end of the grace period for running handlers.
         self._stop_at = 0.0
 
     def handle(self, event: Input, now: float, random: float) -> list[Effect]:
-        """Takes one input, and says what is to be done. `random` is from 0 to 1."""
+        """Processes one input and returns the effects to perform. `random` is between 0 and 1."""
         return [*self._take(event, now, random), *self._settle(now, random), *self.calls.give_credit()]
 
     def wake_at(self) -> float | None:
-        """When `Tick` is due, whatever else happens."""
+        """Returns the time at which the driver must send a `Tick`, or None if no timer is pending."""
         times = [timeout[0] for connection in self._open.values() if (timeout := connection.timeout())]
         if self._stopping is _Stopping.HANDLERS:
             times.append(self._stop_at)
@@ -127,7 +131,7 @@ class Core(Connections):
             self._stop(event, now)
 
     def _settle(self, now: float, random: float) -> Iterator[Effect]:
-        """Does what is due in the present state, after any input."""
+        """Performs the work that is due in the current state. Runs after every input."""
         yield from self._drop_late(now, random)
         if self._stopping is None:
             self._promote(now)
@@ -141,7 +145,7 @@ class Core(Connections):
             yield from self._settle_stop(now)
 
     def _attachable(self) -> Iterator[tuple[int, Connection]]:
-        """The connections on which the device can attach."""
+        """Yields the connections on which the device can attach."""
         if not self.session.is_over:
             for connection_id in (self._primary, self._next):
                 connection = self._open.get(connection_id or 0)
@@ -157,7 +161,7 @@ class Core(Connections):
             self._attach_number += 1
             attach = self.session.attach(self._instance, self._attach_number)
             self.calls.list_in(attach, now)
-            # On an older connection, calls may still come.
+            # The lists are incomplete while calls can still arrive on an older connection.
             attach.lists_all &= all(other.slot is Slot.FREE for other in self._beside(connection_id))
             yield Send(connection_id, SLOT, attach)
 
@@ -176,7 +180,7 @@ class Core(Connections):
             self._stopping, self._stop_at = _Stopping.HANDLERS, now + stop.grace
 
     def _settle_stop(self, now: float) -> Iterator[Effect]:
-        """Handlers first, then Detach, then the ends of all connections."""
+        """Advances shutdown: waits for handlers, sends `Detach`, then waits for the connections to close."""
         if self._stopping is _Stopping.HANDLERS and (not len(self.calls) or now >= self._stop_at):
             self._stopping = _Stopping.DETACHING
             yield from self.calls.abort_all()
@@ -191,7 +195,7 @@ class Core(Connections):
     def _received(self, event: Received, now: float, random: float) -> Iterator[Effect]:
         connection_id, slot, body = event
         connection = self._open.get(connection_id)
-        # Nothing can be answered any more on a connection that ends.
+        # A closing connection cannot carry responses, so ignore its frames.
         if connection is None or connection.phase is Phase.ENDING:
             return
         connection.heard = now
@@ -204,7 +208,7 @@ class Core(Connections):
         elif isinstance(body, Reauth):
             yield Renew(connection_id)
         elif slot != SLOT:
-            # The slot was never used.
+            # This package uses only one slot.
             return
         elif isinstance(body, Call):
             session = self.session
@@ -258,9 +262,10 @@ class Core(Connections):
         self.session.attached(attached)
         yield Report(AttachedTo(connection.node, attached.epoch))
         if was_attached:
-            # The node has registered again: the session goes on under another epoch, and no result was lost.
+            # The node has re-registered. The session continues under a new epoch, and no result was
+            # lost.
             if connection.pending_update is not None:
-                # An Update for the previous epoch is not confirmed, so it is sent again.
+                # The node does not confirm an `Update` for the previous epoch, so resend it.
                 connection.profile = connection.pending_update = None
             return
         self._take_slot(connection, Slot.ATTACHED, now)
@@ -273,7 +278,7 @@ class Core(Connections):
     def _refused(
         self, connection_id: int, connection: Connection, refusal: _Refusal, now: float, random: float
     ) -> Iterator[Effect]:
-        """A session was refused or ended: the close code decides what follows."""
+        """Handles a refused attach or a closed session according to its close code."""
         if connection.slot is Slot.FREE:
             return
         session = self.session
@@ -283,12 +288,13 @@ class Core(Connections):
         connection.slot = Slot.FREE
         self.calls.connection_lost(connection_id, now)
         if was_open:
-            # Its results are kept. The slot may be used again, and its tags then name other calls.
+            # The results are buffered for replay. Drop their queued chunks, because the next
+            # session in this slot reuses the tags.
             yield Discard(connection_id)
         if session.is_over:
             return
         if was_open and any(other.in_use for other in self._beside(connection_id)):
-            # The device has moved, so this end was expected.
+            # The device has moved to another connection, so this close was expected.
             connection.slot = Slot.OVER
             return
         reconnect = RECONNECT[refusal.code]
@@ -324,10 +330,11 @@ class Core(Connections):
             return
         if not connection.in_use:
             return
-        # The slot still delivers results, but cannot be used again.
+        # The slot still delivers results, but cannot be reused.
         connection.slot = Slot.OVER
         if not any(other.in_use for other in self._beside(connection_id)):
-            # A newer session of this device was lost before its Attached came. Only a new connection has a free slot.
+            # The connection of the newer session was lost before `Attached` arrived. Only a new
+            # connection has a free slot.
             self._dial_at = now + dial_pause(0, len(self._servers), random)
             yield from self._leave(connection_id, now)
             yield from self._report_wait(CloseCode.UNSPECIFIED, message, now)
@@ -335,11 +342,11 @@ class Core(Connections):
     def _go_away(
         self, connection_id: int, connection: Connection, go_away: GoAway, now: float, random: float
     ) -> Iterator[Effect]:
-        """The node will end the connection. If it leaves time, a new one is opened first."""
+        """Handles `GoAway`. If the node is draining, a new connection is opened before this one closes."""
         if connection.phase is Phase.RETIRING:
             return
         code = known(CloseCode, go_away.code)
-        # A second GoAway names another time.
+        # A repeated `GoAway` reschedules the reconnect.
         lasts = connection.phase in (Phase.OPEN, Phase.LEAVING)
         is_graceful = code is CloseCode.GOING_AWAY and lasts and self._primary == connection_id
         if is_graceful:

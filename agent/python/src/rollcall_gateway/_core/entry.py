@@ -1,4 +1,4 @@
-"""One call in the table of calls, and how its caller is told of its end."""
+"""Entries of the call table, and the frames that report a call's status."""
 
 from __future__ import annotations
 
@@ -16,37 +16,37 @@ from .events import Effect, Send
 
 @dataclass(eq=False)
 class Caller:
-    """A call by the names that its node gave it."""
+    """The identifiers that the node assigned to a call."""
 
-    #: None once the connection is gone.
+    #: None after the connection was lost.
     route: Route | None
     token: bytes
     epoch: int
 
     def answer(self, result: Result) -> Result:
-        """A handler's result as the answer to this call."""
+        """Returns a copy of `result` that is addressed to this call."""
         tag = self.route.tag if self.route else 0
         return dataclasses.replace(result, tag=tag, token=self.token, epoch=self.epoch)
 
 
 class Stage(Enum):
-    """How far a call is."""
+    """The lifecycle stage of a call."""
 
-    #: Parts of the payload are missing.
+    #: Chunks of the payload are outstanding.
     RECEIVING = auto()
     RUNNING = auto()
-    #: The handler was told to stop.
+    #: The handler is being aborted.
     STOPPING = auto()
-    #: The result waits for the transport.
+    #: The result is queued for the transport.
     REPLYING = auto()
 
 
 @dataclass(eq=False)
 class Entry:
-    """A call that has not ended."""
+    """An in-flight call."""
 
     request: Call
-    #: The first of its callers holds the permit; the others repeat its idempotent call.
+    #: The first waiter holds the capacity. The others are duplicates of the same idempotent call.
     execution: Execution[Caller]
     deadline: float | None
     stage: Stage = Stage.RUNNING
@@ -55,12 +55,12 @@ class Entry:
 
     @property
     def is_health(self) -> bool:
-        """True for a node's question whether handlers run."""
+        """True for a node's health check."""
         return self.request.action == HEALTH_ACTION
 
 
 def cancelled(waiter: Caller, home: int | None, *, executed: bool = True) -> Iterator[Effect]:
-    """The handler of a call was stopped. One that came on an earlier connection is named by its token."""
+    """Yields `Cancelled` for `waiter`. A call from an earlier connection is identified by its token."""
     if waiter.route:
         yield Send(waiter.route.connection, SLOT, Cancelled(waiter.route.tag, executed))
     elif home is not None and waiter.token:
@@ -68,11 +68,11 @@ def cancelled(waiter: Caller, home: int | None, *, executed: bool = True) -> Ite
 
 
 def started(route: Route, call: Call) -> Iterator[Effect]:
-    """The handler of a call runs, which its node may want to know."""
+    """Yields `Started` if the node requested it."""
     if call.report_start:
         yield Send(route.connection, SLOT, Started(route.tag))
 
 
 def refused(route: Route, reason: RefusedReason, message: str) -> Effect:
-    """The call is not started."""
+    """Returns the effect that sends `Refused`."""
     return Send(route.connection, SLOT, Refused(route.tag, reason, message))

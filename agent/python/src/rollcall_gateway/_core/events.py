@@ -1,4 +1,4 @@
-"""What the state machine reacts to, and what its owner is to do then."""
+"""The inputs, reported states and effects of the state machine."""
 
 from __future__ import annotations
 
@@ -12,27 +12,27 @@ from .._session.messages import Call, CloseCode, FromDevice, FromNode, HandlerEr
 
 
 class Tick(NamedTuple):
-    """Time passed."""
+    """A timer has fired."""
 
 
 class Connected(NamedTuple):
-    """The connection is open, and Hello is on its way."""
+    """The connection is open, and `Hello` is being sent."""
 
     connection: int
 
 
 class Lost(NamedTuple):
-    """The connection could not be opened, or is gone."""
+    """The connection could not be opened, or was lost."""
 
     connection: int
     message: str
     code: CloseCode = CloseCode.UNSPECIFIED
-    #: Another try cannot help, whatever the code says.
+    #: True if the device must stop regardless of `code`.
     is_final: bool = False
 
 
 class Received(NamedTuple):
-    """A frame came."""
+    """A frame was received."""
 
     connection: int
     slot: int
@@ -41,10 +41,14 @@ class Received(NamedTuple):
 
 @dataclass
 class Reply:
-    """A handler's answer as it travels.
+    """A handler's reply with an explicit media type or metadata.
 
-    A handler may also give a `str` as the payload, which is encoded in the charset of `content_type`, or a value
-    for JSON.
+    Attributes:
+        payload: Bytes, a `str` (encoded in the charset of `content_type`, UTF-8 by default), a
+            JSON-serializable value, or `None` for an empty payload.
+        content_type: The media type. Defaults to `text/plain; charset=utf-8` for a `str`,
+            `application/json` for a JSON value, and none for bytes.
+        metadata: String key-value pairs, which the caller receives as `Answer.metadata`.
     """
 
     payload: Any
@@ -53,13 +57,13 @@ class Reply:
 
 
 class Failed(NamedTuple):
-    """A handler failed; the message is for the caller."""
+    """A handler failed. `message` is sent to the caller."""
 
     message: str
 
 
 class Finished(NamedTuple):
-    """A handler ended; without an outcome it was stopped."""
+    """A handler has ended. `outcome` is None if it was aborted."""
 
     call: int
     outcome: Reply | Failed | None
@@ -72,20 +76,20 @@ class Written(NamedTuple):
 
 
 class Stop(NamedTuple):
-    """The device is to stop; running handlers may go on for so many seconds."""
+    """Requests a shutdown. Running handlers get `grace` seconds to finish."""
 
     grace: float
 
 
 class SetActions(NamedTuple):
-    """The device offers these actions from now on."""
+    """Replaces the device's list of actions."""
 
     actions: list[str]
 
 
 Input = Tick | Connected | Lost | Received | Finished | Written | Stop | SetActions
 
-# --- the device's state, for logs
+# --- device states, for logging
 
 
 class Connecting(NamedTuple):
@@ -95,21 +99,21 @@ class Connecting(NamedTuple):
 
 
 class AttachedTo(NamedTuple):
-    """The device takes calls."""
+    """The device is attached and receives calls."""
 
     node: str
     epoch: int
 
 
 class Waiting(NamedTuple):
-    """The connection was lost or did not come about; it is tried again."""
+    """The connection failed or was lost, and is retried in `retry_in` seconds."""
 
     why: str
     retry_in: float
 
 
 class RefusedBy(NamedTuple):
-    """A node refused the device or ended its session; it is tried again."""
+    """A node refused the device or ended its session. The device retries in `retry_in` seconds."""
 
     code: CloseCode
     message: str
@@ -117,7 +121,7 @@ class RefusedBy(NamedTuple):
 
 
 class Stopped(NamedTuple):
-    """The device has stopped for good: without a code, because it was asked to."""
+    """The device has stopped permanently. `code` is None after a requested shutdown."""
 
     code: CloseCode | None = None
     message: str = ""
@@ -136,7 +140,7 @@ class Dial(NamedTuple):
 
 
 class Agree(NamedTuple):
-    """The node has said how long chunks may be, and whether long results wait for its credit."""
+    """Apply the negotiated chunk size and flow control mode."""
 
     connection: int
     chunk_bytes: int
@@ -144,7 +148,7 @@ class Agree(NamedTuple):
 
 
 class AddCredit(NamedTuple):
-    """The node has room for more of a result."""
+    """Add credit that the node has granted for a chunked result."""
 
     connection: int
     tag: int
@@ -152,7 +156,7 @@ class AddCredit(NamedTuple):
 
 
 class Discard(NamedTuple):
-    """Nothing more is to be sent of the connection's long results."""
+    """Discard the connection's queued chunked results."""
 
     connection: int
 
@@ -166,7 +170,7 @@ class Send(NamedTuple):
 
 
 class SendResult(NamedTuple):
-    """Send a result, in chunks if it is long. `Written` is due for the call, if there is one."""
+    """Send a result, in chunks if it is large. If `call` is set, the driver must then report `Written`."""
 
     connection: int
     call: int | None
@@ -174,25 +178,25 @@ class SendResult(NamedTuple):
 
 
 class Renew(NamedTuple):
-    """Send the token that the device has now."""
+    """Send the device's current token."""
 
     connection: int
 
 
 class End(NamedTuple):
-    """Send what is waiting, then end the connection."""
+    """Flush the queued frames, then close the connection."""
 
     connection: int
 
 
 class Drop(NamedTuple):
-    """Drop the connection now."""
+    """Abort the connection immediately."""
 
     connection: int
 
 
 class Start(NamedTuple):
-    """Run a handler, until this time."""
+    """Start a handler."""
 
     call: int
     request: Call
@@ -200,26 +204,26 @@ class Start(NamedTuple):
 
 
 class Abort(NamedTuple):
-    """Stop a handler. `Finished` is due in any case."""
+    """Abort a handler. The driver must still report `Finished`."""
 
     call: int
 
 
 class Report(NamedTuple):
-    """The device is in a new state."""
+    """Report a change of the device's state."""
 
     state: State
 
 
 class Done(NamedTuple):
-    """The device has stopped, and its connections have ended."""
+    """The device has stopped, and all of its connections are closed."""
 
 
 Effect = Dial | Agree | AddCredit | Discard | Send | SendResult | Renew | End | Drop | Start | Abort | Report | Done
 
 
 def result_of(outcome: Reply | Failed, max_payload: int, error_bytes: int) -> Result:
-    """A handler's outcome as the protocol carries it."""
+    """Converts a handler's outcome to a `Result`. An oversized reply becomes an error."""
     if isinstance(outcome, Reply):
         size = len(outcome.payload)
         if size <= max_payload:
@@ -234,9 +238,9 @@ def result_of(outcome: Reply | Failed, max_payload: int, error_bytes: int) -> Re
                 return result
             message = f"the reply's metadata and media type have {result.headers_bytes} bytes; the node takes {most}"
             return Result(error=HandlerError(message))
-        # By the size the node knows the reason: the caller then gets PAYLOAD_TOO_LARGE.
+        # The node checks `payload_bytes` and reports `PAYLOAD_TOO_LARGE` to the caller.
         message = f"the reply has {size} bytes; the node takes {max_payload}"
         return Result(payload_bytes=size, error=HandlerError(message))
-    # Of a long message the end is kept: programs print the reason last.
+    # Keep the end of a long message, because programs print the cause last.
     message = outcome.message.encode()[-error_bytes:].decode(errors="ignore")
     return Result(error=HandlerError(message))

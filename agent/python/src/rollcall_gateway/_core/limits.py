@@ -1,65 +1,70 @@
-"""Every bound of the device, with its reason. Times are in seconds."""
+"""Limits and timeouts of the device. Durations are in seconds."""
 
-#: The only protocol that this package speaks.
+#: The only protocol version that this package supports.
 PROTOCOL = 1
 
-#: How long the program may take to get a token.
+#: Timeout for the application's token function.
 TOKEN_TIMEOUT = 60.0
-#: How long a connection may take to be dialled.
+#: Timeout for opening a connection.
 DIAL_TIMEOUT = 5.0
-#: As `DIAL_TIMEOUT`, for a server that fell silent while others are known: its host may be lost, and callers wait for
-#: the device no longer than the resume window, which must leave time for a dial elsewhere.
+#: Replaces `DIAL_TIMEOUT` for a server that went silent, if there are other servers. Its host may
+#: be down, and the device must reach another node within the resume window.
 SUSPECT_DIAL_TIMEOUT = 1.0
-#: How long a node may take to answer Hello.
+#: Timeout for the response to `Hello`.
 WELCOME_TIMEOUT = 10.0
-#: How long a node may take to answer Attach. It waits up to 10 s for its own commit.
+#: Timeout for the response to `Attach`. The node itself waits up to 10 s for the commit.
 ATTACH_TIMEOUT = 15.0
-#: How long a connection may take to end after the last frame was handed to it.
+#: Timeout for closing a connection after its last frame was queued.
 CLOSE_TIMEOUT = 2.0
 
-#: The pause after the first failed round of servers; it doubles with each round.
+#: Initial reconnect backoff. Doubles after each round through all servers.
 BACKOFF_MIN = 0.2
-#: The longest pause between two dials.
+#: Maximum reconnect backoff.
 BACKOFF_MAX = 30.0
-#: The wait after `SUPERSEDED`: two programs with one id must not take the device from each other. Also the longest
-#: after a refusal of credentials.
+#: Delay after `SUPERSEDED`, so that two processes with the same id do not keep displacing each
+#: other. Also the maximum backoff after rejected credentials.
 SUPERSEDED_WAIT = 60.0
-#: The wait after the first refusal of credentials; it doubles with each further one.
+#: Initial backoff after rejected credentials. Doubles with each rejection.
 REFUSED_BACKOFF_MIN = 2.0
-#: A session that lasted this long starts the back-off afresh; a shorter one counts as a failure.
+#: A session that lasts this long resets the backoff. A shorter one counts as a failure.
 STABLE_SESSION = 5.0
-#: A connection without a session is kept while the next attach is nearer than this.
+#: A connection without a session stays open if the next attach is due within this time.
 IDLE_CONNECTION = 5.0
-#: How long past its deadline a handler may run: the node cancels it then, and knows the caller's clock better.
+#: How long a handler may run past its deadline. The node tracks the deadline more accurately, and
+#: normally cancels the call first.
 DEADLINE_SLACK = 0.5
-#: How long running handlers may go on after a stop.
+#: Default grace period for running handlers during shutdown.
 STOP_GRACE = 10.0
-#: Addresses learned from nodes that are kept, beside the configured ones.
+#: Maximum number of addresses learned from nodes, in addition to the configured ones.
 LEARNED_SERVERS = 32
 
-#: Bytes of events that wait for a connection; further ones are dropped. A small event counts as 1 KiB.
+#: Maximum bytes of queued events per connection; further events are dropped. Each event is charged
+#: 1 KiB in addition to its payload.
 EVENTS_WAITING_BYTES = 4 * 1024 * 1024
 
-#: Kept results that wait for the next attach or may have been lost.
+#: Maximum number of unsent results that are buffered for the next attach.
 REPLAY_RESULTS = 4_096
-#: Bytes of all kept results.
+#: Maximum total size of those results.
 REPLAY_BYTES = 64 * 1024 * 1024
-#: How long an unsent result is kept at least.
+#: Minimum retention time of an unsent result.
 REPLAY_FOR = 60.0
-#: Results that were sent, but perhaps into a dead connection: kept until silence would have shown that.
+#: Maximum number of sent results that are retained in case the connection was already dead. They
+#: are kept until a heartbeat timeout would have revealed that.
 SENT_RESULTS = 256
-#: Bytes of all sent results that are kept.
+#: Maximum total size of those results.
 SENT_BYTES = 16 * 1024 * 1024
-#: Heartbeat intervals within which a node has noticed a dead connection: after two, and it looks a little later.
+#: Heartbeat intervals within which a node detects a dead connection: two of silence, plus one for
+#: its periodic check.
 NOTICED_INTERVALS = 3
-#: Calls that have run and are remembered by their tokens for as long as they may be waited for.
+#: Maximum number of finished calls whose tokens are remembered while a caller may still be waiting.
 ENDED_CALLS = 65_536
 
-#: Idempotent calls that are remembered after they ran; beyond it the oldest is forgotten.
+#: Maximum number of finished idempotent calls that are remembered. The oldest is evicted first.
 IDEMPOTENT_CALLS = 4_096
-#: Bytes of their results; beyond it the oldest is given up, and the same call again is refused.
+#: Maximum total size of their cached results. The oldest result is evicted first, and duplicates of
+#: that call are then refused.
 IDEMPOTENT_BYTES = 16 * 1024 * 1024
-#: How long a device command is remembered after it ran: as long as the cluster keeps one by default.
+#: How long a finished device command is remembered. Matches the cluster's default TTL.
 COMMANDS_KNOWN_FOR = 24 * 3_600.0
-#: Bytes of the results of device commands.
+#: Maximum total size of the cached results of device commands.
 COMMAND_RESULT_BYTES = 4 * 1024 * 1024

@@ -1,4 +1,4 @@
-"""What a returning device tells its node of earlier calls: their results, and the tokens of those that ran."""
+"""Records of finished calls for session resumption: results to replay, and the tokens of calls that ran."""
 
 from __future__ import annotations
 
@@ -12,7 +12,7 @@ from . import limits
 
 
 class _Shelf:
-    """Kept results with the times until they are kept, oldest first. At a bound the oldest one gives way."""
+    """A FIFO of results with expiry times. Evicts the oldest when the count or size limit is exceeded."""
 
     def __init__(self, most: int, most_bytes: int) -> None:
         self._most, self._most_bytes = most, most_bytes
@@ -36,7 +36,7 @@ class _Shelf:
 
 
 class ReplayBuffer:
-    """Results that may have to be sent again."""
+    """Results that may have to be replayed after a reconnect."""
 
     def __init__(self) -> None:
         self._sent = _Shelf(limits.SENT_RESULTS, limits.SENT_BYTES)
@@ -51,16 +51,16 @@ class ReplayBuffer:
         self._keep(self._sent, result, until)
 
     def expire(self, now: float) -> None:
-        """Drops results that are too old."""
+        """Removes expired results."""
         self._sent.expire(now)
         self._unsent.expire(now)
 
     def tokens(self) -> list[bytes]:
-        """The tokens of the calls whose results are kept."""
+        """Returns the call tokens of the buffered results."""
         return [result.token for result, _ in (*self._sent.results, *self._unsent.results)]
 
     def replay(self, until: float) -> list[Result]:
-        """The results, to be sent after an attach. They stay for a while, as sent."""
+        """Returns all buffered results for replay, and retains the unsent ones as sent until `until`."""
         results = [result for result, _ in (*self._sent.results, *self._unsent.results)]
         while self._unsent.results:
             self._sent.push(self._unsent.pop(), until)
@@ -69,7 +69,7 @@ class ReplayBuffer:
     @staticmethod
     def _keep(shelf: _Shelf, result: Result, until: float) -> None:
         if result.token:
-            # On another connection, results have no tag.
+            # Tags are scoped to a connection. A replayed result is identified by its token.
             shelf.push(dataclasses.replace(result, tag=0), until)
 
 
@@ -79,15 +79,19 @@ class _Ended(NamedTuple):
 
 
 class EndedCalls:
-    """Calls that have run not long ago: a node takes what a returning device does not name for never begun."""
+    """The tokens of recently finished calls.
+
+    A node treats a call that a complete `Attach` does not list as never started, so this list must
+    be marked incomplete whenever it evicts a call early.
+    """
 
     def __init__(self) -> None:
         self._calls: deque[_Ended] = deque()
-        #: Until when calls may be waited for that were forgotten for room.
+        #: The latest expiry time of any call that was evicted early.
         self._incomplete_until = 0.0
 
     def add(self, token: bytes, until: float) -> None:
-        """A handler has run; until then its caller may wait for the answer."""
+        """Records a finished call whose caller may wait for the result until `until`."""
         if not token:
             return
         self._calls.append(_Ended(token, until))
@@ -95,15 +99,15 @@ class EndedCalls:
             self._incomplete_until = max(self._incomplete_until, self._calls.popleft().until)
 
     def expire(self, now: float) -> None:
-        """Forgets what nobody waits for any more."""
+        """Removes calls that no caller can still be waiting for."""
         while self._calls and self._calls[0].until <= now:
             self._calls.popleft()
 
     def is_complete(self, now: float) -> bool:
-        """True if it holds every call that a caller may still wait for."""
+        """Returns True if every call that a caller may still be waiting for is recorded."""
         return self._incomplete_until <= now
 
     def tokens(self, beside: Iterable[bytes]) -> list[bytes]:
-        """The calls that are not among these."""
+        """Returns the recorded tokens, except those in `beside`."""
         named = set(beside)
         return [call.token for call in self._calls if call.token not in named]

@@ -1,4 +1,8 @@
-"""Which server to dial next: advice first, then the last good one, then the configured list, then learned addresses."""
+"""Selects the server to dial next.
+
+Servers are tried in rounds: addresses that a node recommended, then the last good server, then the
+configured and learned addresses.
+"""
 
 from __future__ import annotations
 
@@ -9,9 +13,9 @@ from . import limits
 
 
 def with_scheme(address: str, like: str) -> str | None:
-    """The URL of an address that a node named; None if it is none.
+    """Converts an address advertised by a node to a URL, or returns None if it is invalid.
 
-    It has the scheme of a configured server: no node can talk a device out of TLS.
+    The scheme is taken from the configured server `like`, so a node cannot downgrade TLS.
     """
     url = f"{like.partition('://')[0]}://{address.strip().rpartition('://')[2].rstrip('/')}"
     try:
@@ -23,49 +27,49 @@ def with_scheme(address: str, like: str) -> str | None:
 
 
 class Servers:
-    """The servers that a device knows."""
+    """The configured and learned servers of a device."""
 
     def __init__(self, own: list[str]) -> None:
-        """Starts with a list that the first round keeps in its order."""
+        """Takes the configured servers, which the first round tries in the given order."""
         self._own = own
         self._learned: list[str] = []
         self._last_good: str | None = None
         self._avoided: str | None = None
         self._silent: str | None = None
-        #: The servers of this round that were not tried yet.
+        #: The servers that have not been tried in this round.
         self._round: deque[str] = deque()
         self._rounds = 0
 
     def __len__(self) -> int:
-        """How many there are."""
+        """Returns the number of configured and learned servers."""
         return len(self._own) + len(self._learned)
 
     def next(self, random: float) -> str:
-        """The next one to dial."""
+        """Returns the next server to dial."""
         if not self._round:
             self._fill(random)
         return self._round.popleft()
 
     def good(self, server: str) -> None:
-        """A session was opened there: it is dialled first after a loss, because it may still hold the session."""
+        """Records an attach. `server` is dialled first after a disconnect, because it may still hold the session."""
         self._last_good, self._avoided, self._silent = server, None, None
         self._round.clear()
 
     def fell_silent(self, server: str) -> None:
-        """The server fell silent. It is dialled as before, because perhaps only the network path was lost."""
+        """Records a heartbeat timeout. `server` keeps its position, because only the network path may have failed."""
         self._silent = server
 
     def doubts(self, server: str) -> bool:
-        """True if the server may be down and there are others, so that it gets a short time to answer."""
+        """Returns True if `server` may be down and there are alternatives, so it should get a short dial timeout."""
         return len(self) > 1 and self._silent == server
 
     def avoid(self, server: str) -> None:
-        """The server takes no connections now: it is dialled last in the next round."""
+        """Moves a server that is not accepting connections to the end of the next round."""
         self._avoided = server
         self._round.clear()
 
     def prefer(self, addresses: list[str], random: float) -> None:
-        """A node named better servers, best first: they are dialled next, once."""
+        """Puts addresses that a node recommended, best first, at the front of the current round."""
         if not addresses:
             return
         self._fill(random)
@@ -73,7 +77,7 @@ class Servers:
         self._round = deque([*urls, *(server for server in self._round if server not in urls)])
 
     def learn(self, addresses: list[str]) -> None:
-        """The addresses of the cluster's nodes. They replace those that were learned before."""
+        """Replaces the learned addresses with those that a node advertised."""
         self._learned = [url for url in self._urls(addresses) if url not in self._own]
 
     def _urls(self, addresses: list[str]) -> list[str]:
@@ -81,9 +85,10 @@ class Servers:
         return list(dict.fromkeys(url for url in urls if url))
 
     def _fill(self, random: float) -> None:
-        """A new round: the last good server, the others from a random one on, the avoided one at the end.
+        """Starts a round: the last good server, the others from a random offset, and the avoided server last.
 
-        A dead node's devices must not all fall on the same neighbour. Only the very first round keeps the list's order.
+        The random offset spreads a failed node's devices over the remaining nodes. Only the first
+        round keeps the configured order.
         """
         servers = [*self._own, *self._learned]
         if self._rounds > 0:

@@ -1,1 +1,1 @@
-"""The device protocol without I/O and clocks, as `proto/session` has it for Rust."""
+"""Building blocks of the device protocol, without I/O or clocks. Mirrors the Rust crate in `proto/session`."""

@@ -1,4 +1,4 @@
-"""How long to wait before another try: pure functions of the number of failures and a random number from 0 to 1."""
+"""Retry delays, as pure functions of the failure count and a random number between 0 and 1."""
 
 from __future__ import annotations
 
@@ -6,26 +6,26 @@ from typing import NamedTuple
 
 
 class Backoff(NamedTuple):
-    """Pauses that double with each failure up to a bound. A part of each is random, so that clients spread."""
+    """Capped exponential backoff, with jitter so that clients do not retry in lockstep."""
 
     min: float
     max: float
-    #: The random factor of a pause: its least and its greatest value.
+    #: The range of the random factor that is applied to each delay.
     jitter: tuple[float, float]
 
     def pause(self, former_failures: int, random: float) -> float:
-        """The pause after one more failure than these."""
+        """Returns the delay in seconds after a failure that was preceded by `former_failures` others."""
         doubled = min(self.min * 2.0 ** min(former_failures, 16), self.max)
         least, greatest = self.jitter
         return doubled * (least + (greatest - least) * random)
 
 
-#: Half of each pause is random.
+#: Jitter of 50% to 100% of the delay.
 HALF_RANDOM = (0.5, 1.0)
-#: A fifth more or less, as gRPC retries.
+#: Jitter of plus or minus 20%, as in gRPC retries.
 A_FIFTH = (0.8, 1.2)
 
 
 def advised(wait: float, random: float) -> float:
-    """The wait after advice: never shorter, up to a tenth longer, because many clients may have got the same."""
+    """Adds up to 10% jitter to a delay that a node requested, because many clients may receive the same value."""
     return wait * (1 + random / 10)

@@ -1,4 +1,4 @@
-"""What a device does after each close code, as the table of `docs/devices/protocol.md` says."""
+"""The reconnect policy for each close code, as specified in `docs/devices/protocol.md`."""
 
 from __future__ import annotations
 
@@ -8,17 +8,17 @@ from .messages import CloseCode
 
 
 class Reconnect(Enum):
-    """What a device does after a refusal or an end."""
+    """How a device reacts to a refused attach or a closed session."""
 
-    #: Try again with back-off, the last good node first.
+    #: Retry with backoff, starting with the last good node.
     RETRY = auto()
-    #: Try again with back-off, another node first.
+    #: Retry with backoff, starting with a different node.
     ELSEWHERE = auto()
-    #: Try again, ever more seldom: people have to change something first, and may do so at any time.
+    #: Retry with a long backoff. An operator has to fix the cause, and may do so at any time.
     SLOWLY = auto()
-    #: Wait for a minute, then try again: another process has the device.
+    #: Retry after a minute, because another process is attached with this device id.
     AFTER_MINUTE = auto()
-    #: Stop: the program or its configuration must be changed first.
+    #: Stop, because the program or its configuration has to change.
     NEVER = auto()
 
 

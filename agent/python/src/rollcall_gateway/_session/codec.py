@@ -1,7 +1,7 @@
-"""Protocol Buffers' wire format for dataclasses whose fields say their numbers and kinds.
+"""A minimal Protocol Buffers codec for dataclasses.
 
-A field is declared by one of the functions below: `number: int = uint(1)`. Unknown fields are skipped, fields with
-their default values are left out.
+Fields are declared with the functions below, for example `number: int = uint(1)`. Decoding skips
+unknown fields, and encoding omits default values.
 """
 
 from __future__ import annotations
@@ -18,7 +18,7 @@ VARINT, FIXED64, BYTES, FIXED32 = 0, 1, 2, 5
 
 
 class MalformedFrame(ValueError):
-    """The bytes are no frame of the protocol."""
+    """The bytes are not a valid protocol frame."""
 
 
 def _field(number: int, kind: str, of: type | None = None, **default: Any) -> Any:
@@ -26,51 +26,51 @@ def _field(number: int, kind: str, of: type | None = None, **default: Any) -> An
 
 
 def uint(number: int) -> int:
-    """An unsigned number, or an enum's."""
+    """Declares an unsigned integer or enum field."""
     return cast(int, _field(number, "uint", default=0))
 
 
 def flag(number: int) -> bool:
-    """A truth value."""
+    """Declares a `bool` field."""
     return cast(bool, _field(number, "flag", default=False))
 
 
 def text(number: int) -> str:
-    """A string."""
+    """Declares a `string` field."""
     return cast(str, _field(number, "text", default=""))
 
 
 def data(number: int) -> bytes:
-    """Bytes."""
+    """Declares a `bytes` field."""
     return cast(bytes, _field(number, "data", default=b""))
 
 
 def seconds(number: int) -> float | None:
-    """A `google.protobuf.Duration`, in seconds. Never negative, and never so long that clocks overflow."""
+    """Declares a `google.protobuf.Duration` field, in seconds. Decoding clamps it to between 0 and `DURATION_MAX`."""
     return cast("float | None", _field(number, "seconds", default=None))
 
 
 def texts(number: int) -> list[str]:
-    """Several strings."""
+    """Declares a `repeated string` field."""
     return cast("list[str]", _field(number, "texts", default_factory=list))
 
 
 def datas(number: int) -> list[bytes]:
-    """Several times bytes."""
+    """Declares a `repeated bytes` field."""
     return cast("list[bytes]", _field(number, "datas", default_factory=list))
 
 
 def pairs(number: int) -> dict[str, str]:
-    """Strings by strings."""
+    """Declares a `map<string, string>` field."""
     return cast("dict[str, str]", _field(number, "pairs", default_factory=dict))
 
 
 def message(number: int, of: type[T]) -> T | None:
-    """Another message."""
+    """Declares a nested message field."""
     return cast("T | None", _field(number, "message", of, default=None))
 
 
-#: The names, kinds and inner messages of each message's fields, by their numbers.
+#: Cache of each message type's fields: field number to name, kind and nested type.
 _known: dict[type, dict[int, tuple[str, str, type | None]]] = {}
 
 
@@ -93,12 +93,12 @@ def _varint(value: int) -> bytes:
 
 
 def encode_uint(number: int, value: int) -> bytes:
-    """A field with a number; nothing for 0."""
+    """Encodes a varint field, or nothing if `value` is 0."""
     return _varint(number << 3) + _varint(value) if value else b""
 
 
 def delimited(number: int, value: bytes) -> bytes:
-    """A field with bytes."""
+    """Encodes a length-delimited field."""
     return b"".join((_varint(number << 3 | BYTES), _varint(len(value)), value))
 
 
@@ -113,7 +113,7 @@ def _encode_pair(key: str, value: str) -> bytes:
 
 
 def encode(value: object) -> bytes:
-    """The encoded message."""
+    """Encodes a message."""
     out: list[bytes] = []
     for number, (name, kind, _) in _fields(type(value)).items():
         part = getattr(value, name)
@@ -147,7 +147,7 @@ def _read_varint(buffer: bytes, at: int) -> tuple[int, int]:
 
 
 def raw_fields(buffer: bytes) -> Iterator[tuple[int, int | bytes]]:
-    """The numbers of a message's fields, with their values as they stand."""
+    """Yields the number and undecoded value of each field in `buffer`."""
     at = 0
     while at < len(buffer):
         key, at = _read_varint(buffer, at)
@@ -181,7 +181,7 @@ def _decode_seconds(value: bytes) -> float:
     parts = {1: 0, 2: 0}
     for number, part in raw_fields(value):
         if number in parts and isinstance(part, int):
-            # Both are signed.
+            # Seconds and nanoseconds are both signed.
             parts[number] = part - (1 << 64) if part >> 63 else part
     return min(max(parts[1] + parts[2] / 1e9, 0.0), DURATION_MAX)
 
@@ -194,7 +194,7 @@ def _decode_pair(value: bytes) -> tuple[str, str]:
     return parts[1], parts[2]
 
 
-#: How the values of fields that are bytes on the wire are read.
+#: Decoders for length-delimited fields, by kind.
 _DECODERS: dict[str, Callable[[bytes], Any]] = {
     "text": _text,
     "texts": _text,
@@ -206,10 +206,10 @@ _DECODERS: dict[str, Callable[[bytes], Any]] = {
 
 
 def decode(of: type[T], buffer: bytes) -> T:
-    """The message that these bytes encode.
+    """Decodes a message of type `of`.
 
     Raises:
-        MalformedFrame: they encode none.
+        MalformedFrame: `buffer` is not a valid encoding of that type.
     """
     value, fields = of(), _fields(of)
     for number, part in raw_fields(buffer):

@@ -1,4 +1,9 @@
-"""The order of frames on one connection: control frames, then small ones and chunks of large payloads by turns."""
+"""Schedules the outgoing frames of one connection.
+
+Control frames go first. Small frames are interleaved with chunks of large payloads, with at most
+`SMALL_FRAMES_PER_CHUNK` between two chunks, so that neither kind starves the other. Large payloads
+are served round-robin, and one that runs out of credit does not block the others.
+"""
 
 from __future__ import annotations
 
@@ -15,7 +20,7 @@ K = TypeVar("K")
 
 @dataclass(frozen=True)
 class Part(Generic[K]):
-    """A chunk of the payload that `key` names."""
+    """A chunk of the payload identified by `key`."""
 
     key: K
     data: bytes
@@ -25,50 +30,51 @@ class Part(Generic[K]):
 @dataclass
 class _Large(Generic[F, K]):
     key: K
-    #: The frame with the first part, until it is sent.
+    #: The frame that carries the first part, or None once it has been sent.
     first: F | None
     payload: memoryview
-    #: Bytes that may be sent; None: all.
+    #: Bytes that may still be sent, or None without flow control.
     credit: int | None
 
 
 class FrameScheduler(Generic[F, K]):
-    """The frames that wait for one connection; `K` names a large payload."""
+    """The send queue of one connection. `F` is a frame, and `K` identifies a large payload."""
 
     def __init__(self, chunk_bytes: int) -> None:
         self.chunk_bytes = chunk_bytes
-        #: True if all but the first part of the payloads that follow waits for the receiver's credit.
+        #: If True, payloads that are added need the receiver's credit for everything after their
+        #: first part.
         self.on_credit = False
         self._control: deque[F] = deque()
         self._small: deque[F] = deque()
         self._large: deque[_Large[F, K]] = deque()
-        #: Large payloads without credit: they wait aside and hold up nothing else.
+        #: Large payloads that are waiting for credit.
         self._blocked: dict[K, _Large[F, K]] = {}
         self._small_since_chunk = 0
 
     def __len__(self) -> int:
-        """How many frames and large payloads wait, those without credit included."""
+        """Returns the number of queued frames and large payloads, including blocked ones."""
         return len(self._control) + len(self._small) + len(self._large) + len(self._blocked)
 
     def push_control(self, frame: F) -> None:
-        """Adds a frame that goes before all others."""
+        """Queues a frame ahead of all small frames and chunks."""
         self._control.append(frame)
 
     def push_small(self, frame: F) -> None:
-        """Adds a small frame."""
+        """Queues a small frame."""
         self._small.append(frame)
 
     def push_large(self, key: K, first: F | None, rest: bytes | memoryview) -> None:
-        """Adds a large payload with the frame that it begins with, unless that is written already."""
+        """Queues a large payload. `first` is its opening frame, or None if that has already been written."""
         large = _Large(key, first, memoryview(rest), 0 if self.on_credit else None)
         if first is None:
             self._wait_for_turn(large)
         else:
-            # That frame is as large as a chunk, and takes its turn among them.
+            # The opening frame is as large as a chunk, so it is scheduled like one.
             self._large.append(large)
 
     def add_credit(self, key: K, amount: int) -> None:
-        """The receiver has room for more of a payload. Credit for an unknown one is late and changes nothing."""
+        """Adds credit for a payload. Late credit for an unknown payload is ignored."""
         large = self._blocked.get(key) or next((large for large in self._large if large.key == key), None)
         if large is None or large.credit is None or amount == 0:
             return
@@ -77,14 +83,14 @@ class FrameScheduler(Generic[F, K]):
             self._large.append(large)
 
     def drop(self, unwanted: Callable[[K], bool]) -> int:
-        """Drops the rest of payloads. Returns how many bytes that were."""
+        """Discards the payloads whose keys match `unwanted`, and returns the number of unsent bytes."""
         dropped = [large for large in (*self._large, *self._blocked.values()) if unwanted(large.key)]
         self._large = deque(large for large in self._large if not unwanted(large.key))
         self._blocked = {key: large for key, large in self._blocked.items() if not unwanted(key)}
         return sum(len(large.payload) for large in dropped)
 
     def pop(self) -> F | Part[K] | None:
-        """Takes the next frame out; None if there is none, or none has credit."""
+        """Removes and returns the next frame or chunk, or None if nothing can be sent."""
         if self._control:
             return self._control.popleft()
         if self._large and (not self._small or self._small_since_chunk >= SMALL_FRAMES_PER_CHUNK):

@@ -1,4 +1,9 @@
-"""De-duplication of idempotent calls: under one name a call runs once at a time, and its answer is kept for a while."""
+"""De-duplication of idempotent calls.
+
+Calls with the same request id share one execution while it runs, and get its cached result for a
+limited time afterwards. If the result has been evicted but the call is still remembered, a
+duplicate is refused rather than executed again.
+"""
 
 from __future__ import annotations
 
@@ -14,30 +19,30 @@ A = TypeVar("A")
 
 
 def call_digest(action: str, payload: bytes) -> bytes:
-    """Tells calls under the same request id apart."""
+    """Hashes the action and payload, to detect a request id that is reused for a different call."""
     name = action.encode()
     return hashlib.sha256(len(name).to_bytes(8, "big") + name + payload).digest()[:16]
 
 
 class Bounds(NamedTuple):
-    """How much an `IdempotencyTable` keeps."""
+    """The limits of an `IdempotencyTable`."""
 
-    #: Bytes of all kept answers. Beyond it the oldest is given up, and remembered as lost.
+    #: Maximum total size of cached results. The oldest is evicted first, and marked as lost.
     bytes: int
-    #: Calls that are remembered after their execution. Beyond it the oldest is forgotten.
+    #: Maximum number of finished calls. The oldest is forgotten first.
     names: int
-    #: How long a call is remembered after its execution.
+    #: How long a finished call is remembered, in seconds.
     age: float
-    #: Calls that wait for one execution, the first included.
+    #: Maximum number of calls that wait for one execution, including the first.
     waiters: int
 
 
 class Refusal(Enum):
-    """Why a call is neither executed nor answered."""
+    """Why a duplicate call is refused."""
 
-    #: The name belongs to another action or payload.
+    #: The request id was used with a different action or payload.
     CONFLICT = "Conflict"
-    #: It was executed, and its answer was given up.
+    #: The call was executed, but its result has been evicted.
     LOST = "Lost"
     #: Too many calls wait for the same execution.
     CROWDED = "Crowded"
@@ -48,11 +53,11 @@ class Execution(Generic[W]):
     """One execution of a handler, and the calls that wait for it."""
 
     waiters: list[W] = field(default_factory=list)
-    #: Of an idempotent call: its name on its device.
+    #: The table key, if the call is idempotent.
     key: Hashable = None
 
     def leave(self, waiter: W) -> bool:
-        """A waiter gives up. False if nobody else waits: then it stays, to be told when the execution has stopped."""
+        """Removes a cancelled waiter. The last one stays, to be notified of the abort, and False is returned."""
         if len(self.waiters) > 1:
             self.waiters.remove(waiter)
             return True
@@ -61,7 +66,7 @@ class Execution(Generic[W]):
 
 @dataclass
 class Answer(Generic[A]):
-    """The kept answer of a call that has run."""
+    """The cached result of a finished call."""
 
     answer: A
     size: int
@@ -71,23 +76,23 @@ class Answer(Generic[A]):
 class _Entry(Generic[W, A]):
     digest: bytes
     execution: Execution[W]
-    #: None while it runs.
+    #: None while the handler runs.
     outcome: Answer[A] | Refusal | None = None
     until: float = 0.0
 
 
 class IdempotencyTable(Generic[W, A]):
-    """The idempotent calls that run, or that have run not long ago. `W` waits for an answer, `A` is an answer."""
+    """Running and recently finished idempotent calls. `W` is a waiter, and `A` is a result."""
 
     def __init__(self, bounds: Bounds) -> None:
         self._bounds = bounds
         self._running: dict[Hashable, _Entry[W, A]] = {}
-        #: The calls that have run, oldest first.
+        #: Finished calls, oldest first.
         self._ended: OrderedDict[Hashable, _Entry[W, A]] = OrderedDict()
         self._bytes = 0
 
     def find(self, key: Hashable, digest: bytes, now: float) -> Execution[W] | Answer[A] | Refusal | None:
-        """What is known of a call; None: it is new, and to be executed."""
+        """Returns the execution to join, the cached result, a refusal, or None if the call is new."""
         self.expire(now)
         entry = self._running.get(key) or self._ended.get(key)
         if entry is None:
@@ -99,12 +104,12 @@ class IdempotencyTable(Generic[W, A]):
         return entry.outcome or entry.execution
 
     def begin(self, key: Hashable, digest: bytes, execution: Execution[W]) -> None:
-        """A new call is executed."""
+        """Records the start of a new execution."""
         execution.key = key
         self._running[key] = _Entry(digest, execution)
 
     def finish(self, execution: Execution[W], answer: Answer[A] | None, now: float) -> None:
-        """An execution ended; without an answer, the same call again is a new one."""
+        """Records the end of an execution. If `answer` is None, the call is forgotten and can run again."""
         entry = self._running.get(execution.key)
         if entry is None or entry.execution is not execution:
             return
@@ -117,7 +122,7 @@ class IdempotencyTable(Generic[W, A]):
         self._shrink()
 
     def expire(self, now: float) -> None:
-        """Forgets the calls that are too old."""
+        """Removes expired calls."""
         while self._ended and next(iter(self._ended.values())).until <= now:
             self._forget_oldest()
 

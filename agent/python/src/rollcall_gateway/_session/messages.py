@@ -1,4 +1,4 @@
-"""The frames of `proto/rollcall/device/v1/device.proto`, which describes each of them."""
+"""The frames of the device protocol. `proto/rollcall/device/v1/device.proto` documents their fields."""
 
 from __future__ import annotations
 
@@ -62,7 +62,7 @@ class RefusedReason(IntEnum):
 
 
 def known(enum: type[E], number: int) -> E:
-    """A number as a member of an enum; one that only newer versions know is the unspecified one."""
+    """Converts `number` to a member of `enum`. Values from newer protocol versions map to `UNSPECIFIED`."""
     try:
         return enum(number)
     except ValueError:
@@ -71,7 +71,7 @@ def known(enum: type[E], number: int) -> E:
 
 @dataclass
 class Hello:
-    """Opens the conversation."""
+    """The device's first frame on a connection."""
 
     protocol_min: int = uint(1)
     protocol_max: int = uint(2)
@@ -98,7 +98,7 @@ class Welcome:
 
 @dataclass
 class Profile:
-    """What a device is and offers."""
+    """A device's groups, labels, actions and capacity."""
 
     groups: list[str] = texts(1)
     labels: dict[str, str] = pairs(2)
@@ -134,7 +134,7 @@ class Update:
 
 @dataclass
 class Updated:
-    """An Update is in force."""
+    """Confirms an `Update`."""
 
     update_number: int = uint(1)
 
@@ -159,7 +159,7 @@ class Attached:
 
 @dataclass
 class AttachRefused:
-    """The device is not registered."""
+    """The node rejected an `Attach`."""
 
     code: int = uint(1)
     message: str = text(2)
@@ -169,7 +169,7 @@ class AttachRefused:
 
 @dataclass
 class Closed:
-    """A session was ended by the node."""
+    """The node ended the session."""
 
     code: int = uint(1)
     message: str = text(2)
@@ -178,7 +178,7 @@ class Closed:
 
 @dataclass
 class Call:
-    """Run a handler."""
+    """Asks the device to run a handler."""
 
     tag: int = uint(1)
     token: bytes = data(2)
@@ -204,7 +204,7 @@ class HandlerError:
 
 @dataclass
 class Result:
-    """The answer to a call."""
+    """The reply to a call, or the handler's error."""
 
     tag: int = uint(1)
     token: bytes = data(2)
@@ -224,7 +224,7 @@ class Result:
 
     @property
     def size(self) -> int:
-        """The bytes that count against the bounds on kept results."""
+        """The size in bytes that is charged against the limits on buffered results."""
         return len(self.payload) + self.headers_bytes
 
 
@@ -239,7 +239,7 @@ class Chunk:
 
 @dataclass
 class Credit:
-    """Room for more of a long payload."""
+    """Allows the sender to send more of a chunked payload."""
 
     tag: int = uint(1)
     amount: int = uint(2)
@@ -248,7 +248,7 @@ class Credit:
 
 @dataclass
 class Cancel:
-    """Stop a handler."""
+    """Asks the device to abort a handler."""
 
     tag: int = uint(1)
     token: bytes = data(2)
@@ -265,7 +265,7 @@ class Cancelled:
 
 @dataclass
 class Refused:
-    """A call was not started."""
+    """The device did not start a call."""
 
     tag: int = uint(1)
     reason: int = uint(2)
@@ -281,7 +281,7 @@ class Ping:
 
 @dataclass
 class Pong:
-    """The answer to a heartbeat."""
+    """The response to a `Ping`."""
 
     number: int = uint(1)
 
@@ -296,21 +296,21 @@ class Superseded:
 
 @dataclass
 class Reauth:
-    """Credentials expire soon."""
+    """Warns that the device's credentials expire soon."""
 
     within: float | None = seconds(1)
 
 
 @dataclass
 class Credentials:
-    """New credentials."""
+    """Renews the device's token."""
 
     token: str = text(1)
 
 
 @dataclass
 class Event:
-    """What the device says without being asked."""
+    """An event that the device publishes."""
 
     name: str = text(1)
     payload: bytes = data(2)
@@ -319,14 +319,14 @@ class Event:
 
 @dataclass
 class Started:
-    """The handler of a call runs."""
+    """Reports that a call's handler has started."""
 
     tag: int = uint(1)
 
 
 @dataclass
 class GoAway:
-    """The connection will end."""
+    """The node is about to close the connection."""
 
     code: int = uint(1)
     reconnect_after: float | None = seconds(2)
@@ -365,7 +365,7 @@ FromNode = (
     | Updated
 )
 
-#: The bodies of a device's frames, from field 2 on.
+#: The frame bodies that a device sends, in field number order starting at 2.
 FROM_DEVICE: tuple[type, ...] = (
     Hello,
     Attach,
@@ -381,7 +381,7 @@ FROM_DEVICE: tuple[type, ...] = (
     Credentials,
     Started,
 )
-#: The bodies of a node's frames, from field 2 on.
+#: The frame bodies that a node sends, in field number order starting at 2.
 FROM_NODE: tuple[type, ...] = (
     Welcome,
     Attached,
@@ -400,15 +400,15 @@ FROM_NODE: tuple[type, ...] = (
 
 
 def encode_frame(bodies: tuple[type, ...], slot: int, body: object) -> bytes:
-    """A frame on a slot, sent by the end whose bodies these are."""
+    """Encodes a frame. `bodies` is `FROM_DEVICE` or `FROM_NODE`, depending on the sender."""
     return encode_uint(1, slot) + delimited(bodies.index(type(body)) + 2, encode(body))
 
 
 def decode_frame(bodies: tuple[type[B], ...], frame: bytes) -> tuple[int, B | None]:
-    """The slot and the body of a frame; None if it has none, or one that only newer versions know.
+    """Decodes a frame into its slot and body. The body is None if it is absent or of an unknown type.
 
     Raises:
-        MalformedFrame: it is no frame.
+        MalformedFrame: The bytes are not a valid frame.
     """
     slot, body = 0, None
     for number, value in raw_fields(frame):

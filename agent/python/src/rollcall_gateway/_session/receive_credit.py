@@ -1,4 +1,4 @@
-"""Large payloads that arrive in chunks: their parts, and the credit that bounds the bytes of half-received ones."""
+"""Flow control and reassembly for payloads that arrive in chunks."""
 
 from __future__ import annotations
 
@@ -10,23 +10,24 @@ K = TypeVar("K", bound=Hashable)
 
 
 class ReceiveCredit(Generic[K]):
-    """Credit for the payloads that are put together at once; `K` names a payload.
+    """Grants credit to bound the memory of partially received payloads. `K` identifies a payload.
 
-    A payload gets credit for all of itself or waits for it, in the order in which the payloads began. So every payload
-    that has begun can be finished; credit in small pieces would let many half payloads wait for each other.
+    Payloads are admitted in arrival order, and each gets credit for its whole remainder at once.
+    Every admitted payload can therefore complete; partial grants could deadlock with many
+    half-received payloads.
     """
 
     def __init__(self, limit: int) -> None:
         self._limit = limit
-        #: The payloads that have room, with their missing bytes.
+        #: The admitted payloads, and the bytes reserved for each.
         self._admitted: dict[K, int] = {}
         self._admitted_bytes = 0
         self._waiting: OrderedDict[K, int] = OrderedDict()
-        #: Credit that the sender has not been told of.
+        #: Credit that was granted but not yet sent.
         self._untold: deque[tuple[K, int]] = deque()
 
     def begin(self, key: K, missing: int, *, on_credit: bool = True) -> bool:
-        """The first part of a payload came. False if its sender does not wait for credit and there is no room."""
+        """Registers a payload. Returns False if the sender does not use credit and the payload does not fit."""
         if on_credit:
             self._waiting[key] = missing
             self._admit_waiting()
@@ -37,22 +38,22 @@ class ReceiveCredit(Generic[K]):
         return True
 
     def end(self, key: K) -> None:
-        """A payload is whole, or is not wanted any more."""
+        """Releases the reservation of a completed or abandoned payload."""
         self._admitted_bytes -= self._admitted.pop(key, 0)
         self._waiting.pop(key, None)
         self._admit_waiting()
 
     def let_pass(self, key: K, missing: int) -> None:
-        """A payload came that nobody takes: its rest may come at once, and is dropped."""
+        """Grants credit without a reservation for a rejected payload, whose chunks will be discarded."""
         if missing and key not in self._admitted and key not in self._waiting:
             self._untold.append((key, missing))
 
     def next_credit(self) -> tuple[K, int] | None:
-        """The next credit that the sender is to be told of."""
+        """Removes and returns the next grant to send, if there is one."""
         return self._untold.popleft() if self._untold else None
 
     def _fits(self, missing: int) -> bool:
-        """A payload that is larger than all the room has it alone."""
+        """Returns True if `missing` bytes fit. A payload above the limit fits only if no other is admitted."""
         return not self._admitted or self._admitted_bytes + missing <= self._limit
 
     def _admit(self, key: K, missing: int) -> None:
@@ -70,7 +71,7 @@ class ReceiveCredit(Generic[K]):
 
 
 class Assembly:
-    """A payload that is still arriving."""
+    """Reassembles a payload from its chunks."""
 
     def __init__(self, first: bytes, expected: int) -> None:
         # One buffer, so that memory does not depend on the number of parts.
@@ -78,10 +79,10 @@ class Assembly:
         self._missing = expected - len(first)
 
     def push(self, part: bytes, *, last: bool) -> bytes | None:
-        """Appends a part, and returns the payload once it is whole.
+        """Appends a chunk, and returns the payload once it is complete.
 
         Raises:
-            ValueError: the parts do not add up to the length that was announced.
+            ValueError: The chunks do not add up to the announced length.
         """
         self._missing -= len(part)
         if self._missing < 0 or (self._missing == 0) != last:

@@ -1,4 +1,4 @@
-"""The frames that a device sends on one connection: small ones first, long results in chunks and on credit."""
+"""A device's send queue, which splits large results into chunks and applies flow control."""
 
 from __future__ import annotations
 
@@ -20,36 +20,36 @@ class Outgoing(NamedTuple):
 
 
 class ResultQueue:
-    """The frames of a device that wait for one connection."""
+    """The frames that a device has queued for one connection."""
 
     def __init__(self) -> None:
         self._frames: FrameScheduler[Outgoing, tuple[int, int]] = FrameScheduler(CHUNK_BYTES)
-        #: The calls of the long results, by slot and tag.
+        #: The call ids of chunked results, by slot and tag.
         self._calls: dict[tuple[int, int], int] = {}
-        #: Long results of earlier connections. They all have the tag 0, so only one of them may be in chunks at a time.
+        #: Large replayed results. They all use tag 0, so only one can be in transit at a time.
         self._replays: deque[tuple[int, Result]] = deque()
-        #: The slot of the one that is.
+        #: The slot of the replayed result that is in transit.
         self._replaying: int | None = None
 
     def __len__(self) -> int:
-        """How many frames and long results wait."""
+        """Returns the number of queued frames and large results."""
         return len(self._frames) + len(self._replays)
 
     def agree(self, chunk_bytes: int, *, on_credit: bool) -> None:
-        """The node has said how long chunks may be, and whether long results wait for its credit."""
+        """Applies the negotiated chunk size and flow control mode."""
         self._frames.chunk_bytes = chunk_bytes
         self._frames.on_credit = on_credit
 
     def push(self, slot: int, body: FromDevice) -> None:
-        """Adds a small frame."""
+        """Queues a small frame."""
         self._frames.push_small(Outgoing(slot, body))
 
     def push_first(self, slot: int, body: FromDevice) -> None:
-        """Adds a small frame that goes before all others."""
+        """Queues a control frame, which is sent before other frames."""
         self._frames.push_control(Outgoing(slot, body))
 
     def push_result(self, slot: int, call: int | None, result: Result) -> None:
-        """Adds a result. A long one goes out as a first part with the whole length, then in chunks."""
+        """Queues a result. A large one is sent as a `Result` with the total length, followed by chunks."""
         if len(result.payload) <= self._frames.chunk_bytes:
             self._frames.push_small(Outgoing(slot, result, call))
         elif result.tag == 0:
@@ -61,11 +61,11 @@ class ResultQueue:
             self._push_long(slot, result)
 
     def add_credit(self, slot: int, tag: int, amount: int) -> None:
-        """The node has room for more of a result."""
+        """Adds credit that the node has granted for a result."""
         self._frames.add_credit((slot, tag), amount)
 
     def discard(self, slot: int) -> None:
-        """Drops the long results of a slot whose session is over: its tags begin anew."""
+        """Discards the large results of an ended session, because the next session in `slot` reuses its tags."""
         self._frames.drop(lambda key: key[0] == slot)
         self._calls = {key: call for key, call in self._calls.items() if key[0] != slot}
         self._replays = deque(replay for replay in self._replays if replay[0] != slot)
@@ -74,7 +74,7 @@ class ResultQueue:
         self._next_replay()
 
     def pop(self) -> Outgoing | None:
-        """Takes the next frame out."""
+        """Removes and returns the next frame, or None if nothing can be sent."""
         frame = self._frames.pop()
         if not isinstance(frame, Part):
             return frame

@@ -1,1 +1,1 @@
-"""Drives the state machine of a device: its connections, its handlers, the clock."""
+"""Drives the device's state machine with asyncio: provides its connections, timers and handler execution."""

@@ -1,4 +1,4 @@
-"""How many events may wait for a connection."""
+"""Bounds the memory of queued events."""
 
 from __future__ import annotations
 
@@ -9,7 +9,7 @@ from .._session.messages import Event
 
 
 class EventRoom:
-    """The room for events that wait for one connection. Any thread may use it."""
+    """The byte budget for the events that are queued on one connection. Thread-safe."""
 
     def __init__(self) -> None:
         # Reentrant, because a signal handler that emits an event may interrupt the thread that holds it.
@@ -17,18 +17,18 @@ class EventRoom:
         self._free = limits.EVENTS_WAITING_BYTES
 
     def take(self, event: Event) -> bool:
-        """Takes room for an event, if there is enough."""
+        """Reserves capacity for `event`. Returns False if there is not enough."""
         with self._lock:
             has_room = _size(event) <= self._free
             self._free -= _size(event) if has_room else 0
             return has_room
 
     def give_back(self, event: Event) -> None:
-        """The event is with the transport."""
+        """Releases the reservation of an event that was handed to the transport."""
         with self._lock:
             self._free += _size(event)
 
 
 def _size(event: Event) -> int:
-    """What an event counts: small ones take memory, too."""
+    """Returns the charge for `event`, including a fixed overhead so that small events are bounded too."""
     return 1_024 + len(event.payload)

@@ -32,27 +32,29 @@ from .threads import Threads
 
 @dataclass(eq=False)
 class Call:
-    """What a handler may want to know of its call, beside the value."""
+    """Details of an incoming call. A handler receives it as its second argument, if it has one."""
 
     action: str
-    #: The payload as it came.
+    #: The raw payload. The handler's first argument is the decoded value.
     payload: bytes
-    #: The media type of the payload; empty if the caller gave none.
+    #: The media type of the payload; empty if the caller did not set one.
     content_type: str
-    #: From the caller.
+    #: The caller's metadata.
     metadata: dict[str, str]
-    #: The caller's name for the call.
+    #: The request id of the call.
     request_id: str
     #: The group that was called.
     group: str
-    #: How long the caller waited for the answer when the call came, in seconds; None: for ever.
+    #: Seconds that remained until the caller's deadline when the call arrived, or None without a
+    #: deadline.
     timeout: float | None
-    #: True once nobody waits for the answer. A coroutine is cancelled then; a plain function may look here and return.
+    #: Becomes True when the call is cancelled or times out. A coroutine is also cancelled with
+    #: `CancelledError`. A plain function cannot be interrupted, and should poll this flag.
     cancelled: bool = False
 
 
 class Action:
-    """A function that answers calls."""
+    """A handler function and its calling convention."""
 
     def __init__(self, function: Callable[..., Any]) -> None:
         if not callable(function):
@@ -62,22 +64,22 @@ class Action:
             raise TypeError(f"{function!r} is a generator; a handler returns one value, and can use emit() for more")
         self.function = function
         self.is_async = is_async(function)
-        #: It gets the value, or also the call, or nothing.
+        #: The number of arguments to pass: 0, 1 (the value) or 2 (the value and the `Call`).
         self.arity = _arity(function)
         if self.arity > 2:
             raise TypeError(f"{function!r} takes {self.arity} arguments; a handler gets the value, and the call")
 
     def arguments(self, call: Call) -> tuple[Any, ...]:
-        """What the function gets."""
+        """Returns the arguments for the handler, decoding the payload only if it takes any."""
         return (decode_value(call.payload, call.content_type), call)[: self.arity] if self.arity else ()
 
 
 def _arity(function: Callable[..., Any]) -> int:
-    """How many arguments a function needs, or one if it can do without."""
+    """Returns the number of required positional parameters, or 1 if there are only optional ones."""
     try:
         parameters = inspect.signature(function).parameters.values()
     except ValueError:
-        # Some functions in C do not say.
+        # Some C functions have no signature.
         return 1
     positional = [each for each in parameters if each.kind not in (each.KEYWORD_ONLY, each.VAR_KEYWORD)]
     needed = [each for each in positional if each.default is each.empty and each.kind is not each.VAR_POSITIONAL]
@@ -104,19 +106,19 @@ class _Pending(NamedTuple):
 
 
 class Handlers:
-    """The handlers that run."""
+    """Starts, tracks and aborts a device's handlers."""
 
     def __init__(self, actions: dict[str, Action], capacity: int, report: Callable[[Finished], None]) -> None:
-        #: Other threads may add to it.
+        #: Shared with `Device`. Other threads may add actions.
         self._actions = actions
         self._report = report
-        #: As many as calls run at once: a free thread means that the device can take a call.
+        #: One thread per unit of capacity, so an admitted call always has a thread.
         self._threads = Threads(capacity)
         self._running: dict[int, tuple[_Run, asyncio.Task[Reply | Failed]]] = {}
         self._process = os.getpid()
 
     def start(self, call_id: int, request: wire.Call, deadline: float | None) -> None:
-        """Runs the handler of a call; `deadline` is by the loop's clock."""
+        """Starts the handler of a call. `deadline` uses the event loop's clock."""
         call = Call(
             action=request.action,
             payload=request.payload,
@@ -137,7 +139,7 @@ class Handlers:
         task.add_done_callback(partial(self._finished, call_id, timer))
 
     def abort(self, call_id: int) -> None:
-        """Stops a handler: nobody waits for it."""
+        """Marks a call as cancelled, and cancels its task unless it is running in a thread."""
         run, task = self._running.get(call_id, (None, None))
         if run and task:
             run.is_aborted = run.call.cancelled = True
@@ -145,7 +147,7 @@ class Handlers:
                 task.cancel()
 
     def close(self) -> None:
-        """Stops all handlers, and leaves the threads to what they still run."""
+        """Aborts all handlers without waiting for threads that are still running."""
         for call_id in list(self._running):
             self.abort(call_id)
         self._threads.close()
@@ -158,7 +160,8 @@ class Handlers:
 
     async def _run(self, run: _Run) -> Reply | Failed:
         if run.action is None:
-            # It is answered where handlers run: here in the loop, and in a thread if there are plain functions.
+            # The health check passes through the event loop and, if there are plain functions, the
+            # thread pool, so that it detects when either is stuck.
             if not all(action.is_async for action in list(self._actions.values())):
                 await asyncio.wrap_future(self._threads.submit(lambda: None))
             return Reply(b"")
@@ -216,7 +219,7 @@ class Handlers:
         return failure
 
     def _end_forked_child(self, status: int) -> None:
-        """Ends a child of `os.fork()` that leaves its handler. It would go on as a second copy of the device."""
+        """Exits a forked child that returns from its handler, which would otherwise run as a second device."""
         if os.getpid() == self._process:
             return
         with suppress(Exception):
@@ -226,7 +229,7 @@ class Handlers:
 
 
 def _outcome(run: _Run, task: asyncio.Task[Reply | Failed]) -> Reply | Failed:
-    """What a handler made that nobody has stopped: its caller waits, whatever it raised."""
+    """Returns the outcome of a handler that was not aborted. Any exception becomes a failure for the caller."""
     try:
         return task.result()
     except asyncio.CancelledError as error:

@@ -24,29 +24,30 @@ from .event_room import EventRoom
 
 SUBPROTOCOL = Subprotocol("rollcall.device.v1")
 ATTACH_PATH = "/v1/attach"
-#: The largest frame that is taken: a chunk, or a call's names and metadata, with room.
+#: Maximum size of an incoming frame. Ample for a chunk, or for a call's names and metadata.
 FRAME_BYTES = 8 * 1024 * 1024
-#: Frames that wait for the transport. A node that lets more gather does not read, and the connection is dropped.
+#: Maximum number of queued frames. Beyond it, the node is not reading and the connection is
+#: dropped.
 QUEUED_FRAMES = 131_072
 
 _LOCAL = re.compile(r"wss?://(localhost|127\.[\d.]+|\[::1\])[:/]", re.IGNORECASE)
-#: Credentials in a URL. Errors about a malformed proxy quote all of it.
+#: Matches credentials in a URL, for redaction. Errors about a malformed proxy quote the whole URL.
 _USER_INFO = re.compile(r"(?<=://)\S*@")
 _HTTP_CODES = {401: CloseCode.UNAUTHENTICATED, 403: CloseCode.FORBIDDEN}
 
 
 def attach_url(server: str) -> str:
-    """Where a server takes devices."""
+    """Returns the WebSocket URL at which `server` accepts devices."""
     scheme, _, rest = server.partition("://")
     return f"{scheme.replace('http', 'ws')}://{rest}{ATTACH_PATH}"
 
 
 class Link:
-    """A connection that is dialled, read and written by a task of its own, and reports what happens on it."""
+    """A connection that dials, reads and writes in background tasks, and passes its inputs to `report`."""
 
     def __init__(self, connection: int, server: str, token: Token, tls: Tls, report: Callable[[Input], None]) -> None:
         self.queue = ResultQueue()
-        #: For events that are to be sent here.
+        #: The budget for events that are queued on this connection.
         self.event_room = EventRoom()
         self._id, self._server, self._token, self._tls = connection, server, token, tls
         self._report = report
@@ -56,23 +57,23 @@ class Link:
         self._task = asyncio.create_task(self._run())
 
     def wake(self) -> None:
-        """Frames were added to the queue."""
+        """Wakes the writer after frames were queued, and aborts the connection if the queue is over its limit."""
         self._wake.set()
         if self._socket and len(self.queue) > QUEUED_FRAMES:
             self._socket.transport.abort()
 
     def emit(self, event: Event) -> None:
-        """Sends an event that has its room."""
+        """Queues an event that has already been charged to `event_room`."""
         self.queue.push(SLOT, event)
         self.wake()
 
     def end(self) -> None:
-        """Ends the connection once the queue is empty."""
+        """Closes the connection once the queue is empty."""
         self._is_ending = True
         self._wake.set()
 
     def drop(self) -> None:
-        """Cuts the connection. The device's session outlives that for a while."""
+        """Aborts the connection. The session remains resumable for the resume window."""
         if self._socket:
             self._socket.transport.abort()
         self._task.cancel()
@@ -85,7 +86,7 @@ class Link:
             hint = ": is that the device port of a node?" if status == 404 else ""
             self._report_lost(f"{self._server} answered {status}{hint}", _HTTP_CODES.get(status, CloseCode.UNSPECIFIED))
             return
-        except Exception as error:  # noqa: BLE001 whatever it is, the device has to try again
+        except Exception as error:  # noqa: BLE001 any dial failure leads to a retry
             self._report_lost(f"no connection to {self._server}: {_USER_INFO.sub('***@', reason(error))}")
             return
         answer = self._socket.response
@@ -116,13 +117,14 @@ class Link:
             ssl=self._tls.context() if url.startswith("wss:") else None,
             open_timeout=limits.DIAL_TIMEOUT,
             close_timeout=limits.CLOSE_TIMEOUT,
-            # The protocol has heartbeats of its own, and payloads are mostly compressed or small.
+            # The protocol has its own heartbeats, and most payloads are small or already
+            # compressed.
             ping_interval=None,
             compression=None,
             max_size=FRAME_BYTES,
         )
         try:
-            # The environment's proxy, which does not know this machine.
+            # Use the proxy from the environment, except for loopback addresses.
             return await dial(proxy=None if _LOCAL.match(url) else True)
         except InvalidProxy as error:
             if "://" in error.proxy:
@@ -131,7 +133,7 @@ class Link:
             return await dial(proxy=f"http://{error.proxy}")
 
     async def _read(self, socket: ClientConnection) -> str:
-        """Reads until the connection ends, and says why it did."""
+        """Reads frames until the connection ends, and returns the reason."""
         while True:
             try:
                 message = await socket.recv()
@@ -166,7 +168,7 @@ class Link:
                 self._wake.clear()
                 await self._wake.wait()
         except ConnectionClosed:
-            # The reader says so.
+            # The reader reports the lost connection.
             return
         except Exception as error:  # noqa: BLE001 the reader reports the lost connection, but not this cause
             log_exception(f"cannot send a frame to {self._server}", error)

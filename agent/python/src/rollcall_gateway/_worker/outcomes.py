@@ -11,11 +11,11 @@ from .._values import BINARY, encode_text, encode_value, is_json
 
 
 def reply_of(value: Any) -> Reply:
-    """A `Reply` that holds only plain `bytes` and `str`, and shares nothing that the handler could still change.
+    """Converts a handler's result to a `Reply` of plain `bytes` and `str` that the handler cannot mutate.
 
     Raises:
-        TypeError: a part of `value` has a type that cannot be sent.
-        ValueError: a part of `value` cannot be encoded.
+        TypeError: Part of `value` has a type that cannot be sent.
+        ValueError: Part of `value` cannot be encoded.
     """
     if not isinstance(value, Reply):
         return Reply(*encode_value(value))

@@ -1,7 +1,7 @@
-"""SIGTERM for all devices of a program.
+"""SIGTERM handling that is shared by all devices in a process.
 
-This uses `signal.signal` rather than `loop.add_signal_handler`. The latter reports signals through a pipe that forked
-children share, so that terminating a child would stop the parent's devices.
+This uses `signal.signal` rather than `loop.add_signal_handler`. The latter reports signals through
+a pipe that forked children share, so terminating a child would stop the parent's devices.
 """
 
 from __future__ import annotations
@@ -43,12 +43,12 @@ class _Sigterm:
             callback()
 
     def _restore(self) -> None:
-        """Puts the previous handler back, unless the program has installed another one meanwhile."""
+        """Restores the previous handler, unless the program has installed a different one in the meantime."""
         if signal.getsignal(signal.SIGTERM) == self._handle:
             signal.signal(signal.SIGTERM, signal.SIG_DFL if self._previous is None else self._previous)
 
     def _block(self) -> None:
-        """Holds SIGTERM back during a fork: Python discards signals that reach a child before it is initialised."""
+        """Blocks SIGTERM during a fork, because Python discards signals that reach a child before it is initialised."""
         self._forking.mask = signal.pthread_sigmask(signal.SIG_BLOCK, [signal.SIGTERM]) if self._callbacks else None
 
     def _unblock(self) -> None:
@@ -67,7 +67,7 @@ _SIGTERM = _Sigterm()
 
 @contextmanager
 def on_sigterm(callback: Callable[[], None]) -> Iterator[None]:
-    """Calls a function, from a signal handler, when the program gets SIGTERM."""
+    """Calls `callback` from a signal handler when the process receives SIGTERM."""
     if threading.current_thread() is not threading.main_thread():
         raise RuntimeError("stop_on_sigterm works only in the main thread; call stop() from your own signal handler")
     _SIGTERM.add(callback)

@@ -12,9 +12,9 @@ T = TypeVar("T")
 
 
 class Threads:
-    """A pool whose threads end with the program, whatever they do.
+    """A pool of daemon threads.
 
-    The standard library's pool would keep a program from ending for as long as a handler hangs.
+    `ThreadPoolExecutor` joins its threads at exit, so a hung handler would keep the process alive.
     """
 
     def __init__(self, most: int) -> None:
@@ -33,7 +33,7 @@ class Threads:
         return future
 
     def close(self) -> None:
-        """Ends the threads, each after what it runs."""
+        """Lets each thread exit after the work that was already submitted. Does not wait."""
         for _ in range(self._count):
             self._work.put(None)
 
@@ -43,6 +43,6 @@ class Threads:
             if future.set_running_or_notify_cancel():
                 try:
                     future.set_result(function())
-                except BaseException as error:  # noqa: BLE001 the future passes it on
+                except BaseException as error:  # noqa: BLE001 the future propagates it
                     future.set_exception(error)
             self._idle.release()

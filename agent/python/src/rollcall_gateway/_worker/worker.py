@@ -1,4 +1,4 @@
-"""The owner of a device's state machine: passes events in, and does what it says."""
+"""The driver of the state machine: feeds it inputs and performs its effects."""
 
 from __future__ import annotations
 
@@ -56,23 +56,23 @@ class Worker:
         self._actions = actions
         self._handlers = Handlers(actions, core.session.profile.capacity, self.handle)
         self._links: dict[int, Link] = {}
-        #: The one that takes events. Other threads read it.
+        #: The link on which events are sent. Other threads read this attribute.
         self._event_link: Link | None = None
         self._timer: asyncio.TimerHandle | None = None
-        #: At most one for each connection.
+        #: Token renewals in progress, at most one per connection.
         self._renewals: dict[int, asyncio.Task[None]] = {}
         self._done: asyncio.Future[None] = self._loop.create_future()
         self.state: State = Waiting("not started", 0)
 
     async def run(self) -> None:
-        """Ends when the device has stopped."""
+        """Runs the device, and returns when it has stopped."""
         try:
             self._publish_actions()
-            # Unlike `await`, this leaves the future alone when it is cancelled.
+            # Unlike `await`, this does not cancel the future if this task is cancelled.
             await asyncio.wait([self._done])
             self._done.result()
         except asyncio.CancelledError:
-            # The program ends: callers need not wait for the device.
+            # Detach before exiting, so that callers do not wait for the device to resume.
             self.handle(Stop(0))
             await asyncio.wait([self._done], timeout=limits.CLOSE_TIMEOUT)
             raise
@@ -94,14 +94,14 @@ class Worker:
         self._schedule(self._publish_actions)
 
     def emit(self, event: Event) -> bool:
-        """Sends an event now; false if it was dropped. May be called from any thread."""
+        """Queues an event, and returns False if it was dropped. Thread-safe."""
         link = self._event_link
         if link is None or os.getpid() != self._process or not link.event_room.take(event):
             return False
         return self._schedule(lambda: link.emit(event))
 
     def _schedule(self, callback: Callable[[], None]) -> bool:
-        """Runs `callback` in the event loop. False if the loop has ended, or belongs to the parent of this process."""
+        """Schedules `callback` on the event loop. Returns False if the loop is closed or this is a forked child."""
         if os.getpid() != self._process:
             return False
         try:
@@ -114,7 +114,7 @@ class Worker:
         self.handle(SetActions(list(self._actions)))
 
     def handle(self, event: Input) -> None:
-        """Passes an event on, and does what follows."""
+        """Feeds an input to the state machine and performs the resulting effects."""
         try:
             self._step(event)
         except Exception as error:  # noqa: BLE001 `run` raises it: a device must not go on without its state machine
@@ -128,7 +128,7 @@ class Worker:
             self._perform(effect)
         self._event_link = self._links.get(self._core.event_connection() or 0)
         wake_at = self._core.wake_at()
-        # A timer that is too early does no harm.
+        # An early tick is harmless, so the timer is only ever moved earlier.
         if wake_at is not None and (self._timer is None or wake_at < self._timer.when()):
             if self._timer:
                 self._timer.cancel()
