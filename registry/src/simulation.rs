@@ -1,9 +1,9 @@
-//! The parts of a machine that a simulation replaces: clock, random numbers, disk, and channels to
-//! peers.
+//! Hooks for deterministic simulation, which replace a node's clock, random numbers, disk and peer
+//! channels.
 //!
-//! They exist only with the feature `simulation`, and are in use only while [`run_in`] runs on this
-//! thread. Everything else of a simulated registry is the real one. The simulation itself is in
-//! `cluster-tests/simulation`.
+//! They are compiled only with the `simulation` feature, and are active only while [`run_in`] is
+//! running on the current thread. The rest of a simulated registry is production code. The
+//! simulator itself is in `cluster-tests/simulation`.
 
 mod peer_channel;
 pub mod watch;
@@ -31,11 +31,11 @@ use crate::{
     storage::{MemoryDisk, MemoryLog},
 };
 
-/// The response to a request to a peer.
+/// The pending response to a peer request.
 pub type ResponseFuture = Pin<Box<dyn Future<Output = Result<http::Response<Body>, ChannelError>> + Send>>;
 
-/// Builds the hashers of maps. In a simulated node the hashes are the same in each run, and with
-/// them the order of a map. Outside of a simulation they are random, as without the feature.
+/// A hasher builder with a fixed seed in a simulated node, which makes map iteration order
+/// reproducible. Outside a simulation the seed is random.
 #[derive(Debug, Clone)]
 pub struct RandomState {
     seed: u64,
@@ -57,17 +57,17 @@ impl BuildHasher for RandomState {
     }
 }
 
-/// The simulated machine of one node.
+/// The environment that the simulator provides to one node.
 pub trait SimulatedMachine {
-    /// The machine's clock.
+    /// Returns the simulated time.
     fn now(&self) -> BootInstant;
-    /// The next random number.
+    /// Returns the next seeded random number.
     fn random(&self) -> u64;
-    /// The disk of the node's log.
+    /// Returns the disk that stores the node's log.
     fn disk(&self) -> MemoryDisk;
-    /// Sends a request to the peer at an address. Called within the node's runtime.
+    /// Sends a request to the peer at `address`. Called from within the node's runtime.
     fn call(&self, address: &str, request: http::Request<Body>) -> ResponseFuture;
-    /// True if a failpoint is on in this node.
+    /// Returns whether `failpoint` is on for this node.
     fn is_failpoint_on(&self, failpoint: Failpoint) -> bool;
 }
 
@@ -75,7 +75,7 @@ thread_local! {
     static MACHINE: RefCell<Option<Rc<dyn SimulatedMachine>>> = const { RefCell::new(None) };
 }
 
-/// Runs code of a node on its simulated machine. Must not be nested.
+/// Calls `run` with `machine` as the current thread's environment. Must not be nested.
 pub fn run_in<T>(machine: Rc<dyn SimulatedMachine>, run: impl FnOnce() -> T) -> T {
     MACHINE.set(Some(machine));
     let done = run();
@@ -83,22 +83,22 @@ pub fn run_in<T>(machine: Rc<dyn SimulatedMachine>, run: impl FnOnce() -> T) -> 
     done
 }
 
-/// The machine of the node that runs on this thread, if it is simulated.
+/// Returns the current thread's simulated machine, if any.
 fn machine() -> Option<Rc<dyn SimulatedMachine>> {
     MACHINE.with_borrow(Clone::clone)
 }
 
-/// True if the node on this thread is simulated.
+/// Returns whether the current thread is running a simulated node.
 pub fn is_on() -> bool {
     MACHINE.with_borrow(Option::is_some)
 }
 
-/// The machine's clock.
+/// Returns the simulated time, or `None` outside a simulation.
 pub(crate) fn now() -> Option<BootInstant> {
     machine().map(|machine| machine.now())
 }
 
-/// A random value.
+/// Returns a seeded random value, or `None` outside a simulation.
 pub(crate) fn random<T>() -> Option<T>
 where
     StandardUniform: Distribution<T>,
@@ -106,12 +106,12 @@ where
     machine().map(|machine| StdRng::seed_from_u64(machine.random()).random())
 }
 
-/// True if a failpoint is on in this node. `None`: the node is not simulated.
+/// Returns whether `failpoint` is on, or `None` outside a simulation.
 pub(crate) fn is_failpoint_on(failpoint: Failpoint) -> Option<bool> {
     machine().map(|machine| machine.is_failpoint_on(failpoint))
 }
 
-/// The log on the machine's disk.
+/// Opens the log on the simulated disk, or returns `None` outside a simulation.
 pub(crate) fn log() -> Option<MemoryLog> {
     machine().map(|machine| MemoryLog::open(&machine.disk()))
 }

@@ -1,25 +1,24 @@
-//! Why a node cannot start, for people.
+//! The startup error type.
 
 use thiserror::Error;
 
 use crate::storage::StorageError;
 
-/// Why a node cannot start. The texts say what to do.
+/// Error returned when a node cannot start. The messages are intended for operators.
 #[derive(Debug, Error)]
 pub enum StartError {
-    /// The data folder.
+    /// The data directory cannot be used.
     #[error(transparent)]
     Storage(#[from] StorageError),
-    /// A snapshot that cannot be read.
     #[error("the newest snapshot cannot be read: {0}")]
     Snapshot(std::io::Error),
-    /// A setting.
+    /// The configuration is invalid.
     #[error("{0}")]
     Config(String),
-    /// The cluster does not take this node, or this node does not take it.
+    /// The node and the cluster or data directory are incompatible.
     #[error("{0}")]
     Refused(String),
-    /// Raft.
+    /// Raft failed to start.
     #[error("consensus does not start: {0}")]
     Consensus(String),
 }

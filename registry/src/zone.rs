@@ -1,4 +1,4 @@
-//! Records this node's zone in the registry, where every node reads it.
+//! Publishes this node's zone in the registry.
 
 use std::sync::Arc;
 
@@ -16,17 +16,18 @@ use crate::{
 };
 
 impl Registry {
-    /// Records the zone of this node; empty: it has none. Returns once this node's replica has it.
+    /// Records this node's zone, where an empty string means none, and waits until the local
+    /// replica has applied it.
     ///
-    /// Waits until the node is registered and the cluster is at the feature level of zones: while a
-    /// member is of an older version, that may be for long.
+    /// This waits for the node to register and for the cluster to reach the feature level for
+    /// zones, which can take indefinitely while a member runs an older version.
     ///
     /// # Cancel safety
-    /// If dropped, the zone may be recorded or not.
+    /// If the future is dropped, the zone may or may not be recorded.
     pub async fn record_zone(&self, zone: &str) {
         loop {
-            // The incarnation is set when this node has applied its registration, and so all that it
-            // recorded in former ones.
+            // A non-zero incarnation means that this node has applied its registration, and
+            // therefore any zone recorded by its earlier incarnations.
             let incarnation = self.inner.lease.incarnation();
             if let Some(raft_node) = self.inner.raft_node.get().filter(|_| incarnation != Incarnation(0)) {
                 let node = raft_node.member_id().node;
@@ -34,7 +35,7 @@ impl Registry {
                     return;
                 }
                 if self.inner.view.feature_level() >= FeatureLevel::ZONES {
-                    // Boxed, because the future holds a whole proposal.
+                    // Boxed because the future contains a whole proposal.
                     Box::pin(propose(raft_node, node, incarnation, zone)).await;
                 }
             }

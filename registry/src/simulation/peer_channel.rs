@@ -1,4 +1,4 @@
-//! A channel to a peer: a connection, or a way through the simulated network.
+//! A peer channel that uses either a real connection or the simulated network.
 
 use std::{
     error::Error,
@@ -13,15 +13,14 @@ use tonic::{
 
 use super::{ResponseFuture, machine};
 
-/// The error of a failed request.
 pub type ChannelError = Box<dyn Error + Send + Sync>;
 
-/// Sends requests to one peer. Cheap to clone.
+/// A gRPC channel to one peer. Cheap to clone.
 #[derive(Debug, Clone)]
 pub enum PeerChannel {
-    /// A connection.
+    /// A real connection.
     Dialled(Channel),
-    /// The simulated network's way to this address.
+    /// A peer address on the simulated network.
     Simulated(String),
 }
 

@@ -1,5 +1,5 @@
-//! Tokio's `watch`, but it wakes its receivers in the order of waiting. Tokio's own order is
-//! random.
+//! A variant of Tokio's `watch` channel that wakes its receivers in FIFO order. Tokio's own order
+//! is random, which would make simulations nondeterministic.
 
 use std::sync::Arc;
 
@@ -18,7 +18,7 @@ pub use watch::{
 #[derive(Debug)]
 pub struct Sender<T> {
     value: watch::Sender<T>,
-    /// Notifies the receivers when the last sender is dropped.
+    /// Shared by all senders, so that the receivers are notified when the last one is dropped.
     changed: Arc<Changed>,
 }
 
@@ -29,7 +29,7 @@ pub struct Receiver<T> {
     changed: Arc<Notify>,
 }
 
-/// Notifies the receivers of changes, and when it is dropped.
+/// Notifies the receivers of changes, and once more when dropped.
 #[derive(Debug)]
 struct Changed(Arc<Notify>);
 
@@ -63,7 +63,7 @@ impl<T> Sender<T> {
     /// See [`watch::Sender::send`].
     ///
     /// # Errors
-    /// There are no receivers.
+    /// Fails if there are no receivers.
     pub fn send(&self, value: T) -> Result<(), SendError<T>> {
         self.value.send(value)?;
         self.changed.0.notify_waiters();
@@ -101,15 +101,15 @@ impl<T> Receiver<T> {
     /// See [`watch::Receiver::changed`].
     ///
     /// # Errors
-    /// All senders are gone.
+    /// Fails if all senders have been dropped.
     pub async fn changed(&mut self) -> Result<(), RecvError> {
         loop {
-            // Registered before the check, so that no change is missed.
+            // Register before checking, so that no change is missed.
             let notify = Arc::clone(&self.changed);
             let mut notified = std::pin::pin!(notify.notified());
             notified.as_mut().enable();
-            // Unconstrained, because Tokio's fairness may postpone the check, and nothing would
-            // repeat it.
+            // Tokio's cooperative budget could make this single poll return `Pending` despite a
+            // change, and nothing would poll again.
             if let Some(changed) = unconstrained(self.value.changed()).now_or_never() {
                 return changed;
             }
@@ -117,10 +117,10 @@ impl<T> Receiver<T> {
         }
     }
 
-    /// Waits until the value meets a condition.
+    /// Waits until the value satisfies `wanted`.
     ///
     /// # Errors
-    /// All senders are gone.
+    /// Fails if all senders have been dropped.
     pub async fn wait_for(&mut self, mut wanted: impl FnMut(&T) -> bool) -> Result<(), RecvError> {
         while !wanted(&self.borrow_and_update()) {
             self.changed().await?;

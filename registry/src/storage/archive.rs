@@ -1,5 +1,4 @@
-//! Archives the data of a removed node, or deletes the data of a node that left, so that a new node
-//! can use the folder.
+//! Prepares the data directory of a former member for reuse, by archiving or deleting its data.
 
 use std::{
     fs, io,
@@ -11,25 +10,28 @@ use rollcall_proto::storage::NodeIdentity;
 
 use super::{DataDir, StorageError, atomic_file, identity};
 
-/// What was done with the data of a former member.
+/// What happened to the data of a former member.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub enum RemovedData {
-    /// The node was removed. All of its data is in this folder.
+    /// The node was removed by an operator, and its data was moved to this directory.
     Archived(PathBuf),
-    /// The node had left by itself, and its data is deleted.
+    /// The node left voluntarily, and its data was deleted.
     Deleted,
 }
 
-/// Moves the data of a removed node to `removed-<node id>-<seconds since 1970>` inside its folder,
-/// or deletes the data of a node that left by itself. The folder is a new node's then, which knows
-/// that there is a cluster. Returns `None` if the folder's node is neither.
+/// Resets the data directory of a former member. Returns `None`, and does nothing, if the node is
+/// not marked as removed.
 ///
-/// The archive is inside, because the folder itself may be a mount point. The identity is replaced
-/// last, so that the next start continues after a crash. Archives are never deleted; an operator
-/// may do it.
+/// A removed node's data is moved to `removed-<node id>-<Unix time>`; the data of a node that left
+/// voluntarily is deleted. The directory then gets a new identity with `was_member` set, so that
+/// the node joins rather than founding another cluster.
+///
+/// The archive is a subdirectory, because the data directory may be a mount point. The identity is
+/// replaced last, so that the next start resumes after a crash. Archives are never deleted
+/// automatically.
 ///
 /// # Errors
-/// I/O; a damaged identity.
+/// Fails on an I/O error or a corrupt identity file.
 pub fn archive_removed_data(dir: &DataDir, new_name: &str) -> Result<Option<RemovedData>, StorageError> {
     let Some(identity) = identity::load(dir)?.filter(|identity| identity.removed) else {
         return Ok(None);
@@ -50,7 +52,7 @@ pub fn archive_removed_data(dir: &DataDir, new_name: &str) -> Result<Option<Remo
     Ok(Some(RemovedData::Archived(archive)))
 }
 
-/// The files and folders of a node beside its identity.
+/// Returns the paths of a node's data, excluding its identity.
 fn data(dir: &DataDir) -> [PathBuf; 3] {
     [dir.log_path(), dir.mark_path(), dir.snapshots_path()]
 }
@@ -63,7 +65,7 @@ fn delete(path: &Path) -> Result<(), StorageError> {
     }
 }
 
-/// A name that is not in use yet, so that two removals within a second do not overwrite each other.
+/// Returns an unused path, so that two removals within one second do not overwrite each other.
 fn free_name(folder: &Path, name: &str) -> PathBuf {
     let numbered = (0..).map(|number| match number {
         0 => folder.join(name),
@@ -89,7 +91,7 @@ mod tests {
         super::archive_removed_data(dir, "new").unwrap()
     }
 
-    /// True if the folder is a new node's, of the given name.
+    /// Returns whether the directory contains only the identity of a new node.
     fn is_newcomers(dir: &DataDir) -> bool {
         let identity = identity::load(dir).unwrap().unwrap();
         identity.name == "new" && identity.was_member && identity.node_id == 0 && !dir.log_path().exists()

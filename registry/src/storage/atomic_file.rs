@@ -1,4 +1,5 @@
-//! Replaces small files atomically: write a temporary file, fsync it, rename it, fsync the folder.
+//! Atomic replacement of small files: write a temporary file, fsync it, rename it, then fsync the
+//! directory.
 
 use std::{
     fs::{self, File, OpenOptions},
@@ -9,7 +10,7 @@ use std::{
 
 use super::error::StorageError;
 
-/// Replaces the file's content. Only its owner may read it.
+/// Atomically replaces the file at `path`, with mode 0600.
 pub(super) fn replace(path: &Path, content: &[u8]) -> Result<(), StorageError> {
     let tmp = tmp_path(path);
     let mut options = OpenOptions::new();
@@ -25,25 +26,25 @@ pub(super) fn replace(path: &Path, content: &[u8]) -> Result<(), StorageError> {
     publish(&tmp, path)
 }
 
-/// Gives a synced file its final name, durably.
+/// Durably renames the already synced file `tmp` to `path`.
 pub(super) fn publish(tmp: &Path, path: &Path) -> Result<(), StorageError> {
     let dir = path.parent().unwrap_or(Path::new("."));
     publish_in(&File::open(dir).map_err(StorageError::io("open", dir))?, tmp, path)
 }
 
-/// As [`publish`], in a folder that is open already, so that it works when no more files can be
-/// opened.
+/// Like [`publish`], but uses an open directory handle, so that it works when the process has run
+/// out of file descriptors.
 pub(super) fn publish_in(dir: &File, tmp: &Path, path: &Path) -> Result<(), StorageError> {
     fs::rename(tmp, path).map_err(StorageError::io("rename", tmp))?;
     dir.sync_all().map_err(StorageError::io("sync the folder of", path))
 }
 
-/// Makes the names in a folder durable.
+/// Makes the entries of a directory durable.
 pub(super) fn sync_dir(dir: &Path) -> Result<(), StorageError> {
     File::open(dir).and_then(|dir| dir.sync_all()).map_err(StorageError::io("sync", dir))
 }
 
-/// The name of a file until it is complete.
+/// Returns the temporary name under which `path` is written.
 pub(super) fn tmp_path(path: &Path) -> PathBuf {
     let mut name = path.as_os_str().to_owned();
     name.push(".tmp");

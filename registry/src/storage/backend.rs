@@ -1,5 +1,5 @@
-//! The interface of log stores. [`super::SledLog`] is the durable one, [`super::MemoryLog`] is for
-//! simulation.
+//! The log storage interface. [`super::SledLog`] is the durable implementation, and
+//! [`super::MemoryLog`] is used in simulations.
 
 use std::{future::Future, ops::Range};
 
@@ -8,93 +8,96 @@ use super::{
     stored::{LogState, StoredEntry, StoredLogId, StoredVote},
 };
 
-/// Called once, from any thread, when an append is on disk or has failed. Must not block.
+/// A callback that is invoked once, from any thread, when an append is durable or has failed. Must
+/// not block.
 pub type Completion = Box<dyn FnOnce(Result<(), StorageError>) + Send>;
 
-/// A log of entries, and the node's vote.
+/// Storage for the Raft log and the node's vote.
 ///
-/// All writes take effect in the order of the calls. There is one writer and any number of readers.
-/// The first failure poisons the store: all waiting and later operations fail, and nothing is
-/// acknowledged any more.
+/// Writes take effect in call order. There is one writer and any number of readers. The first
+/// failure poisons the store: all pending and later operations fail, and no further write is
+/// acknowledged.
 pub trait LogBackend: Clone + Send + Sync + 'static {
-    /// The extent of the log, including entries that are not on disk yet.
+    /// Returns the bounds of the log, including entries that are not durable yet.
     fn state(&self) -> LogState;
 
-    /// The last saved vote.
+    /// Returns the last saved vote.
     fn vote(&self) -> Option<StoredVote>;
 
-    /// The last committed entry that was saved.
+    /// Returns the last saved commit position.
     fn committed(&self) -> Option<StoredLogId>;
 
-    /// The first entries of the range, in order and without gaps, up to `max_bytes` but at least
-    /// one.
-    ///
-    /// Purged and future entries of the range are skipped.
+    /// Reads consecutive entries from the start of `range`, up to `max_bytes` in total but at least
+    /// one. Indexes that are purged or beyond the end of the log are skipped.
     ///
     /// # Errors
-    /// The store is poisoned, or an entry is missing or damaged, which poisons it.
+    /// Fails if the store is poisoned. A missing or corrupt entry is also an error, and poisons the
+    /// store.
     ///
     /// # Cancel safety
-    /// Safe.
+    /// Cancel safe.
     fn read(
         &self,
         range: Range<u64>,
         max_bytes: usize,
     ) -> impl Future<Output = Result<Vec<StoredEntry>, StorageError>> + Send;
 
-    /// Adds entries, which must follow the last one. A log that never had an entry may begin at any
-    /// index. The entries are readable when this returns, and on disk when `done` is called. Waits
-    /// for one of [`crate::limits::LOG_APPENDS_IN_FLIGHT`] permits.
+    /// Appends entries, which must directly follow the last one. The first append to a new log may
+    /// start at any index.
+    ///
+    /// The entries are readable when this returns, and durable when `done` is called. Waits while
+    /// [`crate::limits::LOG_APPENDS_IN_FLIGHT`] appends are pending.
     ///
     /// # Errors
-    /// The store is poisoned or refuses the entries. Then `done` is dropped without a call.
+    /// Fails if the store is poisoned or rejects the entries, in which case `done` is dropped
+    /// without being called.
     ///
     /// # Cancel safety
-    /// Safe: either all entries are added or none.
+    /// Cancel safe: either all entries are appended or none.
     fn append(
         &self,
         entries: Vec<StoredEntry>,
         done: Completion,
     ) -> impl Future<Output = Result<(), StorageError>> + Send;
 
-    /// Saves the vote, which is on disk when this returns.
+    /// Saves the vote and waits until it is durable.
     ///
     /// # Errors
-    /// The store is poisoned.
+    /// Fails if the store is poisoned.
     ///
     /// # Cancel safety
-    /// If dropped while waiting, the vote may or may not be saved.
+    /// If the future is dropped, the vote may or may not be saved.
     fn save_vote(&self, vote: StoredVote) -> impl Future<Output = Result<(), StorageError>> + Send;
 
-    /// Saves the last committed entry. It reaches the disk with the next write, or within a second.
+    /// Saves the commit position. It becomes durable with the next write, or within a second.
     ///
     /// # Errors
-    /// The store is poisoned.
+    /// Fails if the store is poisoned.
     fn save_committed(&self, committed: Option<StoredLogId>) -> Result<(), StorageError>;
 
-    /// Removes all entries after `last`, or all with `None`. They are gone from disk when this
-    /// returns.
+    /// Removes all entries after `last`, or all entries if it is `None`, and waits until the
+    /// removal is durable.
     ///
     /// # Errors
-    /// The store is poisoned.
+    /// Fails if the store is poisoned.
     ///
     /// # Cancel safety
-    /// If dropped while waiting, the entries cannot be read any more, but may still be on disk.
+    /// If the future is dropped, the entries may already be unreadable while still being on disk.
     fn truncate_after(
         &self,
         last: Option<StoredLogId>,
     ) -> impl Future<Output = Result<(), StorageError>> + Send;
 
-    /// Removes all entries up to and including `upto`, which may be after the last one. Does not
-    /// wait for the disk.
+    /// Removes all entries up to and including `upto`, which may be beyond the end of the log. Does
+    /// not wait for the disk.
     ///
     /// # Errors
-    /// The store is poisoned.
+    /// Fails if the store is poisoned.
     ///
     /// # Cancel safety
-    /// Safe.
+    /// Cancel safe.
     fn purge(&self, upto: StoredLogId) -> impl Future<Output = Result<(), StorageError>> + Send;
 
-    /// Resolves when the store is poisoned: the process must stop.
+    /// Waits until the store is poisoned, after which the process must stop.
     fn poisoned(&self) -> impl Future<Output = StorageError> + Send;
 }

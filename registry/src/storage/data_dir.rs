@@ -1,4 +1,4 @@
-//! The data folder: its permissions, its lock against a second process, and the paths in it.
+//! The data directory: its layout, its permissions, and the lock that excludes other processes.
 
 use std::{
     fs::{self, DirBuilder, File, OpenOptions, Permissions},
@@ -19,17 +19,17 @@ use super::{
 const OWNER_ONLY: u32 = 0o700;
 const EVERYBODY: u32 = 0o007;
 
-/// A node's data folder, locked until the last clone is dropped.
+/// A node's data directory, which stays locked until the last clone is dropped.
 ///
-/// | name | content |
+/// | Name | Contents |
 /// |---|---|
-/// | `lock` | the lock |
+/// | `lock` | the lock file |
 /// | `identity` | the node's name and ids, see [`super::identity`] |
-/// | `log/` | the Raft log and the vote, in sled |
-/// | `log.mark` | the last acknowledged write of the log, see `sled_log/watermark.rs` |
+/// | `log/` | the Raft log and vote, in sled |
+/// | `log.mark` | the log's last acknowledged write, see `sled_log/watermark.rs` |
 /// | `snapshots/` | see [`super::snapshot_store`] |
-/// | `removed-*/` | all of the above of a removed node, see [`super::archive_removed_data`] |
-/// | `incoming-…/`, `before-…/` | new content for the folder, and the old content, see `incoming.rs` |
+/// | `removed-*/` | the archived data of a removed node, see [`super::archive_removed_data`] |
+/// | `incoming-*/`, `before-*/` | staged and replaced data of a restore, see `incoming.rs` |
 #[derive(Debug, Clone)]
 pub struct DataDir {
     inner: Arc<Inner>,
@@ -43,12 +43,15 @@ struct Inner {
 }
 
 impl DataDir {
-    /// Opens the folder of the node with this name. Creates it with mode 0700, or takes all
-    /// permissions of other users from an existing one.
+    /// Opens and locks the data directory of the node called `node`, and completes any staged
+    /// restore.
+    ///
+    /// A missing directory is created with mode 0700. An existing one has its permissions for other
+    /// users removed.
     ///
     /// # Errors
-    /// [`StorageError::InUse`] if another process has it, [`StorageError::Io`] if it cannot be
-    /// created or locked.
+    /// Returns [`StorageError::InUse`] if another process holds the lock, or [`StorageError::Io`]
+    /// if the directory cannot be created or locked.
     pub fn open(path: &Path, node: &str) -> Result<Self, StorageError> {
         create(path)?;
         let path = path.canonicalize().map_err(StorageError::io("open", path))?;
@@ -57,37 +60,34 @@ impl DataDir {
         Ok(Self { inner: Arc::new(Inner { path, node: node.to_owned(), _lock: lock }) })
     }
 
-    /// The absolute path.
+    /// Returns the absolute path.
     pub fn path(&self) -> &Path {
         &self.inner.path
     }
 
-    /// The name of the node that owns it.
+    /// Returns the name of the node that owns the directory.
     pub fn node(&self) -> &str {
         &self.inner.node
     }
 
-    /// The file with the node's identity.
     pub fn identity_path(&self) -> PathBuf {
         self.inner.path.join(identity::FILE)
     }
 
-    /// The folder of the log.
     pub fn log_path(&self) -> PathBuf {
         self.inner.path.join("log")
     }
 
-    /// The file with the last acknowledged write of the log.
+    /// Returns the path of the log's watermark file.
     pub fn mark_path(&self) -> PathBuf {
         self.inner.path.join("log.mark")
     }
 
-    /// The folder of the snapshots.
     pub fn snapshots_path(&self) -> PathBuf {
         self.inner.path.join("snapshots")
     }
 
-    /// The error for a damaged part of the folder.
+    /// Builds the error for a corrupt `part` of the directory.
     pub(super) fn damaged(&self, part: &str, detail: String) -> StorageError {
         StorageError::Damaged(Box::new(Damage {
             part: part.to_owned(),
@@ -114,8 +114,8 @@ fn create(path: &Path) -> Result<(), StorageError> {
     }
 }
 
-/// Takes all permissions of other users from a folder. Its group keeps its permissions, because a
-/// node may have its volume through them.
+/// Removes the permissions of other users from a directory. Group permissions are kept, because the
+/// node may have access to its volume through its group.
 fn make_private(path: &Path) {
     let closed = fs::metadata(path).and_then(|folder| {
         let mode = folder.permissions().mode();
@@ -126,7 +126,7 @@ fn make_private(path: &Path) {
         }
     });
     if let Err(error) = closed {
-        // The folder belongs to another user. The files in it are still private.
+        // The directory is owned by another user. The files in it are still private.
         tracing::warn!(path = %path.display(), %error, "every user of this machine can list the folder");
     }
 }
@@ -146,7 +146,7 @@ fn lock(path: &Path) -> Result<File, StorageError> {
     }
 }
 
-/// Creates a folder in the data folder, durably and for this user alone, unless it exists.
+/// Durably creates a private subdirectory, unless it already exists.
 pub(super) fn create_inside(path: &Path) -> Result<(), StorageError> {
     match DirBuilder::new().mode(OWNER_ONLY).create(path) {
         Ok(()) => atomic_file::sync_dir(path.parent().unwrap_or(path)),

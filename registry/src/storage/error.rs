@@ -1,4 +1,4 @@
-//! Errors of the storage. Their texts tell an operator what to do.
+//! Storage errors. The messages are intended for operators.
 
 use std::{
     fmt, io,
@@ -8,69 +8,51 @@ use std::{
 
 use thiserror::Error;
 
-/// An error of the storage. Cheap to clone, because all operations that wait for the log's writer
-/// get the same one.
+/// A storage error. Cheap to clone, because every operation waiting on the log writer receives the
+/// same error.
 #[derive(Debug, Clone, Error)]
 pub enum StorageError {
-    /// The file system refused.
+    /// A file system operation failed.
     #[error("cannot {action} {path}: {source}", path = path.display())]
     Io {
-        /// The operation that failed.
+        /// The operation that failed, as a verb phrase.
         action: &'static str,
-        /// The file or folder.
         path: PathBuf,
-        /// The file system's error.
         source: Arc<io::Error>,
     },
-    /// sled refused, or panicked.
+    /// sled returned an error or panicked.
     #[error("the log's engine failed: {0}")]
     Engine(String),
-    /// Another process uses the data folder.
+    /// Another process holds the lock on the data directory.
     #[error(
         "the data folder {path} is in use by another process: stop that one, or give this node a folder of its own",
         path = path.display()
     )]
-    InUse {
-        /// The folder.
-        path: PathBuf,
-    },
-    /// A part of the data folder is not what was written.
+    InUse { path: PathBuf },
+    /// Stored data is corrupt or missing.
     #[error("{0}")]
     Damaged(Box<Damage>),
-    /// A file has a format that this version does not know.
+    /// A file has a format version that this build does not support.
     #[error(
         "{path} has format {found}, this version knows {known}: it was written by a newer version; start that one",
         path = path.display()
     )]
     UnknownFormat {
-        /// The file.
         path: PathBuf,
-        /// Its format.
         found: u32,
-        /// The newest format that this version knows.
+        /// The newest supported format version.
         known: u32,
     },
     /// An entry is larger than [`crate::limits::LOG_ENTRY_BYTES`].
     #[error("a log entry has {bytes} bytes, at most {limit} are possible")]
-    EntryTooLarge {
-        /// Its size.
-        bytes: usize,
-        /// The limit.
-        limit: usize,
-    },
-    /// Entries were appended that do not follow the last one.
+    EntryTooLarge { bytes: usize, limit: usize },
+    /// An append did not directly follow the last entry.
     #[error("log entry {found} was appended where {expected} is next")]
-    OutOfOrder {
-        /// The next index of the log.
-        expected: u64,
-        /// The index of the entry.
-        found: u64,
-    },
-    /// The store failed earlier with this error. It acknowledges nothing any more, and the process
-    /// must stop.
+    OutOfOrder { expected: u64, found: u64 },
+    /// An earlier operation failed with this error. The store acknowledges no further writes, and
+    /// the process must stop.
     #[error("the log store has failed: {0}")]
     Poisoned(Arc<StorageError>),
-    /// The store was closed.
     #[error("the log store is closed")]
     Closed,
 }
@@ -99,16 +81,14 @@ impl From<StorageError> for io::Error {
     }
 }
 
-/// A damaged part of a data folder.
+/// Describes corruption in a data directory.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct Damage {
-    /// The damaged part, such as "the log" or "the vote".
+    /// The corrupt part, such as "the log" or "the vote".
     pub part: String,
-    /// What is wrong with it.
     pub detail: String,
-    /// The node that owns it.
+    /// The name of the node that owns the directory.
     pub node: String,
-    /// Its data folder.
     pub folder: PathBuf,
 }
 

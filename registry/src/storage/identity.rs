@@ -1,5 +1,5 @@
-//! Reads and writes the file `identity`.
-//! [`IdentityFile`](crate::membership::identity_file::IdentityFile) decides what is in it.
+//! Reads and writes the `identity` file.
+//! [`IdentityFile`](crate::membership::identity_file::IdentityFile) manages its contents.
 
 use std::{fs::File, io::Read, path::Path};
 
@@ -12,13 +12,13 @@ use super::{
 };
 use crate::{limits, model::ids::StorageId, rng};
 
-/// The format that this version writes.
+/// The identity format version that this build writes.
 pub const FORMAT: u32 = 1;
 
-/// Its name in the data folder.
+/// The file name within the data directory.
 pub(super) const FILE: &str = "identity";
 
-/// The identity of a new node.
+/// Creates an identity with a random storage id and no cluster.
 pub fn new(name: &str) -> NodeIdentity {
     NodeIdentity {
         format: FORMAT,
@@ -28,10 +28,10 @@ pub fn new(name: &str) -> NodeIdentity {
     }
 }
 
-/// Reads the identity; `None` if the folder has none yet.
+/// Reads the identity, or returns `None` if the directory has none yet.
 ///
 /// # Errors
-/// The file cannot be read, is damaged, or has a format that this version does not know.
+/// Fails if the file is unreadable or corrupt, or has an unsupported format version.
 pub fn load(dir: &DataDir) -> Result<Option<NodeIdentity>, StorageError> {
     let path = dir.identity_path();
     let mut sealed = Vec::new();
@@ -57,23 +57,22 @@ pub fn load(dir: &DataDir) -> Result<Option<NodeIdentity>, StorageError> {
     }
 }
 
-/// Reads the identity in a folder that may be in use; `None` if there is none that can be read.
+/// Reads the identity without locking the directory. Returns `None` if it is missing or unreadable.
 pub fn peek(folder: &Path) -> Option<NodeIdentity> {
     let mut sealed = Vec::new();
     File::open(folder.join(FILE)).ok()?.take(limits::IDENTITY_BYTES).read_to_end(&mut sealed).ok()?;
     NodeIdentity::decode(unseal(FORMAT, &sealed).ok()?).ok()
 }
 
-/// Replaces the identity, which is on disk when this returns. A crash leaves the old or the new
-/// one.
+/// Atomically and durably replaces the identity.
 ///
 /// # Errors
-/// The file cannot be written.
+/// Fails if the file cannot be written.
 pub fn save(dir: &DataDir, identity: &NodeIdentity) -> Result<(), StorageError> {
     save_in(dir.path(), identity)
 }
 
-/// The same in any folder.
+/// Like [`save`], for any directory.
 pub(super) fn save_in(folder: &Path, identity: &NodeIdentity) -> Result<(), StorageError> {
     atomic_file::replace(&folder.join(FILE), &seal(FORMAT, &identity.encode_to_vec()))
 }

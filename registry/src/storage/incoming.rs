@@ -1,9 +1,9 @@
-//! Replaces the content of a data folder atomically, also if the process is killed.
+//! Crash-safe replacement of a data directory's contents, used by restore and recovery.
 //!
-//! The new content is built in `incoming.tmp/`. It counts only when it is renamed to
-//! `incoming-<cluster>/`. Then its parts are moved into the data folder, and the old ones to
-//! `before-<cluster>/`. If the process is killed meanwhile, the next one that opens the folder
-//! finishes the move.
+//! The new contents are built in `incoming.tmp/`. Renaming that to `incoming-<cluster>/` is the
+//! commit point. Each part is then moved into the data directory, and the part that it replaces to
+//! `before-<cluster>/`. After a crash, the next process that opens the directory completes the
+//! moves.
 
 use std::{
     fs, io,
@@ -16,11 +16,11 @@ use crate::model::ids::ClusterId;
 const BUILDING: &str = "incoming.tmp";
 const READY: &str = "incoming-";
 const PARTS: [&str; 4] = ["snapshots", "log.mark", "log", "identity"];
-/// Names that an empty folder may have: the lock, an earlier attempt, and a folder that file
-/// systems create.
+/// Entries that an empty data directory may contain: the lock, an abandoned attempt, and a
+/// directory created by the file system.
 const IGNORED: [&str; 3] = ["lock", BUILDING, "lost+found"];
 
-/// Creates the folder in which the new content is built. Removes an earlier attempt.
+/// Creates the staging directory, discarding any earlier attempt.
 pub(crate) fn begin(folder: &Path, node: &str) -> Result<DataDir, StorageError> {
     let path = folder.join(BUILDING);
     if path.exists() {
@@ -29,15 +29,15 @@ pub(crate) fn begin(folder: &Path, node: &str) -> Result<DataDir, StorageError> 
     DataDir::open(&path, node)
 }
 
-/// Makes the new content, which belongs to this cluster, the content of the folder. All stores in
-/// `built` must be closed.
+/// Replaces the contents of `dir` with the staged data of `cluster`. All stores in `built` must be
+/// closed.
 pub(crate) fn publish(dir: &DataDir, built: DataDir, cluster: ClusterId) -> Result<(), StorageError> {
     publish_at_next_open(dir.path(), built, cluster)?;
     finish(dir.path())
 }
 
-/// As [`publish`], but the content changes when the folder is opened next, because another process
-/// may use it now.
+/// Like [`publish`], but defers the replacement until the directory is next opened, because another
+/// process may be using it.
 pub(crate) fn publish_at_next_open(
     folder: &Path,
     built: DataDir,
@@ -51,13 +51,13 @@ pub(crate) fn publish_at_next_open(
     atomic_file::publish(&path, &folder.join(format!("{READY}{cluster}")))
 }
 
-/// New content that takes effect when the folder is opened next.
+/// Returns the path of staged data that takes effect when the directory is next opened.
 pub(crate) fn pending(folder: &Path) -> Result<Option<PathBuf>, StorageError> {
     let ready = names(folder)?.into_iter().find(|name| name.starts_with(READY));
     Ok(ready.map(|name| folder.join(name)))
 }
 
-/// Finishes a replacement that was begun, if there is one. The folder must be locked.
+/// Completes a committed replacement, if there is one. The directory must be locked.
 pub(super) fn finish(folder: &Path) -> Result<(), StorageError> {
     for name in names(folder)? {
         if let Some(cluster) = name.strip_prefix(READY) {
@@ -85,13 +85,13 @@ fn replace(folder: &Path, incoming: &Path, archive: &Path) -> Result<(), Storage
     atomic_file::sync_dir(folder)
 }
 
-/// Any content of a folder that should be empty; `None` if it is empty.
+/// Returns the first entry that makes the directory non-empty, if any.
 pub(crate) fn first_content(dir: &DataDir) -> Result<Option<PathBuf>, StorageError> {
     let names = names(dir.path())?;
     Ok(names.into_iter().find(|name| !IGNORED.contains(&name.as_str())).map(|name| dir.path().join(name)))
 }
 
-/// The folder with the old content that this cluster's content has replaced, if there was any.
+/// Returns the directory with the data that `cluster` replaced, if there was any.
 pub(crate) fn archive(dir: &DataDir, cluster: ClusterId) -> Option<PathBuf> {
     Some(archive_path(dir.path(), &cluster.to_string())).filter(|path| path.is_dir())
 }
@@ -132,7 +132,7 @@ mod tests {
 
     #[test]
     fn a_killed_replacement_is_finished_by_the_next_process() {
-        // After each number of renames, as if the process had been killed there.
+        // Simulate a crash after each possible number of renames.
         for moved in 0..=PARTS.len() * 2 {
             let root = tempfile::tempdir().unwrap();
             let dir = DataDir::open(root.path(), "n1").unwrap();

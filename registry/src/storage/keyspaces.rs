@@ -1,34 +1,32 @@
-//! All sled trees and keys.
+//! The sled trees and keys.
 //!
-//! | tree | key | value |
+//! | Tree | Key | Value |
 //! |---|---|---|
-//! | `raft` | `s/sequence` | sealed u64: rises with each write |
+//! | `raft` | `s/sequence` | sealed u64, incremented with each write |
 //! | `raft` | `s/vote` | sealed [`Vote`](rollcall_proto::storage::Vote) |
 //! | `raft` | `s/committed` | sealed [`LogId`](rollcall_proto::storage::LogId) |
-//! | `raft` | `s/first` | sealed u64: the first index of a log that did not begin at 0 |
+//! | `raft` | `s/first` | sealed u64, the first index of a log that did not start at 0 |
 //! | `raft` | `s/purged` | sealed [`LogId`](rollcall_proto::storage::LogId) |
 //! | `raft` | `e` + index (u64) + part (u16), big-endian | a chunk, see `sled_log/chunk.rs` |
 //!
-//! There is only one tree, because sled keeps the order of changes only within a tree. Sealed
-//! records have a format, a length and a checksum, see `seal.rs`.
+//! Everything is in one tree, because sled preserves write order only within a tree. A sealed
+//! record has a format version, a length and a checksum; see `seal.rs`.
 
-/// The one tree.
 pub(super) const TREE: &str = "raft";
-/// The number of writes.
+/// The write counter.
 pub(super) const SEQUENCE: &[u8] = b"s/sequence";
-/// This node's vote.
 pub(super) const VOTE: &[u8] = b"s/vote";
-/// The last known committed entry.
+/// The last entry known to be committed.
 pub(super) const COMMITTED: &[u8] = b"s/committed";
-/// The first index of the log, if nothing was purged. Absent for 0.
+/// The first index of the log until the first purge. Absent if it is 0.
 pub(super) const FIRST: &[u8] = b"s/first";
-/// The last purged entry.
+/// The id of the last purged entry.
 pub(super) const PURGED: &[u8] = b"s/purged";
 
 const ENTRY: u8 = b'e';
 
-/// The key of a chunk: the index of its first entry, and the number of the part if that entry has
-/// several.
+/// The key of a chunk: the index of its first entry, and the part number if that entry is split
+/// across chunks.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
 pub(super) struct ChunkKey {
     pub(super) index: u64,
@@ -36,15 +34,15 @@ pub(super) struct ChunkKey {
 }
 
 impl ChunkKey {
-    /// The length of a key.
+    /// The encoded length of a key.
     pub(super) const BYTES: usize = 11;
 
-    /// The first possible key of an entry with this index.
+    /// Returns the lowest possible key for `index`.
     pub(super) fn first_of(index: u64) -> Self {
         Self { index, part: 0 }
     }
 
-    /// The last possible key of an entry with this index.
+    /// Returns the highest possible key for `index`.
     pub(super) fn last_of(index: u64) -> Self {
         Self { index, part: u16::MAX }
     }
@@ -56,7 +54,7 @@ impl ChunkKey {
         bytes
     }
 
-    /// `None` if the bytes are not the key of a chunk.
+    /// Returns `None` if `bytes` is not a chunk key.
     pub(super) fn from_bytes(bytes: &[u8]) -> Option<Self> {
         let bytes: &[u8; Self::BYTES] = bytes.try_into().ok()?;
         let (&tag, rest) = bytes.split_first()?;

@@ -1,21 +1,23 @@
-//! The size of a log's entries between any two indexes, to about a MiB, without a number for each
-//! entry.
+//! Estimates the size of any range of log entries without storing a size per entry.
+//!
+//! A mark with the cumulative size is recorded about once per MiB, which is also the precision of
+//! the estimates.
 
 use std::collections::VecDeque;
 
 use crate::limits::{LOG_SIZE_MARKS, LOG_SIZE_STEP_BYTES};
 
-/// The entries up to `index` have `total` bytes, counted from some earlier index.
+/// The cumulative size of the entries up to `index`, from an arbitrary origin.
 #[derive(Debug, Clone, Copy, Default, PartialEq, Eq)]
 struct Mark {
     index: u64,
     total: u64,
 }
 
-/// The size of the entries, by index. Purged entries do not count.
+/// A sparse index of cumulative entry sizes. Purged entries are not counted.
 #[derive(Debug, Clone)]
 pub(super) struct LogSizeIndex {
-    /// The last purged entry.
+    /// The mark at the purged end of the log.
     base: Mark,
     marks: VecDeque<Mark>,
     end: Mark,
@@ -34,7 +36,7 @@ impl Default for LogSizeIndex {
 }
 
 impl LogSizeIndex {
-    /// Counts the entry after the last one.
+    /// Records an appended entry.
     pub(super) fn push(&mut self, index: u64, bytes: usize) {
         self.end = Mark { index, total: self.end.total + bytes as u64 };
         let last = self.marks.back().unwrap_or(&self.base).total;
@@ -44,8 +46,8 @@ impl LogSizeIndex {
         }
     }
 
-    /// Removes every second mark if there are too many. A log that is not purged is so counted less
-    /// precisely.
+    /// Drops every second mark if there are too many. This bounds the memory for a log that is not
+    /// being purged, at the cost of precision.
     fn thin_out(&mut self) {
         if self.marks.len() > LOG_SIZE_MARKS {
             self.step_bytes *= 2;
@@ -57,7 +59,7 @@ impl LogSizeIndex {
         }
     }
 
-    /// Forgets all entries from this index on.
+    /// Drops the entries at or after index `next`.
     pub(super) fn truncate_from(&mut self, next: u64) {
         while self.marks.back().is_some_and(|mark| mark.index >= next) {
             self.marks.pop_back();
@@ -67,7 +69,7 @@ impl LogSizeIndex {
         }
     }
 
-    /// Forgets all entries up to this one.
+    /// Drops the entries up to and including `upto`.
     pub(super) fn purge(&mut self, upto: u64) {
         while let Some(mark) = self.marks.front().copied().filter(|mark| mark.index <= upto) {
             self.marks.pop_front();
@@ -79,13 +81,13 @@ impl LogSizeIndex {
         }
     }
 
-    /// About the number of bytes of the entries after `after`, up to `upto`.
+    /// Estimates the size of the entries after `after`, up to and including `upto`.
     pub(super) fn between(&self, after: u64, upto: u64) -> u64 {
         self.total(upto).saturating_sub(self.total(after))
     }
 
-    /// The first index after which the entries up to `upto` have about `bytes` at most; 0 if all
-    /// entries do.
+    /// Returns the lowest index such that the entries after it, up to `upto`, take at most about
+    /// `bytes`. Returns 0 if all entries fit.
     pub(super) fn keeping(&self, upto: u64, bytes: u64) -> u64 {
         let Some(least) = self.total(upto).checked_sub(bytes).filter(|least| *least > self.base.total) else {
             return 0;

@@ -1,4 +1,4 @@
-//! A log in memory, for simulation. A crash loses unsynced writes.
+//! An in-memory log for simulations, on a simulated disk that loses unsynced writes in a crash.
 
 use std::{collections::VecDeque, fmt, ops::Range, sync::Arc};
 
@@ -9,19 +9,20 @@ use super::{
     sled_log::fault::Fault,
 };
 
-/// When a [`MemoryDisk`] syncs.
+/// Determines when a [`MemoryDisk`] syncs.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub enum SyncPolicy {
-    /// With each write.
+    /// After every write.
     EachWrite,
     /// Only when [`MemoryDisk::sync`] is called.
     Manual,
-    /// As [`Self::Manual`], but the disk acknowledges each write at once: a fault for tests.
+    /// Like [`Self::Manual`], but acknowledges each write before it is durable. Simulates a faulty
+    /// disk.
     Lying,
 }
 
-/// The disk of a [`MemoryLog`], which outlives the log as a disk outlives a process. Its size is
-/// not limited.
+/// The backing store of a [`MemoryLog`], of unlimited size. It outlives the log, just as a disk
+/// outlives a process.
 #[derive(Clone)]
 pub struct MemoryDisk {
     inner: Arc<Mutex<Disk>>,
@@ -31,7 +32,7 @@ struct Disk {
     policy: SyncPolicy,
     durable: Image,
     unsynced: VecDeque<Unsynced>,
-    /// The number of crashes. Logs that were opened before a crash do not work any more.
+    /// The number of crashes so far. A log that was opened before the latest crash rejects writes.
     crashes: u64,
 }
 
@@ -58,13 +59,13 @@ enum Write {
 }
 
 impl MemoryDisk {
-    /// An empty disk.
+    /// Creates an empty disk.
     pub fn new(policy: SyncPolicy) -> Self {
         let disk = Disk { policy, durable: Image::default(), unsynced: VecDeque::new(), crashes: 0 };
         Self { inner: Arc::new(Mutex::new(disk)) }
     }
 
-    /// Makes all writes durable and completes them, in order.
+    /// Makes all pending writes durable and runs their completions, in order.
     pub fn sync(&self) {
         loop {
             let next = {
@@ -75,7 +76,7 @@ impl MemoryDisk {
                 }
                 next
             };
-            // Outside the lock: a completion may write again.
+            // Run outside the lock, because a completion may write again.
             match next {
                 Some(Unsynced { done: Some(done), .. }) => done(Ok(())),
                 Some(Unsynced { done: None, .. }) => {}
@@ -84,13 +85,13 @@ impl MemoryDisk {
         }
     }
 
-    /// The number of writes that a crash would lose.
+    /// Returns the number of writes that a crash would lose.
     pub fn unsynced(&self) -> usize {
         self.inner.lock().unsynced.len()
     }
 
-    /// Loses all unsynced writes, whose completions are never called. Logs that were opened before
-    /// do not work any more.
+    /// Discards all unsynced writes without running their completions, and invalidates the open
+    /// logs.
     pub fn crash(&self) {
         let mut disk = self.inner.lock();
         disk.unsynced.clear();
@@ -158,7 +159,7 @@ impl Image {
     }
 }
 
-/// A log on a [`MemoryDisk`]. Cheap to clone.
+/// A log stored on a [`MemoryDisk`]. Cheap to clone.
 #[derive(Clone)]
 pub struct MemoryLog {
     disk: MemoryDisk,
@@ -174,7 +175,7 @@ impl fmt::Debug for MemoryLog {
 }
 
 impl MemoryLog {
-    /// Opens the log, with the synced writes of this disk.
+    /// Opens a log that contains the durable writes on `disk`.
     pub fn open(disk: &MemoryDisk) -> Self {
         let inner = disk.inner.lock();
         Self {
@@ -185,7 +186,7 @@ impl MemoryLog {
         }
     }
 
-    /// Fails the log as a broken disk does.
+    /// Poisons the log, simulating a disk failure.
     pub fn fail(&self, error: StorageError) {
         self.fault.set(error);
         let lost = std::mem::take(&mut self.disk.inner.lock().unsynced);
@@ -219,7 +220,7 @@ impl MemoryLog {
         Ok(())
     }
 
-    /// The number of bytes of the entries after `after`, up to `upto`.
+    /// Returns the size of the entries after `after`, up to and including `upto`.
     #[cfg(feature = "simulation")]
     pub(crate) fn bytes_between(&self, after: u64, upto: u64) -> u64 {
         let visible = self.visible.lock();
@@ -227,8 +228,8 @@ impl MemoryLog {
         between.map(|entry| entry.bytes.len() as u64).sum()
     }
 
-    /// The first index after which the entries up to `upto` have about `bytes` at most; 0 if all
-    /// entries do.
+    /// Returns the lowest index such that the entries after it, up to `upto`, take at most `bytes`.
+    /// Returns 0 if all entries fit.
     #[cfg(feature = "simulation")]
     pub(crate) fn keeping(&self, upto: u64, bytes: u64) -> u64 {
         let visible = self.visible.lock();

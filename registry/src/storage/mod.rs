@@ -1,7 +1,11 @@
-//! This node's data folder: its identity, the Raft log and the snapshots. Only this folder of the
-//! source names sled.
+//! The node's data directory, which contains its identity, the Raft log and the snapshots. No other
+//! module depends on sled.
 //!
-//! Log entries are bytes here. openraft's view of the log is [`crate::raft::log::storage`].
+//! Everything on disk is checksummed and carries a format version. A node refuses to start if
+//! acknowledged data is missing or corrupt, because it could otherwise violate Raft's guarantees.
+//! See [`DataDir`] for the layout.
+//!
+//! Log entries are opaque bytes here. [`crate::raft::log::storage`] adapts the log for openraft.
 
 mod archive;
 mod atomic_file;

@@ -1,4 +1,4 @@
-//! The store of a node's log: sled, unless the node is simulated.
+//! Selects a node's log backend: sled, or memory if the node is simulated.
 
 #[cfg(not(feature = "simulation"))]
 pub(crate) use super::sled_log::SledLog as NodeLog;
@@ -18,7 +18,7 @@ mod either {
         },
     };
 
-    /// A log on disk, or in memory in a simulation.
+    /// The on-disk log, or an in-memory log in a simulation.
     #[derive(Debug, Clone)]
     pub(crate) enum NodeLog {
         Sled(SledLog),
@@ -36,7 +36,7 @@ mod either {
         pub(crate) async fn close(&self) -> Result<(), StorageError> {
             match self {
                 Self::Sled(log) => log.close().await,
-                // Acknowledged writes are on its disk already.
+                // Acknowledged writes are already on the simulated disk.
                 Self::Memory(_) => Ok(()),
             }
         }
@@ -51,7 +51,7 @@ mod either {
         pub(crate) fn writing_for(&self) -> Duration {
             match self {
                 Self::Sled(log) => log.writing_for(),
-                // Simulations do not ask for this.
+                // Simulations do not use this value.
                 Self::Memory(_) => Duration::ZERO,
             }
         }

@@ -1,21 +1,20 @@
-//! The frame of small records on disk: format (u32), length (u32), CRC-32C (u32), payload;
-//! little-endian.
+//! Framing for small on-disk records. A sealed record consists of a format version (u32), the
+//! payload length (u32), a CRC-32C (u32) and the payload. Integers are little-endian.
 
-/// The error of a sealed record that cannot be read.
+/// Error returned when a sealed record is invalid.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(crate) enum SealError {
-    /// The length is wrong.
+    /// The length field does not match the payload.
     Length,
-    /// The checksum does not match.
     Checksum,
-    /// The payload cannot be read, although the checksum matches.
+    /// The checksum matches, but the payload cannot be decoded.
     Payload,
-    /// The format is newer than this version.
+    /// The record has this unsupported format version.
     Format(u32),
 }
 
 impl SealError {
-    /// The error in words.
+    /// Returns a description for use in an error message.
     pub(crate) fn describe(self) -> String {
         match self {
             Self::Length => "its length is wrong".to_owned(),
@@ -28,7 +27,7 @@ impl SealError {
 
 const HEAD: usize = 12;
 
-/// Adds the frame to a payload.
+/// Frames `payload` as a sealed record.
 pub(crate) fn seal(format: u32, payload: &[u8]) -> Vec<u8> {
     let length = payload.len() as u32;
     let mut sealed = Vec::with_capacity(HEAD + payload.len());
@@ -39,7 +38,7 @@ pub(crate) fn seal(format: u32, payload: &[u8]) -> Vec<u8> {
     sealed
 }
 
-/// Checks the frame of a record with this format, and returns the payload.
+/// Verifies a sealed record with the expected `format` and returns its payload.
 pub(crate) fn unseal(format: u32, sealed: &[u8]) -> Result<&[u8], SealError> {
     let (head, payload) = sealed.split_at_checked(HEAD).ok_or(SealError::Length)?;
     let word = |at: usize| u32::from_le_bytes([head[at], head[at + 1], head[at + 2], head[at + 3]]);

@@ -1,4 +1,4 @@
-//! The records of a log store: ids, votes and entries, without openraft's types.
+//! The log store's data types: log ids, votes and entries, independent of openraft.
 
 use std::fmt;
 
@@ -6,14 +6,13 @@ use bytes::Bytes;
 
 use super::StorageError;
 
-/// The id of a log entry. Ordered as in Raft: by term, then leader, then index.
+/// The id of a log entry. Ordered by term, then leader, then index.
 #[derive(Debug, Clone, Copy, Default, PartialEq, Eq, PartialOrd, Ord, Hash)]
 pub struct StoredLogId {
-    /// The leader's term.
     pub term: u64,
-    /// The leader.
+    /// The id of the leader that created the entry.
     pub leader: u64,
-    /// The position in the log, from 0.
+    /// The zero-based position in the log.
     pub index: u64,
 }
 
@@ -23,48 +22,46 @@ impl fmt::Display for StoredLogId {
     }
 }
 
-/// This node's vote.
+/// A node's persisted vote.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub struct StoredVote {
-    /// The term voted in.
     pub term: u64,
-    /// The node voted for.
+    /// The id of the candidate.
     pub node: u64,
-    /// True if a quorum voted for the same node.
+    /// Whether a quorum has granted this vote.
     pub committed: bool,
 }
 
 /// An encoded log entry.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct StoredEntry {
-    /// Its id.
     pub log_id: StoredLogId,
-    /// Its encoding, at most [`crate::limits::LOG_ENTRY_BYTES`].
+    /// At most [`crate::limits::LOG_ENTRY_BYTES`] long.
     pub bytes: Bytes,
 }
 
-/// The extent of a log.
+/// The bounds of a log.
 #[derive(Debug, Clone, Copy, Default, PartialEq, Eq)]
 pub struct LogState {
     /// The last purged entry.
     pub purged: Option<StoredLogId>,
-    /// The last entry, or the last purged one if there are no others.
+    /// The last entry, or the last purged entry if the log is empty.
     pub last: Option<StoredLogId>,
 }
 
 impl LogState {
-    /// The index of the first entry, or of the next one if there is none.
+    /// Returns the index after the last purged entry, or 0 if nothing has been purged.
     pub fn first_index(&self) -> u64 {
         self.purged.map_or(0, |purged| purged.index + 1)
     }
 
-    /// The index of the next entry.
+    /// Returns the index of the next entry to append.
     pub fn next_index(&self) -> u64 {
         self.last.map_or(0, |last| last.index + 1)
     }
 
-    /// Checks that new entries follow the last one. The first entries of a log may begin at any
-    /// index.
+    /// Checks that `entries` are consecutive and directly follow the last entry. The first append
+    /// to a new log may start at any index.
     pub(super) fn check_order(&self, entries: &[StoredEntry]) -> Result<(), StorageError> {
         let first = entries.first().map_or(0, |entry| entry.log_id.index);
         let next = self.last.map_or(first, |last| last.index + 1);

@@ -1,4 +1,4 @@
-//! The stored access rules.
+//! Read access to the stored access rules.
 
 use std::sync::Arc;
 
@@ -6,7 +6,7 @@ use super::RegistryView;
 use crate::model::policy::AccessRules;
 
 impl RegistryView {
-    /// The stored access rules, if there are any. Takes no lock.
+    /// Returns the stored access rules, if any. Lock-free.
     pub fn access_rules(&self) -> Option<Arc<AccessRules>> {
         self.cluster(|cluster| cluster.settings.access_rules.clone()).flatten()
     }

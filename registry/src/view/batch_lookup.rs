@@ -1,5 +1,7 @@
-//! Look-ups of several devices at once. One look-up waits for memory twice, for its tag and for its
-//! row; here all of them wait at the same time.
+//! Batched device lookups.
+//!
+//! A single lookup stalls on memory twice, for its tag and for its row. Prefetching a batch
+//! overlaps those cache misses.
 
 use std::{array::from_fn, hint::black_box};
 
@@ -8,18 +10,19 @@ use parking_lot::RwLockReadGuard;
 use super::{row::Row, shard::Shard, tables::Tables};
 use crate::limits::LOOKUP_BATCH;
 
-/// Rows that are in the processor's cache, or on their way, and the locks of their shards.
+/// A batch of rows that have been prefetched into the CPU cache, and the read locks on their
+/// shards.
 pub(super) struct PrefetchedRows<'a> {
     hashes: [u64; LOOKUP_BATCH],
     shards: [Option<RwLockReadGuard<'a, Shard>>; LOOKUP_BATCH],
 }
 
 impl Tables {
-    /// Fetches the rows of the first [`LOOKUP_BATCH`] devices, given by namespace and id.
+    /// Prefetches the rows of the first [`LOOKUP_BATCH`] devices, given as `(namespace, id)`.
     ///
-    /// The shards stay locked for reading: drop the result as soon as the rows are read. There is
-    /// no deadlock: the writer locks one shard at a time, and a recursive read lock does not wait
-    /// for a waiting writer.
+    /// The result holds read locks, so drop it as soon as the rows have been read. This cannot
+    /// deadlock, because the writer locks one shard at a time and a recursive read lock does not
+    /// queue behind a waiting writer.
     pub(super) fn prefetch<'k>(
         &self,
         devices: impl Iterator<Item = (&'k str, &'k str)>,
@@ -30,8 +33,7 @@ impl Tables {
         let hashes = asked.map(Option::unwrap_or_default);
         let slots: [Option<u32>; LOOKUP_BATCH] =
             from_fn(|at| shards[at].as_ref()?.first_candidate(hashes[at]));
-        // No read depends on another one, so the processor requests all rows before the first one
-        // arrives.
+        // The reads are independent, so the CPU issues all of them before the first completes.
         let row = |at: usize| shards[at].as_ref()?.row(slots[at]?);
         black_box((0..LOOKUP_BATCH).filter_map(row).fold(0, |sum: u64, row| sum.wrapping_add(row.epoch.0)));
         PrefetchedRows { hashes, shards }
@@ -39,7 +41,7 @@ impl Tables {
 }
 
 impl PrefetchedRows<'_> {
-    /// The row of the device that was at this position of the request.
+    /// Returns the row of the device at position `at` in the batch.
     pub(super) fn row(&self, at: usize, namespace: &str, device: &str) -> Option<&Row> {
         self.shards[at].as_ref()?.find(self.hashes[at], namespace, device).map(|(_, row)| row)
     }

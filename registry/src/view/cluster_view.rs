@@ -1,4 +1,5 @@
-//! The cluster and its nodes as readers see them: replaced as a whole when one of them changes.
+//! An immutable copy of the cluster and node records for readers, replaced as a whole on every
+//! change.
 
 use std::{collections::BTreeMap, sync::Arc};
 
@@ -7,21 +8,20 @@ use compact_str::CompactString;
 use super::{holder::Holder, views::NodeView};
 use crate::model::{ids::NodeId, state::Cluster};
 
-/// A node and its current or last incarnation.
+/// A node and its current or most recent incarnation.
 #[derive(Debug, Clone)]
 pub(crate) struct ClusterNode {
     pub(crate) view: Arc<NodeView>,
-    /// Its zone; empty: none.
+    /// Empty if the node has no zone.
     pub(crate) zone: CompactString,
     pub(crate) holder: Option<Arc<Holder>>,
 }
 
-/// The cluster and its nodes.
 #[derive(Debug, Default)]
 pub(crate) struct ClusterView {
-    /// `None`: it is not founded yet.
+    /// `None` until the cluster has been founded.
     pub(crate) cluster: Option<Cluster>,
-    /// True if any node is draining: calls ask for this before they look at each node.
+    /// Whether any node is draining. Lets the call path skip the per-node check in the common case.
     pub(crate) draining: bool,
     pub(crate) nodes: BTreeMap<NodeId, ClusterNode>,
     pub(crate) names: BTreeMap<CompactString, NodeId>,

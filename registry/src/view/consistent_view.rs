@@ -1,29 +1,30 @@
-//! The connected devices as of one index: the only look-up that sees all rows as the same entry
-//! left them.
+//! Lists the connected devices as of one log index. Unlike the other multi-row lookups, it never
+//! observes a partially applied entry.
 
 use std::ops::ControlFlow;
 
 use super::{RegistryView, device_class::DeviceClass};
 use crate::model::ids::{LogIndex, namespace_or_default};
 
-/// Selects devices.
+/// Selects devices by namespace, group and labels.
 #[derive(Debug, Clone, Copy)]
 pub struct DeviceSelector<'a> {
-    /// The namespace; empty: the default one.
+    /// An empty string selects the default namespace.
     pub namespace: &'a str,
-    /// A group that the devices must belong to. `None`: any devices.
+    /// If set, the devices must belong to this group.
     pub group: Option<&'a str>,
-    /// Labels that the devices must have, all of them.
+    /// The devices must match all of these labels.
     pub labels: &'a [(&'a str, &'a str)],
 }
 
 impl RegistryView {
-    /// Visits the id of every selected device that was connected and enabled as of one index, in no
-    /// order, and returns that index. Stops early if the visitor breaks.
+    /// Calls `visit` with the id of each selected device that was connected and enabled as of a
+    /// single log index, and returns that index. The order is arbitrary. Stops early if `visit`
+    /// breaks.
     ///
-    /// Reads the devices of a small group alone. Else it holds up the next entry while pointers to
-    /// the rows are cloned, a millisecond per million rows at most, and then reads every row,
-    /// without a lock: some ten milliseconds per million.
+    /// For a small group, only the group's rows are read. Otherwise the next entry is blocked while
+    /// the chunk pointers are cloned (at most 1 ms per million rows), and then all rows are scanned
+    /// without a lock (about 10 ms per million).
     pub fn visit_connected(
         &self,
         selector: &DeviceSelector<'_>,

@@ -1,10 +1,11 @@
-//! A device class: the devices that are equal in everything but their id and session. What they
-//! share is stored once.
+//! Device classes, which store once the attributes that many devices have in common.
 //!
-//! A row needs one pointer for its namespace, profile and holder, and a look-up by group reads the
-//! counts of the classes, not the rows.
+//! A class contains the devices that have the same namespace, profile, assignment and holder. A row
+//! needs only one pointer for all of these, and a group lookup reads the classes' counts instead of
+//! the rows.
 //!
-//! Labels that differ on every device make a class for each of them, and look-ups by group slow.
+//! A label with a distinct value on every device creates one class per device, which makes group
+//! lookups slow.
 
 use std::sync::{
     Arc,
@@ -18,28 +19,28 @@ use parking_lot::RwLock;
 use super::{holder::Holder, shard::RowNumber};
 use crate::model::{profile::Profile, record::Assignment};
 
-/// The devices of one namespace, profile, assignment and holder. Only its members change: a device
-/// whose profile or holder changes moves to another class.
+/// The devices that share a namespace, profile, assignment and holder. These attributes are
+/// immutable: a device whose profile or holder changes moves to another class.
 ///
-/// The first cache line has all that a look-up of a device reads, and nothing that changes.
+/// The first cache line holds everything that a device lookup reads, and no field that is written.
 #[derive(Debug)]
 #[repr(C, align(64))]
 pub(crate) struct DeviceClass {
     pub(crate) namespace: CompactString,
-    /// The profile that counts: the devices' own, with what is assigned over it.
+    /// The effective profile: `own` with the assignment applied.
     pub(crate) profile: Arc<Profile>,
-    /// The holder of the sessions. `None`: they are closed.
+    /// The holder of the sessions, or `None` if they are closed.
     pub(crate) holder: Option<Arc<Holder>>,
-    /// `None`: the devices own their records.
+    /// `None` for device-owned records.
     pub(crate) assigned: Option<Arc<Assignment>>,
-    /// What the devices say of themselves.
+    /// The profile that the devices announced.
     pub(crate) own: Arc<Profile>,
-    /// True if calls to the devices are allowed.
+    /// Whether the devices may be called.
     pub(crate) enabled: bool,
-    /// Unique among the classes of this replica; other replicas have other ids.
+    /// Unique within this replica. Not replicated.
     pub(super) id: u64,
     count: AtomicU32,
-    /// True while the class is in the queue of empty ones. Only the writer reads and sets it.
+    /// Whether the class is in the queue of empty classes. Only accessed by the writer.
     queued: AtomicBool,
     members: RwLock<HashSet<RowNumber>>,
 }
@@ -58,22 +59,22 @@ impl DeviceClass {
         Self { namespace, profile, holder, assigned, own, enabled, id, count, queued, members }
     }
 
-    /// The holder of the sessions, if it is up.
+    /// Returns the holder if it is up.
     pub(crate) fn valid_holder(&self) -> Option<&Holder> {
         self.holder.as_deref().filter(|holder| holder.is_up())
     }
 
-    /// The number of members.
+    /// Returns the number of members.
     pub(crate) fn count(&self) -> u32 {
         self.count.load(Ordering::Relaxed)
     }
 
-    /// The rows of the members, in no order.
+    /// Returns the members' row numbers in arbitrary order.
     pub(crate) fn members(&self) -> Vec<RowNumber> {
         self.members.read().iter().copied().collect()
     }
 
-    /// Adds a row. Returns true if the class is not in the group index: it is new.
+    /// Adds a row. Returns `true` if the class is new and must be added to the group index.
     pub(super) fn add(&self, row: RowNumber) -> bool {
         self.members.write().insert(row);
         if let Some(holder) = &self.holder {
@@ -82,18 +83,18 @@ impl DeviceClass {
         self.count.fetch_add(1, Ordering::Relaxed) == 0 && !self.queued.load(Ordering::Relaxed)
     }
 
-    /// Marks the class as queued. Returns false if it was already.
+    /// Marks the class as queued. Returns `false` if it already was.
     pub(super) fn enqueue(&self) -> bool {
         !self.queued.swap(true, Ordering::Relaxed)
     }
 
-    /// The class has left the queue of empty ones.
+    /// Clears the queued mark.
     pub(super) fn dequeue(&self) {
         self.queued.store(false, Ordering::Relaxed);
     }
 
-    /// Some rows have moved within their shard. All numbers change at once: a reader that lists the
-    /// members misses none.
+    /// Updates the numbers of rows that moved within their shard. All change under one lock, so a
+    /// reader that lists the members misses none.
     pub(super) fn renumber(&self, moves: &[(RowNumber, RowNumber)]) {
         let mut members = self.members.write();
         for (from, _) in moves {
@@ -102,13 +103,12 @@ impl DeviceClass {
         members.extend(moves.iter().map(|(_, to)| *to));
     }
 
-    /// Removes a row. Returns true if it was the last one.
+    /// Removes a row. Returns `true` if the class is now empty.
     pub(super) fn remove(&self, row: RowNumber) -> bool {
         let mut members = self.members.write();
         members.remove(&row);
         if members.capacity() > 64 && members.len() * 8 < members.capacity() {
-            // Sets never shrink by themselves: without this, the memory of a short peak would stay
-            // allocated.
+            // Sets never shrink automatically, so release the memory left over from a peak.
             let keep = members.len() * 2;
             members.shrink_to(keep);
         }

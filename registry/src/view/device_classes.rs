@@ -1,5 +1,5 @@
-//! The writer's table of device classes and profiles: finds the class of a row, and drops classes
-//! that stay empty.
+//! The writer's intern table for device classes and profiles. It finds or creates the class for a
+//! row, and drops classes that stay empty.
 
 use std::{collections::VecDeque, hash::BuildHasher, sync::Arc};
 
@@ -16,24 +16,24 @@ use crate::{
     },
 };
 
-/// All classes with members, a few that are empty, and the profiles that they share.
+/// All classes with members, a bounded number of empty ones, and their interned profiles.
 #[derive(Debug, Default)]
 pub(super) struct DeviceClasses {
     table: HashTable<Arc<DeviceClass>>,
-    /// Each profile once.
+    /// The interned profiles.
     profiles: HashSet<Arc<Profile>>,
-    /// How many classes use a profile, by its address: a profile of `profiles` is found without
-    /// hashing its names.
+    /// The number of uses of each interned profile, keyed by address. Also identifies an interned
+    /// profile without hashing its contents.
     users: HashMap<usize, u32>,
-    /// Classes that have lost their last member. They are kept for a while: devices that reconnect
-    /// need them again, and a class is expensive to create.
+    /// Classes that have lost their last member. They are retained for a while, because
+    /// reconnecting devices need them again and creating a class is expensive.
     empty: VecDeque<Arc<DeviceClass>>,
     hasher: DefaultHashBuilder,
     next_id: u64,
 }
 
 impl DeviceClasses {
-    /// The profile of the table that equals this one, or this one if there is none.
+    /// Returns the interned profile equal to `profile`, or `profile` itself if there is none.
     pub(super) fn shared(&self, profile: &Arc<Profile>) -> Arc<Profile> {
         if self.users.contains_key(&address(profile)) {
             return Arc::clone(profile);
@@ -41,7 +41,7 @@ impl DeviceClasses {
         Arc::clone(self.profiles.get(profile).unwrap_or(profile))
     }
 
-    /// Finds the class with these attributes, or creates it.
+    /// Returns the class with these attributes, creating it if necessary.
     pub(super) fn get_or_create(
         &mut self,
         namespace: &CompactString,
@@ -71,7 +71,8 @@ impl DeviceClasses {
         class
     }
 
-    /// Queues a class that has lost its last member. Returns a class that was dropped for it.
+    /// Queues a class that has lost its last member. Returns the class that was evicted to make
+    /// room, if any.
     pub(super) fn add_empty(&mut self, class: &Arc<DeviceClass>) -> Option<Arc<DeviceClass>> {
         if class.enqueue() {
             self.empty.push_back(Arc::clone(class));
@@ -88,7 +89,7 @@ impl DeviceClasses {
         Some(oldest)
     }
 
-    /// Drops an empty class, and its profiles if no other class uses them.
+    /// Drops an empty class, along with any profiles that no other class uses.
     fn drop_class(&mut self, class: &DeviceClass) {
         let hash = hash_of(&self.hasher, class);
         if let Ok(entry) = self.table.find_entry(hash, |probe| probe.id == class.id) {
@@ -103,8 +104,8 @@ impl DeviceClasses {
                 }
             }
         }
-        // Tables never shrink by themselves: without this, the memory of many short-lived profiles
-        // would stay allocated.
+        // Hash tables never shrink automatically, so release the memory left over from many
+        // short-lived profiles.
         if is_sparse(self.table.len(), self.table.capacity()) {
             let (keep, hasher) = (self.table.len() * 2, &self.hasher);
             self.table.shrink_to(keep, |class| hash_of(hasher, class));
@@ -115,12 +116,12 @@ impl DeviceClasses {
         }
     }
 
-    /// All classes, in no order.
+    /// Iterates over all classes in arbitrary order.
     pub(super) fn iter(&self) -> impl Iterator<Item = &Arc<DeviceClass>> {
         self.table.iter()
     }
 
-    /// The number of profiles in the table.
+    /// Returns the number of interned profiles.
     pub(super) fn profiles(&self) -> usize {
         self.profiles.len()
     }
@@ -136,7 +137,7 @@ impl DeviceClasses {
     }
 }
 
-/// The address of a profile in memory. Nothing that is replicated, and no order, depends on it.
+/// Returns a profile's memory address. No replicated state or ordering may depend on it.
 fn address(profile: &Arc<Profile>) -> usize {
     Arc::as_ptr(profile).addr()
 }
@@ -145,7 +146,7 @@ fn is_sparse(used: usize, capacity: usize) -> bool {
     capacity > 64 && used * 8 < capacity
 }
 
-/// Identifies a holder. `None`: the sessions are closed.
+/// Identifies a holder, or `None` for closed sessions.
 type HolderKey = Option<(NodeId, Incarnation)>;
 
 fn holder_key(holder: Option<&Arc<Holder>>) -> HolderKey {

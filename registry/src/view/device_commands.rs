@@ -1,4 +1,4 @@
-//! Look-ups of device commands.
+//! Device command lookups.
 
 use std::{ops::Bound, sync::Arc, time::Duration};
 
@@ -14,23 +14,22 @@ use crate::{
     },
 };
 
-/// Selects the device commands of a list.
+/// Filters a listing of device commands. A command must match every field that is set.
 #[derive(Debug, Clone, Copy, Default)]
 pub struct DeviceCommandFilter<'a> {
-    /// The namespace; empty: the default one.
+    /// An empty string selects the default namespace.
     pub namespace: &'a str,
-    /// Only those that were sent by this group.
+    /// The group through which the command was sent.
     pub group: Option<&'a str>,
-    /// Only those for this device.
     pub device: Option<&'a str>,
-    /// Only those of this key.
+    /// The sender's deduplication key.
     pub key: Option<&'a str>,
-    /// Only those in one of these states; empty: in any.
+    /// The accepted states. Empty accepts all.
     pub states: &'a [DeviceCommandState],
 }
 
 impl DeviceCommandFilter<'_> {
-    /// True if the command is selected.
+    /// Returns whether `command` matches the filter.
     pub fn selects(&self, command: &DeviceCommand) -> bool {
         let request = &command.request;
         request.namespace == namespace_or_default(self.namespace)
@@ -41,48 +40,47 @@ impl DeviceCommandFilter<'_> {
     }
 }
 
-/// The numbers of device commands.
+/// Totals over all device commands.
 #[derive(Debug, Clone, Copy, Default, PartialEq, Eq)]
 pub struct DeviceCommandCounts {
-    /// Those that have not ended.
+    /// Commands that have not ended.
     pub open: u64,
-    /// Those that have, and can still be read.
+    /// Commands that have ended and are still retained.
     pub ended: u64,
-    /// The memory that all of them take, about.
+    /// The estimated memory use.
     pub bytes: u64,
 }
 
 impl RegistryView {
-    /// A device command.
     pub fn device_command(&self, id: DeviceCommandId) -> Option<Arc<DeviceCommand>> {
         self.tables.load().device_commands.read().get(id).cloned()
     }
 
-    /// The command of a device that its sender named so.
+    /// Returns the device's command with the given deduplication key.
     pub fn device_command_of_key(&self, device: &DeviceKey, key: &str) -> Option<Arc<DeviceCommand>> {
         let tables = self.tables.load();
         let table = tables.device_commands.read();
         table.of_device(device).find(|command| command.request.key == key).cloned()
     }
 
-    /// The commands of a device that have not ended, in the order in which they were stored.
+    /// Returns the device's commands that have not ended, in creation order.
     pub fn open_device_commands(&self, device: &DeviceKey) -> Vec<Arc<DeviceCommand>> {
         let tables = self.tables.load();
         let table = tables.device_commands.read();
         table.of_device(device).filter(|command| !command.state.has_ended()).cloned().collect()
     }
 
-    /// Up to `limit` devices that have commands, behind `after` in their order. The commands may
-    /// all have ended.
+    /// Returns up to `limit` devices that have commands, in key order, starting after `after`.
+    /// Includes devices whose commands have all ended.
     pub fn devices_with_commands(&self, after: Option<&DeviceKey>, limit: usize) -> Vec<DeviceKey> {
         let from = after.map_or(Bound::Unbounded, Bound::Excluded);
         self.tables.load().device_commands.read().devices_from(from).take(limit).cloned().collect()
     }
 
-    /// Up to `limit` commands whose id is greater than `after`, in the order of their ids.
+    /// Returns up to `limit` matching commands with an id greater than `after`, sorted by id.
     ///
-    /// Reads the commands from `after` on until the page is full, and holds no lock meanwhile. So
-    /// all pages together read each command once.
+    /// Scans from `after` without holding a lock until the page is full, so a complete listing
+    /// reads each command once.
     pub fn device_commands_after(
         &self,
         after: DeviceCommandId,
@@ -100,27 +98,26 @@ impl RegistryView {
         all.range_from(&after).map(|(_, command)| command).filter(is_wanted).take(limit).cloned().collect()
     }
 
-    /// The bytes of device commands that have not ended, for each namespace that has some. This is
-    /// the usage that the quota `command_bytes` limits.
+    /// Returns the memory used by open device commands in each namespace that has any. This is the
+    /// usage that the `command_bytes` quota limits.
     pub fn device_command_bytes(&self) -> Vec<(CompactString, u64)> {
         self.tables.load().device_commands.read().open_bytes()
     }
 
-    /// A namespace's share of the memory for device commands.
+    /// Returns a namespace's share of the memory for device commands.
     pub fn device_command_share(&self, namespace: &str) -> Share {
         let quota = self.quotas(namespace).command_bytes;
         self.tables.load().device_commands.read().share(namespace, quota)
     }
 
-    /// The numbers of device commands.
     pub fn device_command_counts(&self) -> DeviceCommandCounts {
         let tables = self.tables.load();
         let table = tables.device_commands.read();
         DeviceCommandCounts { open: table.open() as u64, ended: table.ended() as u64, bytes: table.bytes() }
     }
 
-    /// Up to `limit` changes that are due: they end the commands whose time is over, and delete
-    /// those that ended before then.
+    /// Returns up to `limit` changes that expire the commands overdue at `at` and delete those that
+    /// ended before `ended_before`.
     pub(crate) fn overdue_device_commands(
         &self,
         at: UnixMillis,
@@ -138,13 +135,13 @@ impl RegistryView {
         expired.chain(forgotten).take(limit).collect()
     }
 
-    /// Returns whether the node that began the attempt can still record its end.
+    /// Returns whether the node that started `attempt` can still record its end.
     pub fn is_attempt_alive(&self, attempt: &Attempt) -> bool {
         self.node(attempt.node).is_some_and(|node| node.up && node.incarnation == attempt.incarnation)
     }
 
-    /// Returns whether an attempt is in flight whose timeout may outlast the command's `ttl`. Such a
-    /// command stays open, so that it can be cancelled and waited for.
+    /// Returns whether the command has an attempt in flight whose timeout may outlast the command's
+    /// `ttl`. Such a command stays open, so that it can still be cancelled or awaited.
     fn has_time_left(&self, command: &DeviceCommand, at: UnixMillis) -> bool {
         let overdue_by = Duration::from_millis(at.0.saturating_sub(command.request.expires_at.0));
         command.request.timeout.is_some_and(|timeout| overdue_by < timeout)

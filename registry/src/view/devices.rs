@@ -1,4 +1,8 @@
-//! Look-ups by device, and lists of devices.
+//! Device lookups and paginated device listings.
+//!
+//! Rows are stored in hash order, so a sorted page requires a scan of all rows. Two shortcuts avoid
+//! scanning once per page: a small group is listed through the group index, and a long listing
+//! reads its next ids ahead (see `list_ahead`).
 
 use std::{
     cmp::Ordering,
@@ -16,21 +20,21 @@ use crate::{
 };
 
 impl RegistryView {
-    /// A device.
     pub fn device(&self, key: &DeviceKey) -> Option<DeviceView> {
         self.tables.load().read(&key.namespace, &key.device, view_of)
     }
 
-    /// The route to a device. Allocates nothing.
+    /// Returns the route to a device. Does not allocate.
     pub fn route(&self, namespace: &str, device: &str) -> Route {
         let namespace = namespace_or_default(namespace);
         self.tables.load().read(namespace, device, route_of).unwrap_or(Route::NotConnected)
     }
 
-    /// The routes to several devices; `found` gets each with its position. Allocates nothing.
+    /// Looks up the routes to several devices, passing each to `found` with its position. Does not
+    /// allocate.
     ///
-    /// Faster than single look-ups if the registry is larger than the processor's cache: the memory
-    /// of sixteen rows is fetched at the same time.
+    /// Prefetches 16 rows at a time, which is faster than individual lookups when the registry does
+    /// not fit in the CPU cache.
     pub fn routes_to<'k>(
         &self,
         devices: impl Iterator<Item = (&'k str, &'k str)> + Clone,
@@ -47,11 +51,11 @@ impl RegistryView {
         }
     }
 
-    /// Up to `limit` devices whose id is greater than `after`, in the order of their ids.
+    /// Returns up to `limit` matching devices with an id greater than `after`, sorted by id.
     ///
-    /// Reads every row, without a lock: some ten milliseconds per million. In a long list that reads
-    /// the next ids ahead, so that all pages together take a few such times. Of a small group it
-    /// reads the group's rows alone.
+    /// Scans all rows without a lock, which takes about 10 ms per million. A long listing reads ids
+    /// ahead, so that all of its pages together need only a few scans. For a small group, only the
+    /// group's rows are read.
     pub fn devices_after(
         &self,
         namespace: &str,
@@ -68,7 +72,7 @@ impl RegistryView {
         if let Some(page) = listed.of_small_group(after, limit) {
             return page;
         }
-        // Few of the ids that were read ahead may have what the filter asks for.
+        // Even the read-ahead path can be slow, if few of the ids match the filter.
         runtime::blocking(|| {
             let (mut page, rest) = listed.read_ahead(after, limit);
             let Some(rest) = rest else { return page };
@@ -76,7 +80,8 @@ impl RegistryView {
             page.extend(listed.first(&chunks, &rest, limit - page.len()));
             if listed.is_long(&chunks, &rest, limit) {
                 drop(chunks);
-                // The next page may begin within this one, which may be too large to be sent.
+                // Read ahead from within this page, because the caller may cut it short to fit a
+                // message.
                 listed.ahead_of(&rest);
             }
             page
@@ -84,7 +89,7 @@ impl RegistryView {
     }
 }
 
-/// A list of devices, of which pages are read.
+/// A device listing from which pages are read.
 struct Listed<'a> {
     tables: &'a Tables,
     namespace: &'a str,
@@ -92,7 +97,7 @@ struct Listed<'a> {
 }
 
 impl Listed<'_> {
-    /// The first devices behind an id, from all rows.
+    /// Scans `chunks` for the first `limit` matching devices after `after`.
     fn first(&self, chunks: &[Arc<Chunk>], after: &str, limit: usize) -> Vec<DeviceView> {
         let mut page = BinaryHeap::new();
         let rows = chunks.iter().flat_map(|chunk| chunk.iter().flatten());
@@ -113,13 +118,13 @@ impl Listed<'_> {
         row.class.namespace == self.namespace && matches(row, self.filter)
     }
 
-    /// The devices of the list among those with these ids, in their order.
+    /// Looks up `ids` in order and returns the devices that match the listing.
     fn views(&self, ids: &[CompactString]) -> impl Iterator<Item = DeviceView> {
         let view = move |row: &Row| self.contains(row).then(|| view_of(row));
         ids.iter().filter_map(move |id| self.tables.read(self.namespace, id, view).flatten())
     }
 
-    /// The page, if the list is of one small group.
+    /// Returns the page if the listing is restricted to a small group.
     fn of_small_group(&self, after: &str, limit: usize) -> Option<Vec<DeviceView>> {
         let (_, mut ids) = self.tables.small_group(self.namespace, self.filter.group?, |_| true)?;
         ids.retain(|id| id.as_str() > after);
@@ -127,7 +132,8 @@ impl Listed<'_> {
         Some(self.views(&ids).take(limit).collect())
     }
 
-    /// The devices whose ids were read ahead, and the id behind which the rest of the page begins.
+    /// Fills a page from the read-ahead ids. If they run out, also returns the id after which the
+    /// rest of the page must be found by scanning.
     fn read_ahead(&self, after: &str, limit: usize) -> (Vec<DeviceView>, Option<CompactString>) {
         let (mut page, mut after) = (Vec::new(), CompactString::from(after));
         while page.len() < limit {
@@ -141,14 +147,15 @@ impl Listed<'_> {
         (page, None)
     }
 
-    /// True if so many devices follow that their ids are worth reading ahead.
+    /// Estimates from a sample whether enough devices follow `after` to justify reading ahead.
     fn is_long(&self, chunks: &[Arc<Chunk>], after: &str, limit: usize) -> bool {
         let sample = chunks.iter().step_by(LIST_SAMPLE).flat_map(|chunk| chunk.iter().flatten());
         let found = sample.filter(|row| row.device.as_str() > after && self.contains(row)).count();
         found * LIST_SAMPLE > limit.saturating_mul(LIST_AHEAD_SHARE)
     }
 
-    /// Reads the next ids of the namespace ahead: lists with any filter find their devices there.
+    /// Reads ahead the namespace's next ids after `after`. They are unfiltered, so listings with
+    /// any filter can use them.
     fn ahead_of(&self, after: &str) {
         let share = self.tables.devices.load(Relaxed) as usize / LIST_AHEAD_SHARE;
         let Some(number) = self.tables.ahead.begin(self.namespace, after, 2 * share + LIST_SAMPLE) else {
@@ -163,7 +170,7 @@ impl Listed<'_> {
         self.tables.ahead.complete(number, ids, end);
     }
 
-    /// The ids of the namespace behind this one, in no order.
+    /// Returns the namespace's ids greater than `after`, in arbitrary order.
     fn ids_in<'c>(
         &self,
         chunks: impl Iterator<Item = &'c Arc<Chunk>>,
@@ -208,13 +215,13 @@ fn matches(row: &Row, filter: &DeviceFilter<'_>) -> bool {
         && contains(&row.device, filter.id_contains)
 }
 
-/// True if a text has this part, whatever the case of ASCII letters.
+/// Returns whether `text` contains `part`, ignoring ASCII case.
 fn contains(text: &str, part: &str) -> bool {
     let part = part.as_bytes();
     part.is_empty() || text.as_bytes().windows(part.len()).any(|window| window.eq_ignore_ascii_case(part))
 }
 
-/// A row in the order of its device's id.
+/// Orders rows by device id.
 struct ById<'a>(&'a Row);
 
 impl Ord for ById<'_> {
@@ -254,7 +261,8 @@ mod tests {
     const DEVICES: usize = 20_000;
     const PAGE: usize = 97;
 
-    /// Rows, and what must be in them: the kind of each device, which is its group and a label.
+    /// A table and its expected contents: the kind of each device, which determines its group and a
+    /// label.
     struct Rows {
         writer: Writer,
         kinds: BTreeMap<String, &'static str>,
@@ -294,7 +302,8 @@ mod tests {
         format!("{number:06}")
     }
 
-    /// Reads all pages while devices come and go; how many there were, and how many were read ahead.
+    /// Reads all pages while devices are created and removed. Returns the number of pages, and how
+    /// many came from the read-ahead.
     fn read_all(filter: &DeviceFilter<'_>, is_listed: impl Fn(&str) -> bool) -> (usize, usize) {
         let mut rows = Rows { writer: Writer::new(), kinds: BTreeMap::new() };
         let view = RegistryView::over(Arc::clone(rows.writer.tables()));
@@ -307,7 +316,7 @@ mod tests {
             let Some(last) = found.last() else { return (pages, ahead) };
             let number: usize = last.parse().unwrap();
             if number < 2 * DEVICES - 100 {
-                // One device behind the page, one before its end, and one that goes.
+                // Create one device after the page and one before its end, and remove another.
                 rows.create(number + 7);
                 rows.create(number.saturating_sub(9) | 1);
                 rows.delete(number + 12 + number % 2);

@@ -1,4 +1,4 @@
-//! Devices with keys of their own, and unused enrolment tokens.
+//! Lookups of enrolled devices and unused enrolment tokens.
 
 use std::sync::Arc;
 
@@ -8,17 +8,17 @@ use crate::model::{
     ids::DeviceKey,
 };
 
-/// An entry in the list of enrolments.
+/// An entry in a listing of enrolments.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub enum EnrolmentEntry {
-    /// A device with a key of its own.
+    /// An enrolled device.
     Device(DeviceKey, Arc<Enrolment>),
     /// An unused enrolment token.
     Token(TokenDigest, Arc<EnrolmentToken>),
 }
 
 impl EnrolmentEntry {
-    /// The key by which lists are sorted: the device's id, then the token.
+    /// Returns the sort key for listings: the device id, followed by the token id.
     pub fn name(&self) -> String {
         match self {
             Self::Device(device, enrolment) => format!("{}\0{}", device.device, enrolment.token),
@@ -28,26 +28,26 @@ impl EnrolmentEntry {
 }
 
 impl RegistryView {
-    /// A device's own key, if it has one. Takes no lock.
+    /// Returns the device's enrolment, if it has one. Lock-free.
     pub fn enrolment(&self, device: &DeviceKey) -> Option<Arc<Enrolment>> {
         self.enrolments().devices.get(device).cloned()
     }
 
-    /// What an unused enrolment token allows. Takes no lock.
+    /// Returns the unused enrolment token with this digest. Lock-free.
     pub fn invitation(&self, token: &TokenDigest) -> Option<Arc<EnrolmentToken>> {
         self.enrolments().tokens.get(token).cloned()
     }
 
-    /// Rises when a device's key is revoked or replaced.
+    /// Returns a counter that increases whenever a device's key is revoked or replaced.
     pub fn revocations(&self) -> u64 {
         self.enrolments().revocations
     }
 
-    /// Up to `limit` entries of a namespace whose name is greater than `after`, in the order of
-    /// their names. Reads all tokens, and of the devices those of the page.
+    /// Returns up to `limit` entries of a namespace whose name is greater than `after`, sorted by
+    /// name. Reads all tokens, but only one page of devices.
     pub fn enrolled_after(&self, namespace: &str, after: Option<&str>, limit: usize) -> Vec<EnrolmentEntry> {
         let all = self.enrolments();
-        // A name begins with the device's id.
+        // A name starts with the device id.
         let first = after.and_then(|after| after.split('\0').next()).unwrap_or_default();
         let first = DeviceKey { namespace: namespace.into(), device: first.into() };
         let named = |entry: EnrolmentEntry| {
@@ -64,7 +64,7 @@ impl RegistryView {
         page.into_iter().take(limit).map(|(_, entry)| entry).collect()
     }
 
-    /// The unused enrolment token that people name so.
+    /// Finds an unused enrolment token by the short id that is shown to users.
     pub fn token_named(&self, namespace: &str, name: &str) -> Option<TokenDigest> {
         let all = self.enrolments();
         let mut tokens = all.tokens.iter().filter(|(_, token)| token.namespace == namespace);

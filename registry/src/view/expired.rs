@@ -1,32 +1,29 @@
-//! Finds rows for the leader's garbage collection: records that were not used for long, and
-//! sessions whose node is down.
+//! Finds candidates for the leader's garbage collection.
 
 use super::{RegistryView, row::Row};
 use crate::model::ids::{DeviceKey, Epoch, UnixMillis};
 
-/// Rows for the leader's garbage collection.
+/// Garbage collection candidates.
 #[derive(Debug, Clone, Default, PartialEq, Eq)]
 pub struct ExpiredRows {
-    /// Records without a session since the cutoff, or for which no time is known. No administrator
-    /// owns them.
+    /// Device-owned records that have had no session since the cutoff, or have no disconnect time.
     pub records: Vec<DeviceKey>,
-    /// Sessions, by their epoch, whose node is down.
+    /// The device and epoch of sessions whose holder is down.
     pub sessions: Vec<(DeviceKey, Epoch)>,
 }
 
 impl ExpiredRows {
-    /// True if nothing was found, or nothing is left of it.
     pub fn is_empty(&self) -> bool {
         self.records.is_empty() && self.sessions.is_empty()
     }
 }
 
 impl RegistryView {
-    /// Finds at most `limit` expired records and `limit` sessions. With no cutoff, no record
-    /// expires.
+    /// Finds up to `limit` expired records and up to `limit` dead sessions. If `cutoff` is `None`,
+    /// no record is expired.
     ///
-    /// Reads every row, without a lock: some ten milliseconds per million. Call it where blocking
-    /// is allowed.
+    /// Scans all rows without a lock, which takes about 10 ms per million, so call this on a
+    /// blocking thread.
     pub fn expired(&self, cutoff: Option<UnixMillis>, limit: usize) -> ExpiredRows {
         let mut found = ExpiredRows::default();
         let chunks = self.tables.load().chunks();
@@ -39,7 +36,7 @@ impl RegistryView {
                 found.sessions.push((key(row), row.epoch));
             }
         }
-        // The order of rows in memory is random; the commands that a leader writes must not be.
+        // Rows are in random order in memory, but the leader's entries should be reproducible.
         found.records.sort_unstable();
         found.sessions.sort_unstable();
         found

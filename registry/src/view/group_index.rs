@@ -1,5 +1,5 @@
-//! The groups, with the device classes of each: a look-up by group reads the counts of classes,
-//! never rows.
+//! The index from groups to their device classes, which lets a group lookup read class counts
+//! instead of rows.
 
 use std::{collections::BTreeMap, sync::Arc};
 
@@ -8,48 +8,48 @@ use indexmap::IndexMap;
 
 use super::device_class::DeviceClass;
 
-/// The device classes of a group, by id. Some are closed, disabled or empty.
+/// The device classes of a group, by class id. Includes disconnected, disabled and empty classes.
 #[derive(Debug, Default)]
 pub(super) struct Group {
     classes: IndexMap<u64, Arc<DeviceClass>>,
 }
 
 impl Group {
-    /// True if a device belongs to the group, connected or not.
+    /// Returns whether any device belongs to the group, connected or not.
     pub(super) fn has_devices(&self) -> bool {
         self.classes.values().any(|class| class.count() > 0)
     }
 
-    /// The classes, in no order.
+    /// Iterates over the classes in arbitrary order.
     pub(super) fn classes(&self) -> impl Iterator<Item = &Arc<DeviceClass>> {
         self.classes.values()
     }
 }
 
-/// All groups, by namespace and name. A group without devices stays for a while, as its classes do.
+/// All groups, by namespace and name. A group without devices remains until its empty classes are
+/// evicted.
 #[derive(Debug, Default)]
 pub(super) struct GroupIndex {
     namespaces: BTreeMap<CompactString, BTreeMap<CompactString, Group>>,
 }
 
 impl GroupIndex {
-    /// A group.
     pub(super) fn group(&self, namespace: &str, group: &str) -> Option<&Group> {
         self.namespaces.get(namespace)?.get(group)
     }
 
-    /// The groups of a namespace, in the order of their names.
+    /// Returns the groups of a namespace, sorted by name.
     pub(super) fn groups(&self, namespace: &str) -> Option<&BTreeMap<CompactString, Group>> {
         self.namespaces.get(namespace)
     }
 
-    /// All namespaces that have devices in groups, in order.
+    /// Returns the namespaces that have a device in some group, sorted by name.
     pub(super) fn namespaces(&self) -> impl Iterator<Item = &CompactString> {
         let populated = |groups: &BTreeMap<_, Group>| groups.values().any(Group::has_devices);
         self.namespaces.iter().filter(move |(_, groups)| populated(groups)).map(|(name, _)| name)
     }
 
-    /// Adds a class to the groups of its profile.
+    /// Adds a class to each group in its profile.
     pub(super) fn add(&mut self, class: &Arc<DeviceClass>) {
         if class.profile.groups.is_empty() {
             return;
@@ -60,7 +60,7 @@ impl GroupIndex {
         }
     }
 
-    /// Removes a class from the groups of its profile, and groups that have no other class.
+    /// Removes a class from its groups, and drops the groups that become empty.
     pub(super) fn remove(&mut self, class: &DeviceClass) {
         let Some(groups) = self.namespaces.get_mut(&class.namespace) else { return };
         for name in &class.profile.groups {

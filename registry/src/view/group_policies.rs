@@ -1,4 +1,4 @@
-//! The policies of groups.
+//! Group policy lookups.
 
 use std::ops::Bound;
 
@@ -9,28 +9,29 @@ use super::RegistryView;
 use crate::model::policy::{GroupPolicies, GroupPolicy};
 
 impl RegistryView {
-    /// The policy of a group; the default one if none is stored. Takes no lock.
+    /// Returns a group's policy, or the default policy if none is stored. Lock-free.
     pub fn group_policy(&self, namespace: &str, group: &str) -> GroupPolicy {
         self.cluster(|cluster| cluster.settings.groups.get(namespace, group)).flatten().unwrap_or_default()
     }
 
-    /// The explicit quotas of a namespace. Takes no lock, but decodes the namespace's policy.
+    /// Returns a namespace's explicit quotas. Lock-free, but decodes the namespace's policy.
     pub fn quotas(&self, namespace: &str) -> Quotas {
         self.group_policy(namespace, "").quotas()
     }
 
-    /// The number of groups that have a policy, in all namespaces.
+    /// Returns the number of group policies across all namespaces.
     pub fn group_policies(&self) -> usize {
         self.cluster(|cluster| cluster.settings.groups.len()).unwrap_or_default()
     }
 
-    /// Reads the policies of all groups; `None` before the cluster is founded. Takes no lock.
+    /// Calls `read` with all group policies, or returns `None` before the cluster is founded.
+    /// Lock-free.
     pub fn all_group_policies<T>(&self, read: impl FnOnce(&GroupPolicies) -> T) -> Option<T> {
         self.cluster(|cluster| read(&cluster.settings.groups))
     }
 
-    /// Up to `limit` groups of a namespace that have a policy and whose name is greater than
-    /// `after`, in the order of their names.
+    /// Returns up to `limit` of a namespace's policies whose group name is greater than `after`,
+    /// sorted by name.
     pub fn group_policies_after(
         &self,
         namespace: &str,

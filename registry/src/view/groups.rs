@@ -1,4 +1,4 @@
-//! Look-ups by group, and lists of groups.
+//! Group lookups and listings.
 
 use std::{collections::BTreeSet, ops::Bound, sync::Arc};
 
@@ -15,10 +15,10 @@ use crate::{
 };
 
 impl RegistryView {
-    /// The nodes that hold matching devices of a group, by node id; `out` is cleared first.
+    /// Replaces the contents of `out` with the nodes that hold matching devices of a group, sorted
+    /// by node id.
     ///
-    /// The time depends on the number of different profiles in the group, not on the number of
-    /// devices.
+    /// The cost depends on the number of device classes in the group, not on the number of devices.
     pub fn group_holders(
         &self,
         namespace: &str,
@@ -45,10 +45,10 @@ impl RegistryView {
         result
     }
 
-    /// The connected and enabled devices of a group that have the labels and offer the action, in
-    /// no order; `out` is cleared first.
+    /// Replaces the contents of `out` with the connected, enabled devices of a group that match
+    /// `labels` and offer `action`, in arbitrary order.
     ///
-    /// Reads a row for each device: most calls only need [`Self::group_holders`].
+    /// This reads one row per device. Most calls only need [`Self::group_holders`].
     pub fn members(
         &self,
         namespace: &str,
@@ -67,10 +67,10 @@ impl RegistryView {
         }
     }
 
-    /// All devices of a group that have the labels, connected or not, in the order of their ids.
+    /// Returns the sorted ids of all devices in a group that match `labels`, connected or not.
     ///
-    /// Reads the devices of a small group alone. Else it reads every row, without a lock: some ten
-    /// milliseconds per million.
+    /// For a small group, only the group's rows are read. Otherwise all rows are scanned without a
+    /// lock, which takes about 10 ms per million.
     pub fn group_devices(&self, namespace: &str, group: &str, labels: &[(&str, &str)]) -> Vec<CompactString> {
         let (namespace, tables) = (namespace_or_default(namespace), self.tables.load());
         let has_labels = |class: &DeviceClass| class.profile.carries(labels.iter().copied());
@@ -89,8 +89,8 @@ impl RegistryView {
         devices
     }
 
-    /// Up to `limit` groups whose name is greater than `after`, in the order of their names. A
-    /// group exists as long as a device belongs to it, connected or not.
+    /// Returns up to `limit` groups with a name greater than `after`, sorted by name. A group
+    /// exists while any device belongs to it, connected or not.
     pub fn groups_after(&self, namespace: &str, after: Option<&str>, limit: usize) -> Vec<GroupView> {
         let tables = self.tables.load();
         let index = tables.groups.read();
@@ -100,14 +100,14 @@ impl RegistryView {
         page.take(limit).map(|(name, group)| view_of(name, group)).collect()
     }
 
-    /// True if a device belongs to the group, connected or not.
+    /// Returns whether any device belongs to the group, connected or not.
     pub fn has_group(&self, namespace: &str, group: &str) -> bool {
         let tables = self.tables.load();
         let groups = tables.groups.read();
         groups.group(namespace_or_default(namespace), group).is_some_and(Group::has_devices)
     }
 
-    /// All namespaces that have groups, in order.
+    /// Returns the sorted names of all namespaces that have groups.
     pub fn namespaces(&self) -> Vec<CompactString> {
         let tables = self.tables.load();
         let groups = tables.groups.read();
@@ -133,7 +133,7 @@ fn list_members(
     for class in &classes {
         for number in class.members() {
             let member = tables.read_number(number, |row| {
-                // The row may belong to another class since the members were copied.
+                // The row may have moved to another class since the member list was copied.
                 let session = row.valid_session().filter(|_| Arc::ptr_eq(&row.class, class))?;
                 let capacity = class.profile.capacity;
                 Some(Member { device: row.device.clone(), session, capacity })
@@ -150,7 +150,8 @@ fn can_take(class: &DeviceClass, labels: &[(&str, &str)]) -> bool {
         && class.profile.carries(labels.iter().copied())
 }
 
-/// Adds the devices of a class to those of its node. Returns false if there are none.
+/// Adds a class's devices to its holder's totals in `out`. Returns `false` if the class has no
+/// devices or no holder.
 fn count(class: &DeviceClass, out: &mut Vec<GroupHolder>) -> bool {
     let Some(holder) = &class.holder else { return false };
     let devices = class.count();
@@ -179,7 +180,7 @@ fn view_of(name: &CompactString, group: &Group) -> GroupView {
         }
         connected += count;
         capacity = capacity.saturating_add(count * u64::from(class.profile.capacity));
-        // Most classes of a group differ in their labels or holders alone.
+        // Skip repeated action lists. Most classes of a group differ only in labels or holder.
         if class.profile.actions != last {
             last = &class.profile.actions;
             actions.extend(last);
@@ -190,7 +191,7 @@ fn view_of(name: &CompactString, group: &Group) -> GroupView {
 }
 
 impl GroupMatch {
-    /// The result after a device that has the labels but does not offer the action.
+    /// Updates the result for a device that matches the labels but does not offer the action.
     fn or_action_unknown(self) -> Self {
         match self {
             Self::NoDevice | Self::ActionUnknown => Self::ActionUnknown,

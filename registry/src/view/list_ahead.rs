@@ -1,8 +1,11 @@
-//! Ids that lists of devices read ahead. Without them each page would read every row, and all pages
-//! of ten million devices ten thousand times as many.
+//! Read-ahead of sorted device ids for paginated listings.
 //!
-//! A range has the ids of a namespace between two of them. Ids that are created meanwhile are added,
-//! and a page reads the row of each id. So it has the same devices as if it had read all rows.
+//! Without it, every page would scan all rows, and listing ten million devices would scan them ten
+//! thousand times.
+//!
+//! A range caches all ids of a namespace between two bounds. The writer adds newly created ids to
+//! it, and a page looks up the current row of each id, so the page has the same contents as one
+//! produced by a full scan.
 
 use std::{
     collections::{BTreeSet, VecDeque},
@@ -16,22 +19,22 @@ use parking_lot::Mutex;
 
 use crate::{limits::LISTS_AHEAD, model::ids::DeviceKey};
 
-/// The ranges of ids that were read ahead.
+/// The cached id ranges.
 #[derive(Debug, Default)]
 pub(super) struct ListAhead {
-    /// False if there are no ranges: then the writer takes no lock.
+    /// Whether any ranges exist. Lets the writer skip the lock when there are none.
     is_used: AtomicBool,
     ranges: Mutex<Ranges>,
 }
 
 #[derive(Debug, Default)]
 struct Ranges {
-    /// The oldest first.
+    /// Oldest first.
     all: VecDeque<Range>,
     last_number: u64,
 }
 
-/// The ids of a namespace behind `after`.
+/// The ids of a namespace that are greater than `after`, up to `end`.
 #[derive(Debug)]
 struct Range {
     number: u64,
@@ -39,24 +42,24 @@ struct Range {
     after: CompactString,
     end: End,
     ids: BTreeSet<CompactString>,
-    /// With more ids the range is dropped.
+    /// The range is dropped if it grows beyond this many ids.
     most: usize,
-    /// False if nobody has read it since another list last asked for its place.
+    /// Whether the range has been read since another listing last failed to get a slot.
     is_used: bool,
 }
 
 #[derive(Debug, PartialEq, Eq)]
 enum End {
-    /// The rows are being read. Nobody can use the range yet.
+    /// The rows are still being scanned, and the range cannot be used yet.
     Unknown,
-    /// The last id of the range.
+    /// The inclusive upper bound.
     At(CompactString),
-    /// The range has all ids up to the last one of the namespace.
+    /// The range extends to the end of the namespace.
     Last,
 }
 
 impl Range {
-    /// True if the range would have this id.
+    /// Returns whether this id falls within the range.
     fn spans(&self, namespace: &str, device: &str) -> bool {
         let is_within = match &self.end {
             End::At(end) => device <= end.as_str(),
@@ -65,7 +68,7 @@ impl Range {
         self.namespace == namespace && device > self.after.as_str() && is_within
     }
 
-    /// True if the range has the next ids behind this one.
+    /// Returns whether the range covers the ids that directly follow `after`.
     fn continues(&self, namespace: &str, after: &str) -> bool {
         let is_within = match &self.end {
             End::Unknown => false,
@@ -77,11 +80,11 @@ impl Range {
 }
 
 impl ListAhead {
-    /// Begins a range behind an id, and returns its number. Call this before the rows are read: the
-    /// range gets the ids that are created from now on.
+    /// Reserves a range that starts after `after`, and returns its number. Must be called before
+    /// scanning the rows, so that the range captures ids created during the scan.
     ///
-    /// `None`: all places are taken by lists that are being read. Lists that took them from each other
-    /// would read ahead for each page, and use none of it.
+    /// Returns `None` if all slots are in use by active listings. Evicting one would cause
+    /// thrashing, with each listing reading ahead for every page and never using the result.
     pub(super) fn begin(&self, namespace: &str, after: &str, most: usize) -> Option<u64> {
         let mut ranges = self.ranges.lock();
         let mut unused = None;
@@ -100,26 +103,27 @@ impl ListAhead {
         ranges.all.push_back(range);
         self.is_used.store(true, Ordering::Relaxed);
         drop(ranges);
-        // It may have many ids: the writer does not wait for that.
+        // Free the evicted range, which may be large, outside the lock that the writer needs.
         drop(unused);
         Some(number)
     }
 
-    /// Adds the ids that were read from the rows. `end` is the last of them; `None`: there are no
-    /// more in the namespace.
+    /// Fills a range with the scanned `ids`. `end` is its upper bound, or `None` if it extends to
+    /// the end of the namespace.
     pub(super) fn complete(&self, number: u64, mut ids: BTreeSet<CompactString>, end: Option<CompactString>) {
         let mut ranges = self.ranges.lock();
-        // The range may have been dropped meanwhile.
+        // The range may have been dropped during the scan.
         if let Some(range) = ranges.all.iter_mut().find(|range| range.number == number) {
             range.end = end.map_or(End::Last, End::At);
-            // The writer waits meanwhile: only the few ids that were created are handled one by one.
+            // The lock blocks the writer, so merge the few newly created ids into the large set
+            // rather than the reverse.
             let created = std::mem::take(&mut range.ids).into_iter();
             ids.extend(created.filter(|id| !matches!(&range.end, End::At(end) if id > end)));
             range.ids = ids;
         }
     }
 
-    /// The row of a new device is written.
+    /// Adds a newly created device to the ranges that cover it.
     pub(super) fn created(&self, device: &DeviceKey) {
         if !self.is_used.load(Ordering::Relaxed) {
             return;
@@ -134,12 +138,13 @@ impl ListAhead {
         let dropped = ranges.all.remove(at);
         self.is_used.store(!ranges.all.is_empty(), Ordering::Relaxed);
         drop(ranges);
-        // To free a million ids may take a tenth of a second, for which entries would wait. They do if no thread can be started.
+        // Freeing a million ids can take 100 ms, so do it off the apply path. If no thread can be
+        // spawned, they are freed here.
         let _ = thread::Builder::new().name("free-ids".to_owned()).spawn(move || drop(dropped));
     }
 
-    /// At most `limit` ids behind this one, in order; some may have no row any more. `None`: they
-    /// were not read ahead. Empty: there are no more in the namespace.
+    /// Returns up to `limit` sorted ids greater than `after`, some of which may no longer have a
+    /// row. Returns `None` if no range covers them, and an empty list at the end of the namespace.
     pub(super) fn next(&self, namespace: &str, after: &str, limit: usize) -> Option<Vec<CompactString>> {
         let mut ranges = self.ranges.lock();
         let at = ranges.all.iter().position(|range| range.continues(namespace, after))?;
@@ -148,7 +153,7 @@ impl ListAhead {
         let mut rest = ranges.all[at].ids.range::<str, _>(behind);
         let ids = rest.by_ref().take(limit).cloned().collect();
         if rest.next().is_none() {
-            // The list has come to the end of the range.
+            // The listing has consumed the range.
             let read = ranges.all.remove(at);
             self.is_used.store(!ranges.all.is_empty(), Ordering::Relaxed);
             drop(ranges);

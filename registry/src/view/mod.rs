@@ -1,8 +1,19 @@
-//! The read side: look-ups by device and by group on this node's replica, and the tables behind
-//! them.
+//! The in-memory tables of the local replica, and the read API on top of them.
 //!
-//! Only applied commands write the tables, through `writer`. A reader locks a shard of the rows for
-//! one look-up.
+//! The tables are designed for millions of devices, with lookups on every call that run
+//! concurrently with the apply loop:
+//!
+//! - Each device has one 64-byte `row`. Rows are stored in a hash table that is split into
+//!   independently locked shards (`shard`, `slot_index`).
+//! - Attributes that many devices share are interned in a `device_class`. The `group_index` maps
+//!   groups to classes, so choosing a node for a group call reads no rows.
+//! - All sessions of a node's incarnation refer to one `holder`, so a node failure invalidates them
+//!   without touching any row.
+//! - Rows live in copy-on-write chunks, so snapshots and listings can scan them without a lock.
+//! - Cluster settings and node records are immutable and swapped atomically (`cluster_view`).
+//!
+//! Only the state machine modifies the tables, through `writer`. Everything else reads through
+//! [`RegistryView`].
 
 mod access_rules;
 mod batch_lookup;
@@ -49,11 +60,11 @@ pub use views::{
     SessionView,
 };
 
-/// The read side of the registry: a cheap handle for all threads.
+/// A handle for reading the local replica from any thread. Cheap to clone.
 ///
-/// A look-up sees each row as one entry left it. Look-ups of several rows (lists, groups) may see
-/// some rows before and some after an entry that is being applied. [`Self::applied_index`] rises
-/// when all rows of an entry are written. No lock is held between calls.
+/// Each row is read atomically, but a lookup that spans several rows (listings, groups) may observe
+/// a partially applied entry. [`Self::applied_index`] advances only after all effects of an entry
+/// are visible. No lock is held between calls.
 #[derive(Debug, Clone)]
 pub struct RegistryView {
     tables: Arc<ArcSwap<Tables>>,
@@ -64,52 +75,49 @@ impl RegistryView {
         Self { tables: Arc::new(ArcSwap::new(tables)) }
     }
 
-    /// Shows other tables through all clones of this handle.
+    /// Atomically switches all clones of this handle to `tables`.
     pub(crate) fn replace(&self, tables: Arc<Tables>) {
         self.tables.store(tables);
     }
 
-    /// Reads the cluster's record. `None`: it is not founded yet. Takes no lock.
+    /// Calls `read` with the cluster record, or returns `None` before the cluster is founded.
+    /// Lock-free.
     fn cluster<T>(&self, read: impl FnOnce(&Cluster) -> T) -> Option<T> {
         self.tables.load().cluster.load().cluster.as_ref().map(read)
     }
 
-    /// The cluster's id; `None` before it is founded.
+    /// Returns the cluster's id, or `None` before it is founded.
     pub fn cluster_id(&self) -> Option<ClusterId> {
         self.cluster(|cluster| cluster.id)
     }
 
-    /// The key that signs resume tokens; `None` before the cluster is founded.
+    /// Returns the key that signs resume tokens, or `None` before the cluster is founded.
     pub fn token_key(&self) -> Option<[u8; 32]> {
         self.cluster(|cluster| cluster.token_key)
     }
 
-    /// The number that the cluster adds to each epoch.
+    /// Returns the offset that the cluster adds to every epoch.
     pub fn epoch_base(&self) -> u64 {
         self.cluster(|cluster| cluster.epoch_base).unwrap_or_default()
     }
 
-    /// The cluster's feature level.
     pub fn feature_level(&self) -> FeatureLevel {
         self.cluster(|cluster| cluster.feature_level).unwrap_or_default()
     }
 
-    /// Which devices may attach, and how long unused records stay.
     pub fn registration_policy(&self) -> RegistrationPolicy {
         self.cluster(|cluster| cluster.settings.registration_policy).unwrap_or_default()
     }
 
-    /// The last log index applied.
+    /// Returns the index of the last fully applied entry.
     pub fn applied_index(&self) -> LogIndex {
         self.tables.load().applied()
     }
 
-    /// A node by id.
     pub fn node(&self, id: NodeId) -> Option<Arc<NodeView>> {
         self.tables.load().cluster.load().nodes.get(&id).map(|node| Arc::clone(&node.view))
     }
 
-    /// A node by name.
     pub fn node_by_name(&self, name: &str) -> Option<Arc<NodeView>> {
         let tables = self.tables.load();
         let cluster = tables.cluster.load();
@@ -117,17 +125,17 @@ impl RegistryView {
         cluster.nodes.get(id).map(|node| Arc::clone(&node.view))
     }
 
-    /// The zone of a node; empty: it has none, or its zone is not recorded yet.
+    /// Returns a node's zone, which is empty if it has none or it has not been recorded yet.
     pub fn zone_of(&self, id: NodeId) -> CompactString {
         let tables = self.tables.load();
         let cluster = tables.cluster.load();
         cluster.nodes.get(&id).map(|node| node.zone.clone()).unwrap_or_default()
     }
 
-    /// True if a node with this id was removed.
+    /// Returns whether the node with this id has been removed.
     ///
-    /// Ids are given in order and never twice, so no list of removed nodes is needed. A replica
-    /// that has yet to apply the admission of a node does not take it for removed.
+    /// Ids are assigned sequentially and never reused, so this needs no list of removed nodes. A
+    /// replica that has not applied a node's admission yet does not report it as removed.
     pub fn was_removed(&self, id: NodeId) -> bool {
         let tables = self.tables.load();
         let cluster = tables.cluster.load();
@@ -135,14 +143,14 @@ impl RegistryView {
         id != NodeId(0) && id < next && !cluster.nodes.contains_key(&id)
     }
 
-    /// True if the node is up and draining.
+    /// Returns whether the node is up and draining.
     pub fn is_draining(&self, id: NodeId) -> bool {
         let tables = self.tables.load();
         let cluster = tables.cluster.load();
         cluster.draining && cluster.nodes.get(&id).is_some_and(|node| node.view.up && node.view.draining)
     }
 
-    /// All nodes, in the order of their names.
+    /// Returns all nodes, sorted by name.
     pub fn nodes(&self) -> Vec<Arc<NodeView>> {
         let tables = self.tables.load();
         let cluster = tables.cluster.load();
@@ -150,7 +158,7 @@ impl RegistryView {
         by_name.map(|node| Arc::clone(&node.view)).collect()
     }
 
-    /// The numbers of devices and sessions.
+    /// Returns the total numbers of devices and valid sessions.
     pub fn counts(&self) -> Counts {
         let tables = self.tables.load();
         let cluster = tables.cluster.load();
@@ -161,7 +169,7 @@ impl RegistryView {
         }
     }
 
-    /// The number of valid sessions that a node holds.
+    /// Returns the number of valid sessions that `node` holds.
     pub fn sessions_of(&self, node: NodeId) -> u64 {
         let tables = self.tables.load();
         let cluster = tables.cluster.load();

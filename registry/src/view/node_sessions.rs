@@ -1,4 +1,4 @@
-//! The sessions that a node held in one incarnation.
+//! Collects the sessions that a node held in one incarnation.
 
 use std::sync::Arc;
 
@@ -10,15 +10,16 @@ use crate::model::{
     ids::{DeviceKey, Epoch, Incarnation, InstanceId, NodeId},
 };
 
-/// The rows as they were when this was created. While it lives, the first change of a chunk of rows
-/// copies the chunk.
+/// A point-in-time view of the rows, from which an incarnation's sessions are collected. While it
+/// exists, the first write to each chunk copies that chunk.
 pub(crate) struct NodeSessions {
     chunks: Vec<Arc<Chunk>>,
     node: NodeId,
     incarnation: Incarnation,
 }
 
-/// A session that ended with its holder: 48 bytes, and the part of an id beyond 24.
+/// A session that ended with its holder. Takes 48 bytes, plus a heap allocation for an id longer
+/// than 24 bytes.
 pub(crate) struct EndedSession {
     device: CompactString,
     epoch: Epoch,
@@ -27,15 +28,15 @@ pub(crate) struct EndedSession {
 }
 
 impl RegistryView {
-    /// The sessions of a node in this incarnation, as they are now. Clones pointers: a fraction of
-    /// a millisecond per million rows.
+    /// Captures the current rows for collecting the sessions of an incarnation. Only clones
+    /// pointers, which takes a fraction of a millisecond per million rows.
     pub(crate) fn node_sessions(&self, node: NodeId, incarnation: Incarnation) -> NodeSessions {
         NodeSessions { chunks: self.tables.load().chunks(), node, incarnation }
     }
 }
 
 impl NodeSessions {
-    /// The sessions, in the order of namespace and device. Reads every row.
+    /// Scans all rows and returns the sessions, sorted by namespace and device.
     pub(crate) fn sorted(self) -> Vec<EndedSession> {
         let rows = self.chunks.iter().flat_map(|chunk| chunk.iter().flatten());
         let mut sessions: Vec<_> = rows.filter(|row| self.contains(row)).map(EndedSession::of).collect();
@@ -59,7 +60,7 @@ impl EndedSession {
         (&self.class.namespace, &self.device)
     }
 
-    /// The event that watchers get.
+    /// Returns the close event for watchers.
     pub(crate) fn closed(&self) -> Event {
         let holder = self.class.holder.as_deref();
         let session = SessionRef {

@@ -1,4 +1,4 @@
-//! The row of a device: one cache line, with an id of up to 24 bytes.
+//! The device row. It fits in one cache line, including an id of up to 24 bytes.
 
 use std::sync::Arc;
 
@@ -11,26 +11,25 @@ use crate::model::{
     record::RecordOwner,
 };
 
-/// A device's record and newest session.
+/// A device's record and its latest session.
 #[derive(Debug, Clone)]
 #[repr(align(64))]
 pub(crate) struct Row {
     pub(crate) device: CompactString,
-    /// The epoch of the newest session, which may be closed. 0: there was none.
+    /// The epoch of the latest session, open or closed, or 0 if there has been none.
     pub(crate) epoch: Epoch,
     pub(crate) instance: InstanceId,
     pub(crate) attach_number: AttachNumber,
-    /// The record's etag if an administrator owns it; else since when the device has had no
-    /// session.
+    /// The etag of an administrator-owned record, or the disconnect time of a device-owned one.
     etag_or_away_since: u64,
-    /// The namespace, profile, assignment and holder.
+    /// The shared namespace, profile, assignment and holder.
     pub(crate) class: Arc<DeviceClass>,
 }
 
 const _: () = assert!(size_of::<Option<Row>>() == 64);
 
 impl Row {
-    /// A row of this class. What an administrator assigned is part of the class.
+    /// Creates a row. The assignment in `owner` is not stored here, because it is part of `class`.
     pub(super) fn new(
         device: CompactString,
         (epoch, instance, attach_number): (Epoch, InstanceId, AttachNumber),
@@ -44,13 +43,13 @@ impl Row {
         Self { device, epoch, instance, attach_number, etag_or_away_since, class }
     }
 
-    /// True if an administrator owns the record.
+    /// Returns whether the record is administrator-owned.
     pub(crate) fn is_registered(&self) -> bool {
         self.class.assigned.is_some()
     }
 
-    /// Who owns the record. The time in it is only set once the session is closed: see
-    /// [`Self::unused_since`].
+    /// Returns the record's owner. The disconnect time is set only once the session has been
+    /// closed; use [`Self::unused_since`] to also cover a holder that is down.
     pub(crate) fn owner(&self) -> RecordOwner {
         let value = self.etag_or_away_since;
         match &self.class.assigned {
@@ -61,8 +60,8 @@ impl Row {
         }
     }
 
-    /// Since when the device has had no valid session; 0: the time is not known. `None`: it has
-    /// one, or an administrator owns the record.
+    /// Returns when the device lost its last valid session, or 0 if the time is unknown. Returns
+    /// `None` if it has a valid session or the record is administrator-owned.
     pub(crate) fn unused_since(&self) -> Option<UnixMillis> {
         match self.class.holder.as_deref() {
             _ if self.is_registered() => None,
@@ -72,22 +71,22 @@ impl Row {
         }
     }
 
-    /// The node that went down with the session.
+    /// Returns the holder's node id if the session ended because that node went down.
     pub(crate) fn lost_with(&self) -> Option<NodeId> {
         self.class.holder.as_deref().filter(|holder| !holder.is_up()).map(|holder| holder.node)
     }
 
-    /// True if this is the row of that device.
+    /// Returns whether this row belongs to the given device.
     pub(crate) fn is_of(&self, namespace: &str, device: &str) -> bool {
         self.device == device && self.class.namespace == namespace
     }
 
-    /// The session, unless it is closed. Its holder may be down.
+    /// Returns the session if it has not been closed, even if its holder is down.
     pub(crate) fn open_session(&self) -> Option<SessionRef> {
         self.class.holder.as_deref().map(|holder| self.session_of(holder).reference())
     }
 
-    /// The session, if its holder is up.
+    /// Returns the session if it is open and its holder is up.
     pub(crate) fn valid_session(&self) -> Option<SessionView> {
         self.class.valid_holder().map(|holder| self.session_of(holder))
     }

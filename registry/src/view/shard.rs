@@ -1,7 +1,7 @@
-//! A shard of the rows: a hash table with open addressing, whose rows lie in chunks.
+//! One shard of the device table: an open-addressing hash table whose rows are stored in chunks.
 //!
-//! Snapshots and lists share the chunks and only clone pointers. The first change of a chunk that
-//! is shared copies it.
+//! Chunks are copy-on-write. Snapshots and listings clone the chunk pointers, and the first write
+//! to a shared chunk copies it.
 
 use std::{hint::black_box, sync::Arc};
 
@@ -12,10 +12,11 @@ use super::{
 };
 use crate::limits::ROW_CHUNK;
 
-/// Rows that are copied together.
+/// The unit of copy-on-write.
 pub(crate) type Chunk = [Option<Row>; ROW_CHUNK];
 
-/// Where a row is: the slot in its shard, and the number of the shard in the low 8 bits.
+/// The location of a row: the shard number in the low 8 bits, and the slot within the shard above
+/// them.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Hash)]
 pub(crate) struct RowNumber(u32);
 
@@ -33,14 +34,13 @@ impl RowNumber {
     }
 }
 
-/// A row that has moved to another slot of its shard.
+/// Records that a row moved to another slot of its shard.
 pub(super) struct Move {
     pub(super) class: Arc<DeviceClass>,
     pub(super) from: u32,
     pub(super) to: u32,
 }
 
-/// A shard of the rows.
 #[derive(Debug, Default)]
 pub(super) struct Shard {
     index: SlotIndex,
@@ -49,27 +49,26 @@ pub(super) struct Shard {
 }
 
 impl Shard {
-    /// A device's row and its slot.
+    /// Returns a device's slot and row.
     pub(super) fn find(&self, hash: u64, namespace: &str, device: &str) -> Option<(u32, &Row)> {
-        // The processor fetches this row while it waits for the tags. One after the other would
-        // take a fifth longer.
+        // Prefetch the most likely row while the tags are being loaded. Loading them in sequence is
+        // 20% slower.
         black_box(self.row(self.index.likely_slot(hash)).is_some());
         let is_it = |slot| self.row(slot).is_some_and(|row| row.is_of(namespace, device));
         let slot = self.index.find(hash, is_it)?;
         self.row(slot).map(|row| (slot, row))
     }
 
-    /// The first slot where a row with this hash may be. It may be the row of another device.
+    /// Returns the first slot whose tag matches `hash`. It may hold a different device.
     pub(super) fn first_candidate(&self, hash: u64) -> Option<u32> {
         self.index.first_candidate(hash)
     }
 
-    /// The row in a slot.
     pub(super) fn row(&self, slot: u32) -> Option<&Row> {
         row_in(&self.chunks, slot)
     }
 
-    /// Adds the row of a new device. Returns its slot, and the rows that moved because the table
+    /// Inserts the row of a new device. Returns its slot and the rows that moved because the table
     /// grew.
     pub(super) fn insert(&mut self, hash: u64, row: Row, hash_of: impl Fn(&Row) -> u64) -> (u32, Vec<Move>) {
         let mut moves = Vec::new();
@@ -80,12 +79,11 @@ impl Shard {
         (self.place(hash, row), moves)
     }
 
-    /// Replaces the row of a slot.
     pub(super) fn replace(&mut self, slot: u32, row: Row) {
         put(&mut self.chunks, slot, Some(row));
     }
 
-    /// Removes the row of a slot. Returns the rows that moved, in order.
+    /// Removes the row in `slot`. Returns the resulting moves in the order in which they happened.
     pub(super) fn remove(&mut self, slot: u32, hash_of: impl Fn(&Row) -> u64) -> Vec<Move> {
         let mut moves = Vec::new();
         let hash = |slot| row_in(&self.chunks, slot).map_or(0, &hash_of);
@@ -106,7 +104,7 @@ impl Shard {
         moves
     }
 
-    /// Moves all rows into a table of this many chunks.
+    /// Rehashes all rows into a table of `chunks` chunks.
     fn resize(&mut self, chunks: usize, hash_of: impl Fn(&Row) -> u64) -> Vec<Move> {
         let old = std::mem::take(&mut self.chunks);
         self.index = SlotIndex::with_slots(chunks * ROW_CHUNK);
@@ -124,15 +122,16 @@ impl Shard {
         moves
     }
 
-    /// Puts a row into the first free slot of its probe sequence.
+    /// Stores a row in a free slot of its probe sequence.
     fn place(&mut self, hash: u64, row: Row) -> u32 {
-        // There is a free slot: a table never gets full.
+        // The load factor guarantees a free slot.
         let slot = self.index.insert(hash).unwrap_or_default();
         put(&mut self.chunks, slot, Some(row));
         slot
     }
 
-    /// True if each row is found and counted, and the table is no larger than it must be.
+    /// Returns whether every row is reachable and counted, and the table is no larger than
+    /// necessary.
     pub(super) fn is_dense(&self, hash_of: impl Fn(&Row) -> u64) -> bool {
         let slots = 0..self.index.slots() as u32;
         let there: Vec<(u32, &Row)> = slots.filter_map(|slot| Some((slot, self.row(slot)?))).collect();
@@ -143,18 +142,18 @@ impl Shard {
             && self.chunks.len() <= 2 * least_chunks(self.rows).max(1)
     }
 
-    /// The rows as they are now. Later changes do not change these chunks.
+    /// Returns the current chunks. Clones of these pointers are unaffected by later writes.
     pub(super) fn chunks(&self) -> &[Arc<Chunk>] {
         &self.chunks
     }
 }
 
-/// True if at most fifteen sixteenths of the slots are used: with more, searches become long.
+/// Returns whether the load factor is at most 15/16. Above that, probe sequences become long.
 fn fits(rows: usize, chunks: usize) -> bool {
     rows * 16 <= slots_in(chunks * ROW_CHUNK) * 15
 }
 
-/// The number of chunks for so many rows, with some free slots.
+/// Returns the number of chunks that holds `rows` rows at a load factor of 3/4.
 fn least_chunks(rows: usize) -> usize {
     (rows * 4).div_ceil(ROW_CHUNK * 3)
 }
@@ -164,14 +163,14 @@ fn row_in(chunks: &[Arc<Chunk>], slot: u32) -> Option<&Row> {
     chunks.get(slot / ROW_CHUNK)?[slot % ROW_CHUNK].as_ref()
 }
 
-/// Replaces the content of a slot; returns the former one.
+/// Replaces the contents of a slot and returns the previous row.
 fn put(chunks: &mut [Arc<Chunk>], slot: u32, row: Option<Row>) -> Option<Row> {
     let slot = slot as usize;
     let chunk = Arc::make_mut(chunks.get_mut(slot / ROW_CHUNK)?);
     std::mem::replace(&mut chunk[slot % ROW_CHUNK], row)
 }
 
-/// The rows of a chunk; copies of them if the chunk is still shared.
+/// Moves the rows out of a chunk, or clones them if the chunk is shared.
 fn rows_of(mut chunk: Arc<Chunk>) -> impl Iterator<Item = Option<Row>> {
     (0..ROW_CHUNK).map(move |at| match Arc::get_mut(&mut chunk) {
         Some(chunk) => chunk[at].take(),

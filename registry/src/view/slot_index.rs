@@ -1,13 +1,13 @@
-//! Finds the slot of a row by the hash of its device.
+//! The index of a shard's hash table, which maps a device's hash to the slot of its row.
 //!
-//! This is the index of a hash table with open addressing. Its rows lie elsewhere; here is one byte
-//! for each slot, a tag that is a part of the hash. With a million rows the time of a look-up is
-//! that of its cache misses. The tags are small enough to stay in the cache, so that a look-up only
-//! has to fetch the row itself.
+//! The index stores one byte per slot, a tag taken from the hash, while the rows are stored
+//! separately. Slots are probed linearly in groups of 16, whose tags are compared together.
 //!
-//! An index of four bytes a row would cost a second cache miss.
+//! With a million rows, lookup time is dominated by cache misses. The tags are small enough to stay
+//! in the cache, so a lookup only misses on the row itself. An index of four bytes per row would
+//! add a second miss.
 
-/// Slots whose tags are compared at once.
+/// The number of slots whose tags are compared together.
 const GROUP: usize = 16;
 /// The tag of a free slot.
 const FREE: u8 = 0;
@@ -19,17 +19,16 @@ pub(super) struct SlotIndex {
 }
 
 impl SlotIndex {
-    /// An index of so many free slots, rounded down to a multiple of 16.
+    /// Creates an empty index. `slots` is rounded down to a multiple of 16.
     pub(super) fn with_slots(slots: usize) -> Self {
         Self { groups: vec![[FREE; GROUP]; slots_in(slots) / GROUP].into() }
     }
 
-    /// The number of slots.
     pub(super) fn slots(&self) -> usize {
         self.groups.len() * GROUP
     }
 
-    /// The slot with this hash for which `matches` is true.
+    /// Returns the slot with this hash's tag for which `matches` returns `true`.
     pub(super) fn find(&self, hash: u64, matches: impl Fn(u32) -> bool) -> Option<u32> {
         let mut at = self.home(hash);
         for _ in 0..self.groups.len() {
@@ -50,22 +49,22 @@ impl SlotIndex {
         None
     }
 
-    /// The first slot that [`Self::find`] would try, if it is in the first group of the probe
-    /// sequence.
+    /// Returns the first slot that [`Self::find`] would try, provided that it is in the first group
+    /// of the probe sequence.
     pub(super) fn first_candidate(&self, hash: u64) -> Option<u32> {
         let at = self.home(hash);
         let equal = equal(self.groups.get(at)?, tag(hash));
         (equal != 0).then(|| slot(at, equal))
     }
 
-    /// Where the row with this hash probably is: known without a look at the tags, and right for
-    /// more than half of all rows.
+    /// Predicts the slot for `hash` without reading the tags. The prediction is correct for more
+    /// than half of all rows.
     pub(super) fn likely_slot(&self, hash: u64) -> u32 {
         slot(self.home(hash), likely(hash))
     }
 
-    /// Takes a free slot in the first group of the probe sequence that has one: the likely one if
-    /// it is free. `None`: no slot is free.
+    /// Claims a free slot in the first group of the probe sequence that has one, preferring the
+    /// predicted position. Returns `None` if the index is full.
     pub(super) fn insert(&mut self, hash: u64) -> Option<u32> {
         let mut at = self.home(hash);
         for _ in 0..self.groups.len() {
@@ -81,9 +80,11 @@ impl SlotIndex {
         None
     }
 
-    /// Frees a slot. A search for a row that was inserted behind it must not end at the free slot:
-    /// such rows move up (Knuth 6.4, algorithm R). `hash_of` returns the hash of a slot's row;
-    /// `moved` is called for each move, with both slots.
+    /// Frees a slot using backward-shift deletion (Knuth 6.4, Algorithm R): rows that probed past
+    /// the slot's group move back, so that searches for them do not stop at the hole.
+    ///
+    /// `hash_of` returns the hash of the row in a slot, and `moved(from, to)` is called for each
+    /// move.
     pub(super) fn free(
         &mut self,
         mut hole: u32,
@@ -91,7 +92,7 @@ impl SlotIndex {
         mut moved: impl FnMut(u32, u32),
     ) {
         let mut group = hole as usize / GROUP;
-        // A search never goes on behind a group with a free slot.
+        // A search never continues past a group that has a free slot.
         let mut goes_on = !self.has_room(group);
         self.set(hole, FREE);
         let mut at = self.after(group);
@@ -112,7 +113,7 @@ impl SlotIndex {
         }
     }
 
-    /// The slots of a group that are not free.
+    /// Returns the occupied slots of a group.
     fn taken(&self, group: usize) -> impl Iterator<Item = u32> + use<> {
         let tags = self.groups[group];
         (0..GROUP).filter(move |at| tags[*at] != FREE).map(move |at| (group * GROUP + at) as u32)
@@ -127,13 +128,13 @@ impl SlotIndex {
         equal(&self.groups[group], FREE) != 0
     }
 
-    /// The number of steps from one group to another in a probe sequence.
+    /// Returns the number of probe steps from one group to another.
     fn distance(&self, from: usize, to: usize) -> usize {
         if to >= from { to - from } else { to + self.groups.len() - from }
     }
 
-    /// The first group of a probe sequence: the low bits of the hash, scaled to the number of
-    /// groups, which need not be a power of two.
+    /// Returns the first group of the probe sequence, by scaling the low 32 bits of the hash to the
+    /// number of groups, which need not be a power of two.
     fn home(&self, hash: u64) -> usize {
         ((u64::from(hash as u32) * self.groups.len() as u64) >> 32) as usize
     }
@@ -143,28 +144,29 @@ impl SlotIndex {
     }
 }
 
-/// The number of slots that an index for so many rows has.
+/// Returns the number of usable slots in a table with space for `room` rows.
 pub(super) const fn slots_in(room: usize) -> usize {
     room / GROUP * GROUP
 }
 
-/// The highest bits of a hash. The lowest ones choose the group, and others the shard.
+/// Takes the tag from the top byte of the hash. The low bits select the group, and the middle bits
+/// the shard.
 fn tag(hash: u64) -> u8 {
     ((hash >> 56) as u8).max(FREE + 1)
 }
 
-/// A mask of the slot that a row with this hash takes in its group if it can. These bits of the hash
-/// have no other use.
+/// Returns a mask of the preferred slot within a group, taken from hash bits that have no other
+/// use.
 fn likely(hash: u64) -> u16 {
     1 << ((hash >> 40) as usize % GROUP)
 }
 
-/// A mask of the tags that equal this one.
+/// Returns a mask of the slots whose tag equals `tag`.
 fn equal(group: &[u8; GROUP], tag: u8) -> u16 {
     (0..GROUP).fold(0, |bits, at| bits | (u16::from(group[at] == tag) << at))
 }
 
-/// The slot of the lowest bit of a mask.
+/// Returns the slot of the lowest set bit in `bits`.
 fn slot(group: usize, bits: u16) -> u32 {
     (group * GROUP) as u32 + bits.trailing_zeros()
 }
@@ -204,7 +206,7 @@ mod tests {
         }
     }
 
-    /// Hashes that fall into few groups and have few tags.
+    /// Returns hashes that collide heavily, in few groups and with few distinct tags.
     fn hash(number: u64) -> u64 {
         let mixed = number.wrapping_mul(0x9e37_79b9_7f4a_7c15);
         (mixed & 0x0300_0000_0000_0000) | number << 33 | (mixed >> 40 & 0x3) << 30

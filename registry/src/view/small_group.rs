@@ -1,5 +1,5 @@
-//! The devices of a small group, all as one entry left them. They are found by the index of groups:
-//! a call to ten devices must not read ten million rows.
+//! Lists the devices of a small group as of one log index. It uses the group index, so that a call
+//! to ten devices does not scan ten million rows.
 
 use compact_str::CompactString;
 
@@ -7,8 +7,10 @@ use super::{device_class::DeviceClass, tables::Tables};
 use crate::{limits::GROUP_ROWS_AT_ONCE, model::ids::LogIndex};
 
 impl Tables {
-    /// The ids of a group's devices whose class is selected, in no order, and the index of the last
-    /// entry applied. `None`: there are too many to hold up the next entry for them.
+    /// Returns the applied index and the ids of the group's devices in the selected classes, in
+    /// arbitrary order.
+    ///
+    /// Blocks the next entry while reading, and returns `None` if the group is too large for that.
     pub(super) fn small_group(
         &self,
         namespace: &str,
@@ -19,7 +21,8 @@ impl Tables {
         let groups = self.groups.read();
         let (mut classes, mut size) = (Vec::new(), 0);
         for class in groups.group(namespace, group).into_iter().flat_map(|group| group.classes()) {
-            // A class counts as well: where each device has a label of its own, there are many.
+            // Count classes towards the limit too. There are many if each device has a unique
+            // label.
             size += 1;
             if is_selected(class) {
                 size += class.count() as usize;

@@ -1,4 +1,4 @@
-//! The values that the read side returns. They are small and hold no lock.
+//! The values returned by the read API. They are small and hold no locks.
 
 use std::sync::Arc;
 
@@ -13,156 +13,136 @@ use crate::model::{
     record::RecordOwner,
 };
 
-/// A node.
+/// A node's record in the registry.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct NodeView {
-    /// Its id.
     pub id: NodeId,
-    /// Its stable name.
+    /// The node's name, which is stable across restarts.
     pub name: CompactString,
-    /// The id of its data folder.
+    /// The id of the node's data directory.
     pub storage: StorageId,
-    /// Where it is reached.
     pub addresses: Addresses,
-    /// The version that it runs; empty: it was never up.
+    /// The Rollcall version, or empty if the node has never been up.
     pub version: CompactString,
-    /// Its current or last incarnation; 0: it was never up.
+    /// The current or most recent incarnation, or 0 if the node has never been up.
     pub incarnation: Incarnation,
-    /// The start in which it last registered.
+    /// The boot counter of the latest registration.
     pub boot: BootCounter,
-    /// True if the incarnation has not ended: its sessions are valid.
+    /// Whether the incarnation is live, and hence whether its sessions are valid.
     pub up: bool,
-    /// True if it is about to stop, and takes no new devices and calls.
+    /// Whether the node is about to stop and accepts no new devices or calls.
     pub draining: bool,
-    /// The least that its disk must hold, as leaders noted it when its incarnations ended.
+    /// The minimum log position that the node's disk must have, as recorded by the leader whenever
+    /// an incarnation ended.
     pub min_log_position: Option<LogFloor>,
-    /// How it may become a voter.
     pub promotion: Promotion,
-    /// The newest feature level that it supports, as it reported last.
+    /// The newest feature level that the node last reported as supported.
     pub feature_level: FeatureLevel,
 }
 
-/// A device.
+/// A device's record and session.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct DeviceView {
-    /// Its namespace and id.
     pub key: DeviceKey,
-    /// The profile that counts: the device's own, with what is assigned over it.
+    /// The effective profile: the announced one with the assignment applied.
     pub profile: Arc<Profile>,
-    /// True if calls to the device are allowed.
+    /// Whether the device may be called.
     pub enabled: bool,
-    /// The valid session, if there is one.
+    /// The valid session, if any.
     pub session: Option<SessionView>,
-    /// Who owns the record. If the device does: since when it has had no valid session.
+    /// For a device-owned record, includes when the device lost its last valid session.
     pub owner: RecordOwner,
-    /// The node that went down with its last session.
+    /// The holder of the last session, if that session ended because the node went down.
     pub lost_with: Option<NodeId>,
 }
 
-/// A valid session: its holder is up.
+/// A valid session, meaning one whose holder is up.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub struct SessionView {
     /// The holder.
     pub node: NodeId,
     /// The holder's incarnation.
     pub incarnation: Incarnation,
-    /// The session's epoch.
     pub epoch: Epoch,
     /// The agent process.
     pub instance: InstanceId,
-    /// Orders the attaches of that process.
+    /// Orders the attaches of one agent process.
     pub attach_number: AttachNumber,
 }
 
 impl SessionView {
-    /// What identifies the session.
+    /// Returns the fields that identify the session.
     pub fn reference(&self) -> SessionRef {
         let Self { node, incarnation, epoch, instance, .. } = *self;
         SessionRef { node, incarnation, epoch, instance }
     }
 }
 
-/// How a call reaches a device that it names.
+/// The route for a call to a specific device.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub enum Route {
-    /// Through the holder of the device's session, which is up.
-    Held {
-        /// The session.
-        session: SessionView,
-        /// The device's profile.
-        profile: Arc<Profile>,
-    },
-    /// Not at all: the device is not connected, or not known.
+    /// The device has a valid session, so the call goes to its holder.
+    Held { session: SessionView, profile: Arc<Profile> },
+    /// The device is not connected or does not exist.
     NotConnected,
-    /// Not at all: an administrator disabled the device.
-    Disabled {
-        /// The device's profile.
-        profile: Arc<Profile>,
-    },
+    /// An administrator has disabled the device.
+    Disabled { profile: Arc<Profile> },
 }
 
-/// The devices of a group on one node that match a query.
+/// The matching devices of a group that one node holds.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub struct GroupHolder {
-    /// The node that holds them.
     pub node: NodeId,
-    /// The number of devices; at least 1.
+    /// The number of devices, at least 1.
     pub devices: u32,
-    /// The number of calls that they take at once, all together.
+    /// The sum of the devices' capacities.
     pub capacity: u64,
 }
 
 /// A connected device of a group.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct Member {
-    /// Its id.
     pub device: CompactString,
-    /// Its session.
     pub session: SessionView,
-    /// The number of calls that it takes at once.
+    /// The maximum number of concurrent calls.
     pub capacity: u32,
 }
 
-/// The result of a query for the devices of a group.
+/// The result of a group lookup.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub enum GroupMatch {
-    /// There are matching devices.
+    /// At least one device matches.
     Found,
-    /// No connected device of the group has the labels.
+    /// No connected device of the group matches the labels.
     NoDevice,
-    /// Connected devices have the labels, but none offers the action.
+    /// Some connected devices match the labels, but none offers the action.
     ActionUnknown,
 }
 
-/// Selects the devices of a list.
+/// Filters a device listing. A device must match every field that is set.
 #[derive(Debug, Clone, Default)]
 pub struct DeviceFilter<'a> {
-    /// Only devices of this group.
     pub group: Option<&'a str>,
-    /// Only devices with all of these labels.
     pub labels: Vec<(&'a str, &'a str)>,
-    /// Only devices that this node holds.
+    /// The holder of the device's session.
     pub node: Option<NodeId>,
-    /// Only connected devices.
     pub connected_only: bool,
-    /// Only devices that are not connected.
     pub disconnected_only: bool,
-    /// Only devices whose id has this part, whatever the case of its ASCII letters; empty: any.
+    /// A substring of the device id, compared ignoring ASCII case.
     pub id_contains: &'a str,
 }
 
-/// A group with its devices.
+/// A summary of a group's devices.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct GroupView {
-    /// Its name.
     pub name: CompactString,
     /// The number of connected devices.
     pub connected: u64,
-    /// The number of calls that they take at once, all together.
+    /// The sum of the connected devices' capacities.
     pub capacity: u64,
     /// The number of devices, connected or not.
     pub devices: u64,
-    /// The actions that connected devices offer, sorted; at most
+    /// The sorted actions that connected devices offer, at most
     /// [`GROUP_ACTIONS`](crate::limits::GROUP_ACTIONS).
     pub actions: Vec<CompactString>,
 }
@@ -170,8 +150,8 @@ pub struct GroupView {
 /// The size of the registry.
 #[derive(Debug, Clone, Copy, Default, PartialEq, Eq)]
 pub struct Counts {
-    /// Known devices.
+    /// The number of device records.
     pub devices: u64,
-    /// Valid sessions.
+    /// The number of valid sessions.
     pub sessions: u64,
 }

@@ -1,4 +1,4 @@
-//! The writer of the tables: keeps rows, device classes, groups and counts consistent.
+//! The write path of the tables, which keeps rows, device classes, groups and counts consistent.
 
 use std::sync::{Arc, atomic::Ordering};
 
@@ -16,32 +16,31 @@ use crate::model::{
     record::RecordOwner,
 };
 
-/// The entry of a device in the tables, with or without a row.
+/// The result of looking up a device for modification. The row may not exist.
 pub(crate) struct RowEntry {
     hash: u64,
     found: Option<(RowNumber, Row)>,
 }
 
 impl RowEntry {
-    /// The row, if there is one.
     pub(crate) fn row(&self) -> Option<&Row> {
         self.found.as_ref().map(|(_, row)| row)
     }
 }
 
-/// The content of a row.
+/// The values to store in a row.
 pub(crate) struct RowContent {
     pub(crate) epoch: Epoch,
     pub(crate) instance: InstanceId,
     pub(crate) attach_number: AttachNumber,
-    /// The device's own profile.
+    /// The announced profile, before the assignment is applied.
     pub(crate) profile: Arc<Profile>,
     pub(crate) owner: RecordOwner,
     pub(crate) holder: Option<Arc<Holder>>,
 }
 
 impl RowContent {
-    /// The content of a row.
+    /// Copies the values of an existing row.
     pub(crate) fn of(row: &Row) -> Self {
         Self {
             epoch: row.epoch,
@@ -53,13 +52,13 @@ impl RowContent {
         }
     }
 
-    /// The same content with the session closed at that time.
+    /// Closes the session, recording `at` as the disconnect time.
     pub(crate) fn closed(self, at: UnixMillis) -> Self {
         Self { owner: self.owner.away_since(at), holder: None, ..self }
     }
 }
 
-/// The only writer of the tables.
+/// The single writer of the tables.
 #[derive(Debug)]
 pub(crate) struct Writer {
     tables: Arc<Tables>,
@@ -67,38 +66,37 @@ pub(crate) struct Writer {
 }
 
 impl Writer {
-    /// A writer of new, empty tables.
+    /// Creates a writer with empty tables.
     pub(crate) fn new() -> Self {
         Self { tables: Arc::new(Tables::new()), classes: DeviceClasses::default() }
     }
 
-    /// The tables that it writes.
     pub(crate) fn tables(&self) -> &Arc<Tables> {
         &self.tables
     }
 
-    /// The number of profiles in memory.
+    /// Returns the number of interned profiles.
     pub(crate) fn profiles(&self) -> usize {
         self.classes.profiles()
     }
 
-    /// All device classes, in no order.
+    /// Iterates over all device classes in arbitrary order.
     pub(crate) fn classes(&self) -> impl Iterator<Item = &Arc<DeviceClass>> {
         self.classes.iter()
     }
 
-    /// The profile of some rows that equals this one, or this one if there is none.
+    /// Returns the interned profile equal to `profile`, or `profile` itself if there is none.
     pub(crate) fn shared(&self, profile: &Arc<Profile>) -> Arc<Profile> {
         self.classes.shared(profile)
     }
 
-    /// Brings the rows of up to [`crate::limits::LOOKUP_BATCH`] devices into the processor's cache,
-    /// before they change.
+    /// Prefetches the rows of up to [`crate::limits::LOOKUP_BATCH`] devices into the CPU cache
+    /// before they are modified.
     pub(crate) fn prefetch<'k>(&self, keys: impl Iterator<Item = &'k DeviceKey>) {
         drop(self.tables.prefetch(keys.map(|key| (key.namespace.as_str(), key.device.as_str()))));
     }
 
-    /// Looks up a device, to change it.
+    /// Looks up a device for a subsequent [`Self::put`] or [`Self::remove`].
     pub(crate) fn find(&self, key: &DeviceKey) -> RowEntry {
         let hash = self.tables.hash_of(&key.namespace, &key.device);
         let number = Tables::shard_of(hash);
@@ -109,8 +107,8 @@ impl Writer {
         RowEntry { hash, found }
     }
 
-    /// Writes the row of a device. `entry` must come from [`Self::find`], with no other change
-    /// since. Returns the profile that counts.
+    /// Inserts or replaces a device's row and returns its effective profile. `entry` must come from
+    /// [`Self::find`], with no intervening write.
     pub(crate) fn put(&mut self, entry: RowEntry, key: &DeviceKey, content: RowContent) -> Arc<Profile> {
         let RowContent { epoch, instance, attach_number, profile, owner, holder } = content;
         let assigned = match &owner {
@@ -137,12 +135,12 @@ impl Writer {
         Arc::clone(&class.profile)
     }
 
-    /// Removes the row of a device, if it has one. `entry` must come from [`Self::find`], with no
-    /// other change since.
+    /// Removes a device's row, if it exists. `entry` must come from [`Self::find`], with no
+    /// intervening write.
     pub(crate) fn remove(&mut self, entry: RowEntry) {
         let Some((number, old)) = entry.found else { return };
         let shard = number.shard();
-        // First, as the next row that moves may get its number.
+        // Do this first, because a row that moves below may take over the number.
         self.remove_member(&old.class, number);
         let mut rows = self.tables.shards[shard].0.write();
         for moved in rows.remove(number.slot(), |row| self.tables.hash_of_row(row)) {
@@ -162,8 +160,8 @@ impl Writer {
         RowNumber::new(shard, slot)
     }
 
-    /// Updates the classes of rows that have moved. Call this with the shard locked, so that no
-    /// reader finds another row there.
+    /// Updates the classes of moved rows. Must be called with the shard locked, so that no reader
+    /// follows a stale number to the wrong row.
     fn renumber(&self, shard: usize, mut moves: Vec<Move>) {
         if moves.is_empty() {
             return;

@@ -1,4 +1,4 @@
-//! Assembles entries from chunks, which come in the order of their keys.
+//! Reassembles entries from chunks, which must be supplied in key order.
 
 use bytes::BytesMut;
 
@@ -10,7 +10,7 @@ pub(super) struct Assembler {
     incomplete: Option<IncompleteEntry>,
 }
 
-/// A large entry of which some parts were read.
+/// A split entry of which only some parts have been read.
 #[derive(Debug)]
 struct IncompleteEntry {
     log_id: StoredLogId,
@@ -19,7 +19,7 @@ struct IncompleteEntry {
 }
 
 impl Assembler {
-    /// The entries that this chunk completes.
+    /// Adds a chunk and returns the entries that it completes.
     pub(super) fn push(&mut self, chunk: Chunk) -> Result<Vec<StoredEntry>, BadChunk> {
         match chunk {
             Chunk::Packed(_) if self.incomplete.is_some() => {
@@ -30,7 +30,7 @@ impl Assembler {
         }
     }
 
-    /// True if parts of the last entry are missing so far.
+    /// Returns whether the last entry is still missing parts.
     pub(super) fn is_incomplete(&self) -> bool {
         self.incomplete.is_some()
     }

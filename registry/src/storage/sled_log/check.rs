@@ -1,8 +1,8 @@
-//! Checks the whole log at start: every checksum, and that no entry is missing. A torn end is cut
-//! off; any other damage is an error.
+//! Verifies the whole log at startup: every checksum must match and no entry may be missing.
 //!
-//! The watermark distinguishes them: every acknowledged entry must be intact. After it, bad chunks
-//! are a torn end if no good ones follow, and damage otherwise.
+//! A crash can leave a torn tail, which is safe to remove; any other damage is an error. The
+//! watermark tells the two apart. Every acknowledged entry must be intact. Beyond the watermark,
+//! bad chunks are a torn tail unless valid chunks follow them.
 
 use super::{
     assemble::Assembler,
@@ -17,23 +17,23 @@ use crate::storage::{
     log_size::LogSizeIndex,
 };
 
-/// The content of a log that has passed the check.
+/// The state recovered from a verified log.
 #[derive(Debug)]
 pub(super) struct CheckedLog {
     pub(super) state: LogState,
     pub(super) vote: Option<StoredVote>,
     pub(super) committed: Option<StoredLogId>,
     pub(super) sequence: u64,
-    /// The first index, if nothing was purged.
+    /// The first index of the log, if nothing has been purged.
     pub(super) first: u64,
     pub(super) sizes: LogSizeIndex,
-    /// The chunk with the first entry, if something was purged.
+    /// The chunk that contains the first retained entry, if entries have been purged.
     pub(super) begins: Option<ChunkKey>,
-    /// The keys of a torn end, which are to be removed.
+    /// The keys of a torn tail, which the caller must remove.
     pub(super) torn: Vec<ChunkKey>,
 }
 
-/// Checks the log against the acknowledged writes.
+/// Verifies the log against the watermark `acknowledged`.
 pub(super) fn check(
     dir: &DataDir,
     tree: &sled::Tree,
@@ -72,7 +72,7 @@ fn record<R: Record>(
         .transpose()
 }
 
-/// A scan of all chunks up to the first bad one.
+/// A scan of the chunks that stops at the first bad one.
 struct Scan {
     /// The index of the next entry.
     expected: u64,
@@ -95,7 +95,7 @@ impl Scan {
                 .and_then(|chunk| assembler.push(chunk))
                 .and_then(|entries| entries.iter().try_for_each(|entry| self.take(entry)));
             if let Err(bad) = taken {
-                // Damage in purged entries does not matter.
+                // Corruption in purged entries is harmless.
                 if key.index >= self.expected || self.last.is_some_and(|last| key.index > last.index) {
                     self.bad = Some(bad);
                     return Ok(self);
@@ -123,10 +123,10 @@ impl Scan {
         Ok(())
     }
 
-    /// The keys of a torn end, if there is one.
+    /// Returns the keys of the torn tail, if there is one.
     ///
     /// # Errors
-    /// The log is damaged elsewhere.
+    /// Fails if the damage is not a torn tail.
     fn torn_end(
         &self,
         dir: &DataDir,
@@ -163,7 +163,7 @@ impl Scan {
     }
 }
 
-/// All chunks with this or a higher first index.
+/// Iterates over the chunks whose first index is at least `index`.
 fn chunks_from(
     tree: &sled::Tree,
     index: u64,

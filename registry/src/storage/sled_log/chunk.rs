@@ -1,11 +1,16 @@
-//! Chunks: sled's values, with the log's entries. Each has at most [`limits::LOG_VALUE_BYTES`], and
-//! a CRC-32C over key and value.
+//! The format of chunks, the sled values that store log entries.
 //!
-//! A packed chunk has several entries with consecutive indexes, of which the first is in the key:
-//! format 1 (u8), kind 0 (u8), count (u8), then for each entry term (u64), leader (u64), length
-//! (u32) and bytes. An entry that is too large for one chunk is split into parts: format 1, kind 1,
-//! number of parts (u16), term, leader, length of the whole entry (u32), and the part's bytes. Both
-//! end with the checksum (u32). All numbers are little-endian.
+//! A chunk is at most [`limits::LOG_VALUE_BYTES`] long. A *packed* chunk holds several entries with
+//! consecutive indexes, the first of which is in the key. An entry that is too large for one chunk
+//! is split into *parts*.
+//!
+//! ```text
+//! packed: format=1 (u8) | kind=0 (u8) | count (u8) | count x (head | bytes) | checksum (u32)
+//! part:   format=1 (u8) | kind=1 (u8) | number of parts (u16) | head | bytes | checksum (u32)
+//! head:   term (u64) | leader (u64) | length of the whole entry (u32)
+//! ```
+//!
+//! Integers are little-endian. The checksum is a CRC-32C over the key and the preceding bytes.
 
 use bytes::{BufMut, Bytes, BytesMut};
 
@@ -28,16 +33,15 @@ const PART_ROOM: usize = limits::LOG_VALUE_BYTES - PART_HEAD - CHECKSUM;
 const _: () = assert!(limits::LOG_CHUNK_ENTRIES <= u8::MAX as usize);
 const _: () = assert!(limits::LOG_ENTRY_BYTES / PART_ROOM < u16::MAX as usize);
 
-/// The content of a chunk.
+/// A decoded chunk.
 #[derive(Debug, PartialEq, Eq)]
 pub(super) enum Chunk {
-    /// Whole entries.
+    /// One or more whole entries.
     Packed(Vec<StoredEntry>),
-    /// A part of a large entry.
     Part(Part),
 }
 
-/// A part of a large entry.
+/// One part of a split entry.
 #[derive(Debug, PartialEq, Eq)]
 pub(super) struct Part {
     pub(super) log_id: StoredLogId,
@@ -47,14 +51,14 @@ pub(super) struct Part {
     pub(super) bytes: Bytes,
 }
 
-/// The reason for which a chunk cannot be read.
+/// The reason why a chunk is invalid.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(super) struct BadChunk(pub(super) &'static str);
 
-/// A chunk with its key.
+/// An encoded chunk and its key.
 pub(super) type KeyAndValue = (ChunkKey, Bytes);
 
-/// Packs entries, whose indexes are consecutive, into chunks.
+/// Encodes entries with consecutive indexes as chunks.
 pub(super) fn pack(entries: &[StoredEntry]) -> Vec<KeyAndValue> {
     let mut chunks = Vec::with_capacity(entries.len() / limits::LOG_CHUNK_ENTRIES + 1);
     let mut rest = entries;
@@ -71,7 +75,7 @@ pub(super) fn pack(entries: &[StoredEntry]) -> Vec<KeyAndValue> {
     chunks
 }
 
-/// The number of entries from the first on that fit into one chunk.
+/// Returns how many leading entries fit in one chunk.
 fn fitting(entries: &[StoredEntry]) -> usize {
     let mut room = PACKED_ROOM;
     entries
@@ -130,7 +134,7 @@ fn checksum(key: ChunkKey, body: &[u8]) -> u32 {
 }
 
 impl Chunk {
-    /// Reads a chunk and checks it.
+    /// Verifies a chunk's checksum and decodes it.
     pub(super) fn decode(key: ChunkKey, value: &[u8]) -> Result<Self, BadChunk> {
         let at = value.len().checked_sub(CHECKSUM).ok_or(BadChunk("it is too short"))?;
         let (body, sum) = value.split_at(at);
@@ -140,7 +144,7 @@ impl Chunk {
         Self::read(key, body)
     }
 
-    /// Reads a chunk whose checksum is right.
+    /// Decodes a chunk body, without the checksum.
     fn read(key: ChunkKey, body: &[u8]) -> Result<Self, BadChunk> {
         let mut body = Reader(Bytes::copy_from_slice(body));
         if body.u8()? != FORMAT {
@@ -153,7 +157,7 @@ impl Chunk {
         }
     }
 
-    /// The index of the last entry in the chunk.
+    /// Returns the index of the last entry in the chunk.
     pub(super) fn last_index(&self) -> u64 {
         match self {
             Self::Packed(entries) => entries.last().map_or(0, |entry| entry.log_id.index),
@@ -162,8 +166,8 @@ impl Chunk {
     }
 }
 
-/// True if a chunk may have these bytes before its checksum. Fuzz tests use it, because random
-/// bytes never have a right checksum.
+/// Returns whether `body` decodes as a chunk, skipping the checksum. For fuzz tests, whose random
+/// input would never pass the checksum.
 pub fn reads_chunk(body: &[u8]) -> bool {
     Chunk::read(ChunkKey::first_of(1), body).is_ok()
 }

@@ -1,7 +1,7 @@
-//! The writer's side of the log on disk: collects changes, writes them, and makes them durable.
+//! The writer's access to sled: buffers changes, writes them in order, and makes them durable.
 //!
-//! Purged entries leave the disk in small steps between appends: removed at once, a long log would
-//! hold up the writer, and with it the leader's heartbeats.
+//! Purged entries are deleted incrementally between appends. Deleting a long log in one step would
+//! stall the writer, and with it the leader's heartbeats.
 
 use std::{sync::Arc, time::Instant};
 
@@ -28,22 +28,22 @@ pub(super) struct Disk {
     pub(super) data_file: Box<dyn SyncFile>,
     pub(super) data_path: std::path::PathBuf,
     pub(super) watermark: Watermark,
-    /// Readers lock it while they read several keys, so that none of them is removed meanwhile.
+    /// Held shared by readers during a scan, and exclusively by the writer while it deletes keys.
     pub(super) removals: Arc<RwLock<()>>,
     pub(super) fsync_seconds: Histogram,
-    /// About the number of bytes written since the last fsync.
+    /// The approximate number of bytes written since the last fsync.
     pub(super) unsynced: usize,
     pub(super) written: Acknowledged,
-    /// The first index, if nothing was purged.
+    /// The first index of the log, if nothing has been purged.
     pub(super) first: u64,
-    /// Chunks before this key are purged, but some are still on disk.
+    /// If set, purged chunks before this key remain to be deleted.
     pub(super) sweep_upto: Option<ChunkKey>,
     /// The number of chunks written since the last sweep.
     pub(super) added: usize,
     pub(super) batch: WriteBatch,
 }
 
-/// Changes for the next write, in their order. `None` removes a key.
+/// The buffered changes for the next write, in order. A value of `None` deletes the key.
 #[derive(Default)]
 pub(super) struct WriteBatch {
     changes: Vec<(sled::IVec, Option<sled::IVec>)>,
@@ -64,7 +64,7 @@ impl WriteBatch {
 }
 
 impl Disk {
-    /// Adds entries, which follow the last one, to the next write.
+    /// Buffers entries that directly follow the last one.
     pub(super) fn append(&mut self, entries: &[StoredEntry]) -> Result<(), StorageError> {
         self.set_first(entries);
         for (key, value) in chunk::pack(entries) {
@@ -80,7 +80,8 @@ impl Disk {
         Ok(())
     }
 
-    /// Stores the first index of an empty log, so that lost first entries are noticed.
+    /// Records the first index when appending to an empty log, so that the loss of the first
+    /// entries can be detected.
     fn set_first(&mut self, entries: &[StoredEntry]) {
         let Some(first) = entries.first().map(|entry| entry.log_id.index) else { return };
         if self.written.next_index == 0 && self.first != first {
@@ -89,12 +90,12 @@ impl Disk {
         }
     }
 
-    /// Adds the vote to the next write.
+    /// Buffers the vote.
     pub(super) fn set_vote(&mut self, vote: StoredVote) {
         self.batch.insert(keyspaces::VOTE, &vote.to_sealed());
     }
 
-    /// Adds the committed entry to the next write.
+    /// Buffers the commit position.
     pub(super) fn set_committed(&mut self, committed: Option<StoredLogId>) {
         match committed {
             Some(committed) => self.batch.insert(keyspaces::COMMITTED, &committed.to_sealed()),
@@ -102,7 +103,8 @@ impl Disk {
         }
     }
 
-    /// Removes all entries after `last`, the last one first, so that a crash never leaves a gap.
+    /// Removes all entries after `last`. Deletes from the end backwards, so that a crash never
+    /// leaves a gap.
     pub(super) fn truncate_after(&mut self, last: Option<StoredLogId>) -> Result<(), StorageError> {
         let next_index = last.map_or(0, |last| last.index + 1);
         self.write()?;
@@ -119,7 +121,7 @@ impl Disk {
         self.write()
     }
 
-    /// Rewrites the chunk with this entry without the entries after it.
+    /// Rewrites the chunk that contains `index`, dropping the entries after it.
     fn cut_chunk_after(&mut self, index: u64) -> Result<(), StorageError> {
         let before = ChunkKey::first_of(0).to_bytes()..=ChunkKey::last_of(index).to_bytes();
         let Some((key, chunk)) = self.tree.range(before).next_back().transpose()?.and_then(decode) else {
@@ -136,9 +138,8 @@ impl Disk {
         Ok(())
     }
 
-    /// Marks all entries up to `upto` as purged with the next write. [`Self::sweep`] removes their
-    /// chunks later. A chunk that also has later entries stays, and its purged entries are not read
-    /// any more.
+    /// Buffers a marker that purges all entries up to `upto`. [`Self::sweep`] deletes their chunks
+    /// later. A chunk that also holds later entries is kept, and readers skip its purged entries.
     pub(super) fn purge(&mut self, upto: StoredLogId) -> Result<(), StorageError> {
         self.write()?;
         self.sweep_upto = Some(self.first_kept(upto.index)?);
@@ -147,7 +148,7 @@ impl Disk {
         Ok(())
     }
 
-    /// The key of the chunk with the entry after `purged`. Reads no values.
+    /// Returns the key of the chunk that contains the entry after `purged`. Reads only keys.
     fn first_kept(&self, purged: u64) -> Result<ChunkKey, StorageError> {
         let next = purged + 1;
         if next >= self.written.next_index {
@@ -156,7 +157,7 @@ impl Disk {
         Ok(chunk_of(&self.tree, next)?)
     }
 
-    /// Adds the removal of some purged chunks, from the first one on, to the next write.
+    /// Buffers the deletion of a bounded number of purged chunks, oldest first.
     pub(super) fn sweep(&mut self) -> Result<(), StorageError> {
         let keys = limits::LOG_SWEEP_KEYS.max(2 * std::mem::take(&mut self.added));
         let Some(end) = self.sweep_upto else { return Ok(()) };
@@ -172,12 +173,12 @@ impl Disk {
         Ok(())
     }
 
-    /// True if there are purged chunks left.
+    /// Returns whether purged chunks remain to be deleted.
     pub(super) fn is_sweeping(&self) -> bool {
         self.sweep_upto.is_some()
     }
 
-    /// Removes the chunks of a torn end, the last one first.
+    /// Deletes the chunks of a torn tail, from the end backwards.
     pub(super) fn cut(&mut self, torn: &[ChunkKey]) -> Result<(), StorageError> {
         for key in torn.iter().rev() {
             self.batch.remove(&key.to_bytes());
@@ -190,12 +191,12 @@ impl Disk {
         if self.batch.removals >= limits::LOG_WRITE_DELETES { self.write() } else { Ok(()) }
     }
 
-    /// Writes the collected changes. They are durable only after [`Self::sync`].
+    /// Writes the buffered changes to sled. They are not durable until [`Self::sync`].
     ///
-    /// sled keeps the order of changes, so a crash leaves the first few of them. Each change must
-    /// therefore be harmless without the later ones: half an entry is a torn end, a truncation
-    /// begins with the last entry, and the sequence comes last. sled's own batches are atomic, but
-    /// each costs a further write with a wait for the disk.
+    /// sled preserves write order, so a crash leaves a prefix of the changes, and every prefix must
+    /// be valid: a partial entry is a torn tail, truncation starts from the last entry, and the
+    /// sequence number is written last. sled's atomic batches are not used, because each costs an
+    /// extra write that waits for the disk.
     fn write(&mut self) -> Result<(), StorageError> {
         if self.batch.changes.is_empty() {
             return Ok(());
@@ -223,10 +224,10 @@ impl Disk {
         Ok(())
     }
 
-    /// Makes everything written durable.
+    /// Flushes sled and fsyncs its data file.
     fn make_durable(&mut self) -> Result<(), StorageError> {
-        // sled's own flush ends with sync_file_range, which a killed process survives, but a power
-        // cut does not.
+        // sled's flush ends with `sync_file_range`, which survives a process crash but not a power
+        // failure.
         self.tree.flush()?;
         let began = Instant::now();
         self.data_file.sync_data().map_err(StorageError::io("sync", &self.data_path))?;
@@ -235,7 +236,7 @@ impl Disk {
         Ok(())
     }
 
-    /// Writes the collected changes and makes everything durable.
+    /// Writes the buffered changes, makes them durable, and advances the watermark.
     pub(super) fn sync(&mut self) -> Result<(), StorageError> {
         self.write()?;
         if self.written == self.watermark.acknowledged() {
@@ -246,7 +247,8 @@ impl Disk {
     }
 }
 
-/// Decodes a chunk with its key; `None` if it is damaged or not a chunk.
+/// Decodes a key and its chunk. Returns `None` if the chunk is corrupt or the key is not a chunk
+/// key.
 fn decode((key, value): (sled::IVec, sled::IVec)) -> Option<(ChunkKey, Chunk)> {
     let key = ChunkKey::from_bytes(&key)?;
     Chunk::decode(key, &value).ok().map(|chunk| (key, chunk))

@@ -1,4 +1,5 @@
-//! The first failure of a store. It stays, every operation sees it, and the process stops for it.
+//! The poison state of a log store. The first failure is permanent: every later operation returns
+//! it, and the process must stop.
 
 use std::sync::Arc;
 
@@ -10,8 +11,8 @@ use crate::storage::StorageError;
 pub(in crate::storage) struct Fault(SetOnce<StorageError>);
 
 impl Fault {
-    /// Poisons the store; only the first failure counts. Returns the error for the operations that
-    /// wait.
+    /// Poisons the store, keeping only the first error. Returns the error to report to pending
+    /// operations.
     pub(in crate::storage) fn set(&self, error: StorageError) -> StorageError {
         if self.0.set(error.clone()).is_ok() {
             tracing::error!(%error, "the log store failed, nothing is acknowledged any more");
@@ -27,7 +28,7 @@ impl Fault {
         }
     }
 
-    /// Resolves when the store is poisoned.
+    /// Waits until the store is poisoned.
     pub(in crate::storage) async fn wait(&self) -> StorageError {
         self.0.wait().await.clone()
     }

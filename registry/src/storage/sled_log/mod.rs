@@ -1,6 +1,20 @@
-//! The durable log, on sled 0.34. Four rules make it safe and fast: a real fsync after each flush,
-//! values of at most 6 KiB, many entries in each value, and one writer that syncs once for all
-//! waiting writes.
+//! The durable Raft log, stored in sled 0.34.
+//!
+//! sled alone does not provide the durability that Raft requires, so this module adds the
+//! following:
+//!
+//! - Every flush is followed by a real fsync of sled's data file, because sled's own flush does not
+//!   survive a power failure (`disk`).
+//! - Values are at most 6 KiB, because sled stores larger ones in files that it never syncs. Small
+//!   entries are packed into one value, and large ones are split (`chunk`).
+//! - A separate file records the last acknowledged write, because sled silently drops everything
+//!   after a corrupt record (`watermark`). The whole log is verified against it at startup
+//!   (`check`).
+//!
+//! All writes go through one queue to a dedicated thread, which commits the queued writes as a
+//! group with a single fsync (`writer`). Until then, appended entries are readable from memory
+//! (`window`), so the leader can replicate them while they are being written. Any failure poisons
+//! the log (`fault`).
 
 mod assemble;
 mod check;
@@ -41,8 +55,8 @@ use self::{
 use super::{Completion, DataDir, LogBackend, LogState, StorageError, StoredEntry, StoredLogId, StoredVote};
 use crate::limits;
 
-/// A handle of the log. Cheap to clone. The log closes when the last handle is dropped, or with
-/// [`Self::close`].
+/// A handle to the log. Cheap to clone. The log is closed by [`Self::close`] or when the last
+/// handle is dropped.
 #[derive(Clone)]
 pub struct SledLog {
     shared: Arc<Shared>,
@@ -58,17 +72,17 @@ impl fmt::Debug for SledLog {
 }
 
 impl SledLog {
-    /// Opens the log of this folder, or creates an empty one. Reads and checks all of it. Blocks.
+    /// Opens or creates the log in `dir` and verifies all of it. Performs blocking I/O.
     ///
     /// # Errors
-    /// [`StorageError::Damaged`] if an acknowledged write is missing or damaged,
-    /// [`StorageError::Io`] and [`StorageError::Engine`] if the log cannot be read.
+    /// Returns [`StorageError::Damaged`] if an acknowledged write is missing or corrupt, and
+    /// [`StorageError::Io`] or [`StorageError::Engine`] if the log cannot be read.
     pub fn open(dir: &DataDir) -> Result<Self, StorageError> {
         open::open(dir, |file| Box::new(file))
     }
 
-    /// Waits until sled's threads have released the files of this folder's log. The log must be
-    /// closed and its handles dropped. Blocks.
+    /// Blocks until sled's background threads have released the log's files. The log must be closed
+    /// and all handles dropped.
     pub(crate) fn wait_released(dir: &DataDir) {
         open::wait_for_release(&dir.log_path().join("db"));
     }
@@ -82,32 +96,32 @@ impl SledLog {
         }
     }
 
-    /// Finishes all waiting writes and ends the writer. Later operations get
+    /// Completes the queued writes and stops the writer. Later writes fail with
     /// [`StorageError::Closed`].
     ///
     /// # Errors
-    /// The store is poisoned.
+    /// Fails if the store is poisoned.
     pub async fn close(&self) -> Result<(), StorageError> {
         self.control(|done| Write::Close { done }).await
     }
 
-    /// About the number of bytes of the entries after `after`, up to `upto`.
+    /// Estimates the size of the entries after `after`, up to and including `upto`.
     pub(crate) fn bytes_between(&self, after: u64, upto: u64) -> u64 {
         self.shared.window.read().sizes().between(after, upto)
     }
 
-    /// The first index after which the entries up to `upto` have about `bytes` at most; 0 if all
-    /// entries do.
+    /// Returns the lowest index such that the entries after it, up to `upto`, take at most about
+    /// `bytes`. Returns 0 if all entries fit.
     pub(crate) fn keeping(&self, upto: u64, bytes: u64) -> u64 {
         self.shared.window.read().sizes().keeping(upto, bytes)
     }
 
-    /// How long the present write has taken so far; zero if there is none.
+    /// Returns how long the write in progress has been running, or zero if there is none.
     pub(crate) fn writing_for(&self) -> Duration {
         self.shared.writing_since.lock().map_or(Duration::ZERO, |since| since.elapsed())
     }
 
-    /// Queues a write and waits for its result.
+    /// Queues a write other than an append, and waits for its result.
     async fn control(&self, write: impl FnOnce(Reply) -> Write) -> Result<(), StorageError> {
         let permit = permit(&self.controls).await?;
         let (done, answer) = oneshot::channel();
@@ -163,7 +177,7 @@ impl LogBackend for SledLog {
         }
         let permit = permit(&self.appends).await?;
         self.shared.fault.check()?;
-        // Under one lock, so that window and queue have the same order.
+        // Send while holding the lock, so that the window and the queue have the same order.
         let mut window = self.shared.window.write();
         let number = window.append(&entries)?;
         self.send(Write::Append { number, entries, done }, permit)

@@ -1,4 +1,4 @@
-//! Opens the log: checks it, makes its files durable, and starts its writer.
+//! Opens the log: verifies it, makes its files durable, and starts the writer thread.
 
 use std::{
     fs::File,
@@ -30,7 +30,8 @@ use crate::{
     storage::{DataDir, StorageError, atomic_file, data_dir, keyspaces},
 };
 
-/// Opens the log. `wrap` returns what syncs the data file: the file itself, or a fake in tests.
+/// Opens the log. `wrap` supplies the [`SyncFile`] for the data file, so that tests can substitute
+/// a fake.
 pub(super) fn open(
     dir: &DataDir,
     wrap: impl FnOnce(File) -> Box<dyn SyncFile>,
@@ -55,7 +56,7 @@ pub(super) fn open(
         unsynced: 0,
         written,
         first: checked.first,
-        // The former process may have ended before all purged chunks were removed.
+        // The previous process may have exited before deleting all purged chunks.
         sweep_upto: checked.begins,
         added: 0,
         batch: WriteBatch::default(),
@@ -71,7 +72,8 @@ fn start(
     checked: CheckedLog,
 ) -> Result<SledLog, StorageError> {
     disk.cut(&checked.torn)?;
-    // Entries that this process has read must not disappear: some may be in the page cache only.
+    // Some recovered entries may exist only in the page cache. Sync them before this process relies
+    // on them.
     disk.sync()?;
     let shared = Arc::new(Shared {
         dir: dir.clone(),
@@ -119,12 +121,13 @@ fn open_and_check(
     Ok((tree, checked))
 }
 
-/// sled's threads keep its file locked for a moment after its last handle is dropped. They belong
-/// to this process, because it has the data folder's lock.
+/// Waits until sled's lock on its data file is released. sled's threads hold it briefly after the
+/// last handle is dropped. They must belong to this process, because it holds the data directory's
+/// lock.
 pub(super) fn wait_for_release(data_path: &Path) {
     let deadline = Instant::now() + limits::LOG_RELEASE_WAIT;
     while let Ok(file) = File::open(data_path) {
-        // Closing the file releases the lock. sled reports any other error better.
+        // Dropping the file releases the lock again. Leave other errors for sled to report.
         if !matches!(file.try_lock_exclusive(), Ok(false)) || Instant::now() >= deadline {
             return;
         }
@@ -132,7 +135,8 @@ pub(super) fn wait_for_release(data_path: &Path) {
     }
 }
 
-/// sled returns an error or panics when it cannot read its files. Both mean that they are damaged.
+/// Reports a sled error or panic during `open` as corruption, since sled does either when it cannot
+/// parse its files.
 fn catch_damage<T>(dir: &DataDir, open: impl FnOnce() -> Result<T, StorageError>) -> Result<T, StorageError> {
     match catch_unwind(AssertUnwindSafe(open)) {
         Ok(Err(StorageError::Engine(detail))) => {
@@ -145,7 +149,7 @@ fn catch_damage<T>(dir: &DataDir, open: impl FnOnce() -> Result<T, StorageError>
     }
 }
 
-/// sled syncs neither its settings nor the names of its files.
+/// Syncs sled's configuration file and the directory entries, which sled does not do itself.
 fn make_durable(dir: &DataDir, path: &Path) -> Result<(), StorageError> {
     let settings = path.join("conf");
     File::open(&settings).and_then(|file| file.sync_all()).map_err(StorageError::io("sync", &settings))?;

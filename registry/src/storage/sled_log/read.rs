@@ -1,4 +1,4 @@
-//! Reads entries from disk, and unsynced ones from the window.
+//! The read path, which combines durable entries from sled with unsynced entries from the window.
 
 use std::ops::Range;
 
@@ -9,21 +9,21 @@ use super::{
 };
 use crate::storage::{StorageError, StoredEntry, keyspaces::ChunkKey};
 
-/// The sources of a read.
+/// Splits a read into the part on disk and the part in memory.
 struct ReadPlan {
     on_disk: Range<u64>,
     unsynced: Vec<StoredEntry>,
     truncations: u64,
 }
 
-/// Reads from memory; `None` if the disk is needed. Then call [`from_disk`] from a thread that may
-/// block.
+/// Serves a read from memory if possible. If this returns `None`, call [`from_disk`] on a thread
+/// that may block.
 pub(super) fn from_memory(shared: &Shared, range: Range<u64>, max_bytes: usize) -> Option<Vec<StoredEntry>> {
     let plan = plan(shared, range, max_bytes);
     plan.on_disk.is_empty().then_some(plan.unsynced)
 }
 
-/// Reads from disk and memory. Blocks.
+/// Reads from both disk and memory. Performs blocking I/O.
 pub(super) fn from_disk(
     shared: &Shared,
     range: Range<u64>,
@@ -33,11 +33,11 @@ pub(super) fn from_disk(
         let plan = plan(shared, range.clone(), max_bytes);
         let mut found = FoundEntries::new(max_bytes);
         let scanned = scan(shared, plan.on_disk.clone(), &mut found);
-        // Entries were replaced during the read, so the result may mix old and new ones.
+        // The log was truncated during the scan, so the result may mix old and new entries.
         if shared.window.read().truncations() != plan.truncations {
             continue;
         }
-        // Entries were purged before the scan reached them.
+        // The entries were purged before the scan reached them.
         if matches!(&scanned, Err(ScanError::Bad(index, _)) if *index < shared.window.read().first_index()) {
             continue;
         }
@@ -64,7 +64,7 @@ fn plan(shared: &Shared, range: Range<u64>, max_bytes: usize) -> ReadPlan {
     ReadPlan { on_disk, unsynced: found.entries, truncations: window.truncations() }
 }
 
-/// The entries found so far, up to a limit of bytes.
+/// Accumulates entries up to a byte limit.
 struct FoundEntries {
     entries: Vec<StoredEntry>,
     bytes: usize,
@@ -77,7 +77,8 @@ impl FoundEntries {
         Self { entries: Vec::new(), bytes: 0, max_bytes, is_full: false }
     }
 
-    /// Adds an entry, if it fits. Returns false if it does not; then no later one is added either.
+    /// Adds `entry` and returns `true` if it fits. After the first entry that does not fit, all
+    /// later ones are rejected too.
     fn push(&mut self, entry: StoredEntry) -> bool {
         self.is_full |= !self.entries.is_empty() && self.bytes + entry.bytes.len() > self.max_bytes;
         if !self.is_full {
@@ -87,7 +88,7 @@ impl FoundEntries {
         !self.is_full
     }
 
-    /// Checks that no entry is missing, except for entries that were purged meanwhile.
+    /// Checks that no entry of `wanted` is missing, other than those purged during the read.
     fn check_complete(&self, shared: &Shared, wanted: &Range<u64>) -> Result<(), StorageError> {
         let first_index = shared.window.read().first_index();
         let begin = wanted.start.max(first_index);
@@ -145,7 +146,7 @@ fn scan(shared: &Shared, wanted: Range<u64>, found: &mut FoundEntries) -> Result
     Ok(())
 }
 
-/// The first key of the chunk with this entry.
+/// Returns the first key of the chunk that contains the entry at `index`.
 pub(super) fn chunk_of(tree: &sled::Tree, index: u64) -> Result<ChunkKey, sled::Error> {
     let before = ChunkKey::first_of(0).to_bytes()..=ChunkKey::last_of(index).to_bytes();
     let key = tree.range(before).keys().next_back().transpose()?;

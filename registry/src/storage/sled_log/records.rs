@@ -1,4 +1,4 @@
-//! Encodes the small records beside the entries: the vote, log ids and numbers.
+//! Encoding of the log's metadata records: the vote, log ids and counters.
 
 use prost::Message;
 use rollcall_proto::storage as proto;
@@ -10,7 +10,7 @@ use crate::storage::{
 
 const FORMAT: u32 = 1;
 
-/// A record that is stored in sled, sealed.
+/// A value that is stored in sled as a sealed record.
 pub(super) trait Record: Sized {
     fn to_sealed(&self) -> Vec<u8>;
     fn from_sealed(sealed: &[u8]) -> Result<Self, SealError>;

@@ -1,4 +1,4 @@
-//! The state that the handles of a log share with its writer.
+//! State shared between the log's handles and its writer.
 
 use std::{sync::Arc, time::Instant};
 
@@ -8,7 +8,7 @@ use super::{fault::Fault, window::Window};
 use crate::storage::{DataDir, StoredLogId, StoredVote};
 
 pub(super) struct Shared {
-    /// Keeps the folder locked while the writer runs.
+    /// Keeps the data directory locked while the writer runs.
     pub(super) dir: DataDir,
     pub(super) tree: sled::Tree,
     pub(super) removals: Arc<RwLock<()>>,
@@ -16,11 +16,11 @@ pub(super) struct Shared {
     pub(super) vote: RwLock<Option<StoredVote>>,
     pub(super) committed: Mutex<CommittedEntry>,
     pub(super) fault: Fault,
-    /// The start of the present write; `None` while the writer waits.
+    /// When the write in progress started, or `None` while the writer is idle.
     pub(super) writing_since: Mutex<Option<Instant>>,
 }
 
-/// The last committed entry. It is written together with the next other write.
+/// The commit position, which is persisted together with the next write.
 #[derive(Debug, Default)]
 pub(super) struct CommittedEntry {
     log_id: Option<StoredLogId>,
@@ -28,7 +28,7 @@ pub(super) struct CommittedEntry {
 }
 
 impl CommittedEntry {
-    /// The entry as it was read from disk.
+    /// Wraps a value that is already on disk.
     pub(super) fn stored(log_id: Option<StoredLogId>) -> Self {
         Self { log_id, unwritten: false }
     }

@@ -1,12 +1,11 @@
-//! The fsync of the log, behind a trait so that tests can count it and let it fail.
+//! Abstracts the log's fsync, so that tests can count syncs and make them fail.
 
 use std::{fs::File, io};
 
 use crate::faults::{self, Failpoint};
 
-/// A file that can be synced.
 pub(super) trait SyncFile: Send {
-    /// Makes all data durable that was written through any handle of the file.
+    /// Makes all data written to the file durable, regardless of which handle wrote it.
     fn sync_data(&mut self) -> io::Result<()>;
 }
 

@@ -1,4 +1,4 @@
-//! Tests of the log: the order of writes, durability before acknowledgement, and damage.
+//! Tests for the log: write order, durability before acknowledgement, and corruption handling.
 
 mod damage;
 mod fixture;

@@ -1,20 +1,21 @@
-//! Removes files that sled had not finished when it was killed or the disk was full. sled would take them for complete ones, and
-//! report a damaged log at every later start.
+//! Removes files that sled left incomplete after a crash or a full disk. sled would treat them as
+//! complete and report a corrupt log on every later start.
 //!
-//! - `snap.<LSN>.generating`: sled writes a table of its pages each time it opens, and reads the newest one at the next start. The
-//!   former table stays until the new one is complete and renamed.
-//! - `conf`: sled's settings, which it writes first and never syncs.
+//! - `snap.<LSN>.generating`: sled writes a page table each time it opens, and reads the newest one
+//!   on the next start. The previous table remains until the new one is complete and renamed.
+//! - `conf`: sled's configuration, which it writes first and never syncs.
 //!
-//! sled removes unfinished blobs by itself, and the log has none.
+//! sled removes incomplete blobs itself, and the log uses none.
 
 use std::{fs, io, path::Path};
 
 use crate::storage::{StorageError, atomic_file};
 
-/// The content of `conf`, with its CRC-32: the log is always opened with these settings.
+/// The expected contents of `conf`, including its CRC-32. The log is always opened with these
+/// settings.
 const SETTINGS: &[u8] = b"segment_size: 524288\nuse_compression: false\nversion: 0.34\nv\x19Q\xc1";
 
-/// Call it while the data folder is locked, before sled opens the log.
+/// Must be called with the data directory locked, before sled opens the log.
 pub(super) fn remove(log: &Path) -> Result<(), StorageError> {
     let names = match fs::read_dir(log) {
         Ok(names) => names,
@@ -39,7 +40,7 @@ fn is_unfinished(path: &Path) -> Result<bool, StorageError> {
         return Ok(name.starts_with("snap.") && name.ends_with(".generating"));
     }
     let settings = fs::read(path).map_err(StorageError::io("read", path))?;
-    // After a power cut a file may have its length without its content.
+    // After a power failure, a file may have its full length but contain only zeros.
     let is_cut_short = SETTINGS.starts_with(&settings) && settings.len() < SETTINGS.len();
     Ok(is_cut_short || settings.iter().all(|byte| *byte == 0))
 }

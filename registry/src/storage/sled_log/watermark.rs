@@ -1,10 +1,12 @@
-//! The last acknowledged write of the log, in a file of its own, so that a log that has lost its
-//! end is noticed.
+//! A separate file that records the log's last acknowledged write, to detect a log that has lost
+//! its tail.
 //!
-//! sled takes a damaged record for the torn end of its file and drops everything after it. The log
-//! itself cannot tell if that was acknowledged. So after each sync the writer stores the number of
-//! its last write here. This file is synced once a second: it is exact after a killed process, and
-//! up to a second behind after a power cut. It is never ahead of the log.
+//! sled treats a corrupt record as the torn end of its file and drops everything after it, and the
+//! log alone cannot show whether the dropped data had been acknowledged. The writer therefore
+//! stores the sequence number of its last write here after every sync.
+//!
+//! The file itself is synced once a second. It is exact after a process crash, up to a second
+//! behind after a power failure, and never ahead of the log.
 
 use std::{
     fs::{File, OpenOptions},
@@ -18,15 +20,15 @@ use crate::storage::{
 };
 
 const FORMAT: u32 = 1;
-/// The two slots are written in turn. They are a page apart, so that a torn write leaves the other
-/// one intact.
+/// The offsets of the two slots, which are written alternately. They are a page apart, so that a
+/// torn write leaves the other slot intact.
 const SLOTS: [u64; 2] = [0, 4096];
 const SLOT_BYTES: usize = 28;
 
-/// The acknowledged writes.
+/// The extent of the acknowledged writes.
 #[derive(Debug, Clone, Copy, Default, PartialEq, Eq)]
 pub(super) struct Acknowledged {
-    /// The number of the last write.
+    /// The sequence number of the last write.
     pub(super) sequence: u64,
     /// The index after the last entry.
     pub(super) next_index: u64,
@@ -42,7 +44,7 @@ pub(super) struct Watermark {
 }
 
 impl Watermark {
-    /// Opens the file. Creates a new one if there is none that can be read.
+    /// Opens the file, reinitializing it if it is missing or has no valid slot.
     pub(super) fn open(path: &Path) -> Result<Self, StorageError> {
         let existed = path.exists();
         let file = OpenOptions::new()
@@ -73,7 +75,7 @@ impl Watermark {
         self.acknowledged
     }
 
-    /// Stores the acknowledged writes, without a sync.
+    /// Writes a new watermark without syncing it.
     pub(super) fn set(&mut self, acknowledged: Acknowledged) -> Result<(), StorageError> {
         let mut payload = [0; 16];
         payload[..8].copy_from_slice(&acknowledged.sequence.to_le_bytes());
@@ -87,18 +89,18 @@ impl Watermark {
         Ok(())
     }
 
-    /// Lowers the watermark to `next_index`, durably. Call it before entries are truncated.
+    /// Durably lowers the watermark to `next_index`. Must be called before entries are truncated.
     pub(super) fn lower(&mut self, next_index: u64) -> Result<(), StorageError> {
         if next_index >= self.acknowledged.next_index {
             return Ok(());
         }
-        // In both slots, because the older one would demand entries that are gone.
+        // Write both slots, or the older one would still require the truncated entries.
         self.set(Acknowledged { next_index, ..self.acknowledged })?;
         self.set(self.acknowledged)?;
         self.sync()
     }
 
-    /// True if [`Self::sync`] has something to do.
+    /// Returns whether the file has been written since the last [`Self::sync`].
     pub(super) fn is_unsynced(&self) -> bool {
         self.unsynced
     }

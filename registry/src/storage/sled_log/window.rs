@@ -1,14 +1,15 @@
-//! The extent of the log, and its unsynced entries, which are so readable at once.
+//! The in-memory state of the log: its bounds, and the entries that are not durable yet, so that
+//! they can be read immediately.
 
 use std::collections::VecDeque;
 
 use crate::storage::{LogState, StorageError, StoredEntry, StoredLogId, log_size::LogSizeIndex};
 
-/// Has only unsynced entries, so the number of appends in flight limits its size.
+/// Holds only unsynced entries, so its size is bounded by the number of appends in flight.
 #[derive(Debug)]
 pub(super) struct Window {
     state: LogState,
-    /// The first index, if nothing was purged.
+    /// The first index of the log, if nothing has been purged.
     first: u64,
     unsynced: VecDeque<(AppendNumber, StoredEntry)>,
     last_append: AppendNumber,
@@ -16,8 +17,8 @@ pub(super) struct Window {
     sizes: LogSizeIndex,
 }
 
-/// The number of an append since the log was opened. An index would not do, because indexes are
-/// used again after a truncation.
+/// The sequence number of an append since the log was opened. Log indexes cannot serve this
+/// purpose, because they are reused after a truncation.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
 pub(super) struct AppendNumber(u64);
 
@@ -27,7 +28,6 @@ impl Window {
         Self { state, first, unsynced, last_append: AppendNumber(0), truncations: 0, sizes }
     }
 
-    /// The sizes of the entries.
     pub(super) fn sizes(&self) -> &LogSizeIndex {
         &self.sizes
     }
@@ -36,17 +36,18 @@ impl Window {
         self.state
     }
 
-    /// The index of the first entry, or of the next one if there is none.
+    /// Returns the index of the first entry, or of the next one if the log is empty.
     pub(super) fn first_index(&self) -> u64 {
         self.state.purged.map_or(self.first, |purged| purged.index + 1)
     }
 
-    /// The number of truncations. After one, an index may have another entry than before.
+    /// Returns the number of truncations, with which readers detect that entries may have been
+    /// replaced.
     pub(super) fn truncations(&self) -> u64 {
         self.truncations
     }
 
-    /// Adds entries, which must follow the last one.
+    /// Appends entries, which must directly follow the last one.
     pub(super) fn append(&mut self, entries: &[StoredEntry]) -> Result<AppendNumber, StorageError> {
         self.state.check_order(entries)?;
         if self.state.last.is_none() {
@@ -59,7 +60,7 @@ impl Window {
         Ok(self.last_append)
     }
 
-    /// The entries of this append and of all earlier ones are on disk.
+    /// Drops the entries of all appends up to `upto`, which are now durable.
     pub(super) fn synced(&mut self, upto: AppendNumber) {
         while self.unsynced.front().is_some_and(|(append, _)| *append <= upto) {
             self.unsynced.pop_front();
@@ -69,7 +70,7 @@ impl Window {
         }
     }
 
-    /// Removes all entries after `last`. Returns false if there are none.
+    /// Removes all entries after `last`. Returns `false` if there are none.
     pub(super) fn truncate_after(&mut self, last: Option<StoredLogId>) -> bool {
         let next = last.map_or(0, |last| last.index + 1).max(self.state.first_index());
         if next >= self.state.next_index() {
@@ -84,7 +85,7 @@ impl Window {
         true
     }
 
-    /// Removes all entries up to `upto`. Returns false if they were purged before.
+    /// Removes all entries up to and including `upto`. Returns `false` if they were already purged.
     pub(super) fn purge(&mut self, upto: StoredLogId) -> bool {
         if upto.index < self.state.first_index() {
             return false;
@@ -100,12 +101,12 @@ impl Window {
         true
     }
 
-    /// The first index that is not on disk.
+    /// Returns the first index that is not durable yet.
     pub(super) fn first_unsynced(&self) -> u64 {
         self.unsynced.front().map_or(self.state.next_index(), |(_, entry)| entry.log_id.index)
     }
 
-    /// The unsynced entries from `start` to `end`.
+    /// Returns the unsynced entries in `start..end`.
     pub(super) fn unsynced(&self, start: u64, end: u64) -> impl Iterator<Item = &StoredEntry> {
         let first = self.first_unsynced();
         let position = |index: u64| (index.saturating_sub(first) as usize).min(self.unsynced.len());

@@ -1,5 +1,5 @@
-//! The log's writer, a thread with one queue. It takes all waiting requests, writes them, syncs
-//! once, and completes them in order.
+//! The log's writer thread, which implements group commit: it takes all queued requests, writes
+//! them, syncs once, and completes them in order.
 
 use std::{
     ops::ControlFlow,
@@ -26,7 +26,7 @@ pub(super) struct Writer {
     close_reply: Option<CloseReply>,
 }
 
-/// The reply to a close, which is sent when the log's files are closed.
+/// The result of a close request, which is held back until the log's files are closed.
 pub(super) struct CloseReply {
     done: Reply,
     result: Result<(), StorageError>,
@@ -44,7 +44,7 @@ impl Writer {
         Self { disk, requests, shared, watermark_synced: Instant::now(), close_reply: None }
     }
 
-    /// Runs until the store is closed or all its handles are dropped.
+    /// Runs until the store is closed or all of its handles are dropped.
     pub(super) fn run(mut self) -> Option<CloseReply> {
         while self.write_next().is_continue() {}
         let late = self.requests.try_iter().collect();
@@ -65,9 +65,9 @@ impl Writer {
         next
     }
 
-    /// Takes all waiting requests, up to [`limits::LOG_FLUSH_BYTES`]. Waits up to a second for the
-    /// first one, but not while purged chunks are to be removed. Breaks if the writer is to end
-    /// after these requests.
+    /// Takes the queued requests, up to about [`limits::LOG_FLUSH_BYTES`]. Waits up to a second for
+    /// the first one, unless purged chunks remain to be deleted. Returns `Break` if the writer must
+    /// exit after these requests.
     fn gather(&self) -> (Vec<Request>, ControlFlow<()>) {
         let (go_on, end) = (ControlFlow::Continue(()), ControlFlow::Break(()));
         let has_work = self.disk.is_sweeping() && self.shared.fault.check().is_ok();
@@ -97,8 +97,8 @@ impl Writer {
         }
     }
 
-    /// Writes the requests and makes them durable. sled may panic on damage, which poisons the
-    /// store like any other failure.
+    /// Writes the requests and makes them durable. sled may panic on corrupt data, which is treated
+    /// like any other failure.
     fn write(&mut self, requests: &[Request]) -> Result<(), StorageError> {
         *self.shared.writing_since.lock() = Some(Instant::now());
         let written = catch_unwind(AssertUnwindSafe(|| self.write_or_panic(requests))).unwrap_or_else(|_| {
@@ -136,7 +136,7 @@ impl Writer {
         Ok(())
     }
 
-    /// Answers the callers of the requests, in order. Each dropped request releases its permit.
+    /// Reports the result to each request in order. Dropping a request releases its permit.
     fn complete(&mut self, requests: Vec<Request>, written: &Result<(), StorageError>) {
         if written.is_ok() {
             self.publish(&requests);
@@ -157,7 +157,7 @@ impl Writer {
         }
     }
 
-    /// Lets readers see the new vote, and read the synced entries from disk.
+    /// Publishes the new vote to readers, and drops the synced entries from the window.
     fn publish(&self, requests: &[Request]) {
         for request in requests {
             match &request.write {

@@ -1,14 +1,14 @@
-//! The head of a snapshot file, 32 bytes: magic (8), then a sealed record with the body's length
-//! (u64) and CRC-32C (u32).
+//! The 32-byte header of a snapshot file: 8 magic bytes, then a sealed record with the body's
+//! length (u64) and CRC-32C (u32).
 
 use std::io::{self, Read};
 
 use crate::storage::seal::{SealError, seal, unseal};
 
 const MAGIC: &[u8; 8] = b"RCLLSNAP";
-/// The format that this version writes.
+/// The file format version that this build writes.
 pub(super) const FORMAT: u32 = 1;
-/// The length of a head.
+/// The length of the header.
 pub(super) const BYTES: usize = 32;
 
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]

@@ -1,8 +1,8 @@
-//! Snapshot files. They are written atomically and checked when they are read. Their content is
-//! decided elsewhere.
+//! Stores snapshot files, treating their contents as opaque. Files are written atomically and
+//! verified when read, and only the newest is kept.
 //!
-//! Each snapshot has a file `<index>-<term>-<leader>.snapshot`: a head with format, length and
-//! CRC-32C, then the body.
+//! Each snapshot is a file named `<index>-<term>-<leader>.snapshot`. It has a header with the
+//! format version, length and CRC-32C, followed by the body.
 
 mod failures;
 mod head;
@@ -29,7 +29,7 @@ use super::{DataDir, StorageError, StoredLogId, atomic_file, data_dir, seal::Sea
 
 const SUFFIX: &str = ".snapshot";
 
-/// The snapshots of a data folder. Cheap to clone. All calls block.
+/// The snapshots in a data directory. Cheap to clone. Methods may perform blocking I/O.
 #[derive(Debug, Clone)]
 pub struct SnapshotStore {
     inner: Arc<Inner>,
@@ -39,33 +39,33 @@ pub struct SnapshotStore {
 struct Inner {
     dir: DataDir,
     path: PathBuf,
-    /// The open folder, so that a complete snapshot can be renamed even when no more files can be
-    /// opened.
+    /// The snapshot directory, kept open so that a finished snapshot can be published even if the
+    /// process has run out of file descriptors.
     folder: File,
     newest: Mutex<Option<SnapshotFile>>,
     failures: Failures,
-    /// The number of begun snapshots, for the names of temporary files.
+    /// A counter for naming temporary files.
     begun: AtomicU64,
 }
 
-/// A complete snapshot. It stays readable as long as a clone exists, also after a newer one has
+/// A complete snapshot. It remains readable while a clone exists, even after a newer snapshot has
 /// replaced it.
 #[derive(Debug, Clone)]
 pub struct SnapshotFile {
     dir: DataDir,
     at: StoredLogId,
     head: Head,
-    /// The open file, because its name may be removed before it is read.
+    /// Kept open, because the file may be unlinked before it is read.
     file: Arc<File>,
 }
 
 impl SnapshotStore {
-    /// Opens the snapshots of this folder, removes unfinished and old ones, and checks all of the
-    /// newest one.
+    /// Opens the store, verifies the newest snapshot, and deletes older and incomplete ones.
     ///
     /// # Errors
-    /// [`StorageError::Damaged`] if the newest one is damaged, [`StorageError::UnknownFormat`] if a
-    /// newer version wrote it, [`StorageError::Io`] if it cannot be read.
+    /// Returns [`StorageError::Damaged`] if the newest snapshot is corrupt,
+    /// [`StorageError::UnknownFormat`] if a newer version wrote it, and [`StorageError::Io`] if it
+    /// cannot be read.
     pub fn open(dir: &DataDir) -> Result<Self, StorageError> {
         let path = dir.snapshots_path();
         data_dir::create_inside(&path)?;
@@ -83,28 +83,27 @@ impl SnapshotStore {
         Ok(store)
     }
 
-    /// The newest complete snapshot.
+    /// Returns the newest complete snapshot.
     pub fn newest(&self) -> Option<SnapshotFile> {
         self.inner.newest.lock().clone()
     }
 
-    /// Begins a snapshot.
+    /// Starts writing a snapshot to a temporary file.
     ///
     /// # Errors
-    /// No file can be created.
+    /// Fails if the file cannot be created.
     pub fn begin(&self) -> Result<SnapshotWriter, StorageError> {
         let number = self.inner.begun.fetch_add(1, Ordering::Relaxed);
         let tmp = atomic_file::tmp_path(&self.inner.path.join(format!("begun-{number}")));
         SnapshotWriter::create(self, tmp)
     }
 
-    /// Failed attempts to write a snapshot.
     pub(crate) fn failures(&self) -> &Failures {
         &self.inner.failures
     }
 
-    /// Makes a published file the newest one, unless there is a newer one. Removes the older of
-    /// both.
+    /// Makes a published file the newest snapshot, unless a newer one exists, and deletes the older
+    /// of the two.
     fn adopt(&self, file: &SnapshotFile) {
         let mut newest = self.inner.newest.lock();
         let older = match &*newest {
@@ -132,7 +131,7 @@ impl SnapshotStore {
     }
 }
 
-/// Only logs a failure, because the next start removes the file.
+/// Deletes a file. A failure is only logged, because the next start retries.
 fn remove(path: &Path) {
     if let Err(error) = fs::remove_file(path) {
         tracing::warn!(path = %path.display(), %error, "an old snapshot cannot be removed");
@@ -161,7 +160,7 @@ impl SnapshotFile {
         Self { dir: store.inner.dir.clone(), at, head, file }
     }
 
-    /// Checks a snapshot by reading all of it.
+    /// Opens a snapshot and verifies it by reading the whole file.
     fn check(dir: &DataDir, at: StoredLogId) -> Result<Self, StorageError> {
         let path = path_of(dir, at);
         let opened = File::open(&path).map_err(StorageError::io("open", &path))?;
@@ -189,31 +188,29 @@ impl SnapshotFile {
         }
     }
 
-    /// The last log entry in it.
+    /// Returns the id of the last log entry included in the snapshot.
     pub fn at(&self) -> StoredLogId {
         self.at
     }
 
-    /// Its path.
     pub fn path(&self) -> PathBuf {
         path_of(&self.dir, self.at)
     }
 
-    /// The CRC-32C of its body.
+    /// Returns the CRC-32C of the body.
     pub fn checksum(&self) -> u32 {
         self.head.checksum
     }
 
-    /// The length of its body.
     pub fn body_bytes(&self) -> u64 {
         self.head.body_bytes
     }
 
-    /// Opens its body. The reader checks it: the content is intact only if the end is reached
-    /// without an error.
+    /// Opens the body for reading. The contents are only known to be intact once the reader reaches
+    /// the end without an error.
     ///
     /// # Errors
-    /// The file cannot be read, or its head is damaged.
+    /// Fails if the file cannot be read or its header is corrupt.
     pub fn open(&self) -> Result<SnapshotReader, StorageError> {
         let mut file = BufReader::new(Cursor::new(&self.file));
         if self.read_head(&mut file)? != self.head {

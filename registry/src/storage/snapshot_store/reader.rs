@@ -1,4 +1,4 @@
-//! Reads a snapshot's body and checks it.
+//! A verifying reader for snapshot bodies.
 
 use std::{
     fs::File,
@@ -9,7 +9,7 @@ use std::{
 
 use super::{SnapshotFile, head::Head};
 
-/// A position in a file that has other readers as well.
+/// An independent read position in a shared file.
 #[derive(Debug)]
 pub(super) struct Cursor {
     file: Arc<File>,
@@ -17,7 +17,7 @@ pub(super) struct Cursor {
 }
 
 impl Cursor {
-    /// Starts at the beginning of the file.
+    /// Creates a cursor at the start of the file.
     pub(super) fn new(file: &Arc<File>) -> Self {
         Self { file: Arc::clone(file), at: 0 }
     }
@@ -31,7 +31,8 @@ impl Read for Cursor {
     }
 }
 
-/// Reads a snapshot's body. The last read fails if the length or the checksum is wrong.
+/// Reads a snapshot's body. The read at the end of the file fails if the length or checksum does
+/// not match the header.
 #[derive(Debug)]
 pub struct SnapshotReader {
     file: BufReader<Cursor>,

@@ -1,4 +1,4 @@
-//! Snapshots are read completely, or refused.
+//! Tests that a snapshot is either read completely or rejected.
 
 use std::{
     fs,

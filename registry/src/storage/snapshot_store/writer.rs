@@ -1,4 +1,4 @@
-//! Writes a snapshot, under a temporary name until it is complete and synced.
+//! Writes a snapshot to a temporary file, which is renamed once it is complete and synced.
 
 use std::{
     fs::{self, File},
@@ -15,7 +15,7 @@ use crate::{
     storage::{StorageError, StoredLogId, atomic_file},
 };
 
-/// A snapshot that is being written. If dropped before [`Self::commit`], it leaves nothing behind.
+/// A snapshot being written. Dropping it before [`Self::commit`] deletes the temporary file.
 #[derive(Debug)]
 pub struct SnapshotWriter {
     store: SnapshotStore,
@@ -23,7 +23,7 @@ pub struct SnapshotWriter {
     file: BufWriter<Arc<File>>,
     head: head::Head,
     state: State,
-    /// The length at which the free space is checked again.
+    /// The body length at which the free disk space is checked next.
     next_check: u64,
 }
 
@@ -36,7 +36,7 @@ enum State {
 
 impl SnapshotWriter {
     pub(super) fn create(store: &SnapshotStore, tmp: PathBuf) -> Result<Self, StorageError> {
-        // Also for reading, because the complete snapshot is read through the same handle.
+        // Open for reading too, because the finished snapshot is read through the same handle.
         let file = File::options().read(true).write(true).create(true).truncate(true).open(&tmp);
         let file = BufWriter::new(Arc::new(file.map_err(StorageError::io("create", &tmp))?));
         let head = head::Head { body_bytes: 0, checksum: 0 };
@@ -46,16 +46,15 @@ impl SnapshotWriter {
         Ok(writer)
     }
 
-    /// The number of written bytes.
+    /// Returns the number of body bytes written so far.
     pub fn body_bytes(&self) -> u64 {
         self.head.body_bytes
     }
 
-    /// Writes the rest and makes the file durable, still under its temporary name. Blocks for the
-    /// time of an fsync.
+    /// Writes the header and makes the file durable under its temporary name. Blocks for one fsync.
     ///
     /// # Errors
-    /// The file cannot be written.
+    /// Fails if the file cannot be written.
     pub fn complete(&mut self) -> Result<(), StorageError> {
         if self.state == State::Writing {
             self.finish().map_err(StorageError::io("write", &self.tmp))?;
@@ -64,11 +63,11 @@ impl SnapshotWriter {
         Ok(())
     }
 
-    /// Makes the snapshot durable and the newest one, and removes older ones. Blocks for the time
-    /// of one or two fsyncs.
+    /// Durably publishes the snapshot under the log id `at` and deletes the one that it supersedes.
+    /// Blocks for one or two fsyncs.
     ///
     /// # Errors
-    /// The file cannot be written. The existing snapshots stay.
+    /// Fails if the file cannot be written, leaving the existing snapshot in place.
     pub fn commit(mut self, at: StoredLogId) -> Result<SnapshotFile, StorageError> {
         self.complete()?;
         let file = SnapshotFile::new(&self.store, at, self.head, Arc::clone(self.file.get_ref()));
@@ -86,7 +85,7 @@ impl SnapshotWriter {
         file.sync_all()
     }
 
-    /// Fails if the disk has only the space left that is reserved for the log.
+    /// Fails if the free disk space has dropped below the reserve for the log.
     fn check_free_space(&mut self) -> io::Result<()> {
         if self.head.body_bytes < self.next_check {
             return Ok(());
@@ -94,7 +93,7 @@ impl SnapshotWriter {
         self.next_check = self.head.body_bytes + SNAPSHOT_RESERVE_STEP;
         let disk = fstatvfs(self.file.get_ref())?;
         let free = disk.f_bavail.saturating_mul(disk.f_frsize);
-        // Some file systems, such as a tmpfs without a limit, report no size.
+        // Some file systems, such as an unlimited tmpfs, report a size of zero.
         if disk.f_blocks > 0 && free < SNAPSHOT_RESERVE_BYTES {
             let text = format!(
                 "the disk has {free} bytes left, of which {SNAPSHOT_RESERVE_BYTES} are reserved for the log"
@@ -122,7 +121,7 @@ impl Write for SnapshotWriter {
 impl Drop for SnapshotWriter {
     fn drop(&mut self) {
         if self.state != State::Committed {
-            // If this fails, the next start removes the file.
+            // If this fails, the next start deletes the file.
             let _ = fs::remove_file(&self.tmp);
         }
     }

@@ -1,5 +1,5 @@
-//! A torn end of the log is cut off. With any other damage the log refuses to open, and says what
-//! to do.
+//! Tests that a torn tail is removed, and that any other corruption prevents the log from opening
+//! with an actionable error.
 
 use std::{fs, path::Path};
 
@@ -11,7 +11,7 @@ use crate::storage::{
 
 const VOTE: StoredVote = StoredVote { term: 3, node: 2, committed: true };
 
-/// Writes a log of 200 entries in chunks of ten, with a vote, and closes it.
+/// Writes a vote and 200 entries in chunks of ten, then closes the log.
 async fn written(folder: &TestFolder) -> Vec<StoredEntry> {
     let log = folder.open().unwrap();
     log.save_vote(VOTE).await.unwrap();
@@ -41,7 +41,7 @@ fn refusal(folder: &TestFolder) -> String {
     text
 }
 
-/// Stands for a power cut that lost the last write of the watermark.
+/// Simulates a power failure that lost the last watermark write.
 fn remove_watermark(folder: &TestFolder) {
     fs::remove_file(folder.dir().mark_path()).unwrap();
 }
@@ -139,7 +139,7 @@ async fn a_truncation_lowers_the_watermark() {
     let folder = TestFolder::new();
     written(&folder).await;
     let log = folder.open().unwrap();
-    // Stands for a power cut right after the truncation: the watermark was synced before the
+    // Simulate a power failure right after the truncation. The watermark was synced before the
     // entries were removed.
     let mark = folder.folder.path().join("log.mark");
     log.truncate_after(Some(id(3, 50))).await.unwrap();
@@ -169,8 +169,8 @@ fn copy(from: &Path, to: &Path) {
     }
 }
 
-/// For each flipped byte of the data file, the log refuses to open, or has all acknowledged
-/// entries.
+/// Whichever byte of the data file is flipped, the log either fails to open or contains all
+/// acknowledged entries.
 #[tokio::test]
 async fn no_flipped_byte_loses_an_entry_silently() {
     let folder = TestFolder::new();
@@ -178,7 +178,7 @@ async fn no_flipped_byte_loses_an_entry_silently() {
     let used = fs::read(folder.dir().log_path().join("db")).unwrap();
     let positions: Vec<usize> = (0..used.len()).filter(|&at| used[at] != 0).collect();
     let (mut refused, mut harmless) = (0, 0);
-    // The first copy is unchanged, to test that a copy can be opened.
+    // Leave the first copy unchanged, to confirm that an intact copy opens.
     let flips = positions.iter().step_by(positions.len() / 60 + 1).map(|&at| (at, 0x40));
     for (at, bits) in [(0, 0)].into_iter().chain(flips) {
         let broken = tempfile::tempdir().unwrap();
@@ -212,7 +212,7 @@ fn page_table(folder: &TestFolder) -> std::path::PathBuf {
 async fn half_written_files_of_sled_do_not_prevent_opening() {
     let folder = TestFolder::new();
     let good = written(&folder).await;
-    // sled writes a table of pages only if the log was opened before.
+    // sled writes its page table only when it reopens a log.
     folder.open().unwrap().close().await.unwrap();
     let table = page_table(&folder);
     let whole = fs::read(&table).unwrap();

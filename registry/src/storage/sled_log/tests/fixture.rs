@@ -1,4 +1,4 @@
-//! A log in a temporary folder, whose syncs can be counted, blocked or made to fail.
+//! A log in a temporary directory whose syncs can be counted, blocked or made to fail.
 
 use std::{
     fs::File,
@@ -29,7 +29,7 @@ impl TestFolder {
         Self { folder: tempfile::tempdir().unwrap() }
     }
 
-    /// In memory if possible, for tests that write much and need no real disk.
+    /// Uses a memory-backed file system if available, for write-heavy tests that need no real disk.
     pub(super) fn in_memory() -> Self {
         let memory = std::path::Path::new("/dev/shm");
         let folder = if memory.is_dir() { tempfile::tempdir_in(memory) } else { tempfile::tempdir() };
@@ -49,7 +49,7 @@ impl TestFolder {
         open(&self.dir(), move |file| Box::new(ControlledFile { file, sync })).unwrap()
     }
 
-    /// Lets a test damage the tree.
+    /// Gives a test direct access to the sled tree, to corrupt it.
     pub(super) fn with_tree(&self, damage: impl FnOnce(&sled::Tree)) {
         let dir = self.dir();
         let db = sled::open(dir.log_path()).unwrap();
@@ -82,7 +82,7 @@ pub(super) async fn all(log: &SledLog) -> Vec<StoredEntry> {
     log.read(0..u64::MAX, usize::MAX).await.unwrap()
 }
 
-/// Decides the results of syncs.
+/// Controls the outcome of each sync.
 #[derive(Clone)]
 pub(super) struct ControlledSync {
     inner: Arc<Inner>,
@@ -113,7 +113,7 @@ impl ControlledSync {
         self.inner.changed.notify_all();
     }
 
-    /// The number of successful syncs.
+    /// Returns the number of successful syncs.
     pub(super) fn syncs(&self) -> u64 {
         self.inner.syncs.load(Ordering::SeqCst)
     }
@@ -137,7 +137,7 @@ impl SyncFile for ControlledFile {
     }
 }
 
-/// Collects the results of completions in the order of their calls.
+/// Records the results passed to completions, in call order.
 pub(super) struct Completions<T> {
     sender: mpsc::Sender<T>,
     receiver: mpsc::Receiver<T>,

@@ -1,4 +1,4 @@
-//! Writes are acknowledged in order, after they were synced, and never after an I/O error.
+//! Tests that writes are acknowledged in order, only after a sync, and never after an I/O error.
 
 use std::time::Duration;
 
@@ -76,7 +76,7 @@ async fn after_an_io_error_nothing_is_acknowledged_and_the_store_is_poisoned() {
         for _ in 0..2 {
             assert!(matches!(completions.next(), Err(StorageError::Poisoned(_))));
         }
-        // The disk works again, but the lost writes are unknown.
+        // The disk recovers, but there is no way to tell which writes were lost.
         sync.set(SyncMode::Succeed);
         let fault = timeout(TIMEOUT, log.poisoned()).await.expect("the fault is reported");
         assert!(matches!(fault, StorageError::Io { action: "sync", .. }), "{fault}");

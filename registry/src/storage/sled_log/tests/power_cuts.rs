@@ -1,6 +1,8 @@
-//! Simulates power cuts. sled waits until its writes are in the page cache, not until they are
-//! durable, so that a cut may lose any page that was written since the last fsync. Here each such
-//! page is lost at random, and all acknowledged entries must still be there.
+//! Simulated power failures.
+//!
+//! sled waits only until its writes reach the page cache, so a power failure may lose any page
+//! written since the last fsync. These tests drop such pages at random and check that all
+//! acknowledged entries survive.
 
 use std::{
     fs::{self, File},
@@ -25,11 +27,11 @@ use crate::storage::{
 
 /// For longer runs: `ROLLCALL_POWER_CUTS=2000 cargo test -p rollcall-registry power_cuts`.
 const CUTS: usize = 40;
-/// The number of entries that the log keeps. Few, so that sled soon reuses space.
+/// The number of entries retained. Kept small so that sled soon reuses file space.
 const KEPT: u64 = 60;
 const PAGE: usize = 4096;
 
-/// The entries that must survive a power cut.
+/// The entries that must survive a power failure.
 #[derive(Clone, Default)]
 struct Acknowledged {
     first: Arc<AtomicU64>,
@@ -42,14 +44,14 @@ impl Acknowledged {
     }
 }
 
-/// The log's file after a power cut.
+/// The contents of the log's data file after a power failure.
 struct Cut {
     number: usize,
     data: Vec<u8>,
     acknowledged: Range<u64>,
 }
 
-/// Simulates a power cut before some of the fsyncs.
+/// Simulates a power failure before some of the fsyncs.
 struct Cutter {
     path: PathBuf,
     acknowledged: Acknowledged,
@@ -66,7 +68,7 @@ impl SyncFile for Cutter {
             let data = self.cut(&written);
             let cut = Cut { number: self.made, data, acknowledged: self.acknowledged.range() };
             self.made += 1;
-            // Fails after the last cut, and this error ends the load.
+            // Sending fails after the last cut, and that error stops the workload.
             self.cuts.send(cut).map_err(io::Error::other)?;
         }
         self.durable = written;
@@ -78,8 +80,8 @@ impl Cutter {
     fn cut(&mut self, written: &[u8]) -> Vec<u8> {
         let lost = [0.1, 0.5, 0.9, 1.0][self.rng.random_range(0..4)];
         let mut data = written.to_vec();
-        // sled syncs a file when it shortens it. So if anything is lost, the file has its old
-        // length.
+        // sled syncs a file when it truncates it, so if any data is lost, the file still has its
+        // old length.
         data.extend_from_slice(self.durable.get(written.len()..).unwrap_or_default());
         for at in (0..written.len()).step_by(PAGE) {
             let page = at..written.len().min(at + PAGE);
@@ -95,7 +97,7 @@ impl Cutter {
     }
 }
 
-/// Entries of different sizes. The same index always has the same entry.
+/// Returns a deterministic entry for `index`. Sizes vary between indexes.
 fn entry(index: u64) -> StoredEntry {
     let bytes = match index % 23 {
         0 => 300_000,
@@ -105,7 +107,7 @@ fn entry(index: u64) -> StoredEntry {
     entry_of(1, index, bytes)
 }
 
-/// Appends, purges and truncates until the last power cut.
+/// Appends, purges and truncates until the last simulated power failure.
 async fn write(log: SledLog, acknowledged: Acknowledged, mut rng: StdRng) {
     loop {
         let next = log.state().next_index();
@@ -132,7 +134,7 @@ async fn write(log: SledLog, acknowledged: Acknowledged, mut rng: StdRng) {
     }
 }
 
-/// Runs a log under the load of a seed. Returns its power cuts.
+/// Runs the workload for `seed` and returns the resulting cuts.
 fn cut_repeatedly(folder: &TestFolder, seed: u64) -> Receiver<Cut> {
     let (sender, cuts) = sync_channel(1);
     let acknowledged = Acknowledged::default();
@@ -154,7 +156,7 @@ fn cut_repeatedly(folder: &TestFolder, seed: u64) -> Receiver<Cut> {
     cuts
 }
 
-/// Opens the log after a power cut. Returns the error if an acknowledged entry is missing.
+/// Opens the log as left by `cut`. Returns an error if an acknowledged entry is missing.
 async fn check_after_cut(log_path: &Path, cut: &Cut) -> Result<(), String> {
     let after = TestFolder::in_memory();
     let dir: DataDir = after.dir();

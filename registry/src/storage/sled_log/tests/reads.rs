@@ -1,4 +1,4 @@
-//! A log returns what was written to it, before and after a restart.
+//! Tests that the log returns what was written to it, before and after a restart.
 
 use proptest::{prelude::*, test_runner::Config};
 
@@ -187,7 +187,7 @@ async fn compare_with_memory(steps: Vec<Step>) {
     assert_eq!(all(&log).await, model.read(0..u64::MAX, usize::MAX).await.unwrap());
 }
 
-/// Few cases, because each opens several logs. `PROPTEST_CASES` overrides the number.
+/// Runs few cases, because each opens several logs. `PROPTEST_CASES` overrides the number.
 fn cases() -> Config {
     let is_set = std::env::var_os("PROPTEST_CASES").is_some();
     let config = Config::default();

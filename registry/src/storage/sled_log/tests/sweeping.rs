@@ -1,5 +1,5 @@
-//! Purged entries are invisible at once. Their chunks are removed in small steps, which do not
-//! delay appends for long.
+//! Tests that purged entries become invisible immediately, and that their chunks are deleted in
+//! small steps that do not stall appends.
 
 use std::time::Duration;
 
@@ -9,12 +9,12 @@ use crate::{
     storage::{LogBackend, LogState, SledLog, keyspaces::ChunkKey},
 };
 
-/// More chunks than many steps remove.
+/// Enough chunks to require many sweep steps.
 const CHUNKS: u64 = 20 * LOG_SWEEP_KEYS as u64;
-/// Large enough for a chunk of its own.
+/// An entry size that fills a chunk by itself.
 const BYTES: usize = 4_000;
 
-/// The number of chunks before this entry.
+/// Counts the chunks before the entry at `index`.
 fn before(tree: &sled::Tree, index: u64) -> usize {
     tree.range(ChunkKey::first_of(0).to_bytes()..ChunkKey::first_of(index).to_bytes()).count()
 }
@@ -23,7 +23,7 @@ fn chunks(tree: &sled::Tree) -> usize {
     before(tree, u64::MAX)
 }
 
-/// Writes a log of [`CHUNKS`] chunks and purges all but the last ten entries, with blocked syncs.
+/// Writes [`CHUNKS`] chunks, then purges all but the last ten entries while syncs are blocked.
 async fn purged(folder: &TestFolder, sync: &ControlledSync) -> SledLog {
     let log = folder.open_with(sync);
     for start in (0..CHUNKS).step_by(500) {
@@ -95,7 +95,7 @@ async fn sweeping_is_faster_than_appending() {
     sync.set(SyncMode::Succeed);
     let mut next = CHUNKS;
     let mut most = 0;
-    // Without pauses, and with more chunks in each append than a step removes.
+    // Append continuously, with more chunks per append than a minimal sweep step deletes.
     while before(&log.shared.tree, CHUNKS - 10) > 0 {
         let count = 2 * LOG_SWEEP_KEYS as u64;
         append(&log, (next..next + count).map(|index| entry_of(1, index, BYTES)).collect()).await.unwrap();
