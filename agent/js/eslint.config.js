@@ -1,6 +1,6 @@
 import js from '@eslint/js';
 
-/** What browsers and Node.js both have; the rest is asked for by `globalThis`. */
+/** Globals of both browsers and Node.js. Others must be accessed through `globalThis`. */
 const globals = [
   'AbortController', 'AbortSignal', 'Blob', 'Headers', 'ReadableStream', 'Response', 'TextDecoder', 'TextEncoder', 'URL', 'URLSearchParams',
   'WebSocket', 'atob', 'btoa', 'clearTimeout', 'console', 'crypto', 'document', 'fetch', 'performance', 'queueMicrotask', 'setTimeout',

@@ -1,4 +1,4 @@
-/** A value by its key, such as a label or an item of metadata. */
+/** String key-value pairs, such as labels or metadata. */
 export type Texts = Record<string, string>;
 
 /** Labels or metadata as an argument. Numbers and booleans are converted to strings. */
@@ -20,47 +20,68 @@ export type WebSocketConstructor = new (url: string, protocols: string[]) => {
   close(code?: number): void;
 };
 
-/** A bearer token, or a function that fetches one: it is asked for each connection, and again before the old token ends. */
+/**
+ * A bearer token, or a function that returns one. A device calls the function for each connection
+ * and again before the token expires. A client calls it for each request.
+ */
 export type Token = string | (() => string | Promise<string>);
 
-/** What a handler gets beside its value. */
+/** Details of an incoming call, passed to a handler as its second argument. */
 export interface CallContext {
-  /** The action, of which one function may serve several. */
+  /** The action that was called. Useful if one handler serves several actions. */
   readonly action: string;
   /** The group that was called. */
   readonly group: string;
-  /** The caller's name for the call. */
+  /** The request id of the call. */
   readonly requestId: string;
   /** The media type of the payload. */
   readonly contentType: string;
-  /** From the caller. An item can also be read by its name in lower case. */
+  /** The caller's metadata. Each item can also be read by its lower-case name. */
   readonly metadata: Texts;
-  /** Is aborted when the caller has gone or its time is over. The call takes its place until the handler has ended. */
+  /**
+   * Aborted when the call is cancelled or times out. The call counts against the device's capacity
+   * until the handler returns.
+   */
   readonly signal: AbortSignal;
 }
 
 /**
- * The function of an action. It gets JSON as a value, text as a string, and all else as a `Uint8Array`; `undefined` if the caller
- * sent nothing. What it returns is the answer: bytes stay bytes, a `Blob` brings its media type, all else becomes JSON. An exception
- * fails the call, and so does a value that JSON would lose, such as a `Map` or `NaN`.
+ * The handler of an action. An exception or rejection fails only this call.
+ *
+ * @param value The caller's payload: a parsed value for JSON, a string for text, a `Uint8Array` for
+ *   other media types, or `undefined` if there is none.
+ * @param call Details of the call.
+ * @returns The reply, or a promise of it. Binary data is sent unchanged, a `Blob` with its media
+ *   type, and anything else as JSON. A value that JSON cannot represent, such as a `Map` or `NaN`,
+ *   fails the call.
  */
 export type Action = (value: any, call: CallContext) => unknown;
 
+/** Options of a {@link Device}. */
 export interface DeviceOptions {
-  /** Unique in the cluster: of two with the same id the newer wins. */
+  /**
+   * The device's id, unique in its namespace. A newer session with the same id replaces an older
+   * one.
+   */
   id: string;
-  /** The group that is called, or several. */
+  /** The group or groups through which callers reach the device. */
   group: string | readonly string[];
-  /** A function for each action. `*` takes calls of all others. */
+  /** Handlers by action name, at most 256. The action `*` receives calls for all other names. */
   actions: Readonly<Record<string, Action>> | ReadonlyMap<string, Action>;
-  /** By default none, which only a node for trials takes. */
+  /** The device's bearer token. May be omitted only if the node does not require authentication. */
   token?: Token;
+  /** Key-value pairs by which callers can select the device. */
   labels?: TextsInput;
-  /** How many calls run at once; more are refused, and go to other devices or wait. 16 by default. */
+  /**
+   * Maximum concurrent calls. Further calls are refused, and are routed to other devices or queued.
+   * Defaults to 16.
+   */
   capacity?: number;
-  /** `default` by default. */
+  /** The namespace of the device and its groups. Defaults to `default`. */
   namespace?: string;
-  /** Is told of each new state. Without it, `console.warn` says why a device is not connected. */
+  /**
+   * Called on each state change. Without it, connection problems are logged with `console.warn`.
+   */
   onState?: (state: DeviceState) => void;
   /** Receives the exception of each failed call. Without it, `console.error` logs the exception. */
   onError?: (error: unknown, call: CallContext) => void;
@@ -69,9 +90,12 @@ export interface DeviceOptions {
 }
 
 /**
- * - `attached`: calls come
- * - `waiting`: there is no connection; the next try is in `retryIn` milliseconds
- * - `stopped`: it was closed, or, if there is a `why`, a node said that another try cannot help
+ * The connection state of a device.
+ *
+ * - `connecting`: the first connection is being opened.
+ * - `attached`: the device receives calls through `node`.
+ * - `waiting`: the device is disconnected, and retries in `retryIn` milliseconds.
+ * - `stopped`: the device was closed or, if `why` is set, a node rejected it permanently.
  */
 export type DeviceState =
   | { readonly name: 'connecting' }
@@ -79,130 +103,189 @@ export type DeviceState =
   | { readonly name: 'waiting'; readonly why: string; readonly code?: string; readonly retryIn: number }
   | { readonly name: 'stopped'; readonly why?: string; readonly code?: string };
 
-/** A device: it connects at once, answers calls, and comes back when its connection is lost. */
+/** A device that serves actions. It connects immediately and reconnects automatically. */
 export class Device {
-  /** @param urls the device port of a node, such as `wss://rollcall.example.com:7401`, or of several */
+  /**
+   * Creates a device and starts connecting.
+   *
+   * @param urls The device ports of one or more nodes, such as `wss://rollcall.example.com:7401`.
+   * @throws {TypeError} If an address or option is invalid.
+   */
   constructor(urls: Addresses, options: DeviceOptions);
+  /** The current connection state. */
   readonly state: DeviceState;
-  /** Resolves once calls can come, and rejects if that will never be. */
+  /** Resolves once the device is attached, and rejects if it has stopped permanently. */
   ready(): Promise<void>;
   /**
-   * Adds an action to the running device, or replaces its handler. Resolves with `true` once the cluster has registered the action, or
-   * with `false` if the device stops first.
+   * Adds an action to the running device, or replaces its handler.
+   *
+   * @returns `true` once the cluster has registered the action, or `false` if the device stops
+   *   first.
+   * @throws {TypeError} If the name or handler is invalid, or the device already has 256 actions.
    */
   action(name: string, handler: Action): Promise<boolean>;
   /**
-   * Says something to services without being asked: JSON, bytes or a `Blob`, at most 64 KiB. The topic has at most 128 bytes, and does
-   * not begin with `rollcall.`; the type of a `Blob` has at most 512 bytes.
+   * Publishes an event to subscribers, with at-most-once delivery.
    *
-   * It is sent now or never. `false`: it was dropped, because there is no connection, too much waits for the network, or the nodes
-   * pass no events on. An invalid topic or value is logged and rejects the promise, which is safe to ignore.
+   * An invalid topic or value is logged and rejects the promise, which is safe to ignore.
+   *
+   * @param topic The topic, of 1 to 128 bytes. The prefix `rollcall.` is reserved.
+   * @param value A JSON value, binary data or a `Blob`, at most 64 KiB when encoded. The media type
+   *   of a `Blob` is limited to 512 bytes.
+   * @returns `false` if the event was dropped because the device is disconnected, the send buffer
+   *   is full, or the node does not forward events.
    */
   emit(topic: string, value?: unknown): Promise<boolean>;
   /**
-   * Takes no more calls, lets those that run finish for up to `grace` milliseconds (10,000), and ends. In a handler, it resolves once
-   * the other calls have ended, and the device ends after that handler's reply.
+   * Shuts down gracefully: refuses new calls, lets running ones finish, and disconnects.
+   *
+   * When called from a handler, it resolves once the other calls have ended, and the device
+   * disconnects after that handler's reply.
+   *
+   * @param options `grace` is how long running handlers may continue, in milliseconds. Defaults to
+   *   10,000.
    */
   close(options?: { grace?: number }): Promise<void>;
 }
 
+/** Options of a {@link Client}. */
 export interface ClientOptions {
-  /** By default none, which only a node for trials takes. */
+  /** The caller's bearer token. May be omitted only if the node does not require authentication. */
   token?: Token;
-  /** How long a call may take unless it says otherwise, in milliseconds. 30,000 by default. */
+  /** The default timeout of calls, in milliseconds. Defaults to 30,000. */
   timeout?: number;
-  /** `default` by default. */
+  /** The default namespace of requests. Defaults to `default`. */
   namespace?: string;
-  /** Another `fetch`. */
+  /** Replaces the global `fetch`. */
   fetch?: typeof fetch;
 }
 
 export interface CallOptions {
-  /** This device; without it, any of the group that offers the action. */
+  /** The device to call. By default, any device of the group that offers the action. */
   device?: string;
   /** An alias of `device`. */
   deviceId?: string;
-  /** How long the call may take altogether, in milliseconds. */
+  /** Timeout for the whole call including retries, in milliseconds. Defaults to the client's. */
   timeout?: number;
-  /** Gives the call up, at the device as well. */
+  /** Cancels the call, including its handler on the device. */
   signal?: AbortSignal;
-  /** The call may run more than once, so that it is sent again when nobody knows whether it ran. */
+  /**
+   * Declares that the call is safe to run twice, so that it is also retried when its outcome is
+   * unknown. Defaults to `false`.
+   */
   idempotent?: boolean;
-  /** Names the call: a device runs an idempotent one once under one name. Made by default. */
+  /** An id for the call, by which a device de-duplicates idempotent calls. Generated by default. */
   requestId?: string;
-  /** Labels that the device must carry. */
+  /** Selects only devices that have all of these labels. */
   labels?: TextsInput;
-  /** The same key goes to the same device while it has room. */
+  /** Calls with the same key go to the same device while it has free capacity. */
   affinityKey?: string;
-  /** How long to wait for a device to connect, in milliseconds. By default not at all. */
+  /** How long to wait for a device to connect, in milliseconds. Defaults to no wait. */
   connectWait?: number;
-  /** For the device's handler, untouched. */
+  /** Key-value pairs that the handler receives unchanged. */
   metadata?: TextsInput;
-  /** Route by a registry that is at least this new: the `index` of an earlier answer. */
+  /** The minimum registry index to route the call with: the `index` of an earlier response. */
   minIndex?: string;
-  /** The client's by default. */
+  /** The namespace of the group. Defaults to the client's. */
   namespace?: string;
 }
 
+/** A device's reply. */
 export interface Answer<Value = any> {
-  /** JSON as a value, text as a string, and all else as a `Uint8Array`. */
+  /** The payload: a parsed value for JSON, a string for text, otherwise a `Uint8Array`. */
   readonly value: Value;
   readonly contentType: string;
-  /** From the device's handler. For a call, an item can also be read by its name in lower case. */
+  /** The handler's metadata. For a call, each item can also be read by its lower-case name. */
   readonly metadata: Texts;
-  /** Empty if a rule of the group's policy has answered. */
+  /** The device that replied. Empty if a rule of the group's policy produced the reply. */
   readonly deviceId: string;
-  /** The node that holds the device. */
+  /** The node that holds the device's session. */
   readonly node: string;
   readonly requestId: string;
+  /** The registry index that was used to route the call. Can be passed as `minIndex`. */
   readonly index: string;
 }
 
-/** Calls devices through any node. */
+/** Calls devices through one or more nodes, with failover and safe retries. */
 export class Client {
-  /** @param urls the API port of a node, such as `https://rollcall.example.com:7400`, or of several */
+  /**
+   * Creates a client. Connections are opened on demand.
+   *
+   * @param urls The API ports of one or more nodes, such as `https://rollcall.example.com:7400`.
+   * @throws {TypeError} If an address or option is invalid.
+   */
   constructor(urls: Addresses, options?: ClientOptions);
-  /** Calls a device and returns its answer; rejects with a {@link CallError}. */
+  /**
+   * Calls an action on a device and resolves with its reply.
+   *
+   * Rejects with a {@link CallError} if the call fails, or with a `TypeError` if an argument is
+   * invalid.
+   *
+   * @param group The group of devices to call.
+   * @param action The name of the action.
+   * @param value The handler's argument. Binary data is sent unchanged, a `Blob` with its media
+   *   type, and anything else as JSON.
+   */
   call<Value = any>(group: string, action: string, value?: unknown, options?: CallOptions): Promise<Answer<Value>>;
-  /** Calls that wait for their device. */
+  /** The API for device commands. */
   readonly commands: Commands;
-  /** What devices say without being asked, from the first event that is asked for or from `ready()` on, until the loop is left. */
+  /**
+   * Subscribes to device events. The subscription starts with the first iteration or with
+   * `ready()`, reconnects automatically, and ends when the loop is left.
+   *
+   * @throws {TypeError} If an option is invalid.
+   */
   events(options?: EventOptions): Events;
 }
 
 /**
- * Commands: calls that the cluster keeps until their device has answered them, connected or not. All functions reject with a
- * {@link CallError}.
+ * Device commands: calls that the cluster stores until the device replies, even if it is currently
+ * disconnected. Failed requests reject with a {@link CallError}.
  */
 export interface Commands {
-  /** Stores a command for a device, or for each one of a group. */
+  /**
+   * Stores a command for one device or for every device of a group, without waiting for results.
+   *
+   * @param value The handler's argument, encoded as for a call. At most 64 KiB.
+   */
   send(group: string, action: string, value?: unknown, options?: CommandOptions): Promise<StoredCommands>;
-  /** A command with what was sent. */
+  /**
+   * Returns a command, including its payload and result.
+   *
+   * @param options `minIndex` waits until the node has applied that registry index. Pass the
+   *   `index` from `send()` to read a command that was just sent.
+   */
   get(id: string, options?: { minIndex?: string; signal?: AbortSignal }): Promise<StoredCommand>;
-  /** Commands, the oldest first. */
+  /** Yields the matching commands, oldest first. */
   list(filter?: CommandFilter & { states?: readonly CommandState[]; minIndex?: string }): AsyncGenerator<Command, void, void>;
   /** Cancels a command that has not ended, and returns it. */
   cancel(id: string, options?: { signal?: AbortSignal }): Promise<Command>;
-  /** Commands as they are now, then each one that changes, until the loop is left. After a reconnect it starts again. */
+  /**
+   * Yields the matching commands, then each change to them, until the loop is left. After a
+   * reconnect, it starts again with all matching commands.
+   */
   watch(filter?: CommandFilter): AsyncGenerator<Command, void, void>;
 }
 
 export interface CommandOptions {
-  /** This device; without it, each device of the group, connected or not. */
+  /** The target device. By default, every device of the group gets a command, connected or not. */
   device?: string;
   /** An alias of `device`. */
   deviceId?: string;
-  /** Labels that the devices must carry. */
+  /** Selects only devices that have all of these labels. */
   labels?: TextsInput;
-  /** Your name for the command: while a device has one of this name, another is not stored. Made by default. */
+  /**
+   * An idempotency key: while a device has a command with this key, no other is stored for it.
+   * Generated by default.
+   */
   key?: string;
-  /** How long it may wait and run altogether, in milliseconds. A day by default. */
+  /** Total time for waiting and running, in milliseconds. Defaults to one day. */
   ttl?: number;
-  /** How often it may be sent to the device. 10 by default; 1: at most once. */
+  /** Maximum number of deliveries. Defaults to 10; use 1 for at-most-once delivery. */
   maxAttempts?: number;
-  /** How long the device may take each time, in milliseconds. */
+  /** Timeout for each delivery, in milliseconds. */
   timeout?: number;
-  /** For the device's handler, untouched. */
+  /** Key-value pairs that the handler receives unchanged. */
   metadata?: TextsInput;
   signal?: AbortSignal;
 }
@@ -218,6 +301,7 @@ export interface CommandFilter {
 
 export type CommandState = 'QUEUED' | 'SENT' | 'RUNNING' | 'SUCCEEDED' | 'FAILED' | 'EXPIRED' | 'CANCELLED';
 
+/** A snapshot of a device command, which is addressed to one device. */
 export interface Command<Value = any> {
   readonly id: string;
   readonly group: string;
@@ -225,97 +309,114 @@ export interface Command<Value = any> {
   readonly action: string;
   readonly key: string;
   readonly state: CommandState;
-  /** How often it was sent to the device. */
+  /** The number of deliveries so far. */
   readonly attempts: number;
   readonly maxAttempts: number;
   readonly createTime: Date;
-  /** When it was last sent to the device. */
+  /** When the command was last sent to the device. */
   readonly sendTime?: Date;
-  /** When the device last said that its handler runs. Who answers at once does not say it. */
+  /**
+   * When the device last reported that the handler started. A device that replies immediately does
+   * not report this.
+   */
   readonly startTime?: Date;
-  /** When it ended. A result may still come if it has expired or was cancelled. */
+  /** When the command ended. The result of an expired or cancelled command may still arrive. */
   readonly endTime?: Date;
   readonly expireTime: Date;
-  /** The device's answer. */
+  /** The device's reply, if there is one. */
   readonly answer?: Answer<Value>;
-  /** Why there is none. */
+  /** The failure, if there is one. */
   readonly error?: CallError;
 }
 
-/** A command with what the device's handler gets. */
+/** A command together with the handler's input. */
 export interface StoredCommand extends Command {
   readonly value: any;
   readonly contentType: string;
   readonly metadata: Texts;
 }
 
+/** The result of {@link Commands.send}. */
 export interface StoredCommands {
-  /** The command, if a device was named. */
+  /** The stored command, if the request named a single device. */
   readonly command?: Command;
-  /** The key of all of them. */
+  /** The key that all of the commands share. */
   readonly key: string;
-  /** How many there are. */
+  /** The number of commands. */
   readonly count: number;
-  /** How many devices have got none, because too many commands wait for them already, or another one has the key. */
+  /**
+   * The number of devices that got no command, because their queue is full or a different command
+   * has the same key.
+   */
   readonly refused: number;
+  /** The registry index at which the commands were stored. Can be passed as `minIndex`. */
   readonly index: string;
 }
 
 export interface EventOptions {
-  /** Only of devices of this group. */
+  /** Selects only devices in this group. */
   group?: string;
-  /** Only of devices that carry these labels. */
+  /** Selects only devices that have all of these labels. */
   labels?: TextsInput;
-  /** Only this topic, or all that begin so if it ends with `*`. */
+  /** Selects one topic, or all topics with a prefix if it ends with `*`. */
   topic?: string;
-  /** Subscribers with the same queue, group and topic share the events: each goes to one of them. */
+  /**
+   * Subscribers with the same queue, group and topic share the events: each event is delivered to
+   * one of them.
+   */
   queue?: string;
-  /** How long it may take to connect, also again after a lost connection, in milliseconds. As for calls by default. */
+  /**
+   * Timeout for connecting and for each reconnection, in milliseconds. Defaults to the client's.
+   */
   timeout?: number;
   signal?: AbortSignal;
-  /** The client's by default. */
+  /** The namespace of the devices. Defaults to the client's. */
   namespace?: string;
 }
 
 export interface Events extends AsyncIterable<DeviceEvent> {
-  /** Resolves once events come: none from then on is missed. */
+  /** Resolves once a node has accepted the subscription, so that later events are not missed. */
   ready(): Promise<void>;
 }
 
+/** An event that a device emitted, or a notification that it connected or disconnected. */
 export interface DeviceEvent<Value = any> {
   readonly deviceId: string;
-  /** `rollcall.connected` and `rollcall.disconnected` come from the nodes. */
+  /** The topics `rollcall.connected` and `rollcall.disconnected` are published by nodes. */
   readonly topic: string;
   readonly value: Value;
   readonly contentType: string;
-  /** When the device's node received it. */
+  /** When the device's node received the event. */
   readonly time: Date;
   readonly node: string;
   readonly epoch: string;
   readonly groups: readonly string[];
-  /** For `rollcall.disconnected`: why. */
+  /** For `rollcall.disconnected`, the disconnect reason, such as `CLOSED`. */
   readonly reason?: string;
-  /** How many events this subscriber has lost before it, because it read too slowly. */
+  /** The number of events dropped before this one because the subscriber read too slowly. */
   readonly lost: number;
-  /** True if the connection was lost before it: nobody has counted what was missed. */
+  /** True if the stream reconnected before this event, so that events may have been missed. */
   readonly isAfterGap: boolean;
 }
 
-/** Whether the device ran a call that failed. Only `NOT_EXECUTED` is safe to send again. */
+/** Whether the device ran a failed call. Only `NOT_EXECUTED` is always safe to retry. */
 export type Outcome = 'NOT_EXECUTED' | 'UNKNOWN' | 'EXECUTED';
 
-/** Why a call failed. Only a client makes one. */
+/** A failed call or request. Only clients create instances. */
 export class CallError extends Error {
   private constructor();
-  /** Why, for programs, such as `NO_DEVICE` or `DEVICE_ERROR`; empty if no node said it. */
+  /**
+   * The machine-readable reason, such as `NO_DEVICE` or `DEVICE_ERROR`. Empty if none was reported,
+   * as for a connection error.
+   */
   readonly reason: string;
   readonly outcome: Outcome;
-  /** When calling again may help, in milliseconds. */
+  /** The suggested delay before a retry, in milliseconds. */
   readonly retryAfter: number | undefined;
   readonly deviceId: string | undefined;
   /** The node on which the call failed. */
   readonly node: string | undefined;
-  /** Where the time ran out: `queue`, `forward`, `write` or `device`. */
+  /** The stage at which the call timed out: `queue`, `forward`, `write` or `device`. */
   readonly stage: string | undefined;
   /** The bytes of a reply that does not match its media type. */
   readonly payload: Uint8Array | undefined;

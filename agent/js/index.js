@@ -1,4 +1,4 @@
-// What browsers load; Node.js loads node.js.
+// The entry point for browsers. Node.js loads node.js instead.
 export { CallError } from './src/client/call_error.js';
 export { Client } from './src/client/client.js';
 export { Device } from './src/device/device.js';

@@ -1,5 +1,6 @@
-// What Node.js loads: the same, with a WebSocket that is alike in all of its versions and says why it cannot connect, and with responses
-// that may be silent for as long as they like.
+// The entry point for Node.js. It has the same API as index.js, with two replacements: a WebSocket
+// client that works in every supported version and reports why a connection failed, and a `fetch`
+// for subscriptions that has no idle timeout.
 import { AsyncLocalStorage } from 'node:async_hooks';
 
 import { Client as AnyClient } from './src/client/client.js';

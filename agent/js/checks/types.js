@@ -1,4 +1,4 @@
-// The compiler sees here whether the code is what index.d.ts declares.
+// Lets tsc check that the implementation matches the declarations in index.d.ts.
 /** @import { CallError } from '../src/client/call_error.js' */
 import Ws from 'ws';
 

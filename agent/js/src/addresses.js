@@ -1,4 +1,4 @@
-// Parses the addresses of nodes that a user gives.
+// Parses and validates node addresses.
 import { listOf, text } from './arguments.js';
 import { typeOf } from './payload.js';
 

@@ -7,7 +7,7 @@ import { isWellFormed } from './text.js';
 /** @param {unknown} value @returns {value is undefined | null} */
 export const isAbsent = (value) => value === undefined || value === null;
 
-/** True for an object whose properties are its content. @param {unknown} value */
+/** True for a plain object or a module namespace. @param {unknown} value */
 const isRecord = (value) => ['Object', 'Module'].includes(typeOf(value));
 
 /**
@@ -41,7 +41,8 @@ export function warnOnce(message) {
 }
 
 /**
- * An object of options. Unknown ones produce a warning and no error, because programs pass objects that carry other properties too.
+ * Validates an options object. Unknown options cause a warning rather than an error, because
+ * programs often pass objects that carry other properties too.
  * @template {object} T
  * @param {string} method
  * @param {T | undefined} options
@@ -70,7 +71,7 @@ export function text(what, value) {
 }
 
 /**
- * A non-empty `text`. Nodes read an empty id or filter as "any".
+ * Like `text`, but rejects an empty string, which nodes would treat as matching everything.
  * @param {string} what
  * @param {unknown} value
  */

@@ -1,10 +1,9 @@
-// How long to wait before another try. Times are in milliseconds; the random numbers are from 0 to 1.
+// Retry delays. Durations are in milliseconds, and random numbers are between 0 and 1.
 
 /**
- * Pauses that double with each failure up to a bound. A part of each is random, so that clients which failed together do not come
- * back together.
- * @param {{ min: number, max: number, jitter: readonly [number, number] }} of the first and the longest pause, and the least and the
- *   greatest random factor
+ * Capped exponential backoff, with jitter so that clients do not retry in lockstep.
+ * @param {{ min: number, max: number, jitter: readonly [number, number] }} of the initial and
+ *   maximum delay, and the range of the random factor
  * @param {number} formerFailures
  * @param {number} [random]
  */
@@ -13,16 +12,17 @@ export function pause({ min, max, jitter: [least, greatest] }, formerFailures, r
 }
 
 /**
- * The wait after advice: never shorter, up to a tenth longer, because many clients may have got the same advice.
+ * Adds up to 10% jitter to a delay that a node requested, because many clients may receive the same
+ * value.
  * @param {number} wait
  */
 export const advised = (wait, random = Math.random()) => wait * (1 + random / 10);
 
-/** Between two dials of a device. */
+/** Backoff for a device's reconnects. */
 export const DIAL = /** @type {const} */ ({ min: 200, max: 30_000, jitter: [0.5, 1] });
-/** After a refusal that only people can end. */
+/** Backoff after a refusal that an operator has to fix, such as rejected credentials. */
 export const REFUSED = /** @type {const} */ ({ min: 2_000, max: 60_000, jitter: [0.5, 1] });
-/** After a refusal that says "not for a minute". */
+/** Delay after `SUPERSEDED`, so that two processes do not keep displacing each other. */
 export const MINUTE = /** @type {const} */ ({ min: 60_000, max: 60_000, jitter: [1, 1.5] });
-/** Between two attempts of a caller. */
+/** Backoff for a caller's retries. */
 export const CALL = /** @type {const} */ ({ min: 50, max: 2_000, jitter: [0.8, 1.2] });

@@ -1,125 +1,139 @@
-// Every bound of the package, with its reason. Times are in milliseconds. Those of the protocol are the same at both ends:
+// Limits and timeouts of the package. Durations are in milliseconds. Protocol limits match
 // proto/session/src/limits.rs.
 
-/** The largest payload, until a node says otherwise. */
+/** Default payload limit, unless `Welcome` specifies one. */
 export const PAYLOAD_BYTES = 16 * 1024 * 1024;
-/** Longer results travel in chunks of this size, until a node says otherwise. */
+/** Default chunk size for large results, unless `Welcome` specifies one. */
 export const CHUNK_BYTES = 64 * 1024;
-/** Small frames that go out between two chunks, so that large payloads are delayed but never starved. */
+/** Maximum small frames between two chunks, so that large payloads are never starved. */
 export const SMALL_FRAMES_PER_CHUNK = 16;
-/** Bytes of half-received payloads for which credit is given at once. */
+/** Total credit for partially received payloads. */
 export const RECEIVE_CREDIT_BYTES = 16 * 1024 * 1024;
-/** Bytes that may wait in the socket: what is written there cannot be overtaken by a small frame. */
+/** Maximum bytes buffered in the socket. Kept low, because small frames cannot overtake them. */
 export const SEND_AHEAD_BYTES = 2 * CHUNK_BYTES;
-/** How soon the socket is looked at again while it is full: browsers do not say when it has room. */
+/** Polling interval for a full socket, because browsers have no drain event. */
 export const SEND_AGAIN = 5;
 
-/** The longest topic of an event. */
+/** Maximum size of an event's topic. */
 export const TOPIC_BYTES = 128;
-/** The longest payload of an event. */
+/** Maximum size of an event's payload. */
 export const EVENT_BYTES = 64 * 1024;
-/** The longest media type of a payload. */
+/** Maximum size of a payload's media type. */
 export const MEDIA_TYPE_BYTES = 512;
-/** Bytes that may wait in the socket when an event is sent: more than results leave there, and no more than a slow network sends soon. */
+/**
+ * Events are dropped while the socket has buffered this much. It exceeds what results leave there,
+ * but is small enough for a slow network to send soon.
+ */
 export const EVENT_AHEAD_BYTES = 8 * CHUNK_BYTES;
 
-/** The longest name of an action. */
+/** Maximum size of an action's name. */
 export const NAME_BYTES = 128;
-/** The most actions of one device. */
+/** Maximum number of actions per device. */
 export const ACTIONS = 256;
-/** Calls that a device takes at once unless it says otherwise. */
+/** Default limit on a device's concurrent calls. */
 export const CAPACITY = 16;
-/** Characters of a handler's error message, of at most four bytes each: nodes keep 4 KiB. The end counts. */
+/**
+ * Maximum characters of a handler's error message, of which the end is kept. At four bytes each,
+ * this fits the 4 KiB that nodes keep.
+ */
 export const ERROR_MESSAGE = 1_024;
-/** How long past its deadline a handler may run: the node cancels it at the deadline, and knows the caller's clock better. */
+/**
+ * How long a handler may run past its deadline. The node tracks the deadline more accurately, and
+ * normally cancels the call first.
+ */
 export const DEADLINE_SLACK = 500;
-/** The longest time of a timer. */
+/** The maximum delay of `setTimeout`. */
 export const DURATION_MAX = 2 ** 31 - 1;
 
-/** Calls that wait for one execution of an idempotent call. */
+/** Maximum number of calls that wait for one execution of an idempotent call. */
 export const JOINED_CALLS = 64;
-/** How long an idempotent call is remembered after it ran: a caller's deadline and those of its retries. */
+/** How long a finished idempotent call is remembered: enough for a deadline and retries. */
 export const IDEMPOTENT_FOR = 120_000;
-/** Idempotent calls that are remembered after they ran. */
+/** Maximum number of finished idempotent calls that are remembered. */
 export const IDEMPOTENT_CALLS = 4_096;
-/** Bytes of their results. */
+/** Maximum total size of their cached results. */
 export const IDEMPOTENT_BYTES = 16 * 1024 * 1024;
-/** How long a device command is remembered after it ran: as long as the cluster keeps one by default. */
+/** How long a finished device command is remembered. Matches the cluster's default TTL. */
 export const COMMANDS_KNOWN_FOR = 86_400_000;
-/** Bytes of the results of device commands. */
+/** Maximum total size of the cached results of device commands. */
 export const COMMAND_RESULT_BYTES = 4 * 1024 * 1024;
 
-/** Calls that have run and are remembered by their tokens for as long as they may be waited for. */
+/** Maximum number of finished calls whose tokens are kept while a caller may be waiting. */
 export const ENDED_CALLS = 16_384;
-/** Results that are kept for a reconnect, because they could not be sent or perhaps went into a dead connection. */
+/** Maximum number of results buffered for replay, both unsent and possibly lost in transit. */
 export const KEPT_RESULTS = 4_096;
-/** Bytes of these results. */
+/** Maximum total size of those results. */
 export const KEPT_BYTES = 16 * 1024 * 1024;
-/** How long a result is kept at least. */
+/** Minimum retention time of a buffered result. */
 export const KEPT_FOR = 60_000;
 
-/** The heartbeat interval, until a node says otherwise. */
+/** Default heartbeat interval, unless `Welcome` specifies one. */
 export const HEARTBEAT_INTERVAL = 20_000;
 /** Heartbeat intervals of silence after which the connection is dropped. */
 export const SILENT_INTERVALS = 2;
-/** Heartbeat intervals within which a node has noticed a dead connection. */
+/** Heartbeat intervals within which a node detects a dead connection. */
 export const NOTICED_INTERVALS = 3;
-/** How long calls wait for a device whose connection was lost, until a node says otherwise. */
+/** Default time that calls wait for a disconnected device, unless `Welcome` specifies one. */
 export const RESUME_WINDOW = 10_000;
-/** How long a device's token may take to come. */
+/** Timeout for a device's token function. */
 export const TOKEN_TIMEOUT = 60_000;
-/** How long a connection may take to open: TLS over a phone's network. */
+/** Timeout for opening a connection: enough for a TLS handshake on a mobile network. */
 export const DIAL_TIMEOUT = 10_000;
 /**
- * As DIAL_TIMEOUT, for a node that fell silent while others are known: it may be lost, and callers wait for the device no longer than
- * the resume window.
+ * Replaces `DIAL_TIMEOUT` for a node that went silent, if there are other nodes. It may be down,
+ * and the device must reach another node within the resume window.
  */
 export const SUSPECT_DIAL_TIMEOUT = 1_000;
-/** How long a node may take to answer Hello. */
+/** Timeout for the response to `Hello`. */
 export const WELCOME_TIMEOUT = 10_000;
-/** How long a node may take to answer Attach. It waits up to 10 s for its own commit. */
+/** Timeout for the response to `Attach`. The node itself waits up to 10 s for the commit. */
 export const ATTACH_TIMEOUT = 15_000;
-/** How long a connection may take to end. */
+/** Timeout for closing a connection. */
 export const CLOSE_TIMEOUT = 2_000;
 /** How long an old connection may deliver results after the device has moved to a new one. */
 export const RETIRE_GRACE = 60_000;
-/** A session that lasted this long starts the back-off afresh. */
+/** A session that lasts this long resets the backoff. */
 export const STABLE_SESSION = 5_000;
-/** How long running handlers may go on after close(). */
+/** Default grace period for running handlers after `close()`. */
 export const STOP_GRACE = 10_000;
 /** How long a handler that has called close() gets to return by itself, before it is assumed to be awaiting the result. */
 export const CLOSING_HANDLER_DELAY = 250;
-/** Addresses learned from nodes that are kept. */
+/** Maximum number of addresses learned from nodes. */
 export const LEARNED_SERVERS = 32;
 
-/** The largest message that is read: a chunk, or a call's names and metadata, with room. */
+/** Maximum size of an incoming message. Ample for a chunk, or a call's names and metadata. */
 export const MESSAGE_BYTES = 8 * 1024 * 1024;
-/** Frames that may wait for a node that does not read: four for each call at the highest capacity. */
+/** Maximum queued frames for a node that does not read: four per call at the highest capacity. */
 export const QUEUED_FRAMES = 4 * 65_536;
-/** The longest message of a subscription: the largest payload in base64, with room. */
+/** Maximum size of a subscription message: the largest payload in Base64, with headroom. */
 export const LINE_BYTES = 2 * PAYLOAD_BYTES;
 
-/** How long a call may take unless it says otherwise: the node's own default. */
+/** Default timeout of a call. Matches the node's default. */
 export const CALL_TIMEOUT = 30_000;
-/** How much longer than the deadline a caller waits for the node's answer, which says where the time ran out. */
+/**
+ * Extra time after the deadline for the node's response, which reports the stage that timed out.
+ */
 export const ANSWER_TIMEOUT = 1_000;
-/** How often a call is sent at most, the first time included. */
+/** Maximum attempts per call, including the first. */
 export const ATTEMPTS = 4;
-/** How often a subscription is reopened with a new token while nodes refuse it: about three seconds for a cached token to be replaced. */
+/**
+ * Maximum attempts to reopen a subscription whose token is rejected. This allows about three
+ * seconds for a cached token to be replaced.
+ */
 export const REAUTHENTICATIONS = 7;
-/** Bytes of metadata headers up to which a request repeats its metadata for older nodes. */
+/** Above this total size, the fallback metadata headers for older nodes are omitted. */
 export const METADATA_HEADER_BYTES = 16 * 1024;
-/** The time between two calls to a node that did not answer. Others go elsewhere meanwhile, if they can. */
+/** Interval between probes of an unresponsive node. Other requests prefer other nodes. */
 export const REDIAL_INTERVAL = 1_000;
-/** How long a node may take to begin a response without an end, before another one is asked. */
+/** Timeout for the first message of a stream, after which another node is tried. */
 export const BEGIN_TIMEOUT = 10_000;
-/** A subscription that lasted this long is opened again without a pause. */
+/** A subscription that lasted this long is reopened without backoff. */
 export const STABLE_SUBSCRIPTION = 5_000;
-/** How soon a silent connection of a subscription is asked whether it still lives. */
+/** Idle time before the first TCP keepalive probe on a subscription. */
 export const KEEPALIVE_INTERVAL = 20_000;
-/** The tokens of a full retry budget; at half of them nothing is retried. */
+/** Size of the retry budget. Retries stop when half of the tokens are used. */
 export const RETRY_TOKENS = 100;
-/** The part of a token that each successful call earns: ten calls pay for one retry. */
+/** Tokens earned per successful call: ten calls pay for one retry. */
 export const RETRY_EARNS = 0.1;
-/** Warnings about options that are remembered so that each is printed once. */
+/** Maximum number of warnings that are remembered, so that each is printed only once. */
 export const WARNED_OPTIONS = 256;

@@ -1,4 +1,4 @@
-// Metadata as programs read it.
+// Lower-case aliases for metadata names.
 import { asciiLowerCase } from './text.js';
 
 /**

@@ -1,4 +1,4 @@
-// Payloads and the values that they stand for: JSON is a value, text is a string, and all else is bytes.
+// Converts between JavaScript values and payloads, according to the media type.
 import { describe } from './errors.js';
 import { MEDIA_TYPE_BYTES } from './limits.js';
 
@@ -11,7 +11,8 @@ const utf8 = new TextDecoder('utf-8', { fatal: true });
 export const typeOf = (value) => Object.prototype.toString.call(value).slice('[object '.length, -1);
 
 /**
- * The payload of a value. Bytes stay as they are, a Blob brings its media type, nothing is nothing, and all else becomes JSON.
+ * Encodes a value. Binary data is sent unchanged, a `Blob` with its media type, `undefined` as an
+ * empty payload, and anything else as JSON.
  * @param {any} value
  * @returns {Promise<Payload>}
  */
@@ -71,7 +72,8 @@ function lossOf(value) {
 }
 
 /**
- * The value of a payload. Throws if the bytes do not match the media type and its `charset`.
+ * Decodes a payload to a JSON value, a string or bytes. Throws if it does not match its media type
+ * and `charset`.
  * @param {Uint8Array} payload
  * @param {string} contentType
  * @returns {any}

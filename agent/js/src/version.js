@@ -1,2 +1,2 @@
-/** The version of the package, as in package.json. */
+/** The version of the package. Must match package.json. */
 export const VERSION = '0.1.0';

@@ -33,7 +33,7 @@ function listen(signal) {
 }
 
 /**
- * Waits, or until the signal is aborted.
+ * Sleeps for `ms`, or until `signal` is aborted.
  * @param {number} ms
  * @param {AbortSignal} [signal]
  * @returns {Promise<void>}

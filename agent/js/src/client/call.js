@@ -1,4 +1,4 @@
-// A call as a plain HTTP request, and what its response says.
+// Encodes a call as an HTTP request and decodes its response.
 /** @import { Answer, CallOptions } from '../../index.js' */
 /** @import { Request } from './nodes.js' */
 import { deviceOf, flag, labelsOf, metadataOf, name, number, optional, text } from '../arguments.js';
@@ -27,7 +27,7 @@ export async function callRequest(group, action, value, options, defaultNamespac
     connect_wait: connectWait === undefined ? undefined : millis(connectWait),
     min_index: optional(text, 'minIndex', options.minIndex),
     idempotent: idempotent ? 'true' : undefined,
-    // One name for all attempts: the device runs the call once under it.
+    // All attempts share one request id, by which the device de-duplicates them.
     request_id: optional(text, 'requestId', options.requestId) || (idempotent ? newName() : undefined),
   };
   const query = new URLSearchParams();
@@ -52,7 +52,7 @@ function pathSegment(what, value) {
 }
 
 /**
- * The answer of a device.
+ * Decodes a device's reply, or throws the `CallError` that the response reports.
  * @param {Response} response
  * @param {string} url
  * @returns {Promise<Answer>}
@@ -61,7 +61,7 @@ async function answer(response, url) {
   if (!response.ok) throw await ofCall(response, url);
   const header = (/** @type {string} */ key) => decodeHeader(response.headers.get(`rollcall-${key}`) ?? '');
   const deviceId = header('device-id');
-  // A rule's own answer names no device.
+  // Check the request id, because a reply produced by a policy rule has no device id.
   if (!response.headers.has('rollcall-request-id')) throw new CallError({ message: `${url} is no node`, outcome: 'UNKNOWN' });
   const contentType = response.headers.get('content-type') ?? '';
   const metadata = readMetadata(response.headers);
@@ -77,8 +77,8 @@ async function answer(response, url) {
   }
 }
 
-/** A duration as a parameter. @param {number} ms */
+/** Formats a duration as a query parameter. @param {number} ms */
 const millis = (ms) => `${Math.min(Math.max(Math.round(ms), 1), DURATION_MAX)}ms`;
 
-/** A name for a call or a command that no other has. */
+/** Generates a random request id or command key. */
 export const newName = () => String(crypto.getRandomValues(new BigUint64Array(2)).join('-'));

@@ -1,19 +1,19 @@
-// Why a call failed, and whether the device ran it.
+// `CallError`, and its construction from transport errors and error responses.
 /** @import { Outcome } from '../../index.js' */
 import { describe } from '../errors.js';
 
 /**
- * What is known of a failure.
+ * The fields of a `CallError`.
  * @typedef {object} Failure
  * @property {string} message
  * @property {Outcome} outcome
  * @property {string} [reason]
- * @property {string} [code] as the Connect protocol names it
+ * @property {string} [code] the Connect protocol's error code
  * @property {number} [retryAfter] in milliseconds
  * @property {string} [deviceId]
  * @property {string} [node]
  * @property {string} [stage]
- * @property {boolean} [isUnreachable] no connection to the node came about
+ * @property {boolean} [isUnreachable] true if no connection to the node was established
  * @property {Uint8Array} [payload] a reply that could not be decoded
  * @property {unknown} [cause]
  */
@@ -37,7 +37,7 @@ export class CallError extends Error {
   }
 }
 
-/** Errors of Node.js after which nothing was sent: there is no connection, or no trust in the node's certificate. */
+/** Node.js error codes that guarantee nothing was sent: connect, DNS and certificate failures. */
 const NEVER_SENT =
   /^(ECONNREFUSED|ENOTFOUND|EAI_AGAIN|EHOSTUNREACH|ENETUNREACH|UND_ERR_CONNECT_TIMEOUT|.*CERT.*|UNABLE_TO_VERIFY_LEAF_SIGNATURE|ERR_SSL_WRONG_VERSION_NUMBER)$/;
 
@@ -47,7 +47,8 @@ const NO_TUNNEL = /^Proxy response \(\d+\) !== 200/;
 const HEAD_TOO_LARGE = [414, 431];
 
 /**
- * The failure of a request without a response. Browsers do not tell whether it was sent.
+ * Converts a `fetch` error. Browsers do not report whether the request was sent, so the outcome is
+ * unknown there.
  * @param {string} url
  * @param {any} error
  */
@@ -66,7 +67,7 @@ export function ofTransport(url, error) {
 }
 
 /**
- * The failure of a call, as the response says it. What does not say an outcome was said by a proxy.
+ * Decodes a failed call. A response without an outcome comes from a proxy.
  * @param {Response} response
  * @param {string} url
  */
@@ -79,18 +80,19 @@ export async function ofCall(response, url) {
 }
 
 /**
- * The failure of a request that is no call.
+ * Decodes the failure of a request other than a call.
  * @param {Response} response
  * @param {string} url
  */
 export async function ofRequest(response, url) {
   const said = await wordsOf(response);
-  // A proxy that cannot reach a node says so by a status from 500 on.
+  // A proxy responds with 5xx when it cannot reach or loses the node, so the outcome is unknown.
   return typeof said.code === 'string' ? ofWords(said) : ofStranger(response, url, response.status < 500 ? 'NOT_EXECUTED' : 'UNKNOWN');
 }
 
 /**
- * The failure that a node describes. Only calls have an outcome; of other requests, these codes leave open what was done.
+ * Decodes a node's JSON error. Only calls have an outcome; for other requests it is derived from
+ * the code.
  * @param {any} said
  */
 export function ofWords({ message, reason, code, outcome, device_id: deviceId, node, stage, retry_after: seconds }) {
@@ -106,13 +108,16 @@ export function ofWords({ message, reason, code, outcome, device_id: deviceId, n
  */
 const ofStranger = ({ status }, url, outcome) => new CallError({ message: `${url} answered HTTP ${status}, and is no node`, outcome });
 
-/** What a response says in JSON. @param {Response} response @returns {Promise<any>} */
+/**
+ * Parses the body as JSON, or returns an empty object.
+ * @param {Response} response @returns {Promise<any>}
+ */
 async function wordsOf(response) {
   const text = await response.text().catch(() => '');
   try {
     return JSON.parse(text) ?? {};
   } catch {
-    // Not of a node.
+    // The response did not come from a node.
     return {};
   }
 }

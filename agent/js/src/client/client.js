@@ -1,4 +1,4 @@
-// The caller: calls, commands and events, through any node.
+// The client for calls, device commands and events. index.d.ts documents its API.
 /** @import { Addresses, Answer, CallOptions, ClientOptions, EventOptions } from '../../index.js' */
 import { number, optional, optionsOf, signalOf, text } from '../arguments.js';
 import { callRequest } from './call.js';
@@ -18,7 +18,7 @@ export class Client {
   /**
    * @param {Addresses} urls
    * @param {ClientOptions} [options]
-   * @param {typeof fetch} [endlessFetch] for responses without an end
+   * @param {typeof fetch} [endlessFetch] used for streaming responses
    */
   constructor(urls, options, endlessFetch) {
     const given = optionsOf('new Client()', options, CLIENT_OPTIONS);

@@ -1,4 +1,4 @@
-// Commands: calls that the cluster keeps until their device has answered them.
+// Device commands: calls that the cluster stores and delivers until the device replies.
 /** @import { Command, CommandFilter, CommandOptions, StoredCommand } from '../../index.js' */
 /** @import { Nodes } from './nodes.js' */
 import { count, deviceOf, isAbsent, labelsOf, listOf, metadataOf, name, optional, optionsOf, signalOf, text } from '../arguments.js';
@@ -34,7 +34,7 @@ export class Commands {
   async send(group, action, value, options) {
     const given = optionsOf('commands.send()', options, SEND_OPTIONS);
     const signal = signalOf(given.signal);
-    // By this name a repeat does no harm.
+    // Always send a key, so that a retry cannot store the command twice.
     const key = optional(text, 'key', given.key) || newName();
     const request = {
       namespace: this.#namespace,
@@ -134,13 +134,13 @@ const indexOf = (minIndex) => optional(text, 'minIndex', minIndex) || undefined;
  * @returns {AsyncGenerator<Command, void, void>}
  */
 async function* commandsOf(changes) {
-  // One message has none: all that existed have been sent.
+  // A message without a command marks the end of the initial snapshot.
   for await (const { message: { command } } of changes) if (command) yield commandOf(command);
 }
 
 /**
- * A command as programs read it.
- * @param {any} command as its JSON has it
+ * Converts a command to its public form.
+ * @param {any} command in protobuf JSON
  * @returns {Command}
  */
 function commandOf({ command_id: id, group, device_id: deviceId, action, key, state, attempts = 0, max_attempts: maxAttempts, response, failure, ...times }) {

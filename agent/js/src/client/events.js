@@ -1,4 +1,4 @@
-// What devices say without being asked.
+// Subscriptions to device events.
 /** @import { DeviceEvent, EventOptions } from '../../index.js' */
 /** @import { Nodes } from './nodes.js' */
 import { deviceOf, labelsOf, name, number, optional, optionsOf, signalOf, text } from '../arguments.js';
@@ -45,7 +45,7 @@ export class Events {
 async function* eventsOf(messages) {
   let [lost, isAfterGap] = [0, false];
   for await (const { message, isInterrupted } of messages) {
-    // Some messages only count, and the first one of each connection says that it has begun.
+    // A message without an event only reports losses or confirms the subscription.
     lost += Number(message.lost ?? 0);
     isAfterGap ||= isInterrupted;
     if (!message.event) continue;
@@ -55,8 +55,8 @@ async function* eventsOf(messages) {
 }
 
 /**
- * An event as programs read it.
- * @param {any} event as its JSON has it
+ * Converts an event to its public form.
+ * @param {any} event in protobuf JSON
  */
 function eventOf({ device_id: deviceId, topic, payload, content_type: contentType = '', time, node, epoch, groups = [], disconnect_reason: why }) {
   const reason = why?.replace('DISCONNECT_REASON_', '');

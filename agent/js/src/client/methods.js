@@ -1,4 +1,4 @@
-// Methods of the API in JSON, by the Connect protocol: https://connectrpc.com/docs/protocol
+// API methods as JSON over the Connect protocol: https://connectrpc.com/docs/protocol
 /** @import { Request } from './nodes.js' */
 import { fromBase64 } from '../bytes.js';
 import { fromPayload } from '../payload.js';
@@ -7,7 +7,7 @@ import { ofRequest } from './call_error.js';
 const encoder = new TextEncoder();
 
 /**
- * A request that one message answers. All of these may be sent again.
+ * Builds the request for a unary method. All methods that this package uses are safe to retry.
  * @param {string} method such as `CommandService/GetCommand`
  * @param {object} message
  * @returns {Request<any>}
@@ -27,11 +27,11 @@ export function methodRequest(method, message) {
   };
 }
 
-/** Milliseconds as a duration in JSON. @param {number | undefined} ms */
+/** Formats milliseconds as a protobuf JSON duration. @param {number | undefined} ms */
 export const duration = (ms) => (ms === undefined ? undefined : `${ms / 1_000}s`);
 
 /**
- * The value of a payload in JSON, or its bytes if they are not what their sender says.
+ * Decodes a Base64 payload. Returns the raw bytes if they do not match their media type.
  * @param {string} [text]
  * @param {string} [contentType]
  */

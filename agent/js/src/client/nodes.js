@@ -1,4 +1,9 @@
-// Asks nodes by HTTP: each request goes to the next one, and is sent again where that is safe.
+// Node selection, failover and retries for HTTP requests.
+//
+// Requests rotate over the nodes. If a node is unreachable, the next one is tried immediately.
+// Other retries use exponential backoff, and are limited by `ATTEMPTS`, the deadline and a retry
+// budget. Subscriptions are limited by the deadline only. retry.js decides which failures are safe
+// to retry.
 /** @import { Addresses, ClientOptions, Outcome } from '../../index.js' */
 import { baseUrls } from '../addresses.js';
 import { callback, number, optional } from '../arguments.js';
@@ -10,21 +15,25 @@ import { onAbort, sleep } from './abort.js';
 import { CallError, ofTransport } from './call_error.js';
 import { mayRetry, RetryBudget, sumUp } from './retry.js';
 
-/** A node; one that did not answer is `away`, and tried by one request at a time. @typedef {{ url: string, isAway: boolean, tryAt: number }} Node */
+/**
+ * A node that failed to respond has `isAway` set. From `tryAt` on, one request at a time probes it.
+ * @typedef {{ url: string, isAway: boolean, tryAt: number }} Node
+ */
 
 /**
- * What is asked of a node.
+ * A request that can be sent to any node.
  * @template T
  * @typedef {object} Request
  * @property {string} path
  * @property {URLSearchParams} [query]
  * @property {Headers} headers
  * @property {Uint8Array<ArrayBuffer>} body
- * @property {(ms: number) => void} [limit] writes into it how long the node may take
- * @property {boolean} isIdempotent it may also be sent again when nobody knows what became of it
- * @property {boolean} [isEndless] its response has no end, and it is tried for as long as there is time
+ * @property {(ms: number) => void} [limit] sets the timeout that is sent to the node
+ * @property {boolean} isIdempotent it may be retried when its outcome is unknown
+ * @property {boolean} [isEndless] the response is a stream; it is retried until the deadline
  * @property {boolean} [isReopened] it continues a subscription that was open before
- * @property {(response: Response, url: string) => Promise<T>} read takes the answer out of a response; throws a CallError if it is a failure
+ * @property {(response: Response, url: string) => Promise<T>} read decodes the response, or throws
+ *   a `CallError`
  */
 
 export class Nodes {
@@ -40,7 +49,7 @@ export class Nodes {
   /**
    * @param {Addresses} urls
    * @param {ClientOptions} options
-   * @param {typeof fetch} [endlessFetch] for responses without an end
+   * @param {typeof fetch} [endlessFetch] used for streaming responses
    */
   constructor(urls, options, endlessFetch) {
     this.#options = options;
@@ -55,7 +64,7 @@ export class Nodes {
   }
 
   /**
-   * Returns the answer of the first node that has one.
+   * Sends `request` with failover and retries, and returns its decoded response.
    * @template T
    * @param {Request<T>} request
    * @param {{ timeout?: number, signal?: AbortSignal }} [options]
@@ -71,14 +80,14 @@ export class Nodes {
     for (let attempt = 0; ; ) {
       const node = this.#next(former);
       former = node;
-      // A node that hangs does not hold up for long what goes on anywhere.
+      // Any node can serve a stream, so give up early on one that hangs.
       const until = request.isEndless ? Math.min(deadline, performance.now() + BEGIN_TIMEOUT) : deadline;
       const result = await this.#attempt(node, request, until, signal);
       if (!(result instanceof CallError)) {
         this.#budget.succeeded();
         return result;
       }
-      // No node has seen this attempt, so that another one adds no load.
+      // If the node was unreachable, failing over adds no load and is not charged to the budget.
       untried -= 1;
       if (result.isUnreachable && untried > 0) continue;
       const wait = result.retryAfter ?? pause(CALL, attempt);
@@ -96,7 +105,10 @@ export class Nodes {
     }
   }
 
-  /** The next node: not the former while there is another, and one that could be reached lately if there is one. @param {Node} [former] */
+  /**
+   * Picks the next node, preferring reachable nodes, and then any other than `former`.
+   * @param {Node} [former]
+   */
   #next(former) {
     this.#turn += 1;
     const start = this.#turn % this.#nodes.length;
@@ -109,7 +121,7 @@ export class Nodes {
   }
 
   /**
-   * Sends a request to a node once.
+   * Makes one attempt. A failure is returned rather than thrown.
    * @template T
    * @param {Node} node
    * @param {Request<T>} request
@@ -120,7 +132,8 @@ export class Nodes {
   async #attempt(node, { path, query, headers, body, limit, isEndless, read }, deadline, signal) {
     const abort = new AbortController();
     let isSent = false;
-    // The node says where the time ran out, if it is asked a little longer.
+    // Wait slightly past the deadline for the node's response, which reports the stage that timed
+    // out.
     const timer = setTimeout(() => abort.abort(), Math.max(deadline - performance.now(), 0) + ANSWER_TIMEOUT);
     const unsubscribe = onAbort(signal, () => abort.abort());
     try {
@@ -142,7 +155,7 @@ export class Nodes {
       if (!isSent && abort.signal.aborted) return late('NOT_EXECUTED', ' before there was a token');
       if (!isSent) return noToken(error);
       if (error instanceof CallError) return error;
-      // Browsers do not say whether it was reached. Others are asked first for a while.
+      // Browsers do not report whether the node was reached, so prefer other nodes for a while.
       node.isAway = true;
       return abort.signal.aborted ? late('UNKNOWN') : ofTransport(node.url, error);
     } finally {
@@ -152,7 +165,10 @@ export class Nodes {
     }
   }
 
-  /** The token that counts now. Rejects once the signal is aborted, whatever the function does that fetches it. @param {AbortSignal} signal */
+  /**
+   * Returns the current token. Rejects when `signal` is aborted, even if the token function hangs.
+   * @param {AbortSignal} signal
+   */
   async #token(signal) {
     const token = await new Promise((/** @type {(token: string) => void} */ resolve, reject) => {
       signal.addEventListener('abort', reject);
@@ -184,7 +200,7 @@ const noToken = (cause) => new CallError({ message: `there is no token: ${descri
 const late = (outcome, where = '') => new CallError({ message: `the deadline passed${where}`, reason: 'DEADLINE', outcome });
 
 /**
- * The failure of what its caller does not want any more.
+ * Returns the error for a request that the caller has cancelled.
  * @param {AbortSignal} signal
  * @param {boolean} isSent
  */

@@ -1,20 +1,22 @@
-// Which failed attempts are sent again: the same as in Rust's client, proto/src/client/retry.rs.
+// The retry policy. It matches the Rust client's in proto/src/client/retry.rs.
 /** @import { CallError } from './call_error.js' */
 import { RETRY_EARNS, RETRY_TOKENS } from '../limits.js';
 
 /**
- * True if a failed call may be sent again; an `idempotent` one may run more than once under its request id.
+ * Returns true if a failed call may be retried. A call that may have executed is retried only if it
+ * is `idempotent`.
  * @param {CallError} error
  * @param {boolean} idempotent
  */
 export function mayRetry({ outcome, code, reason, retryAfter }, idempotent) {
   if (outcome === 'NOT_EXECUTED') return code === 'unavailable' || (code === 'resource_exhausted' && retryAfter !== undefined);
-  // Without a reason, the connection failed, or a proxy.
+  // An error without a reason comes from the connection or from a proxy.
   return outcome === 'UNKNOWN' && idempotent && (code === 'aborted' || !reason);
 }
 
 /**
- * What is known of a call after its last attempt: never less than after an earlier one.
+ * Picks the error to report. A call that may have executed in an earlier attempt is never reported
+ * as `NOT_EXECUTED`.
  * @param {CallError} last
  * @param {CallError | undefined} uncertain the last attempt that may have run
  */
@@ -26,16 +28,19 @@ export function sumUp(last, uncertain) {
   return uncertain && last.outcome === 'NOT_EXECUTED' ? uncertain : last;
 }
 
-/** Keeps retries from multiplying an overload: each failure takes a token, and nothing is retried while half of them are gone. */
+/**
+ * Keeps retries from multiplying an overload. Each failure costs a token, and retries stop when
+ * half of the tokens are used.
+ */
 export class RetryBudget {
   #tokens = RETRY_TOKENS;
 
-  /** A call did not fail, or failed in a way that says nothing about the cluster. */
+  /** Credits the budget after a success, or after a failure that is not retryable. */
   succeeded() {
     this.#tokens = Math.min(this.#tokens + RETRY_EARNS, RETRY_TOKENS);
   }
 
-  /** An attempt failed that might be retried; true if it may. */
+  /** Charges a retryable failure. Returns true if the budget allows the retry. */
   failed() {
     this.#tokens = Math.max(this.#tokens - 1, 0);
     return this.#tokens > RETRY_TOKENS / 2;

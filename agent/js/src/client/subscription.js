@@ -1,4 +1,4 @@
-// Methods that answer without an end: one JSON object a line.
+// Server-streaming methods, whose responses have one JSON message per line.
 /** @import { Nodes } from './nodes.js' */
 import { CALL, pause } from '../backoff.js';
 import { LINE_BYTES, STABLE_SUBSCRIPTION } from '../limits.js';
@@ -8,7 +8,10 @@ import { LineReader } from './line_reader.js';
 import { methodRequest } from './methods.js';
 import { mayRetry } from './retry.js';
 
-/** The messages of a method, from `ready()` or the first that is asked for. When their connection ends, it is asked again if that can help. */
+/**
+ * The messages of a streaming method. The stream opens on `ready()` or the first iteration, and is
+ * reopened after a retryable failure.
+ */
 export class Subscription {
   #nodes;
   #method;
@@ -25,7 +28,7 @@ export class Subscription {
    * @param {Nodes} nodes
    * @param {string} method
    * @param {object} message
-   * @param {{ timeout?: number, signal?: AbortSignal }} options how long it may take to connect, each time
+   * @param {{ timeout?: number, signal?: AbortSignal }} options `timeout` applies to each connect
    */
   constructor(nodes, method, message, options) {
     this.#nodes = nodes;
@@ -52,7 +55,7 @@ export class Subscription {
     return generator;
   }
 
-  /** Each message, and whether the connection was lost before it. */
+  /** Yields each message, and whether the stream was interrupted before it. */
   async *#all() {
     let [failures, isInterrupted] = [0, false];
     const signal = this.#signal();
@@ -69,7 +72,7 @@ export class Subscription {
           messages.close();
         }
         isInterrupted = true;
-        // What ends again and again is not asked for without a pause.
+        // Back off if the stream keeps ending shortly after it was opened.
         if (performance.now() - openedAt > STABLE_SUBSCRIPTION) failures = 0;
         if (failures) await sleep(pause(CALL, failures), signal);
         failures += 1;
@@ -143,7 +146,7 @@ class Messages {
   #url;
   #reader;
   #lines = new LineReader(LINE_BYTES);
-  /** The first one, until it is asked for. @type {any} */
+  /** The first message, held until `next()` is called. @type {any} */
   #first;
   #unsubscribe = () => {};
 
@@ -158,13 +161,13 @@ class Messages {
     this.#unsubscribe = onAbort(signal, () => this.close());
   }
 
-  /** Waits for the first message: with it the node has begun. */
+  /** Waits for the first message, which confirms that the node has accepted the stream. */
   async begin() {
     this.#first = await this.next();
     if (!this.#first) throw new CallError({ message: `${this.#url} ended its answer at once`, outcome: 'UNKNOWN' });
   }
 
-  /** The next one; undefined at the end. */
+  /** Returns the next message, or undefined at the end of the stream. */
   async next() {
     const first = this.#first;
     this.#first = undefined;
@@ -189,7 +192,7 @@ class Messages {
     this.#reader.cancel().catch(() => {});
   }
 
-  /** The next message among the received bytes, if one is complete. */
+  /** Parses the next message from the received bytes, if it is complete. */
   #parse() {
     try {
       const line = this.#lines.next();

@@ -5,7 +5,7 @@ import { describe } from '../errors.js';
 import { ACTIONS, NAME_BYTES } from '../limits.js';
 import { byteLength } from '../text.js';
 
-/** The action whose function takes calls of all that have none. */
+/** The wildcard action, whose handler receives calls for actions that have no handler. */
 const ANY_ACTION = '*';
 const CONTROL_CHARACTER = /[^\x20-\x7e\xa0-\uffff]/;
 
@@ -61,7 +61,7 @@ export class Actions {
     return new Promise((resolve) => this.#waiters.push({ version: this.version, resolve }));
   }
 
-  /** The cluster has committed this version. @param {number} version */
+  /** Records that the cluster has committed `version`. @param {number} version */
   confirm(version) {
     this.#confirmed = Math.max(this.#confirmed, version);
     for (const waiter of this.#waiters) if (waiter.version <= version) waiter.resolve(true);

@@ -1,4 +1,4 @@
-// A payload that is still arriving.
+// Reassembles a payload from its chunks.
 import { ByteBuffer } from '../bytes.js';
 
 export class Assembly {
@@ -6,7 +6,7 @@ export class Assembly {
   #expected;
 
   /**
-   * Starts with the first part of a payload of this many bytes.
+   * Starts with the first part of a payload of `expected` bytes.
    * @param {Uint8Array} first
    * @param {number} expected
    */
@@ -17,7 +17,8 @@ export class Assembly {
   }
 
   /**
-   * Appends a part, and returns the payload once it is whole. Throws if the parts do not add up to the length that was announced.
+   * Appends a chunk, and returns the payload once it is complete. Throws if the chunks do not add
+   * up to the announced length.
    * @param {Uint8Array} part
    * @param {boolean} last
    */

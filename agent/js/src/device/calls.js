@@ -1,4 +1,12 @@
-// The calls of a device: admits or refuses them, runs handlers, and sees each call to its end, on this connection or the next.
+// The call table: admits calls, runs their handlers, and tracks each call until its result is sent.
+//
+// A call holds one unit of the device's capacity from its first frame until its result is handed to
+// the socket. A duplicate of an idempotent call joins the running execution or gets the cached
+// result instead.
+//
+// Handlers keep running when their connection is lost. Their results are buffered, and replayed by
+// call token after the next attach. `Attach` lists the running and finished calls, so that the node
+// can determine which calls never started.
 /** @import { Action } from '../../index.js' */
 /** @import { Call } from '../wire/frames.js' */
 /** @import { Actions } from './actions.js' */
@@ -21,23 +29,23 @@ import { callDigest, IdempotencyTable } from './idempotency.js';
 import { ReceiveCredit } from './receive_credit.js';
 import { SLOT } from './result_queue.js';
 
-/** By this action a node asks whether handlers run. */
+/** The action that nodes call to check that the device is responsive. */
 const HEALTH_ACTION = 'rollcall.health';
 
 /** @typedef {Execution<PendingCall, Answer> & { abort?: AbortController }} Run */
 
 /**
- * A call that has not ended.
+ * An in-flight call.
  * @typedef {object} PendingCall
- * @property {Connection} [connection] that it came on, until that is lost
+ * @property {Connection} [connection] the connection it arrived on; unset once that is lost
  * @property {number} tag
  * @property {Uint8Array} token
  * @property {bigint} epoch
- * @property {number} deadline by performance.now()
- * @property {boolean} [hasPlace] it counts towards the capacity
- * @property {{ call: Call, assembly: Assembly }} [arriving] while parts of its payload are missing
+ * @property {number} deadline on the `performance.now()` clock
+ * @property {boolean} [hasPlace] true while it counts against the capacity
+ * @property {{ call: Call, assembly: Assembly }} [arriving] set while chunks are outstanding
  * @property {Run} [run] the execution that it waits for
- * @property {import('./result_queue.js').WholeResult} [result] while it waits to be sent
+ * @property {import('./result_queue.js').WholeResult} [result] set while the result is queued
  */
 
 const now = () => performance.now();
@@ -61,7 +69,11 @@ export class Calls {
   #executions = new IdempotencyTable({
     bytes: IDEMPOTENT_BYTES, names: IDEMPOTENT_CALLS, age: IDEMPOTENT_FOR, waiters: JOINED_CALLS,
   });
-  /** Those of device commands, which the cluster sends again when the device comes back. @type {IdempotencyTable<PendingCall, Answer>} */
+  /**
+   * Device commands are tracked separately and for longer, because the cluster redelivers them when
+   * the device reconnects.
+   * @type {IdempotencyTable<PendingCall, Answer>}
+   */
   #commands = new IdempotencyTable({
     bytes: COMMAND_RESULT_BYTES, names: IDEMPOTENT_CALLS, age: COMMANDS_KNOWN_FOR, waiters: JOINED_CALLS,
   });
@@ -76,7 +88,8 @@ export class Calls {
   /**
    * @param {Actions} actions
    * @param {number} capacity
-   * @param {() => Connection | undefined} home the connection that takes results of calls from earlier ones
+   * @param {() => Connection | undefined} home returns the connection for results of calls whose
+   *   own connection was lost
    * @param {{ scope?: HandlerScope, onError?: OnError }} options
    */
   constructor(actions, capacity, home, { scope = new SynchronousScope(), onError }) {
@@ -88,7 +101,7 @@ export class Calls {
   }
 
   /**
-   * A call came.
+   * Handles a `Call` frame: refuses it, starts it, or waits for its chunks.
    * @param {Connection} connection
    * @param {Call} call
    * @param {bigint} newestEpoch
@@ -100,7 +113,7 @@ export class Calls {
     const pending = { connection, tag, token, epoch, deadline: now() + (millis(call.remaining) ?? Infinity) };
     const refusal = this.#refusal(call, connection.maxPayload, newestEpoch);
     if (refusal) return this.#refuse(pending, ...refusal);
-    // Handlers run here as well, so that this answer does not come when they hang.
+    // Handlers share this event loop, so a handler that blocks it also fails the health check.
     if (call.action === HEALTH_ACTION) return connection.reply({ tag, token, epoch, payload: new Uint8Array() });
     if (payloadBytes <= payload.length) return this.#start(pending, call);
     if (!this.#takePlace(pending)) return;
@@ -110,13 +123,13 @@ export class Calls {
   }
 
   /**
-   * A further part of a payload came.
+   * Handles a `Chunk` frame, and starts the call once its payload is complete.
    * @param {Connection} connection
    * @param {{ tag: number, data: Uint8Array, last: boolean }} chunk
    */
   chunk(connection, { tag, data, last }) {
     const pending = connection.calls.get(tag);
-    // Parts of a call that was refused or cancelled were on their way already.
+    // The call was refused or cancelled while this chunk was in transit.
     if (!pending) return;
     if (!pending.arriving) throw new Error('a part came after the last one');
     const { call, assembly } = pending.arriving;
@@ -129,19 +142,19 @@ export class Calls {
   }
 
   /**
-   * The caller gave a call up.
+   * Handles a `Cancel` frame. A call from an earlier connection is identified by its token.
    * @param {Connection} connection
    * @param {{ tag: number, token: Uint8Array }} cancel
    */
   cancel(connection, { tag, token }) {
     const pending = tag ? connection.calls.get(tag) : this.#orphans.get(String(token));
-    // The result has won the race, or the handler is being stopped.
+    // The handler has already finished or is being aborted.
     if (!pending || pending.result || pending.run?.abort?.signal.aborted) return;
     if (pending.arriving) {
       connection.send({ slot: SLOT, cancelled: { tag, executed: false } });
       this.#release(pending);
     } else if (pending.run && pending.run.waiters.size > 1) {
-      // Others still want the answer.
+      // Other callers still wait for this execution, so one of them inherits the capacity.
       const [other] = [...pending.run.waiters].filter((waiter) => waiter !== pending);
       [other.hasPlace, pending.hasPlace] = [other.hasPlace || pending.hasPlace, false];
       pending.run.waiters.delete(pending);
@@ -151,7 +164,10 @@ export class Calls {
     }
   }
 
-  /** A connection is gone: its handlers run on, and its waiting results are kept. @param {Connection} connection */
+  /**
+   * Handles a lost connection. Its handlers keep running, and its unsent results are kept.
+   * @param {Connection} connection
+   */
   lost(connection) {
     for (const pending of [...connection.calls.values()]) {
       if (pending.result) this.#sent(pending);
@@ -164,18 +180,21 @@ export class Calls {
     connection.calls.clear();
   }
 
-  /** What an Attach says of earlier calls. */
+  /** Returns the lists of running and finished calls for an `Attach`. */
   lists() {
     const running = [...this.#calls].filter((call) => !call.arriving && call.token.length).map((call) => call.token);
     return { running, ...this.#ended.lists(now()) };
   }
 
-  /** Sends the kept results on a new connection. @param {Connection} connection */
+  /** Replays the buffered results on a new connection. @param {Connection} connection */
   replay(connection) {
     for (const result of this.#ended.results(now() + this.awaitedFor)) connection.reply(result);
   }
 
-  /** Takes no more calls, and resolves when the last has ended, or when this time is over. @param {number} grace */
+  /**
+   * Refuses new calls, and resolves when all calls have ended or `grace` has expired.
+   * @param {number} grace
+   */
   stop(grace) {
     this.isStopping = true;
     return this.#drain.finish(grace, this.#scope instanceof SynchronousScope);
@@ -192,7 +211,7 @@ export class Calls {
   }
 
   /**
-   * Why a call is not taken, whatever else runs.
+   * Returns the reason and message for refusing a call, if any. Does not check capacity.
    * @param {Call} call
    * @param {number} maxPayload
    * @param {bigint} newestEpoch
@@ -209,7 +228,7 @@ export class Calls {
   }
 
   /**
-   * Starts the handler of a call whose payload is whole, unless the same call came before.
+   * Starts the handler of a call whose payload is complete, unless the call is a duplicate.
    * @param {PendingCall} pending
    * @param {Call} call
    */
@@ -220,7 +239,7 @@ export class Calls {
       const known = this.#remembered(call).begin(call.requestId, callDigest(call.action, call.payload), pending, now());
       if ('refused' in known) return this.#refuse(pending, ...IDEMPOTENCY_REFUSALS[known.refused]);
       if (!('execute' in known)) {
-        // A repeated call takes no place: it must not wait for the one that it holds itself.
+        // A duplicate needs no capacity: the original execution may hold the last free unit.
         this.#freePlace(pending);
         this.#track(pending);
         if ('answer' in known) this.#answer(pending, known.answer);
@@ -239,7 +258,7 @@ export class Calls {
   }
 
   /**
-   * A call gets the answer of this run, which its node may want to know of.
+   * Associates a call with `run`, and sends `Started` if the node requested it.
    * @param {PendingCall} pending
    * @param {Run} run
    * @param {Call} call
@@ -250,7 +269,7 @@ export class Calls {
   }
 
   /**
-   * Runs a handler.
+   * Runs a handler and delivers its result to all waiting calls.
    * @param {Run} run
    * @param {Call} call
    * @param {PendingCall} pending
@@ -272,20 +291,24 @@ export class Calls {
     }
   }
 
-  /** Tells a handler to stop. @param {Run} run */
+  /** Aborts a handler and forgets its execution, so that a retry runs it again. @param {Run} run */
   #stop(run) {
     this.#executions.forget(run);
     this.#commands.forget(run);
     run.abort?.abort();
   }
 
-  /** Only of device commands does a node want to know when the handler runs. @param {Call} call */
+  /**
+   * Returns the idempotency table for a call. Only device commands set `reportStart`.
+   * @param {Call} call
+   */
   #remembered({ reportStart }) {
     return reportStart ? this.#commands : this.#executions;
   }
 
   /**
-   * Answers a call where it came from, or else where its device is now, or keeps the result until there is a connection.
+   * Sends a result on the call's connection, or else on the current one. Without a connection, the
+   * result is only buffered.
    * @param {PendingCall} pending
    * @param {Answer} answer
    */
@@ -299,17 +322,22 @@ export class Calls {
   }
 
   /**
-   * A result was handed to a connection, or cannot be. It is kept in either case: a dead connection takes frames without an error.
+   * Ends a call and buffers its result. Sent results are buffered too, because a dead connection
+   * accepts frames without an error.
    * @param {PendingCall} pending
    */
   #sent(pending) {
     const { token, result } = pending;
-    // For as long as its caller may wait: a node takes a call that the device does not name for never begun.
+    // Keep the record while the caller may be waiting, because a node treats a call that `Attach`
+    // does not list as never started.
     this.#ended.add(token, now(), Math.max(this.awaitedFor, KEPT_FOR), result && { ...result, tag: 0 });
     this.#release(pending);
   }
 
-  /** The handler of a call has stopped, or goes on for others. @param {PendingCall} pending */
+  /**
+   * Sends `Cancelled` for a call whose handler was aborted or continues for other callers.
+   * @param {PendingCall} pending
+   */
   #stopped(pending) {
     const { connection, tag, token } = pending;
     if (connection) connection.send({ slot: SLOT, cancelled: { tag, executed: true } });
@@ -328,7 +356,10 @@ export class Calls {
     this.#release(pending);
   }
 
-  /** Takes a place of the capacity, or refuses the call. @param {PendingCall} pending */
+  /**
+   * Acquires a unit of capacity, or refuses the call and returns false.
+   * @param {PendingCall} pending
+   */
   #takePlace(pending) {
     pending.hasPlace = this.#busy < this.#capacity;
     if (pending.hasPlace) this.#busy += 1;
@@ -348,7 +379,7 @@ export class Calls {
     this.#calls.add(pending);
   }
 
-  /** A call has ended here. @param {PendingCall} pending */
+  /** Removes a call and releases its capacity and credit. @param {PendingCall} pending */
   #release(pending) {
     if (pending.arriving) this.#credit.end(pending);
     this.#freePlace(pending);

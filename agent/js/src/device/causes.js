@@ -1,9 +1,9 @@
-// Why a page cannot connect. Browsers do not tell it, so that the message names what is usual.
+// Browsers do not report why a WebSocket failed to connect, so error messages list likely causes.
 
 const LOCAL = /^(localhost|\[.*|127\..*|10\..*|192\.168\..*|172\.(1[6-9]|2\d|3[01])\..*|169\.254\..*|.*\.(local|localhost))$/;
 
 /**
- * The usual causes, as the end of a sentence; nothing outside of web pages.
+ * Returns the likely causes as a suffix for an error message, or an empty string outside browsers.
  * @param {string} url
  * @param {{ protocol: string, hostname: string }} [page]
  */

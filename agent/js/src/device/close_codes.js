@@ -1,15 +1,18 @@
-// What a device does after a refusal or an end, by the code of the node. docs/devices/protocol.md has the same table for people.
+// The reconnect policy for each close code, as specified in docs/devices/protocol.md.
 
 /**
- * - `retry`: with back-off, the last good node first
- * - `elsewhere`: with back-off, another node first
- * - `slowly`: ever more seldom, because people have to change something first
- * - `minute`: after a minute, because another process has the device
- * - `never`: the device or its settings must be changed first
+ * - `retry`: with backoff, starting with the last good node
+ * - `elsewhere`: with backoff, starting with a different node
+ * - `slowly`: with a long backoff, because an operator has to fix the cause
+ * - `minute`: after a minute, because another process is attached with this device id
+ * - `never`: the program or its configuration has to change
  * @typedef {'retry' | 'elsewhere' | 'slowly' | 'minute' | 'never'} Reconnect
  */
 
-/** The codes in the order of their numbers. @type {readonly (readonly [name: string, reconnect: Reconnect])[]} */
+/**
+ * Indexed by the numeric close code.
+ * @type {readonly (readonly [name: string, reconnect: Reconnect])[]}
+ */
 const CODES = [
   ['UNSPECIFIED', 'retry'],
   ['GOING_AWAY', 'elsewhere'],
@@ -30,5 +33,8 @@ const CODES = [
 export const GOING_AWAY = 1;
 export const SUPERSEDED = 2;
 
-/** The name of a code, and what to do; one that only newer nodes know is like UNSPECIFIED. @param {number} code */
+/**
+ * Returns the name and policy of a code. Unknown codes are treated as `UNSPECIFIED`.
+ * @param {number} code
+ */
 export const closeCode = (code) => CODES[code] ?? CODES[0];

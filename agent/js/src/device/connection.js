@@ -1,4 +1,5 @@
-// One WebSocket to a node: its frames both ways, and the times within which the node has to say something.
+// One WebSocket connection to a node: sends and receives frames, and enforces the handshake and
+// heartbeat timeouts.
 /** @import { DownFrame, UpFrame } from '../wire/frames.js' */
 /** @import { PendingCall } from './calls.js' */
 import { toBase64 } from '../bytes.js';
@@ -14,25 +15,31 @@ import { usualCauses } from './causes.js';
 import { ResultQueue, SLOT } from './result_queue.js';
 
 const PROTOCOL = 'rollcall.device.v1';
-/** Browsers can set no header, and a token in the URL would be logged everywhere. */
+/**
+ * The token is sent as a subprotocol, because browsers cannot set headers and URLs end up in logs.
+ */
 const BEARER = 'rollcall.bearer.';
-/** Any other code than 1000 and 1001 leaves the session to be resumed. */
+/** Any close code other than 1000 and 1001 leaves the session resumable. */
 const TO_BE_RESUMED = 4_000;
 
 /**
- * Why a connection ended: what people read, the node's code and the wait that it advised, and whether the node fell silent.
+ * Why a connection ended: a message, the node's close code and requested delay, and whether the
+ * heartbeat timed out.
  * @typedef {{ message: string, code?: number, wait?: number, isSilent?: boolean }} Fault
  */
 
 /**
- * What a connection tells its owner.
+ * The callbacks through which a connection reports frames and its end.
  * @typedef {object} Owner
  * @property {(connection: Connection, frame: DownFrame) => void} take
  * @property {(connection: Connection, fault: Fault) => void} lost
  */
 
 export class Connection {
-  /** The calls that came here and have not ended, by their tags. @type {Map<number, PendingCall>} */
+  /**
+   * The in-flight calls that arrived on this connection, by tag.
+   * @type {Map<number, PendingCall>}
+   */
   calls = new Map();
   queue = new ResultQueue();
   node = '';
@@ -41,11 +48,11 @@ export class Connection {
   takesEvents = false;
   heartbeat = HEARTBEAT_INTERVAL;
   resumeWindow = RESUME_WINDOW;
-  /** When the device was attached; 0: it is not. */
+  /** When the device attached, or 0 if it has not. */
   attachedAt = 0;
-  /** True if the node passes on results of calls that came on earlier connections. */
+  /** True if the node accepts results of calls from earlier connections. */
   takesReplays = false;
-  /** True once the node knows that the device has moved to a newer connection of the same process. */
+  /** True once the node has confirmed that the device moved to a newer connection. */
   isSuperseded = false;
   /** The version of the actions that was last sent in an Attach or an Update, and the last one that the node has confirmed. */
   actionsVersion = { sent: 0, confirmed: 0 };
@@ -71,13 +78,13 @@ export class Connection {
   }
 
   /**
-   * Opens the WebSocket and says Hello.
+   * Opens the WebSocket and sends `Hello`.
    * @param {import('../../index.js').WebSocketConstructor} Socket
    * @param {string | undefined} token
    * @param {number} timeout
    */
   open(Socket, token, timeout) {
-    // It may have been dropped while the token was fetched.
+    // The connection may have been dropped while the token was being fetched.
     if (this.#isOver) return;
     const protocols = token ? [PROTOCOL, BEARER + base64url(token)] : [PROTOCOL];
     const unreachable = (why = '') => `cannot connect to ${this.url}${why && `: ${why}`}${usualCauses(this.url)}`;
@@ -98,7 +105,7 @@ export class Connection {
     };
     socket.onmessage = ({ data }) => this.#receive(data);
     socket.onerror = (event) => {
-      // Where a page's policy forbids the connection, Chromium sends no close event.
+      // Chromium sends no close event if the Content-Security-Policy forbids the connection.
       if (!isOpen) this.drop({ message: unreachable('message' in event ? String(event.message) : '') });
     };
     socket.onclose = ({ code, reason }) => {
@@ -112,13 +119,17 @@ export class Connection {
     this.#pump();
   }
 
-  /** Sends a frame before all that waits. @param {UpFrame} frame */
+  /** Sends a control frame ahead of all queued frames. @param {UpFrame} frame */
   sendFirst(frame) {
     this.queue.pushControl(frame);
     this.#pump();
   }
 
-  /** Hands an event to the socket now. False if it has no room, or the node passes no events on. @param {import('../wire/frames.js').Event} event */
+  /**
+   * Writes an event directly to the socket. Returns false if the send buffer is full or the node
+   * does not forward events.
+   * @param {import('../wire/frames.js').Event} event
+   */
   emit(event) {
     const socket = this.#socket;
     const hasRoom = this.takesEvents && socket?.readyState === 1 && socket.bufferedAmount < EVENT_AHEAD_BYTES;
@@ -126,9 +137,9 @@ export class Connection {
   }
 
   /**
-   * Sends a result, in chunks if it is long.
+   * Sends a result, in chunks if it is large.
    * @param {import('./result_queue.js').WholeResult} result
-   * @param {() => void} [done] is called once its last part was handed to the socket
+   * @param {() => void} [done] called once the last part has been handed to the socket
    */
   reply(result, done) {
     this.queue.pushResult(result, done);
@@ -136,7 +147,7 @@ export class Connection {
   }
 
   /**
-   * The node has room for more of a result.
+   * Adds credit that the node has granted for a chunked result.
    * @param {number} tag
    * @param {number} bytes
    */
@@ -145,7 +156,10 @@ export class Connection {
     this.#pump();
   }
 
-  /** Takes the node's settings; the device attaches now. @param {NonNullable<DownFrame['welcome']>} welcome */
+  /**
+   * Applies the node's settings and starts the attach timeout.
+   * @param {NonNullable<DownFrame['welcome']>} welcome
+   */
   welcome(welcome) {
     this.node = welcome.node;
     this.onCredit = welcome.credit;
@@ -157,37 +171,37 @@ export class Connection {
     this.expect(ATTACH_TIMEOUT, 'the node did not answer Attach');
   }
 
-  /** The device is attached. @param {boolean} takesReplays */
+  /** Records the attach and starts the heartbeat timer. @param {boolean} takesReplays */
   attached(takesReplays) {
     this.attachedAt = performance.now();
     this.takesReplays = takesReplays;
     this.#watch();
   }
 
-  /** The device has moved: this connection delivers its last results. */
+  /** Gives this connection `RETIRE_GRACE` to deliver its results after the device has moved. */
   retire() {
     this.expect(RETIRE_GRACE, 'the device has moved');
     this.endIfIdle();
   }
 
-  /** The node knows that the device has moved, so that no more calls come. */
+  /** Records that the node has confirmed the move, and will send no more calls. */
   superseded() {
     this.isSuperseded = true;
     this.endIfIdle();
   }
 
-  /** A call has ended. @param {number} tag */
+  /** Removes a finished call. @param {number} tag */
   release(tag) {
     this.calls.delete(tag);
     this.endIfIdle();
   }
 
-  /** Ends a connection from which the device has moved, once nothing is owed there. */
+  /** Closes a superseded connection once it has no in-flight calls. */
   endIfIdle() {
     if (this.isSuperseded && !this.calls.size) this.end();
   }
 
-  /** Sends what waits, ends the session if there is one, and closes. */
+  /** Flushes the queued frames, detaches if attached, and closes the socket. */
   end() {
     if (!this.#socket) return this.drop({ message: 'the device is stopping' });
     if (this.#isOver) return;
@@ -197,7 +211,7 @@ export class Connection {
     this.#useSocket(() => this.#socket?.close(1_000));
   }
 
-  /** Drops the connection now, and leaves the session to be resumed. @param {Fault} fault */
+  /** Closes the connection immediately, leaving the session resumable. @param {Fault} fault */
   drop(fault) {
     if (this.#isOver) return;
     this.#isOver = true;
@@ -211,7 +225,7 @@ export class Connection {
     this.#owner.lost(this, fault);
   }
 
-  /** Drops a connection from which nothing came when something was due: its network is gone. */
+  /** Drops the connection if a heartbeat is overdue, which suggests that its network is gone. */
   dropIfLate() {
     const isLate = performance.now() - this.#heard > this.heartbeat * 1.25;
     if (this.attachedAt && isLate) this.drop({ message: 'nothing was heard since the network has changed', isSilent: true });
@@ -247,11 +261,11 @@ export class Connection {
   }
 
   /**
-   * Hands frames to the socket, as long as it has room.
+   * Writes queued frames to the socket until it has buffered `ahead` bytes.
    * @param {number} [ahead]
    */
   #pump(ahead = globalThis.document?.hidden ? Infinity : SEND_AHEAD_BYTES) {
-    // The timers of a hidden page are slow: there, the socket keeps all that may be sent.
+    // Browsers throttle timers in hidden pages, so there the socket buffers everything.
     clearTimeout(this.#pumping);
     const socket = this.#socket;
     while (socket?.readyState === 1) {
@@ -267,7 +281,7 @@ export class Connection {
   }
 
   /**
-   * Drops the connection after a while, unless the next phase comes before.
+   * Drops the connection with `message` after `ms`, unless the timer is replaced first.
    * @param {number} ms
    * @param {string} message
    */
@@ -276,12 +290,13 @@ export class Connection {
     this.#timer = setTimeout(() => this.drop({ message }), ms);
   }
 
-  /** Drops the connection when nothing was heard for two heartbeat intervals. */
+  /** Drops the connection after two heartbeat intervals without a frame. */
   #watch() {
     clearTimeout(this.#timer);
     const left = this.#heard + SILENT_INTERVALS * this.heartbeat - performance.now();
     if (left <= 0 && this.#isDoubted) return this.drop({ message: 'nothing was heard for two heartbeat intervals', isSilent: true });
-    // After a time in which nothing ran here, frames wait to be read: they get their turn first.
+    // If the event loop was suspended, frames may be waiting to be read. Check once more before
+    // dropping the connection.
     this.#isDoubted = left <= 0;
     this.#timer = setTimeout(() => this.#watch(), Math.max(left, 100));
   }

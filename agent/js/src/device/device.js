@@ -1,4 +1,10 @@
-// A device: keeps a connection to some node, attaches there, and comes back when it is lost.
+// A device's session: connects to a node, attaches, and reconnects when the connection is lost.
+// index.d.ts documents the public API.
+//
+// One connection is current and receives calls. When its node drains, it becomes an older
+// connection, which keeps serving until the device has attached elsewhere and then delivers its
+// remaining results. Failed connections are retried with jittered exponential backoff, as
+// close_codes.js specifies for each close code.
 /** @import { DownFrame } from '../wire/frames.js' */
 /** @import { Fault } from './connection.js' */
 /** @import { HandlerScope } from './handler_scope.js' */
@@ -24,18 +30,22 @@ export class Device {
   #servers;
   #calls;
   #actions;
-  /** The same for as long as this object lives. */
+  /** A random id by which nodes distinguish this object's reconnects from other processes. */
   #instance = crypto.getRandomValues(new BigUint64Array(1))[0] | 1n;
   #attaches = 0;
   /** The newest session that the device has held. @type {{ clusterId: string, newestEpoch: bigint, resumeToken: Uint8Array }} */
   #session = { clusterId: '', newestEpoch: 0n, resumeToken: new Uint8Array() };
-  /** The connection that takes calls, or is being opened for them. @type {Connection | undefined} */
+  /** The connection that receives calls, or is being opened. @type {Connection | undefined} */
   #current;
-  /** Connections that the device is leaving: they serve until it has moved, and deliver their last results. @type {Set<Connection>} */
+  /**
+   * Connections that are being replaced. They serve until the device has moved, and then deliver
+   * their remaining results.
+   * @type {Set<Connection>}
+   */
   #older = new Set();
-  /** The next dial. @type {ReturnType<typeof setTimeout> | undefined} */
+  /** The timer of the next dial. @type {ReturnType<typeof setTimeout> | undefined} */
   #retry;
-  /** True if a node named the time of the next dial, or the reason needs it. */
+  /** True if the node or the close code dictates the delay, so that `#wake` must not shorten it. */
   #isRetryFirm = false;
   #failures = 0;
   #refusals = 0;
@@ -55,10 +65,10 @@ export class Device {
     const { actions, capacity, onState, onError } = this.#options;
     this.#actions = actions;
     this.#states = new States(onState);
-    // Pages and workers have a location.
+    // Only browser pages and workers have a `location`. They do not learn addresses.
     this.#servers = new Servers(urls, !globalThis.location);
     this.#calls = new Calls(actions, capacity, () => (this.#current?.takesReplays ? this.#current : undefined), { scope, onError });
-    // A page that was frozen, or whose network changed, does not wait for its timers.
+    // Reconnect promptly when a frozen page resumes or the network changes.
     globalThis.document?.addEventListener('visibilitychange', this.#onVisibilityChange);
     globalThis.addEventListener?.('online', this.#onOnline);
     void this.#dial();
@@ -139,7 +149,7 @@ export class Device {
     this.#current = connection;
     connection.expect(TOKEN_TIMEOUT, 'there is no token: the function that fetches it does not end');
     const token = await fetchToken(this.#options.token).catch((error) => {
-      // Mostly the network is away, so that it is tried again as soon as one is there.
+      // The network is usually the cause, so treat this like any lost connection and retry soon.
       connection.drop({ message: `there is no token: ${describe(error)}` });
       return undefined;
     });
@@ -147,7 +157,7 @@ export class Device {
   }
 
   /**
-   * Handles a frame of a node.
+   * Dispatches a frame from a node.
    * @param {Connection} connection
    * @param {DownFrame} frame
    */
@@ -177,7 +187,7 @@ export class Device {
     this.#servers.learn(welcome.deviceAddrs);
     this.#calls.awaitedFor = NOTICED_INTERVALS * connection.heartbeat + connection.resumeWindow;
     const lists = this.#calls.lists();
-    // On an older connection, calls may still come.
+    // The lists are incomplete while calls can still arrive on an older connection.
     const listsAll = lists.listsAll && !this.#older.size;
     this.#attaches += 1;
     this.#actions.rescan();
@@ -190,11 +200,11 @@ export class Device {
    * @param {NonNullable<DownFrame['attached']>} attached
    */
   #attached(connection, { clusterId, epoch, resumeToken, resumed, replay }) {
-    // Epochs compare only within one cluster.
+    // Epochs are comparable only within one cluster.
     if (clusterId !== this.#session.clusterId || epoch >= this.#session.newestEpoch) {
       this.#session = { clusterId, newestEpoch: epoch, resumeToken };
     }
-    // An attached device gets another epoch when its node has registered again.
+    // An attached device receives `Attached` again, with a new epoch, if its node re-registers.
     if (!connection.attachedAt) {
       connection.attached(resumed || replay);
       this.#servers.good(connection.url);
@@ -239,14 +249,18 @@ export class Device {
     this.#updateProfile();
   }
 
-  /** Sends the token that the device has now; the node asks again if there is none. @param {Connection} connection */
+  /**
+   * Sends the current token. If there is none, the node asks again later.
+   * @param {Connection} connection
+   */
   async #renew(connection) {
     const token = await fetchToken(this.#options.token).catch(() => undefined);
     if (token) connection.sendFirst({ credentials: { token } });
   }
 
   /**
-   * The session was refused or ended. This connection has no other, so that it ends as well.
+   * Handles a refused attach or a closed session. The connection carries only this session, so it
+   * is dropped too.
    * @param {Connection} connection
    * @param {NonNullable<DownFrame['attachRefused']>} refusal
    */
@@ -256,7 +270,7 @@ export class Device {
   }
 
   /**
-   * A newer session of the device exists.
+   * Handles `Superseded`, caused by this device's own move or by another process with its id.
    * @param {Connection} connection
    * @param {{ winnerEpoch: bigint, sameInstance: boolean }} superseded
    */
@@ -266,12 +280,12 @@ export class Device {
       return connection.drop({ code: SUPERSEDED, message });
     }
     connection.superseded();
-    // A newer session of this object was lost before its Attached came: only a new connection helps.
+    // The connection of the newer session was lost before `Attached` arrived, so open a new one.
     if (connection === this.#current) this.#leave(connection, 'a newer session was lost', pause(DIAL, 0), false);
   }
 
   /**
-   * The node will end the connection. If it leaves time, a new one is opened first.
+   * Handles `GoAway`. If the node is draining, a new connection is opened before this one closes.
    * @param {Connection} connection
    * @param {NonNullable<DownFrame['goAway']>} goAway
    */
@@ -280,12 +294,12 @@ export class Device {
     this.#redirect(connection, code, preferAddrs);
     const isOlder = this.#older.has(connection);
     if (code !== GOING_AWAY || !(connection.attachedAt || isOlder)) return connection.drop({ code, message, wait });
-    // A second one names another time, unless the device is on its way already.
+    // A repeated `GoAway` reschedules the reconnect, unless that is already in progress.
     if (!isOlder || this.#retry) this.#leave(connection, message, wait ? advised(wait) : pause(DIAL, 0), !!wait);
   }
 
   /**
-   * Takes a node's advice on where to go.
+   * Applies a node's recommendation of which servers to dial next.
    * @param {Connection} connection
    * @param {number} code
    * @param {readonly string[]} addrs
@@ -296,14 +310,14 @@ export class Device {
   }
 
   /**
-   * Opens another connection after a while; this one serves until the device has moved.
+   * Schedules a replacement connection. This one serves until the device has moved.
    * @param {Connection} connection
    * @param {string} why
    * @param {number} retryIn
    * @param {boolean} isFirm
    */
   #leave(connection, why, retryIn, isFirm) {
-    // A device that stops has nothing to do elsewhere.
+    // A device that is closing does not reconnect.
     if (this.#closing) return;
     this.#older.add(connection);
     if (this.#current === connection) this.#current = undefined;
@@ -311,7 +325,7 @@ export class Device {
   }
 
   /**
-   * A connection has ended, or could not be opened.
+   * Handles a lost or failed connection, and schedules the reconnect.
    * @param {Connection} connection
    * @param {Fault} fault
    */
@@ -334,14 +348,14 @@ export class Device {
     if (connection.attachedAt && performance.now() - connection.attachedAt >= STABLE_SESSION) this.#failures = 0;
     let pauses = pause(MINUTE, 0);
     if (reconnect === 'slowly') pauses = pause(REFUSED, this.#refusals++);
-    // Each server gets its turn before the pause doubles.
+    // The backoff doubles only after every server has been tried.
     else if (reconnect !== 'minute') pauses = pause(DIAL, Math.floor(this.#failures++ / this.#servers.size));
     const retryIn = wait ? advised(wait) : pauses;
     this.#again({ name: 'waiting', why, code: name, retryIn }, !!wait || reconnect === 'slowly' || reconnect === 'minute');
   }
 
   /**
-   * Dials after a while.
+   * Schedules the next dial and reports `state`.
    * @param {DeviceState & { name: 'waiting' }} state
    * @param {boolean} isFirm
    */
@@ -352,14 +366,14 @@ export class Device {
     this.#report(state);
   }
 
-  /** The page is visible again, or has a network again. */
+  /** Checks the connection or reconnects early when the page becomes visible or comes online. */
   #wake() {
     if (!this.#retry) this.#current?.dropIfLate();
     if (this.#retry && !this.#isRetryFirm && !this.#closing) void this.#dial();
   }
 
   /**
-   * The device has stopped for good: it was closed, or a node said that another try cannot help.
+   * Stops the device permanently, after `close()` or a permanent rejection.
    * @param {string} [why]
    * @param {string} [code]
    */
@@ -376,7 +390,7 @@ export class Device {
   /** @param {DeviceState} state */
   #report(state) {
     const isServed = [...this.#older].some((older) => !older.isSuperseded);
-    // While an older connection serves, the device is attached.
+    // The device is still attached while an older connection serves calls.
     if (state.name !== 'waiting' || !isServed) this.#states.report(state);
   }
 }

@@ -1,26 +1,28 @@
-// Calls whose handlers have run not long ago, and their results: what a returning device says of them, because a node takes what it
-// does not name for never begun.
+// Records of recently finished calls and their results, for session resumption.
+//
+// A node treats a call that a complete `Attach` does not list as never started. The lists are
+// therefore marked incomplete whenever a record was evicted early.
 /** @import { WholeResult } from './result_queue.js' */
 import { ENDED_CALLS, KEPT_BYTES, KEPT_RESULTS } from '../limits.js';
 
 /** @typedef {{ token: Uint8Array, until: number, result?: WholeResult }} EndedCall */
 
-/** The calls that have ended, oldest first. */
+/** Finished calls, oldest first. */
 export class EndedCalls {
   /** @type {Set<EndedCall>} */
   #calls = new Set();
-  /** Those whose results are kept. @type {Set<EndedCall>} */
+  /** The calls whose results are still buffered. @type {Set<EndedCall>} */
   #kept = new Set();
   #bytes = 0;
-  /** Until when calls may be waited for that were forgotten for room. */
+  /** The latest expiry time of any call that was evicted early. */
   #incompleteUntil = 0;
 
   /**
-   * A handler has run, and until then its caller may wait for the answer.
+   * Records a finished call whose caller may wait for another `keptFor` milliseconds.
    * @param {Uint8Array} token
    * @param {number} now
    * @param {number} keptFor
-   * @param {WholeResult} [result] to be kept for a reconnect
+   * @param {WholeResult} [result] buffered for replay after a reconnect
    */
   add(token, now, keptFor, result) {
     this.#expire(now);
@@ -43,7 +45,7 @@ export class EndedCalls {
     }
   }
 
-  /** What an Attach says of them. @param {number} now */
+  /** Returns the lists of finished calls for an `Attach`. @param {number} now */
   lists(now) {
     this.#expire(now);
     const calls = [...this.#calls];
@@ -54,7 +56,10 @@ export class EndedCalls {
     };
   }
 
-  /** The kept results, to be sent again. They stay until then. @param {number} until */
+  /**
+   * Returns the buffered results for replay, and retains them until `until`.
+   * @param {number} until
+   */
   results(until) {
     return [...this.#kept].map((call) => {
       call.until = until;

@@ -1,4 +1,8 @@
-// The order of frames on one connection: control frames first, then small frames and chunks of large payloads by turns.
+// Schedules the outgoing frames of one connection.
+//
+// Control frames go first. Small frames are interleaved with chunks of large payloads, with at most
+// `SMALL_FRAMES_PER_CHUNK` between two chunks, so that neither kind starves the other. Large
+// payloads are served round-robin, and one that runs out of credit does not block the others.
 import { CHUNK_BYTES, SMALL_FRAMES_PER_CHUNK } from '../limits.js';
 import { Queue } from '../queue.js';
 
@@ -8,12 +12,12 @@ import { Queue } from '../queue.js';
  */
 
 /**
- * Frames that wait for one connection. Chunks are cut when the connection asks for them.
+ * The send queue of one connection. Payloads are split into chunks lazily, in `pop`.
  * @template Frame, Key
  */
 export class FrameScheduler {
   chunkBytes = CHUNK_BYTES;
-  /** True if all but the first part of a large payload waits for the receiver's credit. */
+  /** If true, everything after the first part of a large payload needs the receiver's credit. */
   onCredit = false;
   /** @type {Queue<Frame>} */
   #control = new Queue();
@@ -30,18 +34,18 @@ export class FrameScheduler {
     return this.#control.length + this.#small.length + this.#unfinished.size;
   }
 
-  /** Adds a frame that goes before all others. @param {Frame} frame */
+  /** Queues a frame ahead of all small frames and chunks. @param {Frame} frame */
   pushControl(frame) {
     this.#control.push(frame);
   }
 
-  /** Adds a small frame. @param {Frame} frame */
+  /** Queues a small frame. @param {Frame} frame */
   pushSmall(frame) {
     this.#small.push(frame);
   }
 
   /**
-   * Adds a large payload; `first` is the frame that it begins with, unless that was sent already.
+   * Queues a large payload. `first` is its opening frame, unless that has already been sent.
    * @param {Key} key
    * @param {Frame | undefined} first
    * @param {Uint8Array} rest
@@ -53,7 +57,7 @@ export class FrameScheduler {
   }
 
   /**
-   * The receiver has room for more of a payload. Credit for an unknown payload is late and changes nothing.
+   * Adds credit for a payload. Late credit for an unknown payload is ignored.
    * @param {Key} key
    * @param {number} bytes
    */
@@ -65,8 +69,9 @@ export class FrameScheduler {
   }
 
   /**
-   * Takes the next frame out, or the next part of a payload.
-   * @returns {{ frame: Frame } | { frame?: undefined, key: Key, data: Uint8Array, last: boolean } | undefined}
+   * Removes and returns the next frame or chunk, or undefined if nothing can be sent.
+   * @returns {{ frame: Frame } | { frame?: undefined, key: Key, data: Uint8Array, last: boolean } |
+   *   undefined}
    */
   pop() {
     const control = this.#control.shift();

@@ -7,7 +7,10 @@ import { withLowerCaseAliases } from '../metadata.js';
 import { fromPayload, toPayload } from '../payload.js';
 import { escapeSurrogates } from '../text.js';
 
-/** What a handler made: a payload, or an error without one. @typedef {Result & { payload: Uint8Array }} Answer */
+/**
+ * A handler's result: a payload, or an error with an empty payload.
+ * @typedef {Result & { payload: Uint8Array }} Answer
+ */
 /** @typedef {NonNullable<DeviceOptions['onError']>} OnError */
 
 /** @type {OnError} */
@@ -33,7 +36,7 @@ export async function answerOf(handler, call, { signal, maxPayload, onError = lo
     const made = await toPayload(returned);
     const payloadBytes = made.payload.length;
     if (payloadBytes <= maxPayload) return { ...made, payloadBytes };
-    // By the size the node knows the reason: the caller then gets PAYLOAD_TOO_LARGE.
+    // The node checks `payloadBytes` and reports `PAYLOAD_TOO_LARGE` to the caller.
     return { ...failure('', `the reply has ${payloadBytes} bytes; the node takes ${maxPayload}`), payloadBytes };
   } catch (error) {
     // A cancelled handler is expected to reject.

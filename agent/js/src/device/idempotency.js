@@ -1,42 +1,49 @@
-// De-duplication of idempotent calls: under one name a call runs once at a time, and its answer is kept for a while.
+// De-duplication of idempotent calls.
+//
+// Calls with the same request id share one execution while it runs, and get its cached result for a
+// limited time afterwards. If the result has been evicted but the call is still remembered, a
+// duplicate is refused rather than executed again.
 
 /**
- * One run of a handler, and the calls that wait for its answer.
+ * One execution of a handler, and the calls that wait for its result.
  * @template Waiter, Answer
  * @typedef {object} Execution
  * @property {Set<Waiter>} waiters
  * @property {string} [key] the request id, if the call is idempotent
- * @property {string} [digest] tells calls with the same request id apart
- * @property {Answer} [answer] once it has ended; undefined if the answer was given up
- * @property {number} [bytes] of the answer
- * @property {number} [until] once it has ended: until when it is remembered
+ * @property {string} [digest] detects a request id that is reused for a different call
+ * @property {Answer} [answer] the cached result; undefined while running and after eviction
+ * @property {number} [bytes] the size of the cached result
+ * @property {number} [until] the expiry time, set when the execution ends
  */
 
-/** The idempotent calls that run, or that have run not long ago. @template Waiter, Answer */
+/** Running and recently finished idempotent calls. @template Waiter, Answer */
 export class IdempotencyTable {
   #bounds;
   /** @type {Map<string, Execution<Waiter, Answer>>} */
   #entries = new Map();
-  /** Those that have ended, oldest first. @type {Set<Execution<Waiter, Answer>>} */
+  /** Finished executions, oldest first. @type {Set<Execution<Waiter, Answer>>} */
   #ended = new Set();
-  /** Of all kept answers. */
+  /** The total size of the cached results. */
   #bytes = 0;
 
   /**
-   * @param {{ bytes: number, names: number, age: number, waiters: number }} bounds bytes of all kept answers, calls that are
-   *   remembered after they ran and for how long, calls that wait for one execution
+   * @param {{ bytes: number, names: number, age: number, waiters: number }} bounds limits on the
+   *   total size of cached results, the number and age of finished calls, and the waiters per
+   *   execution
    */
   constructor(bounds) {
     this.#bounds = bounds;
   }
 
   /**
-   * An idempotent call came: it is to be executed, has joined an execution, is answered, or is refused.
+   * Registers an idempotent call. Returns a new execution to run, the execution that it joined, the
+   * cached result, or a refusal.
    * @param {string} key
    * @param {string} digest
    * @param {Waiter} waiter
    * @param {number} now
-   * @returns {{ execute: Execution<Waiter, Answer> } | { joined: Execution<Waiter, Answer> } | { answer: Answer }
+   * @returns {{ execute: Execution<Waiter, Answer> } | { joined: Execution<Waiter, Answer> } | {
+   *   answer: Answer }
    *   | { refused: 'Conflict' | 'Crowded' | 'Lost' }}
    */
   begin(key, digest, waiter, now) {
@@ -55,12 +62,12 @@ export class IdempotencyTable {
   }
 
   /**
-   * An execution ended. Without an answer it did not take place, or was stopped: the same call again is a new one.
+   * Records the end of an execution. Without `answer`, the call is forgotten and can run again.
    * @param {Execution<Waiter, Answer>} execution
    * @param {Answer | undefined} answer
    * @param {number} bytes
    * @param {number} now
-   * @returns {Waiter[]} the calls that are to be answered
+   * @returns {Waiter[]} the calls that were waiting for the result
    */
   end(execution, answer, bytes, now) {
     const waiters = [...execution.waiters];
@@ -76,7 +83,10 @@ export class IdempotencyTable {
     return waiters;
   }
 
-  /** An execution is being stopped: the same call again is a new one. @param {Execution<Waiter, Answer>} execution */
+  /**
+   * Removes an execution, so that a duplicate is treated as a new call.
+   * @param {Execution<Waiter, Answer>} execution
+   */
   forget(execution) {
     if (this.#knows(execution)) this.#entries.delete(String(execution.key));
     if (this.#ended.delete(execution)) this.#giveUp(execution);
@@ -112,8 +122,9 @@ export class IdempotencyTable {
 }
 
 /**
- * Tells calls under the same request id apart by action and payload: two 32-bit FNV-1a hashes and the length. It never leaves the
- * device, and guards against mistakes, not against forgers.
+ * Fingerprints the action and payload with two 32-bit FNV-1a hashes and the length, to detect a
+ * reused request id. The digest never leaves the device, and guards against mistakes rather than
+ * forgery.
  * @param {string} action
  * @param {Uint8Array} payload
  */

@@ -1,22 +1,22 @@
-// Credit for long payloads that arrive in chunks: which of them may come, so that half-received bytes stay within a bound.
+// Flow control for incoming chunked payloads, which bounds the memory of partially received ones.
 
 /**
- * A payload gets credit for all of itself or waits for it, in the order in which the payloads began. So every payload that has
- * begun can be finished.
+ * Admits payloads in arrival order, and grants each one credit for its whole remainder at once.
+ * Every admitted payload can therefore complete.
  * @template Key
  */
 export class ReceiveCredit {
   #limit;
   #tell;
   #taken = 0;
-  /** The payloads that have room, with their missing bytes. @type {Map<Key, number>} */
+  /** The admitted payloads, and the bytes reserved for each. @type {Map<Key, number>} */
   #admitted = new Map();
   /** @type {Map<Key, number>} */
   #waiting = new Map();
 
   /**
-   * @param {number} limit the missing bytes of all payloads that arrive at once; a larger payload has all of it alone
-   * @param {(key: Key, bytes: number) => void} tell tells a payload's sender of its credit
+   * @param {number} limit the total credit in bytes; a larger payload is admitted only on its own
+   * @param {(key: Key, bytes: number) => void} tell sends credit to a payload's sender
    */
   constructor(limit, tell) {
     this.#limit = limit;
@@ -24,7 +24,7 @@ export class ReceiveCredit {
   }
 
   /**
-   * The first part of a payload came, and this many bytes are missing.
+   * Registers a payload of which `missing` bytes are outstanding.
    * @param {Key} key
    * @param {number} missing
    */
@@ -33,7 +33,7 @@ export class ReceiveCredit {
     this.#admit();
   }
 
-  /** A payload is whole, or is not wanted any more. @param {Key} key */
+  /** Releases the reservation of a completed or abandoned payload. @param {Key} key */
   end(key) {
     this.#taken -= this.#admitted.get(key) ?? 0;
     this.#admitted.delete(key);

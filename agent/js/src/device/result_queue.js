@@ -1,21 +1,30 @@
-// The frames that a device sends on one connection: small ones first, long results in chunks and on credit.
+// A device's send queue, which splits large results into chunks and applies flow control.
 /** @import { Result, UpFrame } from '../wire/frames.js' */
 import { FrameScheduler } from './frame_scheduler.js';
 
-/** The slot of the device. A connection carries one. */
+/** The device's slot. This package attaches one device per connection. */
 export const SLOT = 1;
 
-/** A frame, and what is to be done once it was handed to the socket. @typedef {{ frame: UpFrame, done?: () => void }} Outgoing */
+/**
+ * A frame, and a callback to run once it has been handed to the socket.
+ * @typedef {{ frame: UpFrame, done?: () => void }} Outgoing
+ */
 
 /** A result whose payload is set. @typedef {Result & { tag: number, payload: Uint8Array }} WholeResult */
 
-/** The frames of a device that wait for one connection. */
+/** The frames that a device has queued for one connection. */
 export class ResultQueue {
   /** @type {FrameScheduler<Outgoing, number>} */
   #frames = new FrameScheduler();
-  /** What is to be done once a long result is out, by its tag. @type {Map<number, (() => void) | undefined>} */
+  /**
+   * The completion callbacks of chunked results, by tag.
+   * @type {Map<number, (() => void) | undefined>}
+   */
   #done = new Map();
-  /** Long results of earlier connections. They all have the tag 0, so only one of them may be in chunks at a time. @type {WholeResult[]} */
+  /**
+   * Large replayed results. They all use tag 0, so only one can be in transit at a time.
+   * @type {WholeResult[]}
+   */
   #replays = [];
   #isReplaying = false;
 
@@ -25,7 +34,7 @@ export class ResultQueue {
   }
 
   /**
-   * Takes the settings of the node.
+   * Applies the negotiated chunk size and flow control mode.
    * @param {number} chunkBytes
    * @param {boolean} onCredit
    */
@@ -34,18 +43,18 @@ export class ResultQueue {
     this.#frames.onCredit = onCredit;
   }
 
-  /** Adds a frame that goes before all others. @param {UpFrame} frame */
+  /** Queues a frame ahead of all small frames and chunks. @param {UpFrame} frame */
   pushControl(frame) {
     this.#frames.pushControl({ frame });
   }
 
-  /** Adds a small frame. @param {UpFrame} frame */
+  /** Queues a small frame. @param {UpFrame} frame */
   push(frame) {
     this.#frames.pushSmall({ frame });
   }
 
   /**
-   * Adds a result. A long one goes out as a first part with the whole length, then in chunks.
+   * Queues a result. A large one is sent as a `Result` with the total length, followed by chunks.
    * @param {WholeResult} result
    * @param {() => void} [done]
    */
@@ -62,7 +71,7 @@ export class ResultQueue {
   }
 
   /**
-   * The node has room for more of a result.
+   * Adds credit that the node has granted for a result.
    * @param {number} tag
    * @param {number} bytes
    */
@@ -70,7 +79,7 @@ export class ResultQueue {
     this.#frames.addCredit(tag, bytes);
   }
 
-  /** Takes the next frame out. @returns {Outgoing | undefined} */
+  /** Removes and returns the next frame, if one can be sent. @returns {Outgoing | undefined} */
   pop() {
     const next = this.#frames.pop();
     if (!next || next.frame) return next?.frame;

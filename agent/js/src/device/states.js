@@ -1,4 +1,4 @@
-// The state of a device, for the program that owns it.
+// Tracks a device's state and reports changes to the application.
 /** @import { DeviceState } from '../../index.js' */
 import { callGuarded } from '../errors.js';
 
@@ -6,7 +6,10 @@ export class States {
   /** @type {DeviceState} */
   current = { name: 'connecting' };
   #onState;
-  /** Functions that look at each state until they return true. @type {((state: DeviceState) => boolean)[]} */
+  /**
+   * Callbacks that receive each state until they return true.
+   * @type {((state: DeviceState) => boolean)[]}
+   */
   #watchers = [];
 
   /** @param {((state: DeviceState) => void) | undefined} onState */
@@ -22,12 +25,12 @@ export class States {
     const onState = this.#onState;
     // Deferred, so that the callback cannot re-enter the device in the middle of a transition.
     if (onState) queueMicrotask(() => void callGuarded('onState', () => onState(state)));
-    // A device that is not there is a riddle unless somebody says why, once.
+    // Without a callback, log why the device is disconnected, but do not repeat the same reason.
     else if ('why' in state && !('why' in former && former.why === state.why)) console.warn(`rollcall: ${state.name}: ${state.why}`);
   }
 
   /**
-   * Resolves once the device is in one of these states, with the state.
+   * Resolves with the state once it has one of `names`.
    * @param {DeviceState['name'][]} names
    */
   reaches(...names) {

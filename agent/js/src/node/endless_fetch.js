@@ -1,8 +1,9 @@
-// A `fetch` for responses without an end in Node.js, whose own one gives up when nothing has come for five minutes.
+// A `fetch` for streaming responses in Node.js. The built-in one aborts a response that has been
+// idle for five minutes.
 import { send } from './transport.js';
 
 /**
- * As much of `fetch` as a subscription needs.
+ * Implements the subset of `fetch` that subscriptions use.
  * @param {string | URL | Request} url
  * @param {RequestInit} [options]
  * @returns {Promise<Response>}

@@ -1,11 +1,12 @@
-// A WebSocket client for Node.js, as far as a device needs one: Node.js 20 has none without a flag. Browsers never load this file.
+// A minimal WebSocket client for Node.js, whose version 20 has none without a flag. Browsers never
+// load this file.
 import { createHash, randomBytes } from 'node:crypto';
 
 import { CLOSE_TIMEOUT, MESSAGE_BYTES } from '../limits.js';
 import { send } from './transport.js';
 import { FrameReader, frame, Opcode } from './websocket_frames.js';
 
-/** From RFC 6455: with it a server shows that it has understood the handshake. */
+/** The GUID from RFC 6455 with which the server computes `Sec-WebSocket-Accept`. */
 const ACCEPT = '258EAFA5-E914-47DA-95CA-C5AB0DC85B11';
 const NO_CODE = 1_005;
 const LOST = 1_006;
@@ -26,7 +27,7 @@ export class NodeWebSocket {
   #handshake = new AbortController();
   /** @type {import('node:stream').Duplex | undefined} */
   #socket;
-  /** What the other end said last. @type {Closed} */
+  /** The code and reason of the peer's close frame, or `LOST` if there was none. @type {Closed} */
   #closed = { code: LOST, reason: '' };
 
   /**
@@ -63,7 +64,7 @@ export class NodeWebSocket {
   }
 
   /**
-   * Ends the connection after what was sent.
+   * Starts the closing handshake after any pending data.
    * @param {number} [code]
    */
   close(code) {

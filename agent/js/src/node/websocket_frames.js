@@ -1,4 +1,4 @@
-// The frames of RFC 6455, for a client: it masks what it sends, and joins the messages that it gets.
+// RFC 6455 framing for a client: masks outgoing frames and reassembles incoming messages.
 import { randomBytes } from 'node:crypto';
 
 import { ByteBuffer } from '../bytes.js';
@@ -9,7 +9,7 @@ export const Opcode = { CONTINUATION: 0, TEXT: 1, BINARY: 2, CLOSE: 8, PING: 9, 
 const CONTROL_BYTES = 125;
 
 /**
- * A frame with a whole message.
+ * Encodes a message as a single masked frame.
  * @param {number} opcode
  * @param {Uint8Array} payload
  */
@@ -28,13 +28,13 @@ export function frame(opcode, payload) {
   return bytes;
 }
 
-/** Makes messages of the bytes that come. */
+/** Parses a byte stream into messages. */
 export class FrameReader {
   #maxBytes;
   /** @type {Buffer[]} */
   #chunks = [];
   #length = 0;
-  /** How many bytes the next step needs. */
+  /** The number of buffered bytes that are needed to make progress. */
   #wanted = 2;
   /** A fragmented message whose last frame has not arrived. @type {{ opcode: number, buffer: ByteBuffer } | undefined} */
   #fragmented;
@@ -45,7 +45,7 @@ export class FrameReader {
   }
 
   /**
-   * Takes bytes in, and returns the messages that are whole. Throws if they are no frames for a client.
+   * Consumes `chunk` and returns the completed messages. Throws on a protocol violation.
    * @param {Buffer} chunk
    */
   read(chunk) {
@@ -69,7 +69,8 @@ export class FrameReader {
   }
 
   /**
-   * The length of a frame's header, and that of its payload; of a header that is not whole, only its own.
+   * Returns the lengths of a frame's header and payload. The payload length is 0 while the header
+   * is incomplete.
    * @param {Buffer} bytes
    */
   #header(bytes) {

@@ -1,4 +1,4 @@
-// Protocol buffers, as far as the device protocol uses them. Tables describe the messages.
+// A minimal, table-driven Protocol Buffers codec for the device protocol.
 /** @import { Draft, Fields, Message, Table } from './types.js' */
 
 const encoder = new TextEncoder();
@@ -14,7 +14,7 @@ const EMPTY = new Uint8Array();
 const DEFAULTS = { uint: 0, big: 0n, bool: false, text: '', bytes: EMPTY };
 
 /**
- * Describes a message by its fields, in the order of their numbers.
+ * Builds the table for a message type. `fields` must be in field number order.
  * @template {Fields} const F
  * @param {F} fields
  * @returns {Table<F>}
@@ -30,7 +30,7 @@ const PAIR = table({ key: [1, 'text'], value: [2, 'text'] });
 const isNumber = (kind) => kind === 'uint' || kind === 'big' || kind === 'bool';
 
 /**
- * Writes a message.
+ * Encodes a message.
  * @template {Fields} F
  * @param {Table<F>} of
  * @param {Draft<F>} message
@@ -48,7 +48,7 @@ export function encode(of, message) {
 }
 
 /**
- * Adds a message to the parts, and returns its length.
+ * Appends the encoded message to `parts`, and returns its length in bytes.
  * @param {Table<any>} of
  * @param {any} message
  * @param {ArrayLike<number>[]} parts
@@ -95,7 +95,7 @@ function varint(value) {
 }
 
 /**
- * Reads a message. Unknown fields are skipped; it throws if the bytes are no message.
+ * Decodes a message, skipping unknown fields. Throws if the bytes are malformed.
  * @template {Fields} F
  * @param {Table<F>} of
  * @param {Uint8Array} bytes
@@ -117,7 +117,7 @@ export function decode(of, bytes) {
   const take = (length) => {
     at += length;
     if (at > bytes.length) throw malformed();
-    // A copy: a view would keep the whole message in memory.
+    // Copy, because a view would keep the whole message in memory.
     return bytes.slice(at - length, at);
   };
   /** @type {any} */
@@ -144,7 +144,7 @@ export function decode(of, bytes) {
 }
 
 /**
- * Sets a field that is not a number.
+ * Decodes and stores a length-delimited field.
  * @param {any} message
  * @param {import('./types.js').Entry} field
  * @param {Uint8Array} data

@@ -1,4 +1,4 @@
-// The frames of proto/rollcall/device/v1/device.proto, each with all of its fields.
+// The frames of the device protocol. proto/rollcall/device/v1/device.proto documents their fields.
 /** @import { Message, Table } from './types.js' */
 import { DURATION_MAX } from '../limits.js';
 import { table } from './codec.js';
@@ -9,7 +9,7 @@ const Chunk = table({ tag: [1, 'uint'], data: [2, 'bytes'], last: [3, 'bool'] })
 const Credit = table({ tag: [1, 'uint'], bytes: [2, 'uint'], messages: [3, 'uint'] });
 const Heartbeat = table({ number: [1, 'big'] });
 
-/** What a device sends. */
+/** A frame from a device to a node. */
 export const AttachRequest = table({
   slot: [1, 'uint'],
   hello: [2, table({ protocolMin: [1, 'uint'], protocolMax: [2, 'uint'], agent: [3, 'text'], credit: [4, 'bool'] })],
@@ -49,7 +49,7 @@ export const AttachRequest = table({
   started: [14, table({ tag: [1, 'uint'] })],
 });
 
-/** What a node sends. */
+/** A frame from a node to a device. */
 export const AttachResponse = table({
   slot: [1, 'uint'],
   welcome: [2, table({
@@ -100,7 +100,7 @@ export const AttachResponse = table({
 });
 
 /**
- * A duration in milliseconds; a negative one is 0, and none is so long that a timer overflows.
+ * Converts a protobuf duration to milliseconds, clamped to the range of timers.
  * @param {{ seconds: bigint, nanos: number } | undefined} duration
  */
 export function millis(duration) {

@@ -1,4 +1,5 @@
-// Why a call was not started, as a device says it to its node. Constants, so that pages load their numbers and not their names.
+// The reasons for refusing a call. Separate constants let bundlers inline the numbers and drop the
+// names.
 
 export const BUSY = 1;
 export const STALE_EPOCH = 2;

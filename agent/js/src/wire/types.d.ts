@@ -1,6 +1,8 @@
-// The types of messages follow from their tables: see table() in codec.js.
+// Derives message types from their tables; see `table()` in codec.js.
 
-/** What a field holds. `uint` is exact up to 2^53, `big` always. */
+/**
+ * The JavaScript type of each field kind. `uint` is exact up to 2^53, and `big` is always exact.
+ */
 export interface Kinds {
   uint: number;
   big: bigint;
@@ -10,7 +12,7 @@ export interface Kinds {
   map: Record<string, string>;
 }
 
-/** A field: its number, its kind or the table of its message, and `many` if it repeats. */
+/** A field's number, its kind or nested message table, and `many` if it is repeated. */
 export type Field = readonly [number: number, kind: keyof Kinds | Table<any>, many?: 'many'];
 
 export type Fields = Readonly<Record<string, Field>>;
@@ -22,13 +24,13 @@ export interface Entry {
   readonly many: boolean;
 }
 
-/** The entries of a message in the order of their numbers. `fields` is there for the compiler only. */
+/** A message's fields in field number order. `fields` exists only for the type checker. */
 export type Table<F extends Fields> = readonly Entry[] & { readonly fields?: F };
 
 type Read<K> = K extends keyof Kinds ? Kinds[K] : K extends Table<infer F> ? Message<F> : never;
 type Write<K> = K extends keyof Kinds ? Kinds[K] : K extends Table<infer F> ? Draft<F> : never;
 
-/** A message that was read: what was not sent has its default, and a message in it is undefined. */
+/** A decoded message. Absent fields have their default value, and absent messages are undefined. */
 export type Message<F extends Fields> = {
   [N in keyof F]: F[N] extends readonly [number, infer K, 'many']
     ? Read<K>[]
@@ -37,7 +39,7 @@ export type Message<F extends Fields> = {
       : Read<F[N][1]> | undefined;
 };
 
-/** A message to be written: what is left out has its default. */
+/** A message to encode. Omitted fields have their default value. */
 export type Draft<F extends Fields> = {
   [N in keyof F]?: F[N] extends readonly [number, infer K, 'many'] ? Write<K>[] : Write<F[N][1]>;
 };
