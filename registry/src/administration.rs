@@ -20,23 +20,23 @@ use crate::{
 #[derive(Debug, Clone, PartialEq, Eq, Error)]
 pub enum AdminError {
     /// No leader accepted the change before the timeout. The change was not applied.
-    #[error("no leader can commit the change")]
+    #[error("the change was not applied: the cluster has no leader")]
     NoLeader {
         /// Suggested delay before retrying.
         retry_after: Duration,
     },
     /// The change was proposed, but its outcome was still unknown at the timeout. It may have been
     /// committed.
-    #[error("it is not known whether the change was made: read it again")]
+    #[error("the change may or may not have been applied: read the current state before retrying")]
     Unknown,
     /// The change was committed at this index, but the local node has not applied it yet.
-    #[error("the change was made at index {0}, which this node has not applied yet")]
+    #[error("the change was committed at index {0}, but this node has not applied it yet")]
     Behind(LogIndex),
     /// The stored record does not meet the change's precondition.
     #[error(transparent)]
     Record(#[from] RecordRefusal),
     /// The cluster's feature level is too low for the change.
-    #[error("some nodes run a version that does not know this change: upgrade every node, then try again")]
+    #[error("some nodes run a version that does not support this change: upgrade every node, then try again")]
     AboveLevel {
         /// The level that the change requires.
         command: FeatureLevel,
@@ -77,7 +77,7 @@ async fn propose(raft_node: &RaftNode, command: &Arc<Command>) -> Result<LogInde
     loop {
         let proposed = raft_node.leader.propose(command).await;
         if let Err(error) = &proposed {
-            tracing::debug!(%error, %command, "an administrator's change is not committed yet");
+            tracing::debug!(%error, %command, "failed to propose an administrative change");
         }
         match attempts.after(proposed, command, Instant::now() >= until) {
             Next::Return(end) => return end,

@@ -15,8 +15,8 @@ pub enum FatalReason {
     Consensus(String),
     /// An operator removed this node from the cluster.
     #[error(
-        "{name} (node {node}) was removed from its cluster. Its data folder is marked: the next start puts the old data \
-         aside and joins as a new node"
+        "{name} (node {node}) was removed from its cluster. On its next start it archives its old data \
+         and joins as a new node"
     )]
     Removed {
         name: String,
@@ -24,7 +24,7 @@ pub enum FatalReason {
         node: u64,
     },
     /// The cluster rejected this node.
-    #[error("the cluster refuses this node: {0}")]
+    #[error("the cluster rejected this node: {0}")]
     Refused(String),
 }
 

@@ -27,20 +27,20 @@ pub struct Opened {
 #[derive(Debug, Clone, PartialEq, Eq, Error)]
 pub enum ChangeError {
     /// No leader accepted the change before the timeout. The change was not applied.
-    #[error("no leader can commit the change")]
+    #[error("the change was not applied: the cluster has no leader")]
     NoLeader {
         /// Suggested delay before retrying.
         retry_after: Duration,
     },
     /// The change was proposed but not applied before the timeout. It may still be applied, at most
     /// once.
-    #[error("it is not known whether the change was made")]
+    #[error("timed out waiting for the change to commit: it may still be applied")]
     Unknown {
         /// Suggested delay before retrying.
         retry_after: Duration,
     },
     /// The batcher's queue is full.
-    #[error("too many changes wait for the registry")]
+    #[error("too many pending registry changes")]
     QueueFull {
         /// Suggested delay before retrying.
         retry_after: Duration,
@@ -49,7 +49,7 @@ pub enum ChangeError {
     #[error(transparent)]
     Refused(#[from] ChangeRefusal),
     /// The change is too large for a log entry.
-    #[error("the change takes {bytes} bytes of the log, at most {limit} are possible")]
+    #[error("the change is too large: {bytes} bytes, the limit is {limit}")]
     TooLarge { bytes: usize, limit: usize },
     #[error("the node has lost its lease and is registering again")]
     Lapsed,
@@ -65,7 +65,7 @@ pub enum ReadError {
     #[error("no leader has confirmed the read")]
     NoLeader,
     /// This node did not apply the required index before the timeout.
-    #[error("this node has applied index {applied}, and the read needs {wanted}")]
+    #[error("this node is behind: it has applied index {applied}, but the read requires {wanted}")]
     Behind { applied: LogIndex, wanted: LogIndex },
 }
 

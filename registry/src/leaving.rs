@@ -28,7 +28,7 @@ impl Registry {
         };
         let draining = NodeDraining { node: raft_node.member_id().node, incarnation, provided: Vec::new() };
         if !raft_node.leader.propose_soon(&Arc::new(Command::NodeDraining(draining))).await {
-            tracing::warn!("could not announce to the cluster that this node drains");
+            tracing::warn!("failed to mark this node as draining");
         }
     }
 
@@ -78,7 +78,7 @@ impl Registry {
         if let Err(error) = self.inner.folder.mark_left() {
             // On its next start the node learns of the removal from its peers and archives the old
             // data.
-            tracing::warn!(%error, "the data folder could not be marked");
+            tracing::warn!(%error, "failed to mark the data directory as removed from the cluster");
         }
         Ok(())
     }
@@ -92,7 +92,7 @@ impl Registry {
         }
         self.inner.watching.abort();
         if let Err(error) = self.inner.log.close().await {
-            tracing::warn!(%error, "the log was not closed cleanly");
+            tracing::warn!(%error, "failed to close the Raft log cleanly");
         }
     }
 
@@ -104,9 +104,7 @@ impl Registry {
             let (node, reason) = (raft_node.member_id().node, NodeDownReason::Stopped);
             let down = NodeDown { node, incarnation, reason, at: unix_now(), min_log_position: None };
             if !raft_node.leader.propose_soon(&Arc::new(Command::NodeDown(down))).await {
-                tracing::warn!(
-                    "could not announce to the cluster that this node stops; its lease will lapse"
-                );
+                tracing::warn!("failed to announce shutdown to the cluster; this node's lease will lapse");
             }
         }
         raft_node.stop().await;

@@ -231,7 +231,7 @@ impl Registry {
     pub async fn read_index(&self) -> Result<LogIndex, ReadError> {
         let raft_node = self.inner.raft_node.get().ok_or(ReadError::NoLeader)?;
         raft_node.leader.read_index().await.map_err(|error| {
-            tracing::debug!(%error, "no read index");
+            tracing::debug!(%error, "failed to obtain a read index");
             ReadError::NoLeader
         })
     }
@@ -301,7 +301,7 @@ impl Registrar for Registry {
         let change = SessionChange { device, kind: ChangeKind::Close(epoch) };
         if !raft_node.batcher.close(change) {
             tracing::error!(
-                "too many sessions are closing; a closed session stays in the registry until this node's next start"
+                "the session close queue is full; the session stays in the registry until this node restarts"
             );
         }
     }
@@ -338,7 +338,7 @@ struct Parts {
 /// Stops the node when its log fails, because it could otherwise lose acknowledged entries.
 async fn report_fault(log: NodeLog, fatal: FatalSender) {
     let fault = log.poisoned().await;
-    tracing::error!(%fault, "the log failed");
+    tracing::error!(%fault, "the Raft log failed");
     fatal.stop(FatalReason::Storage(fault.to_string()));
 }
 
@@ -348,10 +348,14 @@ fn open(config: &RegistryConfig) -> Result<Parts, StartError> {
     match archive_removed_data(&dir, &config.name)? {
         None => {}
         Some(RemovedData::Archived(archive)) => {
-            tracing::info!(archive = %archive.display(), "this node was removed from the cluster; its old data is archived, and it joins as a new node, by an address in `join`");
+            tracing::info!(
+                archive = %archive.display(),
+                "this node was removed from the cluster; its old data is archived and it will join as a new \
+                 node through `join`"
+            );
         }
         Some(RemovedData::Deleted) => {
-            tracing::info!("this node had left its cluster; it joins as a new node, by an address in `join`")
+            tracing::info!("this node previously left its cluster; it will join as a new node through `join`")
         }
     }
     let observers = Observers::new();
@@ -364,8 +368,8 @@ fn open(config: &RegistryConfig) -> Result<Parts, StartError> {
     let folder = IdentityFile::open(dir, &config.name)?;
     if folder.name() != config.name {
         return Err(StartError::Refused(format!(
-            "the data folder {} belongs to node {}, and this node is called {}: \
-             correct the name, or give this node another data folder",
+            "the data directory {} belongs to node {}, but this node is named {}: \
+             correct the name, or use a different data directory",
             config.data_dir.display(),
             folder.name(),
             config.name
@@ -377,7 +381,7 @@ fn open(config: &RegistryConfig) -> Result<Parts, StartError> {
 fn check(config: &RegistryConfig) -> Result<(), StartError> {
     let fail = |text: String| Err(StartError::Config(text));
     if config.name.is_empty() || config.name.len() > 128 {
-        return fail(format!("name must have 1 to 128 bytes, not {}", config.name.len()));
+        return fail(format!("name must be 1 to 128 bytes long, not {}", config.name.len()));
     }
     if !VOTERS.contains(&config.voters) {
         return fail(format!("voters must be one of {VOTERS:?}, not {}", config.voters));

@@ -10,7 +10,7 @@ pub enum StartError {
     /// The data directory cannot be used.
     #[error(transparent)]
     Storage(#[from] StorageError),
-    #[error("the newest snapshot cannot be read: {0}")]
+    #[error("failed to read the newest snapshot: {0}")]
     Snapshot(std::io::Error),
     /// The configuration is invalid.
     #[error("{0}")]
@@ -19,6 +19,6 @@ pub enum StartError {
     #[error("{0}")]
     Refused(String),
     /// Raft failed to start.
-    #[error("consensus does not start: {0}")]
+    #[error("failed to start consensus: {0}")]
     Consensus(String),
 }

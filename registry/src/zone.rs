@@ -47,6 +47,6 @@ impl Registry {
 async fn propose(raft_node: &RaftNode, node: NodeId, incarnation: Incarnation, zone: &str) {
     let command = Command::SetZone(SetZone { node, incarnation, zone: zone.into() });
     if let Err(error) = raft_node.leader.propose(&Arc::new(command)).await {
-        tracing::debug!(%error, zone, "this node's zone is not recorded yet");
+        tracing::debug!(%error, zone, "failed to record this node's zone; will retry");
     }
 }

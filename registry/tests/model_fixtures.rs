@@ -294,7 +294,7 @@ fn a_snapshot_of_an_unknown_level_is_refused() {
     let record = proto::SnapshotRecord { kind: Some(proto::snapshot_record::Kind::Cluster(cluster)) };
     let refused = State::restore(&mut record.encode_length_delimited_to_vec().as_slice()).unwrap_err();
     assert!(
-        std::error::Error::source(&refused).unwrap().to_string().contains("start a newer one"),
+        std::error::Error::source(&refused).unwrap().to_string().contains("upgrade this node"),
         "{refused}"
     );
 }

@@ -18,7 +18,7 @@ async fn the_folder_of_another_node_is_refused() {
     let mut renamed = setup.clone();
     renamed.name = "n2".to_owned();
     let Err(StartError::Refused(reason)) = open_folder(&renamed).await else { panic!("it started") };
-    assert!(reason.contains("belongs to node n1, and this node is called n2"), "{reason}");
+    assert!(reason.contains("belongs to node n1, but this node is named n2"), "{reason}");
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]

@@ -10,17 +10,17 @@ use crate::{codec::CodecError, handle::ReadError, model::snapshot::RestoreError,
 #[derive(Debug, Error)]
 pub enum SaveError {
     /// The node has not joined a cluster yet.
-    #[error("this node belongs to no cluster yet")]
+    #[error("this node has not joined a cluster yet")]
     NoCluster,
     /// The node could not confirm with the leader that it has every acknowledged change.
-    #[error("{0}; a stale backup needs no leader, and may lack the last changes")]
+    #[error("{0}; a stale backup works without a leader, but may lack the latest changes")]
     Read(#[from] ReadError),
     /// The limit on concurrent backups is reached.
-    #[error("this node makes as many backups as it can at once")]
+    #[error("too many concurrent backups on this node: try again later")]
     Busy,
-    #[error("the snapshot could not be built: {0}")]
+    #[error("failed to build the snapshot: {0}")]
     Build(String),
-    #[error("the snapshot cannot be read: {0}")]
+    #[error("failed to read the snapshot: {0}")]
     Snapshot(String),
 }
 
@@ -30,11 +30,11 @@ pub enum BackupError {
     #[error(transparent)]
     Storage(#[from] StorageError),
     /// The backup file is corrupt.
-    #[error("the backup {path} is damaged: {corruption}; use another one", path = path.display())]
+    #[error("the backup {path} is damaged: {corruption}; use a different backup", path = path.display())]
     Damaged { path: PathBuf, corruption: Corruption },
     /// The target directory is not empty.
     #[error(
-        "{folder} is not empty, it holds {found}: a backup is restored only into an empty folder",
+        "{folder} is not empty (it contains {found}): restore the backup into an empty directory",
         folder = folder.display(),
         found = found.display()
     )]
@@ -45,7 +45,7 @@ pub enum BackupError {
     },
     /// An earlier restore is already staged for the node's next start.
     #[error(
-        "{found} waits for the next start of its node already: start the node, or remove that folder",
+        "a restore is already staged in {found}: start the node to apply it, or remove that directory",
         found = found.display()
     )]
     Waiting {
@@ -53,14 +53,14 @@ pub enum BackupError {
         found: PathBuf,
     },
     /// The directory does not contain the data of a cluster member.
-    #[error("{folder} holds no member of a cluster: there is nothing to recover", folder = folder.display())]
+    #[error("{folder} contains no cluster data: there is nothing to recover", folder = folder.display())]
     NoMember { folder: PathBuf },
     /// There is a gap between the snapshot and the log, or a log entry cannot be applied.
     #[error("the log of {folder} {problem}", folder = folder.display())]
     Log { folder: PathBuf, problem: String },
     /// Epochs, indexes or node ids would overflow. Each restore skips a large range of epochs and
     /// indexes.
-    #[error("the cluster's {0} are used up")]
+    #[error("the cluster has run out of {0}")]
     Exhausted(&'static str),
 }
 
@@ -68,23 +68,23 @@ pub enum BackupError {
 #[derive(Debug, Error)]
 pub enum Corruption {
     /// The file does not start with the magic bytes.
-    #[error("it is no backup, or its beginning is lost")]
+    #[error("it does not start with a backup header")]
     NoBackup,
     /// The sealed record that contains the manifest is invalid.
-    #[error("its head cannot be read: {0}")]
+    #[error("invalid header: {0}")]
     Head(String),
-    #[error("its manifest cannot be read: {0}")]
+    #[error("invalid manifest: {0}")]
     Manifest(#[from] CodecError),
     /// The file length does not match the manifest.
-    #[error("it has {found} bytes, {expected} were saved")]
+    #[error("expected {expected} bytes, found {found}")]
     Length { expected: u64, found: u64 },
     /// The SHA-256 of the body does not match the manifest.
-    #[error("the SHA-256 of its body is not the one that was saved")]
+    #[error("the SHA-256 of its body does not match the manifest")]
     Checksum,
     /// A record cannot be decoded, or is inconsistent with earlier records.
     #[error(transparent)]
     Records(#[from] RestoreError),
     /// A record count does not match the manifest.
-    #[error("its {0} are not as many as it says")]
+    #[error("the number of {0} does not match the manifest")]
     Counts(&'static str),
 }

@@ -149,11 +149,11 @@ fn read_head(file: &mut impl Read) -> io::Result<Result<(Manifest, u64), HeadErr
     let mut sealed = start[MAGIC.len()..].to_vec();
     let length = u32::from_le_bytes([sealed[4], sealed[5], sealed[6], sealed[7]]) as usize;
     if length > BACKUP_MANIFEST_BYTES {
-        return Ok(Err(Corruption::Head("its length is wrong".to_owned()).into()));
+        return Ok(Err(Corruption::Head("the manifest length is out of range".to_owned()).into()));
     }
     sealed.resize(SEAL_BYTES + length, 0);
     if !read_full(file, &mut sealed[SEAL_BYTES..])? {
-        return Ok(Err(Corruption::Head("it is cut".to_owned()).into()));
+        return Ok(Err(Corruption::Head("the file is truncated".to_owned()).into()));
     }
     Ok(match unseal(FORMAT, &sealed) {
         Ok(payload) => match Manifest::decode(payload) {

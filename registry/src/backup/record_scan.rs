@@ -45,13 +45,13 @@ impl RecordScan {
         }
         match scan.cluster {
             Some(_) => Ok(scan),
-            None => Err(scan.unfit("there is no cluster in it")),
+            None => Err(scan.unfit("the cluster record is missing")),
         }
     }
 
     fn add(&mut self, kind: Kind) -> Result<(), RestoreError> {
         if (self.records == 0) != matches!(kind, Kind::Cluster(_)) {
-            return Err(self.unfit("the cluster's record is the first one, and the only one of its kind"));
+            return Err(self.unfit("the cluster record must come first and appear only once"));
         }
         match kind {
             Kind::Cluster(record) => {
@@ -67,22 +67,20 @@ impl RecordScan {
             }
             Kind::Profile(record) => {
                 if record.number != self.profiles || record.profile.is_none() {
-                    return Err(self.unfit("a profile has the wrong number, or is missing"));
+                    return Err(self.unfit("a profile is missing or out of sequence"));
                 }
                 self.profiles += 1;
             }
             Kind::Device(record) => self.add_device(&record)?,
             Kind::DeviceCommandRequest(record) => {
                 if record.number != self.command_requests || record.request.is_none() {
-                    return Err(
-                        self.unfit("the request of device commands has the wrong number, or is missing")
-                    );
+                    return Err(self.unfit("a device command request is missing or out of sequence"));
                 }
                 self.command_requests += 1;
             }
             Kind::DeviceCommand(record) => {
                 if record.request >= self.command_requests {
-                    return Err(self.unfit("a device command names a request that has not come"));
+                    return Err(self.unfit("a device command refers to an unknown request"));
                 }
             }
             setting => drop(Setting::from_record(setting).map_err(|error| error.at(self.records))?),
@@ -92,7 +90,7 @@ impl RecordScan {
 
     fn add_device(&mut self, record: &DeviceRecord) -> Result<(), RestoreError> {
         if record.profile >= self.profiles {
-            return Err(self.unfit("a device names a profile that has not come"));
+            return Err(self.unfit("a device refers to an unknown profile"));
         }
         self.devices += 1;
         self.highest_epoch = self.highest_epoch.max(record.epoch);

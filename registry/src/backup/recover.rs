@@ -196,7 +196,7 @@ impl Replica {
         let mut next = self.snapshot.map_or(0, |at| at.0 + 1);
         if state.first_index() > next {
             return Err(fail(format!(
-                "begins at index {}, its snapshot ends before {next}",
+                "begins at index {}, but the snapshot ends before index {next}",
                 state.first_index()
             )));
         }

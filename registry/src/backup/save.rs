@@ -161,7 +161,7 @@ impl Registry {
         let made = made.map_err(|panic| SaveError::Snapshot(panic.to_string()))?;
         let mut backup = made.map_err(|error| SaveError::Snapshot(error.to_string()))?;
         backup.permit = Some(permit);
-        tracing::info!(index = %backup.manifest.index(), devices = backup.manifest.devices(), "a backup is made");
+        tracing::info!(index = %backup.manifest.index(), devices = backup.manifest.devices(), "created a backup");
         Ok(backup)
     }
 }
@@ -178,6 +178,6 @@ fn of_snapshot(file: &SnapshotFile, version: String, saved_by: String) -> Result
         saved_by,
     };
     Backup::of_records(about, || {
-        readers.pop().ok_or_else(|| io::Error::other("the body is opened only twice"))
+        readers.pop().ok_or_else(|| io::Error::other("the backup body was opened more than twice"))
     })
 }

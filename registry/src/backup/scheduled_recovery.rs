@@ -52,7 +52,7 @@ pub(crate) fn recover_if_scheduled(folder: &Path) -> Result<(), BackupError> {
     let new = survivor.recover()?;
     tracing::warn!(
         former = %report.cluster, cluster = %new.cluster, last_log = %report.last_log, given_up = report.lost_voters.join(", "),
-        devices = new.devices, "an operator ordered a new cluster; made it from this node's data"
+        devices = new.devices, "ran the scheduled recovery: created a new cluster from this node's data"
     );
     // After a crash before this point, the next start repeats the recovery on the new cluster.
     Ok(remove()?)

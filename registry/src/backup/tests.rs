@@ -210,7 +210,7 @@ fn a_truncated_or_longer_backup_is_refused() {
     }
     fs::write(&path, [&good[..], b"x"].concat()).unwrap();
     let refused = BackupFile::open(&path).unwrap_err().to_string();
-    assert!(refused.contains(&format!("it has {} bytes", good.len() + 1)), "{refused}");
+    assert!(refused.contains(&format!("found {}", good.len() + 1)), "{refused}");
 }
 
 #[test]
@@ -226,7 +226,7 @@ fn a_backup_from_a_pipe_is_checked() {
     let backup = sent(good.clone()).unwrap();
     assert_eq!((backup.manifest().devices(), backup.file_bytes()), (2, good.len() as u64));
     let cut = sent(good[..good.len() - 1].to_vec()).unwrap_err().to_string();
-    assert!(cut.contains(&format!("it has {} bytes, {} were saved", good.len() - 1, good.len())), "{cut}");
+    assert!(cut.contains(&format!("expected {} bytes, found {}", good.len(), good.len() - 1)), "{cut}");
 }
 
 #[test]
@@ -234,7 +234,7 @@ fn a_file_that_is_no_backup_is_refused() {
     let folder = tempfile::tempdir().unwrap();
     let path = folder.path().join("letter");
     fs::write(&path, "Dear Sir or Madam, ...........").unwrap();
-    assert!(BackupFile::open(&path).unwrap_err().to_string().contains("it is no backup"));
+    assert!(BackupFile::open(&path).unwrap_err().to_string().contains("does not start with a backup header"));
     let missing = BackupFile::open(&folder.path().join("none")).unwrap_err();
     assert!(matches!(missing, BackupError::Storage(StorageError::Io { .. })), "{missing}");
 }

@@ -9,21 +9,22 @@ use crate::model::feature_level::FeatureLevel;
 #[derive(Debug, Clone, PartialEq, Eq, Error)]
 pub enum CodecError {
     /// The message has a variant that this version does not support.
-    #[error("{0} of a kind that this version does not know")]
+    #[error("found {0} of a kind that this version does not support")]
     UnknownKind(&'static str),
     /// A field that every version writes is missing.
     #[error("{0} is missing")]
     Missing(&'static str),
     /// A fixed-length field has the wrong length.
-    #[error("{field} has {length} bytes")]
+    #[error("invalid length for {field}: {length} bytes")]
     BadLength { field: &'static str, length: usize },
     /// A field has a value that no version writes.
-    #[error("{field} cannot be {value}")]
+    #[error("invalid value for {field}: {value}")]
     BadValue { field: &'static str, value: u64 },
     /// The cluster's feature level is newer than this version supports. Continuing would silently
     /// drop records.
     #[error(
-        "the cluster is at feature level {level}, but this version supports levels up to {newest}: start a newer one"
+        "the cluster is at feature level {level}, but this version supports levels up to {newest}: \
+         upgrade this node"
     )]
     LevelUnknown {
         /// The cluster's level.
@@ -32,6 +33,6 @@ pub enum CodecError {
         newest: FeatureLevel,
     },
     /// The bytes are not a valid protobuf message of the expected type.
-    #[error("not a record: {0}")]
+    #[error("invalid record: {0}")]
     NotProtobuf(#[from] prost::DecodeError),
 }

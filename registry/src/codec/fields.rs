@@ -18,8 +18,7 @@ pub(crate) fn cluster_id_from_proto(bytes: &[u8]) -> Result<ClusterId, CodecErro
 }
 
 pub(crate) fn storage_id_from_proto(bytes: &[u8]) -> Result<StorageId, CodecError> {
-    StorageId::from_bytes(bytes)
-        .ok_or(CodecError::BadLength { field: "the data folder's id", length: bytes.len() })
+    StorageId::from_bytes(bytes).ok_or(CodecError::BadLength { field: "the storage id", length: bytes.len() })
 }
 
 pub(crate) fn token_key_from_proto(bytes: &[u8]) -> Result<[u8; 32], CodecError> {

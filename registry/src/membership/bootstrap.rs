@@ -63,7 +63,7 @@ pub fn next_step(
         return BootstrapStep::Join { addresses };
     }
     if expect == 0 {
-        return BootstrapStep::Wait("no address of the join list belongs to a cluster yet".to_owned());
+        return BootstrapStep::Wait("no node in the join list belongs to a cluster yet".to_owned());
     }
     let mut members: BTreeMap<&str, &PeerDescription> = BTreeMap::new();
     for (address, answer) in others {
@@ -79,7 +79,7 @@ pub fn next_step(
     match members.get(me.name.as_str()) {
         Some(found) if found.storage != me.storage => {
             return BootstrapStep::Stop(format!(
-                "another node of the join list has this node's name: {}",
+                "another node in the join list has this node's name: {}",
                 me.name
             ));
         }
@@ -88,19 +88,22 @@ pub fn next_step(
                 answers.iter().filter(|(_, answer)| answer.is_none()).map(|(address, _)| address.as_str());
             let silent = silent.collect::<Vec<_>>().join(", ");
             return BootstrapStep::Wait(format!(
-                "{} of {expect} nodes are here; no answer from {silent}",
+                "{} of {expect} nodes are reachable; no response from {silent}",
                 members.len()
             ));
         }
         None => {
             return BootstrapStep::Wait(
-                "this node is not in its join list, so it waits to join what the others found".to_owned(),
+                "this node is not in its own join list; waiting for the others to found the cluster"
+                    .to_owned(),
             );
         }
         Some(_) => {}
     }
     if let Some(candidate) = me.consented_to.as_deref().filter(|candidate| *candidate != me.name) {
-        return BootstrapStep::Wait(format!("consented to the founding by {candidate}; waiting for it"));
+        return BootstrapStep::Wait(format!(
+            "accepted the proposal of {candidate}; waiting for it to found the cluster"
+        ));
     }
     // This node has not consented: either it was not asked, or it has since lost its data
     // directory.
@@ -108,8 +111,8 @@ pub fn next_step(
     if let (None, Some(earlier)) = (&me.consented_to, earlier) {
         let candidate = earlier.consented_to.as_deref().unwrap_or_default();
         return BootstrapStep::Wait(format!(
-            "{} has consented to a founding by {candidate}; waiting for it. If nothing comes of it: \
-             empty the data folders of all founding nodes, then start them again",
+            "{} has accepted a proposal by {candidate}; waiting for it to found the cluster. If this \
+             persists, empty the data directories of all founding nodes and restart them",
             earlier.name
         ));
     }
@@ -117,10 +120,10 @@ pub fn next_step(
         Some((first, _)) if *first == me.name => {
             BootstrapStep::Propose(members.into_values().cloned().collect())
         }
-        Some((first, _)) => {
-            BootstrapStep::Wait(format!("all {expect} nodes are here; {first} founds the cluster"))
-        }
-        None => BootstrapStep::Wait("no node answers".to_owned()),
+        Some((first, _)) => BootstrapStep::Wait(format!(
+            "all {expect} nodes are reachable; waiting for {first} to found the cluster"
+        )),
+        None => BootstrapStep::Wait("no node in the join list responded".to_owned()),
     }
 }
 
@@ -192,7 +195,7 @@ mod tests {
         let BootstrapStep::Wait(reason) = next_step(&empty("n1"), 3, &seen) else {
             panic!("n1 does not wait")
         };
-        assert!(reason.contains("n2 has consented to a founding by n1"), "{reason}");
+        assert!(reason.contains("n2 has accepted a proposal by n1"), "{reason}");
     }
 
     #[test]

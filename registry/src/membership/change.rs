@@ -48,10 +48,10 @@ pub enum MembershipError {
         message: String,
     },
     /// There was no leader, and nothing was changed.
-    #[error("no leader can change the membership")]
+    #[error("cannot change the membership: the cluster has no leader")]
     NoLeader,
     /// The change may have been applied fully or partially. Retrying completes it.
-    #[error("the outcome is not known, ask again: {0}")]
+    #[error("the outcome of the change is unknown, repeat the request: {0}")]
     Unknown(String),
 }
 
@@ -105,14 +105,15 @@ impl Voters {
         let left = self.all.len().saturating_sub(1);
         if left == 0 {
             return Err(Refusal::LastVoter.because(format!(
-                "{name} is the last voter: without it nothing can be changed any more; add another node first"
+                "{name} is the last voter, and the cluster cannot commit changes without one: add another \
+                 node first"
             )));
         }
         let (reachable, quorum) = (self.reachable.iter().filter(|id| **id != node).count(), left / 2 + 1);
         if reachable < quorum {
             return Err(Refusal::QuorumAtRisk.because(format!(
-                "without {name} there are {left} voters, of which the leader reaches {reachable}; {quorum} are needed: \
-                 bring the others back, or remove one that is down"
+                "without {name}, only {reachable} of {left} voters would be reachable, but a quorum requires \
+                 {quorum}: restore the unreachable voters, or remove one that is down"
             )));
         }
         Ok(())
@@ -133,16 +134,16 @@ pub fn check_promotion(
 ) -> Result<(), MembershipError> {
     if voters >= wanted {
         return Err(Refusal::VotersComplete.because(format!(
-            "there are {voters} voters, as many as the setting `voters` wants: demote or remove one first"
+            "the cluster already has {voters} voters (setting `voters`): demote or remove one first"
         )));
     }
     if !reachable {
-        return Err(Refusal::NotReachable.because(format!("the leader does not hear from {name}")));
+        return Err(Refusal::NotReachable.because(format!("the leader cannot reach {name}")));
     }
     if !learner.caught_up(last_log) {
         let at = learner.matched.unwrap_or(0);
         return Err(Refusal::NotCaughtUp.because(format!(
-            "{name} is known to hold the log up to {at} of {last_log}: wait until it has caught up"
+            "{name} has replicated the log up to index {at} of {last_log}: wait until it has caught up"
         )));
     }
     Ok(())

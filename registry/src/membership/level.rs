@@ -20,14 +20,12 @@ pub(crate) fn raise(cluster: FeatureLevel, members: &[Arc<NodeView>]) -> Option<
 /// Returns an error message if a node limited to level `most` cannot be a member of a cluster at
 /// level `cluster`.
 pub(crate) fn refusal(cluster: FeatureLevel, most: FeatureLevel) -> Option<String> {
-    let remedy = if most < FeatureLevel::NEWEST {
-        "raise or remove max_feature_level"
-    } else {
-        "start a version that knows it"
-    };
+    let remedy =
+        if most < FeatureLevel::NEWEST { "raise or remove max_feature_level" } else { "upgrade this node" };
     (cluster > most).then(|| {
         format!(
-            "the cluster is at feature level {cluster}, which never falls, and this node takes part in levels up to {most}: {remedy}"
+            "the cluster is at feature level {cluster}, which cannot be lowered, but this node supports \
+             levels up to {most}: {remedy}"
         )
     })
 }
@@ -77,6 +75,6 @@ mod tests {
         let held = refusal(FeatureLevel(1), FeatureLevel(0)).unwrap();
         assert!(held.contains("max_feature_level"), "{held}");
         let old = refusal(FeatureLevel(FeatureLevel::NEWEST.0 + 1), FeatureLevel::NEWEST).unwrap();
-        assert!(old.contains("start a version"), "{old}");
+        assert!(old.contains("upgrade this node"), "{old}");
     }
 }

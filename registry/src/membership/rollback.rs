@@ -95,15 +95,18 @@ pub fn check(found: &Found, expected: &Expected) -> Result<(), Rollback> {
 impl fmt::Display for Rollback {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         match self {
-            Self::OtherFolder => f.write_str("it is not the folder that the node was admitted with"),
+            Self::OtherFolder => f.write_str("it is not the directory that the node joined with"),
             Self::Boot { seen, counted } => {
-                write!(f, "the cluster has seen its start {seen}, and it counts this one as {counted}")
+                write!(f, "its boot counter is {counted}, but the cluster has already seen boot {seen}")
             }
             Self::Log { acknowledged, last } => {
-                write!(f, "it acknowledged log entry {acknowledged}, and its log ends at {last}")
+                write!(f, "it acknowledged log entry {acknowledged}, but its log ends at {last}")
             }
             Self::Vote { followed, term } => {
-                write!(f, "it followed the leader of term {followed}, and its vote is of term {term}")
+                write!(
+                    f,
+                    "it followed the leader of term {followed}, but its stored vote is from term {term}"
+                )
             }
         }
     }

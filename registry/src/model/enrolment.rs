@@ -82,7 +82,7 @@ impl EnrolmentToken {
     }
 
     pub(crate) fn from_proto(message: Option<Invitation>) -> Result<Self, CodecError> {
-        let message = message.ok_or(CodecError::Missing("what a token allows"))?;
+        let message = message.ok_or(CodecError::Missing("the enrolment token's scope"))?;
         Ok(Self {
             namespace: message.namespace.into(),
             device: message.device_id.into(),

@@ -13,13 +13,13 @@ use crate::limits::{ENROLMENT_TOKENS, ENROLMENTS, GROUP_POLICIES};
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Error)]
 pub enum ChangeRefusal {
     /// The agent process has since attached with a higher attach number.
-    #[error("the device has attached again since, with epoch {newer}")]
+    #[error("the device has a newer session, with epoch {newer}")]
     OlderAttach {
         /// The epoch of the newer session.
         newer: Epoch,
     },
     /// The session's epoch differs from the one in the change.
-    #[error("the session has epoch {current}")]
+    #[error("epoch mismatch: the current session has epoch {current}")]
     EpochMismatch {
         /// The epoch of the device's latest session, or 0 if it has none.
         current: Epoch,
@@ -28,19 +28,19 @@ pub enum ChangeRefusal {
     #[error("the device is disabled")]
     Disabled,
     /// The registration mode is `known`, and the device has neither a record nor an enrolled key.
-    #[error("the device has no record, and only devices with a record may attach")]
+    #[error("the device is not registered, and only registered devices may attach")]
     NotRegistered,
 }
 
 /// The reason why a change to a stored record was rejected.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Error)]
 pub enum RecordRefusal {
-    #[error("there is a record already")]
+    #[error("the record already exists")]
     Exists {
         /// The etag of the existing record.
         etag: Etag,
     },
-    #[error("there is no record")]
+    #[error("the record does not exist")]
     Missing,
     /// The record was modified concurrently.
     #[error("the record has changed since it was read")]
@@ -54,16 +54,17 @@ pub enum RecordRefusal {
 #[derive(Debug, Clone, PartialEq, Eq, Error)]
 pub enum CommandRefusal {
     /// The log already belongs to a different cluster.
-    #[error("the cluster is founded already")]
+    #[error("the cluster has already been founded")]
     AlreadyFounded,
-    #[error("the cluster is not founded yet")]
+    #[error("the cluster has not been founded yet")]
     NotFounded,
     #[error("node {0} is not a member")]
     UnknownNode(NodeId),
     /// The name belongs to a node with a different data directory.
     #[error(
-        "the name {name} belongs to node {node}, which has another data folder: if {name} lost its disk, remove node \
-         {node}, then start again (rollcall nodes remove {name}); if both exist, give this one another name"
+        "the name {name} belongs to node {node}, which has a different data directory: if {name} lost its \
+         disk, remove node {node} (rollcall nodes remove {name}) and restart; if both nodes exist, rename \
+         this one"
     )]
     NameTaken {
         name: String,
@@ -71,10 +72,10 @@ pub enum CommandRefusal {
         node: NodeId,
     },
     /// The node was admitted with a different data directory.
-    #[error("node {0} has another data folder: it lost its disk; remove it, then start again")]
+    #[error("node {0} joined with a different data directory: if it lost its disk, remove and restart it")]
     StorageMismatch(NodeId),
     /// The node has since restarted or registered again.
-    #[error("node {0} has registered again since")]
+    #[error("node {0} has a newer registration")]
     OlderRegistration(NodeId),
     #[error("the incarnation of node {0} has ended")]
     DeadIncarnation(NodeId),
@@ -83,8 +84,8 @@ pub enum CommandRefusal {
     NotInTurn(NodeId),
     /// The node does not support the cluster's feature level.
     #[error(
-        "the cluster is at feature level {cluster}, which never falls, and the node supports levels up to {known}: \
-         start a newer version, or raise or remove max_feature_level"
+        "the cluster is at feature level {cluster}, which cannot be lowered, but the node supports levels up \
+         to {known}: upgrade the node, or raise or remove max_feature_level"
     )]
     LevelTooLow {
         cluster: FeatureLevel,
@@ -92,19 +93,19 @@ pub enum CommandRefusal {
         known: FeatureLevel,
     },
     /// A node restarted or was admitted after the leader checked the members' levels.
-    #[error("node {0} has started or was admitted since")]
+    #[error("node {0} restarted or joined after the feature levels were checked")]
     NotJudged(NodeId),
     /// The batch number does not directly follow the node's previous one.
     #[error("batch out of order: expected {expected}")]
     BatchOutOfOrder { expected: u64 },
     /// The batch has more changes than the position bits of an epoch can represent.
-    #[error("the batch has {changes} changes, more than epochs can number")]
+    #[error("the batch is too large: {changes} changes")]
     BatchTooLarge { changes: u64 },
-    #[error("{GROUP_POLICIES} groups have a policy already")]
+    #[error("the limit of {GROUP_POLICIES} group policies is reached: remove unused policies")]
     TooManyGroupPolicies,
-    #[error("there are {ENROLMENT_TOKENS} unused enrolment tokens already")]
+    #[error("the limit of {ENROLMENT_TOKENS} unused enrolment tokens is reached: revoke some of them")]
     TooManyEnrolmentTokens,
-    #[error("{ENROLMENTS} devices have keys of their own already")]
+    #[error("the limit of {ENROLMENTS} enrolled devices is reached: revoke unused keys")]
     TooManyEnrolments,
     /// The stored record does not meet the command's precondition.
     #[error(transparent)]

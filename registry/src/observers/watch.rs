@@ -51,7 +51,8 @@ pub struct WatchItem {
 pub enum WatchError {
     /// The cursor is older than the retained history, or a snapshot has reset the history.
     #[error(
-        "changes after index {asked} are gone; the oldest kept is {oldest}: list again, then watch from there"
+        "changes after index {asked} are no longer retained (the oldest index is {oldest}): list again, \
+         then watch from there"
     )]
     TooOld {
         asked: LogIndex,
@@ -61,7 +62,7 @@ pub enum WatchError {
     #[error("the cursor belongs to another cluster")]
     OtherCluster,
     /// The node is shutting down.
-    #[error("the node stops")]
+    #[error("the node is stopping")]
     Stopping,
 }
 

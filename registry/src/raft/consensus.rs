@@ -44,14 +44,14 @@ pub(crate) type Metrics = openraft::RaftMetrics<TypeConfig>;
 #[derive(Debug, Clone, PartialEq, Eq, thiserror::Error)]
 pub(crate) enum LeaderError {
     /// This node is not the leader, and nothing was written. Contains the current leader, if known.
-    #[error("this node does not lead")]
+    #[error("this node is not the leader")]
     NotLeader(Option<NodeId>),
     /// The command does not fit in a log entry and was not proposed.
     #[error(transparent)]
     TooLarge(#[from] TooLarge),
     /// The command was not written, because some members may be unable to decode it. The caller can
     /// retry with an older encoding, or after the level has been raised.
-    #[error("the command is written for feature level {command}, the cluster is at {cluster}")]
+    #[error("the change requires feature level {command}, but the cluster is at level {cluster}")]
     AboveLevel {
         /// The level that the command requires.
         command: FeatureLevel,
@@ -59,7 +59,7 @@ pub(crate) enum LeaderError {
         cluster: FeatureLevel,
     },
     /// The request may have taken effect, or may still do so.
-    #[error("the outcome is not known: {0}")]
+    #[error("the outcome is unknown: {0}")]
     Unknown(String),
     /// Raft had stopped before the request was made.
     #[error("consensus has stopped: {0}")]
@@ -314,7 +314,7 @@ impl Consensus {
     /// Waits until Raft stops, and returns the reason.
     pub(crate) async fn ended(&self) -> String {
         let reason = self.wait_for(|metrics| metrics.running_state.as_ref().err().map(ToString::to_string));
-        reason.await.unwrap_or_else(|| "it is gone".to_owned())
+        reason.await.unwrap_or_else(|| "the Raft task exited".to_owned())
     }
 
     /// Stops Raft, with a timeout in case the disk hangs.

@@ -72,15 +72,15 @@ pub(super) async fn start_once(inner: &Arc<Inner>) -> Result<&RaftNode, StartErr
     let started =
         tokio::spawn(async move { starting.raft_node.get_or_try_init(|| start(&starting)).await.map(drop) });
     started.await.map_err(|panic| StartError::Consensus(panic.to_string()))??;
-    inner.raft_node.get().ok_or_else(|| StartError::Consensus("it was not started".to_owned()))
+    inner.raft_node.get().ok_or_else(|| StartError::Consensus("Raft was not started".to_owned()))
 }
 
 async fn start(inner: &Arc<Inner>) -> Result<RaftNode, StartError> {
     let member_id = inner.folder.member_id();
     let member_id =
-        member_id.ok_or_else(|| StartError::Consensus("this node belongs to no cluster".to_owned()))?;
+        member_id.ok_or_else(|| StartError::Consensus("this node has not joined a cluster".to_owned()))?;
     let parts = inner.parts.lock().take();
-    let (log, machine) = parts.ok_or_else(|| StartError::Consensus("it was started before".to_owned()))?;
+    let (log, machine) = parts.ok_or_else(|| StartError::Consensus("Raft was already started".to_owned()))?;
     let channels = Channels::new(inner.config.connector.clone());
     let view = inner.view.clone();
     let removal = RemovalHandler { folder: Arc::clone(&inner.folder), fatal: inner.fatal.clone() };
@@ -183,12 +183,12 @@ fn propose_later(leader: watch::Receiver<Option<LeaderClient>>) -> batcher::Prop
             match leader.propose(&command).await {
                 Ok(ProposalResult::Committed(_)) => true,
                 Ok(ProposalResult::Rejected(reason)) => {
-                    tracing::warn!(reason, "a batch was refused");
+                    tracing::warn!(reason, "the cluster rejected a batch of session changes");
                     false
                 }
                 Ok(ProposalResult::RecordRejected(_)) => false,
                 Err(error) => {
-                    tracing::debug!(%error, "a batch was not committed yet");
+                    tracing::debug!(%error, "failed to commit a batch of session changes; will retry");
                     false
                 }
             }
@@ -213,7 +213,7 @@ fn start_lessor(consensus: &Consensus, view: &RegistryView) -> (LessorHandle, Ab
             Box::pin(async move {
                 match consensus.write(Command::NodeDown(down)).await {
                     Ok(_) => metrics::counter!(crate::metrics::LEASES_LAPSED).increment(1),
-                    Err(error) => tracing::debug!(%error, %node, "a lapsed lease was not committed yet"),
+                    Err(error) => tracing::debug!(%error, %node, "failed to commit a lease lapse"),
                 }
             })
         }),
@@ -223,7 +223,7 @@ fn start_lessor(consensus: &Consensus, view: &RegistryView) -> (LessorHandle, Ab
 /// Stops the node if Raft exits unexpectedly.
 async fn report_end(consensus: Consensus, fatal: FatalSender) {
     let reason = consensus.ended().await;
-    tracing::error!(reason, "consensus ended");
+    tracing::error!(reason, "consensus stopped unexpectedly");
     fatal.stop(FatalReason::Consensus(reason));
 }
 

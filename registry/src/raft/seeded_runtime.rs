@@ -6,10 +6,7 @@
 use std::time::Duration;
 
 use futures::FutureExt;
-#[allow(
-    deprecated,
-    reason = "openraft wants these names from other crates, which would be more dependencies"
-)]
+#[allow(deprecated, reason = "the replacements for these re-exports would add dependencies")]
 use openraft::{
     OptionalSend, OptionalSync,
     async_runtime::{

@@ -125,7 +125,7 @@ fn read_header(file: &SnapshotFile, reader: &mut impl Read) -> Result<storage::S
     let header = decode_header(reader)?;
     if header.format != FORMAT {
         return Err(io::Error::other(format!(
-            "{} has format {}, this version reads {FORMAT}: start the version that wrote it",
+            "{} has format {}, but this version supports format {FORMAT}: run the version that wrote it",
             file.path().display(),
             header.format
         )));
@@ -175,7 +175,7 @@ fn read_delimited(reader: &mut impl Read) -> io::Result<Vec<u8>> {
         }
     }
     if length > u64::from(HEADER_BYTES) {
-        return Err(io::Error::other("the header of a snapshot is too long"));
+        return Err(io::Error::other("the snapshot header is too long"));
     }
     let mut bytes = vec![0; usize::try_from(length).map_err(io::Error::other)?];
     reader.read_exact(&mut bytes)?;

@@ -167,7 +167,7 @@ impl RaftSnapshotBuilder<TypeConfig> for SnapshotBuilder {
     type SnapshotData = SnapshotData;
 
     async fn build_snapshot(&mut self) -> Result<Snapshot, io::Error> {
-        let view = self.view.take().ok_or_else(|| io::Error::other("a builder builds one snapshot"))?;
+        let view = self.view.take().ok_or_else(|| io::Error::other("the snapshot builder was used twice"))?;
         let (meta, store) = (self.meta.clone(), self.snapshots.clone());
         let written = runtime::spawn_blocking(move || {
             let file = snapshot::write(&store, &meta, |writer| view.write(writer).map(drop))?;
@@ -175,7 +175,7 @@ impl RaftSnapshotBuilder<TypeConfig> for SnapshotBuilder {
         });
         match written.await.map_err(io::Error::other)? {
             Err(error) if self.may_fail => {
-                tracing::warn!(%error, "a snapshot could not be written; trying again later");
+                tracing::warn!(%error, "failed to write a snapshot; will retry");
                 self.snapshots.failures().add(error.to_string());
                 // Returning an error would stop Raft, whereas openraft ignores an empty snapshot.
                 Ok(RaftSnapshot { meta: Meta::default(), snapshot: SnapshotData::Unwritten })

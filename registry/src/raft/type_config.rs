@@ -21,10 +21,7 @@ impl fmt::Display for Member {
 
 /// The async runtime for openraft's tasks.
 #[cfg(not(feature = "simulation"))]
-#[allow(
-    deprecated,
-    reason = "openraft wants the runtime from another crate, which would be one more dependency"
-)]
+#[allow(deprecated, reason = "the replacement for this re-export would add a dependency")]
 type Runtime = openraft::impls::TokioRuntime;
 #[cfg(feature = "simulation")]
 use super::seeded_runtime::SeededRuntime as Runtime;

@@ -44,7 +44,7 @@ impl Service<http::Request<Body>> for PeerChannel {
             }
             Self::Simulated(address) => match machine() {
                 Some(machine) => machine.call(address, request),
-                None => Box::pin(async { Err("the node is gone".into()) }),
+                None => Box::pin(async { Err("the simulated node has stopped".into()) }),
             },
         }
     }

@@ -36,7 +36,7 @@ pub(super) fn publish(tmp: &Path, path: &Path) -> Result<(), StorageError> {
 /// out of file descriptors.
 pub(super) fn publish_in(dir: &File, tmp: &Path, path: &Path) -> Result<(), StorageError> {
     fs::rename(tmp, path).map_err(StorageError::io("rename", tmp))?;
-    dir.sync_all().map_err(StorageError::io("sync the folder of", path))
+    dir.sync_all().map_err(StorageError::io("sync the directory of", path))
 }
 
 /// Makes the entries of a directory durable.

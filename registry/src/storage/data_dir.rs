@@ -107,7 +107,7 @@ fn create(path: &Path) -> Result<(), StorageError> {
         .recursive(true)
         .mode(OWNER_ONLY)
         .create(path)
-        .map_err(StorageError::io("create the data folder", path))?;
+        .map_err(StorageError::io("create the data directory", path))?;
     match path.parent().filter(|parent| !parent.as_os_str().is_empty()) {
         Some(parent) => atomic_file::sync_dir(parent),
         None => Ok(()),
@@ -127,7 +127,10 @@ fn make_private(path: &Path) {
     });
     if let Err(error) = closed {
         // The directory is owned by another user. The files in it are still private.
-        tracing::warn!(path = %path.display(), %error, "every user of this machine can list the folder");
+        tracing::warn!(
+            path = %path.display(), %error,
+            "failed to restrict the directory's permissions; other users can list it"
+        );
     }
 }
 

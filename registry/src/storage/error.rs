@@ -21,11 +21,12 @@ pub enum StorageError {
         source: Arc<io::Error>,
     },
     /// sled returned an error or panicked.
-    #[error("the log's engine failed: {0}")]
+    #[error("the log's storage engine failed: {0}")]
     Engine(String),
     /// Another process holds the lock on the data directory.
     #[error(
-        "the data folder {path} is in use by another process: stop that one, or give this node a folder of its own",
+        "the data directory {path} is in use by another process: stop that process, or use a different \
+         directory",
         path = path.display()
     )]
     InUse { path: PathBuf },
@@ -34,7 +35,8 @@ pub enum StorageError {
     Damaged(Box<Damage>),
     /// A file has a format version that this build does not support.
     #[error(
-        "{path} has format {found}, this version knows {known}: it was written by a newer version; start that one",
+        "{path} has format {found}, but this version supports format {known}: it was written by a newer \
+         version; upgrade to read it",
         path = path.display()
     )]
     UnknownFormat {
@@ -44,10 +46,10 @@ pub enum StorageError {
         known: u32,
     },
     /// An entry is larger than [`crate::limits::LOG_ENTRY_BYTES`].
-    #[error("a log entry has {bytes} bytes, at most {limit} are possible")]
+    #[error("a log entry is too large: {bytes} bytes, the limit is {limit}")]
     EntryTooLarge { bytes: usize, limit: usize },
     /// An append did not directly follow the last entry.
-    #[error("log entry {found} was appended where {expected} is next")]
+    #[error("log entry appended out of order: expected index {expected}, found {found}")]
     OutOfOrder { expected: u64, found: u64 },
     /// An earlier operation failed with this error. The store acknowledges no further writes, and
     /// the process must stop.
@@ -68,7 +70,7 @@ impl From<sled::Error> for StorageError {
     fn from(error: sled::Error) -> Self {
         match error {
             sled::Error::Io(source) => {
-                Self::Io { action: "use the files of", path: "the log".into(), source: Arc::new(source) }
+                Self::Io { action: "access the files of", path: "the log".into(), source: Arc::new(source) }
             }
             other => Self::Engine(other.to_string()),
         }
@@ -96,9 +98,10 @@ impl fmt::Display for Damage {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         write!(
             f,
-            "{part} of node {node} is damaged: {detail}. The node does not start, because it could break promises that \
-             it made to its peers. Restore the folder {folder} from an exact copy, or remove node {node} from the \
-             cluster (rollcall nodes remove {node}), then start it with an empty folder",
+            "{part} of node {node} is damaged: {detail}. The node cannot start, because it may have lost \
+             votes or entries that its peers rely on. Restore the data directory {folder} from an exact \
+             copy, or remove node {node} from the cluster (rollcall nodes remove {node}), then start it with \
+             an empty data directory",
             part = self.part,
             detail = self.detail,
             node = self.node,

@@ -19,8 +19,8 @@ impl SealError {
         match self {
             Self::Length => "its length is wrong".to_owned(),
             Self::Checksum => "its checksum is wrong".to_owned(),
-            Self::Payload => "its content cannot be read".to_owned(),
-            Self::Format(found) => format!("it has the unknown format {found}"),
+            Self::Payload => "its contents cannot be decoded".to_owned(),
+            Self::Format(found) => format!("it has the unsupported format {found}"),
         }
     }
 }

@@ -38,7 +38,7 @@ fn start() {
         }
     });
     if let Err(error) = reader {
-        tracing::error!(%error, "faults cannot be switched");
+        tracing::error!(%error, "failed to start the failpoint thread");
     }
 }
 
@@ -52,7 +52,7 @@ fn read(file: &Path, last: &mut Option<String>) {
     let bits = on.clone().fold(0, |bits, failpoint| bits | 1 << failpoint as u32);
     ON.store(bits, Ordering::Relaxed);
     let understood: Vec<_> = on.map(Failpoint::word).collect();
-    tracing::warn!(faults = understood.join(" "), "faults are switched");
+    tracing::warn!(faults = understood.join(" "), "failpoints changed");
     // A write error is reported by the test that waits for this file.
     let mut seen = file.as_os_str().to_owned();
     seen.push(".seen");

@@ -20,24 +20,30 @@ fn check(row: &Row) -> Result<(), Violation> {
     let (key, class) = (&row.device, &row.class);
     match row.owner() {
         RecordOwner::Device { .. } => {
-            ensure(class.enabled, || format!("{key}: disabled, though no administrator owns the record"))?;
-            ensure(class.profile == class.own, || format!("{key}: its own profile does not count"))?;
+            ensure(class.enabled, || format!("{key}: disabled, but the record is device-owned"))?;
+            ensure(class.profile == class.own, || {
+                format!("{key}: the effective profile differs from the announced one")
+            })?;
             let away = row.unused_since().is_some();
             ensure(away == row.valid_session().is_none(), || {
-                format!("{key}: away is {away}, though its session says otherwise")
+                format!("{key}: away is {away}, which contradicts its session")
             })
         }
         RecordOwner::Administrator { assigned, .. } => {
-            ensure(class.enabled == assigned.enabled, || format!("{key}: enabled is not what is assigned"))?;
+            ensure(class.enabled == assigned.enabled, || {
+                format!("{key}: enabled differs from the assignment")
+            })?;
             let effective = assigned.over(&class.own);
-            ensure(class.profile == effective, || format!("{key}: its profile is not the assigned one"))?;
+            ensure(class.profile == effective, || {
+                format!("{key}: the effective profile differs from the assignment")
+            })?;
             let held = row.open_session();
             ensure(assigned.enabled || held.is_none(), || {
-                format!("{key}: disabled, and has the session {held:?}")
+                format!("{key}: disabled, but has the session {held:?}")
             })?;
             let unused: Option<UnixMillis> = row.unused_since();
             ensure(unused.is_none(), || {
-                format!("{key}: an administrator owns the record, and it is unused since {unused:?}")
+                format!("{key}: administrator-owned, but marked unused since {unused:?}")
             })
         }
     }

@@ -41,7 +41,7 @@ fn classes_equal_rows(state: &State, rows: &[Row]) -> Result<(), Violation> {
     let mut counted = HashMap::new();
     for class in state.writer.classes() {
         ensure(class.members().len() == class.count() as usize, || {
-            "a class has another number of members than it counts".into()
+            "a class's count differs from its number of members".into()
         })?;
         counted.insert(Arc::as_ptr(class), class.count());
     }
@@ -49,7 +49,7 @@ fn classes_equal_rows(state: &State, rows: &[Row]) -> Result<(), Violation> {
     counted.retain(|_, count| *count > 0);
     let empty = all - counted.len();
     ensure(empty <= EMPTY_CLASSES, || format!("{empty} classes without rows are kept"))?;
-    ensure(counted == expected, || "the classes are not those of the rows".into())?;
+    ensure(counted == expected, || "the class counts do not match the rows".into())?;
     let of_row = |row: &'_ Row| [row.class.own.clone(), row.class.profile.clone()];
     let profiles: HashSet<Arc<Profile>> = rows.iter().flat_map(of_row).collect();
     let (kept, used) = (state.writer.profiles(), profiles.len());

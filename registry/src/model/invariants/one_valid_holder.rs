@@ -22,7 +22,7 @@ pub fn one_valid_holder(state: &State) -> Result<(), Violation> {
             format!("{key}: the row and the node's record disagree about whether its session is valid")
         })?;
         let found = state.view().device(&key).and_then(|view| view.session);
-        ensure(found == row.valid_session(), || format!("{key}: the look-up finds another session"))?;
+        ensure(found == row.valid_session(), || format!("{key}: the lookup returns a different session"))?;
         ensure(seen.insert(key.clone()), || format!("{key}: it has two rows"))?;
     }
     Ok(())

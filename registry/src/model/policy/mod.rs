@@ -72,7 +72,7 @@ impl Settings {
                 Arc::make_mut(&mut self.enrolments).devices.insert(device, enrolment).is_none()
             }
         };
-        if is_new { Ok(()) } else { Err(RecordError::Inconsistent("two records of one setting")) }
+        if is_new { Ok(()) } else { Err(RecordError::Inconsistent("duplicate setting")) }
     }
 }
 
@@ -110,7 +110,7 @@ impl Setting {
             | Kind::Device(_)
             | Kind::DeviceCommandRequest(_)
             | Kind::DeviceCommand(_) => {
-                return Err(RecordError::Inconsistent("this record is no setting"));
+                return Err(RecordError::Inconsistent("expected a setting"));
             }
         })
     }

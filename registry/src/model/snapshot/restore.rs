@@ -39,7 +39,7 @@ pub enum RestoreError {
         source: CodecError,
     },
     /// A record's length prefix exceeds the maximum record size.
-    #[error("record {record} of the snapshot claims {length} bytes")]
+    #[error("record {record} of the snapshot is too long: {length} bytes")]
     TooLong {
         /// The zero-based record number.
         record: u64,
@@ -71,7 +71,7 @@ impl State {
             number += 1;
         }
         if number == 0 {
-            return Err(RecordError::Inconsistent("there is no record").at(number));
+            return Err(RecordError::Inconsistent("the snapshot is empty").at(number));
         }
         restorer.state.publish_cluster();
         Ok(restorer.state)
@@ -110,7 +110,7 @@ fn length(input: &mut impl Read) -> io::Result<u64> {
             return Ok(length);
         }
     }
-    Err(io::Error::new(io::ErrorKind::InvalidData, "a record's length has no end"))
+    Err(io::Error::new(io::ErrorKind::InvalidData, "invalid record length prefix"))
 }
 
 /// A [`RestoreError`] that does not have its record number yet.
@@ -151,9 +151,7 @@ impl Restorer {
     fn add(&mut self, record: SnapshotRecord, is_first: bool) -> Result<(), RecordError> {
         let kind = record.kind.ok_or(CodecError::UnknownKind("a record"))?;
         if is_first != matches!(kind, Kind::Cluster(_)) {
-            return Err(RecordError::Inconsistent(
-                "the cluster's record must be the first one, and no other",
-            ));
+            return Err(RecordError::Inconsistent("the cluster record must come first and appear only once"));
         }
         match kind {
             Kind::Cluster(record) => self.state.cluster = cluster_from_proto(&record)?,
@@ -164,7 +162,7 @@ impl Restorer {
             Kind::DeviceCommand(record) => self.add_command(record)?,
             setting => {
                 let cluster = self.state.cluster.as_mut();
-                let missing = RecordError::Inconsistent("a setting of a cluster that is not founded");
+                let missing = RecordError::Inconsistent("found a setting, but the cluster is not founded");
                 cluster.ok_or(missing)?.settings.restore(Setting::from_record(setting)?)?;
             }
         }
@@ -175,11 +173,11 @@ impl Restorer {
         let mut node = node_from_proto(record)?;
         let (id, incarnation, up) = (node.view.id, node.view.incarnation, node.view.up);
         if !self.profiles.is_empty() {
-            return Err(RecordError::Inconsistent("a node after the devices"));
+            return Err(RecordError::Inconsistent("a node record follows the device records"));
         }
         let has_name = |other: &Node| other.view.name == node.view.name;
         if self.state.nodes.contains_key(&id) || self.state.nodes.values().any(has_name) {
-            return Err(RecordError::Inconsistent("two nodes with the same id or name"));
+            return Err(RecordError::Inconsistent("duplicate node id or name"));
         }
         if incarnation == Incarnation(0) && up {
             return Err(RecordError::Inconsistent("a node is up without an incarnation"));
@@ -196,7 +194,7 @@ impl Restorer {
 
     fn add_profile(&mut self, record: proto::ProfileRecord) -> Result<(), RecordError> {
         if record.number as usize != self.profiles.len() {
-            return Err(RecordError::Inconsistent("the numbers of the profiles do not rise by one"));
+            return Err(RecordError::Inconsistent("a profile is out of sequence"));
         }
         let profile = record.profile.ok_or(CodecError::Missing("a profile"))?;
         self.profiles.push(Arc::new(profile_from_proto(profile)));
@@ -206,7 +204,7 @@ impl Restorer {
     fn add_device(&mut self, record: proto::DeviceRecord) -> Result<(), RecordError> {
         let row = device_from_proto(record);
         let profile = self.profiles.get(row.profile as usize).cloned();
-        let profile = profile.ok_or(RecordError::Inconsistent("a device before its profile"))?;
+        let profile = profile.ok_or(RecordError::Inconsistent("a device refers to an unknown profile"))?;
         let holder = row.holder.map(|(node, incarnation)| self.holder(node, incarnation));
         if let Some(holder) = holder.as_ref().filter(|_| row.away_since != UnixMillis(0)) {
             holder.set_ended_at(row.away_since);
@@ -215,7 +213,7 @@ impl Restorer {
         let key = DeviceKey { namespace, device };
         let entry = self.state.writer.find(&key);
         if entry.row().is_some() {
-            return Err(RecordError::Inconsistent("two records of one device"));
+            return Err(RecordError::Inconsistent("duplicate device"));
         }
         let content = RowContent { epoch, instance, attach_number, profile, owner, holder };
         self.state.writer.put(entry, &key, content);
@@ -224,9 +222,7 @@ impl Restorer {
 
     fn add_command_request(&mut self, record: proto::DeviceCommandRequestRecord) -> Result<(), RecordError> {
         if record.number as usize != self.requests.len() {
-            return Err(RecordError::Inconsistent(
-                "the numbers of the commands' requests do not rise by one",
-            ));
+            return Err(RecordError::Inconsistent("a device command request is out of sequence"));
         }
         let request = record.request.ok_or(CodecError::Missing("a command's request"))?;
         self.requests.push(Arc::new(DeviceCommandRequest::from_proto(request)));
@@ -236,7 +232,7 @@ impl Restorer {
     fn add_command(&mut self, record: proto::DeviceCommandRecord) -> Result<(), RecordError> {
         let command = DeviceCommand::from_record(record, &self.requests)?;
         if command.id <= self.last_command {
-            return Err(RecordError::Inconsistent("the ids of the device commands do not rise"));
+            return Err(RecordError::Inconsistent("the device commands are not sorted by id"));
         }
         self.last_command = command.id;
         self.state.writer.tables().device_commands.write().insert(command);

@@ -161,7 +161,7 @@ impl LeaderClient {
         let changed = tokio::time::timeout(MEMBERSHIP_TIMEOUT, changing).await;
         changed.unwrap_or_else(|_| {
             Err(match may_be_made {
-                true => MembershipError::Unknown("it takes too long".to_owned()),
+                true => MembershipError::Unknown("the request timed out".to_owned()),
                 false => MembershipError::NoLeader,
             })
         })
@@ -270,10 +270,10 @@ async fn with_timeout<T>(
     timeout: Duration,
     request: impl Future<Output = Result<T, LeaderError>>,
 ) -> Result<T, LeaderError> {
-    let late = || LeaderError::Unknown("no answer in time".to_owned());
+    let late = || LeaderError::Unknown("timed out waiting for the leader".to_owned());
     tokio::time::timeout(timeout, request).await.unwrap_or_else(|_| Err(late()))
 }
 
 fn lost_leader(leader: NodeId) -> LeaderError {
-    LeaderError::Unknown(format!("node {leader} stopped leading before it answered"))
+    LeaderError::Unknown(format!("node {leader} lost leadership before it responded"))
 }

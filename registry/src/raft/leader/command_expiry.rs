@@ -21,7 +21,7 @@ pub(super) async fn tick(consensus: &Consensus, view: &RegistryView) {
         }
         let command = Command::ChangeDeviceCommands(ChangeDeviceCommands { at, changes });
         if let Err(error) = consensus.write(command).await {
-            tracing::debug!(%error, "device commands expire later");
+            tracing::debug!(%error, "failed to expire device commands; will retry");
             return;
         }
     }

@@ -39,7 +39,7 @@ impl GarbageCollector {
         }
         for entry in next_entries(&mut self.found, cutoff, at) {
             if let Err(error) = consensus.write(entry).await {
-                tracing::debug!(%error, "expired records are removed later");
+                tracing::debug!(%error, "failed to remove expired records; will retry");
                 self.found = ExpiredRows::default();
                 return;
             }

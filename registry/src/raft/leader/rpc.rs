@@ -27,7 +27,7 @@ use crate::{
 };
 
 /// A newer leader may send a refusal that this version cannot decode.
-const UNKNOWN_REFUSAL: &str = "the leader refuses for a reason that this version does not know";
+const UNKNOWN_REFUSAL: &str = "the leader rejected the change for a reason unknown to this version";
 
 impl LeaderClient {
     pub(super) async fn propose_at(
@@ -154,5 +154,5 @@ fn not_leader(leader: u64) -> LeaderError {
 }
 
 fn empty_answer() -> LeaderError {
-    LeaderError::Unknown("an empty answer".to_owned())
+    LeaderError::Unknown("the peer sent an empty response".to_owned())
 }

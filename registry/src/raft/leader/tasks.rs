@@ -63,8 +63,8 @@ async fn found_cluster(consensus: &Consensus, folder: &IdentityFile) {
         return;
     };
     match consensus.write(Command::FoundCluster(founding.cluster)).await {
-        Ok((index, response)) => tracing::info!(%index, %response, "the cluster is founded"),
-        Err(error) => tracing::debug!(%error, "the cluster is not founded yet"),
+        Ok((index, response)) => tracing::info!(%index, %response, "founded the cluster"),
+        Err(error) => tracing::debug!(%error, "failed to found the cluster; will retry"),
     }
 }
 
@@ -72,7 +72,7 @@ async fn promote_learner(membership: &MembershipChanger, promotions: &mut Promot
     match membership.promote_next(promotions).await {
         Ok(Some(node)) => tracing::info!(%node, "promoted to voter"),
         Ok(None) => {}
-        Err(error) => tracing::debug!(%error, "a learner was not promoted"),
+        Err(error) => tracing::debug!(%error, "failed to promote a learner"),
     }
 }
 
@@ -83,16 +83,16 @@ async fn exchange_votes(
 ) {
     match membership.exchange_next(promotions, learner_ttl).await {
         Ok(Some(VoteExchange { voter, learner })) => {
-            tracing::info!(%learner, in_place_of = %voter, "promoted to voter, to spread the voters over the zones")
+            tracing::info!(%learner, in_place_of = %voter, "promoted to voter to balance the voters across zones")
         }
         Ok(None) => {}
-        Err(error) => tracing::debug!(%error, "the voters are not spread over the zones yet"),
+        Err(error) => tracing::debug!(%error, "failed to balance the voters across zones; will retry"),
     }
 }
 
 async fn finish_changes(membership: &MembershipChanger) {
     if let Err(error) = membership.finish().await {
-        tracing::debug!(%error, "a former leader's change of the membership is not finished yet");
+        tracing::debug!(%error, "failed to complete a previous leader's membership change; will retry");
     }
 }
 
@@ -102,7 +102,7 @@ async fn reap_learner(membership: &MembershipChanger, reaper: &mut LearnerReaper
             tracing::info!(%node, ttl_s = learner_ttl.as_secs(), "removed a learner that was down for too long")
         }
         Ok(None) => {}
-        Err(error) => tracing::debug!(%error, "a learner that was down for too long is not removed yet"),
+        Err(error) => tracing::debug!(%error, "failed to remove a learner that is down; will retry"),
     }
 }
 
@@ -112,8 +112,8 @@ async fn raise_level(consensus: &Consensus, view: &RegistryView) {
     };
     let level = raise.level;
     match consensus.write(Command::RaiseLevel(raise)).await {
-        Ok((index, Response::Done)) => tracing::info!(%index, %level, "the feature level is raised"),
-        Ok((_, response)) => tracing::debug!(%response, "the feature level is not raised yet"),
-        Err(error) => tracing::debug!(%error, "the feature level is not raised yet"),
+        Ok((index, Response::Done)) => tracing::info!(%index, %level, "raised the feature level"),
+        Ok((_, response)) => tracing::debug!(%response, "failed to raise the feature level; will retry"),
+        Err(error) => tracing::debug!(%error, "failed to raise the feature level; will retry"),
     }
 }

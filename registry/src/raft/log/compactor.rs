@@ -33,7 +33,7 @@ impl Registry {
     /// # Cancel safety
     /// A snapshot build that has started runs to completion.
     pub async fn compact_log(&self) -> Result<LogIndex, String> {
-        let raft_node = self.inner.raft_node.get().ok_or("this node belongs to no cluster yet")?;
+        let raft_node = self.inner.raft_node.get().ok_or("this node has not joined a cluster yet")?;
         raft_node.compactor.compact().await.map_err(|error| error.to_string())
     }
 }
@@ -48,7 +48,7 @@ impl RaftNode {
     pub(crate) async fn snapshot_at(&self, index: LogIndex) -> Result<SnapshotFile, LeaderError> {
         self.compactor.build_snapshot(index.0).await?;
         let newest = self.compactor.snapshots.newest();
-        newest.ok_or_else(|| LeaderError::Unknown("the snapshot is gone".to_owned()))
+        newest.ok_or_else(|| LeaderError::Unknown("the snapshot no longer exists".to_owned()))
     }
 }
 
@@ -72,7 +72,7 @@ impl Compactor {
             ticks.tick().await;
             match self.tick(purged).await {
                 Ok(upto) => purged = upto,
-                Err(error) => tracing::debug!(%error, "the log is not compacted any more"),
+                Err(error) => tracing::debug!(%error, "failed to compact the log"),
             }
         }
     }
@@ -119,8 +119,8 @@ impl Compactor {
         let purged = self.consensus.wait_for(|metrics| metrics.purged.filter(|purged| purged.index >= index));
         match timeout(BACKUP_BUILD_TIMEOUT, purged).await {
             Ok(Some(_)) => Ok(LogIndex(index)),
-            Ok(None) => Err(LeaderError::Stopped("it is gone".to_owned())),
-            Err(_) => Err(LeaderError::Unknown("the log was not purged in time".to_owned())),
+            Ok(None) => Err(LeaderError::Stopped("the Raft task exited".to_owned())),
+            Err(_) => Err(LeaderError::Unknown("timed out purging the log".to_owned())),
         }
     }
 
@@ -138,7 +138,7 @@ impl Compactor {
                 return Err(LeaderError::Unknown(format!("the snapshot could not be written: {reason}")));
             }
             if Instant::now() >= deadline {
-                return Err(LeaderError::Unknown("the snapshot was not built in time".to_owned()));
+                return Err(LeaderError::Unknown("timed out building the snapshot".to_owned()));
             }
             // This is a no-op while a snapshot is being built. That build may have started too
             // early, so trigger again on each iteration.

@@ -17,19 +17,19 @@ use crate::{
 #[derive(Debug, Error)]
 pub enum EntryCodecError {
     /// The bytes are not a valid protobuf message of the expected type.
-    #[error("a Raft record cannot be decoded: {0}")]
+    #[error("failed to decode a Raft record: {0}")]
     Decode(#[from] prost::DecodeError),
     /// A required field is missing.
-    #[error("a Raft record has no {0}")]
+    #[error("a Raft record is missing its {0}")]
     Missing(&'static str),
     /// An entry has both a command and a membership.
-    #[error("an entry is both a command and a membership")]
+    #[error("an entry contains both a command and a membership")]
     TwoPayloads,
     /// A membership is invalid, for example because a voter is not a member.
-    #[error("a membership is contradictory: {0}")]
+    #[error("invalid membership: {0}")]
     Membership(String),
     /// A peer sent an entry that exceeds the size limit. Appending it would stop this node.
-    #[error("an entry has {bytes} bytes, at most {limit} are possible")]
+    #[error("an entry is too large: {bytes} bytes, the limit is {limit}")]
     TooLarge { bytes: usize, limit: usize },
     /// The entry's command cannot be decoded.
     #[error(transparent)]

@@ -14,7 +14,7 @@ use crate::{
 
 /// Error returned when a change exceeds its size limit.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, thiserror::Error)]
-#[error("the change takes {bytes} bytes of the log, at most {limit} are possible")]
+#[error("the change is too large: {bytes} bytes, the limit is {limit}")]
 pub(crate) struct TooLarge {
     pub(crate) bytes: usize,
     pub(crate) limit: usize,

@@ -53,8 +53,8 @@ pub(crate) async fn join(registry: &Registry) -> Result<(), StartError> {
 
 /// Logged when a removed node has `bootstrap_expect = 1`. If its join list contains only itself, it
 /// would otherwise found a second cluster without ever contacting the first.
-const MUST_JOIN: &str = "this folder's node was removed from a cluster, so it founds no other: put a member's \
-                         address into `join`, or start with an empty folder to found a new cluster";
+const MUST_JOIN: &str = "this node was removed from a cluster and will not found a new one: add a member's \
+                         address to `join`, or start with an empty data directory to found a new cluster";
 
 struct Bootstrap {
     context: PeerContext,
@@ -95,8 +95,8 @@ impl Bootstrap {
             let other = answer.and_then(|it| it.member_of).map(|(cluster, _)| cluster);
             if let Some(other) = other.filter(|other| *other != member_id.cluster) {
                 return Err(StartError::Refused(format!(
-                    "{address} belongs to cluster {other}, this node's data folder to cluster {}: \
-                     mend the join list, or start with an empty folder to join that cluster",
+                    "{address} belongs to cluster {other}, but this node's data directory belongs to cluster \
+                     {}: fix the join list, or start with an empty data directory to join that cluster",
                     member_id.cluster
                 )));
             }
@@ -120,7 +120,7 @@ impl Bootstrap {
                     (member.node.0, Member { name: member.name.to_string(), peer_addr })
                 });
                 if let Err(error) = consensus.initialize(voters.collect::<BTreeMap<_, _>>()).await {
-                    tracing::error!(%error, "the cluster could not be initialised");
+                    tracing::error!(%error, "failed to initialise the cluster");
                 }
                 return;
             }
@@ -138,7 +138,7 @@ impl Bootstrap {
         let registered = async {
             while inner.view.cluster_id() != Some(member_id.cluster) || !inner.lease.held(BootInstant::now())
             {
-                self.log_wait("waiting for the cluster to take this node's registration".to_owned());
+                self.log_wait("waiting for the cluster to accept this node's registration".to_owned());
                 tokio::time::sleep(JOIN_EVERY / 10).await;
             }
         };
@@ -217,11 +217,11 @@ impl Bootstrap {
                     return Ok(());
                 }
                 Ok(_) => {
-                    self.log_wait(format!("{member} knows no leader yet"));
+                    self.log_wait(format!("{member} has no leader yet"));
                     return Ok(());
                 }
                 Err(error) => {
-                    self.log_wait(format!("asked {address} to join: {error}"));
+                    self.log_wait(format!("failed to join through {address}: {error}"));
                     return Ok(());
                 }
             }
@@ -245,7 +245,7 @@ impl Bootstrap {
 
     fn admitted(&self, admitted: &peer::Admitted) -> Result<(), StartError> {
         let cluster = ClusterId::from_bytes(&admitted.cluster_id)
-            .ok_or_else(|| StartError::Refused("the cluster's answer is malformed".to_owned()))?;
+            .ok_or_else(|| StartError::Refused("the cluster sent a malformed join response".to_owned()))?;
         let member_id = MemberId { cluster, node: NodeId(admitted.node_id) };
         tracing::info!(cluster = %member_id.cluster, node = %member_id.node, "admitted to the cluster");
         Ok(self.context.inner.folder.joined(member_id)?)
@@ -263,7 +263,8 @@ async fn ask_consent(connector: &Connector, address: &str, founding: &Founding) 
 pub(crate) async fn describe(connector: &Connector, address: &str) -> Option<PeerDescription> {
     let asked =
         ask(connector, address, |mut client| async move { client.describe(peer::DescribeRequest {}).await });
-    let response = asked.await.inspect_err(|error| tracing::debug!(address, error, "no answer")).ok()?;
+    let response =
+        asked.await.inspect_err(|error| tracing::debug!(address, error, "failed to query a peer")).ok()?;
     Some(PeerDescription {
         name: response.name,
         storage: StorageId::from_bytes(&response.storage_id)?,
@@ -290,5 +291,5 @@ where
         response.map(tonic::Response::into_inner).map_err(|status| format!("{address}: {}", status.message()))
     };
     let answered = tokio::time::timeout(JOIN_TIMEOUT, asking).await;
-    answered.unwrap_or_else(|_| Err(format!("{address}: no answer in time")))
+    answered.unwrap_or_else(|_| Err(format!("{address}: request timed out")))
 }

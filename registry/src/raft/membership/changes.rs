@@ -173,7 +173,7 @@ impl MembershipChanger {
             return Ok(());
         };
         if self.consensus.is_in_joint_config() {
-            tracing::warn!("finishing a former leader's change of the voters");
+            tracing::warn!("completing a previous leader's voter change");
             // Retain an outgoing voter as a learner, because the log does not record whether the
             // operator meant to demote or remove it.
             self.consensus.change_members(ChangeMembers::AddVoterIds(BTreeSet::new()), true).await?;
@@ -185,7 +185,7 @@ impl MembershipChanger {
         let members: BTreeSet<u64> = self.consensus.committed_members();
         let half_removed = |node: &&Arc<NodeView>| node.incarnation.0 != 0 && !members.contains(&node.id.0);
         for node in nodes.iter().filter(half_removed) {
-            tracing::warn!(node = %node.id, name = %node.name, "finishing a former leader's removal of a node");
+            tracing::warn!(node = %node.id, name = %node.name, "completing an interrupted node removal");
             self.consensus.write(Command::RemoveNode(RemoveNode { node: node.id, at: unix_now() })).await?;
         }
         Ok(())
@@ -303,7 +303,7 @@ impl MembershipChanger {
         }
         let name =
             self.view.node(voter).map_or_else(|| format!("node {voter}"), |node| node.name.to_string());
-        let message = format!("{name} does not have all of the log yet: ask again when it has caught up");
+        let message = format!("{name} is still replicating the log: try again when it has caught up");
         Err(Refusal::NotCaughtUp.because(message))
     }
 
@@ -319,12 +319,12 @@ impl MembershipChanger {
                 let node = self.named(name)?;
                 if !view.voters.all.contains(&node.id) {
                     return Err(Refusal::NotAVoter
-                        .because(format!("{name} does not vote, so it cannot lead"))
+                        .because(format!("{name} is not a voter, so it cannot become the leader"))
                         .into());
                 }
                 if !view.voters.reachable.contains(&node.id) {
                     return Err(Refusal::NotReachable
-                        .because(format!("the leader does not hear from {name}"))
+                        .because(format!("the leader cannot reach {name}"))
                         .into());
                 }
                 node.id
@@ -334,10 +334,12 @@ impl MembershipChanger {
             self.check_caught_up(target).await?;
             let leader = self.consensus.hand_over_to(target, HAND_OVER_TIMEOUT).await;
             if leader != Some(target) {
-                let now = leader
-                    .map_or_else(|| "no node leads yet".to_owned(), |leader| format!("node {leader} leads"));
+                let now = leader.map_or_else(
+                    || "there is no leader yet".to_owned(),
+                    |leader| format!("node {leader} is the leader"),
+                );
                 return Err(MembershipError::Unknown(format!(
-                    "the hand-over to node {target} did not succeed, {now}"
+                    "the leadership transfer to node {target} did not complete; {now}"
                 ))
                 .into());
             }
@@ -361,7 +363,7 @@ impl MembershipChanger {
 
     fn named(&self, name: &str) -> Result<Arc<NodeView>, MembershipError> {
         let node = self.view.node_by_name(name);
-        node.ok_or_else(|| Refusal::UnknownNode.because(format!("no node of the cluster is named {name}")))
+        node.ok_or_else(|| Refusal::UnknownNode.because(format!("the cluster has no node named {name}")))
     }
 
     /// Waits up to [`REACHABLE_WITHIN`] for every voter to respond to a message sent after `asked`.
@@ -427,9 +429,9 @@ fn changed(node: NodeId, index: LogIndex, view: &MembershipView) -> MembershipCh
 
 fn in_progress() -> MembershipError {
     Refusal::ChangeInProgress
-        .because("another change of the membership is under way: ask again when it is done")
+        .because("another membership change is in progress: try again when it has finished")
 }
 
 fn no_other_voter() -> MembershipError {
-    Refusal::NoOtherVoter.because("the leader reaches no other voter that could lead")
+    Refusal::NoOtherVoter.because("no other voter is reachable to take over leadership")
 }

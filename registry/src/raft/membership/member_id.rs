@@ -52,12 +52,15 @@ impl MemberId {
         if cluster != self.cluster.to_string() {
             return Err(mismatch(
                 "WRONG_CLUSTER",
-                format!("this node belongs to cluster {}, the request to cluster {cluster}", self.cluster),
+                format!(
+                    "this node belongs to cluster {}, but the request is for cluster {cluster}",
+                    self.cluster
+                ),
             ));
         }
         let target = number(metadata, TARGET_ID)?;
         if target != self.node {
-            let message = format!("this is node {}, the request is meant for node {target}", self.node);
+            let message = format!("this is node {}, but the request is for node {target}", self.node);
             return Err(mismatch("WRONG_NODE", message));
         }
         number(metadata, SOURCE_ID)

@@ -112,7 +112,7 @@ impl Consensus {
         let handed = async {
             loop {
                 if let Err(error) = self.raft.trigger().transfer_leader(successor.0).await {
-                    tracing::debug!(%error, to = %successor, "leadership was not handed over");
+                    tracing::debug!(%error, to = %successor, "failed to transfer leadership");
                     return None;
                 }
                 if let Ok(leader) = tokio::time::timeout(HAND_OVER_RETRY, self.other_leader()).await {
@@ -137,7 +137,7 @@ impl Consensus {
         let Some(successor) = self.successor() else { return };
         if self.catches_up(successor, RAFT_ELECTION_MAX).await {
             let leader = self.hand_over_to(successor, RAFT_ELECTION_MAX).await;
-            tracing::info!(to = %successor, leader = ?leader, "handed leadership over");
+            tracing::info!(to = %successor, leader = ?leader, "transferred leadership");
         }
     }
 }

@@ -45,9 +45,9 @@ fn after_refusal(
     match known {
         Some(known) if known.storage != storage => NextStep::Stop(reason),
         Some(known) if known.boot > boot => NextStep::Stop(format!(
-            "{reason}: the cluster has seen start {} of this data folder, which counts only {boot}; \
-             the disk was rolled back, so it is a lost disk: remove this node (rollcall nodes remove {}), then start it with an \
-             empty folder",
+            "{reason}: the cluster has seen boot {} of this data directory, but its boot counter is {boot}. \
+             The disk was rolled back and must be treated as lost: remove this node (rollcall nodes remove \
+             {}), then start it with an empty data directory",
             known.boot, known.name
         )),
         Some(known) if known.boot == boot => NextStep::RegisterAgain,
@@ -117,12 +117,12 @@ impl RegistrationTask {
         match self.leader.propose_anywhere(&Arc::new(Command::NodeUp(up))).await {
             Ok(ProposalResult::Committed(index)) => tracing::info!(%index, %registration, "registered"),
             Ok(ProposalResult::Rejected(reason)) => {
-                tracing::warn!(reason, %registration, "the registration was refused");
+                tracing::warn!(reason, %registration, "the cluster rejected this node's registration");
                 let known = self.leader.view.node(self.leader.consensus.member_id().node);
                 return after_refusal(known.as_deref(), self.storage, self.boot, reason);
             }
             Ok(ProposalResult::RecordRejected(_)) => {}
-            Err(error) => tracing::debug!(%error, "not registered yet"),
+            Err(error) => tracing::debug!(%error, "failed to register; will retry"),
         }
         NextStep::Wait
     }
@@ -143,7 +143,7 @@ impl RegistrationTask {
             }
             Ok(None) => RETRY,
             Err(error) => {
-                tracing::debug!(%error, "the lease was not renewed");
+                tracing::debug!(%error, "failed to renew the lease");
                 RETRY
             }
         }

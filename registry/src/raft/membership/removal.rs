@@ -35,7 +35,7 @@ impl RemovalHandler {
         }
         let node = self.folder.member_id().map_or(0, |member_id| member_id.node.0);
         if let Err(error) = self.folder.mark_removed() {
-            tracing::error!(%error, "the data folder could not be marked as removed");
+            tracing::error!(%error, "failed to mark the data directory as removed from the cluster");
         }
         self.fatal.stop(FatalReason::Removed { name: self.folder.name().to_owned(), node });
     }

@@ -88,8 +88,8 @@ impl RollbackCheck {
             rounds += 1;
             if rounds.is_multiple_of(ROUNDS_PER_LOG_LINE) {
                 tracing::info!(
-                    "waiting for a quorum of voters to compare this node's disk with: start the other \
-                     voters, also those that were scaled away, or see `rollcall cluster recover --help`"
+                    "waiting for a quorum of voters to verify this node's disk: start the other voters, \
+                     including any removed by scaling down, or see `rollcall cluster recover --help`"
                 );
             }
             tokio::time::sleep(ROLLBACK_CHECK_EVERY).await;
@@ -165,7 +165,7 @@ impl RollbackCheck {
             Ok(Ok(compare_response::Result::Agreed(_))) => VoterResponse::Sound,
             Ok(Ok(compare_response::Result::Behind(reason))) => VoterResponse::RolledBack(reason),
             Ok(Err(error)) => {
-                tracing::debug!(%id, address, %error, "a peer did not compare this node's disk");
+                tracing::debug!(%id, address, %error, "rollback check request failed");
                 VoterResponse::None
             }
             Err(_) => VoterResponse::None,
@@ -200,12 +200,12 @@ pub(crate) fn compare(
     match rollback::check(&found, &expected) {
         Ok(()) => compare_response::Result::Agreed(true),
         Err(behind) => {
-            tracing::warn!(node = %source, name = %node.name, %behind, "a restarted node's disk was set back");
+            tracing::warn!(node = %source, name = %node.name, %behind, "a restarted node's disk was rolled back");
             let name = &node.name;
             compare_response::Result::Behind(format!(
-                "the disk of {name} (node {source}) was set back to an older state: {behind}. It may have forgotten votes \
-                 and entries that the cluster counts on, so it is a lost disk: remove the node (rollcall nodes remove \
-                 {name}), then start it again with an empty folder"
+                "the disk of {name} (node {source}) was rolled back to an older state: {behind}. It may have \
+                 lost votes and entries that the cluster relies on, so it must be treated as lost: remove \
+                 the node (rollcall nodes remove {name}), then start it with an empty data directory"
             ))
         }
     }

@@ -68,7 +68,8 @@ impl MembershipService for MembershipServer {
         request: Request<peer::ConsentRequest>,
     ) -> Result<Response<peer::ConsentResponse>, Status> {
         let founding = request.into_inner().founding.and_then(founding_from_proto);
-        let founding = founding.ok_or_else(|| Status::invalid_argument("the founding is malformed"))?;
+        let founding =
+            founding.ok_or_else(|| Status::invalid_argument("the founding proposal is malformed"))?;
         let reason = self.context.consent(&founding).await.err();
         Ok(Response::new(peer::ConsentResponse {
             consented: reason.is_none(),
@@ -138,7 +139,8 @@ impl MembershipService for MembershipServer {
         leader.membership.on_heartbeat(node, heartbeat.never_votes);
         let result = match leader.lessor.renew(node, Incarnation(heartbeat.incarnation)).await {
             Some(LeaseRenewal::Granted(ttl)) => {
-                let ttl = ttl.try_into().map_err(|_| Status::internal("the lease is too long to say"))?;
+                let ttl =
+                    ttl.try_into().map_err(|_| Status::internal("the lease duration is out of range"))?;
                 beat_response::Result::Granted(ttl)
             }
             Some(LeaseRenewal::Lapsed) => beat_response::Result::Lapsed(true),
@@ -165,8 +167,8 @@ impl MembershipService for MembershipServer {
     ) -> Result<Response<peer::ChangeMembershipResponse>, Status> {
         let (leader, _) = self.accept(&request)?;
         let change = wire::change_from_proto(request.into_inner());
-        let change =
-            change.ok_or_else(|| Status::unimplemented("this leader does not know such a change"))?;
+        let change = change
+            .ok_or_else(|| Status::unimplemented("the leader does not support this membership change"))?;
         let outcome = leader.membership.change(change).await;
         wire::changed_to_proto(outcome).map(Response::new).map_err(Status::unavailable)
     }
@@ -207,7 +209,7 @@ async fn admit_node(
             join_response::Result::Admitted(peer::Admitted { cluster_id, node_id: node.0 })
         }
         Applied::Refused(rejection) => join_response::Result::Refused(rejection.to_string()),
-        other => join_response::Result::Refused(format!("unexpected: {other}")),
+        other => join_response::Result::Refused(format!("unexpected response to the join request: {other}")),
     })
 }
 
@@ -228,7 +230,7 @@ async fn remove_predecessor(
     if former.up {
         let name = &former.name;
         return Ok(Some(format!(
-            "{name} is up with another data folder; it can be replaced once it is down"
+            "{name} is up with a different data directory; it can be replaced once it is down"
         )));
     }
     tracing::info!(node = %former.id, name = %former.name, "replacing a member that has returned with a new data directory");

@@ -82,7 +82,7 @@ pub(crate) fn changed_from_proto(
             Some(refusal) => Err(refusal.because(refused.message).into()),
             None => Err(LeaderError::Unknown(refused.message).into()),
         },
-        None => Err(LeaderError::Unknown("an empty answer".to_owned()).into()),
+        None => Err(LeaderError::Unknown("the peer sent an empty response".to_owned()).into()),
     }
 }
 

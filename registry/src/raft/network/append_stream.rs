@@ -189,7 +189,9 @@ impl Responses {
             let unanswered = self.unanswered.count();
             match tokio::time::timeout(APPEND_PROGRESS, self.stream.message()).await {
                 Ok(next) => return next.map_err(|status| failed(&status)),
-                Err(_) if unanswered > 0 => return Err(unreachable_because("appends stay unanswered")),
+                Err(_) if unanswered > 0 => {
+                    return Err(unreachable_because("timed out waiting for an append response"));
+                }
                 Err(_) => {}
             }
         }
@@ -212,7 +214,7 @@ async fn next_response(state: StreamState) -> Option<(Appended, StreamState)> {
         StreamState::Open(responses) => responses,
         StreamState::Lagging(responses) => {
             drop(responses);
-            let reason = "it is behind what the log keeps, and gets a snapshot";
+            let reason = "the peer is behind the retained log and needs a snapshot";
             return Some((Err(unreachable_because(reason)), StreamState::Ended));
         }
         StreamState::Ended => return None,

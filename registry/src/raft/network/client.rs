@@ -137,7 +137,7 @@ impl Network {
                 self.factory.removal.check(&status);
                 Err(failed(&status))
             }
-            Err(_) => Err(unreachable_because("no answer in time")),
+            Err(_) => Err(unreachable_because("the request timed out")),
         }
     }
 }

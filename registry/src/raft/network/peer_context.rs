@@ -52,7 +52,7 @@ impl PeerContext {
     #[allow(clippy::result_large_err)]
     pub(crate) fn leader(&self) -> Result<LeaderClient, Status> {
         let leader = self.inner.raft_node.get().map(|raft_node| raft_node.leader.clone());
-        leader.ok_or_else(|| Status::unavailable("this node belongs to no cluster yet"))
+        leader.ok_or_else(|| Status::unavailable("this node has not joined a cluster yet"))
     }
 
     /// Rejects a request from a removed node. The error notifies that node of its removal.
@@ -66,7 +66,7 @@ impl PeerContext {
     pub(crate) fn refuse_unless_checked(&self) -> Result<(), Status> {
         match self.inner.raft_node.get() {
             Some(raft_node) if raft_node.participation.is_allowed() => Ok(()),
-            _ => Err(Status::unavailable("this node is comparing its disk with its peers")),
+            _ => Err(Status::unavailable("this node is waiting for its peers to verify its disk")),
         }
     }
 
@@ -101,23 +101,23 @@ impl PeerContext {
         }
         if founding.cluster.members.len() != expected {
             let offered = founding.cluster.members.len();
-            return Err(format!("{me} expects {expected} founding nodes, the proposal has {offered}"));
+            return Err(format!("{me} expects {expected} founding nodes, but the proposal has {offered}"));
         }
         let command = Command::FoundCluster(founding.cluster.clone()).into();
         entry_size::check(&command).map_err(|large| large.to_string())?;
         let mine = founding.cluster.members.iter().find(|member| member.name == me);
         let Some(mine) = mine else {
-            return Err(format!("the proposal does not name {me}"));
+            return Err(format!("the proposal does not include {me}"));
         };
         if mine.storage != self.inner.folder.storage() {
             return Err(format!(
-                "{me} has another data folder than the proposal names: it was emptied since; \
-                 empty the data folders of all founding nodes, then start them again"
+                "the data directory of {me} was emptied after the proposal was made: empty the data \
+                 directories of all founding nodes and restart them"
             ));
         }
         match self.inner.folder.consent(founding) {
             Ok(true) => node::start_once(&self.inner).await.map(drop).map_err(|error| error.to_string()),
-            Ok(false) => Err(format!("{me} belongs to a cluster or has consented to another founding")),
+            Ok(false) => Err(format!("{me} already belongs to a cluster or has accepted another proposal")),
             Err(error) => Err(error.to_string()),
         }
     }

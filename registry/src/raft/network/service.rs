@@ -76,7 +76,7 @@ impl RaftService for RaftServer {
                 return None;
             }
             let request =
-                request.inspect_err(|error| tracing::debug!(%source, %error, "append stream broke"));
+                request.inspect_err(|error| tracing::debug!(%source, %error, "append stream failed"));
             let request = wire::append_request_from_proto(request.ok()??);
             let request = request.inspect_err(|error| tracing::error!(%source, %error, "malformed append"));
             Some((request.ok()?, requests))

@@ -55,7 +55,7 @@ fn part(part: Part) -> peer::InstallSnapshotRequest {
 fn read_parts(file: &SnapshotFile, parts: &mpsc::Sender<Bytes>) {
     let sent = file.open().map_err(io::Error::other).and_then(|mut reader| send_parts(&mut reader, parts));
     if let Err(error) = sent {
-        tracing::error!(path = %file.path().display(), %error, "a snapshot cannot be read");
+        tracing::error!(path = %file.path().display(), %error, "failed to read a snapshot for transfer");
     }
 }
 
@@ -89,14 +89,14 @@ pub(super) async fn receive(
 ) -> Result<(Vote, Snapshot), Status> {
     let first = next_part(&mut parts).await?;
     let Some(Part::Head(head)) = first else {
-        return Err(Status::invalid_argument("a snapshot begins with its head"));
+        return Err(Status::invalid_argument("the first part of a snapshot must be its header"));
     };
     let vote = wire::vote_from_proto(head.vote).map_err(malformed)?;
     let header: storage::SnapshotHeader =
         head.header.ok_or_else(|| malformed(EntryCodecError::Missing("header")))?;
     if header.format != snapshot::FORMAT {
         return Err(Status::failed_precondition(format!(
-            "the snapshot has format {}, this node reads {}: upgrade this node first",
+            "the snapshot has format {}, but this node supports format {}: upgrade this node first",
             header.format,
             snapshot::FORMAT
         )));
@@ -106,16 +106,16 @@ pub(super) async fn receive(
     let mut checksum = 0;
     while let Some(part) = next_part(&mut parts).await? {
         let Part::Data(data) = part else {
-            return Err(Status::invalid_argument("after its head a snapshot has only data"));
+            return Err(Status::invalid_argument("received a second snapshot header"));
         };
         if writer.body_bytes() + data.len() as u64 > head.bytes {
-            return Err(Status::data_loss("the snapshot is longer than its head says"));
+            return Err(Status::data_loss("the snapshot is longer than its header specifies"));
         }
         checksum = crc32c::crc32c_append(checksum, &data);
         writer = write(writer, data).await?;
     }
     if (writer.body_bytes(), checksum) != (head.bytes, head.crc32c) {
-        return Err(Status::data_loss("the snapshot's length or checksum is wrong"));
+        return Err(Status::data_loss("the snapshot's length or checksum does not match its header"));
     }
     // Finish writing before passing the snapshot to Raft, where a full disk would stop the node.
     let completed = runtime::spawn_blocking(move || writer.complete().map(|()| writer)).await;
@@ -127,7 +127,8 @@ pub(super) async fn receive(
 #[allow(clippy::result_large_err)]
 async fn next_part(parts: &mut Streaming<peer::InstallSnapshotRequest>) -> Result<Option<Part>, Status> {
     let next = tokio::time::timeout(SNAPSHOT_PROGRESS, parts.message()).await;
-    let next = next.map_err(|_| Status::deadline_exceeded("no part of the snapshot came in time"))??;
+    let next =
+        next.map_err(|_| Status::deadline_exceeded("timed out waiting for the next snapshot part"))??;
     Ok(match next {
         Some(message) => Some(message.part.ok_or_else(|| malformed(EntryCodecError::Missing("part")))?),
         None => None,
@@ -145,5 +146,5 @@ fn malformed(error: EntryCodecError) -> Status {
 }
 
 fn failed(error: impl std::fmt::Display) -> Status {
-    Status::internal(format!("the snapshot cannot be stored: {error}"))
+    Status::internal(format!("failed to store the snapshot: {error}"))
 }

@@ -23,7 +23,7 @@ impl Assembler {
     pub(super) fn push(&mut self, chunk: Chunk) -> Result<Vec<StoredEntry>, BadChunk> {
         match chunk {
             Chunk::Packed(_) if self.incomplete.is_some() => {
-                Err(BadChunk("parts of the entry before it are missing"))
+                Err(BadChunk("parts of the preceding entry are missing"))
             }
             Chunk::Packed(entries) => Ok(entries),
             Chunk::Part(part) => Ok(self.push_part(part)?.into_iter().collect()),

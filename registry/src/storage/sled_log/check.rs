@@ -149,7 +149,7 @@ impl Scan {
         for pair in chunks_from(tree, index) {
             let (key, chunk) = pair?;
             if chunk.is_ok_and(|chunk| chunk.last_index() > index) {
-                return damaged(&format!("{detail}, and good entries follow it"));
+                return damaged(&format!("{detail}, and valid entries follow it"));
             }
             torn.push(key);
         }
@@ -157,7 +157,7 @@ impl Scan {
             index,
             detail,
             chunks = torn.len(),
-            "cutting off a torn end of the log that was never acknowledged"
+            "truncating a torn, unacknowledged tail of the log"
         );
         Ok(torn)
     }
@@ -172,7 +172,7 @@ fn chunks_from(
     tree.range(keys).map(|pair| {
         let (key, value) = pair?;
         let key = ChunkKey::from_bytes(&key)
-            .ok_or_else(|| StorageError::Engine("the log holds a key of unknown form".to_owned()))?;
+            .ok_or_else(|| StorageError::Engine("the log contains an invalid key".to_owned()))?;
         Ok((key, Chunk::decode(key, &value)))
     })
 }

@@ -15,7 +15,7 @@ impl Fault {
     /// operations.
     pub(in crate::storage) fn set(&self, error: StorageError) -> StorageError {
         if self.0.set(error.clone()).is_ok() {
-            tracing::error!(%error, "the log store failed, nothing is acknowledged any more");
+            tracing::error!(%error, "the log store failed and will acknowledge no further writes");
         }
         poisoned(error)
     }

@@ -140,11 +140,11 @@ pub(super) fn wait_for_release(data_path: &Path) {
 fn catch_damage<T>(dir: &DataDir, open: impl FnOnce() -> Result<T, StorageError>) -> Result<T, StorageError> {
     match catch_unwind(AssertUnwindSafe(open)) {
         Ok(Err(StorageError::Engine(detail))) => {
-            Err(dir.damaged("the log", format!("its engine says: {detail}")))
+            Err(dir.damaged("the log", format!("the storage engine reported: {detail}")))
         }
         Ok(result) => result,
         Err(_panic) => {
-            Err(dir.damaged("the log", "its engine panicked; its message is in the output".to_owned()))
+            Err(dir.damaged("the log", "the storage engine panicked (see stderr for details)".to_owned()))
         }
     }
 }

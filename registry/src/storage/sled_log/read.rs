@@ -132,8 +132,8 @@ fn scan(shared: &Shared, wanted: Range<u64>, found: &mut FoundEntries) -> Result
     let mut assembler = Assembler::default();
     for pair in shared.tree.range(start.to_bytes()..ChunkKey::first_of(wanted.end).to_bytes()) {
         let (key, value) = pair.map_err(ScanError::Engine)?;
-        let key = ChunkKey::from_bytes(&key)
-            .ok_or(ScanError::Bad(wanted.start, BadChunk("a key is not a chunk's")))?;
+        let key =
+            ChunkKey::from_bytes(&key).ok_or(ScanError::Bad(wanted.start, BadChunk("invalid chunk key")))?;
         let entries = Chunk::decode(key, &value)
             .and_then(|chunk| assembler.push(chunk))
             .map_err(|bad| ScanError::Bad(key.index, bad))?;

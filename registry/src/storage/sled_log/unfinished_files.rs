@@ -27,7 +27,7 @@ pub(super) fn remove(log: &Path) -> Result<(), StorageError> {
         let path = name.map_err(StorageError::io("list", log))?.path();
         if is_unfinished(&path)? {
             fs::remove_file(&path).map_err(StorageError::io("remove", &path))?;
-            tracing::warn!(path = %path.display(), "removed a file that the log's engine had not finished");
+            tracing::warn!(path = %path.display(), "removed an incomplete file left by the log engine");
             removed = true;
         }
     }

@@ -58,7 +58,7 @@ impl Watermark {
         let next_slot = usize::from(slots[0].map(|slot| slot.sequence) >= slots[1].map(|slot| slot.sequence));
         let stored = slots[1 - next_slot];
         if existed && stored.is_none() {
-            tracing::warn!(path = %path.display(), "the log's watermark cannot be read, creating a new one");
+            tracing::warn!(path = %path.display(), "failed to read the log's watermark; creating a new one");
         }
         let acknowledged = stored.unwrap_or_default();
         let mut watermark = Self { path: path.to_owned(), file, acknowledged, next_slot, unsynced: false };

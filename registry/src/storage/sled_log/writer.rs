@@ -101,9 +101,8 @@ impl Writer {
     /// like any other failure.
     fn write(&mut self, requests: &[Request]) -> Result<(), StorageError> {
         *self.shared.writing_since.lock() = Some(Instant::now());
-        let written = catch_unwind(AssertUnwindSafe(|| self.write_or_panic(requests))).unwrap_or_else(|_| {
-            Err(StorageError::Engine("it panicked; its message is in the process's output".to_owned()))
-        });
+        let written = catch_unwind(AssertUnwindSafe(|| self.write_or_panic(requests)))
+            .unwrap_or_else(|_| Err(StorageError::Engine("it panicked (see stderr for details)".to_owned())));
         *self.shared.writing_since.lock() = None;
         written
     }

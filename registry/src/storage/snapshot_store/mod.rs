@@ -134,7 +134,7 @@ impl SnapshotStore {
 /// Deletes a file. A failure is only logged, because the next start retries.
 fn remove(path: &Path) {
     if let Err(error) = fs::remove_file(path) {
-        tracing::warn!(path = %path.display(), %error, "an old snapshot cannot be removed");
+        tracing::warn!(path = %path.display(), %error, "failed to remove an old snapshot");
     }
 }
 
@@ -214,7 +214,7 @@ impl SnapshotFile {
     pub fn open(&self) -> Result<SnapshotReader, StorageError> {
         let mut file = BufReader::new(Cursor::new(&self.file));
         if self.read_head(&mut file)? != self.head {
-            return Err(self.damaged("its head has changed".to_owned()));
+            return Err(self.damaged("its header has changed".to_owned()));
         }
         Ok(SnapshotReader::new(file, self.clone()))
     }

@@ -37,7 +37,10 @@ fn refusal(folder: &TestFolder) -> String {
     let error = folder.open().unwrap_err();
     assert!(matches!(error, StorageError::Damaged(_)), "{error}");
     let text = error.to_string();
-    assert!(text.contains("(rollcall nodes remove n1), then start it with an empty folder"), "{text}");
+    assert!(
+        text.contains("(rollcall nodes remove n1), then start it with an empty data directory"),
+        "{text}"
+    );
     text
 }
 
@@ -54,7 +57,7 @@ async fn a_log_with_a_flipped_byte_in_the_middle_does_not_open() {
     let text = refusal(&folder);
     assert!(text.contains("the log at index 100 of node n1 is damaged: its checksum is wrong"), "{text}");
     remove_watermark(&folder);
-    assert!(refusal(&folder).contains("good entries follow it"));
+    assert!(refusal(&folder).contains("valid entries follow it"));
 }
 
 #[tokio::test]
@@ -64,7 +67,7 @@ async fn a_log_without_a_chunk_in_the_middle_does_not_open() {
     folder.with_tree(|tree| drop(tree.remove(chunk(100)).unwrap()));
     assert!(refusal(&folder).contains("the log at index 100"));
     remove_watermark(&folder);
-    assert!(refusal(&folder).contains("good entries follow it"));
+    assert!(refusal(&folder).contains("valid entries follow it"));
 }
 
 #[tokio::test]
