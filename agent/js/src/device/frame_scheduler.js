@@ -70,8 +70,7 @@ export class FrameScheduler {
 
   /**
    * Removes and returns the next frame or chunk, or undefined if nothing can be sent.
-   * @returns {{ frame: Frame } | { frame?: undefined, key: Key, data: Uint8Array, last: boolean } |
-   *   undefined}
+   * @returns {{ frame: Frame } | { frame?: undefined, key: Key, data: Uint8Array, last: boolean } | undefined}
    */
   pop() {
     const control = this.#control.shift();

@@ -42,8 +42,7 @@ export class IdempotencyTable {
    * @param {string} digest
    * @param {Waiter} waiter
    * @param {number} now
-   * @returns {{ execute: Execution<Waiter, Answer> } | { joined: Execution<Waiter, Answer> } | {
-   *   answer: Answer }
+   * @returns {{ execute: Execution<Waiter, Answer> } | { joined: Execution<Waiter, Answer> } | { answer: Answer }
    *   | { refused: 'Conflict' | 'Crowded' | 'Lost' }}
    */
   begin(key, digest, waiter, now) {
