@@ -91,10 +91,10 @@ async def async_token():
 @pytest.mark.parametrize(
     ("mistake", "message"),
     [
-        (lambda: Client([]), "no node is given"),
+        (lambda: Client([]), "at least one node address is required"),
         (lambda: Client(None), "the address of a node must be a string"),
-        (lambda: Client(f"{URL},{URL}"), "is no node"),
-        (lambda: Client("http://127.0.0.1:port"), "is no node"),
+        (lambda: Client(f"{URL},{URL}"), "invalid node address"),
+        (lambda: Client("http://127.0.0.1:port"), "invalid node address"),
         (lambda: Client(f"{URL}/v1/attach"), "an address for devices"),
         (lambda: Client(URL, token=b"secret"), "token must be a string or a function"),
         (lambda: Client(URL, token=""), "the token is empty"),

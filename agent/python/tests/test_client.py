@@ -176,7 +176,7 @@ def test_a_node_that_cannot_be_reached_is_passed_over(call) -> None:
         for _ in range(4):
             call([dead, node.url], "g", "a")
         assert len(node.requests) == 4
-        with pytest.raises(NotExecuted, match="no connection to 127"):
+        with pytest.raises(NotExecuted, match="failed to connect to 127"):
             call([dead], "g", "a", timeout=2)
 
 
@@ -459,19 +459,22 @@ def test_a_call_without_its_token_is_not_sent(call, tmp_path) -> None:
 
     (tmp_path / "empty").write_text("\n")
     with http_node(lambda _: Answer()) as node:
-        for options, why in (({"token": fails}, "TimeoutError"), ({"token_file": tmp_path / "empty"}, "no token in")):
-            with pytest.raises(NotExecuted, match=f"UNAUTHENTICATED: there is no token: {why}"):
+        for options, why in (
+            ({"token": fails}, "TimeoutError"),
+            ({"token_file": tmp_path / "empty"}, ".*empty does not contain a valid token"),
+        ):
+            with pytest.raises(NotExecuted, match=f"UNAUTHENTICATED: failed to get a token: {why}"):
                 call([node.url], "g", "a", options=options)
         assert not node.requests
 
 
 def test_what_cannot_be_called_is_said_at_once() -> None:
     for bad in ("127.0.0.1:7400", "ws://127.0.0.1:7400", "http://"):
-        with pytest.raises(ValueError, match="is no node"):
+        with pytest.raises(ValueError, match="invalid node address"):
             Client(bad)
     with pytest.raises(ValueError, match="not both"):
         Client("http://127.0.0.1:1", token="a", token_file="b")
-    with pytest.raises(ValueError, match="belong together"):
+    with pytest.raises(ValueError, match="must be passed together"):
         Client("https://127.0.0.1:1", cert="a")
     with pytest.raises(TypeError, match="not JSON serializable"):
         Client("http://127.0.0.1:1").call("g", "a", object())

@@ -154,7 +154,7 @@ def test_a_node_that_refuses_says_why_and_is_not_asked_again(do) -> None:
             do(node.url, lambda client: client.commands.send("g", "a"))
         with pytest.raises(NotExecuted, match="NO_DEVICE"):
             do(node.url, lambda client: client.events(), 1)
-        with pytest.raises(NotExecuted, match="no word of a node"):
+        with pytest.raises(NotExecuted, match="not from a Rollcall node"):
             do(node.url, lambda client: client.events(), 1)
 
 

@@ -133,7 +133,7 @@ def test_a_handler_that_ends_in_any_way_is_answered() -> None:
             [
                 ("panics", "Panic: out of range"),
                 ("panics_in_thread", "Panic: out of range"),
-                ("waits_for_what_was_cancelled", "the handler was cancelled by its own program"),
+                ("waits_for_what_was_cancelled", "the handler was cancelled by application code"),
             ],
             start=1,
         ):
@@ -157,7 +157,7 @@ def test_a_token_that_does_not_come_is_asked_for_again(monkeypatch, caplog) -> N
         assert peer.socket.request.headers["authorization"] == "Bearer secret"
 
     play(device, script, token=lambda: next(answers)())
-    assert "there is no token: TimeoutError" in caplog.text
+    assert "failed to get a token: TimeoutError" in caplog.text
 
 
 def test_a_proxy_is_not_asked_for_this_machine(monkeypatch) -> None:
@@ -462,7 +462,7 @@ def test_a_device_that_is_refused_for_good_says_why() -> None:
 def test_what_cannot_be_served_is_said_at_once() -> None:
     device = make()
     for bad in ("127.0.0.1:7401", "tcp://127.0.0.1:7401", "wss://", "wss://user@h:1"):
-        with pytest.raises(ValueError, match="is no server"):
+        with pytest.raises(ValueError, match="invalid server address"):
             asyncio.run(device.serve(bad))
     with pytest.raises(TypeError, match="takes 3 arguments"):
         device.action(lambda a, b, c: None)

@@ -62,7 +62,7 @@ def test_a_device_is_told_when_an_event_is_dropped(monkeypatch) -> None:
 def test_what_nodes_would_not_take_is_a_mistake() -> None:
     device = Device("board-1", group="boards")
     for topic in ("", "rollcall.connected", "é" * 65):
-        with pytest.raises(ValueError, match="no topic for devices"):
+        with pytest.raises(ValueError, match="invalid topic"):
             device.emit(topic)
     with pytest.raises(ValueError, match="at most 65536 bytes"):
         device.emit("door", bytes(65_537))

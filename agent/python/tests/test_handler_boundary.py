@@ -260,7 +260,7 @@ def test_a_payload_that_cannot_be_decoded_does_not_reach_the_handler() -> None:
         for tag, (payload, kind) in enumerate([(b"{", JSON), (b"[" * 60_000, JSON), (b"\xe9", "text/plain")], 1):
             await peer.call(tag, "take", payload, content_type=kind)
             error = (await peer.expect(wire.Result, tag=tag)).error
-            assert error.message.startswith("the handler was not called: the payload is no")
+            assert error.message.startswith("the handler was not called: the payload is not valid")
 
     play(device, script)
     assert not calls

@@ -127,7 +127,7 @@ def urls(what: str, values: Iterable[object], schemes: tuple[str, ...]) -> list[
     for value in values:
         addresses += value if isinstance(value, Iterable) and not isinstance(value, (str, bytes)) else [value]
     if not addresses:
-        raise ValueError(f"no {what} is given")
+        raise ValueError(f"at least one {what} address is required")
     return [_url(what, address, schemes) for address in addresses]
 
 
@@ -135,7 +135,7 @@ def _url(what: str, address: object, schemes: tuple[str, ...]) -> SplitResult:
     if not isinstance(address, str):
         raise _wrong_type(f"the address of a {what}", "a string", address)
     url = text(f"the address of a {what}", address).strip()
-    invalid = ValueError(f"{url!r} is no {what}: expected {schemes[0]}://HOST:PORT, or a list of such addresses")
+    invalid = ValueError(f"invalid {what} address {url!r}: expected {schemes[0]}://HOST:PORT, or a list of addresses")
     try:
         parts = urlsplit(url)
         # `ValueError` is raised for a non-numeric port and for a host name that is invalid in DNS.

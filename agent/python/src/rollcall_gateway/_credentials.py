@@ -36,7 +36,7 @@ class Token:
 
     def __init__(self, token: AsyncTokenSource | None, token_file: File | None) -> None:
         if token is not None and token_file is not None:
-            raise ValueError("give token or token_file, not both")
+            raise ValueError("pass either token or token_file, not both")
         if not (token is None or isinstance(token, str) or callable(token)):
             raise TypeError(f"token must be a string or a function, not {type(token).__name__}")
         self._source = self._checked(token) if isinstance(token, str) else token
@@ -73,7 +73,7 @@ class Token:
         try:
             return self._checked(data.decode("utf-16" if is_utf16 else "utf-8-sig"))
         except ValueError:
-            raise TokenError(f"no token in {file}") from None
+            raise TokenError(f"{file} does not contain a valid token") from None
 
     async def get_async(self, timeout: float | None = None) -> str | None:
         """Like `get`, but does not block the event loop, and wraps a function's exceptions in `TokenError`."""
@@ -109,7 +109,7 @@ class Token:
             raise TokenError(f"the token function returned {type(token).__name__} instead of a string")
         token = str.strip(token)
         if not token or not token.isascii() or not token.isprintable() or " " in token:
-            raise TokenError("the token is empty or has odd characters")
+            raise TokenError("the token is empty, or contains spaces or characters other than printable ASCII")
         return token
 
 
@@ -141,7 +141,7 @@ class Tls:
 
     def __init__(self, ca: File | None, cert: File | None, key: File | None) -> None:
         if (cert is None) != (key is None):
-            raise ValueError("cert and key belong together")
+            raise ValueError("cert and key must be passed together")
         self._ca = _file("ca", ca) if ca else None
         self._cert = _file("cert", cert) if cert else None
         self._key = _file("key", key) if key else None

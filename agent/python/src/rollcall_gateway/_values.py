@@ -70,7 +70,7 @@ def decode_value(payload: bytes, content_type: str) -> Any:
         try:
             return json.loads(payload)
         except (ValueError, RecursionError) as error:
-            raise ValueError(f"the payload is no JSON: {error}") from None
+            raise ValueError(f"the payload is not valid JSON: {error}") from None
     kind = _essence(content_type)
     # RFC 2045 reads a malformed media type as text.
     is_text = kind.startswith("text/") or (content_type and kind.count("/") != 1)

@@ -116,12 +116,12 @@ class AsyncClient(Caller[Coroutine[Any, Any, Answer], AsyncStream[DeviceEvent]])
         try:
             token = await self._token.get_async(exchange.timeout * limits.TOKEN_SHARE)
         except Exception as error:  # noqa: BLE001 the program's function may fail in any way
-            return Broken(f"there is no token: {reason(error)}", was_sent=False, reason=UNAUTHENTICATED)
+            return Broken(f"failed to get a token: {reason(error)}", was_sent=False, reason=UNAUTHENTICATED)
         try:
             kept = None if is_new else (await self._pools.current()).take(node)
             return kept or await self._connect(node, exchange.connect_timeout), token
         except (OSError, asyncio.TimeoutError) as error:
-            return Broken(f"no connection to {node.authority}: {reason(error)}", was_sent=False)
+            return Broken(f"failed to connect to {node.authority}: {reason(error)}", was_sent=False)
 
     async def _exchange(self, exchange: Exchange) -> Response | Broken:
         deadline = time.monotonic() + exchange.timeout
@@ -155,9 +155,9 @@ class AsyncClient(Caller[Coroutine[Any, Any, Answer], AsyncStream[DeviceEvent]])
         except asyncio.TimeoutError:
             # The host may be down, so its other pooled connections are suspect too.
             pool.close(node)
-            return Broken(f"no answer by {node.authority} in time", was_sent=True, reason=DEADLINE)
+            return Broken(f"timed out waiting for a response from {node.authority}", was_sent=True, reason=DEADLINE)
         except (OSError, BadResponse) as error:
-            return Broken(f"the connection to {node.authority} broke: {error}", was_sent=True)
+            return Broken(f"the connection to {node.authority} failed: {error}", was_sent=True)
         finally:
             transport = streams[1].transport
             # A node that rejects a large request responds before all of it has been sent.

@@ -114,7 +114,7 @@ class AsyncStream(AsyncIterator[T]):
         try:
             return await asyncio.wait_for(self._ask(exchange), exchange.timeout)
         except asyncio.TimeoutError:
-            return Broken("the node does not answer in time", was_sent=True, reason=DEADLINE)
+            return Broken("timed out waiting for the node to start the stream", was_sent=True, reason=DEADLINE)
 
     async def _ask(self, exchange: Exchange) -> Response | Broken:
         connected = await self._connect(exchange)
@@ -131,7 +131,7 @@ class AsyncStream(AsyncIterator[T]):
     async def _read(self) -> Response | Broken:
         """Waits for the next part of the response."""
         if self._streams is None or self._loop is not asyncio.get_running_loop():
-            return Broken("the node has ended its answer", was_sent=True)
+            return Broken("the stream's connection is closed", was_sent=True)
         reader, _ = self._streams
         try:
             while (part := self._reader.part()) is None:
@@ -141,7 +141,7 @@ class AsyncStream(AsyncIterator[T]):
                     return response
             return part
         except (OSError, BadResponse) as error:
-            return Broken(f"the connection broke: {error}", was_sent=True)
+            return Broken(f"the stream's connection failed: {error}", was_sent=True)
 
     def _hang_up(self) -> None:
         if self._process != os.getpid():

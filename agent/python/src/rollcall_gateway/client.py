@@ -117,12 +117,12 @@ class Client(Caller[Answer, Stream[DeviceEvent]]):
             is_stream = exchange.request.is_endless
             token = self._token.get_within(exchange.timeout * limits.TOKEN_SHARE) if is_stream else self._token.get()
         except Exception as error:  # noqa: BLE001 the program's function may fail in any way
-            return Broken(f"there is no token: {reason(error)}", was_sent=False, reason=UNAUTHENTICATED)
+            return Broken(f"failed to get a token: {reason(error)}", was_sent=False, reason=UNAUTHENTICATED)
         try:
             kept = None if is_new else self._pool.take(node)
             return kept or _connect(node, self._tls, exchange.connect_timeout), token
         except OSError as error:
-            return Broken(f"no connection to {node.authority}: {error}", was_sent=False)
+            return Broken(f"failed to connect to {node.authority}: {error}", was_sent=False)
 
     def _exchange(self, exchange: Exchange) -> Response | Broken:
         deadline = time.monotonic() + exchange.timeout
@@ -157,9 +157,9 @@ class Client(Caller[Answer, Stream[DeviceEvent]]):
         except TimeoutError:
             # The host may be down, so its other pooled connections are suspect too.
             self._pool.close(node)
-            return Broken(f"no answer by {node.authority} in time", was_sent, DEADLINE)
+            return Broken(f"timed out waiting for a response from {node.authority}", was_sent, DEADLINE)
         except (OSError, BadResponse) as error:
-            return Broken(f"the connection to {node.authority} broke: {error}", was_sent or reader.has_begun)
+            return Broken(f"the connection to {node.authority} failed: {error}", was_sent or reader.has_begun)
         finally:
             if response and response.is_reusable and was_sent:
                 self._pool.put(node, connection)

@@ -47,10 +47,10 @@ def _servers(servers: Iterable[object]) -> list[str]:
 def _check_profile(device_id: str, namespace: str, groups: list[str], labels: Mapping[str, str]) -> None:
     """Raises `ValueError` if the profile exceeds limits that every node enforces."""
     if len(groups) > GROUPS or len(labels) > LABELS:
-        raise ValueError(f"a device has at most {GROUPS} groups and {LABELS} labels")
+        raise ValueError(f"a device can have at most {GROUPS} groups and {LABELS} labels")
     for name in (device_id, namespace, *groups, *labels, *labels.values()):
         if len(name.encode()) > NAME_BYTES:
-            raise ValueError(f"ids, groups and labels have at most {NAME_BYTES} bytes: {name!r}")
+            raise ValueError(f"ids, namespaces, groups and labels must be at most {NAME_BYTES} bytes: {name!r}")
 
 
 class Device:
@@ -124,12 +124,12 @@ class Device:
     def _add(self, name: str, function: F) -> F:
         action = Action(function)
         if name in self._actions:
-            raise ValueError(f"there is an action {name!r} already")
+            raise ValueError(f"the action {name!r} is already registered")
         # A node ends the session of a device that announces an invalid action.
         if len(name.encode()) > NAME_BYTES:
-            raise ValueError(f"the name of an action has at most {NAME_BYTES} bytes: {name!r}")
+            raise ValueError(f"the name of an action must be at most {NAME_BYTES} bytes: {name!r}")
         if len(self._actions) >= ACTIONS:
-            raise ValueError(f'a device has at most {ACTIONS} actions; the action "*" takes any number of names')
+            raise ValueError(f'a device can have at most {ACTIONS} actions; use the wildcard action "*" for more')
         # Before `serve`, leave this check to the node, which accepts such a name if it has already
         # stored it.
         if self._worker and _CONTROL.search(name):
@@ -166,11 +166,13 @@ class Device:
         payload, kind = encode_value(value)
         event = Event(topic, payload, arguments.optional_text("content_type", content_type) or kind)
         if not 0 < len(topic.encode()) <= TOPIC_BYTES or topic.startswith("rollcall."):
-            raise ValueError(f"{topic!r} is no topic for devices")
+            raise ValueError(
+                f"invalid topic {topic!r}: must be 1 to {TOPIC_BYTES} bytes and not start with 'rollcall.'"
+            )
         if len(event.content_type.encode()) > EVENT_TYPE_BYTES:
-            raise ValueError(f"a media type has at most {EVENT_TYPE_BYTES} bytes")
+            raise ValueError(f"content_type must be at most {EVENT_TYPE_BYTES} bytes")
         if len(payload) > EVENT_BYTES:
-            raise ValueError(f"an event has at most {EVENT_BYTES} bytes")
+            raise ValueError(f"an event's payload must be at most {EVENT_BYTES} bytes, not {len(payload)}")
         worker = self._worker
         return worker is not None and worker.emit(event)
 
@@ -207,7 +209,7 @@ class Device:
             ValueError: An address is invalid, or the credential arguments are inconsistent.
         """
         if self._worker is not None:
-            raise RuntimeError(f"{self.device_id} is served already")
+            raise RuntimeError(f"device {self.device_id!r} is already being served")
         urls = _servers(servers)
         # Spread devices that share a server list over its nodes.
         RANDOM.shuffle(urls)

@@ -114,7 +114,7 @@ class Stream(Iterator[T]):
             connection.settimeout(max(deadline - time.monotonic(), 0.001))
             connection.sendall(request)
         except OSError as error:
-            return Broken(f"the connection broke: {error}", was_sent=True)
+            return Broken(f"the stream's connection failed: {error}", was_sent=True)
         response = self._read()
         with suppress(OSError):
             # The connection may already be closed.
@@ -125,7 +125,7 @@ class Stream(Iterator[T]):
         """Waits for the next part of the response."""
         connection = self._connection
         if connection is None or self._process != os.getpid():
-            return Broken("the node has ended its answer", was_sent=True)
+            return Broken("the stream's connection is closed", was_sent=True)
         try:
             while (part := self._reader.part()) is None:
                 response = self._reader.feed(connection.recv(64 * 1024))
@@ -136,8 +136,8 @@ class Stream(Iterator[T]):
         except (OSError, BadResponse) as error:
             # A `TimeoutError` with an errno comes from TCP keepalive, not from the socket timeout.
             if isinstance(error, TimeoutError) and error.errno is None:
-                return Broken("the node does not answer in time", was_sent=True, reason=DEADLINE)
-            return Broken(f"the connection broke: {error}", was_sent=True)
+                return Broken("timed out waiting for the node to start the stream", was_sent=True, reason=DEADLINE)
+            return Broken(f"the stream's connection failed: {error}", was_sent=True)
 
     def _hang_up(self) -> None:
         connection, self._connection = self._connection, None

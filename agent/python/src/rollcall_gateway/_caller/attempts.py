@@ -64,7 +64,7 @@ class Broken(NamedTuple):
 
 
 #: The deadline passed before the request could be sent.
-TOO_LATE = Broken("the time was over before there was a connection", was_sent=False, reason=DEADLINE)
+TOO_LATE = Broken("the deadline passed before the request could be sent", was_sent=False, reason=DEADLINE)
 
 Steps = Generator[Exchange | Pause, Response | Broken | None, T]
 

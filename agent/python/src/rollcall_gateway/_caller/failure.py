@@ -21,7 +21,7 @@ def of_call(response: Response) -> CallError:
     said = _words(response) if outcome else None
     if said is None and response.status in _HEAD_TOO_LARGE:
         problem = f"the metadata, labels or token are too large (HTTP {response.status})"
-        limit = "a call may have 64 items of metadata, 8 KiB in all"
+        limit = "a call's metadata is limited to 64 items and 8 KiB in total"
         return NotExecuted(f"{problem}; {limit}", reason="INVALID_ARGUMENT", code="invalid_argument")
     if said is None:
         return _stranger(response, OUTCOMES.get(outcome or "", PerhapsExecuted))
@@ -66,4 +66,6 @@ def _words(response: Response) -> dict[str, Any] | None:
 
 
 def _stranger(response: Response, kind: type[CallError]) -> CallError:
-    return kind(f"HTTP status {response.status}, and no word of a node")
+    return kind(
+        f"unexpected HTTP {response.status} response, not from a Rollcall node; check the address and any proxy"
+    )

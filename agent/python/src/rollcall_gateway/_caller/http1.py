@@ -33,7 +33,7 @@ def encode_request(target: str, host: str, headers: Iterable[tuple[str, str]], b
     lines += (f"{name}: {value}" for name, value in headers)
     head = "\r\n".join(lines)
     if not head.isascii() or any(end in line for line in lines for end in "\r\n\0"):
-        raise ValueError("a header has odd characters")
+        raise ValueError("the request line or a header contains a non-ASCII character, a line break or NUL")
     return head.encode() + b"\r\n\r\n" + body
 
 
@@ -67,7 +67,7 @@ class ResponseReader:
             if parsed is None:
                 if data:
                     return None
-                raise BadResponse("the response was cut off" if self._head else "the response has no end of headers")
+                raise BadResponse("truncated response body" if self._head else "missing or truncated response headers")
             if isinstance(parsed, Response):
                 self._head = parsed
             else:
@@ -145,7 +145,7 @@ def _parse(source: _Input) -> Generator[Response | bytearray | None, None, None]
         while size := _number((yield from source.line(limits.HEADER_BYTES)).partition(";")[0].strip(), 16):
             yield from source.body(size)
             if (yield from source.line(limits.HEADER_BYTES)):
-                raise BadResponse("a chunk is longer than its size")
+                raise BadResponse("a chunk is longer than its declared size")
         # Trailers.
         yield from source.lines(limits.HEADER_BYTES)
     elif "content-length" in head.headers:
@@ -176,4 +176,4 @@ def _number(text: str, base: int) -> int:
     if len(text) <= 20 and text.isascii() and text.isalnum():
         with suppress(ValueError):
             return int(text, base)
-    raise BadResponse(f"{text[:40]!r} is no number")
+    raise BadResponse(f"invalid number {text[:40]!r} in the response")

@@ -74,7 +74,7 @@ class StreamRequest(Request[list[Message]]):
             lines.append(rest)
         messages = [_message(line) for line in lines if line.strip()]
         if not messages:
-            raise PerhapsExecuted("the node has ended its answer", code="unavailable")
+            raise PerhapsExecuted("the node ended the stream", code="unavailable")
         if "error" in messages[0]:
             raise of_words(messages[0]["error"])
         return messages
@@ -103,5 +103,5 @@ def time_of(text: str | None) -> datetime | None:
 def _message(body: bytes) -> Message:
     message = json_object(body)
     if message is None:
-        raise NotExecuted("there is an answer, and no word of a node")
+        raise NotExecuted("unexpected response, not from a Rollcall node: the body is not a JSON object")
     return message

@@ -106,7 +106,7 @@ def _open(nodes: Nodes, request: StreamRequest, attempts: float) -> Steps[list[M
             is_late = time.monotonic() + pause + limits.CONNECT_MIN >= deadline
             if error.code != "unauthenticated" or failures >= attempts or is_late:
                 raise
-            log.warning("cannot open a stream: %s; next try in %.1f s", error, pause)
+            log.warning("failed to open a stream: %s; retrying in %.1f s", error, pause)
         yield Pause(pause)
 
 

@@ -39,11 +39,11 @@ def refusal_of(call: Call, by: Admission) -> tuple[RefusedReason, str] | None:
     if by.stopping:
         return RefusedReason.STOPPING, "the device is stopping"
     if call.epoch < by.newest:
-        return RefusedReason.STALE_EPOCH, f"epoch {call.epoch} is older than {by.newest}, the newest held"
+        return RefusedReason.STALE_EPOCH, f"stale epoch {call.epoch}: the device's newest epoch is {by.newest}"
     if call.action != HEALTH_ACTION and not {call.action, ANY_ACTION} & set(by.profile.actions):
-        return RefusedReason.ACTION_UNKNOWN, f"no action {call.action!r} here"
+        return RefusedReason.ACTION_UNKNOWN, f"the device has no action {call.action!r}"
     if call.remaining == 0:
-        return RefusedReason.EXPIRED, "the caller's time had run out"
+        return RefusedReason.EXPIRED, "the deadline passed before the handler started"
     if size > by.max_payload:
-        return RefusedReason.TOO_LARGE, f"{size} bytes; at most {by.max_payload}"
+        return RefusedReason.TOO_LARGE, f"the payload of {size} bytes exceeds the limit of {by.max_payload}"
     return None

@@ -92,7 +92,7 @@ class Calls:
         is_health = call.action == HEALTH_ACTION
         busy = self._busy[is_health]
         if busy >= (1 if is_health else max(by.profile.capacity, 1)):
-            yield refused(route, RefusedReason.BUSY, f"{busy} calls run already")
+            yield refused(route, RefusedReason.BUSY, f"the device is at capacity with {busy} calls in progress")
             return
         self._last += 1
         deadline = None if call.remaining is None else now + call.remaining
@@ -117,7 +117,7 @@ class Calls:
             return
         entry = self._table[call_id]
         if entry.assembly is None:
-            raise ValueError("a payload goes on after its last part")
+            raise ValueError("received a chunk after the end of its payload")
         payload = entry.assembly.push(chunk.data, last=chunk.last)
         if payload is None:
             return
@@ -125,7 +125,7 @@ class Calls:
         self._receive_credit.end(call_id)
         if entry.deadline is not None and entry.deadline <= now:
             self._remove(call_id)
-            yield refused(route, RefusedReason.EXPIRED, "the caller's time had run out")
+            yield refused(route, RefusedReason.EXPIRED, "the deadline passed before the handler started")
             return
         entry.request.payload = payload
         # Release the call's capacity first, in case it joins an existing execution.
@@ -266,10 +266,10 @@ class Calls:
         elif isinstance(known, Answer):
             yield SendResult(route.connection, None, caller.answer(known.answer))
         elif known is Refusal.CONFLICT:
-            message = "the request id belongs to another action or payload"
+            message = "the request id was already used with a different action or payload"
             yield refused(route, RefusedReason.REQUEST_ID_CONFLICT, message)
         elif known is Refusal.LOST:
-            yield refused(route, RefusedReason.REPLY_LOST, "the call ran before, and its result was given up")
+            yield refused(route, RefusedReason.REPLY_LOST, "the call already ran, and its result has been evicted")
         else:
             yield refused(route, RefusedReason.BUSY, "too many calls wait for the same execution")
 

@@ -48,7 +48,7 @@ _LATE = {
     Phase.DIALLING: "the node fell silent, and does not answer",
     Phase.GREETING: "the node did not answer Hello",
     Phase.RETIRING: "the device has moved",
-    Phase.ENDING: "it was to end",
+    Phase.ENDING: "timed out closing the connection",
 }
 
 

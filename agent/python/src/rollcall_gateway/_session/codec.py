@@ -137,13 +137,13 @@ def _read_varint(buffer: bytes, at: int) -> tuple[int, int]:
     value = 0
     for shift in range(0, 70, 7):
         if at >= len(buffer):
-            raise MalformedFrame("a number is cut off")
+            raise MalformedFrame("truncated varint")
         byte = buffer[at]
         at += 1
         value |= (byte & 0x7F) << shift
         if byte < 0x80:
             return value & 0xFFFF_FFFF_FFFF_FFFF, at
-    raise MalformedFrame("a number has more than ten bytes")
+    raise MalformedFrame("a varint is longer than ten bytes")
 
 
 def raw_fields(buffer: bytes) -> Iterator[tuple[int, int | bytes]]:
@@ -153,7 +153,7 @@ def raw_fields(buffer: bytes) -> Iterator[tuple[int, int | bytes]]:
         key, at = _read_varint(buffer, at)
         number, wire = key >> 3, key & 7
         if number == 0:
-            raise MalformedFrame("a field has the number 0")
+            raise MalformedFrame("invalid field number 0")
         if wire == VARINT:
             value, at = _read_varint(buffer, at)
             yield number, value
@@ -163,9 +163,9 @@ def raw_fields(buffer: bytes) -> Iterator[tuple[int, int | bytes]]:
         elif wire in (FIXED64, FIXED32):
             length = 8 if wire == FIXED64 else 4
         else:
-            raise MalformedFrame(f"field {number} has the unknown type {wire}")
+            raise MalformedFrame(f"field {number} has the unknown wire type {wire}")
         if at + length > len(buffer):
-            raise MalformedFrame(f"field {number} is cut off")
+            raise MalformedFrame(f"field {number} is truncated")
         yield number, buffer[at : at + length]
         at += length
 
@@ -174,7 +174,7 @@ def _text(value: bytes) -> str:
     try:
         return value.decode()
     except UnicodeDecodeError as error:
-        raise MalformedFrame("a text is not UTF-8") from error
+        raise MalformedFrame("a string field is not valid UTF-8") from error
 
 
 def _decode_seconds(value: bytes) -> float:
@@ -217,7 +217,7 @@ def decode(of: type[T], buffer: bytes) -> T:
             continue
         name, kind, inner = fields[number]
         if isinstance(part, int) != (kind in ("uint", "flag")):
-            raise MalformedFrame(f"{of.__name__}.{name} has another type")
+            raise MalformedFrame(f"{of.__name__}.{name} has the wrong wire type")
         if isinstance(part, int):
             setattr(value, name, bool(part) if kind == "flag" else part)
             continue

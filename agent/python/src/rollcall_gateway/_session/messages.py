@@ -414,10 +414,10 @@ def decode_frame(bodies: tuple[type[B], ...], frame: bytes) -> tuple[int, B | No
     for number, value in raw_fields(frame):
         if number == 1:
             if not isinstance(value, int):
-                raise MalformedFrame("the slot is no number")
+                raise MalformedFrame("the slot field is not a varint")
             slot = value
         elif 2 <= number < len(bodies) + 2:
             if not isinstance(value, bytes):
-                raise MalformedFrame(f"frame {number} is no message")
+                raise MalformedFrame(f"frame field {number} is not a message")
             body = decode(bodies[number - 2], value)
     return slot, body

@@ -67,7 +67,9 @@ class Action:
         #: The number of arguments to pass: 0, 1 (the value) or 2 (the value and the `Call`).
         self.arity = _arity(function)
         if self.arity > 2:
-            raise TypeError(f"{function!r} takes {self.arity} arguments; a handler gets the value, and the call")
+            raise TypeError(
+                f"{function!r} takes {self.arity} arguments; a handler receives only the value and the Call"
+            )
 
     def arguments(self, call: Call) -> tuple[Any, ...]:
         """Returns the arguments for the handler, decoding the payload only if it takes any."""
@@ -233,7 +235,7 @@ def _outcome(run: _Run, task: asyncio.Task[Reply | Failed]) -> Reply | Failed:
     try:
         return task.result()
     except asyncio.CancelledError as error:
-        log_exception(f"the handler of {run.name!r} was cancelled by its own program", error)
-        return Failed("the handler was cancelled by its own program")
+        log_exception(f"the handler of {run.name!r} was cancelled by application code", error)
+        return Failed("the handler was cancelled by application code")
     except BaseException as error:  # noqa: BLE001 for example, no thread could be started
         return failure_of(run.name, error)

@@ -83,15 +83,16 @@ class Link:
             self._socket = await self._dial()
         except InvalidStatus as error:
             status = error.response.status_code
-            hint = ": is that the device port of a node?" if status == 404 else ""
-            self._report_lost(f"{self._server} answered {status}{hint}", _HTTP_CODES.get(status, CloseCode.UNSPECIFIED))
+            hint = "; check that this is the device port of a node" if status == 404 else ""
+            message = f"{self._server} responded with HTTP {status}{hint}"
+            self._report_lost(message, _HTTP_CODES.get(status, CloseCode.UNSPECIFIED))
             return
         except Exception as error:  # noqa: BLE001 any dial failure leads to a retry
-            self._report_lost(f"no connection to {self._server}: {_USER_INFO.sub('***@', reason(error))}")
+            self._report_lost(f"failed to connect to {self._server}: {_USER_INFO.sub('***@', reason(error))}")
             return
         answer = self._socket.response
         if answer and answer.headers.get("rollcall-key-revoked") == "true":
-            why = "the device's key was taken back"
+            why = "the device's key was revoked"
             self._report(Lost(self._id, why, CloseCode.UNAUTHENTICATED, is_final=True))
             self._socket.transport.abort()
             return
@@ -107,7 +108,7 @@ class Link:
         try:
             token = await asyncio.wait_for(self._token.get_async(), limits.TOKEN_TIMEOUT)
         except Exception as error:
-            raise ConnectionError(f"there is no token: {reason(error)}") from error
+            raise ConnectionError(f"failed to get a token: {reason(error)}") from error
         dial = partial(
             connect,
             url,
@@ -138,7 +139,7 @@ class Link:
             try:
                 message = await socket.recv()
                 if isinstance(message, str):
-                    raise MalformedFrame("a text message")
+                    raise MalformedFrame("unexpected text message")
                 slot, body = decode_frame(FROM_NODE, message)
             except ConnectionClosed as closed:
                 end = closed.rcvd
@@ -147,7 +148,7 @@ class Link:
                 return f"the connection to {self._server} was lost: {reason(closed.__cause__ or closed)}"
             except MalformedFrame as error:
                 socket.transport.abort()
-                return f"{self._server} sent no frame of the protocol: {error}"
+                return f"{self._server} sent a malformed frame: {error}"
             if body is not None:
                 self._report(Received(self._id, slot, body))
 
@@ -171,7 +172,7 @@ class Link:
             # The reader reports the lost connection.
             return
         except Exception as error:  # noqa: BLE001 the reader reports the lost connection, but not this cause
-            log_exception(f"cannot send a frame to {self._server}", error)
+            log_exception(f"failed to send a frame to {self._server}", error)
         finally:
             socket.transport.abort()
 

@@ -184,7 +184,7 @@ class Worker:
             try:
                 token = await asyncio.wait_for(self._token.get_async(), limits.TOKEN_TIMEOUT)
             except Exception as error:  # noqa: BLE001 the program's function may fail in any way
-                log.warning("no new token for %s: %s", self._core.session.device_id, reason(error))
+                log.warning("failed to renew the token of %s: %s", self._core.session.device_id, reason(error))
                 await asyncio.sleep(DIAL.pause(failures, RANDOM.random()))
                 continue
             link = self._links.get(connection)
@@ -197,14 +197,14 @@ class Worker:
         self.state = state
         device = self._core.session.device_id
         if isinstance(state, Connecting):
-            log.info("%s connects to %s", device, state.server)
+            log.info("%s is connecting to %s", device, state.server)
         elif isinstance(state, AttachedTo):
             log.info("%s is attached to node %s, epoch %d", device, state.node, state.epoch)
         elif isinstance(state, Waiting):
-            log.warning("%s is not connected: %s; next try in %.1f s", device, state.why, state.retry_in)
+            log.warning("%s is not connected: %s; retrying in %.1f s", device, state.why, state.retry_in)
         elif isinstance(state, RefusedBy):
             why = f"{state.code.name}: {state.message!r}"
-            log.warning("%s is refused: %s; next try in %.1f s", device, why, state.retry_in)
+            log.warning("%s was refused: %s; retrying in %.1f s", device, why, state.retry_in)
         elif isinstance(state, Stopped) and state.code is not None:
             log.error("%s has stopped: %s: %r", device, state.code.name, state.message)
         else:
