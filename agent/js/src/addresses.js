@@ -21,7 +21,7 @@ export function parseUrl(address) {
  */
 export function baseUrls(urls, schemes) {
   const addresses = listOf(urls).flatMap((url) => text('the address of a node', typeOf(url) === 'URL' ? String(url) : url).split(/,(?=\s*\w+:\/\/)/));
-  if (!addresses.length) throw new TypeError('no address of a node is given');
+  if (!addresses.length) throw new TypeError('at least one node address is required');
   return addresses.map((address) => {
     const url = parseUrl(address.trim());
     if (!url || !schemes.includes(url.protocol.slice(0, -1)) || url.username || url.password || url.search || url.hash || url.host.includes(',')) {

@@ -123,7 +123,7 @@ export function metadataOf(value) {
 export function deviceOf({ device, deviceId }) {
   const id = optional(name, 'device', device);
   const alias = optional(name, 'deviceId', deviceId);
-  if (id && alias && id !== alias) throw new TypeError(`device ${JSON.stringify(id)} and deviceId ${JSON.stringify(alias)} differ; give only one`);
+  if (id && alias && id !== alias) throw new TypeError(`device ${JSON.stringify(id)} and deviceId ${JSON.stringify(alias)} differ; pass only one`);
   return id ?? alias;
 }
 

@@ -21,14 +21,14 @@ export async function toPayload(value) {
   const type = typeOf(value);
   if (type === 'Blob' || type === 'File') {
     const contentType = String(value.type || 'application/octet-stream');
-    if (contentType.length > MEDIA_TYPE_BYTES) throw new TypeError(`a media type has at most ${MEDIA_TYPE_BYTES} bytes`);
+    if (contentType.length > MEDIA_TYPE_BYTES) throw new TypeError(`a media type must be at most ${MEDIA_TYPE_BYTES} bytes`);
     return { payload: copyOf(await value.arrayBuffer()), contentType };
   }
   if (type === 'ArrayBuffer' || type === 'SharedArrayBuffer' || ArrayBuffer.isView(value)) {
     return { payload: copyOf(value), contentType: 'application/octet-stream' };
   }
   const json = JSON.stringify(value, refuseLoss);
-  if (json === undefined) throw new TypeError(`a ${typeof value} has no JSON`);
+  if (json === undefined) throw new TypeError(`a ${typeof value} is not JSON-serializable`);
   return { payload: encoder.encode(json), contentType: 'application/json' };
 }
 
@@ -52,23 +52,23 @@ const PRESERVED = new Set(['Object', 'Array', 'String', 'Number', 'Boolean']);
  * @param {any} value
  */
 function refuseLoss(key, value) {
-  const problem = value === null && typeOf(this[key]) === 'Date' ? 'an invalid Date has no JSON' : lossOf(value);
+  const problem = value === null && typeOf(this[key]) === 'Date' ? 'an invalid Date is not JSON-serializable' : lossOf(value);
   if (problem) throw new TypeError(key ? `property ${JSON.stringify(key)}: ${problem}` : problem);
   return value;
 }
 
 /** @param {any} value */
 function lossOf(value) {
-  if (typeof value === 'number') return Number.isFinite(value) ? '' : `${value} has no JSON; send null or a string`;
-  if (typeof value === 'bigint') return 'a BigInt has no JSON; convert it with String() or Number()';
+  if (typeof value === 'number') return Number.isFinite(value) ? '' : `${value} is not JSON-serializable; send null or a string`;
+  if (typeof value === 'bigint') return 'a BigInt is not JSON-serializable; convert it with String() or Number()';
   if (typeof value !== 'object' || !value) return '';
   const type = typeOf(value);
   if (type === 'Number') return lossOf(Number(value));
-  if (type === 'Map') return 'a Map has no JSON; convert it with Object.fromEntries()';
-  if (type === 'Set') return 'a Set has no JSON; convert it with Array.from()';
-  if (type === 'Promise') return 'a Promise has no JSON; await it';
-  if (typeof value[Symbol.asyncIterator] === 'function' || typeof value.pipe === 'function') return 'a stream has no JSON; read it first';
-  return PRESERVED.has(type) || Object.keys(value).length ? '' : `an object of type ${type} has no JSON; convert it to plain data`;
+  if (type === 'Map') return 'a Map is not JSON-serializable; convert it with Object.fromEntries()';
+  if (type === 'Set') return 'a Set is not JSON-serializable; convert it with Array.from()';
+  if (type === 'Promise') return 'a Promise is not JSON-serializable; await it';
+  if (typeof value[Symbol.asyncIterator] === 'function' || typeof value.pipe === 'function') return 'a stream is not JSON-serializable; read it first';
+  return PRESERVED.has(type) || Object.keys(value).length ? '' : `an object of type ${type} is not JSON-serializable; convert it to plain data`;
 }
 
 /**

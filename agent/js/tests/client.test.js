@@ -99,9 +99,9 @@ test('an answer that no node gave leaves the outcome open', async (t) => {
   const proxy = await serve(t, (response) => response.writeHead(503).end('<h1>Service Unavailable</h1>'));
   const error = await failure(new Client(proxy.url).call('g', 'a'));
   assert.deepEqual([error.outcome, error.reason, proxy.requests.length], ['UNKNOWN', '', 1]);
-  assert.match(error.message, /answered HTTP 503, and is no node/);
+  assert.match(error.message, /unexpected HTTP 503 response from .*, not from a Rollcall node/);
   const website = await serve(t, (response) => response.writeHead(200).end('<h1>Welcome</h1>'));
-  assert.match((await failure(new Client(website.url).call('g', 'a'))).message, /is no node/);
+  assert.match((await failure(new Client(website.url).call('g', 'a'))).message, /is not a Rollcall node/);
 });
 
 test('a node that cannot be reached is passed over', async (t) => {
@@ -123,7 +123,7 @@ test('a node that cannot be reached is passed over', async (t) => {
   for (let call = 0; call < 2; call += 1) await client.call('g', 'a');
   assert.deepEqual([requests.length, dials], [6, 2], 'after a while it is tried again');
   const { outcome, message } = await failure(new Client(gone, options).call('g', 'a', undefined, { timeout: 300 }));
-  assert.deepEqual([outcome, message], ['NOT_EXECUTED', `no answer from ${gone}: connect ECONNREFUSED (NOT_EXECUTED)`]);
+  assert.deepEqual([outcome, message], ['NOT_EXECUTED', `no response from ${gone}: connect ECONNREFUSED (NOT_EXECUTED)`]);
 });
 
 test('a node that a browser cannot reach is passed over, too', async (t) => {
@@ -161,7 +161,7 @@ test('a call does not wait for its token for ever', async () => {
   const client = new Client('http://h:1', { token: () => new Promise(() => {}) });
   const late = await failure(client.call('g', 'a', undefined, { timeout: 10 }));
   assert.deepEqual([late.reason, late.outcome], ['DEADLINE', 'NOT_EXECUTED']);
-  assert.match(late.message, /before there was a token/);
+  assert.match(late.message, /while waiting for the token/);
   const given = await failure(client.call('g', 'a', undefined, { signal: AbortSignal.timeout(10) }));
   assert.deepEqual([given.reason, given.outcome], ['CANCELLED', 'NOT_EXECUTED']);
 });

@@ -81,7 +81,7 @@ test('a node that refuses says why, and is not asked again', async (t) => {
   await assert.rejects(client.events().ready(), { reason: 'NO_DEVICE' });
   assert.equal(requests.length, 2);
   const website = await serve(t, (response) => response.writeHead(200).end('<h1>Welcome</h1>\n'));
-  await assert.rejects(new Client(website.url).events().ready(), /is no node/);
+  await assert.rejects(new Client(website.url).events().ready(), /is not a Rollcall node/);
 });
 
 test('a watch shows commands as they change, and begins anew after a break', async (t) => {

@@ -81,7 +81,7 @@ withDevice('values are JSON, text or bytes', { ...plain, attached: { welcome: { 
   assert.deepEqual(await answer('nothing'), ['', '']);
   assert.deepEqual(await answer('picture'), ['<svg/>', 'image/svg+xml']);
   assert.equal(await answer('fail'), 'RangeError: no such room');
-  assert.match(await answer('odd'), /TypeError: a function has no JSON/);
+  assert.match(await answer('odd'), /TypeError: a function is not JSON-serializable/);
   assert.match(await answer('echo', '{', json), /SyntaxError/);
   const given = { requestId: 'r', group: 'g', metadata: { key: 'value' }, contentType: 'text/plain' };
   assert.deepEqual(JSON.parse((await answer('context', '', given))[0]), { ...given, action: 'context', aborted: false });
@@ -347,8 +347,8 @@ test('a token that cannot be fetched is asked for again', async (t) => {
   assert.match(line.headers['sec-websocket-protocol'], /rollcall\.bearer\.c2VjcmV0$/);
   // It is no refusal: a page whose network comes back does not wait for a minute.
   assert.deepEqual(states.map(({ name, code }) => [name, code]), Array(2).fill(['waiting', 'UNSPECIFIED']));
-  assert.match(states[0].why, /^there is no token: TypeError: Failed to fetch$/);
-  assert.match(states[1].why, /^there is no token: TypeError: token must be a string, not a value of type Object$/);
+  assert.match(states[0].why, /^failed to get a token: TypeError: Failed to fetch$/);
+  assert.match(states[1].why, /^failed to get a token: TypeError: token must be a string, not a value of type Object$/);
 });
 
 test('a token that never comes does not hold the device up for ever', async (t) => {
@@ -357,7 +357,7 @@ test('a token that never comes does not hold the device up for ever', async (t) 
   let asked = 0;
   const { device } = start(t, node.url, { token: () => ((asked += 1), new Promise(() => {})) });
   t.mock.timers.tick(60_000);
-  assert.match(device.state.why, /there is no token/);
+  assert.match(device.state.why, /failed to get a token/);
   t.mock.timers.tick(1_000);
   assert.equal(asked, 2);
 });

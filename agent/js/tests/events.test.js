@@ -56,10 +56,10 @@ test('events do not gather while the network is slow', async (t) => {
 test('an event that no node takes is a mistake of the program', async (t) => {
   const { device } = await attach(t);
   t.mock.method(console, 'error', () => {});
-  for (const topic of ['', 'rollcall.connected', 'é'.repeat(65)]) await assert.rejects(device.emit(topic), /is no topic for devices/);
+  for (const topic of ['', 'rollcall.connected', 'é'.repeat(65)]) await assert.rejects(device.emit(topic), /invalid topic/);
   await assert.rejects(device.emit('door', new Uint8Array(65_537)), /at most 65536 bytes/);
   const typed = (length) => new Blob(['<p>'], { type: `text/${'x'.repeat(length - 5)}` });
-  await assert.rejects(device.emit('door', typed(513)), /a media type has at most 512 bytes/);
+  await assert.rejects(device.emit('door', typed(513)), /a media type must be at most 512 bytes/);
   assert.equal(await device.emit('door', typed(512)), true);
   assert.equal(await device.emit('é'.repeat(64), new Uint8Array(65_536)), true);
 });

@@ -158,9 +158,9 @@ test('a value that JSON would silently lose is refused', async () => {
     new Map([[1, 2]]), new Set([1]), NaN, -Infinity, Object(NaN), new Date(NaN), 1n, /a/, new Error('a'), [1].values(), runInNewContext('new Map()'),
     Readable.from([1]),
   ];
-  for (const value of lost) await assert.rejects(toPayload(value), /has no JSON/);
+  for (const value of lost) await assert.rejects(toPayload(value), /is not JSON-serializable/);
   for (const value of [...lost, Promise.resolve(), new ArrayBuffer(1), new Blob([])]) {
-    await assert.rejects(toPayload([{ reading: value }]), /^TypeError: property "reading": .* has no JSON/);
+    await assert.rejects(toPayload([{ reading: value }]), /^TypeError: property "reading": .* is not JSON-serializable/);
   }
   const kept = { date: new Date(0), custom: Object.assign(new Map(), { toJSON: () => 1 }), empty: new (class {})(), absent: undefined };
   assert.equal(text((await toPayload(kept)).payload), '{"date":"1970-01-01T00:00:00.000Z","custom":1,"empty":{}}');

@@ -47,8 +47,8 @@ test('a handshake that fails says why', async () => {
     socket.onerror = (event) => (message = event.message);
     socket.onclose = ({ code }) => resolve([code, message]);
   });
-  assert.deepEqual(await why('/refused'), [1_006, 'the answer is HTTP 401']);
-  assert.deepEqual(await why('/'), [1_006, 'the answer is not that of a WebSocket']);
+  assert.deepEqual(await why('/refused'), [1_006, 'the server responded with HTTP 401']);
+  assert.deepEqual(await why('/'), [1_006, 'invalid WebSocket handshake response']);
   assert.deepEqual(await why('/gone'), [1_006, 'socket hang up']);
   server.close();
 });

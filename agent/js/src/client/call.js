@@ -62,17 +62,17 @@ async function answer(response, url) {
   const header = (/** @type {string} */ key) => decodeHeader(response.headers.get(`rollcall-${key}`) ?? '');
   const deviceId = header('device-id');
   // Check the request id, because a reply produced by a policy rule has no device id.
-  if (!response.headers.has('rollcall-request-id')) throw new CallError({ message: `${url} is no node`, outcome: 'UNKNOWN' });
+  if (!response.headers.has('rollcall-request-id')) throw new CallError({ message: `${url} is not a Rollcall node: the response has no request id`, outcome: 'UNKNOWN' });
   const contentType = response.headers.get('content-type') ?? '';
   const metadata = readMetadata(response.headers);
   const payload = await response.arrayBuffer().catch((cause) => {
-    throw new CallError({ message: `the reply was cut short: ${describe(cause)}`, reason: 'REPLY_LOST', outcome: 'EXECUTED', deviceId, cause });
+    throw new CallError({ message: `the reply was truncated: ${describe(cause)}`, reason: 'REPLY_LOST', outcome: 'EXECUTED', deviceId, cause });
   });
   try {
     const value = fromPayload(new Uint8Array(payload), contentType);
     return { value, contentType, metadata, deviceId, node: header('node'), requestId: header('request-id'), index: header('index') };
   } catch (cause) {
-    const message = `the reply is not what it says: ${describe(cause)}`;
+    const message = `failed to decode the reply: ${describe(cause)}`;
     throw new CallError({ message, outcome: 'EXECUTED', deviceId, payload: new Uint8Array(payload), cause });
   }
 }

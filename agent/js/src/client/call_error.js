@@ -56,9 +56,9 @@ export function ofTransport(url, error) {
   const cause = NO_TUNNEL.test(error?.cause?.cause?.message) ? error.cause.cause : error?.cause;
   const codes = [cause?.code, ...(cause?.errors ?? []).map((/** @type {any} */ one) => one.code)];
   const isUnreachable = codes.some((code) => NEVER_SENT.test(code)) || NO_TUNNEL.test(cause?.message);
-  const hint = globalThis.location ? '; the node may be down, or its setting allowed_origins lacks this page' : '';
+  const hint = globalThis.location ? '; the node may be down, or its allowed_origins setting may not include the origin of this page' : '';
   return new CallError({
-    message: `no answer from ${url}: ${cause?.message || cause?.code || error?.message || describe(error)}${hint}`,
+    message: `no response from ${url}: ${cause?.message || cause?.code || error?.message || describe(error)}${hint}`,
     outcome: isUnreachable ? 'NOT_EXECUTED' : 'UNKNOWN',
     code: 'unavailable',
     isUnreachable,
@@ -75,7 +75,7 @@ export async function ofCall(response, url) {
   const said = await wordsOf(response);
   if (said.outcome) return ofWords(said);
   if (!HEAD_TOO_LARGE.includes(response.status)) return ofStranger(response, url, 'UNKNOWN');
-  const message = `the metadata, labels or token are too large (HTTP ${response.status}); a call may have 64 items of metadata, 8 KiB in all`;
+  const message = `the metadata, labels or token are too large (HTTP ${response.status}); a call's metadata is limited to 64 items and 8 KiB in total`;
   return new CallError({ message, reason: 'INVALID_ARGUMENT', code: 'invalid_argument', outcome: 'NOT_EXECUTED' });
 }
 
@@ -106,7 +106,10 @@ export function ofWords({ message, reason, code, outcome, device_id: deviceId, n
  * @param {string} url
  * @param {Outcome} outcome
  */
-const ofStranger = ({ status }, url, outcome) => new CallError({ message: `${url} answered HTTP ${status}, and is no node`, outcome });
+const ofStranger = ({ status }, url, outcome) => new CallError({
+  message: `unexpected HTTP ${status} response from ${url}, not from a Rollcall node; check the address and any proxy`,
+  outcome,
+});
 
 /**
  * Parses the body as JSON, or returns an empty object.

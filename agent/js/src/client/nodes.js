@@ -152,7 +152,7 @@ export class Nodes {
       return await read(response, url);
     } catch (error) {
       if (signal?.aborted) return givenUp(signal, isSent);
-      if (!isSent && abort.signal.aborted) return late('NOT_EXECUTED', ' before there was a token');
+      if (!isSent && abort.signal.aborted) return late('NOT_EXECUTED', ' while waiting for the token');
       if (!isSent) return noToken(error);
       if (error instanceof CallError) return error;
       // Browsers do not report whether the node was reached, so prefer other nodes for a while.
@@ -194,7 +194,7 @@ export class Nodes {
 }
 
 /** @param {unknown} cause */
-const noToken = (cause) => new CallError({ message: `there is no token: ${describe(cause)}`, reason: 'UNAUTHENTICATED', outcome: 'NOT_EXECUTED', cause });
+const noToken = (cause) => new CallError({ message: `failed to get a token: ${describe(cause)}`, reason: 'UNAUTHENTICATED', outcome: 'NOT_EXECUTED', cause });
 
 /** @param {Outcome} outcome */
 const late = (outcome, where = '') => new CallError({ message: `the deadline passed${where}`, reason: 'DEADLINE', outcome });
@@ -206,5 +206,5 @@ const late = (outcome, where = '') => new CallError({ message: `the deadline pas
  */
 export function givenUp(signal, isSent) {
   const outcome = isSent ? 'UNKNOWN' : 'NOT_EXECUTED';
-  return new CallError({ message: 'the caller gave the call up', reason: 'CANCELLED', outcome, cause: signal.reason });
+  return new CallError({ message: 'the caller cancelled the request', reason: 'CANCELLED', outcome, cause: signal.reason });
 }

@@ -164,7 +164,7 @@ class Messages {
   /** Waits for the first message, which confirms that the node has accepted the stream. */
   async begin() {
     this.#first = await this.next();
-    if (!this.#first) throw new CallError({ message: `${this.#url} ended its answer at once`, outcome: 'UNKNOWN' });
+    if (!this.#first) throw new CallError({ message: `${this.#url} ended the stream before its first message`, outcome: 'UNKNOWN' });
   }
 
   /** Returns the next message, or undefined at the end of the stream. */
@@ -201,7 +201,7 @@ class Messages {
       if (typeof message !== 'object' || !message) throw new TypeError('a line is not a JSON object');
       return message;
     } catch (cause) {
-      throw new CallError({ message: `${this.#url} is no node`, outcome: 'NOT_EXECUTED', cause });
+      throw new CallError({ message: `${this.#url} is not a Rollcall node: the stream is malformed`, outcome: 'NOT_EXECUTED', cause });
     }
   }
 }

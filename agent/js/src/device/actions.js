@@ -23,7 +23,7 @@ export class Actions {
   constructor(source) {
     this.#source = source;
     for (const [name, handler] of entriesOf('actions', source)) this.#set(name, handler);
-    if (!this.#handlers.size && hasMethods(source)) warnOnce('actions has no functions of its own; the methods of a class do not become actions');
+    if (!this.#handlers.size && hasMethods(source)) warnOnce('the actions option has no own properties; class methods are not registered as actions');
   }
 
   get names() {
@@ -81,7 +81,7 @@ export class Actions {
     const checked = callback(`the action ${JSON.stringify(name)}`, handler);
     if (!this.#handlers.has(name)) {
       if (byteLength(name) > NAME_BYTES) throw new TypeError(`the name of the action ${JSON.stringify(name)} is longer than ${NAME_BYTES} bytes`);
-      if (this.#handlers.size >= ACTIONS) throw new TypeError(`a device has at most ${ACTIONS} actions; use "*" for more`);
+      if (this.#handlers.size >= ACTIONS) throw new TypeError(`a device can have at most ${ACTIONS} actions; use "*" for more`);
       this.version += 1;
     }
     this.#handlers.set(name, checked);

@@ -131,13 +131,13 @@ export class Calls {
     const pending = connection.calls.get(tag);
     // The call was refused or cancelled while this chunk was in transit.
     if (!pending) return;
-    if (!pending.arriving) throw new Error('a part came after the last one');
+    if (!pending.arriving) throw new Error('received a chunk after the end of its payload');
     const { call, assembly } = pending.arriving;
     const payload = assembly.push(data, last);
     if (!payload) return;
     pending.arriving = undefined;
     this.#credit.end(pending);
-    if (pending.deadline <= now()) return this.#refuse(pending, RefusedReason.EXPIRED, "the caller's time had run out");
+    if (pending.deadline <= now()) return this.#refuse(pending, RefusedReason.EXPIRED, 'the deadline passed before the handler started');
     this.#start(pending, { ...call, payload });
   }
 
@@ -220,10 +220,10 @@ export class Calls {
   #refusal({ action, epoch, remaining, payload, payloadBytes }, maxPayload, newestEpoch) {
     const bytes = Math.max(payloadBytes, payload.length);
     if (this.isStopping) return [RefusedReason.STOPPING, 'the device is stopping'];
-    if (epoch < newestEpoch) return [RefusedReason.STALE_EPOCH, `epoch ${epoch} is older than ${newestEpoch}, the newest held`];
-    if (action !== HEALTH_ACTION && !this.#actions.handler(action)) return [RefusedReason.ACTION_UNKNOWN, `no action ${JSON.stringify(action)} here`];
-    if (millis(remaining) === 0) return [RefusedReason.EXPIRED, "the caller's time had run out"];
-    if (bytes > maxPayload) return [RefusedReason.TOO_LARGE, `${bytes} bytes; at most ${maxPayload}`];
+    if (epoch < newestEpoch) return [RefusedReason.STALE_EPOCH, `stale epoch ${epoch}: the device's newest epoch is ${newestEpoch}`];
+    if (action !== HEALTH_ACTION && !this.#actions.handler(action)) return [RefusedReason.ACTION_UNKNOWN, `the device has no action ${JSON.stringify(action)}`];
+    if (millis(remaining) === 0) return [RefusedReason.EXPIRED, 'the deadline passed before the handler started'];
+    if (bytes > maxPayload) return [RefusedReason.TOO_LARGE, `the payload of ${bytes} bytes exceeds the limit of ${maxPayload}`];
     return undefined;
   }
 
@@ -363,7 +363,7 @@ export class Calls {
   #takePlace(pending) {
     pending.hasPlace = this.#busy < this.#capacity;
     if (pending.hasPlace) this.#busy += 1;
-    else this.#refuse(pending, RefusedReason.BUSY, `${this.#busy} calls run already`);
+    else this.#refuse(pending, RefusedReason.BUSY, `the device is at capacity with ${this.#busy} calls in progress`);
     return pending.hasPlace;
   }
 
@@ -392,7 +392,7 @@ export class Calls {
 
 /** @type {Record<'Conflict' | 'Crowded' | 'Lost', [reason: number, message: string]>} */
 const IDEMPOTENCY_REFUSALS = {
-  Conflict: [RefusedReason.REQUEST_ID_CONFLICT, 'the request id belongs to another action or payload'],
+  Conflict: [RefusedReason.REQUEST_ID_CONFLICT, 'the request id was already used with a different action or payload'],
   Crowded: [RefusedReason.BUSY, 'too many calls wait for the same execution'],
-  Lost: [RefusedReason.REPLY_LOST, 'the call ran before, and its result was given up'],
+  Lost: [RefusedReason.REPLY_LOST, 'the call already ran, and its result has been evicted'],
 };

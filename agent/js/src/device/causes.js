@@ -14,7 +14,7 @@ export function usualCauses(url, page = globalThis.location) {
   if (protocol === 'wss:') causes.push("the node's certificate is not trusted");
   if (protocol === 'ws:' && page.protocol === 'https:') causes.push('a page on https: may open only wss: addresses');
   if (LOCAL.test(hostname) && !LOCAL.test(page.hostname)) {
-    causes.push('the browser asks before a public page may connect to a local address');
+    causes.push('the browser requires permission for a public page to connect to a local address');
   }
-  return `. The browser does not say why; usual causes: ${causes.join('; ')}`;
+  return `. The browser does not report the reason; likely causes: ${causes.join('; ')}`;
 }

@@ -96,7 +96,7 @@ export class Connection {
       return this.drop({ message: unreachable(describe(error)) });
     }
     this.#socket = socket;
-    this.expect(timeout, unreachable('it does not answer'));
+    this.expect(timeout, unreachable('timed out'));
     socket.binaryType = 'arraybuffer';
     socket.onopen = () => {
       isOpen = true;
@@ -207,7 +207,7 @@ export class Connection {
     if (this.#isOver) return;
     if (this.attachedAt && !this.isSuperseded) this.queue.push({ slot: SLOT, detach: { reason: 'the device is stopping' } });
     this.#pump(Infinity);
-    this.expect(CLOSE_TIMEOUT, 'the connection did not end in time');
+    this.expect(CLOSE_TIMEOUT, 'timed out closing the connection');
     this.#useSocket(() => this.#socket?.close(1_000));
   }
 
@@ -228,7 +228,7 @@ export class Connection {
   /** Drops the connection if a heartbeat is overdue, which suggests that its network is gone. */
   dropIfLate() {
     const isLate = performance.now() - this.#heard > this.heartbeat * 1.25;
-    if (this.attachedAt && isLate) this.drop({ message: 'nothing was heard since the network has changed', isSilent: true });
+    if (this.attachedAt && isLate) this.drop({ message: 'a heartbeat is overdue after the page resumed or the network changed', isSilent: true });
   }
 
   /**
@@ -252,11 +252,11 @@ export class Connection {
     this.#isDoubted = false;
     if (this.queue.length > QUEUED_FRAMES) return this.drop({ message: `${this.url} keeps sending but does not read` });
     try {
-      if (typeof data === 'string') throw new Error('it sent a text message');
+      if (typeof data === 'string') throw new Error('unexpected text message');
       if (data.byteLength > MESSAGE_BYTES) throw new Error(`a message of ${data.byteLength} bytes is too large`);
       this.#owner.take(this, decode(AttachResponse, new Uint8Array(data)));
     } catch (error) {
-      this.drop({ message: `${this.url} broke the protocol: ${error instanceof Error ? error.message : error}` });
+      this.drop({ message: `${this.url} violated the protocol: ${error instanceof Error ? error.message : error}` });
     }
   }
 

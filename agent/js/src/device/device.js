@@ -101,7 +101,7 @@ export class Device {
   emit(topic, value) {
     const sent = this.#emit(topic, value);
     // Programs often ignore the promise, and an unhandled rejection would end a Node.js process.
-    sent.catch((error) => logError('an event was not sent', error));
+    sent.catch((error) => logError('failed to emit an event', error));
     return sent;
   }
 
@@ -111,9 +111,11 @@ export class Device {
    */
   async #emit(topic, value) {
     const name = text('topic', topic);
-    if (!name || byteLength(name) > TOPIC_BYTES || name.startsWith('rollcall.')) throw new TypeError(`${JSON.stringify(name)} is no topic for devices`);
+    if (!name || byteLength(name) > TOPIC_BYTES || name.startsWith('rollcall.')) {
+      throw new TypeError(`invalid topic ${JSON.stringify(name)}: must be 1 to ${TOPIC_BYTES} bytes and not start with "rollcall."`);
+    }
     const event = { name, ...(await toPayload(value)) };
-    if (event.payload.length > EVENT_BYTES) throw new TypeError(`an event has at most ${EVENT_BYTES} bytes`);
+    if (event.payload.length > EVENT_BYTES) throw new TypeError(`an event's payload must be at most ${EVENT_BYTES} bytes, not ${event.payload.length}`);
     const connection = [this.#current, ...this.#older].find((one) => one?.attachedAt && !one.isSuperseded);
     return !!connection?.emit(event);
   }
@@ -147,10 +149,10 @@ export class Device {
       lost: (from, fault) => this.#lost(from, fault),
     });
     this.#current = connection;
-    connection.expect(TOKEN_TIMEOUT, 'there is no token: the function that fetches it does not end');
+    connection.expect(TOKEN_TIMEOUT, 'failed to get a token: the token function timed out');
     const token = await fetchToken(this.#options.token).catch((error) => {
       // The network is usually the cause, so treat this like any lost connection and retry soon.
-      connection.drop({ message: `there is no token: ${describe(error)}` });
+      connection.drop({ message: `failed to get a token: ${describe(error)}` });
       return undefined;
     });
     connection.open(this.#options.WebSocket, token, this.#servers.timeout(connection.url));
@@ -276,7 +278,7 @@ export class Device {
    */
   #superseded(connection, { winnerEpoch, sameInstance }) {
     if (!sameInstance) {
-      const message = `another program or page is the device ${JSON.stringify(this.#options.id)} now (epoch ${winnerEpoch})`;
+      const message = `another process or page has attached as device ${JSON.stringify(this.#options.id)} (epoch ${winnerEpoch})`;
       return connection.drop({ code: SUPERSEDED, message });
     }
     connection.superseded();

@@ -15,8 +15,8 @@ export function readDeviceOptions(options, defaultWebSocket) {
   const { id, group, actions, token, labels, capacity = CAPACITY, namespace, onState, onError, WebSocket } = optionsOf('new Device()', options, KNOWN);
   const groups = listOf(group).map((one) => name('group', one));
   if (!groups.length) throw new TypeError('group must name at least one group');
-  if (!(Number.isInteger(capacity) && capacity > 0)) throw new TypeError('capacity is a whole number above 0');
-  if (!WebSocket && !defaultWebSocket) throw new TypeError('there is no WebSocket here: give one as the option WebSocket');
+  if (!(Number.isInteger(capacity) && capacity > 0)) throw new TypeError('capacity must be a positive integer');
+  if (!WebSocket && !defaultWebSocket) throw new TypeError('this runtime has no WebSocket; pass a class as the WebSocket option');
   checkTokenOption(token);
   return {
     id: name('id', id),

@@ -44,11 +44,11 @@ export class NodeWebSocket {
     const request = { method: 'GET', headers, upgrade: 'websocket', signal: this.#handshake.signal };
     send(url.replace(/^ws/, 'http'), request).then(({ status, headers: answer, body, socket }) => {
       if (this.readyState !== 0) return void (socket ?? body)?.destroy();
-      if (!socket) return this.#fail(`the answer is HTTP ${status}`);
+      if (!socket) return this.#fail(`the server responded with HTTP ${status}`);
       this.#socket = socket;
       const accepted = createHash('sha1').update(key + ACCEPT).digest('base64');
-      if (answer['sec-websocket-accept'] !== accepted) return this.#fail('the answer is not that of a WebSocket');
-      if (!protocols.includes(String(answer['sec-websocket-protocol']))) return this.#fail('the server speaks another protocol');
+      if (answer['sec-websocket-accept'] !== accepted) return this.#fail('invalid WebSocket handshake response');
+      if (!protocols.includes(String(answer['sec-websocket-protocol']))) return this.#fail('the server did not select a requested subprotocol');
       if (socket.destroyed) return this.#fail('the connection was lost during the handshake');
       this.#serve(socket);
     }).catch((error) => this.#fail(error?.message || error?.code || 'the request failed'));
@@ -68,7 +68,7 @@ export class NodeWebSocket {
    * @param {number} [code]
    */
   close(code) {
-    if (this.readyState === 0) return this.#fail('it was closed before it was open');
+    if (this.readyState === 0) return this.#fail('the connection was closed during the handshake');
     if (this.readyState > 1) return;
     this.readyState = 2;
     const said = Buffer.alloc(code ? 2 : 0);

@@ -89,7 +89,7 @@ export class FrameReader {
    */
   #join(first, payload) {
     const opcode = first & 15;
-    if (first & 0x70) throw new Error('an extension was not agreed on');
+    if (first & 0x70) throw new Error('a frame uses an extension that was not negotiated');
     const isFinal = first >= 0x80;
     if (opcode >= Opcode.CLOSE) {
       if (!isFinal || payload.length > CONTROL_BYTES) throw new Error('a control frame is fragmented or too large');

@@ -103,7 +103,7 @@ function varint(value) {
  */
 export function decode(of, bytes) {
   let at = 0;
-  const malformed = () => new Error('a message is malformed');
+  const malformed = () => new Error('malformed protobuf message');
   const number = () => {
     let value = 0n;
     for (let shift = 0n; shift < 70n && at < bytes.length; shift += 7n) {
