@@ -1,4 +1,4 @@
-//! Measures the log: durable appends of entries with 200 bytes, by batch size, with regular purges.
+//! Benchmarks durable appends of 200-byte entries at several batch sizes, with periodic purges.
 //!
 //! `cargo run --release -p rollcall-registry --example log_append [SECONDS [FOLDER]]`
 

@@ -1,5 +1,5 @@
-//! Random commands of every kind that the message `Command` of `storage/v1/log.proto` has: the tests
-//! need no list of them.
+//! Generates random commands of every kind from the descriptor of `Command` in
+//! `storage/v1/log.proto`, so that tests cover new commands automatically.
 
 use std::{collections::HashMap, sync::LazyLock};
 
@@ -14,15 +14,15 @@ use rollcall_proto::{FILE_DESCRIPTOR_SET, storage as proto};
 use rollcall_registry::{codec::command_from_proto, commands::Command, model::feature_level::FeatureLevel};
 
 const PACKAGE: &str = ".rollcall.storage.v1";
-/// A form of `batch`, which the registry writes itself.
+/// An alternative encoding of `batch` that the registry selects itself.
 const PACKED_BATCH: &str = "packed_batch";
 
 static DESCRIPTORS: LazyLock<Descriptors> = LazyLock::new(Descriptors::read);
 
-/// The messages and enums of the formats on disk, by their full names.
+/// The storage messages and enums, by fully qualified name.
 struct Descriptors {
     messages: HashMap<String, DescriptorProto>,
-    /// How many values each enum has. They are numbered from 0, which stands for none.
+    /// The number of values in each enum. Values are numbered from 0, which means unspecified.
     enums: HashMap<String, u64>,
 }
 
@@ -43,24 +43,24 @@ impl Descriptors {
     }
 }
 
-/// A command with a random value in each of its fields, as it is written to the log.
+/// Generates an encoded command with a random value in every field.
 pub(crate) fn any_message() -> impl Strategy<Value = proto::Command> {
     kinds(&[PACKED_BATCH]).prop_map(|(kind, seed)| written(&kind, seed, 0))
 }
 
-/// A command in which some fields may be absent.
+/// Generates a command in which some fields may be absent.
 pub(crate) fn any_command() -> impl Strategy<Value = Command> {
     any_command_except(&[])
 }
 
-/// A command of a kind that is not among these, by their names in the `.proto` file.
+/// Generates a command whose kind is not in `others`, which lists `.proto` field names.
 pub(crate) fn any_command_except(others: &[&str]) -> impl Strategy<Value = Command> + use<> {
     kinds(&[others, &[PACKED_BATCH]].concat()).prop_map(|(kind, seed)| {
-        // Some fields must be there.
+        // Omitting a required field makes decoding fail.
         let sparse = command_from_proto(written(&kind, seed, 10));
         let mut command = sparse.or_else(|_| command_from_proto(written(&kind, seed, 0))).unwrap();
         if let Command::RaiseLevel(raise) = &mut command {
-            // No snapshot of an unknown level can be read.
+            // A snapshot with an unsupported level could not be restored.
             raise.level.0 %= FeatureLevel::NEWEST.0 + 1;
         }
         command
@@ -85,8 +85,8 @@ struct Writer {
 }
 
 impl Writer {
-    /// Writes the fields of a message, and one of each `oneof`. `item` is the message's position in
-    /// a list.
+    /// Encodes a message with all of its fields and one variant of each `oneof`. `item` is the
+    /// message's position in a repeated field.
     fn message(&mut self, name: &str, item: u8) -> Vec<u8> {
         let message = DESCRIPTORS.message(name);
         let chosen: Vec<u32> = message.oneof_decl.iter().map(|_| self.rng.random()).collect();
@@ -139,22 +139,22 @@ impl Writer {
         bytes.extend(content);
     }
 
-    /// Not 0, which stands for an absent field. Often small, so that commands name the same nodes.
+    /// Never 0, which means absent. Often small, so that commands refer to the same nodes.
     fn number(&mut self) -> u64 {
         if self.rng.random_ratio(3, 4) { self.rng.random_range(1..5) } else { self.rng.random() }
     }
 
-    /// The texts of a list are sorted, as the registry writes them.
+    /// Strings in a repeated field are generated in sorted order, as the registry writes them.
     fn text(&mut self, item: u8) -> String {
         let rest: String =
             (0..*[0, 0, 12].choose(&mut self.rng).unwrap()).map(|_| self.rng.random::<char>()).collect();
         format!("{}{rest}", char::from(b'a' + item))
     }
 
-    /// Ids, or else hashes and keys.
+    /// Generates an id, hash or key, depending on the field name.
     fn bytes(&mut self, name: &str) -> Vec<u8> {
         match name {
-            // Field 1000 of a message, a number.
+            // An unknown varint field with number 1000.
             "other_fields" => vec![0xc0, 0x3e, 7],
             id if id.ends_with("_id") => self.rng.random::<[u8; 16]>().into(),
             _ => self.rng.random::<[u8; 32]>().into(),

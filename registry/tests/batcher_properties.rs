@@ -1,12 +1,12 @@
-//! Properties of the batcher's core with the real replicated state: lost, late and repeated
-//! proposals, expired leases, snapshots.
+//! Property tests of the batcher's core against the real state machine, with lost, late and
+//! duplicate proposals, lapsed leases and snapshots.
 
 mod harness;
 
 use harness::{Harness, NODES};
 use proptest::{collection::vec, prelude::*};
 
-/// A step of a run. `pick` chooses a proposal, modulo their number.
+/// One step of a test run. `pick` selects a proposal, modulo the number of proposals.
 #[derive(Debug, Clone)]
 enum Step {
     Open {
@@ -19,7 +19,7 @@ enum Step {
         device: u8,
         waits: bool,
     },
-    /// Commits a proposal. With `keep`, it may be committed again.
+    /// Commits a proposal. If `keep` is set, it can be committed again.
     Commit {
         pick: usize,
         keep: bool,

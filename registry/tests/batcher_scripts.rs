@@ -1,5 +1,5 @@
-//! Golden scripts of the batcher's core, in `src/batcher/testscripts`. The input `new` begins with
-//! a new batcher.
+//! Runs the golden scripts for the batcher's core in `src/batcher/testscripts`. The input `new`
+//! resets the batcher.
 
 mod runner;
 

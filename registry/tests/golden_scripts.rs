@@ -1,12 +1,13 @@
-//! Golden scripts: blocks of inputs, `---`, and the outputs that they must give.
+//! The harness for golden scripts, which consist of blocks of inputs, `---`, and the expected
+//! outputs.
 //!
-//! `UPDATE_GOLDEN=1 cargo test -p rollcall-registry --test registry scripts` writes the
-//! current outputs into the scripts. Read the difference before you commit it.
+//! `UPDATE_GOLDEN=1 cargo test -p rollcall-registry --test registry scripts` rewrites the scripts
+//! with the actual outputs. Review the diff before committing it.
 
 use std::{env, fs, path::Path};
 
-/// Checks all scripts in a folder of this package. `new_runner` is called for each script, and its
-/// result for each block of inputs.
+/// Checks all scripts in a directory of this package. `new_runner` is called once per script, and
+/// the runner that it returns once per block of inputs.
 pub(crate) fn check<R: FnMut(&str) -> String>(folder: &str, new_runner: impl Fn() -> R) {
     let folder = Path::new(env!("CARGO_MANIFEST_DIR")).join(folder);
     let mut scripts: Vec<_> = fs::read_dir(folder).unwrap().map(|entry| entry.unwrap().path()).collect();
@@ -24,7 +25,7 @@ pub(crate) fn check<R: FnMut(&str) -> String>(folder: &str, new_runner: impl Fn(
     }
 }
 
-/// The script with its current outputs. Blocks of comments have none.
+/// Returns the script with its actual outputs. Blocks that contain only comments have no output.
 fn with_outputs(script: &str, mut run: impl FnMut(&str) -> String) -> String {
     let mut written = String::new();
     for block in script.trim_end().split("\n\n") {

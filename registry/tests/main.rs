@@ -1,5 +1,5 @@
-//! Tests of the replicated state, the batcher, the storage, and whole registries in one process.
-//! They are one program, because linking another one takes as long as running it.
+//! Tests of the state machine, the batcher, the storage and in-process clusters. They share one
+//! binary, because linking a test binary takes as long as running it.
 
 #![allow(clippy::unwrap_used, clippy::expect_used, clippy::panic, reason = "a test fails by panicking")]
 

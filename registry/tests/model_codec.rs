@@ -1,5 +1,4 @@
-//! The encodings of commands and snapshots: everything written can be read back, and no bytes make
-//! a reader panic.
+//! Tests that commands and snapshots round-trip, and that no input makes a decoder panic.
 
 use std::sync::Arc;
 
@@ -50,7 +49,7 @@ fn profile() -> impl Strategy<Value = Profile> {
     )
 }
 
-/// A snapshot after these commands.
+/// Returns the snapshot after applying `commands`.
 fn snapshot_of(commands: &[Command]) -> Vec<u8> {
     let mut state = State::new();
     for (index, command) in (1..).zip(commands) {
@@ -61,7 +60,7 @@ fn snapshot_of(commands: &[Command]) -> Vec<u8> {
     bytes
 }
 
-/// A cluster with a node that is up and holds devices.
+/// Returns the commands that create a cluster with one live node that holds devices.
 fn running_cluster() -> Vec<Command> {
     let member = FoundingMember {
         node: NodeId(1),
@@ -144,8 +143,7 @@ proptest! {
 
     #[test]
     fn no_command_and_no_bytes_make_apply_panic(commands in vec(any_command(), 0..20)) {
-        // With extreme numbers and names, refused or not, the state can still be written and read
-        // back.
+        // Even after extreme numbers and names, whether rejected or not, the state must round-trip.
         let mut all = running_cluster();
         all.extend(commands);
         let bytes = snapshot_of(&all);

@@ -1,5 +1,6 @@
-//! Bytes that released versions have written to logs and snapshots. They must be read for ever, so
-//! nothing here is ever changed: a new format gets a new fixture.
+//! Compatibility tests with bytes that released versions wrote to logs and snapshots.
+//!
+//! These must remain readable forever. Never change a fixture; add a new one for a new format.
 
 use std::{sync::Arc, time::Duration};
 
@@ -26,27 +27,25 @@ use rollcall_registry::{
     },
 };
 
-/// The log of a small cluster: founding, NodeUp, a batch of two opens, a close and an update,
-/// AdmitNode, NodeDown.
+/// The log of a small cluster: `FoundCluster`, `NodeUp`, a batch with two opens, a close and an
+/// update, `AdmitNode` and `NodeDown`.
 const LOG_WITHOUT_RECORDS: &str = include_str!("fixtures/log_without_records.hex");
 /// The snapshot after those entries.
 const SNAPSHOT_WITHOUT_RECORDS: &str = include_str!("fixtures/snapshot_without_records.hex");
-/// Each command about records, and a batch with its time in the encoding of the first feature
-/// level.
+/// Every command that affects records, and a timestamped batch in the level 0 encoding.
 const LOG_WITH_RECORDS: &str = include_str!("fixtures/log_with_records.hex");
-/// A packed batch: opens in two namespaces, one of them conditional, an update and a close.
+/// A packed batch with opens in two namespaces (one of them conditional), an update and a close.
 const PACKED_BATCH: &str = include_str!("fixtures/packed_batch.hex");
-/// The snapshot after the first log, then this one.
+/// The snapshot after `LOG_WITHOUT_RECORDS` followed by `LOG_WITH_RECORDS`.
 const SNAPSHOT_WITH_RECORDS: &str = include_str!("fixtures/snapshot_with_records.hex");
 
-/// A group's policy. The command and the record have the same fields.
+/// A group policy. The command and the record have the same fields.
 const GROUP_POLICY: &str = "0a0764656661756c7412047369676e18882720e0d403";
-/// The text of access rules, as a field of the command. It has another number in the record.
+/// The text of access rules as a field of the command. The record uses a different field number.
 const ACCESS_RULES: &str = "2a0578203d2031";
-/// A raised feature level: NodeUp and AdmitNode with levels, RaiseLevel, and the snapshot after
-/// them.
+/// `NodeUp` and `AdmitNode` with feature levels, `RaiseLevel`, and the resulting snapshot.
 const RAISED_LEVEL: &str = include_str!("fixtures/raised_level.hex");
-/// Each change of device commands, and the records of commands that were sent.
+/// Every kind of device command change, and the records of commands that have been sent.
 const DEVICE_COMMANDS: &str = include_str!("fixtures/device_commands.hex");
 
 fn bytes(hex: &str) -> Vec<u8> {

@@ -1,5 +1,5 @@
-//! Devices that change their ids: ids that were used once take no memory and no space in snapshots
-//! after they have expired. Until then, a snapshot has them in order.
+//! Tests for devices that keep changing their ids. Expired ids must take no memory or snapshot
+//! space, and until they expire, snapshots list them in order.
 
 use std::{env, fs, process, sync::Arc};
 
@@ -25,7 +25,7 @@ use rollcall_registry::{
 
 use crate::child_process;
 
-/// The variable that tells the child process how many waves to play.
+/// The environment variable that passes the number of waves to the child process.
 const WAVES: &str = "ROLLCALL_TEST_WAVES";
 const PER_WAVE: u64 = 10_000;
 const PER_ENTRY: u64 = 500;
@@ -69,7 +69,7 @@ impl Churn {
         self.apply(Command::Batch(Batch { node, incarnation, number, changes, at: UnixMillis(at) }))
     }
 
-    /// New devices attach and leave; an hour later their records have expired.
+    /// Attaches and disconnects new devices, then expires their records an hour later.
     fn wave(&mut self, wave: u64) {
         let ids: Vec<DeviceKey> =
             (0..PER_WAVE).map(|number| DeviceKey::new("", &format!("phone-{wave:08}-{number:08}"))).collect();
@@ -104,7 +104,7 @@ impl Churn {
 }
 
 fn open(device: &DeviceKey) -> SessionChange {
-    // Every device has a label of its own: its profile must be freed, too.
+    // Give every device a unique label, to check that its profile is freed too.
     let labels = [("serial", device.device.as_str())];
     let open = OpenSession {
         instance: InstanceId(7),
@@ -116,14 +116,14 @@ fn open(device: &DeviceKey) -> SessionChange {
     SessionChange { device: device.clone(), kind: ChangeKind::Open(open) }
 }
 
-/// The resident memory of this process, assuming pages of 4 KiB. With larger pages growth only
-/// looks smaller.
+/// Returns the resident memory of this process, assuming 4 KiB pages. Larger pages only make growth
+/// appear smaller.
 fn resident_bytes() -> usize {
     let statm = fs::read_to_string("/proc/self/statm").unwrap();
     statm.split_whitespace().nth(1).unwrap().parse::<usize>().unwrap() * 4_096
 }
 
-/// In a process of its own: the memory that other tests take must not count.
+/// Runs in a child process, so that the memory of other tests is not counted.
 fn leave_nothing_behind(waves: u64) {
     let mut child = process::Command::new(env::current_exe().unwrap());
     child.args(child_process::arguments("model_many_ids::child_plays_waves")).env(WAVES, waves.to_string());

@@ -1,4 +1,4 @@
-//! Properties of the state after random logs.
+//! Property tests that apply random logs to the state machine.
 
 #[path = "model_world/steps.rs"]
 mod steps;
@@ -68,7 +68,7 @@ proptest! {
         }
         let refused = whole.step(&Step::Batch { node: 1, changes: changes.clone() });
         let refused = refused_positions(&refused.unwrap()).unwrap();
-        // A node that gathers a batch only knows the epochs from before it.
+        // A node that builds a batch can only refer to epochs from earlier entries.
         let changes: Vec<_> = changes.iter().map(|change| single.change(change)).collect();
         let mut refused_singly = Vec::new();
         for (position, change) in (0_u32..).zip(changes) {
@@ -106,7 +106,7 @@ proptest! {
         for step in &more {
             world.step(step);
         }
-        // Entries that are applied after a snapshot was taken do not change it.
+        // Entries applied after a snapshot was taken must not affect it.
         let mut later = Vec::new();
         view.write(&mut later).unwrap();
         prop_assert_eq!(bytes, later);
@@ -119,7 +119,7 @@ proptest! {
         for step in steps.iter().filter(|step| !matches!(step, Step::Restore | Step::Blank)) {
             world.step(step);
         }
-        // One replica applies all entries, another one starts from a snapshot in the middle.
+        // One replica applies all entries, while the other starts from an intermediate snapshot.
         let (mut straight, mut rejoined) = (State::new(), State::new());
         for (at, (index, command)) in world.log.iter().enumerate() {
             let command = command_from_proto(command_to_proto(command, FeatureLevel::NEWEST)).unwrap();
@@ -152,7 +152,7 @@ proptest! {
     }
 }
 
-/// Compares all look-ups.
+/// Asserts that all lookups return the same results on both states.
 fn assert_same_answers(one: &State, other: &State) {
     let (one, other) = (one.view(), other.view());
     assert_eq!((one.counts(), one.registration_policy()), (other.counts(), other.registration_policy()));

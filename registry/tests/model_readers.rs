@@ -1,4 +1,4 @@
-//! Concurrent readers: they see each row as one entry left it, and the applied index never runs
+//! Tests that concurrent readers see each row atomically, and that the applied index never runs
 //! ahead of the rows.
 
 use std::{
@@ -56,7 +56,7 @@ fn readers_see_whole_rows_and_never_an_index_ahead_of_them() {
     assert!(views.iter().all(|(digest, view)| view.digest() == *digest));
 }
 
-/// A cluster of one node that is up.
+/// Returns a cluster with one live node.
 fn founded() -> State {
     let mut state = State::new();
     let node = NodeId(1);
@@ -84,7 +84,7 @@ fn connected_devices_are_seen_as_one_entry_left_them() {
     let mut state = founded();
     (3..3 + CONNECTED).for_each(|index| drop(state.apply(LogIndex(index), &swap(index, false))));
     let done = Arc::new(AtomicBool::new(false));
-    // A group's devices are found by its index, others among all rows.
+    // Cover both paths: the group index, and the scan of all rows.
     let readers = [Some("sign"), None].map(|group| {
         let (view, done) = (state.view(), Arc::clone(&done));
         thread::spawn(move || look(&view, group, &done))
@@ -149,7 +149,7 @@ fn batches_of_look_ups_do_not_starve_the_writer() {
     let readers: Vec<_> = (0..2)
         .map(|_| {
             let (view, done) = (state.view(), Arc::clone(&done));
-            // Each reader locks the shard of the last device again and again.
+            // Each reader repeatedly locks the shard of the last device.
             let ids: Vec<String> = (0..64).map(|number| format!("d{}", 3 + number % 5)).collect();
             thread::spawn(move || {
                 while !done.load(Ordering::Acquire) {
@@ -165,14 +165,14 @@ fn batches_of_look_ups_do_not_starve_the_writer() {
     readers.into_iter().for_each(|reader| reader.join().unwrap());
 }
 
-/// The entry at `index` opens the device of that number, and closes the one that has been connected
-/// longest.
+/// Returns the entry at `index`, which opens the device with that number and optionally closes the
+/// oldest session.
 fn swap(index: u64, close: bool) -> Command {
     let Command::Batch(mut batch) = open(index) else { panic!("no batch") };
     batch.changes[0].device = DeviceKey::new("", &format!("d{index}"));
     if close {
         let former = index - CONNECTED;
-        // The session that was opened at this position of its batch.
+        // The session was opened at position 0 of its batch.
         let epoch = Epoch::new(0, LogIndex(former), 0);
         let device = DeviceKey::new("", &format!("d{former}"));
         batch.changes.push(SessionChange { device, kind: ChangeKind::Close(epoch) });
@@ -197,7 +197,7 @@ fn look(view: &RegistryView, group: Option<&str>, done: &AtomicBool) -> usize {
     looks
 }
 
-/// Opens the device with as much capacity as the entry's index.
+/// Opens the device with a capacity equal to the entry's index.
 fn open(index: u64) -> Command {
     let profile = Profile::new(["sign"], [("site", "hz1")], ["echo"], index as u32);
     let open = OpenSession {

@@ -1,8 +1,8 @@
-//! Golden scripts of the model: `src/model/testscripts/*.txt` hold blocks of inputs, `---` and what
-//! they must give.
+//! Runs the golden scripts for the state machine. Each file in `src/model/testscripts` contains
+//! blocks of inputs, `---`, and the expected outputs.
 //!
-//! `UPDATE_GOLDEN=1 cargo test -p rollcall-registry --test registry model_scripts`
-//! writes down what they give now; read the difference before you commit it.
+//! `UPDATE_GOLDEN=1 cargo test -p rollcall-registry --test registry model_scripts` rewrites the
+//! scripts with the actual outputs. Review the diff before committing it.
 
 #[path = "model_script/input.rs"]
 mod input;
@@ -33,7 +33,7 @@ fn every_script_gives_what_it_says() {
     }
 }
 
-/// The script with the outputs that its inputs give now.
+/// Returns the script with its actual outputs.
 fn run(script: &str) -> String {
     let mut runner = Runner::new();
     let mut written = String::new();

@@ -1,5 +1,5 @@
-//! The size of a node's data is bounded, for large entries as well as for devices that come only
-//! once.
+//! Tests that a node's disk usage stays bounded with large entries and with devices that connect
+//! only once.
 
 use std::{sync::Arc, time::Duration};
 
@@ -13,15 +13,15 @@ use rollcall_registry::{
 use crate::cluster::{Node, NodeSetup, device, folder_bytes, open_session, setups, start, wait_until};
 
 const MIB: u64 = 1024 * 1024;
-/// The log is counted in steps, at each end.
+/// The log size estimate can be off by one step at each end.
 const MARKS: u64 = 2 * MIB;
-/// The additional bytes that sled may need for the same content, because it writes whole segments
-/// and never returns them.
+/// Extra bytes that sled may use for the same contents, because it allocates whole segments and
+/// never releases them.
 const SEGMENTS: u64 = 4 * MIB;
-/// The size of sled's files in relation to their content while all of it is replaced repeatedly.
+/// sled's space amplification while its contents are repeatedly replaced.
 const TIMES_CONTENT: u64 = 6;
 
-/// A session with a unique profile of about this size.
+/// Returns a session with a unique profile of about `bytes`.
 fn large_session(attach_number: u64, bytes: usize) -> OpenSession {
     let (serial, ballast) = (attach_number.to_string(), "x".repeat(bytes));
     let labels = [("serial", serial.as_str()), ("ballast", ballast.as_str())];
@@ -43,8 +43,7 @@ async fn a_log_of_few_large_entries_stays_within_its_limit() {
     let node = start_alone(&setup).await;
     let most = bounds.snapshot_every_bytes + bounds.keep_bytes + MARKS;
     let mut number = 0;
-    // Ten times as many bytes as the limit, in fewer entries than those that trigger a snapshot by
-    // their number.
+    // Write ten times the byte limit, in too few entries to trigger a snapshot by count.
     for _ in 0..40 {
         for _ in 0..20 {
             number += 1;
@@ -87,7 +86,7 @@ async fn devices_that_connect_only_once_leave_folder_and_snapshots_as_small_as_b
         }
         after.push((folder_bytes(&setup.dir.join("snapshots")), folder_bytes(&setup.dir)));
     }
-    // Indexes and epochs take a byte more now and then.
+    // Encoded indexes and epochs occasionally grow by a byte.
     let (snapshot, _) = after[0];
     assert!(after.iter().all(|(bytes, _)| bytes.abs_diff(snapshot) <= 32), "{after:?}");
     node.stop().await;

@@ -1,5 +1,5 @@
-//! Clusters of registries in one process, each with a listener on loopback and a folder of its own:
-//! bootstrap, joining, commits through any node, and restarts.
+//! Tests of in-process clusters on loopback: bootstrap, joining, commits through any node, and
+//! restarts.
 
 use std::collections::BTreeSet;
 
@@ -150,7 +150,7 @@ async fn nodes_with_new_addresses_find_each_other_by_their_join_lists() {
     stop_all(nodes).await;
 }
 
-/// Repeats the request while the leader is busy with another change or is being replaced.
+/// Retries while another change is in progress or the leader is changing.
 async fn release_vote(through: &Node, name: &str) -> Result<(), MembershipError> {
     let change = MembershipChange::ReleaseVote(name.to_owned());
     let released = async {

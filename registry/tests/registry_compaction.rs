@@ -1,5 +1,5 @@
-//! Logs that are compacted under load stay small, also if a node is down or slow. Nodes that miss
-//! entries get a snapshot.
+//! Tests that logs stay small under load, even if a node is down or slow, and that lagging nodes
+//! receive a snapshot.
 
 use std::{
     sync::{
@@ -17,7 +17,7 @@ use crate::cluster::{
     stop_all, wait_until,
 };
 
-/// Opens and closes sessions of several devices until it is stopped.
+/// A workload that opens and closes sessions of several devices until stopped.
 struct Load {
     stop: Arc<AtomicBool>,
     tasks: Vec<JoinHandle<u64>>,
@@ -30,7 +30,7 @@ impl Load {
         Self { tasks: churns.map(tokio::spawn).collect(), stop }
     }
 
-    /// Stops the load. Returns the number of changes.
+    /// Stops the workload and returns the number of changes.
     async fn stop(mut self) -> u64 {
         self.stop.store(true, Ordering::SeqCst);
         let mut changes = 0;
@@ -42,7 +42,7 @@ impl Load {
 }
 
 impl Drop for Load {
-    /// Stops the load if a test fails.
+    /// Stops the workload if a test fails.
     fn drop(&mut self) {
         self.stop.store(true, Ordering::SeqCst);
     }
@@ -57,7 +57,7 @@ async fn churn(registry: Registry, number: u64, stop: Arc<AtomicBool>) -> u64 {
                 registry.close(phone, opened.epoch);
                 changes += 1;
             }
-            // An error may come at once, and thousands of attempts a second would disturb the test.
+            // Back off, because errors can be immediate and a busy loop would disturb the test.
             Err(_) => tokio::time::sleep(Duration::from_millis(20)).await,
         }
     }
@@ -68,7 +68,7 @@ fn snapshots(setup: &NodeSetup) -> usize {
     std::fs::read_dir(setup.dir.join("snapshots")).unwrap().count()
 }
 
-/// Waits until these nodes have applied this number of further entries, and compacts their logs.
+/// Waits until `nodes` have applied `entries` more entries, then compacts their logs.
 async fn grow_and_compact(nodes: &[Node], entries: u64) {
     let grown = LogIndex(nodes[0].registry.view().applied_index().0 + entries);
     for node in nodes {
@@ -83,7 +83,7 @@ async fn wait_equal(nodes: &[Node]) {
         node.wait_applied(last.index).await;
         assert_eq!(node.holder(&device("last")), Some((nodes[0].id(), last.epoch)));
     }
-    // Sessions of the load may be closed after that.
+    // The workload's last closes may still be in flight.
     let counts = |node: &Node| node.registry.view().counts();
     wait_until("all nodes have the same state", || {
         nodes.iter().all(|node| counts(node) == counts(&nodes[0]))
@@ -158,7 +158,7 @@ async fn a_log_that_is_compacted_repeatedly_does_not_grow() {
         sizes.push(folder_bytes(&setup.dir));
     }
     load.stop().await;
-    // If nothing was removed, the last size would be six times the first.
+    // Without compaction, the last size would be six times the first.
     assert!(sizes[5] <= sizes[0] * 2 + 4 * 1024 * 1024, "{sizes:?}");
     assert_eq!(snapshots(setup), 1, "older snapshots are not removed");
     stop_all(nodes).await;

@@ -1,5 +1,5 @@
-//! Clusters whose nodes are killed, paused or stopped: leases, registration, and commits during a
-//! change of the leader.
+//! Tests with killed, paused and stopped nodes: leases, registration, and commits during a leader
+//! change.
 
 use std::{
     collections::{BTreeMap, BTreeSet},
@@ -63,7 +63,7 @@ async fn a_paused_node_loses_its_lease_and_registers_again() {
     stop_all(nodes).await;
 }
 
-/// Opens sessions until it is stopped. Returns the acknowledged ones.
+/// Opens sessions until `stop` is set, and returns the acknowledged ones.
 async fn keep_opening(registry: Registry, stop: Arc<AtomicBool>) -> BTreeMap<String, Epoch> {
     let mut acknowledged = BTreeMap::new();
     let mut number = 0;
@@ -77,7 +77,7 @@ async fn keep_opening(registry: Registry, stop: Arc<AtomicBool>) -> BTreeMap<Str
     acknowledged
 }
 
-/// All sessions that a watch reports as opened until an index. Fails if a device is reported twice.
+/// Collects the opens that a watch reports up to index `end`. Panics if a device is reported twice.
 async fn opens_until(watch: &mut Watch, end: LogIndex) -> BTreeMap<String, Epoch> {
     let mut seen = BTreeMap::new();
     loop {

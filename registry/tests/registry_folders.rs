@@ -1,5 +1,5 @@
-//! Data folders that a node must not use: the folder of another node, or an empty one for a name
-//! that the cluster knows.
+//! Tests that a node rejects another node's data directory, or an empty one if the cluster already
+//! has its name.
 
 use rollcall_registry::{
     StartError,
@@ -27,11 +27,11 @@ async fn a_founder_that_lost_its_disk_does_not_bootstrap_again() {
     let setups = setups(root.path(), &["n1", "n2", "n3"]);
     stop_all(cluster(&setups).await).await;
 
-    // The node with the lowest name, which would bootstrap a new cluster.
+    // Wipe the node with the lowest name, which would be the one to found a new cluster.
     std::fs::remove_dir_all(root.path().join("n1")).unwrap();
     let mut others = vec![serve(&setups[1], &setups, 3).await, serve(&setups[2], &setups, 3).await];
     let mut wiped = start(&setups[0], &setups, 3).await;
-    // The others start later, after several rounds of the wiped node's questions.
+    // Start the others only after the wiped node has polled several times.
     tokio::time::sleep(3 * JOIN_EVERY).await;
     others.iter_mut().for_each(crate::cluster::Node::join);
     for node in &mut others {

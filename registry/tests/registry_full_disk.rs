@@ -1,4 +1,4 @@
-//! The result of a change is true although the disk became full meanwhile.
+//! Tests that the reported result of a change is accurate even if the disk fills up meanwhile.
 
 use rollcall_registry::{
     AdminError, ChangeError, Registrar,
@@ -11,8 +11,8 @@ use crate::{
     small_disk::SmallDisk,
 };
 
-/// Creates a record or opens a session. On failure, returns true if the change certainly has no
-/// effect.
+/// Creates a record or opens a session. The error is `true` if the change is known not to have been
+/// applied.
 async fn change(node: &Node, number: usize, name: &str) -> Result<(), bool> {
     if number.is_multiple_of(2) {
         let put = PutDevice {

@@ -1,4 +1,4 @@
-//! Clusters with compacted logs: new nodes, restarts and watches.
+//! Tests of joins, restarts and watches in clusters with compacted logs.
 
 use bytes::Bytes;
 use rollcall_proto::{
@@ -62,7 +62,7 @@ async fn a_node_that_restarts_from_a_snapshot_knows_where_its_history_begins() {
     let cluster = node.registry.status().cluster_id.unwrap();
     node.stop().await;
 
-    // No peer answers it: it has only its own folder.
+    // No peer is running, so the node can only use its own data directory.
     let mut node = start(setup, alone, 1).await;
     node.wait_applied(compacted).await;
     node.wait_joined().await;
@@ -77,7 +77,7 @@ async fn a_node_that_restarts_from_a_snapshot_knows_where_its_history_begins() {
     node.stop().await;
 }
 
-/// Sends a snapshot with this head and body as the leader does. Returns the receiver's error.
+/// Sends a snapshot as a leader would, and returns the receiver's error.
 async fn send_snapshot(
     setup: &NodeSetup,
     node: &Node,

@@ -1,14 +1,15 @@
-//! A small file system, which a test can fill.
+//! A small file system that a test can fill.
 
 use std::{fs, io::Write, path::Path, process::Command};
 
 use crate::child_process::report_not_run;
 
-/// A file system of 8 MiB. Unmounted when dropped.
+/// An 8 MiB file system, unmounted on drop.
 pub(crate) struct SmallDisk(tempfile::TempDir);
 
 impl SmallDisk {
-    /// Returns `None` and reports that if the process may not mount a file system.
+    /// Mounts the file system. If the process lacks permission, reports the test as not run and
+    /// returns `None`.
     pub(crate) fn mount() -> Option<Self> {
         let folder = tempfile::tempdir().unwrap();
         let mount = Command::new("mount")
@@ -26,7 +27,7 @@ impl SmallDisk {
         self.0.path()
     }
 
-    /// Fills it until this number of pages is free.
+    /// Fills the file system until only `free_pages` are left.
     pub(crate) fn fill(&self, free_pages: usize) {
         let mut ballast = fs::File::create(self.0.path().join("ballast")).unwrap();
         let mut pages = 0;

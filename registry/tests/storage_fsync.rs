@@ -1,5 +1,5 @@
-//! An acknowledged write is on disk: a trace of the log's system calls shows an fdatasync that
-//! began after the request and ended before the acknowledgement.
+//! Verifies durability with a system call trace: every acknowledged write must have an `fdatasync`
+//! that started after the request and finished before the acknowledgement.
 
 use std::{
     collections::HashMap,
@@ -44,7 +44,7 @@ async fn write_to_the_log(folder: &Path) {
     log.close().await.unwrap();
 }
 
-/// Writes without a sync, which the check must find.
+/// Writes without syncing, to prove that the check detects it.
 fn write_without_sync(folder: &Path) {
     let mut file = fs::File::create(folder.join("db")).unwrap();
     file.sync_data().unwrap();
@@ -64,7 +64,7 @@ fn child_writes() {
     }
 }
 
-/// The system calls of a writer, or `None` if tracing is not possible here.
+/// Returns the system call trace of a writer, or `None` if tracing is unavailable.
 fn trace(writer: &str) -> Option<String> {
     let folder = tempfile::tempdir().unwrap();
     let trace = folder.path().join("trace");
@@ -101,7 +101,7 @@ fn trace(writer: &str) -> Option<String> {
     Some(fs::read_to_string(trace).unwrap())
 }
 
-/// The lines of the trace in which a sync of the log's file began and ended.
+/// The trace lines on which a sync of the log file started and finished.
 struct Sync {
     begun: usize,
     ended: usize,
@@ -128,8 +128,8 @@ fn syncs(trace: &str) -> Vec<Sync> {
     syncs
 }
 
-/// The lines in which an event was reported, by its number. If another call interrupts the write,
-/// the line of its beginning counts.
+/// Maps the number of each reported `event` to its trace line. If the write was interrupted by
+/// another call, the line on which it started is used.
 fn reported(trace: &str, event: &str) -> HashMap<u64, usize> {
     let heard = |(line, text): (usize, &str)| {
         let (_, rest) = text.split_once(&format!("\"{event} "))?;
@@ -138,7 +138,8 @@ fn reported(trace: &str, event: &str) -> HashMap<u64, usize> {
     trace.lines().enumerate().filter(|(_, text)| text.contains("write(1<")).filter_map(heard).collect()
 }
 
-/// The number of acknowledged writes, or the first one that was not synced before.
+/// Returns the number of acknowledged writes, or the first one that was acknowledged without a
+/// sync.
 fn check(trace: &str) -> Result<usize, u64> {
     let (requested, acknowledged, syncs) =
         (reported(trace, "requested"), reported(trace, "acknowledged"), syncs(trace));

@@ -1,6 +1,8 @@
-//! After its disk was full, a log acknowledges nothing more, and keeps all acknowledged entries. A
-//! child process with a limit on the size of files stands for the full disk. Restarts are tested on
-//! a small file system.
+//! Tests that a log stops acknowledging writes once its disk is full, and keeps all acknowledged
+//! entries.
+//!
+//! A child process with a file size limit simulates the full disk. Restarts are tested on a small
+//! file system.
 
 use std::{
     env,
@@ -55,7 +57,7 @@ fn child_writes_until_the_disk_is_full() {
 }
 
 fn run_with_full_disk(folder: &Path) -> Output {
-    // With SIGXFSZ ignored, a write beyond the limit fails as on a full disk.
+    // With `SIGXFSZ` ignored, a write beyond the limit fails as it would on a full disk.
     let program = env::current_exe().unwrap();
     Command::new("sh")
         .args(["-c", "trap '' XFSZ; ulimit -f 6000; exec \"$0\" \"$@\""])
@@ -98,7 +100,7 @@ async fn a_log_that_was_opened_on_a_full_disk_is_complete_once_there_is_space() 
         log.close().await.unwrap();
         drop(log);
         disk.fill(free_pages);
-        // As if a supervisor restarts the node.
+        // Simulate a supervisor restarting the node.
         for _ in 0..3 {
             match SledLog::open(&dir) {
                 Ok(log) => drop(log.close().await),

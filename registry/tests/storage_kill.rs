@@ -1,5 +1,4 @@
-//! A log that is killed under write load keeps all acknowledged entries. The load runs in a child
-//! process.
+//! Tests that a log keeps all acknowledged entries when its process is killed under write load.
 
 use std::{
     env,
@@ -22,7 +21,7 @@ fn entry(index: u64) -> StoredEntry {
     StoredEntry { log_id: StoredLogId { term: 1, leader: 1, index }, bytes: content.into() }
 }
 
-/// Appends, votes, purges and truncates until it is killed, and reports what is acknowledged.
+/// Appends, votes, purges and truncates until killed, reporting each acknowledgement to the parent.
 #[tokio::main(flavor = "multi_thread", worker_threads = 2)]
 async fn write_until_killed(folder: &Path) {
     let log = SledLog::open(&DataDir::open(folder, "n1").unwrap()).unwrap();
@@ -47,7 +46,8 @@ async fn write_until_killed(folder: &Path) {
             log.purge(upto).await.unwrap();
         }
         if round.is_multiple_of(50) {
-            // The vote waits for all appends, so that they are reported before the truncation.
+            // The vote completes after all pending appends, so they are reported before the
+            // truncation.
             log.save_vote(log.vote().unwrap()).await.unwrap();
             report("truncating", last - 40);
             log.truncate_after(Some(entry(last - 40).log_id)).await.unwrap();
@@ -85,7 +85,7 @@ fn spawn(folder: &Path) -> Child {
         .unwrap()
 }
 
-/// Kills the load after a while. Returns its reports.
+/// Runs the workload in a child process, kills it after `after`, and returns its reports.
 fn run_and_kill(folder: &Path, after: Duration) -> Reported {
     let mut child = spawn(folder);
     let mut lines = BufReader::new(child.stdout.take().unwrap()).lines();

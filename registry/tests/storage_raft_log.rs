@@ -1,5 +1,5 @@
-//! What openraft's own suite for log stores does not test: limits of reads, many entries, and
-//! restarts.
+//! Tests for behaviour that openraft's log store suite does not cover: read limits, large numbers
+//! of entries, and restarts.
 
 use std::{ops::Range, path::Path};
 
@@ -32,7 +32,7 @@ fn small(index: u64) -> Entry {
     Entry { log_id: log_id(index), payload: EntryPayload::Normal(Command::NodeDown(down).into()) }
 }
 
-/// About 100 KB.
+/// Returns an entry of about 100 KB.
 fn large(index: u64) -> Entry {
     let member = |id: u64| Member { name: format!("{id:050}"), peer_addr: format!("{index:050}") };
     let members = (1..=900).map(|id| (id, member(id))).collect::<std::collections::BTreeMap<u64, Member>>();

@@ -1,4 +1,4 @@
-//! openraft's own suite for log stores, with both backends.
+//! Runs openraft's log store test suite against both backends.
 
 use std::{io, sync::Arc};
 
@@ -22,7 +22,7 @@ use tempfile::TempDir;
 
 type SuiteError = StorageError<TypeConfig>;
 
-/// A state machine that remembers only the last applied entry.
+/// A state machine that tracks only the last applied entry.
 #[derive(Debug, Clone, Default)]
 struct Progress {
     state: Arc<Mutex<State>>,

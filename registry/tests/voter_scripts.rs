@@ -1,6 +1,7 @@
-//! Golden scripts about who votes, in `src/membership/testscripts`. Each block is a cluster: members
-//! as `id@zone`, or `id@` without a zone. All are well, and the leader promotes learners and
-//! exchanges votes until nothing changes.
+//! Runs the golden scripts for voter selection in `src/membership/testscripts`.
+//!
+//! Each block describes a cluster of healthy members, written `id@zone`, or `id@` without a zone.
+//! The leader promotes learners and exchanges voters until nothing changes.
 
 use std::fmt::Write;
 
@@ -16,7 +17,7 @@ use rollcall_registry::{
 
 use crate::golden_scripts;
 
-/// More changes than any of the scripts needs.
+/// An upper bound on the changes in any script, to detect endless loops.
 const ENDLESS: usize = 20;
 
 #[test]
@@ -71,7 +72,8 @@ impl Cluster {
         written + "it never ends\n"
     }
 
-    /// The learner that the leader promotes once all of them were fit for long enough.
+    /// Returns the learner that the leader promotes once all learners have been ready for long
+    /// enough.
     fn promoted(&self) -> Option<NodeId> {
         let learner = |member: &ZonedMember| Learner {
             id: member.id,

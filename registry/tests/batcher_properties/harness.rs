@@ -1,4 +1,5 @@
-//! The batchers of several nodes over one log. Nodes apply entries late, and proposals take time.
+//! Simulates the batchers of several nodes that share one log, with delayed proposals and delayed
+//! applies.
 
 use std::{collections::BTreeMap, sync::Arc};
 
@@ -44,7 +45,7 @@ pub(crate) struct Harness {
     registrations: BTreeMap<u64, u64>,
     proposals: Vec<Arc<Command>>,
     now: BootInstant,
-    /// The requested changes, by ticket. An open has its ticket as instance.
+    /// The requested changes, by ticket. An open uses its ticket as its instance id.
     requested: BTreeMap<u64, SessionChange>,
     completed: BTreeMap<u64, Completion>,
 }
@@ -106,7 +107,7 @@ impl Harness {
         self.submit(node, SessionChange { device: device(number), kind: ChangeKind::Open(open) }, timeout_ms);
     }
 
-    /// Closes the device's session, or one that never existed.
+    /// Closes the device's session, or a nonexistent one.
     pub(crate) fn close(&mut self, node: u64, number: u8, waits: bool) {
         let device = device(number);
         let epoch = self.session(&device).map_or(Epoch(BASE), |(_, epoch)| epoch);
@@ -150,7 +151,7 @@ impl Harness {
         }
     }
 
-    /// Ends the node's current proposal with a result that may be wrong.
+    /// Ends the node's current proposal. The reported result does not have to be accurate.
     pub(crate) fn end_proposal(&mut self, node: u64, committed: bool) {
         let node = self.nodes.get_mut(&node).unwrap();
         if let Some(number) = node.running.take() {
@@ -198,7 +199,7 @@ impl Harness {
         }
     }
 
-    /// Passes an event to a node's batcher, as the node's observer of its own log does.
+    /// Passes an event to a node's batcher, as `LocalObserver` does.
     fn observe(&mut self, id: u64, event: &Event) {
         let node = self.nodes.get_mut(&id).unwrap();
         let mut effects = Vec::new();
@@ -277,7 +278,7 @@ impl Harness {
         assert!(proposed <= 1, "two proposals at once");
     }
 
-    /// Registers all nodes, and commits and applies all proposals, until no change is pending.
+    /// Registers all nodes, then commits and applies proposals until no change is pending.
     pub(crate) fn settle(&mut self) {
         for id in 1..=NODES {
             if !self.state.view().node(NodeId(id)).unwrap().up {
@@ -321,7 +322,7 @@ impl Harness {
         let completed = events(at..=at).any(|event| {
             matches!(event, Event::Closed { device: which, session, .. } if which == device && session.epoch == epoch)
         });
-        // If the session had ended with its node before, there is no event.
+        // There is no close event if the session had already ended with its node.
         let holder = events(LogIndex(0)..=at).find_map(|event| match event {
             Event::Opened { session, .. } if session.epoch == epoch => {
                 Some((session.node, session.incarnation))
@@ -336,7 +337,7 @@ impl Harness {
         completed || was_void()
     }
 
-    /// Checks that no change took effect twice, and that all results agree with the log.
+    /// Checks that no change took effect twice and that every result is consistent with the log.
     pub(crate) fn check_history(&self) {
         for (&ticket, change) in &self.requested {
             let opened = match change.kind {

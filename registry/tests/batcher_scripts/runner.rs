@@ -1,4 +1,4 @@
-//! Runs the inputs of a script with one batcher, and prints its effects.
+//! Feeds a script's inputs to a batcher and prints its effects.
 
 use std::{fmt::Write, sync::Arc};
 

@@ -1,5 +1,5 @@
-//! Registries in one process, each on a runtime of its own, so that a test can kill or pause a node
-//! like a process.
+//! An in-process cluster. Each registry has its own runtime, so a test can kill or pause a node as
+//! if it were a process.
 
 mod slow_proxy;
 
@@ -30,22 +30,22 @@ use tonic::transport::server::TcpIncoming;
 
 pub(crate) use slow_proxy::SlowProxy;
 
-/// The time after which a test gives up waiting.
+/// The timeout for conditions that a test waits for.
 pub(crate) const TIMEOUT: Duration = Duration::from_secs(20);
 
 #[derive(Clone)]
 pub(crate) struct NodeSetup {
     pub(crate) name: String,
-    /// The address that it advertises.
+    /// The advertised address.
     pub(crate) addr: SocketAddr,
-    /// The address on which it listens.
     pub(crate) listen_addr: SocketAddr,
     pub(crate) dir: PathBuf,
     pub(crate) log_bounds: LogBounds,
 }
 
 pub(crate) fn setups(root: &Path, names: &[&str]) -> Vec<NodeSetup> {
-    // A loopback address of their own, so that nobody else takes the ports while they are free.
+    // Use a dedicated loopback address, so that no other test takes the ports while they are
+    // unbound.
     static NEXT: AtomicU8 = AtomicU8::new(2);
     let [.., high, low] = std::process::id().to_be_bytes();
     let own = Ipv4Addr::new(127, high.max(1), low, NEXT.fetch_add(1, Ordering::Relaxed));
@@ -68,14 +68,14 @@ pub(crate) struct Node {
     runtime: Runtime,
 }
 
-/// Starts a node, and does not wait until it has joined.
+/// Starts a node without waiting for it to join.
 pub(crate) async fn start(setup: &NodeSetup, join: &[NodeSetup], expect: usize) -> Node {
     let mut node = serve(setup, join, expect).await;
     node.join();
     node
 }
 
-/// Starts a node that answers its peers, but does not join yet.
+/// Starts a node that serves its peers but does not join yet.
 pub(crate) async fn serve(setup: &NodeSetup, join: &[NodeSetup], expect: usize) -> Node {
     let runtime = tokio::runtime::Builder::new_multi_thread().worker_threads(1).enable_all().build().unwrap();
     let config = config(setup, join, expect);
@@ -92,7 +92,7 @@ pub(crate) async fn serve(setup: &NodeSetup, join: &[NodeSetup], expect: usize) 
     Node { registry, joining, runtime }
 }
 
-/// Opens the folder of a node without starting a server.
+/// Opens a node's data directory without starting a server.
 pub(crate) async fn open_folder(setup: &NodeSetup) -> Result<Registry, StartError> {
     start_when_free(config(setup, std::slice::from_ref(setup), 1)).await
 }
@@ -116,8 +116,7 @@ fn config(setup: &NodeSetup, join: &[NodeSetup], expect: usize) -> RegistryConfi
     }
 }
 
-/// Waits until the node's former registry has released the folder, which takes a moment in the same
-/// process.
+/// Starts a registry once its predecessor in this process has released the data directory.
 async fn start_when_free(config: RegistryConfig) -> Result<Registry, StartError> {
     let started = async {
         loop {
@@ -143,7 +142,7 @@ impl Node {
         joined.expect("the node did not join in time").unwrap().unwrap();
     }
 
-    /// The error with which joining ended.
+    /// Waits for the join to fail and returns the error.
     pub(crate) async fn join_error(&mut self) -> String {
         let joined = tokio::time::timeout(TIMEOUT, &mut self.joining).await;
         joined.expect("the node is still trying to join").unwrap().unwrap_err().to_string()
@@ -164,13 +163,13 @@ impl Node {
         }
     }
 
-    /// Compacts its log behind a new snapshot.
+    /// Builds a snapshot and purges the log behind it.
     pub(crate) async fn compact(&self) -> LogIndex {
         let compacted = tokio::time::timeout(TIMEOUT, self.registry.compact_log()).await;
         compacted.expect("the log was not compacted in time").unwrap()
     }
 
-    /// True if the changes after this entry are only in a snapshot, not in its log.
+    /// Returns whether the changes after `index` are only available from a snapshot.
     pub(crate) fn has_snapshot_beyond(&self, index: LogIndex) -> bool {
         let cluster = self.registry.status().cluster_id.unwrap();
         let begins = Cursor { cluster, index, position: u32::MAX };
@@ -186,7 +185,7 @@ impl Node {
         self.kill();
     }
 
-    /// Ends all its tasks at once, as if the process was killed.
+    /// Aborts all of the node's tasks, simulating a killed process.
     pub(crate) fn kill(self) {
         self.runtime.shutdown_background();
     }
@@ -194,16 +193,16 @@ impl Node {
     /// Pauses the node until the returned sender is dropped.
     pub(crate) fn freeze(&self) -> mpsc::Sender<()> {
         let (thaw, thawed) = mpsc::channel::<()>();
-        // Blocks the runtime's only thread. Dropping the sender ends it with an error.
+        // Block the runtime's only thread until dropping the sender makes `recv` fail.
         self.runtime.spawn(async move { thawed.recv().unwrap_or_default() });
         thaw
     }
 }
 
-/// Starts a cluster of these nodes, and waits until all have joined.
+/// Starts a cluster and waits until all nodes have joined.
 pub(crate) async fn cluster(setups: &[NodeSetup]) -> Vec<Node> {
     let mut nodes = Vec::new();
-    // In reverse order, because the cluster must form in any order.
+    // Start in reverse order, because the cluster must form regardless of start order.
     for setup in setups.iter().rev() {
         nodes.insert(0, start(setup, setups, setups.len()).await);
     }
@@ -242,13 +241,13 @@ pub(crate) async fn wait_until(what: &str, mut holds: impl FnMut() -> bool) {
     assert!(tokio::time::timeout(TIMEOUT, held).await.is_ok(), "timed out waiting until {what}");
 }
 
-/// The size of all files in a folder.
+/// Returns the total size of the files in a directory.
 pub(crate) fn folder_bytes(folder: &Path) -> u64 {
     let entries = std::fs::read_dir(folder).unwrap().map(|entry| entry.unwrap());
     let bytes = entries.map(|entry| match entry.metadata() {
         Ok(found) if found.is_dir() => folder_bytes(&entry.path()),
         Ok(found) => found.len(),
-        // It was removed meanwhile.
+        // The file was deleted concurrently.
         Err(_) => 0,
     });
     bytes.sum()

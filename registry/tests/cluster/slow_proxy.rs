@@ -1,4 +1,4 @@
-//! A TCP proxy before a node, which can be slowed down.
+//! A TCP proxy in front of a node that can be throttled.
 
 use std::{
     net::SocketAddr,
@@ -16,8 +16,8 @@ use tokio::{
 
 use super::NodeSetup;
 
-/// The bytes that a slow proxy forwards at once, and the pause after them: about ten small entries
-/// a second, with their responses.
+/// The bytes that a throttled proxy forwards per step, and the delay between steps. This allows
+/// about ten small entries per second, including responses.
 const SLOW_BYTES: usize = 100;
 const SLOW_PAUSE: Duration = Duration::from_millis(50);
 
@@ -27,8 +27,7 @@ pub(crate) struct SlowProxy {
 }
 
 impl SlowProxy {
-    /// Starts a proxy before a node, which must not be running, and advertises the proxy's address
-    /// instead of the node's.
+    /// Starts a proxy in front of a stopped node, and makes the node advertise the proxy's address.
     pub(crate) async fn before(setup: &mut NodeSetup) -> Self {
         let listener = TcpListener::bind("127.0.0.1:0").await.unwrap();
         setup.addr = listener.local_addr().unwrap();

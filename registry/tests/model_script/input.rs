@@ -1,4 +1,4 @@
-//! Parses the inputs of the scripts: a word, then arguments, some of them `key=value`.
+//! Parses script inputs: a keyword followed by positional and `key=value` arguments.
 
 use std::{str::FromStr, sync::Arc, time::Duration};
 
@@ -34,7 +34,7 @@ impl<'a> Line<'a> {
         self.0.split_whitespace().filter(|word| !word.contains('='))
     }
 
-    /// All values of a key, in order.
+    /// Returns all values of `key`, in order.
     pub(crate) fn all(self, key: &'a str) -> impl Iterator<Item = &'a str> {
         let value = move |word: &'a str| word.split_once('=').filter(|(k, _)| *k == key).map(|(_, v)| v);
         self.0.split_whitespace().filter_map(value)
@@ -49,7 +49,7 @@ impl<'a> Line<'a> {
         self.word(at).parse().unwrap_or_else(|_| panic!("{:?}: word {at} is no number", self.0))
     }
 
-    /// `key=node:incarnation`, each.
+    /// Parses each `key=node:incarnation`.
     pub(crate) fn lives(self, key: &'a str) -> impl Iterator<Item = (NodeId, Incarnation)> {
         self.all(key).map(|life| {
             let (node, incarnation) = life.split_once(':').unwrap();
@@ -57,7 +57,7 @@ impl<'a> Line<'a> {
         })
     }
 
-    /// `label=key:value`, each.
+    /// Parses each `label=key:value`.
     pub(crate) fn labels(self) -> Vec<(&'a str, &'a str)> {
         self.all("label").map(|label| label.split_once(':').unwrap()).collect()
     }
@@ -67,7 +67,7 @@ impl<'a> Line<'a> {
         Arc::new(Profile::new(groups, self.labels(), actions, self.number("capacity", 1)))
     }
 
-    /// `group=` and `label=` without a value remove what is assigned.
+    /// `group=` or `label=` without a value clears the assignment.
     pub(crate) fn put(self, expect: Expect) -> Command {
         let given = |key| self.all(key).next().is_some();
         let groups = || canonical_names(self.all("group").filter(|group| !group.is_empty()));
@@ -82,7 +82,7 @@ impl<'a> Line<'a> {
         })
     }
 
-    /// `group=` names the authorized groups; `change` is the line below.
+    /// `group=` lists the authorized groups, and `change` is the following line.
     pub(crate) fn in_groups(self, change: Line<'_>, base: u64) -> Command {
         let device = device(change.word(1));
         let change = match (change.word(0), change.put(change.expect()), change.invite()) {
@@ -112,14 +112,16 @@ impl<'a> Line<'a> {
         Command::SetPolicy(SetPolicy { registration, record_ttl })
     }
 
-    /// `if=` the stored etag, or `new`; `etag=` the new one; `text=` the rules.
+    /// `if=` is the expected etag or `new`, `etag=` is the new etag, and `text=` contains the
+    /// rules.
     pub(crate) fn access_rules(self) -> Command {
         let expect = if self.words().any(|word| word == "new") { Expect::NoRecord } else { self.expect() };
         let text = self.all("text").next().unwrap_or_default().into();
         Command::SetAccessRules(SetAccessRules { expect, new_etag: Etag(self.number("etag", 0)), text })
     }
 
-    /// A device or a prefix of ids; `token=` and `until=` are numbers, `t=` is the clock.
+    /// Takes a device id or prefix. `token=` and `until=` are numbers, and `t=` is the current
+    /// time.
     pub(crate) fn invite(self) -> Command {
         let DeviceKey { namespace, device } = device(self.word(1));
         let groups = self.all("group").map(Into::into).collect();
@@ -128,7 +130,7 @@ impl<'a> Line<'a> {
         Command::InviteDevice(InviteDevice { token: self.token(), invitation, at: self.clock() })
     }
 
-    /// A device; `token=` and `key=` are numbers.
+    /// Takes a device id. `token=` and `key=` are numbers.
     pub(crate) fn enrol(self) -> Command {
         Command::EnrolDevice(EnrolDevice {
             token: self.token(),
@@ -138,7 +140,7 @@ impl<'a> Line<'a> {
         })
     }
 
-    /// A device's key, or `token=`.
+    /// Takes a device id or `token=`.
     pub(crate) fn revoke(self) -> Command {
         Command::RevokeEnrolment(match self.words().nth(1) {
             Some(name) => RevokeEnrolment::Device(device(name)),
@@ -154,7 +156,7 @@ impl<'a> Line<'a> {
         UnixMillis(self.number("t", 0))
     }
 
-    /// `default=` and `max=` in milliseconds.
+    /// `default=` and `max=` are in milliseconds.
     pub(crate) fn group_policy(self) -> Command {
         let timeout = |key| self.all(key).next().map(|ms| Duration::from_millis(ms.parse().unwrap()));
         let policy = GroupPolicy::with_timeouts(timeout("default"), timeout("max"));
@@ -167,13 +169,13 @@ impl<'a> Line<'a> {
         })
     }
 
-    /// A row, indented below its sweep.
+    /// Parses a row, which is indented below its sweep.
     pub(crate) fn swept(self, base: u64) -> (DeviceKey, Epoch) {
         (device(self.word(0)), epoch(base, self.word(1)))
     }
 
-    /// A change of device commands, indented below its entry. The ids of commands and attempts are
-    /// written as epochs are.
+    /// Parses a device command change, which is indented below its entry. Command and attempt ids
+    /// use the same notation as epochs.
     pub(crate) fn command_change(self, base: u64) -> DeviceCommandChange {
         let id = |key| self.all(key).next().map_or(0, |text| epoch(base, text).0);
         let bytes = |key| self.all(key).next().map(|text| Bytes::copy_from_slice(text.as_bytes()));
@@ -228,7 +230,7 @@ impl<'a> Line<'a> {
         }
     }
 
-    /// A change of a session, indented below its batch.
+    /// Parses a session change, which is indented below its batch.
     pub(crate) fn change(self, base: u64) -> SessionChange {
         let epoch = || epoch(base, self.word(2));
         let kind = match self.word(0) {
@@ -247,18 +249,18 @@ impl<'a> Line<'a> {
     }
 }
 
-/// `id` or `namespace/id`.
+/// Parses `id` or `namespace/id`.
 pub(crate) fn device(text: &str) -> DeviceKey {
     let (namespace, device) = text.split_once('/').unwrap_or(("", text));
     DeviceKey::new(namespace, device)
 }
 
-/// `name` or `namespace/name`.
+/// Parses `name` or `namespace/name`.
 pub(crate) fn group(text: &str) -> (&str, &str) {
     text.split_once('/').unwrap_or(("default", text))
 }
 
-/// `index.position`.
+/// Parses `index.position`.
 pub(crate) fn epoch(base: u64, text: &str) -> Epoch {
     let (index, position) = text.split_once('.').unwrap_or_else(|| panic!("{text:?} is no epoch"));
     Epoch::new(base, LogIndex(index.parse().unwrap()), position.parse().unwrap())

@@ -1,4 +1,4 @@
-//! Prints the results of the scripts' inputs, a short line for each.
+//! Formats the results of script inputs, one short line each.
 
 use rollcall_registry::model::{
     device_command::{DeviceCommand, DeviceCommandResult},
@@ -12,7 +12,7 @@ use rollcall_registry::model::{
 };
 use rollcall_registry::view::{DeviceView, EnrolmentEntry, ExpiredRows, NodeView, Route, SessionView};
 
-/// `index.position`, or 0 for none.
+/// Formats an epoch as `index.position`, or 0 for none.
 pub(crate) fn epoch(base: u64, epoch: Epoch) -> String {
     match epoch.0.checked_sub(base) {
         None | Some(0) => epoch.to_string(),

@@ -1,4 +1,4 @@
-//! Applies the inputs of a script to a state, and checks all invariants after each.
+//! Applies a script's inputs to a state and checks all invariants after each.
 
 use rollcall_registry::{
     commands::{
@@ -172,7 +172,7 @@ impl Runner {
         written
     }
 
-    /// Replaces the state by the one that its own snapshot restores.
+    /// Replaces the state with one restored from its own snapshot.
     fn restore(&mut self) -> String {
         let mut bytes = Vec::new();
         self.state.snapshot().write(&mut bytes).unwrap();

@@ -1,4 +1,4 @@
-//! Random steps, from which the tests make commands when epochs and numbers are known.
+//! Random abstract steps, which become commands once the actual epochs and numbers are known.
 
 use proptest::{collection::vec, prelude::*};
 use rollcall_registry::commands::Command;
@@ -8,7 +8,8 @@ use crate::any_command::any_command_except;
 pub(crate) const NODES: u64 = 3;
 pub(crate) const DEVICES: u8 = 5;
 
-/// Kinds of commands that only do something if they know the state: each has a step.
+/// The command kinds that need valid references to the state to have an effect. Each has a
+/// dedicated step.
 const OWN_STEPS: [&str; 18] = [
     "found_cluster",
     "admit_node",
@@ -30,7 +31,7 @@ const OWN_STEPS: [&str; 18] = [
     "change_device_commands",
 ];
 
-/// A step of a test.
+/// One step of a test run.
 #[derive(Debug, Clone)]
 pub(crate) enum Step {
     Up {
@@ -74,9 +75,9 @@ pub(crate) enum Step {
     Policy {
         known: Option<bool>,
     },
-    /// A leader compares the levels that the members support.
+    /// The leader checks which level the members support.
     JudgeLevel,
-    /// The level is raised by an earlier comparison.
+    /// Raises the level based on an earlier check.
     RaiseLevel,
     AccessRules {
         expect: Expecting,
@@ -88,7 +89,7 @@ pub(crate) enum Step {
         default_ms: u64,
         max_ms: u64,
     },
-    /// There is a token for each device and one for any, each valid for a while.
+    /// Stores a token with limited validity. There is one token per device and one wildcard token.
     Invite {
         device: Option<u8>,
     },
@@ -105,18 +106,18 @@ pub(crate) enum Step {
         at: u64,
     },
     Sweep,
-    /// A change of one of the device commands so far, or new ones.
+    /// Creates device commands or changes an existing one.
     DeviceCommand {
         change: CommandStep,
         number: usize,
     },
-    /// Any command of a kind that has no step here.
+    /// A random command of a kind that has no dedicated step.
     Other(Command),
     Blank,
     Restore,
 }
 
-/// What an administrator expects to be stored.
+/// The precondition of an administrative change.
 #[derive(Debug, Clone, Copy)]
 pub(crate) enum Expecting {
     None,
@@ -140,7 +141,7 @@ pub(crate) enum Newness {
     Old,
 }
 
-/// What happens to a device command.
+/// A change to a device command.
 #[derive(Debug, Clone, Copy)]
 pub(crate) enum CommandStep {
     Store,
@@ -166,7 +167,7 @@ fn command_step() -> impl Strategy<Value = CommandStep> {
     ]
 }
 
-/// A change of a session. Epochs are given by their age: 0 is the device's newest.
+/// A session change. Epochs are selected by age, where 0 is the device's newest.
 #[derive(Debug, Clone)]
 pub(crate) enum Change {
     Open { device: u8, instance: u64, attach_number: u64, profile: u8, only_if: Option<usize> },
@@ -212,7 +213,7 @@ pub(crate) fn step() -> impl Strategy<Value = Step> {
         1 => (node, newness(), 0..3_u64)
             .prop_map(|(node, incarnation, ahead)| Step::StrayBatch { node, incarnation, ahead }),
         1 => (0..6_u8, 0..2_u8).prop_map(|(name, storage)| Step::Admit { name, storage }),
-        // The first nodes are never removed, or little would happen afterwards.
+        // Never remove the initial nodes, or the remaining steps would have little effect.
         1 => (NODES + 1..NODES + 4).prop_map(|node| Step::Remove { node }),
         3 => (0..DEVICES, expecting(), 1..1_000_u64, 0..4_u8, prop::option::of(any::<bool>()))
             .prop_map(|(device, expect, etag, assign, enabled)| Step::Put { device, expect, etag, assign, enabled }),

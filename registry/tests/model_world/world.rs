@@ -1,4 +1,4 @@
-//! A state, with the epochs, incarnations and numbers that a test needs to write valid commands.
+//! Wraps a state and tracks the epochs, incarnations and numbers needed to build valid commands.
 
 use std::{collections::BTreeMap, sync::Arc, time::Duration};
 
@@ -31,7 +31,7 @@ use rollcall_registry::{
 
 use super::steps::{Change, CommandStep, DEVICES, Expecting, NODES, Newness, Registering, Step};
 
-/// A node as the test sees it.
+/// The test's record of a node.
 #[derive(Debug, Clone, Default)]
 struct Peer {
     boot: u64,
@@ -40,7 +40,7 @@ struct Peer {
     number: u64,
 }
 
-/// A state and the log that led to it.
+/// A state and the log that produced it.
 pub(crate) struct World {
     pub(crate) state: State,
     pub(crate) log: Vec<(LogIndex, Command)>,
@@ -71,12 +71,12 @@ fn expecting(expect: Expecting, current: Etag) -> Expect {
     }
 }
 
-/// The token for a device, or for any.
+/// Returns the token for `device`, or the wildcard token.
 fn token(device: Option<u8>) -> TokenDigest {
     TokenDigest([device.unwrap_or(u8::MAX); 32])
 }
 
-/// The policy of a group in one of two namespaces. 0 ms: no time-out.
+/// Builds a policy for a group in one of two namespaces. 0 ms means no timeout.
 fn group_policy(group: u8, default_ms: u64, max_ms: u64) -> Command {
     let timeout = |ms| (ms != 0).then(|| Duration::from_millis(ms));
     Command::SetGroupPolicy(SetGroupPolicy {
@@ -106,7 +106,7 @@ fn command_request(namespace: &str, number: usize, at: UnixMillis) -> DeviceComm
 }
 
 impl World {
-    /// A founded cluster whose nodes are up.
+    /// Creates a cluster whose nodes are all up.
     pub(crate) fn new() -> Self {
         let mut world = Self {
             state: State::new(),
@@ -136,7 +136,7 @@ impl World {
         world
     }
 
-    /// Runs a step. Returns nothing if it was no command.
+    /// Runs a step. Returns `None` if it produced no command.
     pub(crate) fn step(&mut self, step: &Step) -> Option<Applied> {
         let command = match step {
             Step::Up { node, registration } => self.up(*node, *registration),
@@ -271,7 +271,7 @@ impl World {
         }
     }
 
-    /// A change that fits the state as it is now, of the command with this number.
+    /// Builds a change, valid in the current state, for the device command with this number.
     fn device_command(&self, change: CommandStep, number: usize) -> Command {
         let (view, at) = (self.state.view(), self.now());
         let id = self.device_commands.get(number % self.device_commands.len().max(1));
@@ -307,7 +307,7 @@ impl World {
         Command::ChangeDeviceCommands(ChangeDeviceCommands { at, changes: vec![change] })
     }
 
-    /// Replaces the state by the one that its own snapshot restores.
+    /// Replaces the state with one restored from its own snapshot.
     pub(crate) fn restore(&mut self) {
         let restored = restored(&self.state);
         self.state.install(restored);
@@ -358,12 +358,12 @@ impl World {
         expecting(expect, current)
     }
 
-    /// A clock that rises with the log. Only expiry uses it.
+    /// Returns a time that advances with the log. Only used for expiry.
     fn now(&self) -> UnixMillis {
         UnixMillis(self.state.applied_index().0)
     }
 
-    /// A device's epoch of this age, or an epoch that no session has.
+    /// Returns the device's epoch of the given age, or an epoch that no session has.
     fn epoch(&self, number: u8, age: usize) -> Epoch {
         let known = self.epochs.get(&device(number));
         known.and_then(|epochs| epochs.iter().rev().nth(age)).copied().unwrap_or(Epoch(1))
@@ -393,7 +393,7 @@ impl World {
         })
     }
 
-    /// Compares the levels as a leader does.
+    /// Checks the members' levels as the leader does.
     fn judge_level(&self) -> Option<RaiseLevel> {
         let members = self.state.view().nodes();
         let level = members.iter().map(|member| member.feature_level).min()?;
@@ -419,7 +419,7 @@ impl World {
         })
     }
 
-    /// An empty batch that a node may send now.
+    /// Returns a valid next batch for `node`, with no changes.
     pub(crate) fn next_batch(&self, node: u64) -> Command {
         self.batch(node, Newness::Current, 1, Vec::new())
     }
@@ -429,7 +429,7 @@ impl World {
     }
 }
 
-/// The state that the snapshot of another one restores.
+/// Returns a state restored from a snapshot of `state`.
 pub(crate) fn restored(state: &State) -> State {
     let view = state.snapshot();
     let mut bytes = Vec::new();
@@ -440,7 +440,7 @@ pub(crate) fn restored(state: &State) -> State {
     restored
 }
 
-/// The positions that a batch refused; `None` if it was refused whole.
+/// Returns the rejected positions of a batch, or `None` if the whole batch was rejected.
 pub(crate) fn refused_positions(applied: &Applied) -> Option<Vec<u32>> {
     match &applied.response {
         Response::Batch(outcome) => Some(outcome.refused.iter().map(|(position, _)| *position).collect()),
