@@ -51,7 +51,7 @@ pub struct SurvivorReport {
     pub sessions: u64,
 }
 
-/// The locked data folder of a surviving node.
+/// The locked data directory of a surviving node.
 #[derive(Debug)]
 pub struct Survivor {
     dir: DataDir,

@@ -1,10 +1,10 @@
 //! Divides a shared resource among namespaces, so that none of them can exhaust it.
 //!
-//! Without an explicit quota, a namespace may grow while it uses at most [`FAIR_SHARE_FACTOR`] times
-//! what would remain free. This is the dynamic threshold of Choudhury and Hahne ("Dynamic queue
-//! length thresholds for shared-memory packet switches", 1998). It needs no list of tenants: a lone
-//! namespace can take 15/16 of the resource, every newcomer finds some of it free, and namespaces
-//! that keep competing converge on equal shares as their older allocations end.
+//! Without an explicit quota, a namespace may grow while it uses at most [`FAIR_SHARE_FACTOR`]
+//! times what would remain free. This is the dynamic threshold of Choudhury and Hahne ("Dynamic
+//! queue length thresholds for shared-memory packet switches", 1998). It needs no list of tenants:
+//! a lone namespace can take 15/16 of the resource, every newcomer finds some of it free, and
+//! namespaces that keep competing converge on equal shares as their older allocations end.
 
 /// By default, a namespace may use this multiple of the capacity that remains free.
 pub const FAIR_SHARE_FACTOR: u64 = 15;
