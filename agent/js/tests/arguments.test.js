@@ -82,7 +82,7 @@ test('an unknown option produces one warning', async (t) => {
   const { client } = recording();
   for (let time = 0; time < 2; time += 1) await client.call('g', 'a', 1, { devise: 'd' });
   await attachDevice(t, { lables: {}, actions: new (class { method() {} })() });
-  const expected = [/call\(\) ignores the unknown option "devise"/, /"lables"/, /methods of a class/];
+  const expected = [/call\(\) ignores the unknown option "devise"/, /"lables"/, /class methods are not registered/];
   assert.equal(warned.callCount(), expected.length);
   expected.forEach((pattern, at) => assert.match(warned.calls[at].arguments[0], pattern));
 });

@@ -122,7 +122,7 @@ test('callbacks and listeners that throw are logged', async (t) => {
   void device.emit('temperature', NaN);
   await settled();
   assert.deepEqual(logged.calls.map((call) => call.arguments[1]), [
-    'onState failed:', ...Array(3).fill('an abort listener failed:'), 'onError failed:', 'an event was not sent:',
+    'onState failed:', ...Array(3).fill('an abort listener failed:'), 'onError failed:', 'failed to emit an event:',
   ]);
 });
 
