@@ -1,4 +1,4 @@
-// The package in a page of a real browser, as it is served, without a build.
+// Tests the unbundled package in a real browser.
 import assert from 'node:assert/strict';
 import { spawn, spawnSync } from 'node:child_process';
 import { once } from 'node:events';
@@ -19,7 +19,7 @@ const downgrade = `for (const { owner, member } of ${JSON.stringify(MEMBERS.filt
   for (const object of [globalThis[owner], globalThis[owner]?.prototype]) if (object) Reflect.deleteProperty(object, member);
 }`;
 
-/** Opens a page with this module; returns a function that waits for what the page reports next. */
+/** Opens a page that runs `script`. Returns a function that waits for the page's next report. */
 async function open(t, script, policy) {
   const reports = [];
   let wake = () => {};
@@ -51,7 +51,8 @@ async function open(t, script, policy) {
   const folder = mkdtempSync(join(tmpdir(), 'rollcall-page-'));
   const browser = spawn(chromium, ['--headless=new', '--no-sandbox', '--disable-gpu', `--user-data-dir=${folder}`, `http://127.0.0.1:${server.address().port}/`], { stdio: 'ignore', detached: true });
   t.after(async () => {
-    // The whole group, or the browser's children keep writing to the folder while it is removed.
+    // Kill the whole process group, or the browser's children keep writing to the directory while
+    // it is being removed.
     process.kill(-browser.pid, 'SIGKILL');
     await once(browser, 'close');
     server.closeAllConnections();
@@ -76,7 +77,7 @@ test('a page is a device', { skip }, async (t) => {
   assert.equal(Buffer.from((await line.next('result')).payload).toString(), '"A page"');
   line.call(2, 'reverse', 'abc');
   assert.equal(Buffer.from((await line.next('result')).payload).toString(), 'cba');
-  // A node that goes away without a word is found again.
+  // The device reconnects after the connection drops without a close frame.
   line.cut();
   assert.deepEqual((await (await node.accept()).attach()).finished.length, 2);
 });

@@ -1,4 +1,4 @@
-// The caller against a mock of a node's HTTP route.
+// Tests the client against a mock of a node's HTTP API.
 import assert from 'node:assert/strict';
 import test from 'node:test';
 
@@ -11,7 +11,7 @@ const reply = (response, body = '', headers = {}) => response.writeHead(200, { '
 const notExecuted = { code: 'unavailable', reason: 'NO_LEADER', outcome: 'NOT_EXECUTED' };
 const unknown = { code: 'aborted', reason: 'DEVICE_LOST', outcome: 'UNKNOWN' };
 
-/** The failure of a call. */
+/** Returns the error with which a call rejects. */
 async function failure(call) {
   const error = await call.then(() => assert.fail('it did not fail'), (error) => error);
   assert.ok(error instanceof CallError, error);
@@ -79,7 +79,7 @@ test('what surely did not run is sent again', async (t) => {
 test('what may have run is sent again only if it is idempotent, under one name', async (t) => {
   const answers = (response, _, number) => fail(response, 424, number === 1 ? unknown : { ...notExecuted, code: 'failed_precondition' });
   const { url, requests } = await serve(t, answers);
-  // It never ends as NOT_EXECUTED, because the first attempt may have run.
+  // The outcome is never NOT_EXECUTED, because the first attempt may have run.
   assert.equal((await failure(new Client(url).call('g', 'a', undefined, { idempotent: true }))).outcome, 'UNKNOWN');
   assert.equal(requests.length, 2);
   assert.ok(requests[0].query.request_id);
@@ -108,7 +108,7 @@ test('a node that cannot be reached is passed over', async (t) => {
   const { url, requests } = await serve(t, (response) => reply(response));
   const gone = 'http://gone.example:7400';
   let dials = 0;
-  // As Node.js says it.
+  // The error as Node.js reports it.
   const refused = () => {
     dials += 1;
     throw new TypeError('fetch failed', { cause: Object.assign(new Error('connect ECONNREFUSED'), { code: 'ECONNREFUSED' }) });
@@ -129,7 +129,7 @@ test('a node that cannot be reached is passed over', async (t) => {
 test('a node that a browser cannot reach is passed over, too', async (t) => {
   const { url } = await serve(t, (response) => reply(response));
   const gone = 'http://gone.example:7400';
-  // As browsers say it: nobody knows whether it was sent.
+  // The error as browsers report it, which does not reveal whether the request was sent.
   const lost = () => Promise.reject(new TypeError('Failed to fetch'));
   let now = 0;
   t.mock.method(performance, 'now', () => now);
@@ -141,13 +141,14 @@ test('a node that a browser cannot reach is passed over, too', async (t) => {
   };
   assert.deepEqual(await failures(), ['UNKNOWN']);
   now = 2_000;
-  // One of these two tries it again, and a call that is given up says nothing about its node.
+  // One of these two calls probes the node. A cancelled call does not mark it as reachable.
   for (let call = 0; call < 2; call += 1) await failure(client.call('g', 'a', undefined, { signal: AbortSignal.abort() }));
   assert.deepEqual(await failures(), []);
 });
 
 test('a certificate that is not trusted ends a call before it is sent', async (t) => {
-  // The clock stands still, so that no attempt is late: the retries end once a pause is longer than the time-out.
+  // Freeze the clock so that no attempt times out. Retries end once the backoff exceeds the
+  // timeout.
   t.mock.method(performance, 'now', () => 0);
   const distrust = () => {
     throw new TypeError('fetch failed', { cause: Object.assign(new Error('self-signed certificate'), { code: 'DEPTH_ZERO_SELF_SIGNED_CERT' }) });

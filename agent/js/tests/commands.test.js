@@ -1,4 +1,4 @@
-// Commands and events for callers, against a mock of a node's API port. Messages have the JSON that nodes make of the protos.
+// Tests device commands and event subscriptions against a mock node that sends protobuf JSON.
 import assert from 'node:assert/strict';
 import test from 'node:test';
 
@@ -87,7 +87,7 @@ test('a node that refuses says why, and is not asked again', async (t) => {
 test('a watch shows commands as they change, and begins anew after a break', async (t) => {
   const { url } = await serve(t, (response, _, number) => {
     line(response, { command: number === 1 ? stored : succeeded });
-    // All that existed have been sent.
+    // The end of the initial snapshot.
     line(response, {});
     if (number === 1) setTimeout(() => response.destroy(), 10);
   });
@@ -131,7 +131,7 @@ test('events come with what was lost before them', async (t) => {
     deviceId: 'd1', topic: 'door/1', value: { open: true }, contentType: 'application/json', time: new Date('2026-12-21T10:00:00Z'), node: 'n1', epoch: '5',
     groups: ['doors'], reason: undefined, lost: 5, isAfterGap: false,
   });
-  // What a device calls JSON and is none stays as it is.
+  // A payload that is declared as JSON but is invalid is returned as bytes.
   assert.deepEqual(seen[1].value, Uint8Array.of(123));
   assert.deepEqual(seen.map(({ lost, isAfterGap }) => [lost, isAfterGap]), [[5, false], [0, false], [0, true]]);
   assert.deepEqual([seen[2].reason, seen[2].value], ['CLOSED', undefined]);
@@ -147,7 +147,8 @@ test('a subscription ends when its caller gives up, or no node can be reached', 
   await events.ready();
   setTimeout(() => abort.abort(new Error('enough')), 10);
   await assert.rejects(events[Symbol.asyncIterator]().next(), { reason: 'CANCELLED' });
-  // The clock stands still, so that no attempt is late: the retries end once a pause is longer than the time-out.
+  // Freeze the clock so that no attempt times out. Retries end once the backoff exceeds the
+  // timeout.
   t.mock.method(performance, 'now', () => 0);
   await assert.rejects(new Client(url).events({ timeout: 100 }).ready(), /no leader/);
 });

@@ -1,4 +1,5 @@
-// What all implementations of the device protocol have in common: the golden scripts, the released frames, the table of close codes.
+// Conformance with what all implementations of the device protocol share: golden scripts, released
+// frames and the table of close codes.
 import assert from 'node:assert/strict';
 import { readFileSync } from 'node:fs';
 import test from 'node:test';
@@ -40,7 +41,7 @@ test('results are sent in the order of the script', () => {
   queue.configure(10, false);
   const missing = play('result_queue.txt', {
     pong: (times = 1) => void repeat(times, () => queue.push({ pong: { number: 1n } })),
-    // A device here has one slot.
+    // This package uses a single slot.
     result: (slot, tag, bytes) => {
       const result = { tag: Number(tag), payload: new Uint8Array(Number(bytes)) };
       queue.pushResult(result, result.tag ? () => {} : undefined);
@@ -162,7 +163,7 @@ test('released agents and nodes send and expect the same bytes', () => {
       Cancelled: { tag: 5, executed: true, token: text('call') },
       Refused: { tag: 5, reason: 8, message: 'given up' },
       Pong: { number: 7n },
-      // Here and below: a field that is younger than the released frame.
+      // Here and below, a field that was added after the frame was released.
       Event: { name: 'door', payload: text('open'), contentType: '' },
       Credentials: { token: 'secret' },
       Started: { tag: 5 },

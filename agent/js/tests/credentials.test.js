@@ -1,5 +1,6 @@
-// Tokens and TLS with a real node, whose access rules let `board-1` attach and `shop` call it. The story that starts it names its
-// addresses, and its authority by NODE_EXTRA_CA_CERTS.
+// Tests tokens and TLS against a real node, whose access rules allow `board-1` to attach and `shop`
+// to call it. The integration test that starts the node passes its addresses in the environment,
+// and its CA in NODE_EXTRA_CA_CERTS.
 import assert from 'node:assert/strict';
 import test from 'node:test';
 
@@ -8,7 +9,7 @@ import { Client, Device } from 'rollcall-gateway';
 const { ROLLCALL_API: api, ROLLCALL_DEVICES: devices, ROLLCALL_SECURED: isSecured } = process.env;
 const skip = !isSecured && 'NOT RUN: ROLLCALL_SECURED is not set';
 
-/** A device that ends with the test, and the first state that it reports. */
+/** Starts a device that is closed after the test, and returns the first state that it reports. */
 function start(t, id, token) {
   return new Promise((resolve) => {
     const device = new Device(devices, { id, token, group: 'boards', actions: { echo: (value) => value }, onState: resolve });

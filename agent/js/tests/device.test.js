@@ -1,4 +1,4 @@
-// The device against a mock node: what it sends, and what it does when a connection is lost.
+// Tests a device against a mock node: the frames it sends, and its recovery from lost connections.
 import assert from 'node:assert/strict';
 import test from 'node:test';
 
@@ -12,14 +12,14 @@ import { MockNode } from './mock_node.js';
 const text = (bytes) => new TextDecoder().decode(bytes);
 const tokens = (list) => list.map(text).sort();
 
-/** A promise, and what resolves it. */
+/** Returns a promise and the function that resolves it. */
 function door() {
   let open;
   const opened = new Promise((resolve) => (open = resolve));
   return { open, opened };
 }
 
-/** Starts a device that ends with the test. */
+/** Starts a device that is closed after the test. */
 function start(t, url, options) {
   const states = [];
   const device = new Device(url, { id: 'd1', group: 'g', actions: {}, onState: (state) => states.push(state), onError: () => {}, ...options });
@@ -27,7 +27,7 @@ function start(t, url, options) {
   return { device, states };
 }
 
-/** Runs a test with a device that is attached at a mock node. */
+/** Runs a test with a device that is attached to a mock node. */
 function withDevice(name, { attached, ...options }, run) {
   test(name, async (t) => {
     const node = await MockNode.start(t);
@@ -100,7 +100,7 @@ withDevice('what it cannot take is refused, with the reason', { capacity: 1, act
   assert.equal(await refusal({}, 'toString'), RefusedReason.ACTION_UNKNOWN);
   assert.equal(await refusal({ remaining: { seconds: 0n, nanos: 0 } }), RefusedReason.EXPIRED);
   assert.equal(await refusal({ payloadBytes: 101 }), RefusedReason.TOO_LARGE);
-  // The health call runs beside the capacity.
+  // The health call does not count against the capacity.
   line.call(2, 'rollcall.health', '', { epoch: 5n, token: new Uint8Array() });
   assert.equal((await line.next('result')).tag, 2);
   void device.close();
@@ -137,7 +137,7 @@ test('a cancelled handler is told, and its place is free once it has stopped', a
   assert.equal((await line.next('refused')).reason, RefusedReason.BUSY);
   stop.open();
   assert.deepEqual(await line.next('cancelled'), { tag: 1, executed: true, token: new Uint8Array() });
-  // Without a caller that cancels, the deadline stops the handler.
+  // The deadline aborts the handler even without a `Cancel`.
   line.call(3, 'work', '', { remaining: { seconds: 0n, nanos: 1_000_000 } });
   assert.equal((await line.next('cancelled')).tag, 3);
 });
@@ -150,13 +150,13 @@ withDevice('long payloads travel in chunks, on credit', plain, async ({ line }) 
   line.send({ slot: 1, chunk: { tag: 1, data: Buffer.from(long.slice(20)), last: true } });
   const first = await line.next('result');
   assert.deepEqual([text(first.payload), first.payloadBytes], [long.slice(0, 10), 26]);
-  // The rest waits for credit, and holds nothing else up.
+  // The remaining chunks wait for credit without blocking other results.
   line.call(2, 'echo', 'small');
   assert.equal((await line.next('result')).tag, 2);
   line.send({ slot: 1, credit: { tag: 1, bytes: 16 } });
   const parts = [await line.next('chunk'), await line.next('chunk')];
   assert.deepEqual(parts.map(({ data, last }) => [text(data), last]), [[long.slice(10, 20), false], [long.slice(20), true]]);
-  // Parts that do not add up end the connection, which comes back.
+  // Chunks that do not add up cause a reconnect.
   line.call(3, 'echo', 'abc', { payloadBytes: 26 });
   await line.next('credit');
   line.send({ slot: 1, chunk: { tag: 3, data: Buffer.from('d'), last: true } });
@@ -218,13 +218,14 @@ test('a lost connection is opened again, and its calls are answered there', asyn
   doors.running.open();
   const attach = await line.attach({ resumed: true, replay: true });
   assert.deepEqual([attach.instance, attach.attachNumber, attach.newestEpoch, text(attach.resumeToken)], [instance, 2, 1n, 'resume']);
-  // The handler of t2 may or may not have ended before the Attach. What never began is not named.
+  // The handler of t2 may or may not have ended before the Attach. Calls that never started are not
+  // listed.
   assert.deepEqual(tokens([...attach.running, ...attach.finished]), ['t1', 't2', 't3']);
   assert.ok(tokens(attach.running).includes('t3') && tokens(attach.finished).includes('t1'));
   assert.deepEqual([attach.gone, attach.listsAll], [[], true]);
   const answers = [await line.next('result'), await line.next('result')];
   assert.deepEqual(answers.map(({ tag, token, payload }) => [tag, text(token), text(payload)]).sort(), [[0, 't1', '"done"'], [0, 't2', '"running"']]);
-  // A call of an earlier connection is cancelled by its token.
+  // A call from an earlier connection is cancelled by its token.
   line.send({ slot: 1, cancel: { token: Buffer.from('t3') } });
   assert.deepEqual(await line.next('cancelled'), { tag: 0, executed: true, token: new Uint8Array(Buffer.from('t3')) });
   assert.deepEqual(states.map(({ name }) => name), ['attached', 'waiting', 'attached']);
@@ -238,7 +239,7 @@ test('a call that ended without a connection is named for as long as its caller 
   t.mock.method(performance, 'now', () => clock() + away);
   const { device } = start(t, node.url, { actions: { wait: async () => (await gate.opened, 'done') } });
   let line = await node.accept();
-  // By these times, a node waits for up to 100 s.
+  // With these settings, a node waits for up to 100 s.
   const welcome = { resumeWindow: { seconds: 40n, nanos: 0 } };
   await line.attach({ welcome });
   line.call(1, 'wait');
@@ -264,7 +265,7 @@ test('an idempotent call runs once', async (t) => {
   const same = { idempotent: true, requestId: 'r' };
   for (const [tag, payload] of [[1, 'x'], [2, 'x'], [3, 'y']]) line.call(tag, 'work', payload, same);
   assert.equal((await line.next('refused')).reason, RefusedReason.REQUEST_ID_CONFLICT);
-  // One of those who wait may go.
+  // One waiter can cancel without affecting the others.
   line.send({ slot: 1, cancel: { tag: 1 } });
   assert.equal((await line.next('cancelled')).tag, 1);
   line.call(4, 'work');
@@ -345,7 +346,8 @@ test('a token that cannot be fetched is asked for again', async (t) => {
   const { states } = start(t, node.url, { token: () => answers.shift()() });
   const line = await node.accept();
   assert.match(line.headers['sec-websocket-protocol'], /rollcall\.bearer\.c2VjcmV0$/);
-  // It is no refusal: a page whose network comes back does not wait for a minute.
+  // A token failure is not treated as a refusal, so a page reconnects soon after its network
+  // returns.
   assert.deepEqual(states.map(({ name, code }) => [name, code]), Array(2).fill(['waiting', 'UNSPECIFIED']));
   assert.match(states[0].why, /^failed to get a token: TypeError: Failed to fetch$/);
   assert.match(states[1].why, /^failed to get a token: TypeError: token must be a string, not a value of type Object$/);
@@ -375,7 +377,7 @@ test('a device that is being closed does not move to another node', async (t) =>
   line.send({ goAway: { code: 1, reconnectAfter: { seconds: 0n, nanos: 1_000_000 } } });
   line.send({ ping: { number: 2n } });
   await line.next('pong');
-  // Longer than it would wait before it moves.
+  // Wait longer than the delay after which the device would move.
   await new Promise((resolve) => setTimeout(resolve, 50));
   gate.open();
   assert.equal(text((await line.next('result')).payload), '"done"');
@@ -425,7 +427,7 @@ test('nodes are dialled by advice, then the last good one, then the others', () 
   assert.deepEqual(next(3).at(-1), 'b:1/v1/attach');
   servers.learn(['a:1', 'd:1']);
   assert.equal(servers.size, 4);
-  // A page goes nowhere else than its author said.
+  // A page connects only to its configured addresses.
   const inPage = new Servers('wss://a:1', false);
   inPage.prefer(['10.0.0.1:7401']);
   inPage.learn(['10.0.0.1:7401']);

@@ -1,4 +1,4 @@
-// What a device says without being asked, and what its node wants to know of a call.
+// Tests device events and `Started` notifications.
 import assert from 'node:assert/strict';
 import test from 'node:test';
 
@@ -8,7 +8,10 @@ import { MockNode } from './mock_node.js';
 
 const text = (bytes) => new TextDecoder().decode(bytes);
 
-/** A device that ends with the test, and its connection to a node that passes events on. */
+/**
+ * Returns a device that is closed after the test, and its connection to a node that forwards
+ * events.
+ */
 async function attach(t, { actions = {}, events = true } = {}) {
   const node = await MockNode.start(t);
   const device = new Device(node.url, { id: 'd1', group: 'g', actions, onState: () => {} });
@@ -45,7 +48,8 @@ test('an event that nobody can take is dropped, and the device is told', async (
 test('events do not gather while the network is slow', async (t) => {
   const { device, line } = await attach(t);
   const payload = new Uint8Array(64 * 1024);
-  // All within one turn, in which the mock reads nothing: the system takes some, and the socket keeps half a megabyte.
+  // Emit within one turn of the event loop, so the mock reads nothing: the kernel buffers some
+  // events, and the socket 512 KiB.
   const sent = await Promise.all(Array.from({ length: 500 }, () => device.emit('picture', payload)));
   const count = sent.filter(Boolean).length;
   assert.ok(count >= 8 && count < 500, `${count} were sent`);
@@ -71,7 +75,7 @@ test('a node that asks is told that a handler runs', async (t) => {
   const same = { idempotent: true, requestId: 'r' };
   line.call(1, 'work', 'x', { ...same, reportStart: true });
   assert.deepEqual(await line.next('started'), { tag: 1 });
-  // One that waits for the same run is told, too; and nobody who does not ask.
+  // A call that joins the execution also gets `Started`, but only if it requested it.
   line.call(2, 'work', 'x', same);
   line.call(3, 'work', 'x', { ...same, reportStart: true });
   assert.deepEqual(await line.next('started'), { tag: 3 });

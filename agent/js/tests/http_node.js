@@ -1,8 +1,8 @@
-// A node's API port on loopback, whose answers a test gives.
+// A mock of a node's API port on loopback, with responses supplied by the test.
 import { once } from 'node:events';
 import { createServer } from 'node:http';
 
-/** Serves with a function for each request until the test has ended. */
+/** Serves each request with `answer` until the test ends. */
 export async function serve(t, answer) {
   const requests = [];
   const server = createServer(async (request, response) => {

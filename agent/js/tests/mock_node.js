@@ -1,4 +1,4 @@
-// A node on loopback that does what a test says: a WebSocket server for devices.
+// A mock node on loopback: a WebSocket server for devices that a test scripts.
 import assert from 'node:assert/strict';
 import { createHash } from 'node:crypto';
 import { once } from 'node:events';
@@ -11,7 +11,7 @@ import { AttachRequest, AttachResponse } from '../src/wire/frames.js';
 
 const PATIENCE = 60_000;
 
-/** A list that can be waited for. */
+/** A queue whose items can be awaited. */
 class Inbox {
   #items = [];
   #waiting = [];
@@ -34,7 +34,7 @@ class Inbox {
   }
 }
 
-/** One connection of a device. */
+/** The node's end of one device connection. */
 class Line {
   #socket;
   #frames = new Inbox();
@@ -49,17 +49,16 @@ class Line {
     socket.on('error', () => {});
   }
 
-  /** Sends a frame. */
   send(frame) {
     this.#write(2, encode(AttachResponse, frame));
   }
 
-  /** The next frame, whatever it is. */
+  /** Waits for the next frame of any kind. */
   any() {
     return this.#frames.next('a frame');
   }
 
-  /** The next frame, which must be of this kind. */
+  /** Waits for the next frame, and asserts its kind. */
   async next(kind) {
     const frame = await this.#frames.next(`the frame ${kind}`);
     const [name] = Object.keys(frame).filter((name) => name !== 'slot' && frame[name] !== undefined);
@@ -67,7 +66,7 @@ class Line {
     return frame[name];
   }
 
-  /** Answers Hello and Attach; returns the Attach. */
+  /** Responds to Hello and Attach, and returns the Attach. */
   async attach({ welcome = {}, ...attached } = {}) {
     await this.next('hello');
     const interval = { seconds: 20n, nanos: 0 };
@@ -84,7 +83,7 @@ class Line {
     this.send({ slot: 1, call });
   }
 
-  /** Breaks the connection without a word. */
+  /** Drops the connection without a close frame. */
   cut() {
     this.#socket.destroy();
   }
@@ -158,7 +157,7 @@ export class MockNode {
     return `ws://${this.host}`;
   }
 
-  /** The next connection. */
+  /** Waits for the next connection. */
   accept() {
     return this.#lines.next('a connection');
   }

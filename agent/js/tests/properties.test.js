@@ -1,4 +1,5 @@
-// What holds for all conversations: a node that calls, cancels and keeps losing its connections, by chance but from a seed.
+// Checks invariants against a simulated node that calls, cancels and loses connections at random,
+// from a seed.
 import assert from 'node:assert/strict';
 import test from 'node:test';
 import { setImmediate as settled } from 'node:timers/promises';
@@ -11,7 +12,7 @@ import { AttachRequest, AttachResponse } from '../src/wire/frames.js';
 const CHUNK = 16;
 const STEPS = 200;
 
-/** Random numbers below a bound, always the same for a seed. */
+/** Returns a seeded generator of random numbers below a bound. */
 function chance(seed) {
   let state = seed;
   return (bound) => {
@@ -20,14 +21,19 @@ function chance(seed) {
   };
 }
 
-/** A node and its network. It knows of each call whether its handler ran, and how it ended. */
+/**
+ * A simulated node and network. Records whether each call's handler ran, and how the call ended.
+ */
 class World {
   calls = [];
-  /** Handlers that run, as functions that end them. */
+  /** The running handlers, as functions that complete them. */
   running = new Map();
   socket;
   isAttached = false;
-  /** The first thing that was wrong: the device would take an exception for a fault of the node. */
+  /**
+   * The first violation. It is stored because the device would treat an exception as a protocol
+   * error.
+   */
   wrong;
   #random;
 
@@ -69,7 +75,7 @@ class World {
         if (this.#random(4)) resolve('x'.repeat(this.#random(3) * 20));
         else reject(new Error('by chance'));
       });
-      // Some handlers stop when they are told, some go on.
+      // Some handlers honour the abort signal, and some ignore it.
       if (this.#random(2)) signal.addEventListener('abort', () => this.running.get(id)?.());
     });
   };
@@ -96,7 +102,7 @@ class World {
     this.send({ slot: 1, call: { tag: call.tag, token, epoch: 1n, action: 'work', ...first } });
   }
 
-  /** Sends a part of a payload for which there is credit. */
+  /** Sends a chunk of a payload that has credit. */
   chunk() {
     const call = this.calls.find(({ hasCredit, rest, socket }) => hasCredit && rest.length && socket === this.socket);
     if (!call) return;
@@ -137,7 +143,7 @@ class World {
       this.#end(call, 'answered', 1);
       const missing = result.payloadBytes - result.payload.length;
       if (missing) {
-        // Whole results of tag 0 may come between the parts of another.
+        // Unchunked results with tag 0 may arrive between the chunks of another.
         socket.missing = { ...socket.missing, [result.tag]: missing };
         queueMicrotask(() => this.send({ slot: 1, credit: { tag: result.tag, bytes: missing } }));
       }
@@ -150,7 +156,7 @@ class World {
     if (refused) this.#end(here(refused.tag), 'refused', 0);
   }
 
-  /** What the device does not name was never started, and never will be. */
+  /** A call that the Attach does not list has never started, and never will. */
   #attach({ running, finished, gone, listsAll }) {
     assert.ok(listsAll);
     const names = [...running, ...finished, ...gone].map((token) => Buffer.from(token).toString());
@@ -167,7 +173,7 @@ class World {
 
   #end(call, end, runs) {
     assert.equal(call.runs, runs, `it was ${end}`);
-    // A result may come again, because the connection may have been dead.
+    // A result may be replayed, because the connection may have been dead.
     assert.ok(!call.end || (call.end === 'answered' && end === 'answered'), `it was ${end} after it was ${call.end}`);
     call.end = end;
   }

@@ -1,13 +1,14 @@
-// Plays the golden scripts of proto/session/scripts, which all implementations of the device protocol share: blocks of commands, `---`,
-// and the effects of these commands. A block without `---` explains the script.
+// Runs the golden scripts in proto/session/scripts, which all implementations of the device
+// protocol share. Each block has commands, `---`, and the expected effects. A block without `---`
+// is a comment.
 import assert from 'node:assert/strict';
 import { readFileSync } from 'node:fs';
 
 export const project = new URL('../../../', import.meta.url);
 
 /**
- * Plays a script. Each command is a function of its words and returns its effects, one a line. A block with a command that is not
- * there is left out; returns these commands.
+ * Runs a script. Each command is a function of its words that returns its effects, one per line.
+ * Skips blocks with unsupported commands, and returns those commands.
  */
 export function play(name, commands, commandOf = (words) => words.shift()) {
   const script = readFileSync(new URL(`proto/session/scripts/${name}`, project), 'utf8');

@@ -1,4 +1,4 @@
-// The WebSocket client for Node.js: frames however they are cut, and errors that say why.
+// Tests the WebSocket client for Node.js: parsing of arbitrarily split frames, and error messages.
 import assert from 'node:assert/strict';
 import { once } from 'node:events';
 import { createServer } from 'node:http';

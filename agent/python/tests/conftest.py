@@ -1,4 +1,4 @@
-"""The tests in `cluster` run where a cluster does: `cluster-tests/tests/integration/libraries/python.rs` starts one."""
+"""The tests in `cluster` need a cluster, which `cluster-tests/tests/integration/libraries/python.rs` starts."""
 
 import os
 

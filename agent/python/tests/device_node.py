@@ -1,4 +1,4 @@
-"""A node on loopback whose side of the device protocol a test plays."""
+"""A mock node on loopback, through which a test scripts the node's side of the device protocol."""
 
 import asyncio
 from collections.abc import AsyncIterator, Awaitable, Callable
@@ -16,7 +16,7 @@ SLOT = 1
 
 
 class Peer:
-    """One connection of a device."""
+    """The node's end of one device connection."""
 
     def __init__(self, socket: ServerConnection) -> None:
         self.socket = socket
@@ -26,7 +26,7 @@ class Peer:
         await self.socket.send(wire.encode_frame(wire.FROM_NODE, slot, body))
 
     async def expect(self, kind: type[T], **fields: Any) -> T:
-        """The next frame of a kind, with these fields; others are kept for later."""
+        """Returns the next frame of the given type and field values. Other frames are buffered."""
 
         def fits(frame: Any) -> bool:
             return isinstance(frame, kind) and all(getattr(frame, name) == value for name, value in fields.items())
@@ -40,7 +40,7 @@ class Peer:
             self.frames.append(wire.decode_frame(wire.FROM_DEVICE, message)[1])
 
     async def welcome(self, epoch: int = 1, *, resumed: bool = False, **settings: Any) -> wire.Attach:
-        """Lets the device attach, and returns its Attach."""
+        """Completes the handshake and the attach, and returns the device's `Attach`."""
         await self.expect(wire.Hello, protocol_min=1, credit=True)
         options = {"protocol": 1, "node": "n1", "cluster_id": "k", "heartbeat_interval": 10.0, "credit": True}
         await self.send(wire.Welcome(**{**options, **settings}), slot=0)
@@ -54,14 +54,14 @@ class Peer:
 
 
 class Node:
-    """Takes devices."""
+    """Accepts device connections."""
 
     def __init__(self) -> None:
         self.url = ""
         self._peers: asyncio.Queue[Peer] = asyncio.Queue()
 
     async def peer(self) -> Peer:
-        """The next connection."""
+        """Waits for the next connection."""
         return await asyncio.wait_for(self._peers.get(), TIMEOUT)
 
     async def _take(self, socket: ServerConnection) -> None:
@@ -78,7 +78,7 @@ async def node() -> AsyncIterator[Node]:
 
 
 def play(device: Device, script: Callable[[Node], Awaitable[None]], **options: Any) -> None:
-    """Serves a device while a test plays its node, and stops it then."""
+    """Serves a device while a test scripts its node, and stops it afterwards."""
 
     async def run() -> None:
         async with node() as taken:

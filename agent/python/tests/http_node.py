@@ -1,4 +1,4 @@
-"""A node's API port on loopback, whose answers a test gives."""
+"""A mock of a node's API port on loopback, with responses supplied by the test."""
 
 import json
 import socket
@@ -25,7 +25,8 @@ class Answer:
     status: int = 200
     body: bytes = b""
     headers: dict[str, str] = field(default_factory=lambda: dict(OK))
-    #: Messages that are sent one by one instead of a body; None cuts the connection. After the last one it stays open.
+    #: Messages to stream instead of a body. None drops the connection; otherwise it stays open
+    #: after the last one.
     messages: Iterable[dict[str, Any] | None] | None = None
 
 
@@ -39,13 +40,13 @@ class HttpNode:
     url: str = ""
     requests: list[Request] = field(default_factory=list)
     connections: int = 0
-    #: How many connections have not ended.
+    #: The number of open connections.
     open: int = 0
 
 
 @contextmanager
 def http_node(answer: Callable[[Request], Answer | None]) -> Iterator[HttpNode]:
-    """Answers requests; None cuts the connection."""
+    """Serves requests with the given function. A None response drops the connection."""
     taken = HttpNode()
 
     class Handler(BaseHTTPRequestHandler):
@@ -86,7 +87,7 @@ def http_node(answer: Callable[[Request], Answer | None]) -> Iterator[HttpNode]:
                     return
                 line = json.dumps(message).encode() + b"\n"
                 self.wfile.write(b"%x\r\n%s\r\n" % (len(line), line))
-            # Until the client hangs up.
+            # Block until the client disconnects.
             self.rfile.read(1)
 
         def log_message(self, *_: object) -> None:

@@ -7,7 +7,7 @@ ROOT = Path(__file__).parents[3]
 
 
 def check(name: str, run: Callable[[list[str]], str]) -> None:
-    """Runs a script. `run` takes the words of an input and returns its effects, one a line."""
+    """Runs a script. `run` takes the words of an input and returns its effects, one per line."""
     script = (ROOT / "proto/session/scripts" / name).read_text()
     blocks = [block.split("\n---", 1) for block in script.rstrip("\n").split("\n\n") if "\n---" in block]
     assert blocks, f"{name} tests nothing"

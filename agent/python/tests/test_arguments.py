@@ -21,7 +21,7 @@ from hypothesis import strategies as st
 from rollcall_gateway import AsyncClient, Client, Device
 from rollcall_gateway._values import decode_value, encode_value
 
-#: Nothing is sent there: each test raises first.
+#: Never contacted, because each test raises before sending.
 URL = "http://127.0.0.1:1"
 
 

@@ -1,4 +1,4 @@
-"""Callers against a node that the test plays. Each test runs for plain code and for asyncio."""
+"""Tests both the blocking and the asyncio client against a mock node."""
 
 import asyncio
 import json
@@ -144,7 +144,7 @@ def test_what_surely_did_not_run_is_sent_again(call) -> None:
     with http_node(lambda _: unavailable) as node, pytest.raises(NotExecuted, match="NO_LEADER"):
         call([node.url], "g", "a")
     assert len(node.requests) == 4
-    # It would not be over in time.
+    # No retry if `retry_after` exceeds the timeout.
     late = failure(429, "NOT_EXECUTED", code="resource_exhausted", reason="DEVICE_BUSY", retry_after=60)
     with http_node(lambda _: late) as node, pytest.raises(NotExecuted) as caught:
         call([node.url], "g", "a", timeout=5)
@@ -161,7 +161,7 @@ def test_what_may_have_run_is_only_sent_again_if_it_is_idempotent(call) -> None:
         call([node.url], "g", "a", idempotent=True)
     names = {parse_qs(urlsplit(request.path).query)["request_id"][0] for request in node.requests}
     assert (len(node.requests), len(names)) == (3, 1)
-    # What may have run once never ends as not executed.
+    # A call that may have run is never reported as not executed.
     refused = failure(404, "NOT_EXECUTED", code="failed_precondition", reason="NO_DEVICE")
     with http_node(sequence(lost, refused)) as node, pytest.raises(PerhapsExecuted, match="DEVICE_LOST"):
         call([node.url], "g", "a", idempotent=True)
@@ -169,7 +169,7 @@ def test_what_may_have_run_is_only_sent_again_if_it_is_idempotent(call) -> None:
 
 @both
 def test_a_node_that_cannot_be_reached_is_passed_over(call) -> None:
-    # A port that is taken, and on which nobody listens.
+    # Reserve a port on which nothing listens.
     with socket.socket() as taken, http_node(lambda _: Answer()) as node:
         taken.bind(("127.0.0.1", 0))
         dead = f"http://127.0.0.1:{taken.getsockname()[1]}"
@@ -272,7 +272,7 @@ def test_a_node_that_falls_silent_costs_one_call(calls, monkeypatch) -> None:
         free.set()
         before = node.connections
         call(1)
-        assert node.connections == before + 1, "its host may be new: the old connections lead nowhere"
+        assert node.connections == before + 1, "pooled connections are discarded after a timeout"
 
 
 @pytest.mark.parametrize("calls", [plain_calls, asyncio_calls])
@@ -287,7 +287,7 @@ def test_connections_that_nobody_needs_are_closed(calls, monkeypatch) -> None:
     with http_node(answer) as node, calls(node.url) as call:
         call(3)
         together.abort()
-        # One of the three stays in use.
+        # Keep one of the three connections in use.
         time.sleep(0.3)
         call(1)
         monkeypatch.setattr(limits, "IDLE_TIMEOUT", 0.25)

@@ -1,4 +1,4 @@
-"""Commands and events for callers, with a node that the test plays. Messages have the JSON of nodes."""
+"""Tests device commands and event subscriptions against a mock node that sends protobuf JSON."""
 
 import asyncio
 import json
@@ -63,7 +63,7 @@ def sequence(*answers):
 
 
 def plain(url, ask, count=None, **options):
-    """What the client answers, or the first items of a stream."""
+    """Returns the client's result, or the first items if it is a stream."""
     with Client(url, **options) as client:
         answer = ask(client)
         if count is None:
@@ -160,7 +160,7 @@ def test_a_node_that_refuses_says_why_and_is_not_asked_again(do) -> None:
 
 @both
 def test_a_watch_shows_commands_as_they_change_and_begins_anew_after_a_break(do) -> None:
-    # One message without a command says that all which existed have been sent.
+    # A message without a command marks the end of the initial snapshot.
     answers = [Answer(headers=JSON, messages=[{"command": command}, {}, None]) for command in (STORED, SUCCEEDED)]
     with http_node(sequence(*answers)) as node:
         commands = do(node.url, lambda client: client.commands.watch(key="k"), 2)
@@ -193,9 +193,9 @@ def test_events_come_with_what_was_lost_before_them(do) -> None:
         until = time.monotonic() + 20
         while node.open and time.monotonic() < until:
             time.sleep(0.01)
-        assert not node.open, "it hangs up"
+        assert not node.open, "the client closes the connection"
     assert bodies(node) == [options] * 3
-    assert "connect-timeout-ms" not in node.requests[0].headers, "it has no end"
+    assert "connect-timeout-ms" not in node.requests[0].headers, "a stream has no deadline"
     assert (first.topic, first.value, first.device_id, first.groups) == ("door/1", {"open": True}, "d1", ["doors"])
     assert (first.time, first.epoch) == (datetime(2026, 12, 21, 10, tzinfo=timezone.utc), 5)
     assert [(one.lost, one.after_gap) for one in (first, second, third)] == [(5, False), (0, False), (0, True)]

@@ -1,4 +1,4 @@
-"""The golden scripts of the agent in Rust, as far as they are about one device."""
+"""Runs those golden scripts of the Rust agent that involve a single device."""
 
 import re
 from collections.abc import Iterator
@@ -34,7 +34,7 @@ def call(tag: str, epoch: str, action: str, remaining: float | None, payload: by
 
 
 def frame(command: str, words: list[str]) -> wire.FromNode:
-    """The frame of a command; what follows its connection and slot."""
+    """Builds the frame for a script command from the words after its connection and slot."""
     match command, words:
         case "welcome", [node, *credit]:
             return wire.Welcome(1, node, "k", 5.0, 100, 10, 3, credit=credit == ["credit"])
@@ -94,7 +94,7 @@ def event(command: str, words: list[str]) -> ev.Input:
 
 
 def span(seconds: float) -> str:
-    """A duration as Rust shows it."""
+    """Formats a duration like Rust's `Debug`."""
     seconds = round(seconds, 6)
     return f"{seconds:.12g}s" if seconds >= 1 or seconds == 0 else f"{seconds * 1000:.6g}ms"
 
@@ -187,11 +187,11 @@ def test_a_script_has_the_effects_that_it_names(name: str) -> None:
             core = Core(7, ["http://a:1", "http://b:1", "http://c:1"], session)
         if command == "devices":
             continue
-        # A little later at each step: sums of seconds are not exact.
+        # Advance slightly at each step, to absorb floating-point error in deadlines.
         effects = core.handle(event(words[0], words[1:]), float(command) + step * 1e-9, 0.5)
         said += [f"> {line}", *(f"  {text}" for effect in effects for text in shown(effect))]
         said.append(f"  wake {some(core.wake_at())}")
-    # Notes are counters of the agent in Rust.
+    # `note` lines are counters that only the Rust agent has.
     assert said == [line for line in expected.splitlines() if not line.startswith("  note ")]
 
 
@@ -200,7 +200,7 @@ def test_a_result_is_kept_for_as_long_as_its_caller_may_wait() -> None:
 
     def attach(connection: int) -> wire.Attach:
         core.handle(ev.Connected(connection), now, 0.5)
-        # By these times, a node waits for up to 102 s.
+        # With these settings, a node waits for up to 102 s.
         welcome = wire.Welcome(1, "n1", "k", 20.0, 100, 10, resume_window=42.0)
         effects = core.handle(ev.Received(connection, 0, welcome), now, 0.5)
         core.handle(ev.Received(connection, 1, wire.Attached("k", 1, b"", resumed=True)), now, 0.5)

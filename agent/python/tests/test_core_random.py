@@ -1,4 +1,4 @@
-"""What holds of the device's state machine whatever nodes, networks and handlers do."""
+"""Checks invariants of the state machine under random behaviour of nodes, networks and handlers."""
 
 import random
 from collections import Counter
@@ -14,18 +14,18 @@ CAPACITY = 3
 
 
 class World:
-    """Nodes, a network and handlers that do anything that they may."""
+    """Simulates nodes, a network and handlers that take random legal steps."""
 
     def __init__(self, seed: int) -> None:
         self.random, self.now = random.Random(seed), 0.0
         session = Session("", "d", wire.Profile(actions=["work"], capacity=CAPACITY))
         self.core = Core(7, ["ws://a:1", "ws://b:1"], session)
         self.epoch, self.tags = 0, 0
-        #: Open connections, and how far they are.
+        #: The open connections and their phases.
         self.open: dict[int, str] = {}
         self.running: set[int] = set()
         self.unwritten: list[int] = []
-        #: How often each call was answered, by its connection and tag.
+        #: The number of results per call, by connection and tag.
         self.ends: Counter[tuple[int, int]] = Counter()
         self.asked: list[tuple[int, int]] = []
         self.starts: Counter[bytes] = Counter()
@@ -86,7 +86,7 @@ class World:
                 self.tags += 1
                 self.asked.append((connection, self.tags))
                 whole = draw.choice([5, 5, 15])
-                # Some calls are the same as others.
+                # Some calls are duplicates.
                 name = draw.choice(["", "a", "b"])
                 token, payload = b"%d" % self.tags, bytes(min(whole, 10))
                 frame = wire.Call(self.tags, token, self.epoch, "work", name, 30.0, payload, whole)
@@ -123,7 +123,7 @@ def test_each_call_runs_once_and_has_one_end(block: int) -> None:
         assert max(world.starts.values(), default=0) <= 1, f"seed {seed}: a call ran twice"
         assert max(world.ends.values(), default=0) <= 1, f"seed {seed}: a call was answered twice"
         answered += sum(world.ends.values())
-        # A stop ends, whatever state it finds.
+        # Shutdown completes from any state.
         world.give(ev.Stop(1))
         for call in list(world.running):
             world.running.remove(call)
@@ -132,6 +132,6 @@ def test_each_call_runs_once_and_has_one_end(block: int) -> None:
         world.give(ev.Tick())
         for connection in list(world.open):
             world.give(ev.Lost(connection, "ended"))
-        assert world.is_done, f"seed {seed}: it does not stop"
+        assert world.is_done, f"seed {seed}: the device did not stop"
         assert world.core.wake_at() is None
     assert answered > 100

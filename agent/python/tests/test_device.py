@@ -1,4 +1,4 @@
-"""A device against a node that the test plays."""
+"""Tests a device against a mock node."""
 
 import asyncio
 import json
@@ -101,14 +101,14 @@ def test_an_exception_is_the_failure() -> None:
         await peer.call(9, "fails", b"{", content_type=JSON)
         error = (await peer.expect(wire.Result, tag=9)).error
         assert error
-        assert error.message == "ValueError: no such room: 7", "it takes no value"
+        assert error.message == "ValueError: no such room: 7", "a handler may take no arguments"
 
     play(device, script)
 
 
 def test_a_handler_that_ends_in_any_way_is_answered() -> None:
     class Panic(BaseException):
-        """As extensions in Rust raise it."""
+        """Not an `Exception`, like the panics that Rust extension modules raise."""
 
     device = make(capacity=1)
 
@@ -148,7 +148,7 @@ def test_a_handler_that_ends_in_any_way_is_answered() -> None:
 def test_a_token_that_does_not_come_is_asked_for_again(monkeypatch, caplog) -> None:
     monkeypatch.setattr(limits, "TOKEN_TIMEOUT", 0.05)
     device = make()
-    # One that hangs does not keep the program from ending, either.
+    # A hung token function must not block interpreter exit either.
     answers = iter([threading.Event().wait, lambda: "secret"])
 
     async def script(taken: Node) -> None:
@@ -167,7 +167,7 @@ def test_a_proxy_is_not_asked_for_this_machine(monkeypatch) -> None:
     async def script(taken: Node) -> None:
         await (await taken.peer()).welcome()
 
-    # A port that is taken, and on which nobody listens.
+    # Reserve a port on which nothing listens.
     with socket.socket() as nobody:
         nobody.bind(("127.0.0.1", 0))
         monkeypatch.setenv("https_proxy", f"http://127.0.0.1:{nobody.getsockname()[1]}")
@@ -236,7 +236,7 @@ def test_health_is_answered_where_handlers_run() -> None:
         await peer.call(2, "blocks")
         await peer.call(3, "rollcall.health")
         await peer.call(4, "rollcall.health")
-        # The second one is refused, so the first one has begun, and waits while the loop turns.
+        # The second health call is refused, which shows that the first has started and is waiting.
         assert (await peer.expect(wire.Refused, tag=4)).reason == wire.RefusedReason.BUSY
         for number in range(5):
             await peer.send(wire.Ping(number), slot=0)
@@ -271,12 +271,12 @@ def test_a_cancel_stops_the_handler() -> None:
             await peer.call(tag, action)
             await peer.send(wire.Cancel(tag))
             assert (await peer.expect(wire.Cancelled, tag=tag)).executed
-        # Also at the deadline, should the node say nothing.
+        # The deadline also stops a handler if the node sends no `Cancel`.
         await peer.call(3, "looks", remaining=0.05)
         assert (await peer.expect(wire.Cancelled, tag=3)).executed
 
     play(device, script)
-    # A coroutine that was cancelled before it began has nothing to clean up.
+    # A coroutine that is cancelled before it starts runs no cleanup.
     assert stopped[-2:] == ["function", "function"]
 
 
@@ -297,7 +297,7 @@ def test_long_payloads_go_both_ways_in_chunks_on_credit() -> None:
             await peer.send(wire.Chunk(1, whole[start : start + 50_000], start + 50_000 >= len(whole)))
         result = await peer.expect(wire.Result, tag=1)
         assert (len(result.payload), result.payload_bytes) == (50_000, len(whole))
-        # Nothing more comes without credit, and a ping is answered meanwhile.
+        # No more chunks are sent without credit, but pings still get a response.
         await peer.send(wire.Ping(1), slot=0)
         await peer.expect(wire.Pong)
         assert not peer.frames
@@ -328,7 +328,7 @@ def test_calls_are_answered_after_their_connection_was_cut() -> None:
         await peer.call(3, "sings")
         await peer.expect(wire.Refused)
         peer.socket.transport.abort()
-        # One ends while the device has no connection, the other one afterwards.
+        # One handler finishes while the device is disconnected, the other after it reconnects.
         while device.is_attached:
             await asyncio.sleep(0)
         gates["before"].set()

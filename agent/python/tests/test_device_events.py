@@ -1,4 +1,4 @@
-"""What a device says without being asked, and what its node wants to know of a call."""
+"""Tests device events and `Started` notifications."""
 
 import asyncio
 import threading
@@ -20,7 +20,7 @@ def test_an_event_is_sent_at_once_from_any_thread() -> None:
         return device.emit("door", b"<p>", content_type="text/html")
 
     async def script(taken: Node) -> None:
-        assert not device.emit("door"), "it is not connected"
+        assert not device.emit("door"), "the device is not connected"
         peer = await taken.peer()
         await peer.welcome(events=True)
         while not device.is_attached:
@@ -32,7 +32,7 @@ def test_an_event_is_sent_at_once_from_any_thread() -> None:
         assert (await peer.expect(wire.Result)).payload == b"true"
 
     play(device, script)
-    assert not device.emit("door"), "it has stopped"
+    assert not device.emit("door"), "the device has stopped"
 
 
 def test_a_device_is_told_when_an_event_is_dropped(monkeypatch) -> None:
@@ -44,12 +44,12 @@ def test_a_device_is_told_when_an_event_is_dropped(monkeypatch) -> None:
         await peer.welcome(events=True)
         while not device.is_attached:
             await asyncio.sleep(0)
-        # Nothing is written before the loop gets its turn.
+        # Nothing is written until the event loop runs.
         assert [device.emit("log", bytes(4_000)) for _ in range(3)] == [True, False, False]
         await peer.expect(wire.Event)
         while not device.emit("log", bytes(4_000)):
             await asyncio.sleep(0)
-        # An older node passes no events on.
+        # An older node does not forward events.
         peer.socket.transport.abort()
         await (await taken.peer()).welcome(epoch=2)
         while not device.is_attached:
@@ -84,7 +84,7 @@ def test_a_node_that_asks_is_told_that_a_handler_runs() -> None:
         same = {"idempotent": True, "request_id": "r"}
         await peer.call(1, "waits", **same, report_start=True)
         await peer.expect(wire.Started, tag=1)
-        # One that waits for the same run is told, too; and nobody who does not ask.
+        # A call that joins the execution also gets `Started`, but only if it requested it.
         await peer.call(2, "waits", **same)
         await peer.call(3, "waits", **same, report_start=True)
         await peer.expect(wire.Started, tag=3)

@@ -1,4 +1,4 @@
-"""The example that writes events into NATS, with a stand-in for NATS and a node that comes late."""
+"""Tests the JetStream example with a fake NATS client and a node that starts late."""
 
 import json
 import runpy
@@ -15,7 +15,7 @@ EXAMPLE = Path(__file__).parents[1] / "examples/events_to_nats.py"
 
 
 class Written(Exception):
-    """Ends the example, which goes on for ever."""
+    """Raised to end the example's infinite loop."""
 
 
 class Stream:

@@ -1,4 +1,4 @@
-"""The device protocol without I/O, against the scripts and bytes that all languages share."""
+"""Tests the protocol building blocks against the golden scripts and frames that all implementations share."""
 
 import dataclasses
 

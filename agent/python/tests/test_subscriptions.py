@@ -1,4 +1,4 @@
-"""Streams outlast tokens, proxies, event loops and forks."""
+"""Streams survive token expiry, proxies, changes of event loop, and forks."""
 
 import asyncio
 import json
@@ -14,7 +14,7 @@ from rollcall_gateway import AsyncClient, Client, NotExecuted
 ENDED = {"error": {"code": "unauthenticated", "reason": "UNAUTHENTICATED", "outcome": "UNKNOWN", "message": "ended"}}
 REFUSED = Answer(401, b'{"code": "unauthenticated", "reason": "UNAUTHENTICATED", "message": "refused"}', JSON)
 DENIED = Answer(403, b'{"code": "permission_denied", "reason": "PERMISSION_DENIED", "message": "denied"}', JSON)
-#: An item of both kinds of stream.
+#: A message that is valid in both event and command streams.
 ITEM = {"event": event("door"), "command": STORED}
 
 streams = pytest.mark.parametrize("ask", [lambda client: client.events(), lambda client: client.commands.watch()])

@@ -1,4 +1,4 @@
-"""Token files as people save them, and token functions that misbehave."""
+"""Tests token files in various encodings, and token functions that misbehave."""
 
 import asyncio
 import threading
