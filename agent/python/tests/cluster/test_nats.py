@@ -1,4 +1,4 @@
-"""The example that writes events into NATS JetStream, with a real server of NATS."""
+"""Tests the JetStream example against a real NATS server."""
 
 import asyncio
 import json
@@ -30,7 +30,7 @@ def listens(port: int) -> bool:
 
 @contextmanager
 def server(folder: Path) -> Iterator[str]:
-    """A server that keeps its streams in this folder."""
+    """Runs a NATS server that stores its streams in the given directory."""
     with socket.socket() as free:
         free.bind(("127.0.0.1", 0))
         port = str(free.getsockname()[1])
@@ -47,12 +47,12 @@ def server(folder: Path) -> Iterator[str]:
 
 @contextmanager
 def example(url: str) -> Iterator[None]:
-    """The example at work."""
+    """Runs the example as a subprocess."""
     command = [sys.executable, str(PACKAGE / "examples/events_to_nats.py"), API[-1], url]
     with subprocess.Popen(command, env={**os.environ, "PYTHONPATH": str(PACKAGE / "src")}) as writer:
         try:
             yield
-            assert writer.poll() is None, "it has ended"
+            assert writer.poll() is None, "the example exited"
         finally:
             writer.terminate()
 
@@ -71,7 +71,7 @@ def test_what_a_device_says_is_in_the_stream(tmp_path: Path) -> None:
 
 
 async def written(client: NATS, device: Device) -> list[int]:
-    """Lets the device say numbers, and returns those that the stream has."""
+    """Emits numbers from the device, and returns those that reached the stream."""
     # The example may still be starting.
     seen = await client.subscribe("rollcall.events")
     while not seen.pending_msgs:
@@ -83,7 +83,7 @@ async def written(client: NATS, device: Device) -> list[int]:
     while len(numbers) < NUMBERS:
         for message in await events.fetch(50, timeout=TIMEOUT):
             event = json.loads(message.data)
-            # The nodes tell that the device has come, without a payload.
+            # Connect events from the nodes have no payload.
             value = json.loads(b64decode(event["payload"]) or b"null")
             numbers += [value] if isinstance(value, int) else []
             await message.ack()
