@@ -1,4 +1,4 @@
-//! Compiles the protos with protox, so that no `protoc` has to be installed.
+//! Compiles the protos with `protox`, so that building does not require `protoc`.
 
 #[path = "build/field_numbers.rs"]
 mod field_numbers;
@@ -27,10 +27,11 @@ const PROTOS: &[&str] = &[
     "rollcall/storage/v1/backup.proto",
 ];
 
-/// The package whose services have a codec of their own. Its messages are in `rollcall-session`, which needs no gRPC.
+/// The package whose services use `DeviceCodec`. Its messages are generated in `rollcall-session`,
+/// which does not depend on gRPC.
 const DEVICES: &str = "rollcall.device.v1";
 
-/// The large variants of frames.
+/// The large variants of frames, which are boxed.
 const BOXED: &[&str] = &[
     ".rollcall.v1.InvokeStreamRequest.kind.call",
     ".rollcall.v1.InvokeStreamResponse.result.response",
@@ -52,15 +53,16 @@ fn main() -> Result<(), Box<dyn std::error::Error>> {
     let mut devices = descriptors.clone();
     devices.file.retain(|file| file.package() == DEVICES || file.package().starts_with("google."));
     builder().compile_fds(descriptors)?;
-    // Once more, over the first: a codec is chosen for all services of a run.
+    // tonic applies one codec to all services of a run, so a second run overwrites the device
+    // package.
     builder().codec_path("crate::device_codec::DeviceCodec").compile_fds(devices)?;
     Ok(())
 }
 
 fn builder() -> tonic_prost_build::Builder {
-    // What is in flight by the thousand moves by its pointer, from queue to queue.
+    // Thousands of frames pass through queues, so move pointers rather than large values.
     let boxed = BOXED.iter().fold(tonic_prost_build::configure(), |builder, field| builder.boxed(field));
-    // The same membership is the same bytes, in whichever log, and so are the same rules.
+    // Sorted maps make the encoding of memberships and rules deterministic across nodes.
     let sorted = [".rollcall.storage.v1.Membership", ".rollcall.v1.CallMatch", ".rollcall.v1.SteerRule"];
     let builder = sorted.iter().fold(boxed.bytes("."), |builder, message| builder.btree_map(message));
     builder.extern_path(".rollcall.device.v1", "::rollcall_session::messages")

@@ -1,33 +1,35 @@
-//! Text from outside, such as names of devices, made safe for terminals and logs.
+//! Escapes control characters in untrusted text, such as device names, for terminals and logs.
 
 use std::{borrow::Cow, fmt::Write as _};
 
-/// True for a character that commands a terminal or changes the order in which text is shown: C0 and C1 control characters, DEL,
-/// separators of lines and paragraphs, and marks for the direction of text.
+/// Returns true if `letter` can control a terminal or reorder displayed text: C0 and C1 controls,
+/// DEL, line and paragraph separators, and bidirectional formatting characters.
 pub fn is_control(letter: char) -> bool {
     letter.is_control()
         || matches!(letter, '\u{61c}' | '\u{200e}' | '\u{200f}' | '\u{2028}'..='\u{202e}' | '\u{2066}'..='\u{2069}')
 }
 
-/// True if a text has a character that [`is_control`]. New names must have none.
+/// Returns true if `text` contains a character for which [`is_control`] is true. New names must not
+/// contain any.
 pub fn has_control(text: &str) -> bool {
     text.chars().any(is_control)
 }
 
-/// The text in one line for people: a control character becomes `\n` or `\u{1b}`.
+/// Escapes `text` for display on one line. Control characters become `\n` or `\u{1b}`, for example.
 pub fn escape(text: &str) -> Cow<'_, str> {
     escape_with(text, is_control, |letter, out| out.extend(letter.escape_default()))
 }
 
-/// The same, but line breaks and tabs of the text stay.
+/// Like [`escape`], but preserves newlines and tabs.
 pub fn escape_lines(text: &str) -> Cow<'_, str> {
     let is_escaped = |letter| is_control(letter) && !matches!(letter, '\n' | '\t');
     escape_with(text, is_escaped, |letter, out| out.extend(letter.escape_default()))
 }
 
-/// A JSON document, or one of TOML, with the same value; its line breaks and tabs alone stay.
+/// Escapes the control characters in a JSON or TOML document as `\uXXXX`, except for newlines and
+/// tabs. The document's value is unchanged.
 pub fn escape_json(document: &str) -> Cow<'_, str> {
-    // Outside of its strings a document has no other control characters; in them it has neither of these two.
+    // Newlines and tabs occur only outside strings, and all other control characters only inside.
     escape_with(document, |letter| is_control(letter) && !matches!(letter, '\n' | '\t'), json_escape)
 }
 

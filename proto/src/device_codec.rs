@@ -1,5 +1,7 @@
-//! The codec of device streams for generated clients and servers. One program may hold thousands of streams, most of them idle,
-//! so each begins with small buffers. Nodes read and write `Attach` by [`crate::grpc_messages`].
+//! The codec of the generated `DeviceService` client and server.
+//!
+//! A process may hold thousands of mostly idle streams, so each starts with small buffers. Nodes
+//! bypass this codec for `Attach` and use [`crate::grpc_messages`].
 
 use std::marker::PhantomData;
 
@@ -7,12 +9,13 @@ use prost::Message;
 use tonic::codec::{BufferSettings, Codec};
 use tonic_prost::ProstCodec;
 
-/// The first size of a stream's buffer in each direction: about two frames without payload. It grows as needed.
+/// The initial buffer size in each direction: about two frames without payload. Buffers grow as
+/// needed.
 const BUFFER_BYTES: usize = 512;
-/// Bytes of ready frames that are written together; tonic's own default.
+/// How many bytes of ready frames are batched into one write. This is tonic's default.
 const TOGETHER_BYTES: usize = 32 * 1024;
 
-/// Protocol buffers, with small buffers for each stream.
+/// A protobuf codec with small per-stream buffers.
 #[derive(Debug, Clone)]
 pub struct DeviceCodec<T, U>(PhantomData<(T, U)>);
 

@@ -1,4 +1,4 @@
-//! Durations in messages.
+//! Conversion of protobuf durations.
 
 mod deprecated;
 
@@ -6,9 +6,9 @@ use std::time::Duration;
 
 pub use self::deprecated::*;
 
-/// Converts a message's duration; `None` if it is negative.
+/// Converts a protobuf duration, or returns `None` if it is negative.
 pub fn from_proto(duration: prost_types::Duration) -> Option<Duration> {
-    // To make its error, prost-types negates a negative duration, which overflows for the least number.
+    // `prost-types` negates a negative duration to build its error, which overflows for `i64::MIN`.
     let is_far_below = duration.seconds < i64::from(i32::MIN);
     if is_far_below { None } else { duration.try_into().ok() }
 }

@@ -1,4 +1,4 @@
-//! A codec for gRPC messages that both ends write and read as bytes.
+//! A pass-through gRPC codec for messages that the application encodes and decodes itself.
 
 use bytes::{Buf, BufMut, Bytes};
 use rollcall_session::Payload;
@@ -7,7 +7,8 @@ use tonic::{
     codec::{Codec, DecodeBuf, Decoder, EncodeBuf, Encoder},
 };
 
-/// Sends encoded messages as they are, and hands over those that come as a part of the received bytes.
+/// A codec that sends already encoded messages, and yields received messages as slices of the
+/// receive buffer.
 #[derive(Debug, Clone, Copy)]
 pub struct EncodedMessages;
 

@@ -1,8 +1,11 @@
-//! The fields of encoded messages, read and written one by one: for the few messages of which there are so many that a generated
-//! type for each would cost more than all the rest of their way.
+//! Reads and writes the protobuf wire format field by field.
 //!
-//! The generated types remain the specification. Tests compare with them, and they read what a reader by hand does not expect
-//! ([`Unusual`]).
+//! This is the basis of the hand-written codecs for the few messages on the hot path, where
+//! building the generated type would cost more than the rest of their processing.
+//!
+//! The generated types remain the specification. Tests compare against them, and a hand-written
+//! decoder returns [`Unusual`] for input that it does not handle, so that its caller can fall back
+//! to the generated type.
 
 use std::time::Duration;
 
@@ -11,22 +14,24 @@ use prost::{
     encoding::{DecodeContext, WireType, decode_key, skip_field},
 };
 
-/// A field's value, as it stands in its message.
+/// A field's value on the wire.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub enum Value<'a> {
-    /// Of a number, a flag or an enum.
+    /// A varint: an integer, a bool or an enum.
     Number(u64),
-    /// Of a text, bytes or a message.
+    /// A length-delimited value: a string, bytes or a message.
     Bytes(&'a [u8]),
-    /// Of a number with a fixed width, or of a group. No message that is read by hand has such a field, but a later version may.
+    /// A fixed-width number or a group. No hand-decoded message has such a field, but a later
+    /// version may add one.
     Other,
 }
 
 impl<'a> Value<'a> {
-    /// The number, flag or enum.
+    /// Returns the value of a varint field.
     ///
     /// # Errors
-    /// It is something else.
+    ///
+    /// Fails if the field has another wire type.
     #[inline]
     pub fn number(self) -> Result<u64, Unusual> {
         match self {
@@ -35,10 +40,11 @@ impl<'a> Value<'a> {
         }
     }
 
-    /// The bytes of a text, bytes or a message.
+    /// Returns the contents of a length-delimited field.
     ///
     /// # Errors
-    /// It is something else.
+    ///
+    /// Fails if the field has another wire type.
     #[inline]
     pub fn bytes(self) -> Result<&'a [u8], Unusual> {
         match self {
@@ -47,19 +53,22 @@ impl<'a> Value<'a> {
         }
     }
 
-    /// The text.
+    /// Returns the value of a string field.
     ///
     /// # Errors
-    /// It is something else, or not UTF-8.
+    ///
+    /// Fails if the field has another wire type or is not valid UTF-8.
     #[inline]
     pub fn text(self) -> Result<&'a str, Unusual> {
         text(self.bytes()?)
     }
 
-    /// Merges a `google.protobuf.Duration` into what former values of the field have said.
+    /// Merges a `google.protobuf.Duration` field into `into`, as protobuf requires for a message
+    /// field that occurs more than once.
     ///
     /// # Errors
-    /// It is something else.
+    ///
+    /// Fails if the value is not a well-formed duration message.
     #[inline]
     pub fn merge_duration(self, into: &mut prost_types::Duration) -> Result<(), Unusual> {
         for field in Fields::of(self.bytes()?) {
@@ -72,10 +81,11 @@ impl<'a> Value<'a> {
         Ok(())
     }
 
-    /// The key and the value of an entry of a map of texts.
+    /// Returns the key and the value of a `map<string, string>` entry.
     ///
     /// # Errors
-    /// It is something else.
+    ///
+    /// Fails if the value is not a well-formed map entry.
     pub fn entry(self) -> Result<(&'a str, &'a str), Unusual> {
         let (mut key, mut value) = ("", "");
         for field in Fields::of(self.bytes()?) {
@@ -89,7 +99,7 @@ impl<'a> Value<'a> {
     }
 }
 
-/// The message is malformed, or holds what only its generated type reads.
+/// The message is malformed, or uses an encoding that only its generated type can decode.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub struct Unusual;
 
@@ -99,17 +109,18 @@ impl From<DecodeError> for Unusual {
     }
 }
 
-/// The fields of a message with their numbers, in the order in which they were written. Nothing follows an error.
+/// An iterator over the field numbers and values of an encoded message, in wire order. It ends
+/// after the first error.
 #[derive(Debug, Clone)]
 pub struct Fields<'a>(&'a [u8]);
 
 impl<'a> Fields<'a> {
-    /// Of an encoded message.
+    /// Returns an iterator over the fields of `message`.
     pub fn of(message: &'a [u8]) -> Self {
         Self(message)
     }
 
-    /// Most keys, numbers and lengths have one byte.
+    /// Decodes the next field, with fast paths for one-byte and two-byte keys.
     #[inline(always)]
     fn field(&mut self) -> Result<(u32, Value<'a>), Unusual> {
         let (field, kind) = match *self.0 {
@@ -121,7 +132,7 @@ impl<'a> Fields<'a> {
                 self.0 = rest;
                 (u32::from(key >> 3), WireType::LengthDelimited)
             }
-            // The fields from 16 on.
+            // Two-byte keys: field numbers 16 and up.
             [low @ 0x80..=0xff, high @ 1..=0x7f, ref rest @ ..]
                 if matches!(low & KIND_BITS, VARINT | DELIMITED) =>
             {
@@ -156,7 +167,8 @@ impl<'a> Fields<'a> {
         Ok(key)
     }
 
-    /// As prost's `decode_varint`, which is a call of its own and keeps its reader out of the registers.
+    /// Replaces prost's `decode_varint`, which is not inlined and forces the slice out of
+    /// registers.
     #[inline(always)]
     fn varint(&mut self) -> Result<u64, Unusual> {
         if let [byte @ 0..=0x7f, ref rest @ ..] = *self.0 {
@@ -168,7 +180,7 @@ impl<'a> Fields<'a> {
             number |= u64::from(byte & 0x7f) << (7 * at);
             if byte < 0x80 {
                 self.0 = &self.0[at + 1..];
-                // The last byte holds one bit.
+                // The tenth byte may contribute only one bit.
                 return if at + 1 < VARINT_BYTES || byte < 2 { Ok(number) } else { Err(Unusual) };
             }
         }
@@ -176,16 +188,16 @@ impl<'a> Fields<'a> {
     }
 }
 
-/// The lowest bits of a key: the kind of the value.
+/// The bits of a key that hold the wire type.
 const KIND_BITS: u8 = 7;
 const VARINT: u8 = WireType::Varint as u8;
 const DELIMITED: u8 = WireType::LengthDelimited as u8;
-/// No field has the number 0.
+/// The smallest valid key, since field number 0 is invalid.
 const FIRST_KEY: u8 = 1 << 3;
-/// The bytes of the longest number.
+/// The maximum length of a varint.
 const VARINT_BYTES: usize = 10;
 
-/// What follows a value of a kind that is not read.
+/// Skips one value of wire type `kind` and returns the remaining bytes.
 #[cold]
 fn skipped(kind: WireType, field: u32, mut rest: &[u8]) -> Result<&[u8], Unusual> {
     skip_field(kind, field, &mut rest, DecodeContext::default())?;
@@ -195,7 +207,7 @@ fn skipped(kind: WireType, field: u32, mut rest: &[u8]) -> Result<&[u8], Unusual
 impl<'a> Iterator for Fields<'a> {
     type Item = Result<(u32, Value<'a>), Unusual>;
 
-    /// As a call of its own it returns each field through memory.
+    /// Always inlined, because a real call would return each field through memory.
     #[inline(always)]
     fn next(&mut self) -> Option<Self::Item> {
         if self.0.is_empty() {
@@ -209,27 +221,29 @@ impl<'a> Iterator for Fields<'a> {
     }
 }
 
-/// The text of a field.
+/// Validates the contents of a string field.
 ///
 /// # Errors
-/// It is not UTF-8.
+///
+/// Fails if `value` is not valid UTF-8.
 #[inline]
 pub fn text(value: &[u8]) -> Result<&str, Unusual> {
     std::str::from_utf8(value).map_err(|_| Unusual)
 }
 
-/// Bytes of the length of a message that is written before its length is known. They hold 32 GiB, and gRPC has no message above
-/// 4 GiB.
+/// The bytes reserved for the length of a message that is written before its length is known. Five
+/// bytes encode up to 32 GiB, and gRPC messages are limited to 4 GiB.
 pub const LENGTH_WIDTH: usize = 5;
 
-/// A number in so many bytes, however small it is: its place can be kept free for it.
+/// Encodes `number` as a varint of exactly `WIDTH` bytes, so that its space can be reserved in
+/// advance.
 #[inline]
 pub fn padded_varint<const WIDTH: usize>(number: u64) -> [u8; WIDTH] {
     let more = |at: usize| if at + 1 < WIDTH { 0x80 } else { 0 };
     std::array::from_fn(|at| (number >> (7 * at) & 0x7f) as u8 | more(at))
 }
 
-/// As prost's `encode_varint`, which copies each byte as a slice.
+/// Replaces prost's `encode_varint`, which copies each byte as a slice.
 #[inline]
 fn put_varint(mut number: u64, into: &mut Vec<u8>) {
     while number >= 0x80 {
@@ -244,7 +258,7 @@ fn put_key(field: u32, kind: WireType, into: &mut Vec<u8>) {
     put_varint(u64::from(field) << 3 | kind as u64, into);
 }
 
-/// Writes a number, a flag or an enum. The default, 0, is left out.
+/// Writes an integer, bool or enum field. The default value, 0, is omitted.
 #[inline]
 pub fn put_number(field: u32, number: u64, into: &mut Vec<u8>) {
     if number != 0 {
@@ -253,7 +267,7 @@ pub fn put_number(field: u32, number: u64, into: &mut Vec<u8>) {
     }
 }
 
-/// Writes a text or bytes. The default, an empty value, is left out.
+/// Writes a string or bytes field. An empty value is omitted.
 #[inline]
 pub fn put_bytes(field: u32, value: &[u8], into: &mut Vec<u8>) {
     if put_length(field, value.len(), into) {
@@ -261,7 +275,8 @@ pub fn put_bytes(field: u32, value: &[u8], into: &mut Vec<u8>) {
     }
 }
 
-/// Writes what stands before a text or bytes of this length, which the caller adds. Returns false if nothing is to be added.
+/// Writes the key and length of a string or bytes field, whose contents the caller appends. If
+/// `length` is 0, writes nothing and returns false.
 #[inline]
 pub fn put_length(field: u32, length: usize, into: &mut Vec<u8>) -> bool {
     if length > 0 {
@@ -271,7 +286,7 @@ pub fn put_length(field: u32, length: usize, into: &mut Vec<u8>) -> bool {
     length > 0
 }
 
-/// Writes an entry of a map of texts.
+/// Writes one entry of a `map<string, string>` field.
 pub fn put_entry(field: u32, (key, value): (&str, &str), into: &mut Vec<u8>) {
     put_message(field, 0, into, |into| {
         put_bytes(1, key.as_bytes(), into);
@@ -279,7 +294,7 @@ pub fn put_entry(field: u32, (key, value): (&str, &str), into: &mut Vec<u8>) {
     });
 }
 
-/// Writes a `google.protobuf.Duration`.
+/// Writes a `google.protobuf.Duration` field.
 #[inline]
 pub fn put_duration(field: u32, duration: Duration, into: &mut Vec<u8>) {
     put_short_message(field, into, |into| {
@@ -288,13 +303,14 @@ pub fn put_duration(field: u32, duration: Duration, into: &mut Vec<u8>) {
     });
 }
 
-/// Writes a message of any length: what `write` writes, and so many bytes that the caller adds behind it.
+/// Writes a message field of any length. Its contents are the output of `write`, plus `following`
+/// bytes that the caller appends afterwards.
 #[inline]
 pub fn put_message(field: u32, following: usize, into: &mut Vec<u8>, write: impl FnOnce(&mut Vec<u8>)) {
     put_behind_length::<LENGTH_WIDTH>(field, following, into, write);
 }
 
-/// Writes a message that never has 128 bytes, such as one of a few numbers: one byte holds its length.
+/// Writes a message field with a one-byte length. `write` must produce fewer than 128 bytes.
 #[inline]
 pub fn put_short_message(field: u32, into: &mut Vec<u8>, write: impl FnOnce(&mut Vec<u8>)) {
     put_behind_length::<1>(field, 0, into, write);

@@ -1,13 +1,16 @@
-//! The messages of a gRPC stream, for ends that read and write their bytes themselves: many small messages travel in one piece of
-//! a body, and a long payload is sent without a copy.
+//! gRPC message framing, for endpoints that read and write HTTP bodies directly.
+//!
+//! A body is a sequence of length-prefixed messages, split into pieces (HTTP/2 data frames) at
+//! arbitrary positions. Handling the framing here allows many small messages to share one piece,
+//! and large payloads to be sent without copying.
 
 use std::{collections::VecDeque, fmt};
 
 use bytes::{Buf, Bytes, BytesMut};
 
-/// Before each message: a flag, and four bytes of length.
+/// The size of a message's prefix: one byte of flags and a four-byte length.
 pub const PREFIX_BYTES: usize = 5;
-/// Payloads below this size are copied: a piece of their own costs more.
+/// Payloads below this size are copied, which is cheaper than sending them as a separate piece.
 const COPIED_BYTES: usize = 4 * 1024;
 
 /// The prefix of a message, in gRPC and Connect streams alike.
@@ -87,12 +90,12 @@ impl MessageScanner {
     }
 }
 
-/// Why a body cannot be read on.
+/// A framing error, after which the rest of the body cannot be read.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub enum InvalidMessage {
-    /// A message is compressed, which nobody has agreed on.
+    /// A message is compressed, but no compression was negotiated.
     Compressed,
-    /// A message has so many bytes, and that is too long.
+    /// A message exceeds the size limit. The value is its length in bytes.
     TooLong(usize),
 }
 
@@ -107,33 +110,35 @@ impl fmt::Display for InvalidMessage {
 
 impl std::error::Error for InvalidMessage {}
 
-/// Takes the messages out of a body that arrives in pieces.
+/// Extracts messages from a body that arrives in pieces.
 #[derive(Debug)]
 pub struct MessageReader {
-    /// The rest of the newest piece.
+    /// The unread part of the latest piece.
     piece: Bytes,
-    /// A message that began in an earlier piece, with its prefix.
+    /// A partial message from earlier pieces, including its prefix.
     begun: BytesMut,
-    /// The longest message.
+    /// The maximum message size.
     most: usize,
 }
 
 impl MessageReader {
-    /// For messages of at most so many bytes.
+    /// Creates a reader that accepts messages of up to `most` bytes.
     pub fn new(most: usize) -> Self {
         Self { piece: Bytes::new(), begun: BytesMut::new(), most }
     }
 
-    /// Adds the next piece, once [`Self::next_message`] has returned `None`.
+    /// Adds the next piece. Call this only after [`Self::next_message`] has returned `None`.
     pub fn push(&mut self, piece: Bytes) {
         debug_assert!(self.piece.is_empty(), "messages wait");
         self.piece = piece;
     }
 
-    /// The next message; `None` until another piece has come. A message that came in one piece is a slice of it.
+    /// Returns the next message, or `None` if another piece is needed. A message that lies within
+    /// one piece is returned without copying.
     ///
     /// # Errors
-    /// The message cannot be read, and so nothing behind it.
+    ///
+    /// Fails if the message is compressed or too long.
     pub fn next_message(&mut self) -> Result<Option<Bytes>, InvalidMessage> {
         if self.piece.is_empty() {
             return Ok(None);
@@ -155,12 +160,13 @@ impl MessageReader {
         Ok(None)
     }
 
-    /// True between two messages. At the end of a body, `false` means that one was cut off.
+    /// Returns true if no bytes are buffered. At the end of a body, false means that the last
+    /// message was truncated.
     pub fn is_empty(&self) -> bool {
         self.piece.is_empty() && self.begun.is_empty()
     }
 
-    /// Goes on with the message that began in an earlier piece.
+    /// Continues the partial message, and returns it if it is complete.
     fn complete(&mut self) -> Result<Option<Bytes>, InvalidMessage> {
         self.fill(PREFIX_BYTES);
         let Some(length) = self.length_of(&self.begun)? else { return Ok(None) };
@@ -175,7 +181,7 @@ impl MessageReader {
         Ok(Some(message))
     }
 
-    /// Moves bytes of the piece to the message that has begun, until that has so many.
+    /// Moves bytes from `piece` to `begun` until `begun` has `bytes` bytes or `piece` is empty.
     fn fill(&mut self, bytes: usize) {
         let missing = bytes.saturating_sub(self.begun.len()).min(self.piece.len());
         self.begun.extend_from_slice(&self.piece[..missing]);
@@ -183,14 +189,15 @@ impl MessageReader {
         self.release_piece();
     }
 
-    /// An empty slice of a piece would keep all of it in memory.
+    /// Drops an exhausted piece, because even an empty slice keeps its whole allocation alive.
     fn release_piece(&mut self) {
         if self.piece.is_empty() {
             self.piece = Bytes::new();
         }
     }
 
-    /// The length of the message that begins here, once its prefix is there.
+    /// Returns the length of the message at the start of `begun`, or `None` if its prefix is
+    /// incomplete.
     fn length_of(&self, begun: &[u8]) -> Result<Option<usize>, InvalidMessage> {
         let Some(Prefix { flags, length }) = Prefix::parse(begun) else { return Ok(None) };
         match flags {
@@ -201,21 +208,22 @@ impl MessageReader {
     }
 }
 
-/// Puts messages together into the pieces of a body.
+/// Frames messages and batches them into the pieces of a body.
 #[derive(Debug, Default)]
 pub struct MessageWriter {
-    /// Pieces that are complete.
+    /// Completed pieces.
     ready: VecDeque<Bytes>,
-    /// The piece behind them.
+    /// The piece being filled, which follows those in `ready`.
     piece: Vec<u8>,
-    /// The bytes of all of them.
+    /// The total number of buffered bytes.
     len: usize,
-    /// The bytes of the last piece that was taken: the next one will be about as long.
+    /// The size of the last piece taken, used to preallocate the next one.
     expected: usize,
 }
 
 impl MessageWriter {
-    /// Adds a message: what `write` writes, and behind it the payload that `write` returns. A long payload is not copied.
+    /// Adds a message that consists of the bytes that `write` appends, followed by the payload that
+    /// it returns. A large payload is not copied.
     pub fn push(&mut self, write: impl FnOnce(&mut Vec<u8>) -> Bytes) {
         if self.piece.is_empty() {
             self.piece.reserve(self.expected.next_power_of_two());
@@ -233,17 +241,17 @@ impl MessageWriter {
         }
     }
 
-    /// How many bytes wait.
+    /// Returns the number of buffered bytes.
     pub fn len(&self) -> usize {
         self.len
     }
 
-    /// True if nothing waits.
+    /// Returns true if no bytes are buffered.
     pub fn is_empty(&self) -> bool {
         self.len == 0
     }
 
-    /// Takes the next piece out. Between two messages it keeps no memory.
+    /// Removes and returns the next piece. An empty writer holds no allocation.
     pub fn take(&mut self) -> Option<Bytes> {
         let piece = match self.ready.pop_front() {
             Some(piece) => piece,
@@ -265,7 +273,7 @@ impl MessageWriter {
 mod tests {
     use super::*;
 
-    /// A body with these messages, each written as a head of one byte and a payload.
+    /// Builds a body with one message per payload, each preceded by a one-byte head.
     fn body(payloads: &[Bytes]) -> Vec<Bytes> {
         let mut writer = MessageWriter::default();
         for payload in payloads {

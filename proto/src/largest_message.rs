@@ -1,17 +1,20 @@
-//! How large a message of an `InvokeStream` may be. Each end says what it reads, so that the other one refuses a single call or answer
-//! that is larger: sent, it would end the stream, and with it all calls.
+//! Negotiates the maximum message size of an `InvokeStream`.
+//!
+//! Each side announces its limit, so that the other side can fail an oversized call or reply
+//! individually. Sending it would end the stream and fail all of its calls.
 
 use tonic::metadata::{MetadataMap, MetadataValue};
 
-/// The header by which each end says how many bytes a message to it may have.
+/// The header in which each side announces the largest message it accepts, in bytes.
 pub const MESSAGE_BYTES: &str = "rollcall-message-bytes";
 
-/// Says in the headers of this end how many bytes it reads.
+/// Announces in `headers` that this side accepts messages of up to `bytes` bytes.
 pub fn say(headers: &mut MetadataMap, bytes: usize) {
     headers.insert(MESSAGE_BYTES, MetadataValue::from(bytes));
 }
 
-/// The most bytes of a message to the sender of these headers: no more than this end's own limit.
+/// Returns the smaller of `own` and the limit that the peer announced in `headers`, or `own` if it
+/// announced none.
 pub fn agreed(headers: &MetadataMap, own: usize) -> usize {
     let said = headers.get(MESSAGE_BYTES).and_then(|value| value.to_str().ok()?.parse().ok());
     said.map_or(own, |said: usize| said.min(own))

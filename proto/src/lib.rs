@@ -1,6 +1,14 @@
-//! Code generated from Rollcall's protocol buffers, by audience and version; with the feature `client`, a client for services.
+//! Rollcall's protobuf and gRPC definitions, and a client for calling devices.
 //!
-//! The server's logic is not here.
+//! The generated code is grouped by audience:
+//!
+//! - [`api`] is the public API for callers and administrators.
+//! - [`device`] is the protocol between agents and nodes.
+//! - [`peer`] and [`storage`] are internal: the protocols between nodes and the formats on disk.
+//!
+//! The `client` feature adds the `client` module, which provides failover, deadlines and retries on
+//! top of the generated stubs. The remaining modules are wire-format helpers that clients and nodes
+//! share. This crate contains no server logic.
 
 #![warn(missing_docs)]
 
@@ -18,14 +26,14 @@ pub mod text;
 
 /// Generated from `rollcall.v1`, `rollcall.device.v1`, `rollcall.peer.v1` and `rollcall.storage.v1`.
 pub mod rollcall {
-    /// The API for services: `rollcall.v1`.
+    /// The public API: `rollcall.v1`.
     #[allow(missing_docs, unreachable_pub, clippy::all)]
     pub mod v1 {
         tonic::include_proto!("rollcall.v1");
     }
-    /// The protocol of devices.
+    /// The protocol between agents and nodes.
     pub mod device {
-        /// `rollcall.device.v1`.
+        /// Generated from `rollcall.device.v1`.
         #[allow(missing_docs, unreachable_pub, clippy::all)]
         pub mod v1 {
             pub use rollcall_session::messages::*;
@@ -33,17 +41,17 @@ pub mod rollcall {
             tonic::include_proto!("rollcall.device.v1");
         }
     }
-    /// Between nodes; internal.
+    /// The internal protocols between nodes.
     pub mod peer {
-        /// `rollcall.peer.v1`.
+        /// Generated from `rollcall.peer.v1`.
         #[allow(missing_docs, unreachable_pub, clippy::all)]
         pub mod v1 {
             tonic::include_proto!("rollcall.peer.v1");
         }
     }
-    /// The formats on disk.
+    /// The internal formats on disk.
     pub mod storage {
-        /// `rollcall.storage.v1`.
+        /// Generated from `rollcall.storage.v1`.
         #[allow(missing_docs, unreachable_pub, clippy::all)]
         pub mod v1 {
             tonic::include_proto!("rollcall.storage.v1");
@@ -61,5 +69,5 @@ pub mod field_numbers {
     include!(concat!(env!("OUT_DIR"), "/field_numbers.rs"));
 }
 
-/// The descriptors of all packages, for server reflection.
+/// The encoded `FileDescriptorSet` of all packages, for server reflection.
 pub const FILE_DESCRIPTOR_SET: &[u8] = include_bytes!(concat!(env!("OUT_DIR"), "/rollcall.descriptors.bin"));

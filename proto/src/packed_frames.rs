@@ -1,4 +1,4 @@
-//! What the two ends of an `InvokeStream` say to each other before they put several frames into one message.
+//! Negotiates whether the messages of an `InvokeStream` may contain several frames.
 
-/// The header by which each end says `true`: it takes such messages.
+/// The header that each side sets to `true` if it accepts packed frames.
 pub const PACKED_FRAMES: &str = "rollcall-packed-frames";

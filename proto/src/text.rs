@@ -1,6 +1,7 @@
-//! Texts of bounded length.
+//! Truncates strings to a maximum length.
 
-/// The end of a text, at most `bytes` long: programs that fail print the reason last.
+/// Returns the longest suffix of `text` that fits in `bytes` bytes. The end is kept because failing
+/// programs usually print the cause last.
 #[must_use]
 pub fn tail(text: &str, bytes: usize) -> &str {
     let mut start = text.len().saturating_sub(bytes);
@@ -10,7 +11,7 @@ pub fn tail(text: &str, bytes: usize) -> &str {
     &text[start..]
 }
 
-/// A text that is cut to its [`tail`] if it is longer.
+/// Truncates `text` to its [`tail`], without allocating if it already fits.
 #[must_use]
 pub fn shortened(text: String, bytes: usize) -> String {
     if text.len() <= bytes { text } else { tail(&text, bytes).to_owned() }

@@ -1,4 +1,4 @@
-//! A broadcast's stream of answers: its start, each device's result, and the summary.
+//! The response stream of a broadcast: a start message, one result per device, and a summary.
 
 use tokio::time::{Instant, timeout_at};
 use tonic::{Status, Streaming};
@@ -9,22 +9,25 @@ use crate::api::{
     broadcast_result,
 };
 
-/// An item of a broadcast's answers.
+/// An item of a [`BroadcastStream`].
 #[derive(Debug, Clone, PartialEq)]
 #[expect(clippy::large_enum_variant, reason = "all items but one are results")]
 pub enum BroadcastItem {
-    /// How one device's call ended.
+    /// The result of one device's call.
     Result {
-        /// The device.
+        /// The id of the device that was called.
         device_id: String,
-        /// How it ended.
+        /// The device's reply, or the failure.
         result: Result<InvokeResponse, CallError>,
     },
-    /// How all of them ended. Nothing follows.
+    /// The totals of the broadcast. This is always the last item.
     Summary(BroadcastSummary),
 }
 
-/// A broadcast that has begun. A slow reader slows it down. Dropping it cancels the calls in flight, and sends no more.
+/// A broadcast in progress.
+///
+/// Reading slowly applies backpressure to the broadcast. Dropping the stream cancels the calls in
+/// flight and sends no further ones.
 #[derive(Debug)]
 pub struct BroadcastStream {
     start: BroadcastStart,
@@ -34,7 +37,7 @@ pub struct BroadcastStream {
 }
 
 impl BroadcastStream {
-    /// Reads the start.
+    /// Waits for the start message. Later reads time out at `give_up`.
     pub(super) async fn begin(
         mut answers: Streaming<BroadcastResponse>,
         give_up: Instant,
@@ -45,25 +48,28 @@ impl BroadcastStream {
         }
     }
 
-    /// How many devices are called, and how the broadcast is named.
+    /// Returns the start message, with the number of devices and the request id.
     #[must_use]
     pub fn start(&self) -> &BroadcastStart {
         &self.start
     }
 
-    /// The next item; `None` after the summary.
+    /// Returns the next item, or `None` after the summary.
     ///
     /// # Errors
-    /// The broadcast was cut short: devices without a result may have executed the call.
+    ///
+    /// Fails if the stream ends or times out before the summary. Devices without a result may have
+    /// executed the call.
     ///
     /// # Cancel safety
-    /// Nothing is lost if the future is dropped.
+    ///
+    /// This method is cancel safe: dropping the future loses no items.
     pub async fn next(&mut self) -> Result<Option<BroadcastItem>, CallError> {
         while !self.over {
             let answer = timeout_at(self.give_up, self.answers.message()).await;
             let answer =
                 answer.map_err(|_elapsed| CallError::deadline(Outcome::Unknown)).and_then(|answer| {
-                    // The devices without a result may have run the call.
+                    // Devices without a result may have executed the call.
                     answer.map_err(|status| CallError { outcome: Outcome::Unknown, ..status.into() })
                 });
             let answer = match answer {
@@ -86,7 +92,7 @@ impl BroadcastStream {
                     self.over = true;
                     return Ok(Some(BroadcastItem::Summary(summary)));
                 }
-                // Items that only newer versions know.
+                // Skip message kinds that newer nodes may send.
                 Some(Kind::Start(_)) | None => {}
             }
         }

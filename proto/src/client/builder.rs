@@ -1,4 +1,4 @@
-//! The settings of a client.
+//! Client configuration.
 
 use std::time::Duration;
 
@@ -12,18 +12,18 @@ use super::{
 };
 use crate::api::invoke_service_client::InvokeServiceClient;
 
-/// Why there is no client.
+/// An error returned by [`ClientBuilder::build`].
 #[derive(Debug, Error)]
 pub enum BuildError {
-    /// No node was named.
+    /// The list of nodes is empty.
     #[error("name at least one node to call through")]
     NoNodes,
-    /// An address is malformed.
+    /// A node's address is invalid.
     #[error("`{address}` is no address of a node: {problem}")]
     Address {
-        /// As it was given.
+        /// The address as it was passed to the builder.
         address: String,
-        /// What is wrong with it.
+        /// The parse error.
         problem: tonic::transport::Error,
     },
 }
@@ -44,40 +44,43 @@ impl ClientBuilder {
         Self { nodes, timeout, attempts, message_bytes: limits::MESSAGE_BYTES, access: Access::default() }
     }
 
-    /// The time-out of calls that name none. By default [`limits::TIMEOUT`].
+    /// Sets the timeout for calls that specify none. Defaults to [`limits::TIMEOUT`].
     #[must_use]
     pub fn timeout(mut self, timeout: Duration) -> Self {
         self.timeout = timeout.min(limits::TIMEOUT_MAX);
         self
     }
 
-    /// How often a call is sent at most, the first time included; 1: nothing is retried. By default
-    /// [`limits::ATTEMPTS`].
+    /// Sets the maximum number of attempts per call, including the first. 1 disables retries.
+    /// Defaults to [`limits::ATTEMPTS`].
     #[must_use]
     pub fn attempts(mut self, attempts: u32) -> Self {
         self.attempts = attempts.max(1);
         self
     }
 
-    /// The largest message, in bytes: the nodes' `max_payload` and 64 KiB. By default [`limits::MESSAGE_BYTES`].
+    /// Sets the maximum message size in bytes, which should be the nodes' `max_payload` plus 64
+    /// KiB. Defaults to [`limits::MESSAGE_BYTES`].
     #[must_use]
     pub fn message_bytes(mut self, bytes: usize) -> Self {
         self.message_bytes = bytes;
         self
     }
 
-    /// The authorities that are trusted, and the client's credentials. By default the system's authorities, and no credentials. The
-    /// scheme of a node's URL decides whether it is called by TLS.
+    /// Sets the trusted CAs and the client's credentials. Defaults to the system's CAs and no
+    /// credentials. The scheme of a node's URL determines whether the connection uses TLS.
     #[must_use]
     pub fn access(mut self, access: Access) -> Self {
         self.access = access;
         self
     }
 
-    /// The client. Connections are made when they are first used. Must be called within a Tokio runtime.
+    /// Builds the client, which connects lazily. Must be called within a Tokio runtime.
     ///
     /// # Errors
-    /// There is no node, or the address of one is malformed.
+    ///
+    /// Returns [`BuildError::NoNodes`] if the list of nodes is empty, and [`BuildError::Address`]
+    /// if an address is invalid.
     pub fn build(self) -> Result<Client, BuildError> {
         let mut nodes = Vec::with_capacity(self.nodes.len());
         for address in &self.nodes {

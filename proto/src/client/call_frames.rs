@@ -1,6 +1,7 @@
-//! The frames of an `InvokeStream` as bytes: calls and cancels to a node, answers from it.
+//! Hand-written encoding and decoding of `InvokeStream` frames, for the client.
 //!
-//! The generated types remain the specification: tests compare with them, and they read what is unusual.
+//! The generated types remain the specification: tests compare against them, and the decoder falls
+//! back to them for any encoding that the fast path does not handle.
 
 use bytes::Bytes;
 use prost::{DecodeError, Message};
@@ -18,16 +19,17 @@ use crate::{
     fields::{Fields, Unusual, Value, put_length, put_message, put_number, put_short_message},
 };
 
-/// Payloads below this size are copied into their frame; larger ones are sent as they are, in a message of their own.
+/// Payloads below this size are copied into their frame. Larger ones are kept in their own buffer
+/// and sent in a separate message.
 const COPIED_BYTES: usize = 4 * 1024;
-/// What a message has beside a request, at most.
+/// An upper bound on the framing overhead around a request.
 const AROUND_BYTES: usize = 32;
 
 /// An encoded `InvokeRequest`.
 #[derive(Debug, Default, PartialEq, Eq)]
 pub(super) struct EncodedCall {
     pub(super) head: Vec<u8>,
-    /// The end of the request, if it is large.
+    /// A large payload, which follows `head` on the wire. Empty if the payload is part of `head`.
     pub(super) payload: Bytes,
 }
 
@@ -43,12 +45,12 @@ impl EncodedCall {
         Self { head, payload }
     }
 
-    /// The length of a message with this call alone, at most.
+    /// Returns an upper bound on the size of a message that contains only this call.
     pub(super) fn message_len(&self) -> usize {
         self.head.len() + self.payload.len() + AROUND_BYTES
     }
 
-    /// Writes the frame that starts this call, but for its payload.
+    /// Writes the frame that starts this call. The caller must append `self.payload`.
     pub(super) fn write(&self, tag: u64, into: &mut Vec<u8>) {
         put_number(request::TAG, tag, into);
         put_length(request::CALL, self.head.len() + self.payload.len(), into);
@@ -62,35 +64,36 @@ pub(super) fn write_cancel(tag: u64, into: &mut Vec<u8>) {
     put_short_message(request::CANCEL, into, |_| {});
 }
 
-/// Writes a message with several frames.
+/// Writes a `FramePacket`, whose frames `write` adds with [`write_frame`].
 pub(super) fn write_packet(into: &mut Vec<u8>, write: impl FnOnce(&mut Vec<u8>)) {
     put_message(request::PACKET, 0, into, write);
 }
 
-/// Writes a frame of such a message.
+/// Writes one frame of a `FramePacket`.
 pub(super) fn write_frame(into: &mut Vec<u8>, write: impl FnOnce(&mut Vec<u8>)) {
     put_message(frame_packet::FRAMES, 0, into, write);
 }
 
-/// How a call ended, as it came.
+/// The result of a call as received from the node.
 #[derive(Debug, PartialEq)]
 pub(super) enum Answer {
     /// An encoded `InvokeResponse`.
     Response(Bytes),
     Failure(Box<Failure>),
-    /// The node did not say.
+    /// The frame contained neither a response nor a failure.
     Nothing,
 }
 
-/// Hands over the answers of a message, each with its tag.
+/// Calls `found` with the tag and the result of each frame in `message`.
 ///
 /// # Errors
-/// The message is malformed. Some answers may have been handed over.
+///
+/// Fails if the message is malformed. `found` may already have been called for some frames.
 pub(super) fn each_answer(message: &Bytes, mut found: impl FnMut(u64, Answer)) -> Result<(), DecodeError> {
     let (tag, answer) = read_answer(message, message, true)?;
     found(tag, answer);
     for field in Fields::of(message) {
-        // All fields were read before.
+        // Errors can be ignored here, because `read_answer` has validated the message.
         if let Ok((result::MORE, Value::Bytes(further))) = field {
             let (tag, answer) = read_answer(further, message, false)?;
             found(tag, answer);
@@ -99,7 +102,8 @@ pub(super) fn each_answer(message: &Bytes, mut found: impl FnMut(u64, Answer)) -
     Ok(())
 }
 
-/// Reads an answer, which is a part of `buffer`, without further ones: only the first one of a message has any.
+/// Decodes the frame `answer`, a slice of `buffer`, ignoring its `more` field. Only the first frame
+/// of a message is expected to have one.
 fn read_answer(answer: &[u8], buffer: &Bytes, is_first: bool) -> Result<(u64, Answer), DecodeError> {
     read_usual_answer(answer, buffer, is_first).or_else(|Unusual| {
         let InvokeStreamResponse { tag, result, .. } = InvokeStreamResponse::decode(answer)?;
@@ -124,10 +128,10 @@ fn read_usual_answer(answer: &[u8], buffer: &Bytes, is_first: bool) -> Result<(u
             (result::FAILURE, Value::Bytes(failure)) => Answer::Failure(Box::new(Failure::decode(failure)?)),
             (result::MORE, Value::Bytes(_)) if is_first => continue,
             (result::TAG..=result::MORE, _) => return Err(Unusual),
-            // Of a newer node.
+            // Skip fields that newer nodes may send.
             _ => continue,
         };
-        // Of two, the generated type makes one.
+        // Leave the merging of repeated fields to the generated type.
         if end.replace(read).is_some() {
             return Err(Unusual);
         }
@@ -135,10 +139,11 @@ fn read_usual_answer(answer: &[u8], buffer: &Bytes, is_first: bool) -> Result<(u
     Ok((tag, end.unwrap_or(Answer::Nothing)))
 }
 
-/// Reads an encoded `InvokeResponse`. Its payload is a part of the received bytes.
+/// Decodes an `InvokeResponse` without copying its payload.
 ///
 /// # Errors
-/// It is malformed.
+///
+/// Fails if the message is malformed.
 pub(super) fn read_response(response: &Bytes) -> Result<InvokeResponse, DecodeError> {
     read_usual_response(response).or_else(|Unusual| InvokeResponse::decode(response.clone()))
 }
@@ -164,7 +169,7 @@ fn read_usual_response(response: &Bytes) -> Result<InvokeResponse, Unusual> {
                 read.timings = Some(read_timings(timings)?)
             }
             (invoke_response::PAYLOAD | invoke_response::TIMINGS, _) => return Err(Unusual),
-            // Of a newer node.
+            // Skip fields that newer nodes may send.
             _ => {}
         }
     }
@@ -244,7 +249,7 @@ mod tests {
         })
     }
 
-    /// The answers of a message by their type, or as they are read.
+    /// Decodes the frames of `message` with the hand-written decoder.
     fn read(message: &Bytes) -> Option<Vec<InvokeStreamResponse>> {
         let mut all = Vec::new();
         let read = each_answer(message, |tag, answer| {
@@ -277,7 +282,7 @@ mod tests {
             let mut bytes = first.encode_to_vec();
             put_number(further, 7, &mut bytes);
             if twice {
-                // Messages behind each other are one whose fields come twice.
+                // Concatenated messages decode as one message whose fields occur twice.
                 first.more.clear();
                 first.encode(&mut bytes).expect("there is room");
             }

@@ -1,4 +1,11 @@
-//! The calls on one stream: which of them wait for the connection or for their answer, and why the stream ended. Does no I/O.
+//! The state of the calls on one `InvokeStream`. Performs no I/O.
+//!
+//! A call is queued until the connection takes its frame, and then waits for its result. This
+//! distinction determines the outcome if the call times out or the stream ends: a queued call was
+//! not executed and can move to another stream, whereas a sent call may have been executed.
+//!
+//! A cancelled call that was already sent keeps its tag and its credit until the node responds, so
+//! that a late result cannot be mistaken for that of a newer call.
 
 use std::{collections::VecDeque, task::Waker, time::Duration};
 
@@ -16,63 +23,67 @@ use super::{
 };
 use crate::api::{Outcome, Reason};
 
-/// An encoded `InvokeResponse`, or why there is none.
+/// An encoded `InvokeResponse`, or the failure of the call.
 pub(super) type End = Result<Bytes, Box<Failed>>;
 
-/// Why a call on a stream has no answer.
+/// The failure of a call on a stream.
 #[derive(Debug)]
 pub(super) struct Failed {
     pub(super) error: CallError,
-    /// Its credit, if the stream has ended and the node never read this call: another stream may take it.
+    /// The call's credit, returned if the node never accepted the call and it can be retried on
+    /// another stream.
     pub(super) kept: Option<Credit>,
 }
 
-/// Names a call in the table.
+/// A handle to a call in the table. `number` distinguishes calls that reuse a tag.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(super) struct CallId {
-    /// Its tag on the wire. A later call gets it once this one is answered.
+    /// The tag on the wire, which is reused after the call completes.
     tag: usize,
     number: u64,
 }
 
-/// A call without an answer. It keeps its credit until the node has answered, also if nobody waits for that any more.
+/// A call that has no result yet. It holds its credit until the node responds, even if the caller
+/// has stopped waiting.
 #[derive(Debug)]
 struct PendingCall {
     number: u64,
     waiter: Option<oneshot::Sender<End>>,
     credit: Credit,
-    /// `None`: the connection has taken it, so that the node may have it.
+    /// The encoded call, or `None` once the connection has taken it.
     unsent: Option<EncodedCall>,
-    /// True if the node is still to be told that nobody waits.
+    /// True if a cancel frame still has to be sent.
     is_cancelled: bool,
-    /// Until when the node may get it. The answer may come a little later.
+    /// The call is not sent after this time. Its result may arrive up to `ANSWER_TIMEOUT` later.
     deadline: Instant,
 }
 
-/// The calls of a stream.
+/// The pending calls of a stream, and the queue of frames to send.
 #[derive(Debug, Default)]
 pub(super) struct CallTable {
-    /// By their tags.
+    /// The pending calls, by tag.
     calls: Slab<PendingCall>,
-    /// The tags of calls with something to send, each once. Some may have been given up since.
+    /// The tags of calls with a frame to send, without duplicates. May contain stale tags of calls
+    /// that have been removed.
     queue: VecDeque<usize>,
     is_queued: Vec<bool>,
-    /// Wakes the connection, which waits for something to send.
+    /// Wakes the connection when there is something to send.
     connection: Option<Waker>,
     last_number: u64,
-    /// True if the node takes several frames in a message.
+    /// True if the node accepts packed frames.
     is_packed: bool,
-    /// True if no further calls come.
+    /// True if no further calls will be added.
     is_closed: bool,
-    /// Why the stream has ended, if it has.
+    /// The error with which the stream ended, if it has ended.
     ended: Option<CallError>,
 }
 
 impl CallTable {
-    /// Adds a call.
+    /// Adds a call and queues it for sending.
     ///
     /// # Errors
-    /// The stream has ended.
+    ///
+    /// Fails, returning the credit, if the stream has ended.
     pub(super) fn enter(
         &mut self,
         call: EncodedCall,
@@ -91,14 +102,15 @@ impl CallTable {
         Ok(CallId { tag, number })
     }
 
-    /// Nobody waits for this call any more.
+    /// Cancels the call `id` if it is still pending.
     pub(super) fn give_up(&mut self, id: CallId) {
         if self.calls.get(id.tag).is_some_and(|call| call.number == id.number) {
             self.cancel(id.tag);
         }
     }
 
-    /// Ends calls that were not sent by their deadlines, and those whose answer did not come in time.
+    /// Fails the unsent calls whose deadline has passed, and the sent calls whose result is
+    /// overdue.
     pub(super) fn end_late(&mut self, now: Instant) {
         let late = self.calls.iter().filter(|(_, call)| {
             let answer = if call.unsent.is_some() { Duration::ZERO } else { ANSWER_TIMEOUT };
@@ -114,7 +126,7 @@ impl CallTable {
         }
     }
 
-    /// Removes a call that was not sent, or has the node cancel it. Returns what is known of its execution.
+    /// Removes an unsent call, or queues a cancel frame for a sent one. Returns the call's outcome.
     fn cancel(&mut self, tag: usize) -> Outcome {
         let call = &mut self.calls[tag];
         if call.unsent.is_some() {
@@ -126,7 +138,7 @@ impl CallTable {
         Outcome::Unknown
     }
 
-    /// Hands an answer to the call with this tag.
+    /// Completes the call with `tag`. Unknown tags are ignored.
     pub(super) fn answer(&mut self, tag: u64, answer: Answer) {
         let tag = usize::try_from(tag).unwrap_or(usize::MAX);
         let Some(PendingCall { waiter, credit, .. }) = self.calls.try_remove(tag) else { return };
@@ -140,7 +152,8 @@ impl CallTable {
         }
     }
 
-    /// Ends all calls, as the stream has ended. Unless the node says more, those that were sent may have run.
+    /// Fails all calls because the stream ended with `why`. Unsent calls get the outcome
+    /// `NotExecuted`, and sent calls get the outcome of `why`.
     pub(super) fn end(&mut self, why: &CallError) {
         self.ended = Some(why.clone());
         for PendingCall { waiter, credit, unsent: call, .. } in self.calls.drain() {
@@ -152,32 +165,33 @@ impl CallTable {
         }
     }
 
-    /// No further calls come. What waits is still sent.
+    /// Ends the request stream once the queued frames have been sent.
     pub(super) fn close(&mut self) {
         self.is_closed = true;
     }
 
-    /// The node takes several frames in a message.
+    /// Enables packed frames.
     pub(super) fn pack(&mut self) {
         self.is_packed = true;
     }
 
-    /// True if no message follows those that wait.
+    /// Returns true if the request stream should end once the queue is empty.
     pub(super) fn is_over(&self) -> bool {
         self.is_closed || self.ended.is_some()
     }
 
-    /// The connection waits for something to send.
+    /// Registers the waker of the connection.
     pub(super) fn wait(&mut self, connection: &Waker) {
         self.connection = Some(connection.clone());
     }
 
-    /// Who is to be woken, now that something has changed.
+    /// Takes the connection's waker if there is a frame to send or the stream should end.
     pub(super) fn woken(&mut self) -> Option<Waker> {
         if self.queue.is_empty() && !self.is_over() { None } else { self.connection.take() }
     }
 
-    /// The next message: the first frame that waits, and all others that fit. `None`: none waits.
+    /// Builds the next message from as many queued frames as fit, or returns `None` if there are
+    /// none.
     pub(super) fn next_message(&mut self) -> Option<Payload> {
         let (first, mut message) = (self.next_tag()?, Vec::new());
         if !self.is_packed || self.is_large(first) {
@@ -208,7 +222,7 @@ impl CallTable {
         }
     }
 
-    /// The first in the queue that has something to send.
+    /// Returns the first queued tag that has a frame to send, discarding stale tags.
     fn next_tag(&mut self) -> Option<usize> {
         while let Some(tag) = self.queue.front() {
             if self.calls.get(*tag).is_some_and(|call| call.unsent.is_some() || call.is_cancelled) {
@@ -220,13 +234,14 @@ impl CallTable {
         None
     }
 
-    /// True if the next frame of this call goes alone.
+    /// Returns true if the call's next frame needs a message of its own.
     fn is_large(&self, tag: usize) -> bool {
         let is_large = |call: &EncodedCall| !call.payload.is_empty() || call.head.len() > PACKET_BYTES;
         self.calls[tag].unsent.as_ref().is_some_and(is_large)
     }
 
-    /// Takes the first out of the queue and writes its frame, but for a large payload, which is returned.
+    /// Dequeues the first call and writes its frame. A large payload is returned instead of
+    /// written.
     fn write_next(&mut self, into: &mut Vec<u8>) -> Bytes {
         let Some(tag) = self.queue.pop_front() else { return Bytes::new() };
         self.is_queued[tag] = false;
@@ -245,18 +260,19 @@ impl CallTable {
     }
 }
 
-/// A node that stops, or ends an old connection, takes no more calls here; another does.
+/// Wraps the failure of a sent call. The call can be retried on another stream if the node refused
+/// it because it is stopping or the connection has reached its maximum age.
 fn failed(error: CallError, credit: Credit) -> Box<Failed> {
     let is_over = error.reason == Reason::ShuttingDown && error.outcome == Outcome::NotExecuted;
     Box::new(Failed { error, kept: is_over.then_some(credit) })
 }
 
-/// The failure of a call that was never sent.
+/// Wraps the failure of a call that was never sent, which can be retried on another stream.
 fn unsent(error: CallError, credit: Credit) -> Box<Failed> {
     Box::new(Failed { error: CallError { outcome: Outcome::NotExecuted, ..error }, kept: Some(credit) })
 }
 
-/// A failure that no other stream would mend.
+/// Wraps a failure that must not be retried on another stream.
 pub(super) fn for_good(error: CallError) -> Box<Failed> {
     Box::new(Failed { error, kept: None })
 }
@@ -285,7 +301,7 @@ mod tests {
             Self { table, credits: Arc::new(Semaphore::new(1_000)), now: Instant::now() }
         }
 
-        /// Enters a call with a payload of so many bytes, whose deadline is in so many seconds.
+        /// Adds a call with a payload of `bytes` bytes and a deadline `seconds` from now.
         fn enter(&mut self, bytes: usize, seconds: u64) -> (CallId, Waiter) {
             let mut request = InvokeRequest { payload: vec![0; bytes].into(), ..InvokeRequest::default() };
             self.enter_request(&mut request, seconds)
@@ -301,7 +317,7 @@ mod tests {
             )
         }
 
-        /// The frames of each message that waits: `+` and the tag of a call, `-` and that of a cancel.
+        /// Drains the queued messages. A call is shown as `+TAG` and a cancellation as `-TAG`.
         fn sent(&mut self) -> Vec<Vec<String>> {
             let name = |frame: &InvokeStreamRequest| match frame.kind {
                 Some(Kind::Cancel(_)) => format!("-{}", frame.tag),

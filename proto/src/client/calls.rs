@@ -1,4 +1,14 @@
-//! The client: one call at a time, sent again where that is safe.
+//! The client and its retry loop.
+//!
+//! Each attempt goes to the next node in turn. A failed attempt is retried in one of three ways:
+//!
+//! - If the connection closed before the node read the request, the call is resent immediately, up
+//!   to `UNSENT_RETRIES` times.
+//! - If the node was unreachable, the call moves immediately to a node that it has not tried yet.
+//! - Otherwise [`judge`] decides. These retries use backoff and count against the attempt limit and
+//!   the retry budget.
+//!
+//! All attempts share the call's deadline.
 
 use std::{
     pin::{Pin, pin},
@@ -26,21 +36,23 @@ use crate::{
     duration::from_proto,
 };
 
-/// The pauses between attempts, where the node names none.
+/// The backoff between attempts, used if the node specifies no delay.
 const BACKOFF: Backoff = Backoff { min: BACKOFF_MIN, max: BACKOFF_MAX, jitter: Backoff::A_FIFTH };
 
-/// Calls devices through any of several nodes. Cheap to clone; clones share connections and the retry budget.
+/// A client that calls devices through any of several nodes.
+///
+/// Cloning is cheap. Clones share their connections and their retry budget.
 #[derive(Debug, Clone)]
 pub struct Client {
     nodes: Nodes,
     budget: Arc<RetryBudget>,
     timeout: Duration,
     attempts: u32,
-    /// The largest message.
+    /// The maximum message size.
     message_bytes: usize,
 }
 
-/// What decides whether a call is sent again.
+/// The parameters that limit the retries of a call.
 #[derive(Debug, Clone, Copy)]
 struct Terms {
     idempotent: bool,
@@ -49,8 +61,9 @@ struct Terms {
 }
 
 impl Client {
-    /// A client for the API addresses of some nodes, such as `http://n1:7400`. Name more than one, so that calls go on when a node
-    /// is lost; not all nodes have to be named.
+    /// Returns a builder for a client that uses the given API addresses, such as `http://n1:7400`.
+    ///
+    /// List more than one node so that calls can fail over. The list does not need to be complete.
     pub fn builder<A: Into<String>>(nodes: impl IntoIterator<Item = A>) -> ClientBuilder {
         ClientBuilder::new(nodes.into_iter().map(Into::into).collect())
     }
@@ -60,15 +73,20 @@ impl Client {
         Self { nodes, budget: Arc::new(budget), timeout, attempts, message_bytes }
     }
 
-    /// Calls one device. A call without `timeout` gets the client's; an idempotent one without `request_id` gets one.
+    /// Calls one device and returns its reply.
     ///
-    /// Sent again within the deadline and the retry budget where [`judge`] says so, each time through another node.
+    /// A request without a `timeout` uses the client's timeout, and an idempotent request without a
+    /// `request_id` gets a random one. If [`judge`] permits it, a failed attempt is retried through
+    /// another node, within the deadline and the retry budget.
     ///
     /// # Errors
-    /// Why there is no answer, with what is known of the execution in all attempts together.
+    ///
+    /// Returns a [`CallError`] whose outcome covers all attempts: it is `NotExecuted` only if no
+    /// attempt can have been executed.
     ///
     /// # Cancel safety
-    /// Dropping the future cancels the call at the device.
+    ///
+    /// Dropping the future cancels the call on the device.
     pub async fn invoke(&self, mut request: InvokeRequest) -> Result<InvokeResponse, CallError> {
         if request.idempotent && request.request_id.is_empty() {
             request.request_id = new_request_id();
@@ -83,11 +101,14 @@ impl Client {
         self.retried(terms, attempt).await
     }
 
-    /// Opens a stream of calls, on which this many may be in flight, 10,000 at most. They all go through one node until that
-    /// stops, or ends the connection because of its age.
+    /// Opens a stream with up to `credits` concurrent calls, clamped to between 1 and 10,000.
+    ///
+    /// All calls go through one node until that node stops or the connection reaches its maximum
+    /// age. The stream then reconnects.
     ///
     /// # Errors
-    /// No node could be reached.
+    ///
+    /// Fails if no node is reachable or the node refuses the stream.
     pub async fn stream(&self, credits: usize) -> Result<CallStream, CallError> {
         CallStream::open(self.clone(), credits.clamp(1, STREAM_CREDITS_MAX)).await
     }
@@ -101,16 +122,20 @@ impl Client {
         self.retried(terms, attempt).await
     }
 
-    /// The time-out of calls that name none.
+    /// Returns the timeout for calls that specify none.
     pub(super) fn timeout(&self) -> Duration {
         self.timeout
     }
 
-    /// Calls every connected device of a group, or those that carry some labels; one without `timeout` may take ten
-    /// minutes. Only what has not begun is sent again.
+    /// Calls every connected device that matches the request's group and labels.
+    ///
+    /// The timeout defaults to ten minutes. A broadcast is retried only until its start message has
+    /// arrived.
     ///
     /// # Errors
-    /// Why it did not begin; `NO_DEVICE`: no device is connected.
+    ///
+    /// Fails if the broadcast could not start. The reason is `NO_DEVICE` if no matching device is
+    /// connected.
     pub async fn broadcast(&self, mut request: BroadcastRequest) -> Result<BroadcastStream, CallError> {
         if request.idempotent && request.request_id.is_empty() {
             request.request_id = new_request_id();
@@ -138,10 +163,11 @@ impl Client {
         loop {
             let (index, node) = self.nodes.next(former);
             let sending = SendTracker::default();
-            // A node that takes no data gets its share of the time, and no more.
+            // Limit the time spent on an unresponsive node, so that the others can still be tried.
             let left = terms.deadline.saturating_duration_since(Instant::now());
             let share = (left / untried.max(1)).max(CONNECT_MIN).min(left);
-            // Pinned here: as an argument it would take its kilobytes twice. It is dropped before the pause.
+            // Passing the future by value would store its several kilobytes twice. It is dropped
+            // before the backoff.
             let answered =
                 answer(terms.deadline, share, &sending, pin!(attempt(node, sending.clone()))).await;
             let error = match answered {
@@ -159,7 +185,7 @@ impl Client {
             }
             former = Some(index);
             let is_in_time = Instant::now() < terms.deadline;
-            // No node has seen this attempt, so that another one adds no load.
+            // No node received this attempt, so resending it adds no load.
             if error.unsent && unsent < UNSENT_RETRIES && is_in_time {
                 unsent += 1;
                 continue;
@@ -179,7 +205,8 @@ impl Client {
         }
     }
 
-    /// How long to wait before the next attempt; `None`: there is none.
+    /// Updates the retry budget and returns the delay before the next attempt, or `None` if the
+    /// call must not be retried.
     fn pause(&self, error: &CallError, terms: Terms, attempts: u32) -> Option<Duration> {
         let RetryDecision::Again(named) = judge(error, terms.idempotent) else {
             if !error.refuses_retry {
@@ -194,7 +221,8 @@ impl Client {
     }
 }
 
-/// Waits for the answer to one attempt, if it can be sent within `share`.
+/// Waits for the result of one attempt. Abandons the attempt if sending has not begun within
+/// `share`.
 async fn answer<T>(
     deadline: Instant,
     share: Duration,
@@ -222,7 +250,8 @@ async fn answer<T>(
     })
 }
 
-/// The message with a gRPC deadline. It is a little later than the call's own, so that the node's answer about that comes first.
+/// Wraps `message` in a request whose gRPC deadline is slightly later than the call's own, so that
+/// the node's more detailed timeout error arrives first.
 fn within<T>(message: T, left: Duration, sending: SendTracker) -> Request<T> {
     let mut request = Request::new(message);
     request.extensions_mut().insert(sending);

@@ -1,4 +1,4 @@
-//! Types under the names that they had in released versions.
+//! Deprecated aliases for renamed types.
 
 use super::RetryDecision;
 

@@ -1,4 +1,4 @@
-//! The failure of a call as a type, from a gRPC status or from a stream's failure.
+//! The error type for calls, and its conversions from gRPC statuses and `Failure` messages.
 
 use std::{error::Error as _, fmt, time::Duration};
 
@@ -9,42 +9,45 @@ use tonic_types::StatusExt;
 
 use crate::api::{self, Outcome, Reason};
 
-/// The domain of Rollcall's `ErrorInfo`. That of another domain is not about a call.
+/// The domain of Rollcall's `ErrorInfo`. Details from other domains are ignored.
 const DOMAIN: &str = "rollcall";
-/// The trailer by which servers say when to retry (gRFC A6).
+/// The trailer in which a server specifies the retry delay (gRFC A6).
 const PUSHBACK: &str = "grpc-retry-pushback-ms";
 
-/// Why a call failed.
+/// A failed call. Check `outcome` to find out whether the device may have executed it.
 #[derive(Debug, Clone, PartialEq, Eq, Error)]
 pub struct CallError {
-    /// The gRPC code.
+    /// The gRPC status code.
     pub code: Code,
-    /// Why, for programs; [`Reason::Unspecified`] if no node said so, or one that knows more reasons.
+    /// The machine-readable cause. [`Reason::Unspecified`] if the error has no reason, or has one
+    /// that this version does not define.
     pub reason: Reason,
-    /// The reason's name, also of one that only newer versions know; empty if no node gave one.
+    /// The name of the reason, which may be one that only newer versions define. Empty if the error
+    /// has no reason.
     pub reason_name: Box<str>,
-    /// What is known about the execution; never [`Outcome::Unspecified`].
+    /// Whether the device executed the call. Never [`Outcome::Unspecified`].
     pub outcome: Outcome,
-    /// Why, for people.
+    /// A human-readable description.
     pub message: Box<str>,
-    /// The device that was chosen, if one was.
+    /// The id of the device that the call was routed to, if any.
     pub device_id: Option<Box<str>>,
-    /// The node on which the call failed, if known.
+    /// The name of the node on which the call failed, if known.
     pub node: Option<Box<str>>,
-    /// For [`Reason::Deadline`]: where the time ran out.
+    /// With [`Reason::Deadline`], the stage in which the deadline expired.
     pub stage: Option<Box<str>>,
-    /// When calling again may help.
+    /// How long to wait before retrying, if the server specified a delay.
     pub retry_after: Option<Duration>,
-    /// True if the server asks not to retry, by a pushback that is no time.
+    /// True if the server forbade retries by sending a negative or malformed pushback (gRFC A6).
     pub refuses_retry: bool,
-    /// True if no connection to the node could be opened.
+    /// True if the client could not connect to the node.
     pub unreachable: bool,
-    /// True if the connection ended before the node had read the call, see [`rollcall_transport::was_never_sent`], or before any of it was sent.
+    /// True if the connection closed before the call was sent or before the node had read it. See
+    /// [`rollcall_transport::was_never_sent`].
     pub unsent: bool,
 }
 
 impl CallError {
-    /// A failure that the client itself found.
+    /// Creates an error that the client detected itself.
     pub(super) fn local(code: Code, reason: Reason, outcome: Outcome, message: impl Into<Box<str>>) -> Self {
         Self {
             code,
@@ -62,19 +65,20 @@ impl CallError {
         }
     }
 
-    /// The deadline passed, and no node has answered.
+    /// Creates the error for a deadline that expired before any node responded.
     pub(super) fn deadline(outcome: Outcome) -> Self {
         Self::local(Code::DeadlineExceeded, Reason::Deadline, outcome, "the deadline passed")
     }
 
-    /// There was no connection to a node in time.
+    /// Creates the error for a connection attempt that timed out.
     pub(super) fn unreachable(within: Duration) -> Self {
         let message = format!("no connection within {:.1} s", within.as_secs_f64());
         let error = Self::local(Code::Unavailable, Reason::Unspecified, Outcome::NotExecuted, message);
         Self { unreachable: true, ..error }
     }
 
-    /// The failure of a call of which nothing was sent, unless its status says more.
+    /// Converts the status of a call that was never sent. The outcome is `NotExecuted` unless the
+    /// status specifies one.
     pub(super) fn of_unsent(status: Status) -> Self {
         let is_local = status.source().is_some();
         let error = Self::from(status);
@@ -141,7 +145,7 @@ impl From<api::Failure> for CallError {
     }
 }
 
-/// A status that comes from the connection or from a proxy, not from a node.
+/// Converts a status that came from the connection or a proxy rather than from a node.
 fn of_transport(status: &Status) -> CallError {
     let (retry_after, refuses_retry) = pushback(status);
     let error = |code, reason, outcome| CallError {
@@ -167,14 +171,15 @@ fn of_transport(status: &Status) -> CallError {
     error(status.code(), Reason::Unspecified, Outcome::Unknown)
 }
 
-/// When to retry by the server's trailer, and true if it forbids to, by anything but a number of milliseconds.
+/// Parses the pushback trailer into the retry delay and a flag that forbids retries. Any value
+/// other than a number of milliseconds forbids them.
 fn pushback(status: &Status) -> (Option<Duration>, bool) {
     let Some(value) = status.metadata().get(PUSHBACK) else { return (None, false) };
     let millis = value.to_str().ok().and_then(|text| text.parse().ok());
     (millis.map(Duration::from_millis), millis.is_none())
 }
 
-/// An outcome that is not given counts as unknown.
+/// Maps `Unspecified` to `Unknown`.
 fn known(outcome: Outcome) -> Outcome {
     if outcome == Outcome::Unspecified { Outcome::Unknown } else { outcome }
 }
@@ -186,7 +191,7 @@ fn name_of(reason: Reason) -> Box<str> {
     }
 }
 
-/// The innermost cause; the outer ones only say "transport error".
+/// Returns the message of the root cause. The outer errors only read "transport error".
 fn innermost(error: &dyn std::error::Error) -> Box<str> {
     let mut deepest = error;
     while let Some(cause) = deepest.source() {

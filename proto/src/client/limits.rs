@@ -1,4 +1,4 @@
-//! Every bound of the client, with its reason.
+//! The client's limits, timeouts and defaults.
 
 mod deprecated;
 
@@ -6,56 +6,69 @@ use std::time::Duration;
 
 pub use self::deprecated::*;
 
-/// How long a call may take unless it says otherwise: the node's own default.
+/// The default timeout of a call, which matches the node's default.
 pub const TIMEOUT: Duration = Duration::from_secs(30);
-/// How long a broadcast may take unless it says otherwise.
+/// The default timeout of a broadcast.
 pub const BROADCAST_TIMEOUT: Duration = Duration::from_secs(600);
-/// How much longer than the deadline the client waits for the node's answer, which says where the time ran out.
+/// How long the client waits beyond the deadline for the node's error, which reports the stage in
+/// which the call timed out.
 pub const ANSWER_TIMEOUT: Duration = Duration::from_secs(1);
-/// How often a stream looks for calls that are late: they end by so much later. One timer for all costs less than one for each.
+/// How often a stream checks for overdue calls, and thus how late they may fail. One shared timer
+/// is cheaper than one per call.
 pub const LATE_CALLS_INTERVAL: Duration = Duration::from_millis(250);
-/// The least time for a connection to a node before a call tries the next one: TCP, TLS and HTTP/2's settings over a slow network.
+/// The minimum time allowed for connecting to a node before a call tries the next one. It covers
+/// the TCP, TLS and HTTP/2 handshakes on a slow network.
 pub const CONNECT_MIN: Duration = Duration::from_millis(500);
-/// The longest that a call or a broadcast may take; a longer time is cut to it. Nodes wait an hour at most, and clocks do not overflow.
+/// The cap on the timeout of a call or broadcast, which keeps deadlines from overflowing. Nodes
+/// wait for at most an hour regardless.
 pub const TIMEOUT_MAX: Duration = Duration::from_secs(365 * 24 * 3_600);
-/// How long a connection to a node may take, HTTP/2's settings included.
+/// The timeout for connecting to a node, including the exchange of HTTP/2 settings.
 pub const CONNECT_TIMEOUT: Duration = Duration::from_secs(3);
-/// The interval of HTTP/2 pings, which find dead nodes where the network does not report them.
+/// The interval between HTTP/2 keepalive pings, which detect dead nodes if the network reports no
+/// error.
 pub const KEEPALIVE_INTERVAL: Duration = Duration::from_secs(20);
-/// How long such a ping may take.
+/// The timeout for a keepalive ping.
 pub const KEEPALIVE_TIMEOUT: Duration = Duration::from_secs(10);
-/// The largest message: a node's default `max_payload`, and 64 KiB for what goes with it.
+/// The default maximum message size: a node's default `max_payload` plus 64 KiB for the other
+/// fields.
 pub const MESSAGE_BYTES: usize = 16 * 1024 * 1024 + 64 * 1024;
-/// HTTP/2 windows of a connection: several large replies at once.
+/// The HTTP/2 flow control window of a connection and of a stream, large enough for several large
+/// replies in parallel.
 pub const WINDOW_BYTES: u32 = 8 * 1024 * 1024;
 
-/// The most bytes of an answer's headers and trailers: nodes of older versions send long errors in them.
+/// The maximum size of response headers and trailers. Older nodes send long error messages in them.
 pub const HEADERS_BYTES: u32 = 64 * 1024;
 
-/// How often a call is sent at most, the first time included; gRFC A6 allows five.
+/// The default maximum number of attempts per call, including the first. gRFC A6 allows up to five.
 pub const ATTEMPTS: u32 = 4;
-/// How often a call is sent again, beside the attempts and the budget, because its connection ended before its node had read
-/// it: once for a connection that was too old, and some more for bad luck. gRFC A6 has no bound at all.
+/// The maximum number of transparent retries for a call whose connection closed before the node
+/// read it. They do not count against the attempts or the retry budget.
+///
+/// One covers a connection that reached its maximum age, and the rest are a safety margin. gRFC A6
+/// sets no limit.
 pub const UNSENT_RETRIES: u32 = 5;
-/// The pause before the second attempt, where the node names none; doubles.
+/// The backoff before the second attempt if the node specifies no delay. It doubles with each
+/// attempt.
 pub const BACKOFF_MIN: Duration = Duration::from_millis(50);
-/// The longest such pause.
+/// The maximum backoff between attempts.
 pub const BACKOFF_MAX: Duration = Duration::from_secs(2);
-/// The tokens of a full retry budget; at half of them nothing is retried.
+/// The capacity of the retry budget in tokens. Retries stop when half of them are used.
 pub const RETRY_TOKENS: u32 = 100;
-/// Thousandths of a token that each successful call earns: ten calls pay for one retry.
+/// The thousandths of a token that each successful call earns, so ten calls pay for one retry.
 pub const RETRY_EARNS_MILLI: u32 = 100;
-/// The pause between dials of a node that cannot be reached. Calls go to other nodes meanwhile, if there are any.
+/// The interval between connection attempts to an unreachable node. Calls use the other nodes in
+/// the meantime, if there are any.
 pub const REDIAL_INTERVAL: Duration = Duration::from_secs(1);
 
-/// Calls in flight on one [`super::CallStream`] unless it says otherwise.
+/// The default number of concurrent calls on one [`super::CallStream`].
 pub const STREAM_CREDITS: usize = 1_000;
-/// The most of them; a node refuses further ones.
+/// The maximum number of concurrent calls on one stream. Nodes refuse calls beyond it.
 pub const STREAM_CREDITS_MAX: usize = 10_000;
 
-/// Calls that a stream sends in one message, if the node takes several: beyond it, more of them save nothing.
+/// The maximum number of frames packed into one message. Larger packets save no further work.
 pub const PACKET_FRAMES: usize = 128;
-/// Bytes of such a message, after which no call is added: those behind it should not wait long.
+/// The size at which a packet accepts no more frames, which bounds the delay for the calls behind
+/// it.
 pub const PACKET_BYTES: usize = 32 * 1024;
 
 const _: () = assert!(STREAM_CREDITS <= STREAM_CREDITS_MAX);

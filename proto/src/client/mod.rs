@@ -1,7 +1,14 @@
-//! Calls devices from a service in Rust: over several nodes, with deadlines, and with retries where they are safe.
+//! A Rust client for calling devices, with failover between nodes, deadlines and safe retries.
 //!
-//! The meaning of the failures, and an example of each call, are in
-//! `docs/calling/calls.md`.
+//! Create a [`Client`] with [`Client::builder`], then use one of its three ways to call devices:
+//!
+//! - [`Client::invoke`] makes one call, and retries it if that is safe.
+//! - [`Client::stream`] multiplexes many calls over one stream, at a lower cost per call.
+//! - [`Client::broadcast`] calls every matching device.
+//!
+//! Every failure is a [`CallError`], whose outcome reports whether the device may have executed the
+//! call. See `docs/calling/calls.md` for the meaning of each failure, and `docs/calling/grpc.md`
+//! for examples.
 
 mod broadcast;
 mod builder;
@@ -27,7 +34,7 @@ pub use retry_budget::RetryBudget;
 pub use rollcall_transport::{Access, AccessFiles, IdentityFiles, TlsError};
 pub use stream::CallStream;
 
-/// The guide's examples compile.
+/// Compiles the examples in the guide as doctests.
 #[cfg(doctest)]
 #[doc = include_str!("../../../docs/calling/grpc.md")]
 struct Guide;

@@ -1,4 +1,7 @@
-//! One `InvokeStream` to one node.
+//! One `InvokeStream` to one node: the I/O around a `CallTable`.
+//!
+//! Callers add calls to the table, the request body (`Outgoing`) takes frames from it, and a
+//! spawned task (`read`) delivers results and expires overdue calls.
 
 use std::{
     pin::{Pin, pin},
@@ -42,20 +45,21 @@ pub(super) struct NodeStream {
     message_bytes: usize,
 }
 
-/// The calls of a stream, for its callers and the two directions of its connection.
+/// The call table, shared by the callers and both directions of the stream.
 #[derive(Debug, Clone, Default)]
 struct SharedTable(Arc<Mutex<CallTable>>);
 
 impl NodeStream {
-    /// Opens a stream whose messages have at most so many bytes.
+    /// Opens a stream whose messages are limited to `message_bytes`.
     ///
-    /// A stream without calls executes nothing: it may be given up until the node answers, also if its connection was there before.
+    /// A stream without calls executes nothing, so `opening` is marked as sent only after the node
+    /// has responded. Until then the attempt can be abandoned, even on an established connection.
     pub(super) async fn open(
         channel: AuthorizedChannel,
         message_bytes: usize,
         opening: SendTracker,
     ) -> Result<Self, Status> {
-        // Dropped early, it ends the request.
+        // If this future is dropped, dropping `stream` ends the request.
         let mut stream = Self { table: SharedTable::default(), message_bytes };
         let mut request = Request::new(Outgoing(stream.table.clone()));
         largest_message::say(request.metadata_mut(), message_bytes);
@@ -75,10 +79,11 @@ impl NodeStream {
         Ok(stream)
     }
 
-    /// Makes a call.
+    /// Sends a call and waits for its result.
     ///
     /// # Cancel safety
-    /// Dropping the future cancels the call at the device.
+    ///
+    /// Dropping the future cancels the call on the device.
     pub(super) async fn call(
         &self,
         request: &mut InvokeRequest,
@@ -92,7 +97,7 @@ impl NodeStream {
         request.timeout = left.try_into().ok();
         let call = EncodedCall::of(request);
         if call.message_len() > self.message_bytes {
-            // Sent, it would end the stream, and with it all calls.
+            // Sending an oversized message would end the stream and fail all of its calls.
             return Err(for_good(too_large(call.message_len(), self.message_bytes)));
         }
         let (waiter, answer) = oneshot::channel();
@@ -116,7 +121,7 @@ impl Drop for NodeStream {
 }
 
 impl SharedTable {
-    /// Changes the table, and wakes the connection if it has something to do then.
+    /// Runs `change` under the lock, then wakes the connection if it has work to do.
     fn change<T>(&self, change: impl FnOnce(&mut CallTable) -> T) -> T {
         let mut table = self.0.lock();
         let changed = change(&mut table);
@@ -129,7 +134,7 @@ impl SharedTable {
     }
 }
 
-/// Cancels its call when it is dropped before the end.
+/// A guard that cancels its call if it is dropped before the result arrives.
 struct InFlight<'a> {
     table: &'a SharedTable,
     id: CallId,
@@ -144,7 +149,8 @@ impl Drop for InFlight<'_> {
     }
 }
 
-/// The messages to the node. What waits when the connection can take more goes out in one; nothing waits for others.
+/// The request stream. It batches the frames that are queued when the connection polls it, and
+/// never delays a frame to fill a batch.
 struct Outgoing(SharedTable);
 
 impl Stream for Outgoing {
@@ -168,7 +174,8 @@ fn too_large(bytes: usize, most: usize) -> CallError {
     CallError::local(Code::OutOfRange, Reason::PayloadTooLarge, Outcome::NotExecuted, message)
 }
 
-/// Ends all calls when it is dropped, as their runtime may end before them: nothing else does, not even their deadlines.
+/// A guard that fails all calls when it is dropped. The reader task also enforces deadlines, so if
+/// its runtime shuts down, the calls would otherwise hang forever.
 struct Reader {
     table: SharedTable,
     why: CallError,
@@ -188,13 +195,13 @@ impl Drop for Reader {
     }
 }
 
-/// Hands answers to their calls, and ends calls that are late, until the stream ends.
+/// Delivers results to their calls and expires overdue calls, until the stream ends.
 async fn read(mut reader: Reader, mut answers: Streaming<Bytes>) {
     let table = reader.table.clone();
     let mut look = pin!(sleep(LATE_CALLS_INTERVAL));
     let why = loop {
         tokio::select! {
-            // An answer that has come counts, however late it is read.
+            // Prefer a result that has arrived over a timeout, however late it is read.
             biased;
             message = answers.message() => {
                 let read = match message {

@@ -1,5 +1,6 @@
-//! The nodes that calls go through, by turns, each with a connection of its own. A node that cannot be reached is skipped
-//! until it can.
+//! Round-robin selection among the client's nodes, each of which has its own connection.
+//!
+//! An unreachable node is skipped until a background task manages to connect to it again.
 
 use std::sync::{
     Arc,
@@ -14,31 +15,30 @@ use tonic::{codegen::http::Uri, transport::Endpoint};
 use super::limits::REDIAL_INTERVAL;
 use crate::api::invoke_service_client::InvokeServiceClient;
 
-/// One node.
+/// The connection to one node.
 #[derive(Debug)]
 pub(super) struct Node {
-    /// For streams of calls, whose messages have a codec of their own.
+    /// The raw channel, for `InvokeStream`, which uses its own codec.
     pub(super) channel: AuthorizedChannel,
     pub(super) calls: InvokeServiceClient<AuthorizedChannel>,
     connector: Connector,
     uri: Uri,
-    /// The task that dials a node which could not be reached, so that no call has to try it.
+    /// Set while the node is unreachable: the task that probes it, so that calls do not have to.
     away: Mutex<Option<JoinSet<()>>>,
 }
 
-/// The nodes that calls go through.
+/// The nodes of a client, shared by its clones.
 #[derive(Debug, Clone)]
 pub(super) struct Nodes {
     nodes: Arc<[Node]>,
     turn: Arc<AtomicUsize>,
 }
 
-/// Names a node.
+/// A position in [`Nodes`].
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(super) struct NodeIndex(usize);
 
 impl Node {
-    /// A node with its channel, the client of that, and the connector that dials it.
     pub(super) fn new(
         channel: AuthorizedChannel,
         calls: InvokeServiceClient<AuthorizedChannel>,
@@ -54,23 +54,22 @@ impl Nodes {
         Self { nodes: nodes.into(), turn: Arc::default() }
     }
 
-    /// How many there are.
     pub(super) fn count(&self) -> u32 {
         u32::try_from(self.nodes.len()).unwrap_or(u32::MAX)
     }
 
-    /// The next node: not `former` while there is another, and one that could be reached lately if there is one.
+    /// Picks the next node, preferring reachable nodes and then nodes other than `former`.
     pub(super) fn next(&self, former: Option<NodeIndex>) -> (NodeIndex, &Node) {
         let turn = self.turn.fetch_add(1, Ordering::Relaxed);
         let count = self.nodes.len();
         let order = (0..count).map(|step| turn.wrapping_add(step) % count);
         let rank = |at: usize| (self.nodes[at].away.lock().is_some(), Some(NodeIndex(at)) == former);
-        // Of equal nodes, the first in turn.
+        // Ties go to the first node in round-robin order.
         let at = order.min_by_key(|at| rank(*at)).unwrap_or_default();
         (NodeIndex(at), &self.nodes[at])
     }
 
-    /// A node could not be reached.
+    /// Marks a node as unreachable and starts probing it, unless it is the only node.
     pub(super) fn unreachable(&self, index: NodeIndex) {
         let node = &self.nodes[index.0];
         let mut away = node.away.lock();
@@ -78,7 +77,7 @@ impl Nodes {
             return;
         }
         let (nodes, connector, uri) = (Arc::downgrade(&self.nodes), node.connector.clone(), node.uri.clone());
-        // Ends with the nodes, or once a call has reached it.
+        // The task is aborted when the nodes are dropped or a call reaches this node.
         away.get_or_insert_default().spawn(async move {
             loop {
                 sleep(REDIAL_INTERVAL).await;
@@ -92,7 +91,7 @@ impl Nodes {
         });
     }
 
-    /// A node answered.
+    /// Marks a node as reachable and stops probing it.
     pub(super) fn reached(&self, index: NodeIndex) {
         *self.nodes[index.0].away.lock() = None;
     }

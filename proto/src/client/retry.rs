@@ -1,4 +1,4 @@
-//! Which failed attempts are sent again: the outcome decides, not the code alone.
+//! The retry policy, which depends on a failure's outcome as well as its status code.
 
 use std::time::Duration;
 
@@ -7,21 +7,23 @@ use tonic::Code;
 use super::CallError;
 use crate::api::{Outcome, Reason};
 
-/// What follows from a failed attempt.
+/// Whether a failed attempt may be retried.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub enum RetryDecision {
-    /// The call has failed.
+    /// The call must not be retried.
     Final,
-    /// The call may be sent again, through another node; after this pause if the server named one.
+    /// The call may be retried through another node, after the delay if the server specified one.
     Again(Option<Duration>),
 }
 
-/// Decides whether a failed call may be sent again; an `idempotent` one may run more than once under its request id.
+/// Decides whether a failed call may be retried. An `idempotent` call may be executed more than
+/// once under its request id.
 ///
-/// - `NOT_EXECUTED` is sent again where the code is `UNAVAILABLE`, and where it is `RESOURCE_EXHAUSTED` and the server
-///   says when. Everything else would be refused again.
-/// - `UNKNOWN` is sent again only for an idempotent call, and neither after its deadline nor after a cancel.
-/// - `EXECUTED` is never sent again.
+/// - `NOT_EXECUTED` is retried if the code is `UNAVAILABLE`, or if it is `RESOURCE_EXHAUSTED` and
+///   the server specified a delay. Any other failure would recur.
+/// - `UNKNOWN` is retried only if the call is idempotent and the device or the connection was lost,
+///   never after a timeout or cancellation.
+/// - `EXECUTED` is never retried.
 #[must_use]
 pub fn judge(error: &CallError, idempotent: bool) -> RetryDecision {
     if error.refuses_retry {
@@ -34,7 +36,7 @@ pub fn judge(error: &CallError, idempotent: bool) -> RetryDecision {
             _ => false,
         },
         Outcome::Unknown | Outcome::Unspecified => {
-            // Without a reason, the connection failed, or a proxy.
+            // An error without a reason comes from the connection or a proxy.
             let lost = error.code == Code::Aborted || error.reason_name.is_empty();
             idempotent && lost && !matches!(error.reason, Reason::Deadline | Reason::Cancelled)
         }
@@ -43,7 +45,8 @@ pub fn judge(error: &CallError, idempotent: bool) -> RetryDecision {
     if again { RetryDecision::Again(error.retry_after) } else { RetryDecision::Final }
 }
 
-/// What is known of a call after its last attempt: never less than after an earlier one.
+/// Combines the error of the last attempt with `uncertain`, an earlier attempt that may have been
+/// executed, so that the call is not reported as `NotExecuted`.
 pub(super) fn sum_up(last: CallError, uncertain: Option<CallError>) -> CallError {
     match uncertain {
         Some(_) if last.reason == Reason::Deadline => CallError { outcome: Outcome::Unknown, ..last },

@@ -1,25 +1,28 @@
-//! How much of a failing load is sent again: gRFC A6's `retryThrottling`, so that retries never multiply an overload.
+//! Retry throttling as in gRFC A6, which keeps retries from amplifying an overload.
 
-/// A bucket of tokens. Every failed attempt takes one, every call that did not fail gives a part of one back; nothing is
-/// retried while the bucket is half empty or more.
+/// A token bucket that limits retries. Each failed attempt takes one token, and each successful
+/// call returns a fraction of one. Retries stop while the bucket is at most half full.
 ///
-/// See <https://github.com/grpc/proposal/blob/master/A6-client-retries.md#throttling-retry-attempts-and-hedged-rpcs>.
+/// See
+/// <https://github.com/grpc/proposal/blob/master/A6-client-retries.md#throttling-retry-attempts-and-hedged-rpcs>.
 #[derive(Debug)]
 pub struct RetryBudget(rollcall_session::RetryBudget);
 
 impl RetryBudget {
-    /// A full bucket of this many tokens, to which each success gives this many thousandths of one.
+    /// Creates a full bucket of `tokens` tokens. Each success returns `earns_milli` thousandths of
+    /// a token.
     #[must_use]
     pub fn new(tokens: u32, earns_milli: u32) -> Self {
         Self(rollcall_session::RetryBudget::new(tokens, earns_milli))
     }
 
-    /// A call did not fail, or failed in a way that says nothing about the cluster.
+    /// Records a call that succeeded, or whose failure does not indicate a problem with the
+    /// cluster.
     pub fn succeeded(&self) {
         self.0.earn();
     }
 
-    /// An attempt failed that might be retried; says whether it may.
+    /// Records a retryable failure, and returns true if the budget permits the retry.
     pub fn failed(&self) -> bool {
         self.0.charge()
     }

@@ -1,7 +1,9 @@
-//! Many calls in flight on one stream to one node: about four times cheaper per call than one by one.
+//! Multiplexes concurrent calls over one stream to one node, at about a quarter of the cost of
+//! unary calls.
 //!
-//! A node that stops, or that ends the connection because of its age, refuses further calls on the stream: those go on a new
-//! one, and so do calls that were not sent before the connection ended. No other call is sent again here.
+//! When the node stops or the connection reaches its maximum age, the node refuses further calls on
+//! the stream. Those calls, and any that were still unsent when the connection closed, move to a
+//! new stream. No other call is retried.
 
 use std::sync::{
     Arc,
@@ -17,12 +19,14 @@ use tokio::{
 use super::{CallError, Client, calls::deadline, limits::UNSENT_RETRIES, node_stream::NodeStream};
 use crate::api::{InvokeRequest, InvokeResponse, Outcome};
 
-/// The right to have a call in flight.
+/// A permit for one call in flight.
 pub(super) type Credit = OwnedSemaphorePermit;
 
 type Answered = Result<InvokeResponse, CallError>;
 
-/// A stream of calls. Cheap to clone; dropping the last clone lets the node finish what is in flight.
+/// A stream of concurrent calls, created by [`Client::stream`].
+///
+/// Cloning is cheap. After the last clone is dropped, the node finishes the calls in flight.
 #[derive(Debug, Clone)]
 pub struct CallStream {
     shared: Arc<Shared>,
@@ -34,7 +38,7 @@ struct Shared {
     credits: Arc<Semaphore>,
     node_stream: Mutex<Arc<NodeStream>>,
     renewing: tokio::sync::Mutex<Option<CallError>>,
-    /// How often a new stream was opened, or could not be.
+    /// The number of completed attempts to open a new stream, successful or not.
     renewals: AtomicU64,
 }
 
@@ -51,20 +55,24 @@ impl CallStream {
         Ok(Self { shared: Arc::new(shared) })
     }
 
-    /// Calls a device; waits for a credit first. A call without `timeout` gets the client's.
+    /// Calls a device, first waiting for a credit if the stream is at its concurrency limit. A
+    /// request without a `timeout` uses the client's timeout.
     ///
     /// # Errors
-    /// Why there is no answer; `UNKNOWN` if the stream broke while it was in flight.
+    ///
+    /// Returns the call's failure. The outcome is `UNKNOWN` if the stream broke while the call was
+    /// in flight.
     ///
     /// # Cancel safety
-    /// Dropping the future cancels the call at the device.
+    ///
+    /// Dropping the future cancels the call on the device.
     pub async fn call(&self, mut request: InvokeRequest) -> Answered {
         let shared = &self.shared;
         let deadline = deadline(request.timeout, shared.client.timeout());
         let credits = &shared.credits;
         let mut credit = match Arc::clone(credits).try_acquire_owned() {
             Ok(credit) => credit,
-            // Boxed as it is rare, and each call in flight would have room for its timer.
+            // Box the rare path, so that its timer does not enlarge the future of every call.
             Err(_) => match Box::pin(timeout_at(deadline, Arc::clone(credits).acquire_owned())).await {
                 Ok(Ok(credit)) => credit,
                 _ => return Err(CallError::deadline(Outcome::NotExecuted)),
@@ -81,14 +89,15 @@ impl CallStream {
                 None => return Err(failed.error),
                 Some(kept) => (credit, renewed) = (kept, renewed + 1),
             }
-            // In memory of its own, as it is rare and large: each call in flight would have room for it.
+            // Box the rare path, so that it does not enlarge the future of every call.
             timeout_at(deadline, Box::pin(shared.renew(&node_stream))).await.unwrap_or(Err(failed.error))?;
         }
     }
 }
 
 impl Shared {
-    /// Replaces this stream by a new one, unless another call has done so. Of several calls at the same time, one tries.
+    /// Replaces the stream `over` with a new one, unless another call already has. Concurrent
+    /// callers share the result of one attempt.
     async fn renew(&self, over: &Arc<NodeStream>) -> Result<(), CallError> {
         let asked = self.renewals.load(Ordering::Acquire);
         let mut failed = self.renewing.lock().await;

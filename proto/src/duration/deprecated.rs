@@ -1,4 +1,4 @@
-//! Functions under the names that they had in released versions.
+//! Deprecated aliases for renamed functions.
 
 use std::time::Duration;
 

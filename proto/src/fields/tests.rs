@@ -125,7 +125,8 @@ proptest! {
     #[test]
     fn any_bytes_are_read_to_their_end_or_refused(bytes in prop::collection::vec(any::<u8>(), 0..40)) {
         let is_readable = Fields::of(&bytes).all(|field| field.is_ok());
-        // A message without fields that it knows reads every one of them as unknown.
+        // The empty message `()` skips every field as unknown, so it only validates the wire
+        // format.
         prop_assert_eq!(is_readable, <() as Message>::decode(&bytes[..]).is_ok());
     }
 }

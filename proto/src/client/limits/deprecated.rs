@@ -1,4 +1,4 @@
-//! Constants under the names that they had in released versions.
+//! Deprecated aliases for renamed constants.
 
 use std::time::Duration;
 
