@@ -7,7 +7,7 @@ fn main() -> Result<(), Box<dyn std::error::Error>> {
     let device = protos.join("rollcall/device/v1/device.proto");
     println!("cargo:rerun-if-changed={}", device.display());
     prost_build::Config::new()
-        // Calls and results are large and wait in queues by the thousand: they move by pointer.
+        // Thousands of calls and results wait in queues, so move pointers rather than large values.
         .boxed(".rollcall.device.v1.AttachResponse.frame.call")
         .boxed(".rollcall.device.v1.AttachRequest.frame.result")
         .bytes(["."])

@@ -1,18 +1,21 @@
-//! Parses log filters: the syntax of `EnvFilter`, and the names of levels in other systems.
+//! Parses log filters: the `EnvFilter` syntax, plus level names from other logging systems.
 
 use tracing_subscriber::{EnvFilter, filter::LevelFilter};
 
-/// Targets of our own log lines that are not crate names.
+/// Rollcall's log targets that are not crate names.
 const OWN_TARGETS: [&str; 2] = ["audit", "rollcall_access"];
 
-/// The lock file, which has the names of all crates; these are the targets of their log lines.
+/// The source of all crate names, which are the valid log targets.
 const LOCK_FILE: &str = include_str!("../../../Cargo.lock");
 
-/// Parses a filter and returns it in the syntax of `EnvFilter`. Unknown words are refused: `EnvFilter` would take them for targets, and log
-/// nothing else.
+/// Validates a filter and normalizes it to the `EnvFilter` syntax.
+///
+/// Unknown bare words are rejected, because `EnvFilter` would treat a misspelt level as a target
+/// and silence everything else.
 ///
 /// # Errors
-/// The problem.
+///
+/// Returns a description of the invalid directive.
 pub fn log_filter(text: &str) -> Result<String, String> {
     let parts = text.split(',').map(str::trim).filter(|part| !part.is_empty());
     let directives = parts.map(directive).collect::<Result<Vec<_>, _>>()?;
@@ -21,17 +24,18 @@ pub fn log_filter(text: &str) -> Result<String, String> {
     parsed.map(|_| filter).map_err(|error| error.to_string())
 }
 
-/// Parses one part of a filter: `level`, `target`, `target=level`, or one with a span in brackets.
+/// Normalizes one directive: `level`, `target` or `target=level`, optionally with a span in
+/// brackets.
 fn directive(text: &str) -> Result<String, String> {
     if let Some(level) = level(text) {
         return Ok(level.to_string());
     }
     let (target, rest) = text.split_at(text.find(['=', '[']).unwrap_or(text.len()));
-    // A target with a level silences nothing else, so it may be unknown.
+    // A target with an explicit level silences nothing else, so it does not have to be known.
     if rest.is_empty() && !is_target(target) {
         return Err(format!("`{target}` is neither a level nor the target of any crate"));
     }
-    // The fields of a span may contain `=`, too; the level comes last.
+    // Span fields may also contain `=`. The level follows the last one.
     let level_at = rest.rfind('=').filter(|at| !rest[*at..].contains(']'));
     let Some((before, of_target)) = level_at.map(|at| rest.split_at(at + 1)) else {
         return Ok(text.to_owned());
@@ -41,7 +45,7 @@ fn directive(text: &str) -> Result<String, String> {
     Ok(format!("{target}{before}{level}"))
 }
 
-/// A level by its name here, in syslog, Python, Java or .NET.
+/// Parses a level name from `tracing`, syslog, Python, Java or .NET.
 fn level(name: &str) -> Option<LevelFilter> {
     let name = name.to_ascii_lowercase();
     Some(match name.as_str() {
@@ -58,7 +62,7 @@ fn level(name: &str) -> Option<LevelFilter> {
     })
 }
 
-/// True if a target of log lines begins with this text.
+/// Returns true if `target` is a prefix of a known log target, or a module path in a known crate.
 fn is_target(target: &str) -> bool {
     let (of_crate, is_whole) = target.split_once("::").map_or((target, false), |(first, _)| (first, true));
     let names = LOCK_FILE.lines().filter_map(|line| line.strip_prefix("name = \"")?.strip_suffix('"'));

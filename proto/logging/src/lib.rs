@@ -1,5 +1,8 @@
-//! Writes log lines to standard error through a bounded queue. If standard error is slow, closed or on a full disk, lines are dropped and
-//! counted; the program never waits. Each event is one line, whatever it contains.
+//! Non-blocking log output to standard error.
+//!
+//! Log lines pass through a bounded queue to a dedicated thread. If standard error is slow, closed
+//! or on a full disk, lines are dropped and counted, so logging never blocks the process. Control
+//! characters are escaped, so each event is exactly one line.
 
 mod filter;
 mod lines;
@@ -17,24 +20,25 @@ pub use tracing_appender::non_blocking::ErrorCounter;
 use tracing_appender::non_blocking::{NonBlocking, NonBlockingBuilder, WorkerGuard};
 use tracing_subscriber::fmt::MakeWriter;
 
-/// How long the program waits for its last lines at the end: a little longer than the queue's own time-out of a second.
+/// How long shutdown waits for the queue to be flushed: slightly longer than the worker's own
+/// one-second timeout.
 const LAST_LINES: Duration = Duration::from_millis(1_500);
 
-/// Writes events to standard error. For `tracing_subscriber::fmt().with_writer`.
+/// A writer for `tracing_subscriber::fmt().with_writer` that queues events for standard error.
 #[derive(Debug, Clone)]
 pub struct LogWriter {
     queue: NonBlocking,
     style: LogStyle,
 }
 
-/// Owns the thread of the log. Dropping it writes the waiting lines, for a second at most.
+/// Owns the logging thread. Dropping it flushes the queue, with a timeout of about a second.
 #[derive(Debug)]
 pub struct LogGuard {
     worker: Option<WorkerGuard>,
     dropped: ErrorCounter,
 }
 
-/// Starts the thread that writes to standard error. At most this many lines wait for it.
+/// Starts the thread that writes to standard error, with a queue of up to `lines` lines.
 pub fn to_stderr(lines: usize, style: LogStyle) -> (LogWriter, LogGuard) {
     to(io::stderr(), lines, style)
 }
@@ -47,7 +51,7 @@ fn to(output: impl Write + Send + 'static, lines: usize, style: LogStyle) -> (Lo
 }
 
 impl LogGuard {
-    /// The counter of dropped lines.
+    /// Returns the counter of dropped lines.
     pub fn dropped_lines(&self) -> ErrorCounter {
         self.dropped.clone()
     }
@@ -57,7 +61,8 @@ impl Drop for LogGuard {
     fn drop(&mut self) {
         let worker = self.worker.take();
         let (ended, end) = mpsc::channel();
-        // In a thread: if the queue is full, the worker's guard prints to standard output, which may block as well.
+        // Drop the worker on another thread: if the queue is full, its guard prints to standard
+        // output, which may block too.
         let flush = thread::Builder::new().name("log-end".to_owned()).spawn(move || {
             drop(worker);
             let _ = ended.send(());
@@ -80,7 +85,7 @@ impl<'a> MakeWriter<'a> for LogWriter {
 mod tests {
     use super::*;
 
-    /// Output that nobody reads: a write never returns.
+    /// An output that is never read, so that writes block forever.
     struct Blocked;
 
     impl Write for Blocked {
@@ -95,7 +100,7 @@ mod tests {
         }
     }
 
-    /// Output whose first write fails, as on a full disk.
+    /// An output whose first write fails, as on a full disk.
     struct FailsOnce(bool, mpsc::Sender<Vec<u8>>);
 
     impl Write for FailsOnce {

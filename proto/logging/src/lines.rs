@@ -1,4 +1,4 @@
-//! Writes each log event as one line, whatever it contains: an attacker's text cannot forge further lines.
+//! Escapes each log event to a single line, so that untrusted text cannot forge log entries.
 
 use std::{
     borrow::Cow,
@@ -10,15 +10,15 @@ use rollcall_proto::control::{escape, escape_json};
 /// The format of log lines.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub enum LogStyle {
-    /// For people.
+    /// Human-readable text.
     Plain,
-    /// For people at a terminal, with the colours of the formatter.
+    /// Human-readable text with ANSI colours.
     Coloured,
     /// One JSON object per line.
     Json,
 }
 
-/// Writes log events, each as one line without control characters.
+/// A writer that escapes the control characters in each log event.
 #[derive(Debug)]
 pub struct LogLines<W> {
     to: W,
@@ -26,16 +26,15 @@ pub struct LogLines<W> {
 }
 
 impl<W: Write> LogLines<W> {
-    /// Writes to `to`.
     pub fn new(to: W, style: LogStyle) -> Self {
         Self { to, style }
     }
 }
 
 impl<W: Write> Write for LogLines<W> {
-    /// Takes a whole event, including the line break at its end.
+    /// `event` must be one complete event, including its trailing newline.
     fn write(&mut self, event: &[u8]) -> io::Result<usize> {
-        // The fast path, for nearly all events.
+        // Fast path: almost all events are printable ASCII.
         if event.strip_suffix(b"\n").is_some_and(|line| line.iter().all(|byte| matches!(byte, b' '..=b'~'))) {
             self.to.write_all(event)?;
             return Ok(event.len());
@@ -62,7 +61,7 @@ impl<W: Write> Write for LogLines<W> {
     }
 }
 
-/// Escapes everything except the sequences such as `ESC [ 1;31 m` with which the formatter sets colours.
+/// Escapes all control characters except ANSI colour sequences such as `ESC [ 1;31 m`.
 fn escape_but_colours(line: &str) -> Cow<'_, str> {
     let mut parts = line.split('\u{1b}');
     let first = parts.next().unwrap_or_default();

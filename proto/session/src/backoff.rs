@@ -1,27 +1,28 @@
-//! How long to wait before another try: pure functions of the number of failures and a random number from 0 to 1.
+//! Exponential backoff with jitter. The caller supplies the random number, between 0 and 1.
 
 use std::time::Duration;
 
-/// Pauses that double with each failure up to a bound. A part of each is random, so that clients which failed together do not
-/// come back together.
+/// A delay that doubles with each failure, up to a maximum. Jitter keeps clients that failed
+/// together from retrying together.
 #[derive(Debug, Clone, Copy, PartialEq)]
 pub struct Backoff {
-    /// The pause after the first failure.
+    /// The delay after the first failure.
     pub min: Duration,
-    /// The longest pause.
+    /// The maximum delay, before jitter.
     pub max: Duration,
-    /// The random factor of a pause: its least and its greatest value.
+    /// The range of the random factor that is applied to each delay.
     pub jitter: (f64, f64),
 }
 
 impl Backoff {
-    /// Half of each pause is random ("equal jitter" in the AWS Architecture Blog's "Exponential Backoff And Jitter").
+    /// "Equal jitter" from the AWS Architecture Blog's "Exponential Backoff And Jitter": half of
+    /// each delay is random.
     pub const HALF_RANDOM: (f64, f64) = (0.5, 1.0);
-    /// A fifth more or less, as gRPC retries
+    /// ±20%, as in gRPC retries
     /// (<https://github.com/grpc/proposal/blob/master/A6-client-retries.md#exponential-backoff>).
     pub const A_FIFTH: (f64, f64) = (0.8, 1.2);
 
-    /// The pause after one more failure than `former_failures`.
+    /// Returns the delay after a failure that was preceded by `former_failures` others.
     pub fn pause(&self, former_failures: u32, random: f64) -> Duration {
         let doubled = self.min.saturating_mul(1 << former_failures.min(16)).min(self.max);
         let (least, greatest) = self.jitter;
@@ -29,7 +30,8 @@ impl Backoff {
     }
 }
 
-/// The wait after advice: never shorter, up to a tenth longer, because many clients may have got the same advice.
+/// Adds up to 10% of jitter to a delay that a server requested, since many clients may have
+/// received the same value.
 pub fn advised(wait: Duration, random: f64) -> Duration {
     wait.mul_f64(1.0 + random.clamp(0.0, 1.0) / 10.0)
 }

@@ -1,20 +1,21 @@
-//! The table of close codes: what each end does when a session or a connection ends with one. `docs/devices/protocol.md` has the same
-//! table for people.
+//! Maps each close code to the behaviour of the agent and of the node. A test checks this mapping
+//! against the table in `docs/devices/protocol.md`.
 
 use crate::messages::CloseCode;
 
-/// What a device does after a refusal or an end.
+/// How an agent reconnects after its attach was refused or its session ended.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub enum Reconnect {
-    /// Try again with back-off, the last good node first.
+    /// Retry with backoff, starting with the last node that worked.
     Retry,
-    /// Try again with back-off, another node first.
+    /// Retry with backoff, starting with a different node.
     Elsewhere,
-    /// Try again, ever more seldom: people have to change something first, and may do so at any time.
+    /// Retry at increasingly long intervals. An operator has to fix something first, which may
+    /// happen at any time.
     Slowly,
-    /// Wait for a minute, then try again: another process has the device.
+    /// Retry after a minute, because another process is using the device's id.
     AfterMinute,
-    /// Stop: the agent or its configuration must be changed first.
+    /// Do not retry. The agent or its configuration must be fixed first.
     Never,
 }
 
@@ -35,12 +36,12 @@ impl From<CloseCode> for Reconnect {
     }
 }
 
-/// What a node does with the calls that a device has when its session ends.
+/// What a node does with a device's calls in flight when its session ends.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub enum CallsAfterClose {
-    /// They wait for the device's return.
+    /// The calls wait for the device to resume.
     Wait,
-    /// They end: the device will not come back to them.
+    /// The calls fail, because the device will not resume them.
     End,
 }
 
@@ -71,7 +72,7 @@ mod tests {
 
     const PROTOCOL: &str = include_str!("../../../docs/devices/protocol.md");
 
-    /// What the document's words mean for a device.
+    /// Converts the wording of a row in the document's table to a `Reconnect`.
     fn reconnect(what: &str, how: &str) -> Reconnect {
         match (what, how) {
             ("reconnect", how) if how.starts_with("slowly") => Reconnect::Slowly,

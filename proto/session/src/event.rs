@@ -1,25 +1,26 @@
-//! What an event of a device may look like: agents check it before they send it, and nodes when it comes.
+//! Validation and rate accounting for device events, shared by agents and nodes.
 
 use std::time::Duration;
 
 use crate::limits::{EVENT_BYTES, EVENT_TYPE_BYTES, EVENT_UNIT_BYTES, EVENTS_PER_SECOND, NAME_BYTES};
 
-/// The beginning of the topics that only nodes use.
+/// The topic prefix that is reserved for events published by nodes.
 pub const RESERVED_TOPICS: &str = "rollcall.";
 
 /// Why an event cannot be sent.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub enum InvalidEvent {
-    /// Its topic is empty or too long, or begins with [`RESERVED_TOPICS`].
+    /// The topic is empty, too long, or starts with [`RESERVED_TOPICS`].
     Topic,
-    /// Its payload is longer than [`EVENT_BYTES`], or its media type than [`EVENT_TYPE_BYTES`].
+    /// The payload exceeds [`EVENT_BYTES`], or the media type exceeds [`EVENT_TYPE_BYTES`].
     TooLarge,
 }
 
-/// Checks the topic, the length of the payload, and the media type.
+/// Validates an event's topic, payload size and media type.
 ///
 /// # Errors
-/// The first that is not as it must be.
+///
+/// Returns the first violation.
 pub fn check_event(topic: &str, payload_bytes: usize, content_type: &str) -> Result<(), InvalidEvent> {
     if topic.is_empty() || topic.len() > NAME_BYTES || topic.starts_with(RESERVED_TOPICS) {
         return Err(InvalidEvent::Topic);
@@ -30,7 +31,8 @@ pub fn check_event(topic: &str, payload_bytes: usize, content_type: &str) -> Res
     Ok(())
 }
 
-/// The time that a device's event rate takes to earn an event with a payload of this size.
+/// Returns the cost of an event against a device's rate limit, as the time that it takes to earn
+/// it.
 #[must_use]
 pub fn event_cost(payload_bytes: usize) -> Duration {
     let units = 1 + payload_bytes / EVENT_UNIT_BYTES;

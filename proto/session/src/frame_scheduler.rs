@@ -1,7 +1,15 @@
-//! The order of frames on one connection: control frames first, then small frames and chunks of large payloads by turns.
+//! Decides the order in which frames are sent on one connection.
 //!
-//! Chunks are cut when the transport asks for them, so that a waiting payload costs no more than its bytes. A payload that needs
-//! its receiver's credit waits aside until it has some, and holds up nothing else.
+//! Frames belong to one of three classes:
+//!
+//! 1. Control frames are always sent first.
+//! 2. Small frames are sent in order, ahead of chunks. After `SMALL_FRAMES_PER_CHUNK` of them, one
+//!    chunk is sent, so that large payloads are not starved.
+//! 3. Large payloads are split into chunks and served round-robin.
+//!
+//! Chunks are cut only when the transport requests a frame, so a queued payload costs no more than
+//! its bytes. With flow control, a payload that runs out of credit is set aside until it receives
+//! more, and blocks nothing else.
 
 use std::{collections::VecDeque, hash::Hash};
 
@@ -10,58 +18,56 @@ use hashbrown::HashMap;
 
 use crate::{Payload, limits::SMALL_FRAMES_PER_CHUNK};
 
-/// The frames that wait for one connection: `C` is a control frame, `S` a small one, `K` names a large payload.
+/// The send queue of one connection. `C` is a control frame, `S` is a small frame, and `K`
+/// identifies a large payload.
 #[derive(Debug)]
 pub struct FrameScheduler<C, S, K> {
     control: VecDeque<C>,
     small: VecDeque<S>,
     large: VecDeque<Large<S, K>>,
-    /// Large payloads without credit.
+    /// Large payloads that are waiting for credit.
     blocked: HashMap<K, Payload>,
     small_since_chunk: u32,
     chunk_bytes: usize,
     flow: Flow,
 }
 
-/// How far the rest of a large payload goes by itself.
+/// Whether the chunks of a large payload are subject to flow control.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub enum Flow {
-    /// To its end: only the transport holds it back.
+    /// Only the transport applies backpressure.
     Free,
-    /// As far as its receiver has given credit.
+    /// Chunks are sent only as far as the receiver has granted credit.
     OnCredit,
 }
 
 #[derive(Debug)]
 struct Large<S, K> {
     key: K,
-    /// The frame with the first part, until it is sent.
+    /// The frame that carries the first part, until it is sent.
     first: Option<S>,
     rest: Payload,
-    /// Bytes of the rest that may be sent.
+    /// How many bytes of `rest` may be sent.
     credit: u64,
 }
 
 /// The next frame to write.
 #[derive(Debug, PartialEq, Eq)]
 pub enum Next<C, S, K> {
-    /// A control frame.
     Control(C),
-    /// A small frame, or the one that a large payload begins with.
+    /// A small frame, or the first frame of a large payload.
     Small(S),
-    /// A part of a large payload.
+    /// A chunk of a large payload.
     Chunk {
-        /// Names the payload.
         key: K,
-        /// The part.
         data: Bytes,
-        /// True for the last part.
+        /// True for the payload's last chunk.
         last: bool,
     },
 }
 
 impl<C, S, K: Copy + Eq + Hash> FrameScheduler<C, S, K> {
-    /// Nothing waits. Large payloads are sent in chunks of at most `chunk_bytes`.
+    /// Creates an empty scheduler that cuts chunks of at most `chunk_bytes`, without flow control.
     pub fn new(chunk_bytes: usize) -> Self {
         Self {
             control: VecDeque::new(),
@@ -74,64 +80,61 @@ impl<C, S, K: Copy + Eq + Hash> FrameScheduler<C, S, K> {
         }
     }
 
-    /// How many frames and large payloads wait.
+    /// Returns the number of queued frames and large payloads, including blocked ones.
     pub fn queued(&self) -> usize {
         self.control.len() + self.small.len() + self.large.len() + self.blocked.len()
     }
 
-    /// How many control frames wait.
     pub fn queued_control(&self) -> usize {
         self.control.len()
     }
 
-    /// How many small frames wait.
     pub fn queued_small(&self) -> usize {
         self.small.len()
     }
 
-    /// The small frame that waits, if nothing else can be sent now.
+    /// Returns the queued small frame if it is the only frame that is ready to send.
     pub fn only_small(&self) -> Option<&S> {
         self.small
             .front()
             .filter(|_| self.small.len() == 1 && self.control.is_empty() && self.large.is_empty())
     }
 
-    /// True if nothing can be sent now: there is nothing, or it has no credit.
+    /// Returns true if nothing is ready to send. Payloads may still be waiting for credit.
     pub fn is_idle(&self) -> bool {
         self.control.is_empty() && self.small.is_empty() && self.large.is_empty()
     }
 
-    /// The most that a chunk holds.
+    /// Returns the maximum chunk size.
     pub fn chunk_bytes(&self) -> usize {
         self.chunk_bytes
     }
 
-    /// Sets the size of the chunks that are cut from now on.
+    /// Sets the maximum size of all subsequent chunks.
     pub fn set_chunk_bytes(&mut self, bytes: usize) {
         self.chunk_bytes = bytes.max(1);
     }
 
-    /// How far the payloads that are pushed now go by themselves.
+    /// Returns the flow control mode for newly pushed payloads.
     pub fn flow(&self) -> Flow {
         self.flow
     }
 
-    /// Sets the flow of the payloads that are pushed from now on.
+    /// Sets the flow control mode for newly pushed payloads. Queued payloads keep their mode.
     pub fn set_flow(&mut self, flow: Flow) {
         self.flow = flow;
     }
 
-    /// Adds a frame that goes before all others.
+    /// Queues a control frame, which is sent ahead of all other classes.
     pub fn push_control(&mut self, frame: C) {
         self.control.push_back(frame);
     }
 
-    /// Adds a small frame.
     pub fn push_small(&mut self, frame: S) {
         self.small.push_back(frame);
     }
 
-    /// Adds the rest of a payload whose first part was written just now.
+    /// Queues the rest of a payload whose first part has already been written.
     pub fn push_payload(&mut self, key: K, rest: Payload) {
         match self.flow {
             Flow::Free => self.large.push_back(Large { key, first: None, rest, credit: u64::MAX }),
@@ -139,12 +142,13 @@ impl<C, S, K: Copy + Eq + Hash> FrameScheduler<C, S, K> {
         }
     }
 
-    /// As [`Self::push_payload`], but the payload waits for credit whatever the flow is.
+    /// Like [`Self::push_payload`], but the payload waits for credit regardless of the flow mode.
     pub fn push_payload_on_credit(&mut self, key: K, rest: Payload) {
         self.blocked.insert(key, rest);
     }
 
-    /// Adds a large payload with the frame that it begins with. That frame takes its turn among the chunks, as it is as large.
+    /// Queues a large payload and its `first` frame. That frame is as large as a chunk, so it is
+    /// scheduled like one.
     pub fn push_large(&mut self, key: K, first: S, rest: Payload) {
         let credit = match self.flow {
             Flow::Free => u64::MAX,
@@ -153,7 +157,8 @@ impl<C, S, K: Copy + Eq + Hash> FrameScheduler<C, S, K> {
         self.large.push_back(Large { key, first: Some(first), rest, credit });
     }
 
-    /// The receiver has room for more of a payload. Credit for an unknown payload is late and changes nothing.
+    /// Grants `bytes` of credit to a payload. Credit for an unknown payload arrived late and is
+    /// ignored.
     pub fn add_credit(&mut self, key: K, bytes: u64) {
         if bytes == 0 {
             return;
@@ -165,7 +170,7 @@ impl<C, S, K: Copy + Eq + Hash> FrameScheduler<C, S, K> {
         }
     }
 
-    /// Drops the rest of a payload, as its call is over. Returns how many bytes that were.
+    /// Discards the unsent part of a payload whose call has ended, and returns its length.
     pub fn drop_payload(&mut self, key: K) -> u64 {
         let mut dropped = self.blocked.remove(&key).map_or(0, |rest| rest.len());
         self.large.retain(|large| {
@@ -176,27 +181,27 @@ impl<C, S, K: Copy + Eq + Hash> FrameScheduler<C, S, K> {
         dropped
     }
 
-    /// Keeps only the small frames and the payloads for which these return true. Control frames stay.
+    /// Retains only the small frames and payloads that match the predicates. Control frames are
+    /// kept.
     pub fn retain_calls(&mut self, small: impl Fn(&S) -> bool, payloads: impl Fn(&K) -> bool) {
         self.small.retain(small);
         self.large.retain(|large| payloads(&large.key));
         self.blocked.retain(|key, _| payloads(key));
     }
 
-    /// Drops everything.
     pub fn clear(&mut self) {
         self.control.clear();
         self.clear_calls();
     }
 
-    /// Drops everything but control frames.
+    /// Discards everything except control frames.
     pub fn clear_calls(&mut self) {
         self.small.clear();
         self.large.clear();
         self.blocked.clear();
     }
 
-    /// Takes the next frame out.
+    /// Removes and returns the next frame to send.
     pub fn pop(&mut self) -> Option<Next<C, S, K>> {
         if let Some(frame) = self.control.pop_front() {
             return Some(Next::Control(frame));

@@ -1,19 +1,35 @@
-//! De-duplication of idempotent calls: under one name a call runs once at a time, and its answer is kept for a while.
+//! Deduplicates idempotent calls by request id.
 //!
-//! A node knows the calls that came through it; a device also knows those that came through other nodes or by earlier sessions.
+//! The first call with a given key is executed. A duplicate that arrives during the execution joins
+//! it as a further waiter, and one that arrives later receives the cached result. A digest of the
+//! action and the payload detects a key that is reused for a different call.
+//!
+//! ```text
+//! begin -> Running --Executed--> Answered --over the byte limit--> Lost
+//!             |                     |                                |
+//!           Void                    +---- too old, or too many ------+
+//!             v                                    v
+//!          removed                              removed
+//! ```
+//!
+//! An entry whose result was evicted stays in the table as `Lost`, so that a duplicate is refused
+//! rather than executed again.
+//!
+//! Both ends keep a table. A node's table covers only the calls that passed through that node,
+//! whereas a device's also covers calls from other nodes and earlier sessions.
 
 use std::{collections::VecDeque, hash::Hash, ops::Add, time::Duration};
 
 use hashbrown::HashMap;
 use sha2::{Digest as _, Sha256};
 
-/// Tells calls under the same request id apart: half of a SHA-256.
+/// The first half of a SHA-256, which distinguishes different calls with the same request id.
 pub type Digest = [u8; 16];
 
-/// The digest of a call with this action and these parts of a payload.
+/// Returns the digest of a call's action and the `parts` of its payload.
 pub fn call_digest<'a>(action: &str, parts: impl IntoIterator<Item = &'a [u8]>) -> Digest {
     let mut hash = Sha256::new();
-    // The length keeps (ab, c) and (a, bc) apart.
+    // The length prefix distinguishes (ab, c) from (a, bc).
     hash.update((action.len() as u64).to_be_bytes());
     hash.update(action.as_bytes());
     parts.into_iter().for_each(|part| hash.update(part));
@@ -23,84 +39,86 @@ pub fn call_digest<'a>(action: &str, parts: impl IntoIterator<Item = &'a [u8]>) 
     digest
 }
 
-/// A point in time by the owner's clock: an `Instant`, or the time since a start.
+/// A point in time on the owner's clock: an `Instant`, or a `Duration` since some start.
 pub trait Timestamp: Copy + Ord + Add<Duration, Output = Self> {}
 
 impl<T: Copy + Ord + Add<Duration, Output = T>> Timestamp for T {}
 
-/// How much an [`IdempotencyTable`] keeps.
+/// The limits of an [`IdempotencyTable`].
 #[derive(Debug, Clone, Copy)]
 pub struct Bounds {
-    /// Bytes of all kept answers. Beyond it the oldest is given up, and remembered as lost.
+    /// The maximum total size of cached results. Beyond it, the oldest is evicted and marked as
+    /// lost.
     pub bytes: u64,
-    /// Calls that are remembered after their execution. Beyond it the oldest is forgotten.
+    /// The maximum number of completed calls. Beyond it, the oldest is removed.
     pub names: usize,
-    /// How long a call is remembered after its execution.
+    /// How long a completed call is retained.
     pub age: Duration,
-    /// Calls that wait for one execution, the first included.
+    /// The maximum number of waiters per execution, including the first.
     pub waiters: usize,
 }
 
-/// Names one execution: a later one under the same name has another.
+/// Distinguishes an execution from later ones with the same key.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Hash)]
 pub struct ExecutionId(u64);
 
-/// Names a waiter of an execution.
+/// Identifies a waiter of an execution.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub struct WaiterId(u64);
 
-/// What to do with a call that came.
+/// How to handle an incoming call, as decided by [`IdempotencyTable::begin`].
 #[derive(Debug, PartialEq, Eq)]
 pub enum Begun<W, A> {
-    /// Execute it.
+    /// The call is new and must be executed.
     Execute(ExecutionId, WaiterId),
-    /// Wait: it runs already, and the answer will come.
+    /// The call is already running, and the waiter will receive its result.
     Joined(ExecutionId, WaiterId),
-    /// Answer it so: it ran before.
+    /// The call has already run. Respond with this cached result.
     Replay(W, A),
-    /// Refuse it.
+    /// The call must be refused.
     Refused(W, Refusal),
 }
 
-/// What is known of a call that has come before.
+/// The state of a call that is in the table.
 #[derive(Debug, PartialEq, Eq)]
 pub enum Known<'a, A, H> {
-    /// It runs; with what stops it, once that is known.
+    /// The call is running. Contains its cancellation handle once that has been registered.
     Running(Option<&'a H>),
-    /// It ran, with this answer.
+    /// The call has completed with this result.
     Answered(&'a A),
-    /// It cannot be answered.
+    /// A duplicate would be refused.
     Refused(Refusal),
 }
 
-/// Why a call is neither executed nor answered.
+/// Why a call can neither be executed nor served from the cache.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub enum Refusal {
-    /// The name belongs to another action or payload.
+    /// The key is in use with a different action or payload.
     Conflict,
-    /// It was executed, and its answer was given up.
+    /// The call was executed, but its result has been evicted.
     Lost,
-    /// Too many calls wait for the same execution.
+    /// Too many duplicates are waiting for the same execution.
     Crowded,
 }
 
-/// What is left when a waiter gives up.
+/// The result of [`IdempotencyTable::leave`].
 #[derive(Debug, PartialEq, Eq)]
 pub enum Left<W, H> {
-    /// Nothing: the execution has ended, and the answer came.
+    /// The execution has already ended, or the waiter was already removed.
     Over,
-    /// Others still wait; this is the waiter that gave up.
+    /// The waiter was removed, and the execution continues for the others.
     Others(W),
-    /// Nobody else waits: the execution is to be stopped by this, which answers the waiter.
+    /// This was the last waiter. The caller should cancel the execution with the handle. The waiter
+    /// stays registered and receives the result of the cancellation.
     Last(Option<H>),
 }
 
 /// How an execution ended.
 #[derive(Debug)]
 pub enum Ending<A> {
-    /// It took place; the answer is kept, and counts as this many bytes.
+    /// The call was executed. The result is cached and accounted as the given number of bytes.
     Executed(A, u64),
-    /// It did not, or nobody knows: the next call under the name is a new one.
+    /// The call was not executed, or its outcome is unknown. The key becomes free again.
     Void,
 }
 
@@ -118,29 +136,29 @@ struct Entry<W, A, H> {
     stage: Stage<W, A, H>,
 }
 
-/// The idempotent calls that run, or that have run not long ago.
+/// The idempotent calls that are running or have recently completed.
 ///
-/// `K` names a call on its device, `W` waits for an answer, `A` is an answer, `H` is what stops an execution, `T` is a point in time.
+/// `K` identifies a call on its device, `W` is a waiter, `A` is a result, `H` is a handle that
+/// cancels an execution, and `T` is a point in time.
 #[derive(Debug)]
 pub struct IdempotencyTable<K, W, A, H, T> {
     bounds: Bounds,
     entries: HashMap<K, Entry<W, A, H>>,
-    /// The calls that have run, oldest first, and until when they are remembered.
+    /// Completed calls and their expiry times, oldest first.
     ended: VecDeque<(K, ExecutionId, T)>,
-    /// Those of them whose answers are kept, oldest first.
+    /// The subset of `ended` whose results are still cached, oldest first.
     answers: VecDeque<(K, ExecutionId)>,
     bytes: u64,
     last_id: u64,
 }
 
 impl<K: Clone + Eq + Hash, W, A: Clone, H: Clone, T: Timestamp> IdempotencyTable<K, W, A, H, T> {
-    /// Nothing has run.
     pub fn new(bounds: Bounds) -> Self {
         let (ended, answers) = (VecDeque::new(), VecDeque::new());
         Self { bounds, entries: HashMap::new(), ended, answers, bytes: 0, last_id: 0 }
     }
 
-    /// An idempotent call came.
+    /// Registers an incoming call and decides how to handle it.
     pub fn begin(&mut self, key: K, digest: Digest, waiter: W, now: T) -> Begun<W, A> {
         self.expire(now);
         self.last_id += 1;
@@ -167,7 +185,7 @@ impl<K: Clone + Eq + Hash, W, A: Clone, H: Clone, T: Timestamp> IdempotencyTable
         }
     }
 
-    /// Looks a call up without joining it. `None`: nothing is known of it, so that it is to be executed.
+    /// Looks up a call without joining it. Returns `None` if the call is new.
     pub fn find(&mut self, key: &K, digest: Digest, now: T) -> Option<Known<'_, A, H>> {
         self.expire(now);
         let entry = self.entries.get(key)?;
@@ -179,14 +197,14 @@ impl<K: Clone + Eq + Hash, W, A: Clone, H: Clone, T: Timestamp> IdempotencyTable
         })
     }
 
-    /// The execution is under way, and `stop` stops it.
+    /// Registers `stop` as the handle that cancels the execution.
     pub fn started(&mut self, key: &K, execution: ExecutionId, stop: H) {
         if let Some(Stage::Running { handle, .. }) = self.stage(key, execution) {
             *handle = Some(stop);
         }
     }
 
-    /// An execution ended. Returns the waiters, who are to be answered.
+    /// Ends an execution and returns its waiters, to which the caller must deliver the result.
     pub fn finish(
         &mut self,
         key: &K,
@@ -209,26 +227,27 @@ impl<K: Clone + Eq + Hash, W, A: Clone, H: Clone, T: Timestamp> IdempotencyTable
         waiters
     }
 
-    /// A waiter gives up.
+    /// Handles the cancellation of one waiter.
     pub fn leave(&mut self, key: &K, execution: ExecutionId, waiter: WaiterId) -> Left<W, H> {
         let Some(Stage::Running { waiters, handle }) = self.stage(key, execution) else { return Left::Over };
         let Some(at) = waiters.iter().position(|(id, _)| *id == waiter) else { return Left::Over };
         if waiters.len() == 1 { Left::Last(handle.clone()) } else { Left::Others(waiters.swap_remove(at).1) }
     }
 
-    /// A waiter is gone without a word. The execution goes on, so that the same call by another way finds its answer.
+    /// Removes a waiter whose connection was lost. The execution continues even without waiters, so
+    /// that a retry over another route finds its result.
     pub fn vanish(&mut self, key: &K, execution: ExecutionId, waiter: WaiterId) -> Option<W> {
         let Some(Stage::Running { waiters, .. }) = self.stage(key, execution) else { return None };
         let at = waiters.iter().position(|(id, _)| *id == waiter)?;
         Some(waiters.swap_remove(at).1)
     }
 
-    /// How many executions have not ended.
+    /// Returns the number of running executions.
     pub fn running(&self) -> usize {
         self.entries.len() - self.ended.len()
     }
 
-    /// Forgets the calls that are too old.
+    /// Removes the completed calls that are older than `Bounds::age`.
     pub fn expire(&mut self, now: T) {
         while self.ended.front().is_some_and(|(_, _, until)| *until <= now) {
             self.forget_oldest();
@@ -256,7 +275,7 @@ impl<K: Clone + Eq + Hash, W, A: Clone, H: Clone, T: Timestamp> IdempotencyTable
 
     fn forget_oldest(&mut self) {
         let Some((key, execution, _)) = self.ended.pop_front() else { return };
-        // Both queues are in the order in which the executions ended.
+        // Both queues are ordered by completion, so the result can only be at the front.
         if self.answers.front().is_some_and(|(_, oldest)| *oldest == execution) {
             self.answers.pop_front();
         }

@@ -1,10 +1,12 @@
-//! The device protocol for both ends: a device's agent, and the node that holds its connection.
+//! The parts of the device protocol that agents and nodes share.
 //!
-//! Nothing in here does I/O, reads a clock or knows a transport. Time is an argument, and a frame is a value of [`messages`]: a
-//! transport encodes and decodes those, and passes them on in order. What an agent or a node decides by itself (which server to
-//! dial, which device to call) is in their crates; `docs/devices/protocol.md` describes the whole protocol.
+//! This crate is sans-I/O: it performs no I/O, reads no clock and does not depend on a transport.
+//! Time is passed as an argument, and frames are values from [`messages`], which a transport
+//! encodes, decodes and delivers in order. Decisions that only one side makes, such as which node
+//! to connect to or which device to call, are in that side's crate. See `docs/devices/protocol.md`
+//! for the specification.
 //!
-//! | to send | to receive | after a failure |
+//! | sending | receiving | handling failures |
 //! |---|---|---|
 //! | [`FrameScheduler`], [`ResultQueue`] | [`ReceiveCredit`], [`Assembly`], [`IdempotencyTable`] | [`Reconnect`], [`CallsAfterClose`], [`Backoff`], [`RetryBudget`] |
 

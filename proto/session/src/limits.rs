@@ -1,59 +1,66 @@
-//! Bounds of the protocol, the same at both ends.
+//! The protocol limits and defaults that agents and nodes share.
 
 use std::time::Duration;
 
-/// Bytes of a namespace, device id, group, action, or label's key or value.
+/// The maximum length of a namespace, device id, group, action, label key or label value.
 pub const NAME_BYTES: usize = 128;
-/// Groups of a device.
+/// The maximum number of groups per device.
 pub const GROUPS: usize = 16;
-/// Labels of a device.
+/// The maximum number of labels per device.
 pub const LABELS: usize = 32;
-/// Actions of a device.
+/// The maximum number of actions per device.
 pub const ACTIONS: usize = 256;
-/// Calls that a device takes at once.
+/// The maximum number of concurrent calls per device.
 pub const CAPACITY: u32 = 65_536;
-/// Bytes of a handler's error message. Of a longer one the end is kept: programs print the reason last.
+/// The maximum length of a handler's error message. Longer ones are truncated at the front, because
+/// programs usually print the cause last.
 pub const ERROR_MESSAGE_BYTES: usize = 4 * 1024;
 
-/// The largest payload of an event: it is to wait for many slow subscribers at once. Larger ones belong into a call's reply.
+/// The maximum payload of an event, which may be queued for many slow subscribers. Larger data
+/// belongs in the reply to a call.
 pub const EVENT_BYTES: usize = 64 * 1024;
-/// Events that a device may send a second: a program that goes mad costs others nothing.
+/// The event rate limit per device, which keeps a runaway device from affecting others.
 pub const EVENTS_PER_SECOND: u32 = 100;
-/// The events of this time may come at once: what a device says after it was away, or a busy moment.
+/// The burst allowance of the event rate limit, as a period's worth of events. It absorbs the
+/// backlog after a reconnect and short spikes.
 pub const EVENT_BURST: Duration = Duration::from_secs(10);
-/// An event counts once more for each such part of its payload.
+/// For rate limiting, every this many bytes of payload count as one additional event.
 pub const EVENT_UNIT_BYTES: usize = 4 * 1024;
-/// The longest media type of an event's payload. RFC 6838 allows 127 bytes for each half; parameters need some more.
+/// The maximum length of an event's media type. RFC 6838 allows 127 bytes each for the type and the
+/// subtype, and parameters need some more.
 pub const EVENT_TYPE_BYTES: usize = 512;
 
-/// The largest payload unless a node is set up otherwise: larger ones belong into an object store.
+/// The default maximum payload. Larger data belongs in an object store.
 pub const PAYLOAD_BYTES: u64 = 16 * 1024 * 1024;
-/// Longer payloads travel in chunks of this size: at 1 Gbit/s a chunk delays a small frame by half a millisecond.
+/// The chunk size for large payloads. At 1 Gbit/s, one chunk delays a small frame by 0.5 ms.
 pub const CHUNK_BYTES: usize = 64 * 1024;
-/// Bytes that HTTP/2, and again the socket, of a device's connection may hold unsent before they take the next chunk. No small frame
-/// overtakes those: by default they are megabytes, or seconds of a phone's uplink. Bytes on the network do not count, so a fast link
-/// stays full.
+/// The limit on unsent bytes in a device connection's HTTP/2 buffer, and separately in its socket.
+///
+/// Small frames cannot overtake buffered bytes, and the default buffers hold megabytes, or seconds
+/// of a phone's uplink. Bytes in flight do not count, so a fast link stays saturated.
 pub const UNSENT_BYTES: u32 = 32 * 1024;
-/// Small frames that go out between two chunks, so that large payloads are delayed but never starved.
+/// The number of small frames sent between two chunks, so that large payloads are never starved.
 pub const SMALL_FRAMES_PER_CHUNK: u32 = 16;
-/// Bytes of half-received payloads for which a receiver gives credit at once. A larger payload has all of it alone.
+/// The total size of partially received payloads for which a receiver grants credit. A larger
+/// payload is received alone.
 pub const RECEIVE_CREDIT_BYTES: u64 = 16 * 1024 * 1024;
-/// Calls that wait for one execution of an idempotent call; more are refused.
+/// The maximum number of calls waiting for one execution of an idempotent call.
 pub const JOINED_CALLS: usize = 64;
-/// How long an idempotent call is remembered after it ran: a caller's deadline and those of its retries.
+/// How long a completed idempotent call is retained, enough to cover a caller's deadline and
+/// retries.
 pub const IDEMPOTENT_FOR: Duration = Duration::from_secs(120);
 
-/// How often a node sends a Ping unless it is set up otherwise.
+/// The default interval between a node's `Ping` frames.
 pub const HEARTBEAT_INTERVAL: Duration = Duration::from_secs(5);
-/// Heartbeat intervals of silence after which either end drops the connection.
+/// The number of heartbeat intervals without data after which either side closes the connection.
 pub const SILENT_INTERVALS: u32 = 2;
-/// How long calls wait for a device whose connection was lost, unless the node is set up otherwise.
+/// The default time that calls wait for a device whose connection was lost.
 pub const RESUME_WINDOW: Duration = Duration::from_secs(10);
-/// How long a device's old connection may deliver results after the device has moved to a new one.
+/// How long a device's old connection may still deliver results after it has moved to a new one.
 pub const RETIRE_GRACE: Duration = Duration::from_secs(60);
-/// The longest duration that is taken from a message as it is: clocks and sums do not overflow by it.
+/// The cap on durations read from messages, which keeps time arithmetic from overflowing.
 pub const DURATION_MAX: Duration = Duration::from_secs(365 * 24 * 3_600);
 
 const _: () = assert!(CHUNK_BYTES as u64 <= PAYLOAD_BYTES);
-// An event is one frame, and takes its turn among the chunks.
+// An event is sent as one frame, so it must not delay other frames more than a chunk does.
 const _: () = assert!(EVENT_BYTES <= CHUNK_BYTES);

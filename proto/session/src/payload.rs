@@ -1,19 +1,20 @@
-//! A payload in parts: it is passed on in the chunks that it came in, and joined only where one piece is needed.
+//! Payloads that consist of several buffers, so that chunks can be forwarded without being joined.
 
 use std::{cmp::Ordering, collections::VecDeque};
 
 use bytes::{Bytes, BytesMut};
 
-/// A payload, in one part or several. Parts are never copied until [`Self::into_bytes`].
+/// A sequence of byte buffers. Only [`Self::into_bytes`] copies them.
 #[derive(Debug, Clone, Default, PartialEq, Eq)]
 pub struct Payload {
-    /// Empty only if the payload is.
+    /// Empty only if the whole payload is empty.
     first: Bytes,
-    /// What follows, if anything does: nearly every payload has one part, and thousands of payloads wait in queues.
+    /// Boxed to keep the type small: almost all payloads have one part, and thousands wait in
+    /// queues.
     rest: Option<Box<Rest>>,
 }
 
-/// The parts of a payload behind the first one.
+/// The parts after the first.
 #[derive(Debug, Clone, Default, PartialEq, Eq)]
 struct Rest {
     parts: VecDeque<Bytes>,
@@ -21,23 +22,21 @@ struct Rest {
 }
 
 impl Payload {
-    /// Its length in bytes.
+    /// Returns the total length in bytes.
     pub fn len(&self) -> u64 {
         self.first.len() as u64 + self.rest.as_ref().map_or(0, |rest| rest.len)
     }
 
-    /// True if nothing is left.
     pub fn is_empty(&self) -> bool {
         self.first.is_empty()
     }
 
-    /// Its parts, in order.
+    /// Returns the parts in order.
     pub fn parts(&self) -> impl Iterator<Item = &[u8]> {
         let rest = self.rest.iter().flat_map(|rest| &rest.parts);
         std::iter::once(&self.first).chain(rest).map(|part| &part[..])
     }
 
-    /// Appends a part.
     pub fn push(&mut self, part: Bytes) {
         if self.first.is_empty() {
             self.first = part;
@@ -48,7 +47,8 @@ impl Payload {
         }
     }
 
-    /// Takes the next part off the front, at most `limit` bytes long; empty when nothing is left.
+    /// Removes up to `limit` bytes from the front of the first part. Returns an empty buffer if the
+    /// payload is empty.
     pub fn take(&mut self, limit: usize) -> Bytes {
         let part = self.first.split_to(self.first.len().min(limit));
         if self.first.is_empty() {
@@ -57,7 +57,6 @@ impl Payload {
         part
     }
 
-    /// Takes the part behind the first one.
     fn take_second(&mut self) -> Option<Bytes> {
         let rest = self.rest.as_mut()?;
         let part = rest.parts.pop_front()?;
@@ -68,7 +67,8 @@ impl Payload {
         Some(part)
     }
 
-    /// The same payload with each part replaced by one of the same length, such as a copy that frees a large buffer.
+    /// Replaces each part with the result of `part`, which must have the same length. Useful for
+    /// copying slices so that a large underlying buffer can be freed.
     #[must_use]
     pub fn map(self, part: impl Fn(Bytes) -> Bytes) -> Self {
         let rest = self.rest.map(|rest| {
@@ -78,13 +78,13 @@ impl Payload {
         Self { first: part(self.first), rest }
     }
 
-    /// All of it in one piece: free if it is in one part, a copy otherwise.
+    /// Returns the payload as one buffer, copying only if it has several parts.
     pub fn into_bytes(self) -> Bytes {
         let len = self.len() as usize;
         let Self { first, rest } = self;
         let Some(rest) = rest else { return first };
         let mut whole = BytesMut::with_capacity(len);
-        // Each part is freed once it is copied.
+        // Consuming the parts frees each one as soon as it has been copied.
         for part in std::iter::once(first).chain(rest.parts) {
             whole.extend_from_slice(&part);
         }
@@ -98,31 +98,31 @@ impl From<Bytes> for Payload {
     }
 }
 
-/// A payload that is still arriving.
+/// Reassembles a payload from its chunks.
 #[derive(Debug)]
 pub struct Assembly {
     payload: Payload,
     expected: u64,
 }
 
-/// The state of an [`Assembly`] after a further part.
+/// The state of an [`Assembly`] after a chunk was added.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub enum Assembled {
-    /// Parts are missing.
+    /// More chunks are expected.
     Partly,
-    /// That was the last part.
+    /// The payload is complete.
     Whole,
-    /// The parts do not add up to the length that was announced.
+    /// The chunks do not add up to the announced length.
     Mismatch,
 }
 
 impl Assembly {
-    /// Starts with the first part of a payload of `expected` bytes.
+    /// Starts with the `first` part of a payload of `expected` bytes.
     pub fn new(first: Bytes, expected: u64) -> Self {
         Self { payload: first.into(), expected }
     }
 
-    /// Appends a part.
+    /// Appends a chunk and checks the length so far against the announced length.
     pub fn push(&mut self, part: Bytes, last: bool) -> Assembled {
         self.payload.push(part);
         match self.payload.len().cmp(&self.expected) {
@@ -132,7 +132,7 @@ impl Assembly {
         }
     }
 
-    /// The parts that have arrived.
+    /// Returns the parts received so far.
     pub fn into_payload(self) -> Payload {
         self.payload
     }

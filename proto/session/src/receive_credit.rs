@@ -1,7 +1,8 @@
-//! Credit for large payloads that arrive in chunks: which of them may come, so that half-received bytes stay within a bound.
+//! Receive-side flow control, which bounds the memory held by partially received payloads.
 //!
-//! A payload gets credit for all of itself or waits for it, in the order in which the payloads began. So every payload that has
-//! begun can be finished; credit in small pieces would let many half payloads wait for each other.
+//! Payloads are admitted in the order in which they began, and each receives credit for its whole
+//! remainder or waits. Every admitted payload can therefore complete. Granting credit in small
+//! pieces could fill the budget with partial payloads that all wait for each other.
 
 use std::{collections::VecDeque, hash::Hash};
 
@@ -9,40 +10,44 @@ use hashbrown::HashMap;
 
 use crate::Flow;
 
-/// Credit for the payloads that one receiver puts together; `K` names a payload.
+/// The credit accounting of one receiver. `K` identifies a payload.
 #[derive(Debug)]
 pub struct ReceiveCredit<K> {
     limit: u64,
-    /// None while nothing is arriving, which is nearly always: an idle connection is to be small.
+    /// `None` while no payload is arriving, which is the usual case. This keeps idle connections
+    /// small.
     arriving: Option<Box<Arriving<K>>>,
 }
 
 #[derive(Debug)]
 struct Arriving<K> {
-    /// Bytes of the payloads that have room.
+    /// The sum of the values in `admitted`.
     taken: u64,
-    /// The payloads that have room, with their missing bytes.
+    /// The admitted payloads, and the bytes reserved for each.
     admitted: HashMap<K, u64>,
     waiting: VecDeque<(K, u64)>,
-    /// Credit that the sender has not been told of.
+    /// Credit that has been granted but not yet sent.
     untold: VecDeque<(K, u64)>,
 }
 
-/// More is half received than a sender may send without credit.
+/// A sender without flow control exceeded the limit on partially received payloads.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub struct Full;
 
 impl<K: Copy + Eq + Hash> ReceiveCredit<K> {
-    /// Lets payloads with this many missing bytes arrive at once. A larger payload has all of it alone.
+    /// Admits payloads with up to `limit` outstanding bytes in total. A larger payload is admitted
+    /// alone.
     pub fn new(limit: u64) -> Self {
         Self { limit, arriving: None }
     }
 
-    /// The first part of a payload came, and this many bytes are missing. A sender that waits for credit gets it in its turn, see
-    /// [`Self::next_credit`].
+    /// Registers a payload whose first part has arrived, with `missing` bytes to come. With flow
+    /// control, the payload receives credit in its turn, through [`Self::next_credit`].
     ///
     /// # Errors
-    /// The sender does not wait for credit, and there is no room: the payload is to be given up.
+    ///
+    /// Returns [`Full`] if the sender does not use flow control and the payload does not fit. The
+    /// caller must discard the payload.
     pub fn begin(&mut self, key: K, missing: u64, flow: Flow) -> Result<(), Full> {
         let limit = self.limit;
         let arriving = self.arriving.get_or_insert_default();
@@ -60,12 +65,13 @@ impl<K: Copy + Eq + Hash> ReceiveCredit<K> {
         Ok(())
     }
 
-    /// A payload is whole, or is not wanted any more.
+    /// Releases a payload that is complete or was abandoned, and admits waiting ones.
     pub fn end(&mut self, key: K) {
         let limit = self.limit;
         let Some(arriving) = &mut self.arriving else { return };
         match arriving.admitted.remove(&key) {
-            // Credit that is still to be told stays: the sender waits for it, and its parts are dropped.
+            // Unsent credit stays queued: the sender is waiting for it, and the chunks will be
+            // discarded.
             Some(bytes) => arriving.taken -= bytes,
             None => arriving.waiting.retain(|(waiting, _)| *waiting != key),
         }
@@ -73,8 +79,8 @@ impl<K: Copy + Eq + Hash> ReceiveCredit<K> {
         self.free_if_empty();
     }
 
-    /// A payload came that nobody takes. Its sender gets credit for the rest at once: the parts are dropped as they come, and a
-    /// sender that waited for its turn would keep them for ever. Changes nothing for a payload that has begun here.
+    /// Immediately grants credit for a payload that will be discarded as it arrives. Otherwise the
+    /// sender would hold it forever. Has no effect on a payload that was passed to [`Self::begin`].
     pub fn let_pass(&mut self, key: K, missing: u64) {
         if missing == 0 {
             return;
@@ -87,7 +93,8 @@ impl<K: Copy + Eq + Hash> ReceiveCredit<K> {
         }
     }
 
-    /// The next credit that the sender is to be told of. To be asked until `None` after each of the other calls.
+    /// Returns the next credit to send. After calling any other method, call this until it returns
+    /// `None`.
     pub fn next_credit(&mut self) -> Option<(K, u64)> {
         let next = self.arriving.as_mut()?.untold.pop_front();
         if next.is_none() {
@@ -96,7 +103,7 @@ impl<K: Copy + Eq + Hash> ReceiveCredit<K> {
         next
     }
 
-    /// Without a payload that has room, none waits for room.
+    /// Frees the state once it is empty. If no payload is admitted, none can be waiting either.
     fn free_if_empty(&mut self) {
         self.arriving.take_if(|arriving| arriving.admitted.is_empty() && arriving.untold.is_empty());
     }

@@ -1,7 +1,7 @@
-//! Pins the wire format: released agents and nodes send and expect exactly the bytes of `released/frames.txt`.
+//! Pins the wire format to the bytes in `released/frames.txt`, which released agents and nodes use.
 //!
-//! Each frame is there once, with all of its fields set. A line is a name and the encoded frame in hexadecimal digits. Lines are added
-//! with new frames and never changed; `UPDATE_GOLDEN=1` writes the lines that are missing.
+//! The file has one line per frame type, with all fields set: a name and the encoded frame in hex.
+//! Lines are added for new frames and never changed. `UPDATE_GOLDEN=1` writes missing lines.
 
 use std::{collections::BTreeMap, fmt::Debug, fs, path::Path};
 
@@ -23,14 +23,14 @@ fn token(name: &str) -> Bytes {
 fn profile() -> Option<Profile> {
     Some(Profile {
         groups: vec!["sign".into(), "hz".into()],
-        // One entry: the order of several is not fixed.
+        // Only one entry, because the order of map entries is unspecified.
         labels: [("site".to_owned(), "hz1".to_owned())].into(),
         actions: vec!["echo".into(), "show".into()],
         capacity: 65_536,
     })
 }
 
-/// What agents send.
+/// One frame of each type that agents send.
 fn up_frames() -> Vec<up::Frame> {
     use up::Frame;
     vec![
@@ -60,7 +60,7 @@ fn up_frames() -> Vec<up::Frame> {
             content_type: "text/plain".into(),
             metadata: [("key".to_owned(), "value".to_owned())].into(),
             error: Some(HandlerError { message: "broken".into() }),
-            // Younger than the released frame.
+            // Added after this frame was pinned.
             details: Bytes::new(),
         })),
         Frame::Chunk(Chunk { tag: 5, data: token("part"), last: true }),
@@ -75,7 +75,7 @@ fn up_frames() -> Vec<up::Frame> {
         Frame::Event(Event {
             name: "door".into(),
             payload: token("open"),
-            // Younger than the released frame.
+            // Added after this frame was pinned.
             content_type: String::new(),
         }),
         Frame::Credentials(Credentials { token: "secret".into() }),
@@ -83,7 +83,7 @@ fn up_frames() -> Vec<up::Frame> {
     ]
 }
 
-/// What nodes send.
+/// One frame of each type that nodes send.
 fn down_frames() -> Vec<down::Frame> {
     use down::Frame;
     vec![
@@ -98,7 +98,7 @@ fn down_frames() -> Vec<down::Frame> {
             device_addrs: vec!["n1:7401".into(), "n2:7401".into()],
             resume_window: duration(),
             credit: true,
-            // Younger than the released frame.
+            // Added after this frame was pinned.
             events: false,
         }),
         Frame::Attached(Attached {
@@ -127,7 +127,7 @@ fn down_frames() -> Vec<down::Frame> {
             metadata: [("key".to_owned(), "value".to_owned())].into(),
             idempotent: true,
             group: "sign".into(),
-            // Younger than the released frame.
+            // Added after this frame was pinned.
             report_start: false,
         })),
         Frame::Chunk(Chunk { tag: 5, data: token("part"), last: true }),
@@ -151,7 +151,7 @@ fn down_frames() -> Vec<down::Frame> {
     ]
 }
 
-/// Without `_`, so that a new frame does not compile until it has a name, and then a line.
+/// The match is exhaustive, so adding a frame type breaks the build until it is pinned here.
 fn up_name(frame: &up::Frame) -> &'static str {
     match frame {
         up::Frame::Hello(_) => "agent Hello",
@@ -197,7 +197,7 @@ fn from_hex(text: &str) -> Vec<u8> {
     (0..text.len()).step_by(2).map(digits).collect()
 }
 
-/// The released bytes are what is sent today, and are understood today.
+/// Asserts that `frame` encodes to the pinned bytes, and that those bytes decode to `frame`.
 fn check<M: Message + Default + PartialEq + Debug>(
     released: &mut BTreeMap<String, String>,
     name: &str,

@@ -1,4 +1,5 @@
-//! The frames that a device sends on one connection: small ones first, long results in chunks and on credit.
+//! An agent's send queue for one connection. It uses a `FrameScheduler` to send small frames first
+//! and large results in chunks.
 
 use std::{collections::VecDeque, convert::Infallible};
 
@@ -10,18 +11,20 @@ use crate::{
     messages::{self, AttachRequest, Chunk, attach_request::Frame},
 };
 
-/// Names a long result: its slot and tag.
+/// The slot and tag of a chunked result.
 type Key = (u32, u64);
 
-/// The frames of a device that wait for one connection; `C` names a call, which [`Self::pop`] reports once its result is out.
+/// The frames that an agent has queued for one connection. `C` identifies a call, and [`Self::pop`]
+/// returns it with the last frame of that call's result.
 #[derive(Debug)]
 pub struct ResultQueue<C> {
     frames: FrameScheduler<Infallible, (AttachRequest, Option<C>), Key>,
-    /// The calls of the long results.
+    /// The call of each chunked result.
     calls: HashMap<Key, C>,
-    /// Long results of earlier connections. They all have the tag 0, so that only one of them may be in chunks at a time.
+    /// Large results of calls from earlier connections. They all use tag 0, so only one can be sent
+    /// at a time.
     replays: VecDeque<(u32, Box<messages::Result>)>,
-    /// The slot of the one that is.
+    /// The slot of the replay that is being sent.
     replaying: Option<u32>,
 }
 
@@ -37,37 +40,37 @@ impl<C> Default for ResultQueue<C> {
 }
 
 impl<C> ResultQueue<C> {
-    /// From now on, chunks have at most this many bytes. The node says so in its Welcome, before any result is sent.
+    /// Sets the chunk size from the node's `Welcome`, before any result is sent.
     pub fn set_chunk_bytes(&mut self, bytes: usize) {
         self.frames.set_chunk_bytes(bytes);
     }
 
-    /// From now on, all but the first part of a long result waits for credit: both ends have agreed on it.
+    /// Enables flow control, once both sides have agreed on it.
     pub fn wait_for_credit(&mut self) {
         self.frames.set_flow(Flow::OnCredit);
     }
 
-    /// How many small frames wait.
     pub fn queued_small(&self) -> usize {
         self.frames.queued_small()
     }
 
-    /// True if nothing can be sent now: there is nothing, or it has no credit.
+    /// Returns true if nothing is ready to send. Results may still be waiting for credit.
     pub fn is_idle(&self) -> bool {
         self.frames.is_idle()
     }
 
-    /// Adds a small frame.
+    /// Queues a small frame.
     pub fn push(&mut self, frame: AttachRequest) {
         self.frames.push_small((frame, None));
     }
 
-    /// Adds a small frame that [`Self::pop`] returns with this.
+    /// Queues a small frame that [`Self::pop`] returns together with `report`.
     pub fn push_reported(&mut self, frame: AttachRequest, report: C) {
         self.frames.push_small((frame, Some(report)));
     }
 
-    /// Adds a result on a slot. A long one goes out as a first part with the whole length, then in chunks.
+    /// Queues a result. A large one is sent as a first part with the total length, followed by
+    /// chunks.
     pub fn push_result(&mut self, slot: u32, call: Option<C>, result: Box<messages::Result>) {
         if result.payload.len() <= self.frames.chunk_bytes() {
             return self.frames.push_small((frame(slot, Frame::Result(result)), call));
@@ -82,12 +85,13 @@ impl<C> ResultQueue<C> {
         self.push_long(slot, result);
     }
 
-    /// The node has room for more of a result.
+    /// Applies a `Credit` frame from the node.
     pub fn add_credit(&mut self, slot: u32, tag: u64, bytes: u64) {
         self.frames.add_credit((slot, tag), bytes);
     }
 
-    /// Drops the long results of a slot whose session is over: its tags begin anew.
+    /// Discards the large results of a slot whose session has ended, because its tags will be
+    /// reused.
     pub fn discard(&mut self, slot: u32) {
         self.frames.retain_calls(|_| true, |(of, _)| *of != slot);
         self.calls.retain(|(of, _), _| *of != slot);
@@ -96,7 +100,7 @@ impl<C> ResultQueue<C> {
         self.next_replay();
     }
 
-    /// Takes the next frame out, with the call whose result it completes.
+    /// Removes and returns the next frame, along with the call whose result it completes, if any.
     pub fn pop(&mut self) -> Option<(AttachRequest, Option<C>)> {
         match self.frames.pop()? {
             Next::Control(never) => match never {},

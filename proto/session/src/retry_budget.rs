@@ -1,14 +1,18 @@
-//! How much of a failing load is sent again: a budget keeps retries from multiplying an overload.
+//! A retry budget, which keeps retries from amplifying an overload.
 
 use std::sync::atomic::{AtomicU32, Ordering};
 
 const TOKEN: u32 = 1_000;
 
-/// A bucket of tokens that calls fill and retries empty.
+/// A token bucket that calls fill and retries drain.
 ///
-/// There are two ways to spend. [`Self::take`] buys one retry with one token: then retries add a fixed share to the load.
-/// [`Self::charge`] is the rule of gRPC A6 (<https://github.com/grpc/proposal/blob/master/A6-client-retries.md>): each failure
-/// costs a token, and nothing is retried while the bucket is half empty or more.
+/// Tokens can be spent in two ways:
+///
+/// - [`Self::take`] buys one retry with one token, which limits retries to a fixed share of the
+///   load.
+/// - [`Self::charge`] follows gRFC A6
+///   (<https://github.com/grpc/proposal/blob/master/A6-client-retries.md>): each failure costs a
+///   token, and retries stop while the bucket is at most half full.
 #[derive(Debug)]
 pub struct RetryBudget {
     milli: AtomicU32,
@@ -17,34 +21,37 @@ pub struct RetryBudget {
 }
 
 impl RetryBudget {
-    /// A full bucket of this many tokens, to which [`Self::earn`] adds so many thousandths of one.
+    /// Creates a full bucket of `tokens` tokens. [`Self::earn`] adds `earns_milli` thousandths of a
+    /// token.
     #[must_use]
     pub fn new(tokens: u32, earns_milli: u32) -> Self {
         let most_milli = tokens.saturating_mul(TOKEN);
         Self { milli: AtomicU32::new(most_milli), most_milli, earns_milli }
     }
 
-    /// A call pays in. Writes nothing while the bucket is full, as it is on a good day.
+    /// Adds one call's share. Avoids the atomic write while the bucket is full, which is the usual
+    /// case.
     pub fn earn(&self) {
         if self.milli.load(Ordering::Relaxed) < self.most_milli {
             let earned = |milli: u32| Some(milli.saturating_add(self.earns_milli).min(self.most_milli));
-            // It always yields a value.
+            // Cannot fail, because the closure always returns `Some`.
             let _ = self.milli.fetch_update(Ordering::Relaxed, Ordering::Relaxed, earned);
         }
     }
 
-    /// True if there is a token.
+    /// Returns true if at least one token is available.
     pub fn has_token(&self) -> bool {
         self.milli.load(Ordering::Relaxed) >= TOKEN
     }
 
-    /// Takes a token for one retry; `false`: there is none.
+    /// Takes a token for one retry, or returns false if there is none.
     pub fn take(&self) -> bool {
         let less = |milli: u32| milli.checked_sub(TOKEN);
         self.milli.fetch_update(Ordering::Relaxed, Ordering::Relaxed, less).is_ok()
     }
 
-    /// Takes a token for a failure. True if more than half of the bucket is left, so that the call may be retried.
+    /// Takes a token for a failure. Returns true if the bucket is still more than half full, so
+    /// that the call may be retried.
     pub fn charge(&self) -> bool {
         let spent = |milli: u32| Some(milli.saturating_sub(TOKEN));
         let before = self.milli.fetch_update(Ordering::Relaxed, Ordering::Relaxed, spent);

@@ -1,9 +1,12 @@
-//! Runs the golden scripts of `scripts/`: blocks of inputs, `---`, and the effects of these inputs. A block without `---` explains the
-//! script. The same files can test agents in other languages. `UPDATE_GOLDEN=1` writes the effects anew.
+//! Runs the golden scripts in `scripts/`.
+//!
+//! A script consists of blocks, each with input lines, `---`, and the expected output. A block
+//! without `---` is documentation. Agents in other languages can be tested with the same files.
+//! `UPDATE_GOLDEN=1` regenerates the expected output.
 
 use std::{fmt::Write as _, fs, path::Path};
 
-/// Runs a script; `run` takes an input and gives its effects, one a line.
+/// Runs the script `name`. `run` executes one input line and returns its output lines.
 pub(crate) fn check(name: &str, mut run: impl FnMut(&str) -> String) {
     let path = Path::new(env!("CARGO_MANIFEST_DIR")).join("scripts").join(name);
     let script = fs::read_to_string(&path).expect("a script");
@@ -32,7 +35,7 @@ pub(crate) fn check(name: &str, mut run: impl FnMut(&str) -> String) {
     }
 }
 
-/// The number that a script has in this place.
+/// Parses a numeric argument of a script line.
 pub(crate) fn number<T: std::str::FromStr>(word: &str) -> T {
     word.parse().unwrap_or_else(|_| panic!("no number: {word:?}"))
 }

@@ -1,4 +1,4 @@
-//! The golden script of the scheduler, and what holds of it for all payloads.
+//! Golden script and property tests for the frame scheduler.
 
 use proptest::prelude::*;
 

@@ -1,4 +1,4 @@
-//! The golden script of the de-duplication, and what holds of it for all calls.
+//! Golden script and property tests for the idempotency table.
 
 use std::collections::HashMap;
 
@@ -127,7 +127,7 @@ proptest! {
         inputs in prop::collection::vec(input(), 1..120),
     ) {
         let mut now = Duration::ZERO;
-        // Waiters and answers carry the digest that they belong to.
+        // Waiters and results are tagged with their call's digest.
         let mut table = IdempotencyTable::<u8, (u32, u8), u8, (), Duration>::new(bounds());
         let mut running: HashMap<u8, (ExecutionId, u8)> = HashMap::new();
         let mut waiters: Vec<(u8, ExecutionId, WaiterId)> = Vec::new();

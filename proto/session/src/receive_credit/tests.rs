@@ -1,4 +1,4 @@
-//! The golden script of the credit, and what holds of it for all payloads.
+//! Golden script and property tests for receive credit.
 
 use proptest::prelude::*;
 
@@ -47,7 +47,7 @@ proptest! {
         steps in prop::collection::vec((0..9u64, 1..30u64, any::<bool>()), 1..60),
     ) {
         let mut credit = ReceiveCredit::new(20);
-        // Those that wait, in the order of their begin, and those that may come.
+        // The model: waiting payloads in arrival order, and admitted payloads.
         let (mut waiting, mut admitted) = (Vec::new(), Vec::new());
         let take_credit = |credit: &mut ReceiveCredit<u64>, waiting: &mut Vec<u64>, admitted: &mut Vec<u64>| {
             while let Some((key, _)) = credit.next_credit() {

@@ -1,4 +1,4 @@
-//! The golden script of a device's frames, and what holds of them for all results.
+//! Golden script and property tests for the result queue.
 
 use bytes::Bytes;
 use proptest::prelude::*;
