@@ -1,4 +1,4 @@
-//! The credentials of a caller or a device, and the authorities that it trusts.
+//! Client-side credentials and trusted CAs, for callers and devices.
 
 use std::{
     path::PathBuf,
@@ -17,18 +17,18 @@ use crate::{
     ClientFiles, Connector, DeviceKey, IdentityFiles, Network, SendTracker, TlsError, Trust, token::Token,
 };
 
-/// The files with the credentials of a caller or a device; each is read again when it changes.
+/// The paths of a client's credential files. Each file is reloaded when it changes.
 #[derive(Debug, Clone, Default, PartialEq, Eq)]
 pub struct AccessFiles {
-    /// Trusted authorities; `None`: those of the system.
+    /// The trusted CA certificates. If `None`, the system's CAs are used.
     pub ca: Option<PathBuf>,
-    /// Its own certificate; `None`: it has none.
+    /// The client certificate and its key, if any.
     pub identity: Option<IdentityFiles>,
-    /// A file that holds only its token; `None`: it has none.
+    /// A file that contains only a bearer token, if any.
     pub token: Option<PathBuf>,
 }
 
-/// The loaded credentials of a caller or a device. The default trusts the system's authorities and has no credentials.
+/// A client's loaded credentials. The default trusts the system's CAs and has no credentials.
 #[derive(Debug, Clone, Default)]
 pub struct Access {
     connector: Connector,
@@ -38,17 +38,18 @@ pub struct Access {
 /// The source of the `authorization` header.
 #[derive(Debug, Clone)]
 enum TokenSource {
-    /// A file.
+    /// A token from a file.
     Token(Arc<Token>),
-    /// A device's own key, which signs tokens.
+    /// Short-lived tokens signed with the device's key.
     Key(Arc<DeviceKey>),
 }
 
 impl Access {
-    /// Reads the files.
+    /// Loads the credentials from `files`.
     ///
     /// # Errors
-    /// A file cannot be read or is invalid.
+    ///
+    /// Fails if a file is unreadable or invalid.
     pub fn load(files: AccessFiles) -> Result<Self, TlsError> {
         let AccessFiles { ca, identity, token } = files;
         let connector = if ca.is_none() && identity.is_none() {
@@ -63,35 +64,35 @@ impl Access {
         Ok(Self { connector, token_source: token.map(Arc::new).map(TokenSource::Token) })
     }
 
-    /// The same with a device's own key in place of any token.
+    /// Authenticates with a device key instead of a token.
     #[must_use]
     pub fn with_key(self, key: DeviceKey) -> Self {
         Self { token_source: Some(TokenSource::Key(Arc::new(key))), ..self }
     }
 
-    /// The same over a network that can be lost.
+    /// Routes connections over a simulated [`Network`] that can fail.
     #[must_use]
     pub fn with_network(self, network: Network) -> Self {
         Self { connector: self.connector.over(network), ..self }
     }
 
-    /// Opens connections with the certificates.
+    /// Returns a connector that uses these certificates.
     pub fn connector(&self) -> Connector {
         self.connector.clone()
     }
 
-    /// Wraps a channel so that each call carries the token.
+    /// Wraps `channel` so that each request carries the token.
     pub fn authorize(&self, channel: Channel) -> AuthorizedChannel {
         AuthorizedChannel { channel, token_source: self.token_source.clone() }
     }
 
-    /// The `authorization` header, if there is a token, from the present contents of its file.
+    /// Reloads the token or key file and returns the `authorization` header, if there is one.
     pub async fn authorization(&self) -> Option<HeaderValue> {
         match &self.token_source {
             Some(TokenSource::Token(token)) => Some(token.fresh_header().await),
             Some(TokenSource::Key(key)) => {
                 let reading = Arc::clone(key);
-                // If the file cannot be read, the old key stays.
+                // If the file is unreadable, the previous key stays in use.
                 let _ = tokio::task::spawn_blocking(move || reading.refresh()).await;
                 key.header()
             }
@@ -99,23 +100,27 @@ impl Access {
         }
     }
 
-    /// Notes that the device has attached. If it has a key of its own, its tokens carry the session from now on, so that the cluster can tell
-    /// it when that key is revoked.
+    /// Records that the device has attached. If it uses a device key, its tokens include this
+    /// session from then on, which allows the cluster to notify it when the key is revoked.
     pub fn attached(&self, cluster_id: &str, epoch: u64, resume_token: &[u8]) {
         let Some(TokenSource::Key(key)) = &self.token_source else { return };
         let (key, cluster_id, resume_token) = (Arc::clone(key), cluster_id.to_owned(), resume_token.to_vec());
         tokio::task::spawn_blocking(move || key.attached(&cluster_id, epoch, &resume_token));
     }
 
-    /// Sets the time of a node that refused the credentials, from the header `date`. A device's own key signs with this time from now on.
-    /// Returns true if the difference explains the refusal, so that a new attempt may succeed.
+    /// Synchronizes token timestamps with the `date` header of a node that rejected the
+    /// credentials.
+    ///
+    /// Returns true if the client uses a device key and clock skew explains the rejection, so that
+    /// a retry may succeed.
     pub fn set_clock(&self, date: &str) -> bool {
         let Some(TokenSource::Key(key)) = &self.token_source else { return false };
         httpdate::parse_http_date(date).is_ok_and(|date| key.set_clock(date))
     }
 }
 
-/// A channel on which each call carries a token, if there is one. It fills a [`SendTracker`] in a request's extensions.
+/// A channel that adds the token, if any, to each request, and updates the [`SendTracker`] in the
+/// request's extensions.
 #[derive(Debug, Clone)]
 pub struct AuthorizedChannel {
     channel: Channel,

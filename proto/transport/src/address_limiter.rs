@@ -1,7 +1,7 @@
-//! Limits what one address may do: connections at once, connections per second, and TLS handshakes at once. They keep one attacker from
-//! taking all of a listener's connections and handshakes.
+//! Per-address limits on concurrent connections, connection rate and concurrent TLS handshakes.
 //!
-//! A plain table behind a lock that is held for one look-up.
+//! They keep a single client from exhausting a listener. The rate limit is a token bucket per
+//! address, and an IPv6 /64 counts as one address. The state is a hash map behind a mutex.
 
 use std::{
     collections::HashMap,
@@ -14,51 +14,48 @@ use parking_lot::Mutex;
 
 use crate::limits::{CONNECT_BURST, MIN_ADDRESSES_SWEPT};
 
-/// What one address may do. 0: no limit.
+/// The limits for each client address. 0 means unlimited.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Default)]
 pub struct AddressLimits {
-    /// Connections at once.
+    /// The maximum number of concurrent connections.
     pub connections: u32,
-    /// Connections per second on average; a burst may have as many as ten seconds.
+    /// The average number of new connections per second. Bursts of ten seconds' worth are allowed.
     pub per_second: u32,
-    /// Handshakes at once.
+    /// The maximum number of concurrent TLS handshakes.
     pub handshakes: u32,
 }
 
-/// Counts the connections of addresses. Cheap to clone; several listeners may share one.
+/// Enforces [`AddressLimits`]. Clones share their state, so several listeners can use one limiter.
 #[derive(Debug, Clone)]
 pub struct AddressLimiter {
     limits: AddressLimits,
     table: Arc<Mutex<Table>>,
 }
 
-/// A connection that was admitted; counts until it is dropped.
+/// Counts a connection against its address until it is dropped.
 #[derive(Debug)]
 pub(crate) struct ConnectionPermit {
     limiter: AddressLimiter,
     address: IpAddr,
 }
 
-/// A handshake of such a connection; counts until it is dropped.
+/// Counts a handshake against its address until it is dropped.
 #[derive(Debug)]
 pub(crate) struct HandshakePermit {
     limiter: AddressLimiter,
     address: IpAddr,
 }
 
-/// The limit for which a connection was refused.
+/// The limit that a refused connection exceeded.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(crate) enum AddressRefusal {
-    /// The address has as many connections as it may.
     Connections,
-    /// It opens them too fast.
     Rate,
-    /// It has as many handshakes as it may.
     Handshakes,
 }
 
 impl AddressRefusal {
-    /// The label of the metric.
+    /// Returns the value of the `why` metric label.
     pub(crate) fn why(self) -> &'static str {
         match self {
             Self::Connections => "too many",
@@ -71,7 +68,7 @@ impl AddressRefusal {
 #[derive(Debug, Default)]
 struct Table {
     addresses: HashMap<IpAddr, AddressState>,
-    /// How many addresses the last sweep left: the next one is due at twice as many.
+    /// The number of entries after the last sweep. The next sweep runs at twice as many.
     left: usize,
 }
 
@@ -79,19 +76,18 @@ struct Table {
 struct AddressState {
     connections: u32,
     handshakes: u32,
-    /// Connections that it may still open at once.
+    /// The token bucket: how many connections the address may open immediately.
     tokens: f64,
-    /// When `tokens` was brought up to date last.
+    /// When `tokens` was last refilled.
     updated: Instant,
 }
 
 impl AddressLimiter {
-    /// A limiter without connections.
     pub fn new(limits: AddressLimits) -> Self {
         Self { limits, table: Arc::default() }
     }
 
-    /// Admits a connection, unless its address has reached a limit.
+    /// Admits a connection unless `address` has reached its connection or rate limit.
     pub(crate) fn admit(&self, address: IpAddr) -> Result<ConnectionPermit, AddressRefusal> {
         let address = network(address);
         self.table.lock().admit(address, self.limits, Instant::now())?;
@@ -100,7 +96,7 @@ impl AddressLimiter {
 }
 
 impl ConnectionPermit {
-    /// Admits the connection's handshake, unless its address has too many.
+    /// Admits the connection's handshake unless its address has reached the handshake limit.
     pub(crate) fn begin_handshake(&self) -> Result<HandshakePermit, AddressRefusal> {
         self.limiter.table.lock().begin_handshake(self.address, self.limiter.limits)?;
         Ok(HandshakePermit { limiter: self.limiter.clone(), address: self.address })
@@ -119,7 +115,8 @@ impl Drop for ConnectionPermit {
     }
 }
 
-/// The network that counts as one address: an IPv6 host usually has 2^64 addresses.
+/// Returns the key under which `address` is counted. IPv6 addresses are truncated to their /64,
+/// because a host usually controls the whole prefix.
 pub(crate) fn network(address: IpAddr) -> IpAddr {
     match address.to_canonical() {
         IpAddr::V6(address) => {
@@ -175,8 +172,9 @@ impl Table {
         }
     }
 
-    /// Removes addresses without connections and with all their tokens, whenever the table has doubled. So it never has more than twice
-    /// the addresses that have connections or opened one within the time of a burst.
+    /// Removes idle entries (no connections and a full bucket) whenever the table has doubled. This
+    /// bounds the table at twice the number of addresses that are connected or were recently
+    /// active.
     fn sweep(&mut self, limits: AddressLimits, now: Instant) {
         if self.addresses.len() < (2 * self.left).max(MIN_ADDRESSES_SWEPT) {
             return;

@@ -1,4 +1,4 @@
-//! Connects to the addresses of a name until one accepts, as RFC 8305 ("Happy Eyeballs") recommends.
+//! Staggered connection attempts to all addresses of a host name, as in RFC 8305 (Happy Eyeballs).
 
 use std::{future::Future, io, net::SocketAddr, pin::Pin, vec};
 
@@ -13,14 +13,14 @@ use crate::limits::{ADDRESS_PAUSE, TCP_KEEPALIVE};
 
 type Connecting = Pin<Box<dyn Future<Output = io::Result<TcpStream>> + Send>>;
 
-/// The addresses of one name.
+/// The untried addresses of a host, and the connection attempts in progress.
 pub(crate) struct Addresses {
     left: vec::IntoIter<SocketAddr>,
     connecting: FuturesUnordered<Connecting>,
 }
 
 impl Addresses {
-    /// Resolves a name, or takes an IP as it is.
+    /// Resolves `host`, which may be a name or an IP address.
     pub(crate) async fn resolve(host: &str, port: u16) -> io::Result<Self> {
         Ok(Self::new(lookup_host((host, port)).await?.collect()))
     }
@@ -29,16 +29,18 @@ impl Addresses {
         Self { left: alternating(found).into_iter(), connecting: FuturesUnordered::new() }
     }
 
-    /// How many may still accept a connection.
+    /// Returns the number of addresses that are untried or still connecting.
     pub(crate) fn remaining(&self) -> usize {
         self.left.len() + self.connecting.len()
     }
 
-    /// Connects to the next address, and after a pause to those behind it as well, so that a dead address delays nobody. Returns the first
-    /// result; `None` when there are no more.
+    /// Starts connecting to the next address, and to a further one every `ADDRESS_PAUSE`, so that
+    /// an unresponsive address causes little delay. Returns the first attempt to finish, or `None`
+    /// if no addresses are left.
     ///
     /// # Cancel safety
-    /// Connections in progress stay, and continue at the next call.
+    ///
+    /// This method is cancel safe. Attempts in progress continue on the next call.
     pub(crate) async fn next(&mut self) -> Option<io::Result<TcpStream>> {
         loop {
             self.connecting.extend(self.left.next().map(|address| Box::pin(connect(address)) as Connecting));
@@ -58,7 +60,8 @@ async fn connect(address: SocketAddr) -> io::Result<TcpStream> {
     Ok(stream)
 }
 
-/// Alternates IPv4 and IPv6, in the system's order: a machine may have no route for one of them.
+/// Interleaves IPv4 and IPv6 addresses, since the host may have no route for one family. The
+/// resolver's order is preserved within each family.
 fn alternating(found: Vec<SocketAddr>) -> Vec<SocketAddr> {
     let is_v4 = found.first().is_some_and(SocketAddr::is_ipv4);
     let (first, second): (Vec<_>, Vec<_>) = found.into_iter().partition(|address| address.is_ipv4() == is_v4);

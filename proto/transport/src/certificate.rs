@@ -1,4 +1,4 @@
-//! The contents of a verified certificate.
+//! The parsed fields of an X.509 certificate.
 
 use std::time::{Duration, SystemTime};
 
@@ -9,30 +9,30 @@ use x509_parser::prelude::{FromDer, GeneralName, X509Certificate};
 
 use crate::limits::CERTIFICATE_NAMES;
 
-/// The certificate of the other end. The handshake has checked its chain, its dates and the possession of its key.
+/// A peer's certificate. The TLS handshake has verified its chain, its validity period and
+/// possession of its key.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct PeerCertificate {
     der: CertificateDer<'static>,
-    /// The intermediate certificates that were sent with it.
+    /// The intermediate certificates that the peer sent.
     pub(crate) between: Vec<CertificateDer<'static>>,
-    /// SHA-256 of the certificate.
+    /// The SHA-256 of the DER encoding.
     pub fingerprint: [u8; 32],
-    /// The common name of the subject, if it has one.
+    /// The subject's common name, if any.
     pub common_name: Option<String>,
-    /// Alternative names that are DNS names.
+    /// The DNS subject alternative names.
     pub dns_names: Vec<String>,
-    /// Alternative names that are URIs.
+    /// The URI subject alternative names.
     pub uris: Vec<String>,
-    /// When it becomes valid.
     pub not_before: SystemTime,
-    /// When it expires.
     pub not_after: SystemTime,
-    /// True if its extended key usage includes server authentication.
+    /// True if the extended key usage includes server authentication.
     pub is_for_servers: bool,
 }
 
 impl PeerCertificate {
-    /// Reads the first certificate of a chain, and keeps the others. `None` if it is malformed, which no handshake accepts.
+    /// Parses the leaf certificate of `chain` and retains the intermediates. Returns `None` if the
+    /// chain is empty or the leaf is malformed.
     pub(crate) fn of_chain(chain: &[CertificateDer<'_>]) -> Option<Self> {
         let (own, between) = chain.split_first()?;
         let between = between.iter().map(|der| der.clone().into_owned()).collect();
@@ -43,7 +43,7 @@ impl PeerCertificate {
         &self.der
     }
 
-    /// Reads a certificate. `None`: it is malformed, which no handshake lets through.
+    /// Parses a certificate without verifying it. Returns `None` if it is malformed.
     pub fn read(der: &CertificateDer<'_>) -> Option<Self> {
         let (_, parsed) = X509Certificate::from_der(der).ok()?;
         let common_name = parsed.subject().iter_common_name().next();
@@ -70,7 +70,8 @@ impl PeerCertificate {
         })
     }
 
-    /// True if one of its alternative names is this host: a DNS name, also by a wildcard, or an IP address.
+    /// Returns true if a subject alternative name matches `host`: a DNS name, a wildcard or an IP
+    /// address.
     pub fn covers(&self, host: &str) -> bool {
         let Ok(name) = ServerName::try_from(host) else { return false };
         ParsedCertificate::try_from(&self.der).is_ok_and(|parsed| verify_server_name(&parsed, &name).is_ok())

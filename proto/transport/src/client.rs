@@ -1,4 +1,4 @@
-//! The certificates for outgoing connections: trusted authorities, and the client's own.
+//! TLS configuration for outgoing connections: the trusted CAs and the client certificate.
 
 use std::{
     io,
@@ -15,35 +15,35 @@ use crate::{
     pinned_certificate::PinnedCertificate,
 };
 
-/// The servers that a client trusts.
+/// How a client verifies servers.
 #[derive(Debug, Clone, Default, PartialEq, Eq)]
 pub enum Trust {
-    /// Those with a certificate of an authority that the system trusts.
+    /// Trust the system's CAs.
     #[default]
     System,
-    /// Those with a certificate of an authority in this file.
+    /// Trust the CAs in this file.
     Authorities(PathBuf),
-    /// The one with the first certificate in this file, whatever its name: for a server on this machine.
+    /// Trust only the first certificate in this file, regardless of its names. Intended for a
+    /// server on the same machine.
     Pinned(PathBuf),
 }
 
-/// The certificate files of a client.
+/// The TLS files of a client.
 #[derive(Debug, Clone, Default, PartialEq, Eq)]
 pub struct ClientFiles {
-    /// The servers that it trusts.
     pub trust: Trust,
-    /// Its own certificate; `None`: it has none.
+    /// The client certificate and its key, if any.
     pub identity: Option<IdentityFiles>,
 }
 
-/// The certificates of a client, reloaded when they change. A change applies to new connections; open ones stay.
+/// A reloadable client TLS configuration. Changes apply only to new connections.
 pub type ClientTls = Reloading<ClientFiles>;
 
 /// The parsed [`ClientFiles`].
 #[derive(Debug)]
 pub struct ClientSide {
     pub(crate) config: Arc<ClientConfig>,
-    /// The own certificate, if there is one.
+    /// The client certificate, if any.
     certificate: Option<PeerCertificate>,
 }
 
@@ -84,7 +84,8 @@ impl ReloadSource for ClientFiles {
         Ok(ClientSide { config: Arc::new(config), certificate })
     }
 
-    /// Only changes are checked for their dates: at the start a device may have no clock yet.
+    /// Checks the validity period only on reload, because a device's clock may not be set at
+    /// startup.
     fn check_change(&self, new: &ClientSide) -> Result<(), TlsError> {
         let own = self.identity.as_ref().zip(new.certificate.as_ref());
         own.map_or(Ok(()), |(files, certificate)| files.check_time(certificate, SystemTime::now()))
@@ -100,7 +101,7 @@ fn builder(path: &Path) -> Result<ConfigBuilder<ClientConfig, WantsVerifier>, Tl
     builder.map_err(|error| unusable(path, error))
 }
 
-/// The authorities that the system trusts, without malformed ones.
+/// Loads the system's CA certificates, skipping malformed ones.
 fn system_authorities() -> Result<Arc<RootCertStore>, TlsError> {
     let mut roots = RootCertStore::empty();
     roots.add_parsable_certificates(rustls_native_certs::load_native_certs().certs);

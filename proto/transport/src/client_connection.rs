@@ -1,7 +1,10 @@
-//! The client's end of an HTTP/2 connection, which counts as open once the server has sent its first frame.
+//! The client side of an HTTP/2 connection, which counts as established only after the server's
+//! first frame.
 //!
-//! hyper sends requests as soon as there is a socket. If the server then hangs, or speaks TLS where plain text was expected, nobody knows
-//! whether it has the request. grpc-go waits for the server's SETTINGS frame, too.
+//! hyper sends requests as soon as the socket is connected. If the server then hangs, or expects
+//! TLS on a plaintext connection, the outcome of those requests is unknown. This module therefore
+//! sends the preface itself and waits for the server's SETTINGS frame, as grpc-go does. It then
+//! hides that exchange from hyper by skipping hyper's preface and replaying the received bytes.
 
 use std::{
     io::{self, IoSlice},
@@ -17,39 +20,41 @@ use crate::{Connection, network::NetworkLoss};
 
 /// The client's connection preface: RFC 9113, section 3.4.
 const PREFACE: &[u8] = b"PRI * HTTP/2.0\r\n\r\nSM\r\n\r\n";
-/// The head of an HTTP/2 frame: length, type, flags, stream.
+/// The size of an HTTP/2 frame header: length, type, flags and stream id.
 const HEAD_BYTES: usize = 9;
 /// The type of the server's first frame, SETTINGS.
 const SETTINGS: u8 = 4;
 /// The first bytes of a TLS alert: its content type and the major version.
 const TLS_ALERT: [u8; 2] = [21, 3];
 
-/// A connection to a server.
+/// An established connection to a server.
 #[derive(Debug)]
 pub struct ClientConnection {
     connection: Connection,
-    /// Bytes of the preface that were sent already; they are skipped when hyper writes them.
+    /// The number of preface bytes, already sent, that are still to be skipped when hyper writes
+    /// them.
     sent: usize,
-    /// Bytes that the server has sent and hyper has not read yet.
+    /// Bytes received from the server that hyper has not read yet.
     received: Bytes,
     loss: Option<NetworkLoss>,
 }
 
 impl ClientConnection {
-    /// A connection that counts as open at once.
+    /// Wraps `connection` without waiting for the server.
     pub(crate) fn at_once(connection: Connection) -> Self {
         Self { connection, sent: 0, received: Bytes::new(), loss: None }
     }
 
-    /// The same connection, which breaks with its network.
+    /// Makes the connection fail when its simulated network is lost.
     pub(crate) fn until(self, loss: Option<NetworkLoss>) -> Self {
         Self { loss, ..self }
     }
 
-    /// Sends the preface, and waits for the server's first frame.
+    /// Sends the preface and waits for the server's first frame.
     ///
     /// # Errors
-    /// The server speaks another protocol, or closes the connection.
+    ///
+    /// Fails if the server closes the connection or does not respond with HTTP/2.
     pub(crate) async fn after_first_frame(mut connection: Connection) -> io::Result<Self> {
         connection.write_all(PREFACE).await?;
         connection.flush().await?;
@@ -70,7 +75,7 @@ impl ClientConnection {
     }
 }
 
-/// Why the first bytes are not those of an HTTP/2 server.
+/// Diagnoses a response that is not an HTTP/2 SETTINGS frame.
 fn problem(received: &[u8]) -> &'static str {
     match received {
         [] => {

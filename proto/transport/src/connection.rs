@@ -1,4 +1,8 @@
-//! A connection, plain or TLS, and its peer.
+//! A plaintext or TLS connection.
+//!
+//! For connections accepted by a listener, the I/O methods also enforce the timeouts for the first
+//! bytes and the first request, the timeout for a client that stops reading, the maximum connection
+//! age, and a lingering close. They therefore apply to every protocol served on the connection.
 
 use std::{
     convert::Infallible,
@@ -29,54 +33,54 @@ use crate::{
     limits, metrics,
 };
 
-/// The other end of a connection.
+/// The remote end of a connection.
 #[derive(Debug, Clone)]
 pub struct Peer {
-    /// Its address; `None`: the connection was closed before the address could be read.
+    /// The remote address, or `None` if the connection closed before it could be read.
     pub address: Option<SocketAddr>,
-    /// Its verified certificate, if it showed one.
+    /// The peer's verified certificate, if it presented one.
     pub certificate: Option<Arc<PeerCertificate>>,
-    /// True for TLS.
+    /// True if the connection uses TLS.
     pub is_encrypted: bool,
-    /// When the connection reaches its maximum age, if it has one; endless streams end by themselves then.
+    /// When the connection reaches its maximum age, if it has one. Long-lived streams should end
+    /// then.
     pub retires_at: Option<Instant>,
-    /// What the connection is used for, and what it costs.
+    /// The connection's resource accounting.
     pub budget: ConnectionBudget,
 }
 
-/// A connection.
+/// A plaintext or TLS stream, with information about its peer.
 pub struct Connection {
     stream: Stream,
     peer: Peer,
-    /// Bytes that were looked at, and not read yet. Boxed, as few connections have them.
+    /// Peeked bytes that the next read returns. Boxed, because few connections have any.
     ahead: Option<Box<Bytes>>,
-    /// Until its first request.
+    /// Set until the connection has made its first request.
     first_request: Option<FirstRequestTimeout>,
-    /// Its maximum age.
     age: Option<ConnectionAge>,
-    /// Counts it at its address until it is dropped.
+    /// Counts the connection against its address until it is dropped.
     _permit: Option<ConnectionPermit>,
-    /// Runs while the client does not read what is written to it.
+    /// A timer that runs while writes are blocked because the client is not reading.
     stalled: Option<Pin<Box<Sleep>>>,
-    /// How the connection is closed.
     lingering: Lingering,
     goaway: GoawayDetector,
-    /// For the metrics.
+    /// The value of the `listener` metric label.
     listener: &'static str,
-    /// Dropped with the connection, whoever has it by then.
+    /// Dropped with the connection, which notifies the server. See [`Self::holding`].
     _open: Option<mpsc::Sender<Infallible>>,
 }
 
-/// How long a connection lingers after it was shut down.
+/// The state of a lingering close.
 ///
-/// If a socket is closed while its client still writes, the client gets a reset before it has read the last frames, which say how its
-/// streams ended. So the node reads and drops everything until the client has closed its side, too.
+/// Closing a socket while the client is still writing causes a TCP reset, which can destroy the
+/// final frames that report how its streams ended. After the shutdown, the server therefore reads
+/// and discards data until the client closes its side too.
 enum Lingering {
-    /// Not at all: this end is the client.
+    /// This is the client side, which does not linger.
     Never,
-    /// It will, after the shutdown.
+    /// The connection has not been shut down yet.
     Later,
-    /// It does, until this timer ends.
+    /// The connection is lingering until this timer fires.
     Until(Pin<Box<Sleep>>),
 }
 
@@ -123,8 +127,8 @@ impl Connection {
         }
     }
 
-    /// The same connection, accepted by a listener: its first request has a time limit, and it is closed if its client stops reading. The
-    /// permit counts it for its address.
+    /// Enables the server-side timeouts and the memory budget from `options`. `permit` is held for
+    /// the life of the connection.
     pub(crate) fn accepted(
         mut self,
         listener: &'static str,
@@ -140,7 +144,8 @@ impl Connection {
         self
     }
 
-    /// The same connection with a maximum age. The server ends it gracefully at that age; if it is still open after the grace, it is cut.
+    /// Sets a maximum age. The server should close the connection gracefully after `age`. If it is
+    /// still open `grace` later, it is closed forcibly.
     #[must_use]
     pub fn retiring(mut self, age: Duration, grace: Duration) -> Self {
         let age = ConnectionAge::new(age, grace, self.listener);
@@ -149,23 +154,25 @@ impl Connection {
         self
     }
 
-    /// The same connection, which keeps `open` until it is closed: so its server knows when all are.
+    /// Holds `open` until the connection is dropped, so that a server can wait for all of its
+    /// connections to close.
     #[must_use]
     pub fn holding(mut self, open: mpsc::Sender<Infallible>) -> Self {
         self._open = Some(open);
         self
     }
 
-    /// The same connection with the client's address, as a proxy named it; `None`: the address stays.
+    /// Replaces the peer address with the client address from a PROXY header, if there is one.
     pub(crate) fn opened_from(mut self, origin: Option<SocketAddr>) -> Self {
         self.peer.address = origin.or(self.peer.address);
         self
     }
 
-    /// Waits for the first bytes, which tell protocols apart. The next reads return them again.
+    /// Peeks at the first `N` bytes to detect the protocol. Subsequent reads return them again.
     ///
     /// # Errors
-    /// The connection has ended or failed before, or is late.
+    ///
+    /// Fails if the connection closes, fails or times out before `N` bytes have arrived.
     pub async fn first_bytes<const N: usize>(&mut self) -> io::Result<[u8; N]> {
         let mut first = [0; N];
         self.read_exact(&mut first).await?;
@@ -173,31 +180,31 @@ impl Connection {
         Ok(first)
     }
 
-    /// The same connection, whose next reads return these bytes again. They are all that was read and not used.
+    /// Pushes `bytes` back so that the next reads return them. They replace any peeked bytes, so
+    /// they must include everything that was read but not consumed.
     #[must_use]
     pub fn unread(mut self, bytes: Bytes) -> Self {
         self.ahead = (!bytes.is_empty()).then(|| Box::new(bytes));
         self
     }
 
-    /// The other end.
     pub fn peer(&self) -> &Peer {
         &self.peer
     }
 
-    /// True if the TLS handshake has agreed on HTTP/2.
+    /// Returns true if ALPN negotiated HTTP/2.
     pub(crate) fn speaks_http2(&self) -> bool {
         matches!(&self.stream, Stream::Tls(stream) if stream.get_ref().1.alpn_protocol() == Some(b"h2"))
     }
 
-    /// Cuts the connection, and counts the reason.
+    /// Counts a forced close with the label `why`, and returns the error that ends the connection.
     fn cut<T>(&self, why: &'static str) -> io::Result<T> {
         metrics::cut(self.listener, why);
         Err(io::ErrorKind::TimedOut.into())
     }
 
-    /// The result of a write, or an error if the client has read nothing for too long. A client that does not read would make the node keep
-    /// its replies in memory for ever.
+    /// Passes `written` through, or fails if writes have been blocked for `STALL_TIMEOUT`.
+    /// Otherwise a client that stops reading would pin its replies in memory forever.
     fn unless_stalled<T>(
         &mut self,
         written: Poll<io::Result<T>>,
@@ -316,7 +323,8 @@ impl AsyncWrite for Connection {
 
     fn poll_shutdown(mut self: Pin<&mut Self>, cx: &mut Context<'_>) -> Poll<io::Result<()>> {
         let this = &mut *self;
-        // Only once: a shutdown may take several polls, and the client may be gone before the last.
+        // Check only once: a shutdown may take several polls, and the client may be gone before the
+        // last.
         if matches!(this.lingering, Lingering::Later) && mem::take(&mut this.goaway).is_for_abuse() {
             metrics::cut(this.listener, "abuse of HTTP/2");
         }
@@ -340,7 +348,7 @@ impl AsyncWrite for Connection {
 }
 
 impl Stream {
-    /// Reads and drops data until the other end has closed the connection.
+    /// Reads and discards data until the peer closes the connection.
     fn poll_gone(&mut self, cx: &mut Context<'_>) -> Poll<()> {
         loop {
             let mut bytes = [0; 4096];

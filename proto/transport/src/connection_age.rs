@@ -1,4 +1,5 @@
-//! The maximum age of a connection: the server ends it gracefully then, and cuts it if it is still open after a grace.
+//! The maximum age of a connection. At that age the server closes the connection gracefully, and
+//! after a grace period forcibly.
 
 use std::{
     future::Future,
@@ -11,7 +12,7 @@ use tokio::time::{Instant, Sleep, sleep_until};
 
 use crate::metrics;
 
-/// The age limit of a connection.
+/// The age timers of one connection. Dropping it after the maximum age updates the metrics.
 #[derive(Debug)]
 pub(crate) struct ConnectionAge {
     due: Instant,
@@ -25,12 +26,12 @@ impl ConnectionAge {
         Self { due, cut: Box::pin(sleep_until(due + grace)), listener }
     }
 
-    /// When the server ends it.
+    /// Returns when the connection reaches its maximum age.
     pub(crate) fn due(&self) -> Instant {
         self.due
     }
 
-    /// Ready when the grace is over as well.
+    /// Returns `Ready` once the grace period has also expired.
     pub(crate) fn poll_cut(&mut self, cx: &mut Context<'_>) -> Poll<()> {
         self.cut.as_mut().poll(cx)
     }

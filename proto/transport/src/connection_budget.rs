@@ -1,7 +1,12 @@
-//! What a connection is used for and what it costs, shared by its socket and its requests: whether it has made its first request, its
-//! identity, and how much memory its requests and replies take. The limit on memory keeps one caller from taking all of a node's.
+//! Per-connection resource accounting, shared between the socket and the requests on it.
 //!
-//! Small requests and replies are not counted: the number of streams bounds them.
+//! The budget tracks whether the connection has made a request, which identity it counts against,
+//! its unauthenticated requests, and the memory held by its requests and replies. The memory limit
+//! keeps one caller from exhausting a node.
+//!
+//! Memory is charged by wrapping a `Bytes` in an owner that releases the charge when the last clone
+//! is dropped. Messages below `UNCOUNTED_BYTES` are not charged, because the stream limit bounds
+//! them.
 
 use std::{
     mem,
@@ -20,7 +25,7 @@ use crate::{
     unauthenticated_limiter::{UnauthenticatedLimiter, UnauthenticatedRequest},
 };
 
-/// The memory budget and state of one connection. Cheap to clone. The default one counts nothing.
+/// A shared handle to one connection's accounting. The default handle counts nothing.
 #[derive(Debug, Clone, Default)]
 pub struct ConnectionBudget(Option<Arc<Shared>>);
 
@@ -29,25 +34,26 @@ struct Shared {
     is_active: AtomicBool,
     has_received: AtomicBool,
     identity: OnceLock<IdentityPermit>,
-    /// Bytes that it may hold.
+    /// The memory limit in bytes.
     most: u64,
-    /// Bytes of requests that are still arriving. Counted apart: complete requests must not keep out the rest of partial ones.
+    /// The bytes of partially received requests. They are counted separately, so that complete
+    /// requests cannot prevent partial ones from finishing.
     arriving: AtomicU64,
-    /// Bytes of requests in progress, and of replies that the client has not read.
+    /// The bytes of requests in progress and of replies that the client has not read.
     held: AtomicU64,
     unauthenticated: Arc<UnauthenticatedLimiter>,
 }
 
-/// The connection has reached its limit of memory.
+/// The connection has reached its memory limit.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Error)]
 #[error("the connection has reached its limit of memory")]
 pub struct OverLimit;
 
 impl ConnectionBudget {
-    /// The default, as a constant that can be borrowed.
+    /// The default budget, as a constant that can be borrowed.
     pub const UNCOUNTED: Self = Self(None);
 
-    /// For a connection that may hold this many bytes; `None`: no limit.
+    /// Creates a budget with a memory limit of `most` bytes, or without a limit if it is `None`.
     pub fn new(most: Option<u64>) -> Self {
         Self(Some(Arc::new(Shared {
             is_active: AtomicBool::default(),
@@ -60,7 +66,7 @@ impl ConnectionBudget {
         })))
     }
 
-    /// Notes that the connection has made its first request: it is no longer closed for being idle.
+    /// Records the connection's first request, which disables the first-request timeout.
     pub fn mark_active(&self) {
         if let Some(shared) = &self.0 {
             shared.is_active.store(true, Relaxed);
@@ -71,29 +77,31 @@ impl ConnectionBudget {
         self.0.as_ref().is_none_or(|shared| shared.is_active.load(Relaxed))
     }
 
-    /// Notes that bytes have arrived.
+    /// Records that bytes have arrived.
     pub(crate) fn note_received(&self) {
         if let Some(shared) = &self.0 {
             shared.has_received.store(true, Relaxed);
         }
     }
 
-    /// True if bytes have arrived since the last call.
+    /// Returns true if bytes have arrived since the previous call.
     pub fn has_received(&self) -> bool {
         self.0.as_ref().is_some_and(|shared| shared.has_received.swap(false, Relaxed))
     }
 
-    /// Counts the connection for the identity of its first request. Returns false if that identity has too many connections.
+    /// Counts the connection against `name`, unless it already counts against an identity. Returns
+    /// false if `name` has reached its connection limit.
     pub fn admit_identity(&self, name: &str, limiter: &IdentityLimiter) -> bool {
         let Some(shared) = &self.0 else { return true };
         if shared.identity.get().is_some() {
             return true;
         }
-        // Of two simultaneous first requests one counts.
+        // If two first requests race, the loser's permit is dropped.
         limiter.admit(name).map(|permit| shared.identity.set(permit)).is_some()
     }
 
-    /// Counts a request without credentials until the returned value is dropped; `None` if the connection has too many.
+    /// Counts an unauthenticated request until the returned guard is dropped. Returns `None` if the
+    /// connection has too many.
     pub fn admit_unauthenticated(&self) -> Option<UnauthenticatedRequest> {
         match &self.0 {
             Some(shared) => shared.unauthenticated.admit(),
@@ -101,30 +109,34 @@ impl ConnectionBudget {
         }
     }
 
-    /// True if credentials that are not known yet may be checked now; false for a while after many wrong ones.
+    /// Returns true if new credentials may be verified now. Verification is throttled after
+    /// repeated failures.
     pub fn may_try_credentials(&self) -> bool {
         self.0.as_ref().is_none_or(|shared| shared.unauthenticated.may_check())
     }
 
-    /// Notes that credentials were checked, and whether they were accepted.
+    /// Records the result of verifying credentials.
     pub fn tried_credentials(&self, accepted: bool) {
         if let Some(shared) = &self.0 {
             shared.unauthenticated.checked(accepted);
         }
     }
 
-    /// Counts the payload of a request until it is dropped.
+    /// Charges a request payload to the connection until the returned buffer is dropped.
     ///
     /// # Errors
-    /// The limit is reached: no further request may start, however small.
+    ///
+    /// Returns [`OverLimit`] if the connection is at its limit, even if the payload is small.
     pub fn hold_request(&self, payload: Bytes) -> Result<Bytes, OverLimit> {
         self.hold(payload, 1)
     }
 
-    /// Counts a reply until it is dropped. Replies have a higher limit, so that running requests can end, and small ones have none.
+    /// Charges a reply to the connection until the returned buffer is dropped. Replies have a
+    /// higher limit so that running requests can finish, and small replies are always accepted.
     ///
     /// # Errors
-    /// The limit is reached.
+    ///
+    /// Returns [`OverLimit`] if the connection is at that higher limit.
     pub fn hold_response(&self, answer: Bytes) -> Result<Bytes, OverLimit> {
         if answer.len() < UNCOUNTED_BYTES { Ok(answer) } else { self.hold(answer, RESPONSE_LIMIT_FACTOR) }
     }
@@ -137,8 +149,8 @@ impl ConnectionBudget {
         Ok(Self::count(shared, bytes))
     }
 
-    /// Counts a reply until it is dropped, whatever the limit: its payload was within that when [`Self::hold_response`] counted it, and
-    /// has been copied since.
+    /// Charges a copy of a reply that [`Self::hold_response`] has already accepted, without
+    /// checking the limit again.
     pub fn hold_copy(&self, answer: Bytes) -> Bytes {
         match &self.0 {
             Some(shared) => Self::count(shared, answer),
@@ -155,7 +167,7 @@ impl ConnectionBudget {
     }
 }
 
-/// Bytes that count for a connection until they are dropped.
+/// A buffer that is charged to a connection until it is dropped.
 struct HeldBytes {
     bytes: Bytes,
     by: Arc<Shared>,
@@ -173,7 +185,7 @@ impl Drop for HeldBytes {
     }
 }
 
-/// A request that is still arriving; counts until it is dropped.
+/// Charges a partially received request to its connection until it is dropped.
 #[derive(Debug, Default)]
 pub struct PartialRequest {
     budget: ConnectionBudget,
@@ -181,15 +193,15 @@ pub struct PartialRequest {
 }
 
 impl PartialRequest {
-    /// A request of which nothing has arrived.
     pub fn new(budget: ConnectionBudget) -> Self {
         Self { budget, counted: 0 }
     }
 
-    /// Sets the number of bytes that the request needs now.
+    /// Sets the number of bytes that the request currently needs.
     ///
     /// # Errors
-    /// The partial requests of the connection need too many bytes together.
+    ///
+    /// Returns [`OverLimit`] if the connection's partial requests together exceed the limit.
     pub fn resize(&mut self, bytes: u64) -> Result<(), OverLimit> {
         let bytes = if bytes < UNCOUNTED_BYTES as u64 { 0 } else { bytes };
         if bytes == self.counted {
@@ -208,7 +220,7 @@ impl PartialRequest {
 
 impl Drop for PartialRequest {
     fn drop(&mut self) {
-        // Needing nothing is never an error.
+        // Shrinking cannot fail.
         let _ = self.resize(0);
     }
 }

@@ -1,4 +1,4 @@
-//! Opens connections, by TLS if the URL's scheme says so.
+//! Opens outgoing connections, with TLS if the URL's scheme is `https`.
 
 use std::{
     fmt,
@@ -29,33 +29,34 @@ use crate::{
     addresses::Addresses, limits, unsent::limit_unsent,
 };
 
-/// Opens connections: `http://` plain, `https://` by TLS.
+/// A connector for `http://` (plaintext) and `https://` (TLS) URLs.
 ///
-/// A connection counts as open once its server has sent its first frame. All addresses of a name are tried within one time-out. Do not
-/// set an endpoint's own `connect_timeout`: when it ends, nobody knows whether a connection was opened.
+/// A connection counts as established once the server has sent its first frame. One timeout covers
+/// all addresses of a host. Do not also set `connect_timeout` on the endpoint: when that timeout
+/// fires, the error does not show whether a connection was opened.
 #[derive(Clone)]
 pub struct Connector {
     tls: Option<Arc<Tls>>,
     scheme: &'static str,
     protocols: Protocols,
     timeout: Duration,
-    /// `None`: what the system allows.
+    /// The limit on unsent bytes per socket, or `None` for the system default.
     unsent_bytes: Option<u32>,
-    /// `None`: the real one alone.
+    /// The simulated network, if any.
     network: Option<Network>,
 }
 
-/// The certificates for outgoing connections.
+/// The TLS configuration for outgoing connections.
 struct Tls {
     files: ClientTls,
-    /// When the files were read last.
+    /// When the files were last checked for changes.
     last_read: Mutex<Instant>,
-    /// When a refused server certificate was logged last.
+    /// When a rejected server certificate was last logged.
     last_refusal: Mutex<Option<Instant>>,
 }
 
 impl Connector {
-    /// Trusts the authorities that the system trusts. An address without a scheme means plain text.
+    /// Creates a connector that trusts the system's CAs. Addresses without a scheme use plaintext.
     pub fn system() -> Self {
         Self {
             tls: None,
@@ -67,10 +68,12 @@ impl Connector {
         }
     }
 
-    /// As [`Self::system`], with these certificates. Changed files are read again before the next connection.
+    /// Like [`Self::system`], but uses the certificates in `files`, which are reloaded before a new
+    /// connection if they have changed.
     ///
     /// # Errors
-    /// A file cannot be read or is invalid.
+    ///
+    /// Fails if a file is unreadable or invalid.
     pub fn with_tls(files: ClientFiles) -> Result<Self, TlsError> {
         let tls = Tls {
             files: ClientTls::load(files)?,
@@ -80,40 +83,41 @@ impl Connector {
         Ok(Self { tls: Some(Arc::new(tls)), ..Self::system() })
     }
 
-    /// As [`Self::with_tls`], and opens TLS connections only. An address without a scheme means TLS.
+    /// Like [`Self::with_tls`], but refuses plaintext. Addresses without a scheme use TLS.
     ///
     /// # Errors
-    /// A file cannot be read or is invalid.
+    ///
+    /// Fails if a file is unreadable or invalid.
     pub fn tls_only(files: ClientFiles) -> Result<Self, TlsError> {
         Ok(Self { scheme: "https", ..Self::with_tls(files)? })
     }
 
-    /// The same for web servers, which may speak HTTP/1.1 and wait for the client to begin.
+    /// Does not wait for the server's first frame, so that HTTP/1.1 servers can be used.
     #[must_use]
     pub fn for_web(self) -> Self {
         Self { protocols: Protocols::Web, ..self }
     }
 
-    /// The same with another time-out, which covers name resolution, TCP, TLS and the server's first frame for all addresses together. The
-    /// default is [`limits::CONNECT_TIMEOUT`].
+    /// Sets the timeout, which covers DNS, TCP, TLS and the server's first frame, across all
+    /// addresses. Defaults to [`limits::CONNECT_TIMEOUT`].
     #[must_use]
     pub fn within(self, timeout: Duration) -> Self {
         Self { timeout, ..self }
     }
 
-    /// The same with sockets that hold at most so many bytes unsent.
+    /// Limits each socket to `bytes` unsent bytes.
     #[must_use]
     pub fn with_unsent_bytes(self, bytes: u32) -> Self {
         Self { unsent_bytes: Some(bytes), ..self }
     }
 
-    /// The same over a network that can be lost.
+    /// Routes connections over a simulated network that can fail.
     #[must_use]
     pub(crate) fn over(self, network: Network) -> Self {
         Self { network: Some(network), ..self }
     }
 
-    /// An address `host:port` as a URL.
+    /// Adds the default scheme to `address` if it has none.
     pub fn url(&self, address: &str) -> String {
         if address.contains("://") { address.to_owned() } else { format!("{}://{address}", self.scheme) }
     }
@@ -133,11 +137,12 @@ impl fmt::Debug for Connector {
 }
 
 impl Tls {
-    /// The current certificates. If changed files are invalid, that is logged and the old ones stay.
+    /// Returns the current configuration, reloading the files at most once per `CLIENT_REREAD`. If
+    /// the new files are invalid, it logs the error and keeps the previous configuration.
     async fn config(self: &Arc<Self>) -> Arc<rustls::ClientConfig> {
         if self.is_due() {
             let tls = Arc::clone(self);
-            // It fails only while the runtime shuts down.
+            // Joining fails only while the runtime is shutting down.
             let _ = tokio::task::spawn_blocking(move || match tls.files.refresh() {
                 Ok(Reloaded::Unchanged) => {}
                 Ok(Reloaded::Changed) => {
@@ -161,8 +166,8 @@ impl Tls {
         due
     }
 
-    /// Logs to the audit log that a node's certificate was refused: somebody else may answer at its address. At most now and then, because
-    /// the address is dialled again and again.
+    /// Writes a rejected node certificate to the audit log, since an impostor may be using the
+    /// node's address. Rate-limited, because the address is redialled continuously.
     fn log_refusal(&self, server: &str, error: &io::Error) {
         let cause = error.get_ref().and_then(|cause| cause.downcast_ref());
         let is_refusal = matches!(cause, Some(rustls::Error::InvalidCertificate(_)));
@@ -175,7 +180,8 @@ impl Tls {
     }
 }
 
-/// The system's authorities, loaded at the first connection that needs them: most programs have certificates of their own, or use none.
+/// Returns a configuration with the system's CAs. They are loaded lazily, because most processes
+/// use their own CA or no TLS.
 async fn system_config() -> io::Result<Arc<rustls::ClientConfig>> {
     static SYSTEM: OnceCell<ClientTls> = OnceCell::const_new();
     let load = async || {
@@ -186,10 +192,11 @@ async fn system_config() -> io::Result<Arc<rustls::ClientConfig>> {
 }
 
 impl Connector {
-    /// Opens a connection.
+    /// Opens a connection to `uri`.
     ///
     /// # Errors
-    /// No connection was opened. Nothing was sent that a server could have executed.
+    ///
+    /// Fails if no connection could be established. No request has been sent in that case.
     pub async fn open(&self, uri: &Uri) -> io::Result<ClientConnection> {
         if uri.scheme_str() != Some("https") && self.scheme == "https" {
             return Err(io::Error::other("only connections by TLS are opened here"));
@@ -209,7 +216,8 @@ impl Connector {
         }
     }
 
-    /// Connects to the first address whose server answers. `None`: none did, and `problem` says why.
+    /// Returns the first connection that completes its handshake. If none does, returns `None` and
+    /// stores the most informative error in `problem`.
     async fn try_all(
         &self,
         uri: &Uri,
@@ -220,8 +228,8 @@ impl Connector {
         let end = Instant::now() + self.timeout;
         let mut handshakes = FuturesUnordered::new();
         while addresses.remaining() > 0 || !handshakes.is_empty() {
-            // A server that hangs leaves the other addresses their share of the time. It may still answer meanwhile: a busy server lets
-            // connections wait.
+            // Give a pending handshake its share of the remaining time before trying the next
+            // address. It keeps running after that, because a busy server queues connections.
             let share = match handshakes.is_empty() {
                 true => Duration::ZERO,
                 false => end.saturating_duration_since(Instant::now()) / (addresses.remaining() as u32 + 1),
@@ -234,7 +242,7 @@ impl Connector {
                 },
                 Some(connected) = after(share, addresses.next()), if addresses.remaining() > 0 => match connected {
                     Ok(tcp) => handshakes.push(self.open_on(uri, host, tcp)),
-                    // The error of a server that accepted a connection explains more.
+                    // Keep an earlier handshake error, which is more informative.
                     Err(error) => drop(problem.get_or_insert(error)),
                 },
                 else => break,
@@ -265,7 +273,7 @@ impl Connector {
             None => system_config().await?,
         };
         let opened = TlsConnector::from(config).connect(name, tcp).await;
-        // Commands and agents show the error themselves.
+        // Only node-to-node connectors log this. The CLI and agents report the error themselves.
         if let (Err(error), Some(tls), "https") = (&opened, &self.tls, self.scheme) {
             let server = uri.authority().map(ToString::to_string).unwrap_or_default();
             tls.log_refusal(&server, error);
@@ -274,7 +282,7 @@ impl Connector {
     }
 }
 
-/// Explains the error for a server that speaks plain text: rustls only reports an invalid message.
+/// Replaces the "invalid message" error of rustls with a hint that the server uses plaintext.
 fn explained(error: io::Error) -> io::Error {
     let cause = error.get_ref().and_then(|cause| cause.downcast_ref());
     if !matches!(cause, Some(rustls::Error::InvalidMessage(_))) {
@@ -309,8 +317,9 @@ impl Service<Uri> for Connector {
     fn call(&mut self, uri: Uri) -> OpenFuture {
         let connector = self.clone();
         Box::pin(async move {
-            // In a task of its own, which ends with this future: a channel does not poll its connector while no request waits, so the
-            // time-out would be over when the next request comes.
+            // Connect in a separate task, which is aborted if this future is dropped. A channel
+            // polls its connector only while a request is waiting, so the timeout could otherwise
+            // expire unattended and fail the next request.
             let mut dial = JoinSet::new();
             dial.spawn(async move { connector.open(&uri).await });
             let opened = dial.join_next().await.and_then(Result::ok);

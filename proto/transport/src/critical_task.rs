@@ -1,5 +1,7 @@
-//! Tasks that the program cannot work without. A panic ends only its own task: others would wait for it for ever, and the process would look
-//! healthy from outside. So the panic of a critical task ends the process.
+//! Turns a panic in an essential task into a process exit.
+//!
+//! A panic normally ends only its own task. Tasks that depend on it would then wait forever while
+//! the process still looked healthy.
 
 use std::{future::Future, panic, process};
 
@@ -7,13 +9,14 @@ tokio::task_local! {
     static CRITICAL: ();
 }
 
-/// Marks a task as critical: its panic ends the process if [`exit_on_critical_panic`] was called. Tasks that it spawns are not critical by
-/// that.
+/// Marks `task` as critical, so that its panic exits the process if [`exit_on_critical_panic`] was
+/// called. Tasks that it spawns do not inherit the mark.
 pub fn critical_task<F: Future>(task: F) -> impl Future<Output = F::Output> {
     CRITICAL.scope((), task)
 }
 
-/// From now on the panic of a critical task ends the process with this exit code, after it was reported as usual.
+/// Installs a panic hook that runs the previous hook and then, in a critical task, exits with
+/// `exit_code`.
 pub fn exit_on_critical_panic(exit_code: i32) {
     let report = panic::take_hook();
     panic::set_hook(Box::new(move |panic| {

@@ -1,5 +1,8 @@
-//! A device's own key. It is made on the device, never leaves it, and the cluster binds it to the device's id. It signs tokens that are valid for
-//! some minutes.
+//! A device's Ed25519 key.
+//!
+//! The key is generated on the device and never leaves it. Enrolment binds its public half to the
+//! device's id. The device then authenticates with JWTs that it signs itself and that are valid for
+//! a few minutes.
 
 use std::{
     fs::OpenOptions,
@@ -34,19 +37,20 @@ use crate::{
     reloading,
 };
 
-/// The header with which `UNAUTHENTICATED` says that the cluster has revoked the device's key, or bound the device to another one: this key is
-/// never accepted again. Only a device that shows its last session gets it.
+/// The header on an `UNAUTHENTICATED` response that indicates that the device's key was revoked or
+/// replaced, and will never be accepted again. Only sent if the token includes the device's last
+/// session.
 pub const KEY_REVOKED: &str = "rollcall-key-revoked";
 
-/// The key of one device.
+/// Signs the tokens of one device.
 #[derive(Debug)]
 pub struct DeviceKey {
     path: PathBuf,
-    /// The key in the file.
+    /// The key pair that was last loaded from `path`.
     current: ArcSwap<Pair>,
-    /// The encoded header of its tokens, which names the device.
+    /// The encoded JWT header, whose `kid` identifies the device.
     head: String,
-    /// Seconds by which the nodes' clock is ahead of this machine's.
+    /// How many seconds the nodes' clock is ahead of the local clock.
     ahead_s: AtomicI64,
 }
 
@@ -57,10 +61,11 @@ struct Pair {
 }
 
 impl DeviceKey {
-    /// Loads the key of this device from a file.
+    /// Loads the key of the given device from `path`.
     ///
     /// # Errors
-    /// The file cannot be read, or does not hold an Ed25519 key.
+    ///
+    /// Fails if the file is unreadable or does not contain an Ed25519 key in PKCS #8 format.
     pub fn load(path: &Path, namespace: &str, device_id: &str) -> Result<Self, TlsError> {
         let current = ArcSwap::from_pointee(Pair::read(path)?);
         let signer = format!("device:{namespace}/{device_id}");
@@ -69,7 +74,8 @@ impl DeviceKey {
         Ok(Self { path: path.to_owned(), current, head, ahead_s: AtomicI64::new(0) })
     }
 
-    /// Reads the file again: the device may have been enrolled again. If the file is invalid, the old key stays.
+    /// Reloads the key, in case the device was enrolled again. Keeps the previous key if the file
+    /// is invalid.
     pub(crate) fn refresh(&self) {
         match Pair::read(&self.path) {
             Ok(pair) if pair.public() == self.public() => {}
@@ -83,15 +89,16 @@ impl DeviceKey {
         }
     }
 
-    /// Notes that the device has attached with this key.
+    /// Records a session that the device opened with this key.
     pub(crate) fn attached(&self, cluster_id: &str, epoch: u64, resume_token: &[u8]) {
         self.current.load().last_session.remember(cluster_id, epoch, resume_token);
     }
 
-    /// Makes a key and writes it to a new file that only its owner may read.
+    /// Generates a key and writes it to a new file that only its owner can read.
     ///
     /// # Errors
-    /// The file exists already, or cannot be written.
+    ///
+    /// Fails if the file already exists or cannot be written.
     pub fn make(path: &Path) -> Result<(), TlsError> {
         let made = Ed25519KeyPair::generate_pkcs8(&SystemRandom::new());
         let made = made.map_err(|_| unusable(path, "the system has no random numbers"))?;
@@ -105,12 +112,12 @@ impl DeviceKey {
         written.map_err(|cause| unreadable(path, cause))
     }
 
-    /// The public key, 32 bytes.
+    /// Returns the 32-byte public key.
     pub fn public(&self) -> Vec<u8> {
         self.current.load().public()
     }
 
-    /// The `authorization` header with a new token.
+    /// Signs a new token and returns it as an `authorization` header.
     pub(crate) fn header(&self) -> Option<HeaderValue> {
         let now = SystemTime::now().duration_since(SystemTime::UNIX_EPOCH).unwrap_or_default();
         let end = (now + PROOF_LIFE).as_secs().saturating_add_signed(self.ahead_s.load(Ordering::Relaxed));
@@ -127,8 +134,8 @@ impl DeviceKey {
         Some(value)
     }
 
-    /// Sets the time of a node that refused a token; tokens use the node's clock from now on, because many devices have no clock that keeps
-    /// running. Returns true if the difference explains the refusal.
+    /// Adopts the time of a node that rejected a token, because many devices have no battery-backed
+    /// clock. Returns true if the adjustment is large enough to explain the rejection.
     pub(crate) fn set_clock(&self, node: SystemTime) -> bool {
         let here = SystemTime::now();
         let ahead_s = match node.duration_since(here) {
@@ -146,7 +153,7 @@ impl Pair {
         let PrivateKeyDer::Pkcs8(der) = key(path, &pem)? else {
             return Err(unusable(path, "the key is not in PKCS #8"));
         };
-        // Some programs write keys without their public half.
+        // Some tools write keys without the public half.
         let pair = Ed25519KeyPair::from_pkcs8_maybe_unchecked(der.secret_pkcs8_der());
         let pair = pair.map_err(|error| unusable(path, format!("not an Ed25519 key: {error}")))?;
         let last_session = LastSession::load(path, pair.public_key().as_ref());

@@ -1,39 +1,32 @@
-//! Errors of certificate, key and token files. Each names the file and the problem.
+//! The error type for certificate, key and token files.
 
 use std::{io, path::PathBuf};
 
 use thiserror::Error;
 
-/// Why certificates, keys or tokens cannot be used.
+/// An error loading a certificate, key or token.
 #[derive(Debug, Error)]
 pub enum TlsError {
-    /// A file cannot be read.
+    /// A file could not be read.
     #[error("cannot read {path}: {cause}")]
-    Unreadable {
-        /// The file.
-        path: PathBuf,
-        /// The cause.
-        cause: io::Error,
-    },
-    /// A file does not hold what it should.
+    Unreadable { path: PathBuf, cause: io::Error },
+    /// A file does not have the expected contents.
     #[error("{path} does not hold a {wanted}: {problem}")]
     Malformed {
-        /// The file.
         path: PathBuf,
-        /// What it should hold.
+        /// The expected contents, such as "certificate".
         wanted: &'static str,
-        /// The problem.
         problem: String,
     },
-    /// Each file is valid, but they do not fit together.
+    /// The contents are well-formed but unusable, such as an expired certificate or a mismatched
+    /// key.
     #[error("{path} cannot be used: {problem}")]
     Unusable {
-        /// The first of the files.
+        /// The affected file, or the first one if there are several.
         path: PathBuf,
-        /// The problem.
         problem: String,
     },
-    /// The system has no certificates of public authorities.
+    /// The system has no trusted CA certificates.
     #[error("the system has no trusted authorities: name a file with authorities of your own (--ca)")]
     NoSystemAuthorities,
 }

@@ -1,4 +1,4 @@
-//! When the credentials of a caller or a device expire, for warnings before that.
+//! Reads the expiry times of a client's credentials, so that it can warn before they expire.
 
 use std::time::{Duration, SystemTime};
 
@@ -6,12 +6,12 @@ use base64::{Engine, engine::general_purpose::URL_SAFE_NO_PAD};
 
 use crate::{AccessFiles, PeerCertificate, files::certificates, read_text, reloading};
 
-/// Tokens with a shorter life, in seconds, are renewed by a program and need no warning.
+/// Tokens with a shorter lifetime, in seconds, are assumed to be renewed automatically.
 const RENEWED_BY_MACHINES: u64 = 86_400;
 
 impl AccessFiles {
-    /// The certificate, the authorities and the token, as far as there are files for them, each with its expiry. Files that cannot be read, and
-    /// tokens without an expiry, are left out.
+    /// Returns a description and the expiry time of the client certificate, the CAs and the token.
+    /// Omits files that are unset or unreadable, and tokens that are short-lived or have no expiry.
     pub fn ends(&self) -> Vec<(String, SystemTime)> {
         let own = self.identity.as_ref().map(|own| &own.certificate);
         let files = [(own, "your certificate"), (self.ca.as_ref(), "the last authority that you trust")];
@@ -20,7 +20,7 @@ impl AccessFiles {
             let read = certificates(path, &reloading::read(path).ok()?).ok()?;
             let mut ends =
                 read.iter().filter_map(PeerCertificate::read).map(|certificate| certificate.not_after);
-            // The first of a chain is the own certificate; of authorities any one is enough.
+            // In a chain, the leaf comes first. In a CA bundle, any one valid CA suffices.
             let end = if Some(path) == own { ends.next() } else { ends.max() };
             Some((format!("{what}, {},", path.display()), end?))
         });
@@ -31,7 +31,7 @@ impl AccessFiles {
     }
 }
 
-/// The expiry of a JSON Web Token that a person has to renew.
+/// Returns the expiry of a JWT, unless the token is short-lived.
 fn token_end(token: &str) -> Option<SystemTime> {
     let claims = URL_SAFE_NO_PAD.decode(token.trim().split('.').nth(1)?).ok()?;
     let claims: serde_json::Value = serde_json::from_slice(&claims).ok()?;

@@ -1,7 +1,10 @@
-//! Queues connections that come faster than a rate: each address has a line of its own, and the lines take turns. So an address with a
-//! crowd behind it delays itself and not the others.
+//! A rate-limited queue of new connections that is fair across client addresses.
 //!
-//! No I/O; the time is an argument.
+//! Each address has its own FIFO queue (a line), and the lines are served round-robin. When the
+//! queue is full, the longest line loses its newest item. An address with many clients behind it
+//! therefore delays only itself.
+//!
+//! The queue performs no I/O and takes the time as an argument.
 
 use std::{
     collections::{HashMap, VecDeque},
@@ -13,24 +16,23 @@ use tokio::time::Instant;
 
 use crate::limits::{QUEUE_BURST, QUEUE_WAIT};
 
-/// Releases items at a rate, and holds those that come faster for a short time.
+/// Releases items at a fixed rate, and holds up to `QUEUE_WAIT` worth of excess items.
 #[derive(Debug)]
 pub(crate) struct FairQueue<T> {
-    /// The time between two items.
+    /// The interval between two releases.
     pause: Duration,
-    /// How many items may wait.
+    /// The maximum number of queued items.
     capacity: usize,
-    /// When the next item is due.
+    /// When the next item may be released.
     due: Instant,
-    /// The items of each address; no line is empty.
+    /// The items of each address. Empty lines are removed.
     lines: HashMap<IpAddr, VecDeque<T>>,
-    /// The addresses in the order of their turns, each once.
+    /// The keys of `lines`, in round-robin order.
     order: VecDeque<IpAddr>,
     waiting: usize,
 }
 
 impl<T> FairQueue<T> {
-    /// An empty queue.
     pub(crate) fn new(per_second: u32, now: Instant) -> Self {
         let per_second = per_second.max(1);
         Self {
@@ -43,18 +45,18 @@ impl<T> FairQueue<T> {
         }
     }
 
-    /// How many items wait.
+    /// Returns the number of queued items.
     pub(crate) fn waiting(&self) -> usize {
         self.waiting
     }
 
-    /// When the next item is due; `None` if none waits.
+    /// Returns when the next item is due, or `None` if the queue is empty.
     pub(crate) fn next_at(&self) -> Option<Instant> {
         (self.waiting > 0).then_some(self.due)
     }
 
-    /// Adds an item. If the queue is full, returns the item that has to go: the last one of the longest line, or the new one if that line is no
-    /// longer than its own would be.
+    /// Queues `item`. If the queue is full, evicts and returns the newest item of the longest line,
+    /// which is `item` itself if its own line would be at least as long.
     pub(crate) fn push(&mut self, address: IpAddr, item: T) -> Option<T> {
         let evicted = if self.waiting < self.capacity {
             None
@@ -78,7 +80,7 @@ impl<T> FairQueue<T> {
         self.lines.iter().map(|(address, line)| (*address, line.len())).max_by_key(|(_, length)| *length)
     }
 
-    /// The next item, if it is due.
+    /// Removes and returns the next item if it is due.
     pub(crate) fn pop(&mut self, now: Instant) -> Option<T> {
         if self.due > now {
             return None;

@@ -1,4 +1,4 @@
-//! Certificates and keys as PEM files.
+//! Parses PEM certificates and keys, with diagnostics for common mistakes.
 
 use std::{
     path::{Path, PathBuf},
@@ -11,29 +11,30 @@ use rustls_pki_types::{CertificateDer, PrivateKeyDer, pem, pem::PemObject};
 
 use crate::{PeerCertificate, TlsError};
 
-/// A certificate and its key, each a PEM file.
+/// The paths of a PEM certificate and its private key.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct IdentityFiles {
     /// The certificate, followed by its intermediate certificates.
     pub certificate: PathBuf,
-    /// Its private key: PKCS #8, PKCS #1 or SEC 1.
+    /// The private key, in PKCS #8, PKCS #1 or SEC 1 format.
     pub key: PathBuf,
 }
 
-/// The contents of [`IdentityFiles`].
+/// The parsed contents of [`IdentityFiles`].
 #[derive(Debug)]
 pub(crate) struct Identity {
     pub(crate) chain: Vec<CertificateDer<'static>>,
     pub(crate) key: PrivateKeyDer<'static>,
-    /// The contents of the first certificate.
+    /// The parsed leaf certificate.
     pub(crate) certificate: PeerCertificate,
 }
 
 impl IdentityFiles {
-    /// Parses the contents of the two files.
+    /// Parses the contents of the certificate and key files.
     ///
     /// # Errors
-    /// A file is invalid, or the key does not belong to the certificate.
+    ///
+    /// Fails if either is invalid, or if the key does not match the first certificate.
     pub(crate) fn identity(&self, certificate: &[u8], key_pem: &[u8]) -> Result<Identity, TlsError> {
         let path = &self.certificate;
         let (chain, key) = (certificates(path, certificate)?, key(&self.key, key_pem)?);
@@ -62,10 +63,11 @@ impl IdentityFiles {
         }
     }
 
-    /// Checks that the certificate is valid at this time.
+    /// Checks that `certificate` is valid at `now`.
     ///
     /// # Errors
-    /// It is not; the error has its dates.
+    ///
+    /// Fails if it has expired or is not valid yet. The error includes the validity period.
     pub(crate) fn check_time(&self, certificate: &PeerCertificate, now: SystemTime) -> Result<(), TlsError> {
         let problem = if now < certificate.not_before {
             "is not valid yet"
@@ -82,7 +84,7 @@ impl IdentityFiles {
     }
 }
 
-/// The one provider of cryptography.
+/// Returns the crypto provider for all TLS configurations.
 pub(crate) fn provider() -> Arc<CryptoProvider> {
     Arc::new(rustls::crypto::ring::default_provider())
 }
@@ -115,15 +117,16 @@ pub(crate) fn key(path: &Path, contents: &[u8]) -> Result<PrivateKeyDer<'static>
     })
 }
 
-/// Removes white space around the lines: PEM is often pasted into indented files.
+/// Trims each line, because PEM is often pasted from indented files.
 fn lines(contents: &[u8]) -> Vec<u8> {
     let lines: Vec<&[u8]> = contents.split(|byte| *byte == b'\n').map(<[u8]>::trim_ascii).collect();
     lines.join(&b'\n')
 }
 
-/// Why a section is missing, by what the file holds instead.
+/// Describes what a file contains instead of the expected PEM `section`. `command` is the `openssl`
+/// subcommand that converts it from DER.
 fn missing_section(section: &str, command: &str, contents: &[u8]) -> String {
-    // The beginning of an ASN.1 sequence.
+    // The start of an ASN.1 SEQUENCE.
     if matches!(contents, [0x30, 0x80..=0xff, ..]) {
         return format!(
             "the file is binary (DER), not PEM; `openssl {command} -inform der -in FILE -out NEW` converts it"
@@ -136,7 +139,7 @@ fn missing_section(section: &str, command: &str, contents: &[u8]) -> String {
     format!("it has no {section} section, but {found}")
 }
 
-/// The error of the parser without the line that it quotes, which may be a secret.
+/// Formats a PEM error without the offending line, which may contain a secret.
 fn without_quote(error: &pem::Error) -> String {
     match error {
         pem::Error::IllegalSectionStart { .. } => {

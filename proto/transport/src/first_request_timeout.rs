@@ -1,5 +1,7 @@
-//! Closes connections that are opened and then not used, against attackers who hold many of them: each has a time for its first bytes, and
-//! on some listeners a time for its first request after that.
+//! Closes connections that are opened but never used, as in a Slowloris attack.
+//!
+//! Every connection has a timeout for its first bytes. On some listeners, a second timeout then
+//! applies until its first request.
 
 use std::{
     future::Future,
@@ -12,23 +14,23 @@ use tokio::time::{Instant, Sleep, sleep};
 
 use crate::{ConnectionBudget, limits};
 
-/// The time limit of a connection that has not made its first request.
+/// The timeout of a connection that has not made a request yet.
 #[derive(Debug)]
 pub(crate) struct FirstRequestTimeout {
-    /// First bytes that are still missing.
+    /// How many of the first `PREFACE_BYTES` bytes have not arrived yet.
     missing: usize,
-    /// How long the first request may take after them; `None`: no limit.
+    /// The timeout for the first request after those bytes, if any.
     first_request: Option<Duration>,
     timer: Pin<Box<Sleep>>,
 }
 
 impl FirstRequestTimeout {
-    /// Starts the time for the first bytes.
+    /// Starts the timeout for the first bytes.
     pub(crate) fn new(first_bytes: Duration, first_request: Option<Duration>) -> Self {
         Self { missing: limits::PREFACE_BYTES, first_request, timer: Box::pin(sleep(first_bytes)) }
     }
 
-    /// Counts bytes that have arrived. Returns true if there is no further limit.
+    /// Records that `bytes` bytes have arrived. Returns true if no timeout applies any more.
     pub(crate) fn is_over_with(&mut self, bytes: usize) -> bool {
         if self.missing == 0 {
             return false;
@@ -44,7 +46,8 @@ impl FirstRequestTimeout {
         }
     }
 
-    /// Ready when the time is over, with the reason to close the connection; `None` if it is in use.
+    /// Returns `Ready` when the timeout expires, with the metric label for closing the connection,
+    /// or with `None` if the connection is in use.
     pub(crate) fn poll_late(
         &mut self,
         budget: &ConnectionBudget,
@@ -52,7 +55,7 @@ impl FirstRequestTimeout {
     ) -> Poll<Option<&'static str>> {
         ready!(self.timer.as_mut().poll(cx));
         Poll::Ready(match self.missing {
-            // Sekiro's clients begin with less than a whole preface.
+            // Checked first, because Sekiro clients start with less than a full preface.
             _ if budget.is_active() => None,
             0 => Some("idle"),
             _ => Some("no greeting"),
@@ -68,7 +71,7 @@ mod tests {
 
     const FIRST_BYTES: Duration = Duration::from_secs(7);
 
-    /// Why and after how long a connection is closed that has sent this many bytes.
+    /// Returns why and when a connection is closed after sending the given number of bytes.
     async fn closed(
         sent: usize,
         first_request: Option<Duration>,

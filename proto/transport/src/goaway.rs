@@ -1,19 +1,21 @@
-//! Detects that the HTTP/2 library has closed a connection for abuse, such as floods of resets: it tells the client by a GOAWAY frame and
-//! the server not at all, so the frame is looked for in the last bytes that were written.
+//! Detects that `h2` closed a connection for abuse, such as a flood of stream resets.
+//!
+//! `h2` sends the client a GOAWAY frame but does not report the cause to the server, so this module
+//! looks for that frame in the last bytes written.
 
-/// The head of a frame: length, type, flags, stream.
+/// The size of a frame header: length, type, flags and stream id.
 const HEAD_BYTES: usize = 9;
-/// The shortest body of a GOAWAY frame: the last stream and the reason.
+/// The minimum GOAWAY payload: the last stream id and the error code.
 const BODY_BYTES: usize = 8;
-/// The longest debug text that the library adds has 25 bytes.
+/// The space for debug data. The longest text that `h2` adds is 25 bytes.
 const TEXT_BYTES: usize = 32;
 const MAX_BYTES: usize = HEAD_BYTES + BODY_BYTES + TEXT_BYTES;
-/// The type GOAWAY, no flags, and stream 0.
+/// The frame header after the length: type GOAWAY, no flags, stream 0.
 const GO_AWAY: [u8; 6] = [7, 0, 0, 0, 0, 0];
-/// The reason `ENHANCE_YOUR_CALM`.
+/// The error code `ENHANCE_YOUR_CALM`.
 const CALM: [u8; 4] = 11_u32.to_be_bytes();
 
-/// The last bytes that were written.
+/// Retains the end of the most recent write.
 #[derive(Debug)]
 pub(crate) struct GoawayDetector {
     end: [u8; MAX_BYTES],
@@ -27,14 +29,14 @@ impl Default for GoawayDetector {
 }
 
 impl GoawayDetector {
-    /// Notes bytes that are written; the same end may be noted again.
+    /// Records the end of `bytes`. Repeating a write is harmless.
     pub(crate) fn written(&mut self, bytes: &[u8]) {
         let end = &bytes[bytes.len().saturating_sub(MAX_BYTES)..];
         self.length = end.len();
         self.end[..self.length].copy_from_slice(end);
     }
 
-    /// True if the last bytes are a GOAWAY frame with the reason `ENHANCE_YOUR_CALM`.
+    /// Returns true if the last write ended with a GOAWAY frame with the code `ENHANCE_YOUR_CALM`.
     pub(crate) fn is_for_abuse(&self) -> bool {
         let written = &self.end[..self.length];
         (BODY_BYTES..=BODY_BYTES + TEXT_BYTES).any(|length| {

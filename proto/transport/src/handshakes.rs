@@ -1,12 +1,14 @@
-//! Limits the TLS handshakes in progress on one listener. At the limit a new handshake replaces the oldest one: an honest handshake takes a
-//! few round trips, while an attacker who opens thousands never finishes one. So half-open handshakes sender nobody out.
+//! Limits the concurrent TLS handshakes of a listener.
+//!
+//! At the limit, a new handshake evicts the oldest one. A legitimate handshake completes in a few
+//! round trips, so an attacker cannot lock clients out by holding thousands of them half-open.
 
 use std::{collections::BTreeMap, sync::Arc};
 
 use parking_lot::Mutex;
 use tokio::sync::oneshot;
 
-/// The handshakes of a listener.
+/// The handshakes in progress on one listener.
 #[derive(Debug)]
 pub(crate) struct Handshakes {
     capacity: usize,
@@ -16,11 +18,11 @@ pub(crate) struct Handshakes {
 #[derive(Debug, Default)]
 struct Running {
     next: u64,
-    /// The oldest first. Dropping a sender ends its handshake.
+    /// Ordered from oldest to newest. Dropping a sender aborts its handshake.
     by_age: BTreeMap<u64, oneshot::Sender<()>>,
 }
 
-/// A handshake in progress, until this is dropped.
+/// Registers a handshake until it is dropped.
 #[derive(Debug)]
 pub(crate) struct HandshakeSlot {
     handshakes: Arc<Handshakes>,
@@ -29,12 +31,11 @@ pub(crate) struct HandshakeSlot {
 }
 
 impl Handshakes {
-    /// Allows this many handshakes at once.
     pub(crate) fn new(capacity: usize) -> Arc<Self> {
         Arc::new(Self { capacity, running: Mutex::default() })
     }
 
-    /// Begins a handshake, and ends the oldest one if there are too many.
+    /// Registers a handshake, evicting the oldest one if the limit is reached.
     pub(crate) fn begin(self: &Arc<Self>) -> HandshakeSlot {
         let (sender, evicted) = oneshot::channel();
         let mut running = self.running.lock();
@@ -49,9 +50,9 @@ impl Handshakes {
 }
 
 impl HandshakeSlot {
-    /// Waits until a newer handshake takes its place.
+    /// Completes when a newer handshake evicts this one.
     pub(crate) async fn evicted(&mut self) {
-        // Nothing is ever sent; the sender is dropped.
+        // Eviction drops the sender; nothing is ever sent.
         let _ = (&mut self.evicted).await;
     }
 }

@@ -1,20 +1,21 @@
-//! Limits the connections that use the same credentials, so that one leaked or misused token cannot take all connections of a node. A
-//! connection counts for the identity of its first request.
+//! Limits the connections per identity, so that one leaked or misused token cannot exhaust a node.
+//! A connection counts against the identity of its first request.
 
 use std::{collections::HashMap, sync::Arc};
 
 use parking_lot::Mutex;
 
-/// Counts connections by identity. Cheap to clone; several listeners may share one.
+/// Counts connections per identity. Clones share their state, so several listeners can use one
+/// limiter.
 #[derive(Debug, Clone)]
 pub struct IdentityLimiter {
-    /// 0: no limit.
+    /// The limit per identity. 0 means unlimited.
     most: u32,
-    /// Identities with at least one connection.
+    /// Contains only identities with at least one connection.
     counts: Arc<Mutex<HashMap<Arc<str>, u32>>>,
 }
 
-/// A connection of an identity; counts until it is dropped.
+/// Counts a connection against its identity until it is dropped.
 #[derive(Debug)]
 pub(crate) struct IdentityPermit {
     limiter: IdentityLimiter,
@@ -22,12 +23,12 @@ pub(crate) struct IdentityPermit {
 }
 
 impl IdentityLimiter {
-    /// Each identity may have this many connections; 0: no limit.
+    /// Creates a limiter that allows `most` connections per identity. 0 means unlimited.
     pub fn new(most: u32) -> Self {
         Self { most, counts: Arc::default() }
     }
 
-    /// Counts one more connection of this identity; `None` if it has as many as it may.
+    /// Admits a connection for `name`, or returns `None` if that identity is at its limit.
     pub(crate) fn admit(&self, name: &str) -> Option<IdentityPermit> {
         let mut counts = self.counts.lock();
         let name = match counts.get_key_value(name) {

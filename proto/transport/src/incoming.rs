@@ -1,4 +1,13 @@
-//! Accepts connections: TLS handshakes run side by side, each with a time limit, so that a slow one delays nobody.
+//! The accept loop of a listener.
+//!
+//! Each accepted socket passes through these stages, cheapest first:
+//!
+//! 1. It is closed if the process is close to its file descriptor limit.
+//! 2. The per-address limits are checked. For a trusted proxy, this waits until stage 4.
+//! 3. If the listener has a rate limit, the socket waits in a `FairQueue`.
+//! 4. The PROXY header is read and the TLS handshake is performed, where they apply. This runs in a
+//!    separate task with timeouts, so a slow client delays no other.
+//! 5. The established [`Connection`] is yielded by [`Incoming`].
 
 use std::{
     convert::Infallible,
@@ -31,7 +40,7 @@ use crate::{
     unsent::limit_unsent,
 };
 
-/// The open connections of a listener, one after the other. Dropping this closes the listener.
+/// A stream of a listener's established connections. Dropping it closes the listener.
 #[derive(Debug)]
 pub struct Incoming {
     connections: mpsc::Receiver<Connection>,
@@ -41,19 +50,20 @@ pub struct Incoming {
 }
 
 impl Incoming {
-    /// The next connection; `None` only after [`Self::close`], as long as the runtime runs.
+    /// Returns the next connection. While the runtime is running, returns `None` only after
+    /// [`Self::close`].
     pub async fn next_connection(&mut self) -> Option<Connection> {
         self.connections.recv().await
     }
 
-    /// Closes the listener: new connections are refused. Those that were opened before are still returned, except those that wait
-    /// because of the rate.
+    /// Stops accepting connections. Those that were already accepted are still returned, except for
+    /// any that are queued by the rate limit.
     pub fn close(&mut self) {
         self.listening = None;
     }
 
-    /// The same listener for one of its protocols: `sort` gives back the connections that speak it, and passes the others on. A connection
-    /// that is being sorted delays no other one.
+    /// Filters the connections by protocol. `sort` returns a connection to keep it in this stream,
+    /// or hands it to another server and returns `None`. Each connection is sorted in its own task.
     #[must_use]
     pub fn sorted<F>(self, sort: impl Fn(Connection) -> F + Send + 'static) -> Self
     where
@@ -66,7 +76,7 @@ impl Incoming {
                 let (sorting, returned) = (sort(connection), returned.clone());
                 tokio::spawn(async move {
                     if let Some(connection) = sorting.await {
-                        // Otherwise the server has ended.
+                        // Sending fails only if the server has stopped.
                         let _ = returned.send(connection).await;
                     }
                 });
@@ -75,7 +85,7 @@ impl Incoming {
         Self { connections: sorted, address, listening }
     }
 
-    /// The address of the listener.
+    /// Returns the listener's local address.
     pub fn address(&self) -> SocketAddr {
         self.address
     }
@@ -89,34 +99,35 @@ impl Stream for Incoming {
     }
 }
 
-/// How a listener accepts connections.
+/// The configuration of a listener.
 #[derive(Debug)]
 pub struct ListenerOptions {
-    /// Its certificates; `None`: plain text.
+    /// The TLS configuration, or `None` for plaintext.
     pub tls: Option<Arc<ServerTls>>,
-    /// With certificates: clients without TLS are accepted, too.
+    /// Also accepts plaintext connections if `tls` is set.
     pub takes_plain_text: bool,
-    /// Limits for each address; `None`: no limits.
+    /// The per-address limits, if any.
     pub address_limiter: Option<AddressLimiter>,
-    /// The proxies in front of it; `None`: there are none.
+    /// The proxies that must send a PROXY header, if any.
     pub proxies: Option<TrustedProxies>,
-    /// Connections that are accepted per second; `None`: no limit.
+    /// The rate at which connections are admitted, or `None` for unlimited.
     pub connections_per_second: Option<u32>,
-    /// How long a proxy's header, the TLS handshake and the first bytes after it may take, each.
+    /// The timeout for each of the PROXY header, the TLS handshake and the first bytes after it.
     pub handshake_timeout: Duration,
-    /// How long a connection may take after its first bytes until it is in use
-    /// ([`mark_active`](crate::ConnectionBudget::mark_active)); `None`: no limit.
+    /// The time allowed between a connection's first bytes and its first request
+    /// ([`mark_active`](crate::ConnectionBudget::mark_active)), or `None` for unlimited.
     pub first_request_timeout: Option<Duration>,
-    /// Bytes of requests and replies that one connection may hold; `None`: no limit.
+    /// The memory limit for one connection's requests and replies, or `None` for unlimited.
     pub bytes: Option<u64>,
-    /// How many files the process may have open before new connections are closed at once; `None`: no limit.
+    /// The number of open file descriptors at which new connections are closed immediately, or
+    /// `None` for unlimited.
     pub files: Option<u64>,
-    /// Bytes that the socket of a connection may hold unsent; `None`: what the system allows.
+    /// The limit on unsent bytes per socket, or `None` for the system default.
     pub unsent_bytes: Option<u32>,
 }
 
 impl Default for ListenerOptions {
-    /// Plain text, no limits.
+    /// Returns options for plaintext without limits.
     fn default() -> Self {
         Self {
             tls: None,
@@ -133,17 +144,19 @@ impl Default for ListenerOptions {
     }
 }
 
-/// Accepts the connections of a listener. `name` is the label of its metrics.
+/// Starts accepting connections on `listener`. `name` is the `listener` label of its metrics.
 ///
-/// A connection is closed if it does not speak TLS where TLS is expected, if it is late with its first bytes, or if its client stops
-/// reading. If its address has reached a limit, it is closed before anything is read from it. A trusted proxy must name the client's
-/// address first, by the PROXY protocol, and that address counts from then on; from anybody else such a header is an error.
+/// A connection is closed if it fails the TLS handshake, sends its first bytes too late, or stops
+/// reading. If its address has reached a limit, it is closed before anything is read from it. A
+/// trusted proxy must first send the client's address in a PROXY header, and the limits then apply
+/// to that address. From any other peer, such a header is a protocol error.
 ///
-/// Connections that come faster than `connections_per_second` wait for up to [`limits::QUEUE_WAIT`], each address in a line of its own.
-/// Nothing is read from them before their turn.
+/// Connections that exceed `connections_per_second` are queued fairly by address for up to
+/// [`limits::QUEUE_WAIT`]. Nothing is read from them while they wait.
 ///
 /// # Errors
-/// The listener has no address.
+///
+/// Fails if the listener's local address cannot be read.
 pub fn incoming(listener: TcpListener, name: &'static str, options: ListenerOptions) -> io::Result<Incoming> {
     let address = listener.local_addr()?;
     if let Some(bytes) = options.unsent_bytes {
@@ -174,13 +187,13 @@ struct AcceptLoop {
     options: Arc<ListenerOptions>,
     accepted: mpsc::Sender<Connection>,
     handshakes: Arc<Handshakes>,
-    /// Connections that wait because of the rate.
+    /// The connections that are delayed by the rate limit.
     queue: Option<FairQueue<PendingConnection>>,
-    /// When the log said last that too many files are open.
+    /// When the file descriptor limit was last logged.
     files_logged: Option<Instant>,
 }
 
-/// A connection from which nothing has been read.
+/// An accepted socket from which nothing has been read yet.
 struct PendingConnection {
     stream: TcpStream,
     is_proxied: bool,
@@ -212,7 +225,7 @@ impl AcceptLoop {
         }
     }
 
-    /// Accepts the connections that the system has already established: their clients would see them break otherwise.
+    /// Drains the kernel's accept backlog before closing, since those connections would be reset.
     async fn accept_last(&mut self) {
         let end = Instant::now() + limits::LAST_LET_IN;
         while !self.accepted.is_closed()
@@ -255,7 +268,7 @@ impl AcceptLoop {
         }
     }
 
-    /// Opens the connections whose turn has come.
+    /// Opens the queued connections that are due.
     async fn open_due(&mut self) {
         while let Some(pending) = self.queue.as_mut().and_then(|queue| queue.pop(Instant::now())) {
             self.open(pending).await;
@@ -268,7 +281,7 @@ impl AcceptLoop {
     async fn open(&self, pending: PendingConnection) {
         let PendingConnection { stream, is_proxied, permit } = pending;
         if !is_proxied && self.options.tls.is_none() {
-            // The server takes connections at once, except while it closes.
+            // The server takes connections immediately, unless it is shutting down.
             let _ = self
                 .accepted
                 .send(Connection::plain(stream).accepted(self.name, &self.options, permit))
@@ -312,13 +325,14 @@ impl ListenerOptions {
         self.proxies.as_ref().zip(from).is_some_and(|(proxies, from)| proxies.contains(from.ip()))
     }
 
-    /// Counts a connection for its address; one that is gone already has none.
+    /// Applies the per-address limits. Returns no permit if there is no limiter, or if the address
+    /// is unknown because the peer has already disconnected.
     fn admit(&self, from: Option<SocketAddr>) -> Result<Option<ConnectionPermit>, AddressRefusal> {
         let (Some(limiter), Some(address)) = (&self.address_limiter, from) else { return Ok(None) };
         limiter.admit(address.ip()).map(Some)
     }
 
-    /// Reads the client's address from a proxy, and then treats the connection as if that client had opened it directly.
+    /// Reads the PROXY header, then handles the connection as if the client had connected directly.
     async fn open_proxied(&self, mut stream: TcpStream, name: &'static str) -> Option<Connection> {
         let proxy = stream.peer_addr().ok();
         let read = timeout(self.handshake_timeout, proxy_protocol::origin(&mut stream)).await;
@@ -339,7 +353,7 @@ impl ListenerOptions {
         Some(connection.opened_from(origin).accepted(name, self, permit))
     }
 
-    /// True if the first byte is that of a TLS record with a handshake.
+    /// Returns true if the first byte marks a TLS handshake record.
     async fn begins_with_tls(&self, stream: &TcpStream) -> bool {
         let mut first = [0];
         let peeked = timeout(self.handshake_timeout, stream.peek(&mut first)).await;
@@ -370,7 +384,8 @@ impl ListenerOptions {
     }
 }
 
-/// Logs a failed handshake: a refused certificate to the audit log, everything else as noise.
+/// Logs a failed handshake: to the audit log if a certificate was rejected or missing, and at debug
+/// level otherwise.
 fn log(error: &io::Error, listener: &'static str, from: Option<SocketAddr>) {
     let cause = error.get_ref().and_then(|cause| cause.downcast_ref());
     let is_refusal =
@@ -383,12 +398,13 @@ fn log(error: &io::Error, listener: &'static str, from: Option<SocketAddr>) {
     }
 }
 
-/// A lower bound for the open files: the system gives each new one the lowest free number.
+/// Returns a lower bound on the number of open files. The kernel assigns the lowest free
+/// descriptor, so all lower ones are in use.
 fn files_below(stream: &TcpStream) -> u64 {
     u64::try_from(stream.as_raw_fd()).unwrap_or_default()
 }
 
-/// True if the error is about this connection only, so that the next accept may succeed.
+/// Returns true if `error` affects only one connection, so that accepting can continue immediately.
 fn is_of_one_connection(error: &io::Error) -> bool {
     use io::ErrorKind::{ConnectionAborted, ConnectionRefused, ConnectionReset};
     matches!(error.kind(), ConnectionAborted | ConnectionRefused | ConnectionReset)
@@ -456,7 +472,7 @@ mod tests {
         let options = ListenerOptions { connections_per_second: Some(1), ..ListenerOptions::default() };
         let mut incoming = incoming(listener, "test", options).unwrap();
         let mut clients = Vec::new();
-        // One at once, and three seconds' worth of others.
+        // One is admitted immediately, and three seconds' worth are queued.
         for _ in 0..5 {
             clients.push(TcpStream::connect(incoming.address()).await.unwrap());
         }

@@ -1,5 +1,8 @@
-//! The last session that a device had with its key. With it a cluster can tell a revoked key from one that it never knew, as after a restored
-//! backup.
+//! Persists the last session that a device opened with its key.
+//!
+//! The session proves that the cluster once accepted the key. This allows the cluster to
+//! distinguish a revoked key from one that it has no record of, as happens after a backup is
+//! restored.
 
 use std::{
     fs::{self, OpenOptions},
@@ -12,11 +15,11 @@ use base64::{Engine, engine::general_purpose::URL_SAFE_NO_PAD};
 use parking_lot::Mutex;
 use serde_json::{Value, json};
 
-/// The last session, stored beside the key, so that it survives a restart of the device.
+/// The last session, stored next to the key file so that it survives restarts.
 #[derive(Debug)]
 pub(crate) struct LastSession {
     path: PathBuf,
-    /// The public key.
+    /// The public key, in base64.
     key: String,
     session: Mutex<Option<Session>>,
 }
@@ -29,14 +32,16 @@ struct Session {
 }
 
 impl LastSession {
-    /// Loads the session that is stored beside this key, if any. Without it a device only misses the notice that its key was revoked.
+    /// Loads the session stored next to the key file `path`, if any. Without one, the device only
+    /// misses the notification that its key was revoked.
     pub(crate) fn load(path: &Path, public_key: &[u8]) -> Self {
         let (path, key) = (path.with_extension("session"), URL_SAFE_NO_PAD.encode(public_key));
         let session = fs::read(&path).ok().and_then(|text| Session::read(&text, &key));
         Self { path, key, session: Mutex::new(session) }
     }
 
-    /// Remembers a newer session. It is written to disk once for each cluster: any session of it is enough.
+    /// Records a new session. It is written to disk only when the cluster changes, because any
+    /// session of a cluster serves as proof.
     pub(crate) fn remember(&self, cluster_id: &str, epoch: u64, resume_token: &[u8]) {
         let resume_token = URL_SAFE_NO_PAD.encode(resume_token);
         let session = Session { cluster_id: cluster_id.to_owned(), epoch, resume_token };
@@ -48,7 +53,7 @@ impl LastSession {
         *last = Some(session);
     }
 
-    /// The session as a claim of the device's tokens.
+    /// Returns the session as a JWT claim.
     pub(crate) fn claim(&self) -> Option<Value> {
         let session = self.session.lock();
         session.as_ref().map(|it| json!({ "epoch": it.epoch, "resume_token": it.resume_token }))
@@ -66,7 +71,7 @@ impl LastSession {
 }
 
 impl Session {
-    /// `None` if the file is malformed, or belongs to another key.
+    /// Parses the file. Returns `None` if it is malformed or belongs to another key.
     fn read(text: &[u8], key: &str) -> Option<Self> {
         let value: Value = serde_json::from_slice(text).ok()?;
         (value["key"] == key).then_some(())?;

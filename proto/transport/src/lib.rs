@@ -1,7 +1,14 @@
-//! Connections between nodes, callers and devices, plain or TLS, for both ends; certificates and tokens that are reloaded when their files
-//! change; limits on connections.
+//! TCP and TLS connections for nodes, callers and devices.
 //!
-//! Only this crate uses rustls. It knows nothing of devices, calls or consensus.
+//! - **Clients** load their credentials into an [`Access`] and open connections with a
+//!   [`Connector`]. [`SendTracker`] and [`was_never_sent`] determine whether a failed request can
+//!   have reached the server, and thus whether it is safe to retry.
+//! - **Servers** accept connections with [`incoming()`], which applies per-address limits, a rate
+//!   limit, the PROXY protocol and handshake timeouts. A [`ConnectionBudget`] then bounds the
+//!   resources that each connection holds.
+//! - **Certificates and tokens** are reloaded when their files change, through [`Reloading`].
+//!
+//! This is the only crate that uses rustls. It does not depend on sessions, routing or consensus.
 
 mod access;
 mod address_limiter;
@@ -60,7 +67,7 @@ pub use identity_limiter::IdentityLimiter;
 pub use incoming::{Incoming, ListenerOptions, incoming};
 pub use network::Network;
 pub use never_sent::was_never_sent;
-/// The former name of [`was_never_sent`], which the guide for callers used.
+/// The previous name of [`was_never_sent`], kept because the guide for callers used it.
 pub use never_sent::was_never_sent as is_unsent;
 pub use proxy_protocol::TrustedProxies;
 pub use refusals::next_refusal;

@@ -1,71 +1,83 @@
-//! All limits of this crate, each with its reason.
+//! The limits and timeouts of this crate.
 
 use std::time::Duration;
 
-/// The largest file with certificates, keys or access rules. A bundle of all public authorities has a quarter of it.
+/// The maximum size of a file with certificates, keys or access rules. A bundle of all public CAs
+/// is about a quarter of this.
 pub const FILE_BYTES: u64 = 1024 * 1024;
-/// TLS handshakes in progress on one listener; a new one then replaces the oldest. Each takes about 20 KiB.
+/// The maximum number of concurrent TLS handshakes per listener, beyond which the oldest is
+/// evicted. Each takes about 20 KiB.
 pub const HANDSHAKES_AT_ONCE: usize = 20_000;
-/// Open connections that the listener's server has not taken yet.
+/// The capacity of the queue of established connections between a listener and its server.
 pub const OPENED_AHEAD: usize = 256;
-/// The pause after the system refused to accept a connection, as it does while there are no file descriptors.
+/// The delay after a failed `accept`, such as when the process is out of file descriptors.
 pub const ACCEPT_PAUSE: Duration = Duration::from_millis(100);
-/// How long a closing listener still accepts connections that the system has already established.
+/// How long a closing listener keeps draining the kernel's accept backlog.
 pub const LAST_LET_IN: Duration = Duration::from_millis(10);
-/// How often a client checks its files for changes, at most: each new connection asks for it.
+/// The minimum interval between a client's checks for changed files, which new connections trigger.
 pub const CLIENT_REREAD: Duration = Duration::from_secs(1);
-/// How long a token is valid that a device signs with its own key: it is used at once, and a new one is signed before it expires.
+/// The lifetime of a token that a device signs with its key. The token is used immediately and is
+/// renewed before it expires.
 pub const PROOF_LIFE: Duration = Duration::from_secs(600);
-/// If a node's clock differs by more than this from what a device assumed, that explains why the device's token was refused.
+/// The clock skew above which a device assumes that skew caused its token to be rejected.
 pub const CLOCK_OFF: Duration = Duration::from_secs(30);
-/// How long opening a connection may take, by default: a node may let it wait for [`QUEUE_WAIT`] before it answers.
+/// The default connect timeout. It must exceed [`QUEUE_WAIT`], for which a node may queue a
+/// connection.
 pub const CONNECT_TIMEOUT: Duration = Duration::from_secs(5);
-/// How long one address of a name may be silent before the next one is tried as well; RFC 8305 recommends it.
+/// The delay before the next address of a host is tried in parallel, as recommended by RFC 8305.
 pub const ADDRESS_PAUSE: Duration = Duration::from_millis(250);
-/// How often the system probes idle TCP connections; keeps the entries of address translators.
+/// The idle time before TCP keepalive probes, which keep NAT mappings alive.
 pub const TCP_KEEPALIVE: Duration = Duration::from_secs(20);
-/// An address may open the connections of this time at once: all devices of a site come back together.
+/// The burst allowance of the per-address rate limit, as a period's worth of connections. All
+/// devices of a site tend to reconnect together.
 pub const CONNECT_BURST: Duration = Duration::from_secs(10);
-/// How long a connection may wait because of the rate: clients give up after a few seconds, and a connection without a client would be
-/// accepted for nothing. One that would wait longer is closed at once.
+/// How long the rate limit may queue a connection. Clients time out after a few seconds, so a
+/// connection that would wait longer is closed immediately.
 pub const QUEUE_WAIT: Duration = Duration::from_secs(3);
-/// The connections of this time may be accepted at once: timers are no finer than a millisecond or two.
+/// The burst allowance of the accept queue, which compensates for a timer resolution of 1 to 2 ms.
 pub const QUEUE_BURST: Duration = Duration::from_millis(10);
-/// Addresses in the table before unused ones are removed. Each takes about 60 bytes.
+/// The size of the address table below which idle entries are not removed. Each takes about 60
+/// bytes.
 pub const MIN_ADDRESSES_SWEPT: usize = 1_024;
-/// The first bytes of a client: the preface of HTTP/2. Every honest HTTP/1.1 request is longer.
+/// The bytes that a client must send first: the length of the HTTP/2 preface. Any legitimate
+/// HTTP/1.1 request is longer.
 pub const PREFACE_BYTES: usize = 24;
-/// The first byte of a TLS connection: RFC 8446, section 5.1. No text begins with it.
+/// The first byte of a TLS connection (RFC 8446, section 5.1). No text protocol starts with it.
 pub const TLS_HANDSHAKE: u8 = 22;
-/// How long the TLS handshake may take, and again the first bytes after it, by default: three round trips of a bad mobile network, with
-/// losses.
+/// The default timeout for the TLS handshake, and again for the first bytes after it. It allows
+/// three round trips on a lossy mobile network.
 pub const HANDSHAKE_TIMEOUT: Duration = Duration::from_secs(10);
-/// Smaller requests and replies do not count for a connection's memory: ten thousand of them are 40 MB.
+/// Requests and replies below this size are not charged to a connection's memory budget. Ten
+/// thousand of them take 40 MB.
 pub const UNCOUNTED_BYTES: usize = 4 * 1024;
-/// Replies may take this many times the memory at which a connection can start no more calls, so that running calls can end.
+/// The memory limit for replies as a multiple of the limit for requests, so that running calls can
+/// finish when no new ones may start.
 pub const RESPONSE_LIMIT_FACTOR: u64 = 2;
-/// Requests without credentials (health, enrolment) that one connection may have at once: a prober has one, a proxy that watches the health
-/// for many has some.
+/// The maximum number of concurrent unauthenticated requests (health checks and enrolment) per
+/// connection. A probe needs one, and a proxy that multiplexes health checks needs several.
 pub const UNAUTHENTICATED_REQUESTS: u32 = 100;
-/// Wrong credentials before a connection's further ones are only checked now and then, unless some were accepted: each check may cost a
-/// signature. A user with a mistyped token does not reach it.
+/// The number of authentication failures after which a connection without any success is throttled,
+/// because each attempt may cost a signature verification. A mistyped token stays below it.
 pub const BAD_CREDENTIALS: u32 = 20;
-/// The pause between two such checks.
+/// The interval between authentication attempts on a throttled connection.
 pub const BAD_CREDENTIALS_PAUSE: Duration = Duration::from_secs(1);
-/// How long a client may read nothing while data waits for it: longer than any pause of a network. Heartbeats find lost devices and peers long
-/// before.
+/// How long a client may stop reading while data is waiting for it. It exceeds any transient
+/// network stall; heartbeats detect lost devices and peers much sooner.
 pub const STALL_TIMEOUT: Duration = Duration::from_secs(60);
-/// How long a closed connection waits for its client to close it, too: a few round trips.
+/// How long a connection that was shut down waits for the client to close its side: a few round
+/// trips.
 pub const LINGERING: Duration = Duration::from_secs(2);
-/// The longest header of the PROXY protocol: addresses, and a proxy's notes about the TLS connection that it ended, certificate included.
+/// The maximum size of a PROXY header: the addresses, plus details of a TLS connection that the
+/// proxy terminated, including its certificate.
 pub const PROXY_HEADER_BYTES: usize = 4 * 1024;
-/// The least time between two log lines about bad headers of trusted proxies.
+/// The minimum interval between log lines about invalid headers from trusted proxies.
 pub const PROXY_ERRORS_PAUSE: Duration = Duration::from_secs(10);
-/// Refusals per second in the audit log: a port scan must not fill the disk.
+/// The rate limit for refusals in the audit log, so that a port scan cannot fill the disk.
 pub const LOGGED_REFUSALS_PER_SECOND: u32 = 20;
-/// The least time between two log lines about the limit on open files.
+/// The minimum interval between log lines about the file descriptor limit.
 pub const OPEN_FILES_PAUSE: Duration = Duration::from_secs(10);
-/// The least time between two log lines about refused certificates of other nodes.
+/// The minimum interval between log lines about rejected certificates of other nodes.
 pub const CERTIFICATE_REFUSALS_PAUSE: Duration = Duration::from_secs(10);
-/// The most names that are read from a certificate. A node's certificate has a handful.
+/// The maximum number of subject alternative names read from a certificate. A node's has only a
+/// few.
 pub const CERTIFICATE_NAMES: usize = 64;

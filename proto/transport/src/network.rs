@@ -1,4 +1,4 @@
-//! A network that can be lost, for programs that play devices: phones in the field lose theirs.
+//! Simulated network outages, for programs that emulate devices such as phones.
 
 use std::{
     fmt,
@@ -10,41 +10,44 @@ use std::{
 
 use tokio::sync::watch;
 
-/// The network of an [`Access`](crate::Access) whose connections break together. Cheap to clone.
+/// A switch that breaks all connections of an [`Access`](crate::Access) together. Clones share
+/// their state.
 #[derive(Debug, Clone)]
 pub struct Network {
     is_lost: watch::Sender<bool>,
 }
 
-/// Tells one connection that its network was lost.
+/// Notifies one connection of an outage.
 pub(crate) struct NetworkLoss {
-    /// `None`: it was.
+    /// Completes on an outage, and is `None` afterwards.
     lost: Option<Pin<Box<dyn Future<Output = ()> + Send>>>,
 }
 
 impl Network {
-    /// Breaks all connections. No farewell is sent, but their other ends see them close. None is opened until [`Self::restore`].
+    /// Breaks all connections without a protocol-level goodbye, although peers see the sockets
+    /// close. New connections fail until [`Self::restore`] is called.
     pub fn lose(&self) {
         self.is_lost.send_replace(true);
     }
 
-    /// Lets connections be opened again.
+    /// Allows new connections again.
     pub fn restore(&self) {
-        // Without a loss there is no change, so that open connections stay.
+        // Notify only if there was an outage, because any notification breaks open connections.
         self.is_lost.send_if_modified(std::mem::take);
     }
 
-    /// For a connection that is about to be opened.
+    /// Subscribes a new connection to outages.
     ///
     /// # Errors
-    /// The network is lost now.
+    ///
+    /// Fails during an outage.
     pub(crate) fn loss(&self) -> io::Result<NetworkLoss> {
         let mut is_lost = self.is_lost.subscribe();
         if *is_lost.borrow_and_update() {
             return Err(io::Error::new(io::ErrorKind::NetworkUnreachable, "the network is lost"));
         }
         let lost = async move {
-            // Any change begins with a loss. Without its owner the network stays as it is.
+            // The first change is always an outage. If the sender is dropped, the network stays up.
             if is_lost.changed().await.is_err() {
                 pending::<()>().await;
             }
@@ -60,10 +63,11 @@ impl Default for Network {
 }
 
 impl NetworkLoss {
-    /// Wakes the task when the network is lost.
+    /// Registers the task to be woken on an outage.
     ///
     /// # Errors
-    /// It was.
+    ///
+    /// Returns `ConnectionReset` once an outage has occurred.
     pub(crate) fn check(&mut self, cx: &mut Context<'_>) -> io::Result<()> {
         if let Some(lost) = &mut self.lost {
             match lost.as_mut().poll(cx) {

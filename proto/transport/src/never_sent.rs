@@ -1,12 +1,16 @@
-//! Finds out that a request never reached the server although there was a connection: then it may be sent again, whatever it does.
+//! Recognizes errors that prove that the server never processed a request, so that it is safe to
+//! retry even if it is not idempotent.
 
 use std::error::Error;
 
-/// True if a failed request was certainly not processed by the server: it waited for a connection that ended first, or the server said so
-/// (a GOAWAY below its stream, or `REFUSED_STREAM`; RFC 9113, sections 6.8 and 8.7).
+/// Returns true if the server certainly did not process the failed request.
 ///
-/// A server closes a connection gracefully by GOAWAY. hyper's client then drops the requests in its queue, and those of which only the headers
-/// were written; grpc-go and grpcio send these again over another connection by themselves.
+/// This is the case if the connection closed while the request was still queued, if the server sent
+/// a GOAWAY with a lower last stream id, or if it reset the stream with `REFUSED_STREAM` (RFC 9113,
+/// sections 6.8 and 8.7).
+///
+/// When a server shuts a connection down gracefully with GOAWAY, hyper's client fails the requests
+/// that are queued or have sent only their headers. grpc-go and grpcio retry them transparently.
 pub fn was_never_sent(error: &(dyn Error + 'static)) -> bool {
     let mut next = Some(error);
     while let Some(error) = next {

@@ -1,6 +1,8 @@
-//! Restricts the peer listener to nodes: their certificates are valid for servers and clients.
+//! Restricts the peer listener to nodes, whose certificates are valid for both server and client
+//! authentication.
 //!
-//! Certificates of devices and callers are valid for clients only, so they are refused here even if one authority issued both.
+//! Device and caller certificates are valid only for client authentication, so they are rejected
+//! even if the same CA issued them.
 
 use std::sync::Arc;
 
@@ -13,7 +15,7 @@ use rustls_pki_types::{CertificateDer, UnixTime};
 
 use crate::PeerCertificate;
 
-/// Verifies as rustls does, and then requires that the certificate is valid for servers, too.
+/// Wraps a client certificate verifier, and also requires the `serverAuth` extended key usage.
 #[derive(Debug)]
 pub(crate) struct NodesOnly(pub(crate) Arc<dyn ClientCertVerifier>);
 

@@ -1,4 +1,4 @@
-//! Trusts one certificate from a file, whatever its name and authority: for the node on this machine.
+//! Certificate pinning, for connecting to the node on the same machine.
 
 use std::sync::Arc;
 
@@ -9,7 +9,8 @@ use rustls::{
 };
 use rustls_pki_types::{CertificateDer, ServerName, UnixTime};
 
-/// Trusts a server that shows this certificate and proves that it has the key.
+/// Accepts only a server that presents `certificate` and proves possession of its key. Names and
+/// issuers are not checked.
 #[derive(Debug)]
 pub(crate) struct PinnedCertificate {
     pub(crate) certificate: CertificateDer<'static>,

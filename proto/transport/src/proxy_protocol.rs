@@ -1,5 +1,5 @@
-//! Reads the client's address from the header that trusted proxies send (PROXY protocol, version 2). Other fields of the header are
-//! ignored.
+//! Reads the client's address from the PROXY protocol v2 header that trusted proxies send. The
+//! header's other fields are ignored.
 //!
 //! See <https://www.haproxy.org/download/3.2/doc/proxy-protocol.txt>.
 
@@ -18,32 +18,34 @@ use tokio::io::{AsyncRead, AsyncReadExt};
 
 use crate::limits;
 
-/// The fixed part: the signature, version and command, family and protocol, and the length.
+/// The size of the fixed part: signature, version and command, family and protocol, and length.
 const FIXED_BYTES: usize = 16;
-/// The first bytes of version 1.
+/// The signature of version 1.
 const VERSION_1: &[u8] = b"PROXY ";
 
-/// The proxies in front of a listener: their connections must begin with a header, and no others may, because anybody could claim an
-/// address. Cheap to clone.
+/// The networks of the proxies in front of a listener.
+///
+/// Connections from these networks must start with a PROXY header. No other connection may, because
+/// any client could then spoof its address.
 #[derive(Debug, Clone)]
 pub struct TrustedProxies {
     networks: Arc<[IpNet]>,
-    /// When a bad header was logged last.
+    /// When an invalid header was last logged.
     logged: Arc<Mutex<Option<Instant>>>,
 }
 
 impl TrustedProxies {
-    /// The proxies of these networks; `None` if there are no networks.
+    /// Returns `None` if `networks` is empty.
     pub fn of(networks: &[IpNet]) -> Option<Self> {
         (!networks.is_empty()).then(|| Self { networks: networks.into(), logged: Arc::default() })
     }
 
-    /// True if this address is a trusted proxy's.
     pub(crate) fn contains(&self, address: IpAddr) -> bool {
         self.networks.iter().any(|network| network.contains(&address.to_canonical()))
     }
 
-    /// Logs a bad header; at most now and then, because every connection of a proxy may have one.
+    /// Logs an invalid header. Rate-limited, because a misconfigured proxy fails on every
+    /// connection.
     pub(crate) fn log(&self, listener: &'static str, proxy: Option<SocketAddr>, error: &BadHeader) {
         let now = Instant::now();
         let mut logged = self.logged.lock();
@@ -54,38 +56,35 @@ impl TrustedProxies {
     }
 }
 
-/// Why a proxy's connection is closed.
+/// An invalid or missing PROXY header.
 #[derive(Debug, Error)]
 pub enum BadHeader {
-    /// The header has version 1.
     #[error("the proxy speaks version 1 of the PROXY protocol: set it to version 2")]
     Version1,
-    /// There is no header.
     #[error(
         "the proxy does not speak the PROXY protocol: let it send version 2, or remove its address from the trusted proxies"
     )]
     Missing,
-    /// The header is too long.
+    /// The header exceeds `PROXY_HEADER_BYTES`. The value is its length.
     #[error("the header has {0} bytes, more than {most}", most = limits::PROXY_HEADER_BYTES)]
     TooLong(usize),
-    /// The header is malformed.
     #[error("the header is malformed: {0}")]
     Malformed(#[from] ParseError),
-    /// The header describes a datagram or a local socket.
+    /// The header describes a datagram or Unix socket.
     #[error("the header does not describe a TCP connection")]
     Foreign,
-    /// The connection ended within the header.
     #[error("the connection ended within the header: {0}")]
     Broken(#[from] io::Error),
-    /// The header did not arrive in time.
     #[error("the header did not arrive in time")]
     Late,
 }
 
-/// Reads the header and not a byte more, and returns the client's address. `None` for the proxy's own connections, such as health checks.
+/// Reads exactly the header and returns the client's address, or `None` for the proxy's own
+/// connections, such as health checks.
 ///
 /// # Errors
-/// The header is missing or wrong, or the stream failed.
+///
+/// Fails if the header is missing or invalid, or if reading fails.
 pub async fn origin(stream: &mut (impl AsyncRead + Unpin)) -> Result<Option<SocketAddr>, BadHeader> {
     let mut fixed = [0; FIXED_BYTES];
     let mut filled = 0;
@@ -107,7 +106,8 @@ pub async fn origin(stream: &mut (impl AsyncRead + Unpin)) -> Result<Option<Sock
     read(&header)
 }
 
-/// Checks the first bytes, so that a client of another protocol gets an error at once.
+/// Checks the bytes received so far against the signature, so that other protocols fail
+/// immediately.
 fn is_begun(bytes: &[u8]) -> Result<(), BadHeader> {
     let common = |of: &[u8]| of.iter().zip(bytes).all(|(expected, byte)| expected == byte);
     if common(PROTOCOL_PREFIX) {
@@ -115,7 +115,7 @@ fn is_begun(bytes: &[u8]) -> Result<(), BadHeader> {
     } else if bytes.len() >= VERSION_1.len() && common(VERSION_1) {
         Err(BadHeader::Version1)
     } else if common(VERSION_1) {
-        // Not enough to tell which.
+        // Too short to tell yet.
         Ok(())
     } else {
         Err(BadHeader::Missing)
@@ -242,7 +242,7 @@ mod tests {
             bytes[at] = byte;
             bytes.extend(rest);
             let mut left = &bytes[..];
-            // Whatever it says.
+            // Any result is fine, as long as parsing does not panic.
             let _ = futures::executor::block_on(origin(&mut left));
         }
     }

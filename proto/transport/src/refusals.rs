@@ -1,5 +1,5 @@
-//! Limits the refusals in the audit log, so that a port scan cannot fill the disk. Those that are left out are counted, and the next line
-//! has their number.
+//! Rate-limits refusals in the audit log, so that a port scan cannot fill the disk. The next logged
+//! refusal reports how many were suppressed.
 
 use std::{
     sync::LazyLock,
@@ -10,10 +10,10 @@ use parking_lot::Mutex;
 
 use crate::limits::LOGGED_REFUSALS_PER_SECOND;
 
-/// One limit for the whole process, which has one log.
+/// The limit is process-wide, like the log itself.
 static REFUSALS: LazyLock<Mutex<Refusals>> = LazyLock::new(|| Mutex::new(Refusals::since(Instant::now())));
 
-/// The refusals of the current second.
+/// The counters for the current one-second window.
 #[derive(Debug)]
 struct Refusals {
     since: Instant,
@@ -21,7 +21,8 @@ struct Refusals {
     left_out: u64,
 }
 
-/// Returns how many refusals were left out of the log before this one, or `None` if this one has to be left out, too.
+/// Returns the number of refusals suppressed since the last logged one, or `None` if this refusal
+/// must be suppressed too.
 pub fn next_refusal() -> Option<u64> {
     REFUSALS.lock().next(Instant::now())
 }

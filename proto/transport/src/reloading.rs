@@ -1,4 +1,7 @@
-//! A value that is reloaded when its files change. If the new files are invalid, the old value stays.
+//! A value that is parsed from files and can be reloaded when they change.
+//!
+//! Changes are detected by hashing the contents. If the new contents are invalid, the previous
+//! value stays in use.
 
 use std::{
     io,
@@ -12,44 +15,44 @@ use sha2::{Digest, Sha256};
 
 use crate::{limits, text::read_file};
 
-/// Files, and how a value is parsed from them.
+/// A set of files and the parser for their contents.
 pub trait ReloadSource: Send + Sync + 'static {
-    /// The parsed value.
     type Value: Send + Sync + 'static;
-    /// Why the files are invalid.
     type Error;
 
-    /// The files, in the order in which [`Self::parse`] takes their contents.
+    /// Returns the paths, in the order in which [`Self::parse`] expects their contents.
     fn files(&self) -> Vec<PathBuf>;
 
     /// Parses the contents of the files.
     ///
     /// # Errors
-    /// The contents are invalid.
+    ///
+    /// Fails if the contents are invalid.
     fn parse(&self, contents: &[Vec<u8>]) -> Result<Self::Value, Self::Error>;
 
-    /// Checks a new value before it replaces one that works.
+    /// Applies additional checks before a reloaded value replaces a working one.
     ///
     /// # Errors
-    /// Why the old value should stay.
+    ///
+    /// Fails if the current value should be kept.
     fn check_change(&self, _new: &Self::Value) -> Result<(), Self::Error> {
         Ok(())
     }
 
-    /// The error for a file that cannot be read.
+    /// Creates the error for an unreadable file.
     fn unreadable(path: PathBuf, cause: io::Error) -> Self::Error;
 }
 
-/// The result of looking at the files again.
+/// The result of [`Reloading::refresh`].
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub enum Reloaded {
-    /// The files have not changed since the last look, valid or not.
+    /// The files have not changed since the last check, whether they are valid or not.
     Unchanged,
-    /// The files have changed, and the new value is in force.
+    /// The new value is in use.
     Changed,
 }
 
-/// A value and the files that it comes from.
+/// The current value of a [`ReloadSource`].
 #[derive(Debug)]
 pub struct Reloading<S: ReloadSource> {
     source: S,
@@ -57,19 +60,21 @@ pub struct Reloading<S: ReloadSource> {
     last_read: Mutex<LastRead>,
 }
 
-/// The contents at the last look.
+/// The state of the files at the last check.
 #[derive(Debug)]
 struct LastRead {
     digest: [u8; 32],
-    /// An error is reported once, but the contents are parsed again: a certificate may become valid later.
+    /// Invalid contents are reported once but parsed on every check, because a certificate may
+    /// become valid later.
     are_invalid: bool,
 }
 
 impl<S: ReloadSource> Reloading<S> {
-    /// Loads the value.
+    /// Loads the initial value.
     ///
     /// # Errors
-    /// A file cannot be read or is invalid.
+    ///
+    /// Fails if a file is unreadable or invalid.
     pub fn load(source: S) -> Result<Self, S::Error> {
         let contents = read_all::<S>(&source)?;
         let current = ArcSwap::from_pointee(source.parse(&contents)?);
@@ -77,20 +82,20 @@ impl<S: ReloadSource> Reloading<S> {
         Ok(Self { source, current, last_read })
     }
 
-    /// The value in force.
     pub fn current(&self) -> Arc<S::Value> {
         self.current.load_full()
     }
 
-    /// The files.
     pub fn source(&self) -> &S {
         &self.source
     }
 
-    /// Reads the files, and replaces the value if they have changed. Blocks on the disk: call it from a blocking thread.
+    /// Reads the files and replaces the value if they have changed. This performs blocking I/O.
     ///
     /// # Errors
-    /// The files cannot be read or are invalid; the old value stays. The same invalid contents are reported once.
+    ///
+    /// Fails, keeping the previous value, if the files are unreadable or invalid. The same invalid
+    /// contents are reported only once.
     pub fn refresh(&self) -> Result<Reloaded, S::Error> {
         let contents = read_all::<S>(&self.source)?;
         let mut last_read = self.last_read.lock();
@@ -118,7 +123,7 @@ fn read_all<S: ReloadSource>(source: &S) -> Result<Vec<Vec<u8>>, S::Error> {
     source.files().into_iter().map(read).collect()
 }
 
-/// Reads a file; text is converted to UTF-8 if it has a byte-order mark.
+/// Reads a file of up to `FILE_BYTES`, converting it to UTF-8 if it has a byte-order mark.
 pub(crate) fn read(path: &Path) -> io::Result<Vec<u8>> {
     read_file(path, limits::FILE_BYTES)
 }

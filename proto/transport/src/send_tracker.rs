@@ -1,4 +1,7 @@
-//! Tracks whether any part of a request's message was sent. Without its message no call is executed, however the connection ends.
+//! Tracks whether a request's body has started to be sent.
+//!
+//! A node cannot execute a call without its body, so a request that is abandoned before then is
+//! safe to retry. Sending and abandoning race on one atomic, and exactly one of them wins.
 
 use std::{
     pin::Pin,
@@ -18,25 +21,26 @@ const WAITING: u8 = 0;
 const BEGUN: u8 = 1;
 const GIVEN_UP: u8 = 2;
 
-/// Tracks one request through an [`AuthorizedChannel`](crate::AuthorizedChannel): put a clone into the request's extensions.
+/// Tracks one request on an [`AuthorizedChannel`](crate::AuthorizedChannel). To use it, insert a
+/// clone into the request's extensions.
 #[derive(Debug, Clone, Default)]
 pub struct SendTracker(Arc<AtomicU8>);
 
 impl SendTracker {
-    /// Gives the request up if no part of its message was sent; none is sent from then on. Returns true if so: then no node has executed the
-    /// call, and another one may get it.
+    /// Abandons the request unless sending has begun. If this returns true, no part of the body was
+    /// or will be sent, so the call can be retried on another node.
     #[must_use]
     pub fn give_up(&self) -> bool {
         self.0.compare_exchange(WAITING, GIVEN_UP, SeqCst, SeqCst).unwrap_or_else(|state| state) != BEGUN
     }
 
-    /// The request can no longer be given up: a part of its message is sent, or its node has answered. Returns false if it was given up
-    /// before.
+    /// Marks the request as sent, because part of its body is being written or the node has
+    /// responded. Returns false if it was already abandoned.
     pub fn begin(&self) -> bool {
         self.0.compare_exchange(WAITING, BEGUN, SeqCst, SeqCst).unwrap_or_else(|state| state) != GIVEN_UP
     }
 
-    /// Tracks the request if its extensions have a tracker.
+    /// Wraps the request's body if its extensions contain a tracker.
     pub(crate) fn track(mut request: Request<Body>) -> Request<Body> {
         match request.extensions_mut().remove::<Self>() {
             Some(tracker) => request.map(|body| Body::new(TrackedBody { body, tracker })),
@@ -45,7 +49,7 @@ impl SendTracker {
     }
 }
 
-/// A message that notes when its first part is sent.
+/// A body that updates its tracker when it is first polled.
 struct TrackedBody {
     body: Body,
     tracker: SendTracker,

@@ -1,4 +1,4 @@
-//! The certificates of a listener: its own, and the authorities of its clients.
+//! TLS configuration for listeners: the server certificate and the CAs for client certificates.
 
 use std::{
     io,
@@ -20,18 +20,19 @@ use crate::{
     nodes_only::NodesOnly,
 };
 
-/// The client certificates that a listener accepts.
+/// A listener's policy for client certificates.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub enum Clients {
-    /// Clients are not asked for one.
+    /// No client certificate is requested.
     NotAsked,
-    /// Clients may show one of this authority; others are refused.
+    /// A client certificate is optional, but must be issued by a CA in this file if presented.
     Optional(PathBuf),
-    /// Only nodes are accepted: with a certificate of this authority that is valid for servers and clients.
+    /// A node certificate is required: issued by a CA in this file, and valid for both server and
+    /// client authentication.
     Nodes(PathBuf),
 }
 
-/// The protocols of a listener.
+/// The HTTP versions that a listener offers through ALPN.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub enum Protocols {
     /// HTTP/2.
@@ -40,42 +41,40 @@ pub enum Protocols {
     Web,
 }
 
-/// The files of a listener.
+/// The TLS files and options of a listener.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct ServerFiles {
-    /// Its own certificate.
+    /// The server certificate and its key.
     pub identity: IdentityFiles,
-    /// The client certificates that it accepts.
     pub clients: Clients,
-    /// Its protocols.
     pub protocols: Protocols,
 }
 
-/// The certificates of a listener, reloaded when they change. A change applies to new connections; open ones stay.
+/// A reloadable server TLS configuration. Changes apply only to new connections.
 pub type ServerTls = Reloading<ServerFiles>;
 
 /// The parsed [`ServerFiles`].
 #[derive(Debug)]
 pub struct ServerSide {
     pub(crate) config: Arc<ServerConfig>,
-    /// Its own certificate.
+    /// The server certificate.
     pub certificate: PeerCertificate,
-    /// Verifies client certificates; `None`: clients are not asked for one.
+    /// The client certificate verifier, or `None` if no certificate is requested.
     clients: Option<Arc<dyn ClientCertVerifier>>,
-    /// SHA-256 of the authorities of client certificates.
+    /// The SHA-256 of the client CA file.
     authorities: [u8; 32],
-    /// When the last of them expires, if there are any.
+    /// The latest expiry among the client CAs, if there are any.
     authorities_end: Option<SystemTime>,
 }
 
 impl ServerSide {
-    /// When nobody can connect any more unless a file is replaced: the expiry of the own certificate or of the last client authority, whichever
-    /// is first.
+    /// Returns when handshakes will start to fail unless a file is replaced: the expiry of the
+    /// server certificate or of the last client CA, whichever comes first.
     pub fn expires(&self) -> SystemTime {
         self.authorities_end.map_or(self.certificate.not_after, |end| end.min(self.certificate.not_after))
     }
 
-    /// True if a client with this certificate would be accepted now.
+    /// Returns true if this configuration would accept the client certificate at the current time.
     pub fn vouches_for(&self, certificate: &PeerCertificate) -> bool {
         let verify = |clients: &Arc<dyn ClientCertVerifier>| {
             clients.verify_client_cert(certificate.der(), &certificate.between, UnixTime::now())
@@ -83,7 +82,7 @@ impl ServerSide {
         self.clients.as_ref().is_some_and(|clients| verify(clients).is_ok())
     }
 
-    /// True if both trust the same client authorities.
+    /// Returns true if both configurations have the same client CA file contents.
     pub fn trusts_as(&self, other: &Self) -> bool {
         self.authorities == other.authorities
     }
@@ -132,7 +131,7 @@ impl ReloadSource for ServerFiles {
 }
 
 impl ServerFiles {
-    /// `None`: clients are not asked for a certificate.
+    /// Builds the client certificate verifier, or returns `None` if no certificate is requested.
     fn verifier(&self, ca: &[u8]) -> Result<Option<Arc<dyn ClientCertVerifier>>, TlsError> {
         let (path, is_optional) = match &self.clients {
             Clients::NotAsked => return Ok(None),

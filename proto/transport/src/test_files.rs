@@ -1,4 +1,4 @@
-//! Certificates for tests, in a folder of their own.
+//! Generates certificates for tests.
 
 use std::{
     fs,
@@ -14,7 +14,7 @@ use crate::{Clients, IdentityFiles, Protocols, ServerFiles, ServerTls, TlsError}
 
 const DAY: Duration = Duration::from_secs(86_400);
 
-/// A folder with certificates.
+/// A temporary directory for certificates and keys.
 pub(crate) struct TestFiles(TempDir);
 
 impl TestFiles {
@@ -32,7 +32,8 @@ impl TestFiles {
         path
     }
 
-    /// A self-signed certificate for 127.0.0.1, valid between these days from now, and its key.
+    /// Writes a self-signed certificate for 127.0.0.1 and its key. `from` and `until` give the
+    /// validity period in days from now.
     pub(crate) fn identity(&self, name: &str, from: i32, until: i32) -> IdentityFiles {
         let key = KeyPair::generate().unwrap();
         let mut params = CertificateParams::new(vec!["127.0.0.1".to_owned()]).unwrap();
@@ -48,7 +49,7 @@ impl TestFiles {
     }
 }
 
-/// The certificates of a listener with this identity.
+/// Loads a listener's TLS configuration for `identity`.
 pub(crate) fn server(identity: IdentityFiles) -> Result<Arc<ServerTls>, TlsError> {
     let files = ServerFiles { identity, clients: Clients::NotAsked, protocols: Protocols::Grpc };
     ServerTls::load(files).map(Arc::new)

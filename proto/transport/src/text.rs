@@ -1,4 +1,4 @@
-//! Reads text files as editors and shells save them.
+//! Reads text files, tolerating the byte-order marks and encodings that editors and shells produce.
 
 use std::{
     fs::File,
@@ -8,13 +8,13 @@ use std::{
 
 use crate::limits;
 
-/// Converts the contents of a file to UTF-8 without a byte-order mark. UTF-16, as PowerShell writes it, is recognised by its mark; everything
-/// else is returned unchanged.
+/// Strips a UTF-8 byte-order mark, and converts UTF-16 with a byte-order mark (as PowerShell writes
+/// it) to UTF-8. Anything else is returned unchanged.
 #[must_use]
 pub fn as_utf8(contents: Vec<u8>) -> Vec<u8> {
     let utf16 = |rest: &[u8], unit: fn([u8; 2]) -> u16| {
         let units: Vec<u16> = rest.chunks_exact(2).map(|pair| unit([pair[0], pair[1]])).collect();
-        // Shells append a one-byte line feed to a file, whatever its encoding.
+        // Shells append a one-byte newline regardless of the file's encoding.
         let is_complete = matches!(rest.chunks_exact(2).remainder(), [] | [b'\n']);
         String::from_utf16(&units).ok().filter(|_| is_complete).map(String::into_bytes)
     };
@@ -27,10 +27,11 @@ pub fn as_utf8(contents: Vec<u8>) -> Vec<u8> {
     converted.unwrap_or(contents)
 }
 
-/// Reads a file of at most `max_bytes`, and converts it with [`as_utf8`].
+/// Reads a file of at most `max_bytes` and converts it with [`as_utf8`].
 ///
 /// # Errors
-/// The file cannot be read or is too large.
+///
+/// Fails if the file is unreadable or too large.
 pub fn read_file(path: &Path, max_bytes: u64) -> io::Result<Vec<u8>> {
     let mut contents = Vec::new();
     File::open(path)?.take(max_bytes + 1).read_to_end(&mut contents)?;
@@ -43,7 +44,8 @@ pub fn read_file(path: &Path, max_bytes: u64) -> io::Result<Vec<u8>> {
 /// Reads a text file of at most 1 MiB.
 ///
 /// # Errors
-/// The file cannot be read, is too large, or is not text.
+///
+/// Fails if the file is unreadable, too large, or not valid UTF-8 or UTF-16.
 pub fn read_text(path: &Path) -> io::Result<String> {
     read_text_up_to(path, limits::FILE_BYTES)
 }
@@ -51,16 +53,19 @@ pub fn read_text(path: &Path) -> io::Result<String> {
 /// Reads a text file of at most `max_bytes`.
 ///
 /// # Errors
-/// The file cannot be read, is too large, or is not text.
+///
+/// Fails if the file is unreadable, too large, or not valid UTF-8 or UTF-16.
 pub fn read_text_up_to(path: &Path, max_bytes: u64) -> io::Result<String> {
     let text = String::from_utf8(read_file(path, max_bytes)?);
     text.map_err(|_| io::Error::new(io::ErrorKind::InvalidData, "it is not text in UTF-8 or UTF-16"))
 }
 
-/// Finds the token in a file that holds nothing else; quotes and `Bearer`, as copied from a header, are removed.
+/// Extracts the token from a token file, stripping any quotes and `Authorization: Bearer` prefix
+/// that were copied along with it.
 ///
 /// # Errors
-/// The problem. It never quotes the token.
+///
+/// Returns a description of the problem, which never includes the token.
 pub fn token_in(text: &[u8]) -> Result<&str, &'static str> {
     let text = std::str::from_utf8(text).map_err(|_| "it is not text in UTF-8 or UTF-16")?;
     let mut token = text.trim();
@@ -100,7 +105,7 @@ mod tests {
             assert_eq!(as_utf8(saved), "é1".as_bytes());
         }
         assert_eq!(as_utf8(vec![0x30, 0x82]), [0x30, 0x82]);
-        // A lone surrogate, and a truncated file: neither may become other text.
+        // A lone surrogate and a truncated file must not be converted to different text.
         for damaged in [&[0xff, 0xfe, 0x3d, 0xd8][..], &[0xff, 0xfe, b'a', 0, b'b']] {
             assert!(String::from_utf8(as_utf8(damaged.to_vec())).is_err());
         }

@@ -1,4 +1,4 @@
-//! A token from a file that is read again when it changes.
+//! A bearer token that is reloaded when its file changes.
 
 use std::{
     io,
@@ -14,16 +14,15 @@ use http::HeaderValue;
 
 use crate::{ReloadSource, Reloaded, Reloading, TlsError, limits, text::token_in};
 
-/// A file that holds only a token.
+/// The path of a file that contains only a token.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub(crate) struct TokenFile(PathBuf);
 
-/// The current token.
 #[derive(Debug)]
 pub(crate) struct Token {
     file: Reloading<TokenFile>,
     since: Instant,
-    /// When the file was read last, in milliseconds since then.
+    /// When the file was last checked, in milliseconds after `since`.
     last_read_ms: AtomicU64,
 }
 
@@ -36,7 +35,8 @@ impl Token {
         })
     }
 
-    /// The `authorization` header. Now and then this also starts to read the file again in the background.
+    /// Returns the cached `authorization` header, and starts a background reload at most once per
+    /// `CLIENT_REREAD`.
     pub(crate) fn header(self: &Arc<Self>) -> HeaderValue {
         let now_ms = u64::try_from(self.since.elapsed().as_millis()).unwrap_or(u64::MAX);
         let last_read_ms = self.last_read_ms.load(Ordering::Relaxed);
@@ -53,7 +53,8 @@ impl Token {
         HeaderValue::clone(&self.file.current())
     }
 
-    /// The `authorization` header after reading the file again: for long streams, such as a device's.
+    /// Reloads the file before returning the `authorization` header. Intended for long-lived
+    /// streams, such as a device's.
     pub(crate) async fn fresh_header(self: &Arc<Self>) -> HeaderValue {
         let token = Arc::clone(self);
         let _ = tokio::task::spawn_blocking(move || token.refresh()).await;

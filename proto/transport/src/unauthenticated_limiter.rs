@@ -1,5 +1,8 @@
-//! Limits what a connection may cost before it has shown valid credentials: requests that need none (health, enrolment), against floods of
-//! them, and wrong credentials, against guessing and against the cost of checking signatures.
+//! Limits the work that a connection can cause without valid credentials.
+//!
+//! It caps the concurrent requests that need no credentials (health checks and enrolment), and
+//! throttles authentication after repeated failures, which slows down guessing and bounds the cost
+//! of verifying signatures.
 
 use std::{
     sync::{
@@ -14,14 +17,15 @@ use crate::limits::{BAD_CREDENTIALS, BAD_CREDENTIALS_PAUSE, UNAUTHENTICATED_REQU
 /// The counters of one connection.
 #[derive(Debug)]
 pub(crate) struct UnauthenticatedLimiter {
-    /// Requests without credentials that are in progress.
+    /// The number of unauthenticated requests in progress.
     requests: AtomicU32,
-    /// Credentials that were wrong.
+    /// The number of failed authentication attempts.
     wrong: AtomicU32,
-    /// True once credentials were accepted: a proxy's connection carries many callers, and one that guesses must not lock out the others.
+    /// True once any attempt has succeeded, which disables throttling. A proxy's connection carries
+    /// many callers, and one that guesses must not lock out the others.
     is_proven: AtomicBool,
     since: Instant,
-    /// When the next credentials may be checked, in milliseconds since then.
+    /// When the next throttled attempt is allowed, in milliseconds after `since`.
     next_ms: AtomicU64,
 }
 
@@ -37,7 +41,7 @@ impl UnauthenticatedLimiter {
         }
     }
 
-    /// Counts a request until the returned value is dropped; `None` if there are too many.
+    /// Counts a request until the returned guard is dropped. Returns `None` if there are too many.
     pub(crate) fn admit(self: &Arc<Self>) -> Option<UnauthenticatedRequest> {
         if self.requests.fetch_add(1, Relaxed) < UNAUTHENTICATED_REQUESTS {
             return Some(UnauthenticatedRequest(Some(Arc::clone(self))));
@@ -46,7 +50,7 @@ impl UnauthenticatedLimiter {
         None
     }
 
-    /// Notes that credentials were checked, and whether they were accepted.
+    /// Records the result of an authentication attempt.
     pub(crate) fn checked(&self, accepted: bool) {
         if !accepted {
             self.wrong.fetch_add(1, Relaxed);
@@ -55,7 +59,8 @@ impl UnauthenticatedLimiter {
         }
     }
 
-    /// True if credentials that are not known yet may be checked now.
+    /// Returns true if new credentials may be verified now. While throttled, this consumes the
+    /// current interval's attempt.
     pub(crate) fn may_check(&self) -> bool {
         if self.is_proven.load(Relaxed) || self.wrong.load(Relaxed) < BAD_CREDENTIALS {
             return true;
@@ -67,7 +72,7 @@ impl UnauthenticatedLimiter {
     }
 }
 
-/// A request without credentials; counts until it is dropped.
+/// Counts an unauthenticated request against its connection until it is dropped.
 #[derive(Debug)]
 pub struct UnauthenticatedRequest(pub(crate) Option<Arc<UnauthenticatedLimiter>>);
 

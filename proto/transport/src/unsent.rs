@@ -1,8 +1,11 @@
-//! Keeps the queue of a socket short, so that its writer decides what goes out next.
+//! Keeps a socket's send queue short, so that the application rather than the kernel's buffer
+//! determines what is sent next.
 
 use std::{io, os::fd::AsFd};
 
-/// The socket takes no more while so many bytes are not sent yet; the connections of a listener inherit that. Only Linux is told.
+/// Sets `TCP_NOTSENT_LOWAT`, so that the socket accepts no more data while `bytes` bytes are
+/// unsent. Accepted sockets inherit the option from their listener. Only supported on Linux and
+/// Android.
 #[cfg(any(target_os = "linux", target_os = "android"))]
 pub(crate) fn limit_unsent(socket: &impl AsFd, bytes: u32) {
     log(socket2::SockRef::from(socket).set_tcp_notsent_lowat(bytes));
@@ -13,7 +16,7 @@ pub(crate) fn limit_unsent(_socket: &impl AsFd, _bytes: u32) {
     log(Err(io::ErrorKind::Unsupported.into()));
 }
 
-/// Some sandboxes lack the option, and connections work without it.
+/// A failure is not fatal: some sandboxes lack the option, and connections work without it.
 fn log(result: io::Result<()>) {
     if let Err(error) = result {
         tracing::debug!(%error, "the unsent bytes of a socket cannot be limited");

@@ -18,14 +18,14 @@ use crate::{
 
 const SHORT: Duration = Duration::from_secs(2);
 
-/// Answers every request with 200.
+/// Starts an HTTP/2 server that responds to every request with 200.
 async fn serving() -> SocketAddr {
     let listener = TcpListener::bind("127.0.0.1:0").await.unwrap();
     let address = listener.local_addr().unwrap();
     tokio::spawn(async move {
         while let Ok((stream, _)) = listener.accept().await {
             tokio::spawn(async move {
-                // It fails for those who speak something else.
+                // The handshake fails for clients that use another protocol.
                 let Ok(mut connection) = h2::server::handshake(stream).await else { return };
                 while let Some(Ok((_, mut answer))) = connection.accept().await {
                     answer.send_response(http::Response::new(()), true).unwrap();
@@ -67,10 +67,10 @@ async fn connections_break_with_their_network() {
 
     network.restore();
     let mut opened = connector.open(&uri(address)).await.unwrap();
-    // Nothing was lost since.
+    // Restoring a network that was not lost leaves connections open.
     network.restore();
     assert!(opened.read_u8().await.is_ok());
-    // However short the loss.
+    // Even a brief loss breaks the connection.
     network.lose();
     network.restore();
     assert!(opened.read_u8().await.is_err());
@@ -78,7 +78,8 @@ async fn connections_break_with_their_network() {
 
 #[tokio::test]
 async fn all_addresses_of_a_name_are_tried() {
-    // The first has no room for another connection, as if its host had no power; the second takes one and says nothing.
+    // The first address has a full backlog, like a host that is down. The second accepts and never
+    // responds.
     let dark = TcpSocket::new_v4().unwrap();
     dark.bind("127.0.0.1:0".parse().unwrap()).unwrap();
     let dark = dark.listen(0).unwrap();

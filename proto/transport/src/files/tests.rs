@@ -52,7 +52,7 @@ fn the_problem_of_a_file_is_named() {
         let encrypted = files.write("encrypted", read(&good.key).replace(begin, end));
         assert!(problem(&good.certificate, &encrypted).contains("encrypted"));
     }
-    // Nothing of a key gets into a log.
+    // The error must not contain key material.
     let one_line = files.write("one-line", read(&good.key).replace('\n', "\\n"));
     assert!(!problem(&good.certificate, &one_line).contains("77, 73"));
 }
