@@ -1,4 +1,4 @@
-//! One device on one connection: the simple case of a [`Site`].
+//! [`Agent`]: a convenience wrapper for a [`Site`] with a single device.
 
 use std::{sync::Arc, time::Duration};
 
@@ -14,18 +14,21 @@ use crate::{
     stats::ConnectionStats,
 };
 
-/// One device with a connection of its own.
+/// A single device with a dedicated connection. Start one with [`Agent::builder`].
 #[derive(Debug, Clone, Copy)]
 pub struct Agent;
 
-/// Describes the device of an [`Agent`].
+/// Configures and starts an [`Agent`].
 pub struct AgentBuilder {
     site: SiteBuilder,
     device: Device,
     id: Option<String>,
 }
 
-/// The owner's end of a running agent. Dropping it stops the agent at once; [`AgentHandle::shutdown`] does it gracefully.
+/// A handle to a running agent.
+///
+/// Dropping the handle stops the agent immediately. Use [`AgentHandle::shutdown`] to let running
+/// calls finish.
 #[derive(Debug)]
 pub struct AgentHandle {
     site: SiteHandle,
@@ -34,81 +37,88 @@ pub struct AgentHandle {
 }
 
 impl Agent {
-    /// Starts with the servers: `http://HOST:PORT` of the nodes' device listeners, or `https://HOST:PORT` where they have
-    /// certificates; all of the same kind.
+    /// Creates a builder for an agent that connects to one of `servers`.
+    ///
+    /// Each server is the URL of a node's device listener: `http://HOST:PORT`, or
+    /// `https://HOST:PORT` with TLS. All must use the same scheme.
     pub fn builder<S: Into<String>>(servers: impl IntoIterator<Item = S>) -> AgentBuilder {
         AgentBuilder { site: Site::builder(servers), device: Device::new(""), id: None }
     }
 }
 
 impl AgentBuilder {
-    /// The device's id, unique in its namespace: 1 to 128 bytes.
+    /// Sets the device id, which must be 1 to 128 bytes long and unique in its namespace.
     #[must_use]
     pub fn device(mut self, id: impl Into<String>) -> Self {
         self.id = Some(id.into());
         self
     }
 
-    /// The device's namespace; `default` by default.
+    /// Sets the device's namespace. Defaults to `default`.
     #[must_use]
     pub fn namespace(mut self, namespace: impl Into<String>) -> Self {
         self.device = self.device.namespace(namespace);
         self
     }
 
-    /// Adds a group. A device has 1 to 16.
+    /// Adds the device to a group. A device must be in 1 to 16 groups.
     #[must_use]
     pub fn group(mut self, group: impl Into<String>) -> Self {
         self.device = self.device.group(group);
         self
     }
 
-    /// Adds a label. A device has at most 32.
+    /// Adds a label. A device can have up to 32 labels.
     #[must_use]
     pub fn label(mut self, key: impl Into<String>, value: impl Into<String>) -> Self {
         self.device = self.device.label(key, value);
         self
     }
 
-    /// How many calls the device takes at once: 1 to 65,536; 1 by default. More are refused as busy.
+    /// Sets the number of calls that the device handles concurrently, from 1 (the default) to
+    /// 65,536. Further calls are refused as busy.
     #[must_use]
     pub fn capacity(mut self, calls: u32) -> Self {
         self.device = self.device.capacity(calls);
         self
     }
 
-    /// Offers an action. The same name again replaces the handler. A device has at most 256.
+    /// Registers `handler` for the action `name`, replacing any previous one. A device can have up
+    /// to 256 actions. See [`Device::action`] for names with a special meaning.
     #[must_use]
     pub fn action(mut self, name: impl Into<String>, handler: impl Handler) -> Self {
         self.device = self.device.action(name, handler);
         self
     }
 
-    /// The name and version that nodes log; by default this library's.
+    /// Sets the agent name and version that nodes log. Defaults to those of this library.
     #[must_use]
     pub fn agent_name(mut self, name: impl Into<String>) -> Self {
         self.site = self.site.agent_name(name);
         self
     }
 
-    /// Tries the servers in the order in which they were given until one has been good. By default each agent draws an
-    /// order of its own, so that devices with the same list spread over all servers.
+    /// Tries the servers in the given order until the first successful attach. By default the list
+    /// is shuffled, so that devices with the same list spread over all servers.
     #[must_use]
     pub fn in_order(mut self) -> Self {
         self.site = self.site.in_order();
         self
     }
 
-    /// The authorities that are trusted, and the device's credentials. By default the system's authorities, and no credentials.
+    /// Sets the trusted CAs and the device's credentials. Defaults to the system's CAs and no
+    /// credentials.
     #[must_use]
     pub fn access(mut self, access: Access) -> Self {
         self.site = self.site.access(access);
         self
     }
 
-    /// Runs the handlers on another runtime than the connection. A handler that blocks its threads then does not
-    /// silence the connection: the node finds out by calling `rollcall.health` there, and gives the device's calls to
-    /// others meanwhile. The runtime needs tokio's timer.
+    /// Runs handlers on `runtime` instead of the connection's runtime.
+    ///
+    /// Heartbeats then continue even if a handler blocks its thread. The node detects the stall by
+    /// calling `rollcall.health`, which also runs on `runtime`, and routes calls to other devices
+    /// until it ends. The runtime must have its time driver enabled.
     #[must_use]
     pub fn handlers_on(mut self, runtime: Handle) -> Self {
         self.site = self.site.handlers_on(runtime);
@@ -120,18 +130,19 @@ impl AgentBuilder {
         self
     }
 
-    /// Starts to connect, in a task of the current tokio runtime.
+    /// Starts the agent in a task on the current tokio runtime.
     ///
-    /// # Errors
-    /// None here: an invalid device shows as [`AgentState::Stopped`] with [`StopReason::Invalid`].
+    /// An invalid configuration is reported through the handle, as [`AgentState::Stopped`] with
+    /// [`StopReason::Invalid`].
     ///
     /// # Panics
-    /// Outside of a tokio runtime.
+    /// Panics if called outside a tokio runtime.
     #[must_use = "dropping the handle stops the agent"]
     pub fn start(mut self) -> AgentHandle {
         self.device.id = self.id.unwrap_or_default().into();
         let site = self.site.device(self.device).start();
-        // A site of one device has one state and one emitter; the fallbacks only avoid a panic.
+        // The site has exactly one device, so the fallbacks are unreachable. They only avoid a
+        // panic.
         let state =
             site.first_state().unwrap_or_else(|| watch::channel(AgentState::Stopped(StopReason::Shutdown)).1);
         let emitter = site.first_emitter().unwrap_or_else(Emitter::of_nobody);
@@ -140,39 +151,39 @@ impl AgentBuilder {
 }
 
 impl AgentHandle {
-    /// The agent's state, to read or to wait on.
+    /// Returns a receiver for reading the agent's state and waiting for changes.
     #[must_use]
     pub fn state(&self) -> watch::Receiver<AgentState> {
         self.state.clone()
     }
 
-    /// The counters of the device's connection.
+    /// Returns a snapshot of the device's connection statistics.
     #[must_use]
     pub fn stats(&self) -> ConnectionStats {
         self.site.first_stats()
     }
 
-    /// Says something to the services that subscribe to this topic, as [`Emitter::emit`] does.
+    /// Publishes an event to the subscribers of `topic`. See [`Emitter::emit`].
     ///
     /// # Errors
-    /// Why the event was dropped.
+    /// Returns an [`EmitError`] if the event was dropped.
     pub fn emit(&self, topic: impl Into<String>, event: impl Into<Event>) -> Result<(), EmitError> {
         self.emitter.emit(topic, event)
     }
 
-    /// The same for other tasks, which outlive this handle or have no access to it.
+    /// Returns an [`Emitter`], which lets other tasks publish events without this handle.
     #[must_use]
     pub fn emitter(&self) -> Emitter {
         self.emitter.clone()
     }
 
-    /// Resolves when the agent is attached, or has stopped for good.
+    /// Waits until the agent is attached or has stopped permanently.
     ///
     /// # Errors
-    /// Why it has stopped.
+    /// Returns the [`StopReason`] if the agent has stopped.
     ///
     /// # Cancel safety
-    /// Safe: it only looks.
+    /// This method is cancel safe.
     pub async fn attached(&self) -> Result<(), StopReason> {
         let mut state = self.state.clone();
         let settled = |state: &AgentState| state.is_attached() || state.stopped().is_some();
@@ -182,23 +193,27 @@ impl AgentHandle {
         }
     }
 
-    /// Resolves when the agent has stopped, with the reason.
+    /// Waits until the agent has stopped and returns the reason.
     ///
     /// # Cancel safety
-    /// Safe: it only looks.
+    /// This method is cancel safe.
     pub async fn stopped(&self) -> StopReason {
         self.site.stopped().await
     }
 
-    /// Takes no more calls, lets running handlers finish for up to 10 s, detaches, ends. Returns when the agent has stopped.
+    /// Shuts the agent down gracefully and waits until it has stopped.
+    ///
+    /// The agent refuses new calls, gives running handlers up to 10 seconds to finish, and
+    /// detaches.
     ///
     /// # Cancel safety
-    /// Once polled, the stop goes on even if the future is dropped; but dropping the handle cuts the grace short.
+    /// The future owns the handle. If it is dropped, the shutdown continues, but running handlers
+    /// may not get the full grace period.
     pub async fn shutdown(self) {
         self.site.shutdown().await;
     }
 
-    /// [`AgentHandle::shutdown`] with another grace.
+    /// Like [`AgentHandle::shutdown`], with a custom grace period.
     pub async fn shutdown_within(self, grace: Duration) {
         self.site.shutdown_within(grace).await;
     }

@@ -1,4 +1,4 @@
-//! The input and the output of a handler: [`Call`], [`Reply`], [`HandlerError`].
+//! Handler input and output: [`Call`], [`Reply`] and [`HandlerError`].
 
 use std::{collections::HashMap, fmt, sync::Arc, time::Duration};
 
@@ -8,71 +8,71 @@ use tokio::time::Instant;
 
 use crate::event::{EmitError, Emitter, Event};
 
-/// A call that a handler is to answer.
+/// A call, as passed to a handler.
 #[derive(Debug, Clone)]
 #[non_exhaustive]
 pub struct Call {
-    /// The action that was asked for.
+    /// The name of the requested action.
     pub action: String,
-    /// What the caller sent. At most as long as the node allows, 16 MiB by default.
+    /// The request body. The node limits its size, to 16 MiB by default.
     pub payload: Bytes,
-    /// The payload's media type; may be empty.
+    /// The media type of the payload. May be empty.
     pub content_type: String,
-    /// From the caller.
+    /// Key-value metadata set by the caller.
     pub metadata: HashMap<String, String>,
-    /// The caller's name for the call, for logs and de-duplication.
+    /// The caller's identifier for the call, for logging and deduplication.
     pub request_id: String,
-    /// The group that was called; empty if the device was named.
+    /// The group that was called. Empty if the caller addressed the device by id.
     pub group: String,
-    /// The device's namespace.
+    /// The namespace of the device that received the call.
     pub namespace: Arc<str>,
-    /// The device's id.
+    /// The id of the device that received the call.
     pub device_id: Arc<str>,
-    /// The epoch of the session that the call came by.
+    /// The epoch of the session on which the call arrived.
     pub epoch: u64,
-    /// True if the caller may repeat the call under the same `request_id`.
+    /// Whether the caller may retry the call with the same `request_id`.
     pub idempotent: bool,
-    /// When the caller stops waiting. The handler is dropped then.
+    /// The time at which the caller stops waiting. The handler's future is then dropped.
     pub deadline: Option<Instant>,
     pub(crate) emitter: Emitter,
 }
 
 impl Call {
-    /// How long the caller still waits; `None` if for ever.
+    /// Returns the time left until the deadline, or `None` if the call has no deadline.
     #[must_use]
     pub fn remaining(&self) -> Option<Duration> {
         self.deadline.map(|deadline| deadline.saturating_duration_since(Instant::now()))
     }
 
-    /// Says something to the services that subscribe to this topic, as [`Emitter::emit`] does.
+    /// Publishes an event to the subscribers of `topic`. See [`Emitter::emit`].
     ///
     /// # Errors
-    /// Why the event was dropped.
+    /// Returns an [`EmitError`] if the event was dropped.
     pub fn emit(&self, topic: impl Into<String>, event: impl Into<Event>) -> Result<(), EmitError> {
         self.emitter.emit(topic, event)
     }
 }
 
-/// A handler's answer.
+/// A handler's reply to a call. Any type that converts into [`Bytes`] also converts into a reply.
 #[derive(Debug, Clone, Default, PartialEq, Eq)]
 pub struct Reply {
-    /// What the caller gets.
+    /// The response body.
     pub payload: Bytes,
-    /// The payload's media type; may be empty.
+    /// The media type of the payload. May be empty.
     pub content_type: String,
-    /// To the caller.
+    /// Key-value metadata returned to the caller.
     pub metadata: HashMap<String, String>,
 }
 
 impl Reply {
-    /// The same reply with a media type.
+    /// Sets the media type of the payload.
     #[must_use]
     pub fn content_type(mut self, content_type: impl Into<String>) -> Self {
         self.content_type = content_type.into();
         self
     }
 
-    /// The same reply with one more entry of metadata.
+    /// Adds a metadata entry.
     #[must_use]
     pub fn metadata(mut self, key: impl Into<String>, value: impl Into<String>) -> Self {
         self.metadata.insert(key.into(), value.into());
@@ -92,21 +92,22 @@ impl From<Reply> for wire::Result {
     }
 }
 
-/// A handler failed: the caller sees `DEVICE_ERROR` with this message, and the call counts as executed.
+/// An error returned by a handler.
 ///
-/// Any [`std::error::Error`] becomes one with `?`. The message is cut at 4 KiB.
+/// The caller receives `DEVICE_ERROR` with the message, truncated to 4 KiB, and the call counts as
+/// executed. The `?` operator converts any [`std::error::Error`] into this type.
 #[derive(Clone, PartialEq, Eq)]
 pub struct HandlerError {
     message: String,
 }
 
 impl HandlerError {
-    /// A failure with a message for the caller.
+    /// Creates an error with a message for the caller.
     pub fn new(message: impl Into<String>) -> Self {
         Self { message: message.into() }
     }
 
-    /// What the caller sees.
+    /// Returns the message for the caller.
     #[must_use]
     pub fn message(&self) -> &str {
         &self.message

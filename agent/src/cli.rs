@@ -1,4 +1,4 @@
-//! The command line of `rollcall-agent`.
+//! The command-line interface of `rollcall-agent`.
 
 mod device_key;
 mod first_process;
@@ -58,69 +58,76 @@ Everything else (no server reachable, credentials that are not accepted, SUPERSE
 tried again for ever, with the files as they are then.
 RUST_LOG, if set, takes the place of --log-level.";
 
-/// Attaches a device to a Rollcall cluster and answers its calls.
+/// Connects a device to a Rollcall cluster and handles its calls.
 #[derive(Args)]
 #[command(version, after_help = EXIT_CODES)]
 pub struct Options {
-    /// Nodes' device listeners, separated by commas. The first to be tried is drawn at random.
+    /// Comma-separated URLs of the nodes' device listeners, tried in random order.
     #[arg(long, env = "ROLLCALL_AGENT_SERVER", value_name = "URL", value_delimiter = ',', required = true)]
     server: Vec<String>,
-    /// The device's id, unique in its namespace: 1 to 128 bytes.
+    /// Device id, unique in its namespace (1 to 128 bytes).
     #[arg(long, env = "ROLLCALL_AGENT_DEVICE_ID", value_name = "ID")]
     device_id: String,
-    /// A group that the device belongs to; repeatable, 1 to 16. In the environment, separated by commas or lines.
+    /// Group to join (repeatable, 1 to 16). In the environment variable, separate groups with
+    /// commas or newlines.
     #[arg(long, env = "ROLLCALL_AGENT_GROUP", value_name = "GROUP", required = true)]
     group: Vec<String>,
-    /// The device's namespace.
+    /// Namespace of the device.
     #[arg(long, env = "ROLLCALL_AGENT_NAMESPACE", value_name = "NAMESPACE", default_value = "default")]
     namespace: String,
-    /// A label; repeatable, at most 32. In the environment, separated by commas or lines.
+    /// Device label (repeatable, up to 32). In the environment variable, separate labels with
+    /// commas or newlines.
     #[arg(long, env = "ROLLCALL_AGENT_LABEL", value_name = "KEY=VALUE", value_parser = pair)]
     label: Vec<(String, String)>,
-    /// How many calls the device takes at once: 1 to 65,536.
+    /// Maximum number of concurrent calls (1 to 65,536).
     #[arg(long, env = "ROLLCALL_AGENT_CAPACITY", value_name = "CALLS", default_value_t = 1)]
     capacity: u32,
-    /// An action and its handler; repeatable. In the environment, one a line.
+    /// Action and its handler (repeatable). In the environment variable, put one action on each
+    /// line.
     #[arg(long, env = "ROLLCALL_AGENT_ACTION", value_name = "NAME=HANDLER", value_parser = action, required_unless_present = "emit_lines")]
     action: Vec<(String, Chosen)>,
-    /// Emit each line of standard input as an event of this topic: `tail -F app.log | rollcall-agent ... --emit-lines log`.
+    /// Publish each line of standard input as an event on this topic: `tail -F app.log |
+    /// rollcall-agent ... --emit-lines log`.
     #[arg(long, env = "ROLLCALL_AGENT_EMIT_LINES", value_name = "TOPIC")]
     emit_lines: Option<String>,
-    /// How long running calls may go on after a signal to stop, in seconds.
+    /// Seconds that running calls are given to finish after SIGTERM or SIGINT.
     #[arg(long, env = "ROLLCALL_AGENT_GRACE_S", value_name = "SECONDS", default_value_t = 10)]
     grace_s: u64,
-    /// PEM file with the authorities whose nodes are trusted, for https:// servers; by default the system's.
+    /// PEM file with the CA certificates used to verify https:// servers. Defaults to the system's
+    /// CAs.
     #[arg(long, env = "ROLLCALL_AGENT_CA", value_name = "PATH")]
     ca: Option<PathBuf>,
-    /// PEM file with the device's certificate.
+    /// PEM file with the device's client certificate.
     #[arg(long, env = "ROLLCALL_AGENT_CERT", value_name = "PATH", requires = "key")]
     cert: Option<PathBuf>,
-    /// PEM file with its key.
+    /// PEM file with the private key for --cert.
     #[arg(long, env = "ROLLCALL_AGENT_KEY", value_name = "PATH", requires = "cert")]
     key: Option<PathBuf>,
-    /// File with the device's token and nothing else; read again at each connection.
+    /// File containing only the device's token. It is read again for each connection.
     #[arg(long, env = "ROLLCALL_AGENT_TOKEN_FILE", value_name = "PATH")]
     token_file: Option<PathBuf>,
-    /// Folder of the device's own key. The first start makes the key and enrols the device with --enrol-token-file.
+    /// Directory for the device key. On first start, the agent generates the key and enrols it
+    /// using --enrol-token-file.
     #[arg(long, env = "ROLLCALL_AGENT_KEY_DIR", value_name = "PATH", conflicts_with = "token_file")]
     key_dir: Option<PathBuf>,
-    /// File with an enrolment token and nothing else; read only while no node accepts the device's key.
+    /// File containing only an enrolment token. It is read only if the device has no key that the
+    /// cluster accepts.
     #[arg(long, env = "ROLLCALL_AGENT_ENROL_TOKEN_FILE", value_name = "PATH", requires = "key_dir")]
     enrol_token_file: Option<PathBuf>,
-    /// The format of log lines.
+    /// Log format.
     #[arg(long, env = "ROLLCALL_AGENT_LOG_FORMAT", value_name = "FORMAT", default_value = "text")]
     log_format: LogFormat,
-    /// The log level: error, warn, info, debug, trace, or a filter in tracing's syntax.
+    /// Log level (error, warn, info, debug or trace), or a filter in tracing's syntax.
     #[arg(long, env = "ROLLCALL_AGENT_LOG_LEVEL", value_name = "LEVEL", default_value = "info")]
     log_level: String,
 }
 
-/// The format of log lines.
+/// The output format of the log.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, ValueEnum)]
 pub enum LogFormat {
-    /// For people.
+    /// Human-readable text.
     Text,
-    /// For programs: one JSON object a line.
+    /// One JSON object per line.
     Json,
 }
 
@@ -161,10 +168,11 @@ impl Parser for Options {
 }
 
 impl Options {
-    /// Sends log lines to standard error. Nothing ever waits for that: lines that it does not take are dropped.
+    /// Installs a global logger that writes to standard error. Logging never blocks: lines are
+    /// dropped if standard error cannot keep up.
     ///
     /// # Errors
-    /// If the filter cannot be understood, or lines are sent somewhere already.
+    /// Fails if the log filter is invalid or a global logger is already installed.
     pub fn log(&self) -> anyhow::Result<()> {
         log::install(&self.log_level, self.log_format)
     }
@@ -175,7 +183,7 @@ impl Options {
         Access::load(AccessFiles { ca: self.ca.clone(), identity, token: self.token_file.clone() })
     }
 
-    /// The device's enrolment, if it is to have a key of its own.
+    /// Returns the enrolment settings if `--key-dir` is set.
     fn enrolment(&self) -> Option<Enrolment> {
         Some(Enrolment {
             folder: self.key_dir.clone()?,
@@ -205,7 +213,7 @@ impl Options {
     }
 }
 
-/// A runtime for the handlers, so that one that hangs does not block the connection.
+/// A dedicated runtime for handlers, so that a blocked handler cannot stall the connection.
 struct Handlers(Option<Runtime>);
 
 impl Handlers {
@@ -222,17 +230,18 @@ impl Handlers {
 
 impl Drop for Handlers {
     fn drop(&mut self) {
-        // A handler that hangs must not keep the process.
+        // A blocked handler must not prevent the process from exiting.
         if let Some(runtime) = self.0.take() {
             runtime.shutdown_background();
         }
     }
 }
 
-/// Runs the agent until `signal` resolves or the agent has stopped for good.
+/// Runs the agent until `signal` resolves or the agent stops permanently, and returns the process's
+/// exit code.
 ///
 /// # Errors
-/// The handlers' threads cannot be started.
+/// Fails if the handler runtime cannot be started.
 pub async fn run(options: Options, signal: impl Future<Output = &'static str>) -> anyhow::Result<ExitCode> {
     let ended = run_until(options, signal).await;
     log::finish();
@@ -298,7 +307,7 @@ async fn run_until(options: Options, signal: impl Future<Output = &'static str>)
         let is_revoked = matches!(reason, StopReason::Refused { code: CloseCode::Unauthenticated, .. });
         let has_token = |enrolment: &&Enrolment| is_revoked && enrolment.token.is_some();
         let Some(enrolment) = enrolment.as_ref().filter(has_token) else { return Ok(exit_code(&reason)) };
-        // With a new enrolment token the device gets a new key.
+        // The key was revoked. Enrol a new one, which succeeds if the file holds a fresh token.
         tokio::select! {
             _ = &mut signal => return Ok(ExitCode::SUCCESS),
             enrolled = enrol_again(&options.server, &plain, enrolment) => if let Err(error) = enrolled {

@@ -1,4 +1,4 @@
-//! The `rollcall-agent` binary: options, log, signals, agent. Everything else is in the library.
+//! The `rollcall-agent` binary. Sets up logging and signal handling, then calls [`cli::run`].
 
 use std::process::ExitCode;
 
@@ -8,7 +8,7 @@ use rollcall_agent::cli::{self, Options};
 use tokio::signal::unix::{SignalKind, signal};
 
 fn main() -> anyhow::Result<ExitCode> {
-    // If no child can be started, the agent runs in this process.
+    // Fall back to running the agent in this process if the child cannot be spawned.
     if cli::is_first_process()
         && let Ok(ended) = cli::run_as_child()
     {

@@ -1,4 +1,4 @@
-//! Enrols the device of `rollcall-agent`, and enrols it again when no node knows its key any more.
+//! Enrols the device at startup, and again if the cluster stops accepting its key.
 
 use std::{convert::Infallible, future::pending};
 
@@ -12,11 +12,11 @@ use crate::{
     state::AgentState,
 };
 
-/// Enrols the device unless it has a key. A refused token is tried again for ever, as its file may be replaced, or the cluster may
-/// learn of the token.
+/// Enrols the device unless it already has a key. A rejected token is retried indefinitely, because
+/// the file may be replaced or the token may become valid.
 ///
 /// # Errors
-/// The device has neither key nor token, or a file is invalid.
+/// Fails if the device has neither a key nor a token, or if a file is invalid.
 pub(super) async fn enrol(
     servers: &[String],
     access: &Access,
@@ -25,7 +25,7 @@ pub(super) async fn enrol(
     for refusals in 0.. {
         let why = match enrolment::enrol(servers, access.clone(), enrolment).await {
             Err(EnrolError::Refused(why)) => why,
-            // Perhaps the file is being replaced at this moment.
+            // The token file may be in the middle of being replaced.
             Err(EnrolError::File(error)) if refusals > 0 => error.to_string(),
             other => return other,
         };
@@ -42,8 +42,8 @@ pub(super) async fn enrol(
     pending().await
 }
 
-/// Enrols the device again whenever no node accepts its key and there is a valid enrolment token: the cluster may have been restored from
-/// a backup that is older than the key.
+/// Enrols a new key whenever the cluster rejects the current one and an enrolment token is
+/// configured. This recovers from a cluster restored from a backup that predates the key.
 pub(super) async fn re_enrol_on_refusal(
     servers: &[String],
     access: &Access,

@@ -1,5 +1,7 @@
-//! The agent as a container's first process (PID 1). Processes that lose their parent become children of the first one and stay zombies
-//! until it waits for them. So the first process does only that, and the agent is its child.
+//! A minimal init process for running the agent as PID 1 in a container.
+//!
+//! Orphaned processes are reparented to PID 1 and remain zombies until it reaps them. PID 1
+//! therefore runs the agent as a child, and only reaps processes and forwards signals.
 
 use std::{
     env, io,
@@ -10,17 +12,18 @@ use std::{
 use rustix::process::{Pid, Signal, WaitOptions, WaitStatus, getpid, kill_process, wait};
 use tokio::signal::unix::{SignalKind, signal};
 
-/// True if this is the first process of its container.
+/// Returns whether this process is PID 1.
 #[must_use]
 pub fn is_first_process() -> bool {
     getpid().is_init()
 }
 
-/// Runs the same command line as a child, passes signals to stop on to it, and waits for every process that ends. Returns the child's exit
-/// code; 128 and the signal's number if a signal has ended it.
+/// Runs the current command line as a child process, forwards SIGTERM and SIGINT to it, and reaps
+/// all exited processes. Returns the child's exit code, or 128 plus the signal number if a signal
+/// killed it.
 ///
 /// # Errors
-/// No child could be started.
+/// Fails if the child cannot be spawned.
 #[tokio::main(flavor = "current_thread")]
 pub async fn run_as_child() -> io::Result<ExitCode> {
     let (mut ended, mut terminate, mut interrupt) =
@@ -32,7 +35,7 @@ pub async fn run_as_child() -> io::Result<ExitCode> {
     }
     let agent = Pid::from_child(&command.args(words).spawn()?);
     loop {
-        // One signal may stand for several ends.
+        // SIGCHLD is coalesced, so one signal may stand for several exits.
         while let Ok(Some((process, status))) = wait(WaitOptions::NOHANG) {
             if process == agent {
                 return Ok(exit_code(status));
@@ -43,7 +46,7 @@ pub async fn run_as_child() -> io::Result<ExitCode> {
             _ = terminate.recv() => Signal::TERM,
             _ = interrupt.recv() => Signal::INT,
         };
-        // If it has ended by itself, the next look finds that.
+        // If the agent has already exited, the next iteration reaps it.
         let _ = kill_process(agent, stop);
     }
 }

@@ -1,4 +1,4 @@
-//! `--emit-lines`: each line of standard input becomes an event.
+//! Implements `--emit-lines`, which publishes each line of standard input as an event.
 
 use std::{
     convert::Infallible,
@@ -21,19 +21,19 @@ use crate::{
     limits::{EVENT_BYTES, LINES_AHEAD},
 };
 
-/// How long a line waits before it is tried again: for a connection, or for room.
+/// The delay before retrying a line when the device is disconnected or the event queue is full.
 const PAUSE: Duration = Duration::from_millis(50);
 
-/// Keeps the lines below the rate at which a node accepts a device's events.
+/// Keeps lines below the node's rate limit for a device's events.
 #[derive(Debug, Default)]
 struct Pace {
-    /// The time at which the rate has earned all lines so far.
+    /// The time at which the rate limit will have paid for all lines sent so far.
     earned_at: Option<Instant>,
 }
 
 impl Pace {
-    /// How long the next line has to wait. Uses half of the node's burst: the other half absorbs lines that the network delays and then
-    /// delivers together.
+    /// Returns how long the next line must wait. Uses only half of the node's burst allowance; the
+    /// other half absorbs lines that the network delays and then delivers together.
     fn delay(&self, now: Instant) -> Duration {
         self.earned_at.map_or(Duration::ZERO, |at| at.saturating_duration_since(now + EVENT_BURST / 2))
     }
@@ -45,17 +45,18 @@ impl Pace {
     }
 }
 
-/// Standard input, line by line.
+/// Reads lines from standard input and emits them.
 pub(super) struct Lines {
     topic: String,
     lines: mpsc::Receiver<Bytes>,
-    /// The line that could not be emitted so far.
+    /// The line that is waiting to be emitted.
     first: Option<Bytes>,
     pace: Pace,
 }
 
 impl Lines {
-    /// Begins to read, on a thread of its own: nothing could end a read of the terminal.
+    /// Starts reading on a dedicated thread, because a blocking read of standard input cannot be
+    /// cancelled.
     pub(super) fn read(topic: String) -> Self {
         let (sender, lines) = mpsc::channel(LINES_AHEAD);
         thread::spawn(move || {
@@ -67,10 +68,11 @@ impl Lines {
         Self { topic, lines, first: None, pace: Pace::default() }
     }
 
-    /// Emits the lines in their order. Each waits for the device's connection and rate: what feeds a pipe could not send it again.
+    /// Emits the lines in order. Waits for the connection and the rate limit instead of dropping
+    /// lines, because the writer of a pipe cannot resend them.
     ///
     /// # Cancel safety
-    /// No line is lost: the next call goes on with it.
+    /// This method is cancel safe: the next call continues with the pending line.
     pub(super) async fn emit(&mut self, agent: &AgentHandle) -> Infallible {
         loop {
             if self.first.is_none() {
@@ -108,10 +110,12 @@ impl Drop for Lines {
     }
 }
 
-/// Reads lines without their ends until there are no more, or `take` wants no more. A line that is too long for one event becomes several.
+/// Passes each line, without its newline, to `take` until the input ends or `take` returns false. A
+/// line that exceeds the event size limit is split.
 ///
 /// # Errors
-/// The input fails. What came before is taken, also a line without its end.
+/// Fails if reading fails. Everything read before the error, including a partial line, is still
+/// passed to `take`.
 fn read_lines(mut input: impl BufRead, mut take: impl FnMut(Bytes) -> bool) -> io::Result<()> {
     let mut continues = false;
     loop {
@@ -124,7 +128,8 @@ fn read_lines(mut input: impl BufRead, mut take: impl FnMut(Bytes) -> bool) -> i
         if has_end {
             line.pop();
         }
-        // Of a line that just fits into its events, only the end may be left.
+        // If a line fills its events exactly, only the newline remains. Do not emit that as an
+        // empty line.
         let is_rest = continues && line.is_empty();
         if !is_rest && !take(line.into()) {
             return Ok(());
@@ -138,7 +143,7 @@ fn read_lines(mut input: impl BufRead, mut take: impl FnMut(Bytes) -> bool) -> i
 mod tests {
     use super::*;
 
-    /// The lengths of the lines that are taken, and whether the input has failed.
+    /// Returns the lengths of the lines read, and whether reading failed.
     fn lengths(input: impl BufRead) -> (Vec<usize>, bool) {
         let mut lengths = Vec::new();
         let read = read_lines(input, |line| {

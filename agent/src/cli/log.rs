@@ -1,4 +1,4 @@
-//! The log of `rollcall-agent`: lines on standard error, for which the device never waits.
+//! Non-blocking logging to standard error.
 
 use std::{
     env,
@@ -13,13 +13,13 @@ use tracing_subscriber::EnvFilter;
 use super::LogFormat;
 use crate::limits;
 
-/// Kept until the program's end, so that the last lines are written.
+/// Held until the process exits. Dropping it flushes the remaining lines.
 static GUARD: Mutex<Option<LogGuard>> = Mutex::new(None);
 
-/// Installs the log of this process.
+/// Installs the global logger.
 ///
 /// # Errors
-/// The filter cannot be understood, or there is a log already.
+/// Fails if the filter is invalid or a logger is already installed.
 pub(super) fn install(level: &str, format: LogFormat) -> anyhow::Result<()> {
     let filter = match env::var("RUST_LOG") {
         Ok(filter) if !filter.trim().is_empty() => EnvFilter::try_new(filter.trim())?,
@@ -41,12 +41,12 @@ pub(super) fn install(level: &str, format: LogFormat) -> anyhow::Result<()> {
     };
     installed.map_err(|error| anyhow::anyhow!(error))?;
     *GUARD.lock().unwrap_or_else(PoisonError::into_inner) = Some(guard);
-    // A panic would write to standard error itself, and wait until somebody reads it.
+    // The default hook writes directly to standard error, which blocks if the pipe is full.
     panic::set_hook(Box::new(|panic| tracing::error!("{panic}")));
     Ok(())
 }
 
-/// Writes the lines that still wait, for a second at most.
+/// Flushes buffered lines, waiting for at most one second.
 pub(super) fn finish() {
     drop(GUARD.lock().unwrap_or_else(PoisonError::into_inner).take());
 }

@@ -1,5 +1,7 @@
-//! Options from environment variables, as people write them: with a newline at the end, empty for no value, lists with a comma or a
-//! newline between their entries. The values of flags are taken as they are.
+//! Reads options from environment variables more leniently than clap does.
+//!
+//! Surrounding whitespace is trimmed, an empty variable counts as unset, and list entries are
+//! separated by commas or newlines. Values given as flags are not altered.
 
 use std::ffi::{OsStr, OsString};
 
@@ -7,30 +9,30 @@ use clap::{
     Arg, ArgAction, Command, CommandFactory, Error, FromArgMatches, builder::Resettable, error::ErrorKind,
 };
 
-/// Reads options from a command line, and from the variables of the flags that it does not name.
+/// Parses the command line `given`, using environment variables for the flags that it omits.
 ///
 /// # Errors
-/// Something is missing or wrong, or help is asked for.
+/// Fails if an option is missing or invalid, or if help was requested.
 pub(super) fn parse<O: CommandFactory + FromArgMatches>(
     mut given: Vec<OsString>,
     variable: impl Fn(&OsStr) -> Option<OsString>,
 ) -> Result<O, Error> {
     let from_env = flags(&O::command(), &given, variable);
     let asked = given.clone();
-    // Before what is given: behind a `--` they would be no flags.
+    // Insert before the given arguments, because anything after `--` is not parsed as a flag.
     let program = given.len().min(1);
     given.splice(program..program, from_env);
-    // Clap would take the variables as they are.
+    // Stop clap from reading the raw variables itself.
     let plain = O::command().mut_args(|arg| arg.env(Resettable::Reset));
     let mut matches = plain.try_get_matches_from(given).map_err(|error| match error.kind() {
-        // Its help names the variables.
+        // Render help from the original command, which lists the variables.
         ErrorKind::DisplayHelp => O::command().try_get_matches_from(asked).err().unwrap_or(error),
         _ => error,
     })?;
     O::from_arg_matches_mut(&mut matches).map_err(|error| error.format(&mut O::command()))
 }
 
-/// The options that variables set, as flags.
+/// Converts environment variables to flags, skipping the flags present in `given`.
 fn flags(
     command: &Command,
     given: &[OsString],
@@ -45,7 +47,7 @@ fn flags(
         }
         let Some(value) = variable(name) else { continue };
         let Some(text) = value.to_str() else {
-            // A path that is no text.
+            // Pass a non-UTF-8 value, such as a path, through unchanged.
             let mut whole = OsString::from(format!("{flag}="));
             whole.push(value);
             flags.push(whole);
@@ -63,7 +65,8 @@ fn is_flag(word: &OsStr, flag: &str) -> bool {
     rest.is_some_and(|rest| rest.is_empty() || rest.starts_with('='))
 }
 
-/// True if a character separates two entries of a list. Commands of handlers have commas.
+/// Returns whether `character` separates list entries of `arg`. Commas do not separate actions,
+/// because handler commands may contain them.
 fn is_separator(arg: &Arg, character: char) -> bool {
     matches!(arg.get_action(), ArgAction::Append)
         && (character == '\n' || (character == ',' && arg.get_id() != "action"))

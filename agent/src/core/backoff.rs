@@ -1,4 +1,4 @@
-//! How long to wait: pure functions of the number of failures and a random number from 0 to 1.
+//! Retry delays, as pure functions of the failure count and a random number between 0 and 1.
 
 use std::time::Duration;
 
@@ -11,19 +11,20 @@ const DIAL: Backoff =
 const REFUSED: Backoff =
     Backoff { min: limits::REFUSED_BACKOFF_MIN, max: limits::SUPERSEDED_WAIT, jitter: Backoff::HALF_RANDOM };
 
-/// The pause before the next dial after `failures` in a row, with `servers` to choose from. Each server gets its turn before the
-/// pause doubles.
+/// Returns the delay before the next dial after `failures` consecutive failures. The delay doubles
+/// only after each of the `servers` has been tried.
 pub(crate) fn pause(failures: u32, servers: usize, random: f64) -> Duration {
     DIAL.pause(failures / u32::try_from(servers.max(1)).unwrap_or(u32::MAX), random)
 }
 
-/// The wait after a refusal that says "not for a minute": one to one and a half.
+/// Returns a delay of 60 to 90 seconds, for close codes that forbid reconnecting within a minute.
 pub(crate) fn minute(random: f64) -> Duration {
     limits::SUPERSEDED_WAIT.mul_f64(1.0 + random.clamp(0.0, 1.0) / 2.0)
 }
 
-/// The wait after `refusals` in a row that only people can end, by other rules or other credentials: short after a slip of theirs,
-/// and long when it lasts.
+/// Returns the delay after `refusals` consecutive authentication or authorization failures. Only an
+/// operator can fix these, so the delay starts short, to recover quickly from a brief mistake, and
+/// grows to a minute.
 pub(crate) fn auth_backoff(refusals: u32, random: f64) -> Duration {
     REFUSED.pause(refusals, random)
 }

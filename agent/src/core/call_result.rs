@@ -1,5 +1,7 @@
-//! Results as the bytes of their messages: written once, when a handler ends, and the same for the node, the replay buffer and a
-//! call that is repeated.
+//! Encoded call results.
+//!
+//! A result is encoded once, when its handler finishes. The outbox, the replay buffer and retries
+//! of an idempotent call then share the same bytes.
 
 use bytes::{Buf, Bytes, BytesMut};
 use prost::Message;
@@ -14,19 +16,19 @@ use rollcall_proto::{
 use super::token::Token;
 use crate::{call::Reply, limits};
 
-/// What a handler answered: the fields of a [`wire::Result`] that do not name a call. Cheap to clone.
+/// The encoded fields of a [`wire::Result`], except those that identify the call. Cheap to clone.
 #[derive(Debug, Clone, Default)]
 pub(crate) struct ResultBody {
-    /// The payload comes last.
+    /// The encoded fields, with the payload field last.
     fields: Bytes,
-    /// The bytes of a long payload, which are not copied; they follow the fields.
+    /// The contents of a large payload, which follow `fields` on the wire without being copied.
     payload: Bytes,
 }
 
-/// The result of one call.
+/// A result body and the identifiers of the call that it belongs to.
 #[derive(Debug, Clone)]
 pub(crate) struct CallResult {
-    /// 0 on another connection than that of the call.
+    /// 0 if the result is sent on a different connection than the call arrived on.
     pub(crate) tag: u64,
     pub(crate) token: Token,
     pub(crate) epoch: u64,
@@ -34,19 +36,20 @@ pub(crate) struct CallResult {
 }
 
 impl ResultBody {
-    /// How many bytes it has.
+    /// Returns the encoded length in bytes.
     pub(crate) fn len(&self) -> usize {
         self.fields.len() + self.payload.len()
     }
 
-    /// The same with its fields in memory of their own (a long payload is shared): one that is kept for long must not keep its neighbours.
+    /// Returns a copy whose `fields` have a separate allocation, so that a long-lived result does
+    /// not pin the encoder's block. A large payload is still shared.
     pub(crate) fn detached(&self) -> Self {
         Self { fields: Bytes::copy_from_slice(&self.fields), payload: self.payload.clone() }
     }
 }
 
 impl CallResult {
-    /// Writes it as a frame on a slot.
+    /// Encodes the result as a frame on `slot`.
     pub(crate) fn write(&self, slot: u32, into: &mut MessageWriter) {
         let ResultBody { fields, payload } = &self.body;
         into.push(|into| {
@@ -61,25 +64,25 @@ impl CallResult {
         });
     }
 
-    /// The generated message, for a result that is cut into chunks.
+    /// Converts to the generated message type, for a result that may be split into chunks.
     pub(crate) fn into_message(self) -> Box<wire::Result> {
         let ResultBody { fields, payload } = self.body;
-        // What was written here can be read.
+        // Cannot fail, because `ResultEncoder` produced these bytes.
         let body = wire::Result::decode(fields.chain(payload)).unwrap_or_default();
         Box::new(wire::Result { tag: self.tag, token: (&self.token).into(), epoch: self.epoch, ..body })
     }
 }
 
-/// Writes results one behind the other into blocks of memory, of which each result keeps its part.
+/// Encodes results into shared blocks of memory, to avoid one allocation per result.
 #[derive(Debug, Default)]
 pub(crate) struct ResultEncoder {
     block: BytesMut,
-    /// The result that is being written.
+    /// Scratch space for the result being encoded.
     fields: Vec<u8>,
 }
 
 impl ResultEncoder {
-    /// A handler's reply.
+    /// Encodes a handler's reply.
     pub(crate) fn reply(&mut self, reply: Reply) -> ResultBody {
         let Reply { payload, content_type, metadata } = reply;
         let fields = &mut self.fields;
@@ -94,7 +97,8 @@ impl ResultEncoder {
         ResultBody { fields: self.end(), payload: Bytes::new() }
     }
 
-    /// A handler's failure, with the size of the reply if that was too large.
+    /// Encodes a handler's failure. `payload_bytes` is the size of the reply if it was too large,
+    /// and otherwise 0.
     pub(crate) fn failure(&mut self, message: String, payload_bytes: u64) -> ResultBody {
         let message = shortened(message, limits::ERROR_MESSAGE_BYTES);
         let error = Some(wire::HandlerError { message });
@@ -102,7 +106,7 @@ impl ResultEncoder {
         ResultBody { fields: self.end(), payload: Bytes::new() }
     }
 
-    /// Moves the fields that were written into the block.
+    /// Moves the contents of `fields` into the current block and returns them.
     fn end(&mut self) -> Bytes {
         let length = self.fields.len();
         if self.block.capacity() < length {
@@ -124,7 +128,7 @@ mod tests {
 
     use super::*;
 
-    /// The frame that the node reads.
+    /// Encodes `result` and decodes it as a node would.
     fn sent(result: &CallResult, slot: u32) -> AttachRequest {
         let (mut writer, mut reader) = (MessageWriter::default(), MessageReader::new(usize::MAX));
         result.write(slot, &mut writer);

@@ -1,4 +1,12 @@
-//! The table of calls: admits or refuses them, follows each to its end, keeps results for a reconnect.
+//! The call table: admits calls, tracks each until its result is sent, and retains results for
+//! replay after a reconnect.
+//!
+//! An admitted call holds a permit, which is one unit of its device's capacity, and moves through
+//! the stages of `Stage`: it receives its payload, runs, and waits for the transport to take the
+//! result. The permit is released only then, so capacity also bounds the queued results.
+//!
+//! Within a connection a call is identified by its `Route`; across connections, by its token.
+//! Losing the connection clears the route but does not stop the handler.
 
 mod idempotent;
 mod receiving;
@@ -26,7 +34,7 @@ use super::{
     replay_buffer::ReplayBuffer,
 };
 
-/// Where a call came from, and where its answer goes.
+/// Identifies a call on a connection, and thereby where to send its result.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Hash)]
 pub(crate) struct Route {
     pub(crate) connection: ConnectionId,
@@ -34,17 +42,18 @@ pub(crate) struct Route {
     pub(crate) tag: u64,
 }
 
-/// The built-in action by which a node asks whether handlers are alive. It runs beside the capacity, one at a time.
+/// The built-in action that a node calls to check that handlers are responsive. It does not count
+/// against the capacity; one such call can run at a time.
 pub(crate) const HEALTH_ACTION: &str = "rollcall.health";
-/// The action whose handler takes those that have none.
+/// The wildcard action, whose handler receives calls that match no other action.
 pub(crate) const ANY_ACTION: &str = "*";
 
-/// What decides whether a call is admitted.
+/// The device and connection state needed to admit a call.
 #[derive(Debug)]
 pub(crate) struct Admission<'a> {
     pub(crate) device: usize,
     pub(crate) profile: &'a wire::Profile,
-    /// The newest epoch that the device has held.
+    /// The highest epoch that the device has held.
     pub(crate) newest: u64,
     pub(crate) max_payload: u64,
     pub(crate) flow: Flow,
@@ -53,21 +62,21 @@ pub(crate) struct Admission<'a> {
 
 #[derive(Debug)]
 enum Stage {
-    /// Parts of the payload are missing.
+    /// The payload is incomplete.
     Receiving(Box<PartialCall>),
     Running,
-    /// The handler was told to stop.
+    /// The handler has been aborted, but has not finished yet.
     Stopping,
-    /// The result waits in the outbox.
+    /// The result is queued in the outbox.
     Replying(ResultBody),
 }
 
-/// A call's share of what a device can run at once.
+/// The concurrency permit that a call holds.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 enum Permit {
-    /// One call of the device's capacity.
+    /// One unit of the device's capacity.
     Ordinary,
-    /// The one that is kept free for a health call.
+    /// The permit reserved for health checks.
     Reserved,
 }
 
@@ -76,46 +85,46 @@ struct Entry {
     device: usize,
     permit: Permit,
     asked: CallRef,
-    /// Repetitions of the same idempotent call, which wait for this execution.
+    /// Retries of the same idempotent call that are waiting for this execution.
     joined: Vec<CallRef>,
-    /// Of an idempotent call that runs.
+    /// Set while the handler of an idempotent call is running.
     execution: Option<Box<Execution>>,
     stage: Stage,
 }
 
-/// All calls of all devices that have not ended.
+/// The in-flight calls of all devices.
 #[derive(Debug)]
 pub(crate) struct Calls {
     table: HashMap<CallId, Entry>,
     tags: HashMap<Route, CallId>,
-    /// By device, how many ordinary permits are taken.
+    /// The number of ordinary permits in use, indexed by device.
     busy: Vec<u32>,
-    /// Devices with a health call.
+    /// Devices with a health check in flight.
     checked: HashSet<usize>,
     pub(crate) replay_buffer: ReplayBuffer,
     ended_calls: EndedCalls,
     results: ResultEncoder,
-    /// How long a caller may wait for a result that was sent into a dead connection.
+    /// How long a caller may still be waiting for a result that was sent on a dead connection.
     awaited_for: Duration,
     executions: Executions,
-    /// For the missing parts of payloads, on all connections.
+    /// Flow control for incomplete payloads, shared by all connections.
     receive_credit: ReceiveCredit<CallId>,
     last: u64,
 }
 
 impl Calls {
-    /// How many calls have not ended.
+    /// Returns the number of in-flight calls.
     pub(crate) fn len(&self) -> usize {
         self.table.len()
     }
 
-    /// True if answers are still to be sent on a connection.
+    /// Returns whether any call has yet to send its result on `connection`.
     pub(crate) fn owed_on(&self, connection: ConnectionId) -> bool {
         let on_it = |asked: &CallRef| asked.route.is_some_and(|route| route.connection == connection);
         self.table.values().any(|entry| on_it(&entry.asked) || entry.joined.iter().any(on_it))
     }
 
-    /// A call came.
+    /// Admits or refuses a new call, and starts its handler if the payload is complete.
     pub(crate) fn call(
         &mut self,
         route: Route,
@@ -132,7 +141,7 @@ impl Calls {
             return out.push(refused(route, reason, message));
         }
         let idempotent = if whole { IdempotentCall::of(by.device, &call) } else { None };
-        // A repeated call needs no permit: it must not wait for the one that it holds itself.
+        // Check for a retry before taking a permit: the original call may hold the last one.
         if idempotent.as_ref().is_some_and(|same| self.is_answered(same, route, &call, now, out)) {
             return;
         }
@@ -158,7 +167,7 @@ impl Calls {
         }
         if by.flow == Flow::OnCredit {
             let missing = call.payload_bytes - call.payload.len() as u64;
-            // Only senders that do not wait for credit can be refused.
+            // Cannot fail: only senders that ignore credit are refused.
             let _ = self.receive_credit.begin(id, missing, by.flow);
         }
         entry.stage = Stage::Receiving(Box::new(PartialCall::new(call, deadline)));
@@ -204,7 +213,7 @@ impl Calls {
         Ok(())
     }
 
-    /// The caller gave the call up.
+    /// Cancels the call on `route`.
     pub(crate) fn cancel(&mut self, route: Route, now: Duration, out: &mut Vec<Effect>) {
         let Some(&id) = self.tags.get(&route) else { return };
         let Some(entry) = self.table.get_mut(&id) else { return };
@@ -213,7 +222,7 @@ impl Calls {
                 self.remove(id);
                 out.push(cancelled(route, Started::No));
             }
-            // Others still want the answer.
+            // Other callers are waiting for this execution, so keep the handler running.
             Stage::Running if !entry.joined.is_empty() => {
                 self.tags.remove(&route);
                 if let Some(at) = entry.joined.iter().position(|asked| asked.route == Some(route)) {
@@ -228,12 +237,14 @@ impl Calls {
                 self.forget(id, now);
                 out.push(Effect::Abort(id));
             }
-            // The result has won the race, or the stop is under way.
+            // Too late: the handler has finished or is already being aborted.
             Stage::Stopping | Stage::Replying(_) => {}
         }
     }
 
-    /// A handler ended. `home` is where a device is attached now, for calls whose own connection is gone.
+    /// Sends the outcome of a finished handler to every call that waits for it. `home` returns the
+    /// connection and slot on which a device is now attached, for calls whose original connection
+    /// is gone.
     pub(crate) fn finished(
         &mut self,
         id: CallId,
@@ -273,14 +284,14 @@ impl Calls {
         }
     }
 
-    /// A result was handed to the transport: its slot of capacity is free.
+    /// Releases a call's permit once the transport has taken its result.
     pub(crate) fn written(&mut self, id: CallId, now: Duration) {
         if let Some((device, result)) = self.end_reply(id) {
             self.replay_buffer.sent(device, result, now + self.awaited_for);
         }
     }
 
-    /// Ends a call whose result waits in the outbox.
+    /// Removes a call in the `Replying` stage and returns its device and result.
     fn end_reply(&mut self, id: CallId) -> Option<(usize, CallResult)> {
         if !matches!(self.table.get(&id)?.stage, Stage::Replying(_)) {
             return None;
@@ -289,7 +300,8 @@ impl Calls {
         Some((device, asked.result(body)))
     }
 
-    /// The connection, or one slot of it, is gone: its handlers run on, and its waiting results are kept.
+    /// Handles the loss of a connection, or of one slot on it. Handlers keep running, queued
+    /// results move to the replay buffer, and calls with incomplete payloads are dropped.
     pub(crate) fn connection_lost(&mut self, connection: ConnectionId, slot: Option<u32>, now: Duration) {
         let gone =
             |route: &Route| route.connection == connection && slot.is_none_or(|slot| slot == route.slot);
@@ -314,7 +326,7 @@ impl Calls {
         }
     }
 
-    /// Stops all handlers.
+    /// Aborts all running handlers.
     pub(crate) fn abort_all(&mut self, out: &mut Vec<Effect>) {
         for (id, entry) in &mut self.table {
             if matches!(entry.stage, Stage::Running) {
@@ -324,7 +336,7 @@ impl Calls {
         }
     }
 
-    /// Drops entries that are too old.
+    /// Removes expired results, tokens and idempotency records.
     pub(crate) fn expire(&mut self, now: Duration) {
         self.replay_buffer.expire(now);
         self.ended_calls.expire(now);
@@ -347,7 +359,8 @@ impl Calls {
     }
 }
 
-/// The handler of a call was stopped. One that came on an earlier connection is named by its token.
+/// Builds the `Cancelled` frame for a call whose handler was aborted. A call from an earlier
+/// connection is identified by its token.
 fn stopped(asked: &CallRef, home: Option<(ConnectionId, u32)>) -> Option<Effect> {
     match (asked.route, home) {
         (Some(route), _) => Some(cancelled(route, Started::Yes)),
@@ -375,7 +388,8 @@ fn cancelled(route: Route, started: Started) -> Effect {
     Effect::send(route.connection, route.slot, Frame::Cancelled(frame))
 }
 
-/// A duration from a message: a negative one is zero, and none is so long that clocks overflow.
+/// Converts a protobuf duration, clamping it so that it is not negative and cannot overflow a
+/// clock.
 pub(crate) fn duration(duration: prost_types::Duration) -> Duration {
     from_proto(duration).unwrap_or_default().min(crate::limits::DURATION_MAX)
 }

@@ -1,4 +1,4 @@
-//! The state of one connection: its phase, the node's settings, and the devices that are attached on it.
+//! Per-connection state: the lifecycle phase, the node's settings and the state of each slot.
 
 use std::time::Duration;
 
@@ -8,49 +8,54 @@ use rollcall_session::Flow;
 use super::calls::duration;
 use crate::limits;
 
-/// The phase of a connection.
+/// The lifecycle phase of a connection.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(crate) enum Phase {
-    /// It is being opened; with a short deadline if its server fell silent before.
+    /// Connecting. `until` is a shortened deadline, set if the server recently missed its
+    /// heartbeats.
     Dialling { until: Option<Duration> },
-    /// Hello was sent.
+    /// `Hello` was sent; waiting for `Welcome`.
     Greeting { until: Duration },
-    /// Welcome came: devices attach.
+    /// `Welcome` was received; devices can attach.
     Open,
-    /// The node will end it: no new attaches; calls go on.
+    /// About to be replaced. Calls continue, but no more devices attach.
     Leaving,
-    /// Its devices have moved: it delivers results, and refuses new calls.
+    /// Its devices have moved to another connection. It delivers remaining results and refuses new
+    /// calls.
     Retiring { until: Duration },
-    /// Its last frames are on their way.
+    /// Flushing its last frames before closing.
     Ending { until: Duration },
 }
 
-/// What a node does with results of calls that came on earlier connections.
+/// Whether the node accepts results of calls that arrived on earlier connections.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(crate) enum Replays {
-    /// It passes them on.
+    /// The node forwards them to their callers.
     Wanted,
-    /// It drops them, as nobody waits for them.
+    /// The node would discard them, because no caller is waiting.
     Unwanted,
 }
 
-/// The state of a device on a connection.
+/// The state of a device's slot on a connection.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(crate) enum Slot {
-    /// It is not attached.
     Free,
-    /// Attach was sent.
-    Attaching { until: Duration },
-    /// It takes calls.
-    Attached { since: Duration, replays: Replays },
-    /// A newer session of the same device took over.
+    /// `Attach` was sent; waiting for the response.
+    Attaching {
+        until: Duration,
+    },
+    Attached {
+        since: Duration,
+        replays: Replays,
+    },
+    /// A newer session of the same device has taken over.
     Superseded,
 }
 
-/// The reason for dropping a silent connection.
+/// The reason reported when a connection is dropped after a heartbeat timeout.
 pub(super) const SILENT: &str = "nothing was heard for two heartbeat intervals";
 
-/// One connection.
+/// The state of one connection to a node.
 #[derive(Debug)]
 pub(crate) struct Connection {
     pub(crate) server: String,
@@ -61,16 +66,16 @@ pub(crate) struct Connection {
     pub(crate) heard: Duration,
     pub(crate) max_payload: u64,
     pub(crate) flow: Flow,
-    /// The node passes events on.
+    /// Whether the node supports events.
     pub(crate) takes_events: bool,
-    /// By device.
+    /// Indexed by device.
     pub(crate) slots: Vec<Slot>,
-    /// How many of them the node takes.
+    /// The maximum number of devices that the node accepts on this connection.
     pub(crate) max_slots: usize,
 }
 
 impl Connection {
-    /// A connection that is being opened.
+    /// Creates a connection in the `Dialling` phase, with default settings.
     pub(crate) fn new(server: String, devices: usize, now: Duration) -> Self {
         Self {
             server,
@@ -87,7 +92,7 @@ impl Connection {
         }
     }
 
-    /// Takes the node's name and settings from its Welcome.
+    /// Applies the node's name and settings from `welcome`.
     pub(crate) fn welcome(&mut self, welcome: &wire::Welcome) {
         self.phase = Phase::Open;
         self.node.clone_from(&welcome.node);
@@ -109,32 +114,32 @@ impl Connection {
         }
     }
 
-    /// True if a device is attached.
+    /// Returns whether `device` is attached.
     pub(crate) fn holds(&self, device: usize) -> bool {
         matches!(self.slots.get(device), Some(Slot::Attached { .. }))
     }
 
-    /// True if a device is attached or attaching.
+    /// Returns whether `device` is attached or attaching.
     pub(crate) fn engages(&self, device: usize) -> bool {
         matches!(self.slots.get(device), Some(Slot::Attached { .. } | Slot::Attaching { .. }))
     }
 
-    /// True if results of a device's earlier calls can be sent here.
+    /// Returns whether results of the device's earlier calls can be replayed on this connection.
     pub(crate) fn takes_replays(&self, device: usize) -> bool {
         matches!(self.slots.get(device), Some(Slot::Attached { replays: Replays::Wanted, .. }))
     }
 
-    /// True if any device is attached or attaching.
+    /// Returns whether any device is attached or attaching.
     pub(crate) fn in_use(&self) -> bool {
         (0..self.slots.len()).any(|device| self.engages(device))
     }
 
-    /// True if a device has been attached for so long that its back-off starts afresh.
+    /// Returns whether `device` has been attached long enough to reset its backoff.
     pub(crate) fn lasted(&self, device: usize, now: Duration) -> bool {
         matches!(self.slots.get(device), Some(Slot::Attached { since, .. }) if now >= *since + limits::STABLE_SESSION)
     }
 
-    /// When the connection is dropped unless something comes, and the reason.
+    /// Returns the time at which the connection times out, and the reason to report.
     pub(crate) fn timeout(&self) -> Option<(Duration, &'static str)> {
         let silent = self.heard + self.heartbeat * limits::SILENT_INTERVALS;
         let overdue = self.slots.iter().filter_map(|slot| match slot {
@@ -142,7 +147,7 @@ impl Connection {
             Slot::Free | Slot::Attached { .. } | Slot::Superseded => None,
         });
         match self.phase {
-            // The dial itself has a timeout, too.
+            // The worker applies `DIAL_TIMEOUT` in any case.
             Phase::Dialling { until } => {
                 until.map(|until| (until, "the node fell silent, and does not answer"))
             }

@@ -1,4 +1,4 @@
-//! Opens, replaces and ends connections.
+//! Connection lifecycle: dialling, moving to another node, backoff after a loss, and closing.
 
 use std::time::Duration;
 
@@ -29,14 +29,14 @@ impl Core {
         }
     }
 
-    /// True if a connection is to be opened as soon as the back-off allows.
+    /// Returns whether a new connection is needed, regardless of backoff.
     pub(super) fn wants_dial(&self) -> bool {
         let primary = self.primary.and_then(|id| self.connections.get(&id));
         let settled = primary.is_some_and(|connection| connection.phase != Phase::Leaving);
         !settled && self.next.is_none() && self.stopping.is_none()
     }
 
-    /// When the next dial is due: not before a device may attach.
+    /// Returns when the next dial is due, which is never before some device may attach.
     pub(super) fn dial_due(&self) -> Option<Duration> {
         let attach =
             self.sessions.iter().filter(|session| !session.stopped).map(|session| session.retry_at).min()?;
@@ -67,7 +67,7 @@ impl Core {
         out.push(Effect::Dial(id, server));
     }
 
-    /// The next connection takes over once it holds every device that the primary holds.
+    /// Makes the next connection the primary once it holds all of the primary's devices.
     pub(super) fn promote(&mut self, now: Duration) {
         let Some(next) = self.next else { return };
         let Some(new) = self.connections.get(&next) else { return };
@@ -82,11 +82,12 @@ impl Core {
         self.primary = self.next.take();
     }
 
-    /// Ends retired connections whose node knows of the move and to which nothing is owed, and one on which nobody will
-    /// attach soon.
+    /// Closes connections that have no devices and no outstanding results, unless a device is about
+    /// to attach.
     ///
-    /// The agent knows of the new session before the old node does. Until the old node says so, calls from it may be on their way,
-    /// and their callers would get no answer if the connection ended.
+    /// After a move, the agent learns of the new session before the old node does. Until that node
+    /// ends the old session, it may still send calls, and closing the connection would leave them
+    /// without a result.
     pub(super) fn end_idle(&mut self, now: Duration, out: &mut Vec<Effect>) {
         let soon = self.sessions.iter().any(|s| !s.stopped && s.retry_at <= now + limits::IDLE_CONNECTION);
         let idle = |id: &ConnectionId, connection: &Connection| match connection.phase {
@@ -105,7 +106,8 @@ impl Core {
         }
     }
 
-    /// Opens another connection in place of this one, which goes on until then if it is in use.
+    /// Starts replacing a connection. If it is in use, it keeps serving until the replacement is
+    /// ready.
     pub(super) fn leave(&mut self, id: ConnectionId, now: Duration, out: &mut Vec<Effect>) {
         let Some(connection) = self.connections.get_mut(&id) else { return };
         let replaceable = self.primary == Some(id) || connection.phase != Phase::Open;
@@ -117,7 +119,7 @@ impl Core {
         }
     }
 
-    /// Ends a connection after its last frames.
+    /// Closes a connection after flushing its queued frames.
     pub(super) fn end(&mut self, id: ConnectionId, now: Duration, out: &mut Vec<Effect>) {
         if let Some(connection) = self.connections.get_mut(&id) {
             connection.phase = Phase::Ending { until: now + limits::CLOSE_TIMEOUT };
@@ -141,12 +143,12 @@ impl Core {
         }
     }
 
-    /// A connection was lost, or could not be opened.
+    /// Handles a connection that was lost or could not be opened.
     pub(super) fn lost(&mut self, id: ConnectionId, fault: &Fault, at: StepContext, out: &mut Vec<Effect>) {
         self.lost_until(id, fault, None, at, out);
     }
 
-    /// As [`Core::lost`], with the pause that the node advised.
+    /// Like [`Core::lost`], but `advice`, if set, overrides the backoff delay.
     pub(super) fn lost_until(
         &mut self,
         id: ConnectionId,
@@ -187,14 +189,14 @@ impl Core {
                 backoff::pause(failures, self.servers.len(), at.random)
             }
         };
-        // A node that named a time has set it already.
+        // Keep a future dial time that the node's `GoAway` has already set.
         if connection.phase != Phase::Leaving || self.dial_at <= at.now {
             self.dial_at = at.now + advice.unwrap_or(pause);
         }
         self.report_wait(fault, at.now, out);
     }
 
-    /// Reports to devices without a session that they wait.
+    /// Reports the failure and the retry delay as the state of each device that has no session.
     pub(super) fn report_wait(&mut self, fault: &Fault, now: Duration, out: &mut Vec<Effect>) {
         for device in 0..self.sessions.len() {
             if self.sessions[device].stopped || self.is_attached(device) {
@@ -215,14 +217,14 @@ impl Core {
         }
     }
 
-    /// Stops all devices for good.
+    /// Stops all devices permanently.
     pub(super) fn stop_all(&mut self, fault: &Fault, out: &mut Vec<Effect>) {
         for device in 0..self.sessions.len() {
             self.stop_device(device, fault.code, &fault.message, out);
         }
     }
 
-    /// Stops a device for good.
+    /// Stops a device permanently.
     pub(super) fn stop_device(
         &mut self,
         device: usize,
@@ -260,14 +262,15 @@ impl Core {
         }
     }
 
-    /// Why new calls are refused, if the agent is stopping.
+    /// Returns the message for refusing new calls, if the agent is stopping.
     pub(super) fn refusal_while_stopping(&self) -> Option<&'static str> {
         self.stopping.map(|stopping| match stopping {
             Stopping::Handlers { .. } | Stopping::Detaching | Stopping::Done => "the agent is stopping",
         })
     }
 
-    /// Takes a connection's role away; true if it had one. The next connection replaces a lost primary.
+    /// Removes `id` from the primary or next role and returns whether it had one. The next
+    /// connection replaces a lost primary.
     fn forget_role(&mut self, id: ConnectionId) -> bool {
         if self.next == Some(id) {
             self.next = None;

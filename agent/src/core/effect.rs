@@ -1,4 +1,4 @@
-//! The effects of the state machine: what its owner is to do.
+//! The outputs of the state machine.
 
 use std::time::Duration;
 
@@ -11,61 +11,63 @@ use super::{
 };
 use crate::state::AgentState;
 
-/// An instruction to the owner of the state machine.
+/// An operation for the worker to perform.
 #[derive(Debug)]
 pub(crate) enum Effect {
-    /// Open a connection and send Hello.
+    /// Connect to the server and send `Hello`.
     Dial(ConnectionId, String),
-    /// Chunks of the connection's results have at most this many bytes.
+    /// Set the maximum chunk size for results on the connection.
     ChunkBytes(ConnectionId, usize),
-    /// Results on this connection wait for credit from now on.
+    /// Enable credit-based flow control for results on the connection.
     WaitForCredit(ConnectionId),
-    /// The node has room for more of the result of this tag on this slot.
+    /// Add send credit for a result: connection, slot, tag and bytes.
     Credit(ConnectionId, u32, u64, u64),
-    /// Nothing more is to be sent of the long results on this slot.
+    /// Discard the unsent chunked results of a slot.
     Discard(ConnectionId, u32),
-    /// Send a small frame.
+    /// Send a control frame.
     Send(ConnectionId, Box<wire::AttachRequest>),
-    /// Send a result on a slot, in chunks if it is long. Says `Written` for the call, if there is one.
+    /// Send a result on a slot, in chunks if needed. If a call id is given, report `Input::Written`
+    /// once the transport has taken the result.
     Reply(ConnectionId, u32, Option<CallId>, CallResult),
-    /// Send the token that the device has now, if it has one.
+    /// Send the device's current token, if it has one.
     Renew(ConnectionId),
-    /// Send what is waiting, then end the connection.
+    /// Flush queued frames, then close the connection.
     End(ConnectionId),
-    /// Drop the connection now.
+    /// Close the connection immediately.
     Drop(ConnectionId),
-    /// Run a handler: for the device with this index, until this time.
+    /// Start a handler: call id, device index, call and deadline.
     Start(CallId, usize, Box<IncomingCall>, Option<Duration>),
-    /// Stop a handler. `Finished` comes in any case.
+    /// Abort a handler. The worker still reports `Input::Finished`.
     Abort(CallId),
-    /// The device with this index is in a new state.
+    /// Publish the new state of the device with this index.
     State(usize, AgentState),
-    /// A device lost its connection or has it again: for the log and the counters.
+    /// Log and count a disconnect or attach of the device with this index.
     ConnectionEvent(usize, ConnectionEvent),
     /// The agent has stopped.
     Done,
 }
 
-/// The loss or the return of a device's connection.
+/// A change in a device's connectivity.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(crate) enum ConnectionEvent {
-    /// It is lost; handlers run on.
+    /// The connection was lost. Handlers keep running.
     Lost,
-    /// The device is attached.
+    /// The device has attached.
     Returned {
-        /// How long it was not; `None`: it never was before, or has moved without a gap.
+        /// How long the device was disconnected. `None` for the first attach and for a move without
+        /// a gap.
         away: Option<Duration>,
-        /// True if its former session goes on.
+        /// Whether the previous session was resumed.
         resumed: bool,
-        /// How many results of earlier calls are sent again.
+        /// The number of results being replayed.
         replayed: usize,
-        /// How many results were evicted from the full buffer, ever.
+        /// The total number of unsent results evicted from the replay buffer.
         given_up: u64,
     },
 }
 
 impl Effect {
-    /// Sends a small frame on a slot.
+    /// Creates an effect that sends a control frame on `slot`.
     pub(crate) fn send(connection: ConnectionId, slot: u32, frame: Frame) -> Self {
         Self::Send(connection, Box::new(wire::AttachRequest { slot, frame: Some(frame) }))
     }

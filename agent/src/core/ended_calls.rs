@@ -1,22 +1,25 @@
-//! The tokens of calls whose handlers ran recently. A device that comes back lists them when it attaches, because the node takes a call
-//! that is not listed for one that never began.
+//! The tokens of recently executed calls.
+//!
+//! A reconnecting device lists them in its `Attach`, because the node concludes that an unlisted
+//! call was never executed.
 
 use std::{collections::VecDeque, time::Duration};
 
 use super::token::Token;
 use crate::limits;
 
-/// The calls of all devices, oldest first.
+/// The device, token and expiry time of each recently executed call, oldest first.
 #[derive(Debug, Default)]
 pub(crate) struct EndedCalls {
     calls: VecDeque<(usize, Token, Duration)>,
-    /// Until when a caller may wait for a call that was forgotten for room.
+    /// The latest expiry time of any evicted entry.
     incomplete_until: Duration,
 }
 
 impl EndedCalls {
-    /// A handler has run, and its caller waits no longer than `until`. At the bound the oldest call is forgotten; until its own time is
-    /// over, [`Self::is_complete`] is false.
+    /// Records an executed call whose caller waits until `until` at the latest. If the list is
+    /// full, evicts the oldest entry; [`Self::is_complete`] is then false until that entry would
+    /// have expired.
     pub(crate) fn add(&mut self, device: usize, token: Token, until: Duration) {
         if token.is_empty() {
             return;
@@ -29,19 +32,18 @@ impl EndedCalls {
         }
     }
 
-    /// Forgets what nobody waits for any more.
+    /// Removes expired entries.
     pub(crate) fn expire(&mut self, now: Duration) {
         while self.calls.front().is_some_and(|(_, _, until)| *until <= now) {
             self.calls.pop_front();
         }
     }
 
-    /// True if it holds every call that a caller may still wait for.
+    /// Returns whether the list contains every call whose caller may still be waiting.
     pub(crate) fn is_complete(&self, now: Duration) -> bool {
         self.incomplete_until <= now
     }
 
-    /// A device's calls.
     pub(crate) fn tokens(&self, device: usize) -> impl Iterator<Item = &Token> {
         self.calls.iter().filter(move |(owner, _, _)| *owner == device).map(|(_, token, _)| token)
     }

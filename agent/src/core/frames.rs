@@ -1,4 +1,4 @@
-//! Handles the frames of nodes.
+//! Handling of frames received from nodes.
 
 use std::time::Duration;
 
@@ -17,7 +17,7 @@ use super::{
 };
 use crate::{limits, state::AgentState};
 
-/// The refusal or the end of a session, from any of the frames that can say so.
+/// The common fields of the frames that refuse or end a session.
 struct Refusal {
     code: CloseCode,
     message: String,
@@ -102,27 +102,28 @@ impl Core {
                 out.push(Effect::Credit(id, slot, credit.tag, credit.bytes));
                 return false;
             }
-            // This agent sends no Update.
+            // This agent never sends `Update`.
             (Frame::Updated(_), _) => return false,
-            // The slot was never used.
+            // No device uses this slot.
             (_, None) => return false,
         }
         true
     }
 
-    /// Notes that something came on a connection. Returns false if it is ending, so that nothing can be answered any more.
+    /// Records that a frame was received. Returns false if the connection is closing or unknown, in
+    /// which case the frame must be ignored.
     fn hear(&mut self, id: ConnectionId, now: Duration) -> bool {
         let open = |connection: &&mut Connection| !matches!(connection.phase, Phase::Ending { .. });
         let connection = self.connections.get_mut(&id).filter(open);
         connection.map(|connection| connection.heard = now).is_some()
     }
 
-    /// The device of a slot, if there is one.
+    /// Returns the index of the device that uses `slot`, if any.
     fn device_on(&self, slot: u32) -> Option<usize> {
         device_of(slot).filter(|device| *device < self.sessions.len())
     }
 
-    /// Handles a call.
+    /// Passes a call to the call table.
     pub(super) fn call(
         &mut self,
         id: ConnectionId,
@@ -192,7 +193,8 @@ impl Core {
         let replays = match connection.slots[device] {
             Slot::Attaching { .. } if resumed || attached.replay => Replays::Wanted,
             Slot::Attaching { .. } => Replays::Unwanted,
-            // The node has registered again: the session goes on under another epoch, and no result was lost.
+            // The node re-registered with the cluster. The session continues under a new epoch, and
+            // no results were lost.
             Slot::Attached { .. } => {
                 let state = AgentState::Attached { node: connection.node.clone(), epoch: attached.epoch };
                 self.sessions[device].attached(attached);
@@ -205,7 +207,7 @@ impl Core {
         self.servers.good(&connection.server);
         self.sessions[device].attached(attached);
         out.push(Effect::State(device, state));
-        // Results of former sessions are only sent where the node passes them on.
+        // Replay results of previous sessions only if the node will forward them.
         let results = match replays {
             Replays::Wanted => self.calls.replay(device, at.now),
             Replays::Unwanted => Vec::new(),
@@ -221,7 +223,8 @@ impl Core {
         }
     }
 
-    /// A session was refused or ended: the close code decides what follows.
+    /// Handles a refused or closed session. The close code determines whether, when and where to
+    /// retry.
     fn refused(
         &mut self,
         id: ConnectionId,
@@ -241,14 +244,15 @@ impl Core {
         let (others, server) = (connection.in_use(), connection.server.clone());
         self.calls.connection_lost(id, Some(slot_of(device)), at.now);
         if was_open {
-            // Its results are kept. The slot may be used again, and its tags then name other calls.
+            // The slot may be reused, and its tags would then identify other calls. The results
+            // remain in the replay buffer.
             out.push(Effect::Discard(id, slot_of(device)));
         }
         if self.sessions[device].stopped {
             return;
         }
         if was_open && self.is_engaged_beside(id, device) {
-            // The device has moved, so this end was expected.
+            // Expected, because the device has moved to another connection.
             if let Some(connection) = self.connections.get_mut(&id) {
                 connection.slots[device] = Slot::Superseded;
             }
@@ -276,7 +280,7 @@ impl Core {
             let state = AgentState::Refused { code: refusal.code, message: refusal.message, retry_in: wait };
             out.push(Effect::State(device, state));
         }
-        // Devices that are attached here must not lose their connection for one that is not.
+        // Switch nodes only if no other device is using this connection.
         let elsewhere = reconnect == Reconnect::Elsewhere || !refusal.try_addrs.is_empty();
         if elsewhere && !others {
             self.servers.avoid(&server);
@@ -299,27 +303,29 @@ impl Core {
                 Refusal { code: CloseCode::Superseded, message, retry_after: None, try_addrs: Vec::new() };
             return self.refused(id, device, refusal, at, out);
         }
-        // The slot still delivers results, but cannot be used again.
+        // The slot can still deliver results, but cannot be reused.
         let used = |connection: &&mut Connection| connection.engages(device);
         let Some(connection) = self.connections.get_mut(&id).filter(used) else { return };
         connection.slots[device] = Slot::Superseded;
         if !self.is_engaged_beside(id, device) {
-            // A newer session of this agent was lost before its Attached came. Only a new connection has a free slot; this
-            // one goes on beside it, for its calls and its other devices.
+            // A newer session of this agent was lost before its `Attached` arrived. The device
+            // needs a new connection to get a free slot. This one stays open meanwhile, for its
+            // calls and other devices.
             self.dial_at = at.now + backoff::pause(0, self.servers.len(), at.random);
             self.leave(id, at.now, out);
             self.report_wait(&Fault::transient(message), at.now, out);
         }
     }
 
-    /// The node will end the connection. If it leaves time, a new one is opened first.
+    /// Handles `GoAway`. If the node is shutting down gracefully, opens a new connection before
+    /// closing this one.
     fn go_away(&mut self, id: ConnectionId, go_away: &wire::GoAway, at: StepContext, out: &mut Vec<Effect>) {
         let Some(connection) = self.connections.get_mut(&id) else { return };
         if matches!(connection.phase, Phase::Retiring { .. } | Phase::Ending { .. }) {
             return;
         }
         let server = connection.server.clone();
-        // A second GoAway names another time.
+        // A repeated `GoAway` updates the reconnect time.
         let lasts = matches!(connection.phase, Phase::Open | Phase::Leaving);
         let graceful = go_away.code() == CloseCode::GoingAway && lasts;
         let is_primary = self.primary == Some(id);

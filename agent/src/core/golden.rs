@@ -1,9 +1,13 @@
-//! Golden scripts of the core: `golden/*.txt`, inputs, `---`, effects. `UPDATE_GOLDEN=1` writes the effects again.
+//! Runs the golden scripts in `golden/*.txt` against the state machine.
 //!
-//! `same` is an idempotent call: its connection, slot, tag, epoch, request id and payload.
-//! `call` and `same` end with `reports` if the node wants to know when the handler runs.
-//! `event` asks where an event of a device would go.
-//! A line is `SECONDS COMMAND ARGUMENTS`; the random number is 0.5 throughout. `devices N CAPACITY [ACTION]` may come first.
+//! Each file holds inputs, a `---` line and the expected effects. Set `UPDATE_GOLDEN=1` to
+//! regenerate the effects. An input line is `SECONDS COMMAND ARGUMENTS`, and the random number is
+//! always 0.5. A script may start with `devices N CAPACITY [ACTION]`.
+//!
+//! - `same` is an idempotent call. Its arguments are the connection, slot, tag, epoch, request id
+//!   and payload.
+//! - A trailing `reports` on `call` or `same` sets `report_start`.
+//! - `event` prints the connection and slot on which a device's event would be sent.
 
 use std::{fmt::Write as _, fs, path::Path, time::Duration};
 
@@ -37,7 +41,7 @@ fn addrs(text: Option<&str>) -> Vec<String> {
     text.map(|text| text.split(',').map(String::from).collect()).unwrap_or_default()
 }
 
-/// One command as an input.
+/// Parses a script command.
 fn input(line: &str) -> Input {
     let mut words = line.split_whitespace();
     let mut word = || words.next();

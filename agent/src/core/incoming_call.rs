@@ -1,4 +1,4 @@
-//! A call as its node sent it, read field by field into what the core and the handlers work with.
+//! A fast-path decoder for `Call` frames that bypasses the generated message types.
 
 use std::{collections::HashMap, time::Duration};
 
@@ -12,7 +12,7 @@ use rollcall_proto::{
 use super::{calls::duration, token::Token};
 use crate::limits;
 
-/// A call, or the part of it that has come. The fields are those of [`wire::Call`].
+/// A decoded [`wire::Call`]. The payload may be incomplete.
 #[derive(Debug, Default, PartialEq, Eq)]
 pub(crate) struct IncomingCall {
     pub(crate) tag: u64,
@@ -31,10 +31,11 @@ pub(crate) struct IncomingCall {
 }
 
 impl IncomingCall {
-    /// Reads an encoded [`wire::AttachResponse`] with a call: its slot, and the call. A long payload is a slice of the message.
+    /// Decodes a [`wire::AttachResponse`] that contains a call, and returns the slot and the call.
+    /// A large payload is a slice of `message`.
     ///
     /// # Errors
-    /// It is another frame, or a call that only the generated message can read.
+    /// Returns `Unusual` for any other frame, and for a call that needs the generated decoder.
     pub(crate) fn read(message: &Bytes) -> Result<(u32, Box<Self>), Unusual> {
         let (mut slot, mut call) = (0, None);
         for field in Fields::of(message) {
@@ -61,7 +62,8 @@ impl IncomingCall {
                     value.merge_duration(&mut remaining)?;
                     call.remaining = Some(duration(remaining));
                 }
-                // A slice keeps all that came with it, for as long as the handler runs.
+                // Copy small payloads: a slice would pin the whole receive buffer while the handler
+                // runs.
                 (field::PAYLOAD, Value::Bytes(value)) if value.len() <= limits::COPIED_PAYLOAD_BYTES => {
                     call.payload = Bytes::copy_from_slice(value);
                 }
@@ -160,7 +162,7 @@ mod tests {
         AttachResponse { slot, frame: Some(Frame::Call(call.clone().into())) }.encode_to_vec().into()
     }
 
-    /// What the generated message makes of the same bytes.
+    /// Decodes `message` with the generated decoder, for comparison.
     fn expected(message: &Bytes) -> Option<(u32, Box<IncomingCall>)> {
         match AttachResponse::decode(message.clone()).ok()? {
             AttachResponse { slot, frame: Some(Frame::Call(call)) } => Some((slot, Box::new((*call).into()))),
@@ -177,14 +179,14 @@ mod tests {
 
         #[test]
         fn fields_may_come_in_any_order_and_more_than_once(calls in prop::collection::vec(call(), 1..4)) {
-            // Messages that are joined are one message.
+            // Concatenated protobuf messages decode as one merged message.
             let fields: Vec<u8> = calls.iter().flat_map(Message::encode_to_vec).collect();
             let mut message = vec![(response::CALL << 3 | 2) as u8];
             prost::encoding::encode_varint(fields.len() as u64, &mut message);
             message.extend(fields);
             let message = message.into();
             let read = IncomingCall::read(&message);
-            // Two durations are added up field by field: that is left to the generated message.
+            // Repeated durations are merged field by field, which is left to the generated decoder.
             let durations = calls.iter().filter(|call| call.remaining.is_some()).count();
             prop_assert_eq!(read.is_ok(), durations < 2);
             prop_assert!(read.is_err() || read.ok() == expected(&message));

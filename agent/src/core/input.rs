@@ -10,53 +10,52 @@ use super::{
 };
 use crate::call::Reply;
 
-/// Names a connection, for as long as the agent lives.
+/// Identifies a connection. Never reused during the agent's lifetime.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Hash, PartialOrd, Ord)]
 pub(crate) struct ConnectionId(pub(crate) u64);
 
-/// Names a call, for as long as the agent lives.
+/// Identifies a call. Never reused during the agent's lifetime.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Hash, PartialOrd, Ord)]
 pub(crate) struct CallId(pub(crate) u64);
 
 /// An event that the state machine reacts to.
 #[derive(Debug)]
 pub(crate) enum Input {
-    /// Time passed.
+    /// A timer may have expired.
     Tick,
-    /// The connection is open, and Hello is on its way.
+    /// The connection is open and `Hello` is queued.
     Connected(ConnectionId),
-    /// The connection could not be opened, or is gone.
+    /// The connection failed to open or was lost.
     Lost(ConnectionId, Fault),
-    /// A call came on a slot.
+    /// A call arrived on a slot.
     Call(ConnectionId, u32, Box<IncomingCall>),
-    /// A frame came: its slot and its body. Of calls these are the few that cannot be read without the generated message.
+    /// A frame arrived on a slot. Calls take this path only if the fast-path decoder rejected them.
     Frame(ConnectionId, u32, Box<Frame>),
-    /// A handler ended.
+    /// A handler finished or was aborted.
     Finished(CallId, HandlerOutcome),
-    /// The last part of a result was handed to the transport.
+    /// The transport has taken the last part of a result.
     Written(CallId),
-    /// The agent is to stop; running handlers may go on for this long.
+    /// Shut down, giving running handlers this grace period.
     Stop(Duration),
 }
 
-/// The reason why a connection failed.
+/// The cause of a connection failure.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub(crate) struct Fault {
-    /// The close code that fits.
+    /// The closest matching close code, which selects the retry policy.
     pub(crate) code: CloseCode,
-    /// For people.
+    /// A human-readable description.
     pub(crate) message: String,
-    /// True if another try cannot help, whatever the code says.
+    /// If true, the agent does not retry, regardless of `code`.
     pub(crate) is_final: bool,
 }
 
 impl Fault {
-    /// A fault of this code.
     pub(crate) fn new(code: CloseCode, message: impl Into<String>) -> Self {
         Self { code, message: message.into(), is_final: false }
     }
 
-    /// A fault after which another try may succeed.
+    /// Creates a fault that is retried with the normal backoff.
     pub(crate) fn transient(message: impl Into<String>) -> Self {
         Self::new(CloseCode::Unspecified, message)
     }
@@ -65,23 +64,23 @@ impl Fault {
 /// How a handler ended.
 #[derive(Debug)]
 pub(crate) enum HandlerOutcome {
-    /// With a reply.
     Reply(Reply),
-    /// With a message for the caller.
+    /// The handler returned an error or panicked. The message is sent to the caller.
     Failed(String),
-    /// It was stopped: by a cancel, by the deadline, by the agent's own end.
+    /// The handler was aborted by a cancellation, its deadline or shutdown.
     Stopped,
 }
 
 impl HandlerOutcome {
-    /// The result as the protocol carries it; `None` if there is none.
+    /// Encodes the outcome, or returns `None` for an aborted handler. A reply larger than
+    /// `max_payload` becomes a failure.
     pub(crate) fn into_result(self, max_payload: u64, results: &mut ResultEncoder) -> Option<ResultBody> {
         match self {
             Self::Stopped => None,
             Self::Failed(message) => Some(results.failure(message, 0)),
             Self::Reply(Reply { payload, .. }) if payload.len() as u64 > max_payload => {
                 let message = format!("the reply has {} bytes; the node takes {max_payload}", payload.len());
-                // By the size the node knows the reason: the caller then gets PAYLOAD_TOO_LARGE.
+                // The size lets the node report `PAYLOAD_TOO_LARGE` to the caller.
                 Some(results.failure(message, payload.len() as u64))
             }
             Self::Reply(reply) => Some(results.reply(reply)),

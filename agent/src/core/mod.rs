@@ -1,8 +1,27 @@
-//! The agent's state machine: `(state, input, now, random) -> effects`, without clock, I/O or randomness of its own.
+//! The agent's protocol logic, as a deterministic state machine.
 //!
-//! At most one connection is *primary* and takes calls; a *next* one is opened beside it when a node asks its devices
-//! to move; old ones *retire*: they deliver their last results until their nodes know of the move. Frames are
-//! handled in `frames`, dials and ends of connections in `connections`; calls in [`calls`].
+//! The core performs no I/O and has no clock or random number generator. The worker passes each
+//! `Input` to `Core::handle` with the current time and a random number, performs the returned
+//! `Effect`s, and sends `Input::Tick` at the time given by `Core::wake_at`. This lets the golden
+//! scripts and property tests exercise the protocol without a network.
+//!
+//! # Connections
+//!
+//! All devices normally share one *primary* connection, on which each has a fixed slot. When a node
+//! drains, the agent moves them without a gap:
+//!
+//! 1. It opens a *next* connection to another node and attaches the devices there, while the
+//!    primary keeps serving calls.
+//! 2. Once the next connection holds every device, it becomes the primary.
+//! 3. The old connection *retires*: it stays open until it has delivered its results and its node
+//!    has learned of the move.
+//!
+//! If the primary is lost instead, handlers keep running and their results go to the replay buffer.
+//! The agent redials with backoff, lists its calls in each `Attach`, and replays the results if the
+//! node can still deliver them.
+//!
+//! `frames` handles incoming frames, `connections` opens and closes connections, and [`calls`]
+//! tracks calls.
 
 mod backoff;
 mod call_result;
@@ -46,16 +65,16 @@ use crate::{
     state::{AgentState, StopReason},
 };
 
-/// The time of an input, and a random number for the pauses that follow from it.
+/// The nondeterministic inputs of one step.
 #[derive(Debug, Clone, Copy)]
 pub(crate) struct StepContext {
-    /// Since the agent's start.
+    /// Time since the agent started.
     pub(crate) now: Duration,
-    /// From 0 to 1.
+    /// A random number between 0 and 1, used for jitter.
     pub(crate) random: f64,
 }
 
-/// All state of an agent and its devices.
+/// The protocol state of an agent and all its devices.
 #[derive(Debug)]
 pub(crate) struct Core {
     instance: u64,
@@ -66,31 +85,32 @@ pub(crate) struct Core {
     primary: Option<ConnectionId>,
     next: Option<ConnectionId>,
     last_connection: u64,
-    /// No dial before this.
+    /// The earliest time for the next dial.
     dial_at: Duration,
-    /// Connections in a row that came to nothing.
+    /// Consecutive failed connections.
     failures: u32,
-    /// Connections in a row that were refused for their credentials.
+    /// Consecutive connections refused because of their credentials.
     refusals: u32,
     calls: Calls,
     stopping: Option<Stopping>,
-    /// [`Self::next_step`], until sessions or connections may have changed: calls alone change none, and a site has many devices.
+    /// The cached result of [`Self::next_step`], which scans every device. Cleared when sessions or
+    /// connections may have changed, but not for each call.
     planned: Option<Option<Duration>>,
 }
 
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 enum Stopping {
-    /// Handlers may run on until then.
+    /// Waiting for running handlers until the grace period ends.
     Handlers {
         until: Duration,
     },
-    /// Detaches are on their way.
+    /// Waiting for connections to close after sending `Detach`.
     Detaching,
     Done,
 }
 
 impl Core {
-    /// An agent of these devices that has dialled nothing yet.
+    /// Creates the state machine. It first dials on the first `Input::Tick`.
     pub(crate) fn new(instance: u64, servers: Vec<String>, sessions: Vec<Session>) -> Self {
         Self {
             instance,
@@ -110,7 +130,7 @@ impl Core {
         }
     }
 
-    /// Takes one input and adds what is to be done.
+    /// Processes one input and appends the resulting effects to `out`.
     pub(crate) fn handle(&mut self, input: Input, at: StepContext, out: &mut Vec<Effect>) {
         self.take(input, at, out);
         self.calls.give_credit(out);
@@ -144,7 +164,7 @@ impl Core {
         self.settle(at, out);
     }
 
-    /// When `Tick` is due, whatever else happens.
+    /// Returns the time at which the next `Input::Tick` is due.
     pub(crate) fn wake_at(&mut self) -> Option<Duration> {
         let stop = match self.stopping {
             Some(Stopping::Handlers { until }) => Some(until),
@@ -160,7 +180,7 @@ impl Core {
         connections.chain(stop).min()
     }
 
-    /// When the next dial or attach is due.
+    /// Returns the time at which the next dial or attach is due.
     fn next_step(&self) -> Option<Duration> {
         let dial = self.wants_dial().then(|| self.dial_due()).flatten();
         let attach = self.sessions.iter().enumerate().filter_map(|(device, session)| {
@@ -173,7 +193,8 @@ impl Core {
         attach.chain(dial).min()
     }
 
-    /// True if neither a connection nor a stop waits for the end of a call.
+    /// Returns true if the end of a call cannot unblock a shutdown or the closing of a connection,
+    /// so that `settle` can be skipped.
     fn is_steady(&self) -> bool {
         self.stopping.is_none()
             && self
@@ -182,7 +203,8 @@ impl Core {
                 .all(|connection| connection.phase == Phase::Open && connection.in_use())
     }
 
-    /// Does what is due in the present state, after any input.
+    /// Performs every transition that is due: timeouts, shutdown, promotion, attaches, closes and
+    /// dials.
     fn settle(&mut self, at: StepContext, out: &mut Vec<Effect>) {
         self.planned = None;
         self.drop_silent(at, out);
@@ -227,7 +249,7 @@ impl Core {
                 self.attach_number += 1;
                 let mut attach = session.attach(self.instance, self.attach_number);
                 self.calls.list(device, at.now, &mut attach);
-                // On an older stream, calls may still come.
+                // The lists cannot be complete while calls may still arrive on an older connection.
                 attach.lists_all &= alone;
                 let frame = rollcall_proto::device::attach_request::Frame::Attach(attach);
                 out.push(Effect::send(id, slot_of(device), frame));
@@ -241,7 +263,8 @@ impl Core {
         }
     }
 
-    /// Handlers first, then Detach, then the ends of all connections.
+    /// Advances shutdown: waits for handlers, sends `Detach`, then waits for all connections to
+    /// close.
     fn settle_stop(&mut self, now: Duration, out: &mut Vec<Effect>) {
         if let Some(Stopping::Handlers { until }) = self.stopping {
             if self.calls.len() > 0 && now < until {
@@ -263,12 +286,13 @@ impl Core {
         }
     }
 
-    /// How long from now until a device, or its connection, is tried again.
+    /// Returns the time until the next attach or dial for `device`.
     fn retry_in(&self, device: usize, now: Duration) -> Duration {
         self.sessions[device].retry_at.max(self.dial_at).saturating_sub(now)
     }
 
-    /// The connection and the slot for a device's events: the newest that has the device, if its node passes events on.
+    /// Returns the connection and slot for a device's events. This is the newest connection that
+    /// holds the device, provided that its node supports events.
     pub(crate) fn event_route(&self, device: usize) -> Option<(ConnectionId, u32)> {
         let holds = |(_, connection): &(&ConnectionId, &Connection)| {
             !matches!(connection.phase, Phase::Ending { .. }) && connection.holds(device)
@@ -277,14 +301,14 @@ impl Core {
         connection.takes_events.then(|| (*id, slot_of(device)))
     }
 
-    /// True if a device is attached on any connection.
+    /// Returns whether `device` is attached on any connection.
     fn is_attached(&self, device: usize) -> bool {
         self.connections
             .values()
             .any(|connection| !matches!(connection.phase, Phase::Ending { .. }) && connection.holds(device))
     }
 
-    /// True if calls of a device may still come, or be answered, on another connection than this.
+    /// Returns whether a connection other than `id` may still carry calls or results for `device`.
     fn is_used_beside(&self, id: ConnectionId, device: usize) -> bool {
         let beside = |(other, connection): (&ConnectionId, &Connection)| {
             *other != id
@@ -294,7 +318,7 @@ impl Core {
         self.connections.iter().any(beside)
     }
 
-    /// True if a device is attached or attaching on another connection than this.
+    /// Returns whether `device` is attached or attaching on a connection other than `id`.
     fn is_engaged_beside(&self, id: ConnectionId, device: usize) -> bool {
         let beside = |(other, connection): (&ConnectionId, &Connection)| {
             *other != id && !matches!(connection.phase, Phase::Ending { .. }) && connection.engages(device)
@@ -303,12 +327,13 @@ impl Core {
     }
 }
 
-/// The slot of a device: the same on each connection. 0 is the connection's own.
+/// Returns a device's slot, which is the same on every connection. Slot 0 is reserved for
+/// connection-level frames.
 fn slot_of(device: usize) -> u32 {
     u32::try_from(device + 1).unwrap_or(u32::MAX)
 }
 
-/// The device of a slot.
+/// The inverse of `slot_of`.
 fn device_of(slot: u32) -> Option<usize> {
     (slot as usize).checked_sub(1)
 }

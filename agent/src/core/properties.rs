@@ -1,4 +1,5 @@
-//! Properties of the state machine, for any order of frames and of handlers' ends.
+//! Property tests that run the state machine against random sequences of frames and handler
+//! outcomes.
 
 use std::{
     collections::{HashMap, HashSet},
@@ -13,7 +14,7 @@ use super::{CallId, ConnectionId, Core, Effect, Fault, HandlerOutcome, Input, Se
 const DEVICES: usize = 2;
 const CAPACITY: u32 = 2;
 
-/// One random step. Each `u8` picks a connection, slot or call: an index modulo their number.
+/// One random step. Each `u8` selects a connection, slot or call, as an index modulo their count.
 #[derive(Debug, Clone)]
 enum Step {
     Advance(u64),
@@ -56,18 +57,18 @@ fn step() -> impl Strategy<Value = Step> {
     ]
 }
 
-/// The nodes and handlers around the state machine, as far as the properties need them.
+/// A minimal model of the nodes and handlers.
 #[derive(Debug, Default)]
 struct World {
     now: Duration,
     epoch: u64,
     connections: Vec<ConnectionId>,
     ended: HashSet<ConnectionId>,
-    /// Slots that the node would say are in use.
+    /// Slots that the node considers in use.
     occupied: HashSet<(ConnectionId, u32)>,
     /// Slots on which a node may still send calls.
     serving: HashSet<(ConnectionId, u32)>,
-    /// Slots that deliver results and nothing else.
+    /// Slots that only deliver results.
     superseded: HashSet<(ConnectionId, u32)>,
     running: HashMap<CallId, usize>,
     waiting: Vec<CallId>,
@@ -230,7 +231,7 @@ proptest! {
             for effect in effects {
                 if let Effect::End(connection) = &effect
                     && core.stopping.is_none()
-                    // One that was to take over may be given up before it does.
+                    // The next connection may be abandoned before it is promoted.
                     && next != Some(*connection)
                 {
                     prop_assert!(world.serving.iter().all(|(on, _)| on != connection), "{connection:?}: {:?}", world.serving);
@@ -254,7 +255,7 @@ proptest! {
             let mut effects = Vec::new();
             core.handle(input, StepContext { now: world.now, random }, &mut effects);
             effects.into_iter().for_each(|effect| world.perform(effect));
-            // Whatever was due is done by now, so that the next wake lies ahead.
+            // A tick handles everything that is due, so the next wake-up must be in the future.
             let mut effects = Vec::new();
             core.handle(Input::Tick, StepContext { now: world.now, random }, &mut effects);
             effects.into_iter().for_each(|effect| world.perform(effect));

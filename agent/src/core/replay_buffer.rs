@@ -1,11 +1,13 @@
-//! Results that may have to be sent again after a reconnect, within bounds of number, bytes and age.
+//! Results retained for replay after a reconnect, bounded by count, size and age.
+//!
+//! The buffer also holds recently sent results, under tighter limits, because their connection may
+//! already have been dead when they were written.
 
 use std::{collections::VecDeque, time::Duration};
 
 use super::{call_result::CallResult, token::Token};
 use crate::limits;
 
-/// A kept result.
 #[derive(Debug)]
 struct Entry {
     device: usize,
@@ -20,24 +22,24 @@ impl Entry {
     }
 }
 
-/// The results of all devices, oldest first. At a bound the oldest one gives way.
+/// The results of all devices, oldest first. The oldest are evicted when a limit is exceeded.
 #[derive(Debug, Default)]
 pub(crate) struct ReplayBuffer {
     entries: VecDeque<Entry>,
     bytes: u64,
     sent: usize,
     sent_bytes: u64,
-    /// Results that were evicted because the buffer was full.
+    /// The number of unsent results evicted because the buffer was full.
     given_up: u64,
 }
 
 impl ReplayBuffer {
-    /// Keeps a result that could not be sent.
+    /// Stores a result that could not be sent.
     pub(crate) fn unsent(&mut self, device: usize, result: CallResult, now: Duration) {
         self.push(Entry { device, until: now + limits::REPLAY_FOR, sent: false, result });
     }
 
-    /// Keeps a result that was sent on a connection which may have been dead already, until the given time.
+    /// Stores a sent result until `until`, in case its connection was already dead.
     pub(crate) fn sent(&mut self, device: usize, result: CallResult, until: Duration) {
         self.push(Entry { device, until, sent: true, result });
         while (self.sent > limits::SENT_RESULTS || self.sent_bytes > limits::SENT_BYTES)
@@ -47,24 +49,25 @@ impl ReplayBuffer {
         }
     }
 
-    /// How many results that could not be sent were evicted.
+    /// Returns the number of unsent results that have been evicted.
     pub(crate) fn given_up(&self) -> u64 {
         self.given_up
     }
 
-    /// Drops results that are too old.
+    /// Removes expired results.
     pub(crate) fn expire(&mut self, now: Duration) {
         while let Some(old) = self.entries.iter().position(|entry| entry.until <= now) {
             self.remove(old);
         }
     }
 
-    /// The tokens of a device's results.
+    /// Returns the tokens of a device's buffered results.
     pub(crate) fn tokens(&self, device: usize) -> impl Iterator<Item = &Token> {
         self.entries.iter().filter(move |entry| entry.device == device).map(|entry| &entry.result.token)
     }
 
-    /// A device's results, to be sent after its attach. They stay for a while, as sent.
+    /// Returns a device's results for replay. Unsent ones are marked as sent and retained until
+    /// `until`.
     pub(crate) fn replay(&mut self, device: usize, until: Duration) -> Vec<CallResult> {
         let mut results = Vec::new();
         for entry in self.entries.iter_mut().filter(|entry| entry.device == device) {
@@ -83,7 +86,7 @@ impl ReplayBuffer {
         if entry.result.token.is_empty() {
             return;
         }
-        // It will be sent on another connection.
+        // Tags are only valid on the original connection.
         entry.result.tag = 0;
         let bytes = entry.bytes();
         self.bytes += bytes;

@@ -1,10 +1,14 @@
-//! Which server to dial next: advice first, then the last good one, then the configured list, then learned addresses.
+//! Selection of the next server to dial.
+//!
+//! Servers are tried in rounds. A round starts with any addresses that a node recommended, then the
+//! last server that accepted a session, then the other configured and learned addresses. A server
+//! that is turning connections away comes last.
 
 use std::collections::VecDeque;
 
 use crate::limits;
 
-/// The servers an agent knows.
+/// The configured and learned servers.
 #[derive(Debug)]
 pub(crate) struct Servers {
     own: Vec<String>,
@@ -12,13 +16,14 @@ pub(crate) struct Servers {
     last_good: Option<String>,
     avoided: Option<String>,
     silent: Option<String>,
-    /// The servers of this round that were not tried yet.
+    /// The servers not yet tried in this round.
     round: VecDeque<String>,
     rounds: u32,
 }
 
 impl Servers {
-    /// Starts with a list that the first round keeps in its order. A caller that wants to spread its devices shuffles it.
+    /// Creates the list. The first round keeps the order of `own`; shuffle it to spread devices
+    /// over servers.
     pub(crate) fn new(own: Vec<String>) -> Self {
         Self {
             own,
@@ -31,12 +36,11 @@ impl Servers {
         }
     }
 
-    /// How many there are.
     pub(crate) fn len(&self) -> usize {
         self.own.len() + self.learned.len()
     }
 
-    /// The next one to dial.
+    /// Returns the next server to dial.
     pub(crate) fn next(&mut self, random: f64) -> String {
         if self.round.is_empty() {
             self.fill(random);
@@ -44,7 +48,8 @@ impl Servers {
         self.round.pop_front().unwrap_or_default()
     }
 
-    /// A session was opened there: it is dialled first after a loss, because it may still hold the session.
+    /// Records that `server` accepted a session. It is dialled first after a connection loss,
+    /// because it may still hold the session.
     pub(crate) fn good(&mut self, server: &str) {
         self.last_good = Some(server.to_owned());
         self.avoided = None;
@@ -52,23 +57,25 @@ impl Servers {
         self.round.clear();
     }
 
-    /// The server fell silent. It is dialled as before, because perhaps only the network path was lost.
+    /// Records a heartbeat timeout on `server`. Its position does not change, because only the
+    /// network path may have failed.
     pub(crate) fn fell_silent(&mut self, server: &str) {
         self.silent = Some(server.to_owned());
     }
 
-    /// True if the server may be down and there are others, so that it gets a short dial timeout.
+    /// Returns whether `server` should get a short dial timeout: it may be down, and there are
+    /// alternatives.
     pub(crate) fn doubts(&self, server: &str) -> bool {
         self.len() > 1 && self.silent.as_deref() == Some(server)
     }
 
-    /// The server takes no connections now: it is dialled last in the next round.
+    /// Moves `server`, which is not accepting connections, to the end of the next round.
     pub(crate) fn avoid(&mut self, server: &str) {
         self.avoided = Some(server.to_owned());
         self.round.clear();
     }
 
-    /// A node named better servers, best first: they are dialled next, once.
+    /// Starts a round with the addresses that a node recommended, best first.
     pub(crate) fn prefer(&mut self, addrs: &[String], random: f64) {
         if addrs.is_empty() {
             return;
@@ -86,7 +93,7 @@ impl Servers {
         }
     }
 
-    /// The addresses of the cluster's nodes. They replace those that were learned before.
+    /// Replaces the learned addresses with those that a node advertised.
     pub(crate) fn learn(&mut self, addrs: &[String]) {
         let known = |addr: &String| !self.own.contains(addr);
         self.learned = addrs
@@ -97,15 +104,17 @@ impl Servers {
             .collect();
     }
 
-    /// The URL of an address that a node named, with the scheme of the configured servers: no node can talk an agent out of TLS.
+    /// Converts an advertised address to a URL. The scheme is always that of the configured
+    /// servers, so a node cannot downgrade the agent to plaintext.
     fn url(&self, addr: &str) -> Option<String> {
         let secure = self.own.first().is_some_and(|server| server.starts_with(SECURE));
         let rest = addr.trim().trim_start_matches(PLAIN).trim_start_matches(SECURE);
         url(&format!("{}{rest}", if secure { SECURE } else { PLAIN }))
     }
 
-    /// A new round: the last good server, the others from a random one on (a dead node's devices must not all fall on
-    /// the same neighbour), the avoided one at the end. Only the very first round keeps the list's own order.
+    /// Starts a new round, with the last good server first and the avoided one last. Except in the
+    /// first round, the others start at a random position, so that a failed node's devices do not
+    /// all move to the same neighbour.
     fn fill(&mut self, random: f64) {
         let mut all: Vec<String> = self.own.iter().chain(&self.learned).cloned().collect();
         if self.rounds > 0 && !all.is_empty() {
@@ -126,7 +135,8 @@ impl Servers {
 const PLAIN: &str = "http://";
 const SECURE: &str = "https://";
 
-/// An address as a URL, plain unless it says otherwise; `None` if it is not one.
+/// Normalizes `addr` to a URL, defaulting to `http://`. Returns `None` if it is not a valid
+/// `HOST:PORT`.
 pub(crate) fn url(addr: &str) -> Option<String> {
     let addr = addr.trim().trim_end_matches('/');
     let (scheme, rest) = match addr.strip_prefix(SECURE) {

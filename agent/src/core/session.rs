@@ -1,35 +1,35 @@
-//! The state of a device, across connections.
+//! Per-device state that outlives connections.
 
 use std::time::Duration;
 
 use bytes::Bytes;
 use rollcall_proto::device::{self as wire, CloseCode};
 
-/// A device's identity and profile, and the newest session that it has held.
+/// A device's identity, profile, latest session and retry state.
 #[derive(Debug)]
 pub(crate) struct Session {
     pub(crate) namespace: String,
     pub(crate) device_id: String,
     pub(crate) profile: wire::Profile,
-    /// The cluster of `newest`.
+    /// The cluster that issued `newest`.
     pub(crate) cluster_id: String,
-    /// The newest epoch held; 0: none.
+    /// The highest epoch held, or 0 if the device has never attached.
     pub(crate) newest: u64,
     pub(crate) resume_token: Bytes,
-    /// No attach before this.
+    /// The earliest time for the next attach.
     pub(crate) retry_at: Duration,
-    /// When it lost its last session, while it has none.
+    /// The time at which the last session was lost. `None` while attached.
     pub(crate) lost_at: Option<Duration>,
-    /// A refusal that came while it was attached on an older connection. It is reported once that connection has ended.
+    /// A refusal received while the device was still attached on an older connection. It is
+    /// reported when that connection ends.
     pub(crate) unreported: Option<(CloseCode, String)>,
-    /// Refusals in a row.
+    /// Consecutive refusals.
     pub(crate) failures: u32,
-    /// The device has stopped for good.
+    /// Whether the device has stopped permanently.
     pub(crate) stopped: bool,
 }
 
 impl Session {
-    /// A device that was never attached.
     pub(crate) fn new(namespace: String, device_id: String, profile: wire::Profile) -> Self {
         Self {
             namespace,
@@ -46,7 +46,7 @@ impl Session {
         }
     }
 
-    /// Its attach, as the protocol carries it.
+    /// Builds an `Attach` message with empty call lists.
     pub(crate) fn attach(&self, instance: u64, attach_number: u64) -> wire::Attach {
         wire::Attach {
             namespace: self.namespace.clone(),
@@ -64,7 +64,7 @@ impl Session {
         }
     }
 
-    /// It is attached. Epochs compare only within one cluster.
+    /// Records a new session. Epochs are only comparable within one cluster.
     pub(crate) fn attached(&mut self, attached: wire::Attached) {
         self.unreported = None;
         if self.cluster_id != attached.cluster_id {

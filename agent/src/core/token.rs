@@ -1,18 +1,19 @@
-//! The name of a call in the whole cluster. Tens of thousands are remembered, so each is held in place.
+//! Call tokens, which identify a call across the cluster. The agent retains tens of thousands, so
+//! they are stored inline.
 
 use std::ops::Deref;
 
 use bytes::Bytes;
 
-/// Bytes of the tokens that nodes give.
+/// The length of the tokens that nodes issue.
 const SHORT_BYTES: usize = 24;
 
-/// A call's token, which means nothing here.
+/// An opaque call token.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub(crate) enum Token {
-    /// Its length, and its bytes with zeros behind them.
+    /// The length and the zero-padded bytes.
     Short(u8, [u8; SHORT_BYTES]),
-    /// The protocol sets no bound.
+    /// A heap-allocated fallback, because the protocol does not limit the length.
     Long(Box<[u8]>),
 }
 

@@ -1,4 +1,7 @@
-//! Idempotent calls that come more than once: they join the running execution, or get its result.
+//! Deduplication of idempotent calls.
+//!
+//! Calls are keyed by device and request id. A retry joins the running execution or receives the
+//! stored result. It is refused if its action or payload differs, or if the result was evicted.
 
 use std::{sync::Arc, time::Duration};
 
@@ -19,10 +22,10 @@ use crate::{
     limits,
 };
 
-/// A call by the names that its node gave it.
+/// The identifiers that a node assigned to a call.
 #[derive(Debug)]
 pub(super) struct CallRef {
-    /// None once the connection is gone.
+    /// `None` after the connection is lost.
     pub(super) route: Option<Route>,
     pub(super) token: Token,
     pub(super) epoch: u64,
@@ -33,7 +36,7 @@ impl CallRef {
         Self { route: Some(route), token: call.token.clone(), epoch: call.epoch }
     }
 
-    /// What a handler answered as the result of this call.
+    /// Addresses `body` to this call.
     pub(super) fn result(&self, body: ResultBody) -> CallResult {
         let tag = self.route.map_or(0, |route| route.tag);
         CallResult { tag, token: self.token.clone(), epoch: self.epoch, body }
@@ -41,7 +44,7 @@ impl CallRef {
 }
 
 impl Calls {
-    /// Starts the handler of a call whose payload is whole and of which nothing is known.
+    /// Starts the handler of a call that has its complete payload and is not a retry.
     pub(super) fn start(
         &mut self,
         id: CallId,
@@ -59,13 +62,13 @@ impl Calls {
         out.push(Effect::Start(id, entry.device, call, deadline));
     }
 
-    /// True if an idempotent call came before and is remembered, whatever the answer is.
+    /// Returns whether there is a record of an earlier call with the same key.
     pub(super) fn is_known(&mut self, same: &IdempotentCall, now: Duration) -> bool {
         self.executions.of(same.lasts).find(&same.key, same.digest, now).is_some()
     }
 
-    /// Answers an idempotent call that came before, joins it to its execution, or refuses it. `false`: nothing is known of it, so that
-    /// it needs a handler of its own.
+    /// Handles a retry by sending the stored result, joining the running execution or refusing the
+    /// call. Returns false if the call is not a retry and needs a handler.
     pub(super) fn is_answered(
         &mut self,
         same: &IdempotentCall,
@@ -105,8 +108,8 @@ impl Calls {
         true
     }
 
-    /// Answers a call that holds no permit: with a result, which is kept if there is no connection, or, if there is none, by saying that
-    /// the handler was stopped.
+    /// Completes a call that holds no permit. Sends the result, or buffers it if the device is
+    /// disconnected. If `body` is `None`, reports that the handler was aborted.
     pub(super) fn answer(
         &mut self,
         device: usize,
@@ -127,7 +130,8 @@ impl Calls {
         }
     }
 
-    /// The execution is being stopped: the same call again is a new one.
+    /// Discards the idempotency record of an aborted execution, so that a retry runs the handler
+    /// again.
     pub(super) fn forget(&mut self, id: CallId, now: Duration) {
         if let Some(execution) = self.table.get_mut(&id).and_then(|entry| entry.execution.take()) {
             execution.end(&mut self.executions, None, now);
@@ -135,7 +139,7 @@ impl Calls {
     }
 }
 
-/// Tells the node that the handler of a call runs, if it has asked for that.
+/// Sends `Started` if the node requested it.
 fn report_start(call: &IncomingCall, route: Route, out: &mut Vec<Effect>) {
     if call.report_start {
         let started = wire::Started { tag: route.tag };
@@ -143,18 +147,19 @@ fn report_start(call: &IncomingCall, route: Route, out: &mut Vec<Effect>) {
     }
 }
 
-/// An idempotent call's device and request id, which several tables hold.
+/// The device index and request id of an idempotent call. Shared by several maps.
 type Key = (usize, Arc<str>);
 
-/// The idempotent calls that run here, or that have run not long ago. The calls that wait for an execution are in the table of calls,
-/// where they are found by their tags and tokens.
+/// Running and recently finished idempotent calls. Joined calls are kept in the call table instead,
+/// where they can be found by tag or token.
 type Table = IdempotencyTable<Key, (), ResultBody, CallId, Duration>;
 
-/// What has run, by how long it is remembered.
+/// Idempotency records, in two tables with different retention periods.
 #[derive(Debug)]
 pub(super) struct Executions {
     calls: Table,
-    /// The cluster sends a device command again when the device comes back, however long it was away.
+    /// Retained for longer, because the cluster redelivers a device command when the device
+    /// reconnects, however long it was offline.
     commands: Table,
 }
 
@@ -174,24 +179,25 @@ impl Executions {
         if lasts { &mut self.commands } else { &mut self.calls }
     }
 
-    /// Forgets what ran too long ago.
+    /// Removes expired records.
     pub(super) fn expire(&mut self, now: Duration) {
         self.calls.expire(now);
         self.commands.expire(now);
     }
 }
 
-/// What makes two idempotent calls the same.
+/// The identity of an idempotent call.
 #[derive(Debug)]
 pub(super) struct IdempotentCall {
     key: Key,
     digest: Digest,
-    /// True for a device command: only for these a node wants to know when the handler runs.
+    /// True for a device command, the only kind of call for which nodes set `report_start`.
     lasts: bool,
 }
 
 impl IdempotentCall {
-    /// A call whose payload is whole; `None` if it is not idempotent.
+    /// Returns the identity of `call`, or `None` if it is not idempotent. The payload must be
+    /// complete.
     pub(super) fn of(device: usize, call: &IncomingCall) -> Option<Self> {
         (call.idempotent && !call.request_id.is_empty()).then(|| Self {
             key: (device, call.request_id.as_str().into()),
@@ -209,7 +215,7 @@ impl IdempotentCall {
     }
 }
 
-/// The execution of an idempotent call.
+/// A handle to the idempotency record of a running call.
 #[derive(Debug)]
 pub(super) struct Execution {
     key: Key,
@@ -218,7 +224,8 @@ pub(super) struct Execution {
 }
 
 impl Execution {
-    /// It ended; without a result, the same call again is a new one.
+    /// Stores the result. If `body` is `None`, removes the record so that a retry runs the handler
+    /// again.
     pub(super) fn end(self, executions: &mut Executions, body: Option<&ResultBody>, now: Duration) {
         let ending = match body {
             Some(body) => Ending::Executed(body.detached(), body.len() as u64),

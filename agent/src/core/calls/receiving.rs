@@ -1,4 +1,4 @@
-//! Calls whose payloads are still arriving: their parts, and the credit for them.
+//! Reassembly and flow control of chunked call payloads.
 
 use std::time::Duration;
 
@@ -7,29 +7,29 @@ use rollcall_session::{Assembled, Assembly};
 
 use super::{Calls, Effect, IdempotentCall, IncomingCall, Route, Stage, refused};
 
-/// A call of which parts are missing.
+/// A call whose payload is incomplete.
 #[derive(Debug)]
 pub(super) struct PartialCall {
-    /// Without its payload.
+    /// The call, with its payload moved to `payload`.
     call: Box<IncomingCall>,
     payload: Assembly,
     deadline: Option<Duration>,
 }
 
 impl PartialCall {
-    /// A call with the first part of its payload.
+    /// Starts reassembly with the first part of the payload, taken from `call`.
     pub(super) fn new(mut call: Box<IncomingCall>, deadline: Option<Duration>) -> Self {
         let payload = Assembly::new(std::mem::take(&mut call.payload), call.payload_bytes);
         Self { call, payload, deadline }
     }
 }
 
-/// The parts of a payload do not add up to the length that was announced.
+/// The chunks of a payload do not add up to the announced length.
 #[derive(Debug, PartialEq, Eq)]
 pub(crate) struct Mismatch;
 
 impl Calls {
-    /// A further part of a payload came.
+    /// Appends a chunk to a call's payload, and starts the handler if the payload is complete.
     pub(crate) fn chunk(
         &mut self,
         route: Route,
@@ -37,7 +37,7 @@ impl Calls {
         now: Duration,
         out: &mut Vec<Effect>,
     ) -> Result<(), Mismatch> {
-        // Parts of a call that was refused or cancelled were on their way already.
+        // Ignore chunks that were already in flight when the call was refused or cancelled.
         let Some(&id) = self.tags.get(&route) else { return Ok(()) };
         let Some(entry) = self.table.get_mut(&id) else { return Ok(()) };
         let Stage::Receiving(partial) = &mut entry.stage else { return Err(Mismatch) };
@@ -60,7 +60,7 @@ impl Calls {
         call.payload = payload.into_payload().into_bytes();
         let idempotent = IdempotentCall::of(device, &call);
         if let Some(same) = idempotent.as_ref().filter(|same| self.is_known(same, now)) {
-            // The call gives its permit and its tag back before it joins the execution that it repeats.
+            // Release the permit and the tag before joining the original execution.
             self.remove(id);
             self.is_answered(same, route, &call, now, out);
             return Ok(());
@@ -69,7 +69,7 @@ impl Calls {
         Ok(())
     }
 
-    /// Tells the nodes of the credit that their payloads have now.
+    /// Sends `Credit` frames for payloads that have been granted more receive credit.
     pub(crate) fn give_credit(&mut self, out: &mut Vec<Effect>) {
         while let Some((id, bytes)) = self.receive_credit.next_credit() {
             if let Some(Route { connection, slot, tag }) =

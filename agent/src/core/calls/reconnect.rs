@@ -1,4 +1,5 @@
-//! Calls that outlive their connection: how an Attach lists them, and how they are cancelled and answered on the next one.
+//! Calls that outlive their connection: listing them in the next `Attach`, replaying their results
+//! and cancelling them by token.
 
 use std::{collections::HashSet, time::Duration};
 
@@ -38,12 +39,13 @@ impl Default for Calls {
 }
 
 impl Calls {
-    /// A node named its heartbeat interval and its resume window.
+    /// Sets how long sent results and tokens are retained, from the node's heartbeat interval and
+    /// resume window.
     pub(crate) fn remember_for(&mut self, heartbeat: Duration, window: Duration) {
         self.awaited_for = heartbeat * limits::NOTICED_INTERVALS + window;
     }
 
-    /// Lists a device's earlier calls in its Attach.
+    /// Fills in the lists of a device's running, finished and gone calls in `attach`.
     pub(crate) fn list(&mut self, device: usize, now: Duration, attach: &mut wire::Attach) {
         self.expire(now);
         attach.running = self.running(device);
@@ -55,12 +57,12 @@ impl Calls {
         attach.lists_all = self.ended_calls.is_complete(now);
     }
 
-    /// A device's kept results, to be sent after its attach.
+    /// Returns the buffered results to resend after `device` has attached.
     pub(crate) fn replay(&mut self, device: usize, now: Duration) -> Vec<CallResult> {
         self.replay_buffer.replay(device, now + self.awaited_for)
     }
 
-    /// The caller gave up a call that came on an earlier connection.
+    /// Cancels a call that arrived on an earlier connection.
     pub(crate) fn cancel_by_token(
         &mut self,
         token: &Bytes,
@@ -78,7 +80,7 @@ impl Calls {
             return;
         }
         if let Some(other) = entry.joined.pop() {
-            // Others still want the answer.
+            // Other callers are waiting for this execution, so keep the handler running.
             let left = match entry.joined.iter().position(asks) {
                 _ if asks(&other) => other,
                 Some(at) => std::mem::replace(&mut entry.joined[at], other),
@@ -92,8 +94,8 @@ impl Calls {
         out.push(Effect::Abort(id));
     }
 
-    /// The tokens of a device's calls whose handlers run or are being stopped, or whose results are on their way on
-    /// another connection.
+    /// Returns the tokens of a device's calls that are running, being aborted, or have a result
+    /// queued on another connection.
     fn running(&self, device: usize) -> Vec<Bytes> {
         let mine = |entry: &&Entry| entry.device == device && !matches!(entry.stage, Stage::Receiving(_));
         let asked = |entry: &'_ Entry| -> Vec<Bytes> {
