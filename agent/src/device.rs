@@ -1,4 +1,4 @@
-//! The description of a device: built by its owner, checked before the first connection.
+//! [`Device`] and its validation.
 
 use std::{
     collections::{BTreeMap, HashMap},
@@ -13,7 +13,7 @@ use crate::{
     limits,
 };
 
-/// One device: its name, its groups and labels, its capacity and its handlers.
+/// The configuration of one device: its id, groups, labels, capacity and handlers.
 #[derive(Clone)]
 pub struct Device {
     pub(crate) namespace: Arc<str>,
@@ -24,11 +24,11 @@ pub struct Device {
     pub(crate) actions: BTreeMap<String, Arc<dyn DynHandler>>,
 }
 
-/// Why a device or a list of servers cannot be used.
+/// An error in the configuration of a device or the server list.
 #[derive(Debug, Clone, PartialEq, Eq, thiserror::Error)]
 #[non_exhaustive]
 pub enum InvalidDevice {
-    /// There is no server to connect to.
+    /// The server list is empty.
     #[error("no server is given")]
     NoServer,
     /// A server's URL is not `http://HOST:PORT` or `https://HOST:PORT`.
@@ -37,21 +37,21 @@ pub enum InvalidDevice {
     /// A name is empty or too long.
     #[error("{what} {name:?} must have 1 to {max} bytes", max = limits::NAME_BYTES)]
     Name {
-        /// Which name.
+        /// The kind of name, such as `group`.
         what: &'static str,
-        /// The name.
+        /// The invalid value.
         name: String,
     },
-    /// Too few or too many of something.
+    /// A count is outside its allowed range.
     #[error("{found} {what}: must be {min} to {max}")]
     Count {
-        /// Of what.
+        /// The item being counted, such as `labels`.
         what: &'static str,
-        /// How many there are.
+        /// The actual count.
         found: usize,
-        /// How many there must be at least.
+        /// The minimum allowed count.
         min: usize,
-        /// How many there may be.
+        /// The maximum allowed count.
         max: usize,
     },
     /// Two devices have the same namespace and id.
@@ -60,7 +60,7 @@ pub enum InvalidDevice {
 }
 
 impl Device {
-    /// A device with this id, in the namespace `default`, for one call at a time.
+    /// Creates a device in the namespace `default`, with a capacity of 1.
     pub fn new(id: impl Into<String>) -> Self {
         Self {
             namespace: "default".into(),
@@ -72,63 +72,69 @@ impl Device {
         }
     }
 
-    /// Sets another namespace.
+    /// Sets the device's namespace.
     #[must_use]
     pub fn namespace(mut self, namespace: impl Into<String>) -> Self {
         self.namespace = namespace.into().into();
         self
     }
 
-    /// Adds a group. A device has 1 to 16.
+    /// Adds the device to a group. A device must be in 1 to 16 groups.
     #[must_use]
     pub fn group(mut self, group: impl Into<String>) -> Self {
         self.groups.push(group.into());
         self
     }
 
-    /// Adds a label. A device has at most 32.
+    /// Adds a label. A device can have up to 32 labels.
     #[must_use]
     pub fn label(mut self, key: impl Into<String>, value: impl Into<String>) -> Self {
         self.labels.insert(key.into(), value.into());
         self
     }
 
-    /// How many calls it takes at once: 1 to 65,536. More are refused as busy.
+    /// Sets the number of calls that the device handles concurrently, from 1 to 65,536. Further
+    /// calls are refused as busy.
     #[must_use]
     pub fn capacity(mut self, calls: u32) -> Self {
         self.capacity = calls;
         self
     }
 
-    /// Offers an action. The same name again replaces the handler. A device has at most 256. `*` takes all that have no handler of their own.
+    /// Registers `handler` for the action `name`, replacing any previous one. A device can have up
+    /// to 256 actions.
     ///
-    /// `rollcall.health` replaces the built-in one, which answers at once: if a handler of that name fails,
-    /// the device is ejected as if it hung. Nodes call it beside the capacity, and only when calls time out.
+    /// Two names have a special meaning:
+    ///
+    /// - `*` handles every action that has no other handler.
+    /// - `rollcall.health` replaces the built-in health check, which replies immediately. If the
+    ///   handler fails, the device is ejected as if it were unresponsive. Nodes run the check only
+    ///   after calls time out, and it does not count against the capacity.
     #[must_use]
     pub fn action(mut self, name: impl Into<String>, handler: impl Handler) -> Self {
         self.actions.insert(name.into(), Arc::new(handler));
         self
     }
 
-    /// Offers an action whose handler was chosen at run time.
+    /// Like `action`, for a type-erased handler.
     #[must_use]
     pub(crate) fn any_action(mut self, name: String, handler: Arc<dyn DynHandler>) -> Self {
         self.actions.insert(name, handler);
         self
     }
 
-    /// The profile as the protocol carries it.
+    /// Builds the profile sent in `Attach`.
     pub(crate) fn profile(&self) -> wire::Profile {
         wire::Profile {
             groups: self.groups.clone(),
             labels: self.labels.clone().into_iter().collect::<HashMap<_, _>>(),
-            // Nodes call it although the profile does not list it.
+            // Nodes call the health action without it being listed.
             actions: self.actions.keys().filter(|action| *action != HEALTH_ACTION).cloned().collect(),
             capacity: self.capacity,
         }
     }
 
-    /// Checks the bounds that a node would otherwise refuse.
+    /// Checks the limits that a node enforces on attach.
     pub(crate) fn check(&self) -> Result<(), InvalidDevice> {
         name("namespace", &self.namespace)?;
         name("device id", &self.id)?;

@@ -1,4 +1,8 @@
-//! Enrolment: a device makes a key, and the cluster binds it to the device's id by an enrolment token, once.
+//! Enrolment: the device generates a key pair and redeems an enrolment token to bind the public key
+//! to its id.
+//!
+//! The new key is saved under a temporary name and renamed once the cluster has accepted it. An
+//! interrupted enrolment is therefore retried with the same key.
 
 use std::{
     fs::{self, DirBuilder, File},
@@ -18,53 +22,59 @@ use crate::{
     worker::root,
 };
 
-/// The key of a device that is enrolled.
+/// The file name of the enrolled key.
 const KEY: &str = "device-key.pem";
-/// A new key that the cluster has not bound yet.
+/// The file name of a key whose enrolment is not confirmed yet.
 const NEW_KEY: &str = "device-key.new.pem";
 
-/// The device that gets a key of its own, and the place of the key.
+/// The settings for [`enrol`].
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct Enrolment {
-    /// The folder of the key, for this device alone. It is made if it does not exist.
+    /// The directory that stores the device key, created if missing. It must not be shared with
+    /// other devices.
     pub folder: PathBuf,
-    /// A file with an enrolment token and nothing else. [`enrol`] does not look at it once the device has a key.
+    /// A file containing only an enrolment token. [`enrol`] ignores it if the device already has a
+    /// key.
     pub token: Option<PathBuf>,
-    /// The device's namespace.
+    /// The namespace in which to enrol the device.
     pub namespace: String,
-    /// The device's id.
+    /// The device id to bind the key to.
     pub device_id: String,
 }
 
-/// Why a device has no key of its own.
+/// An error returned by [`enrol`].
 #[derive(Debug, thiserror::Error)]
 #[non_exhaustive]
 pub enum EnrolError {
-    /// It is not enrolled, and there is no token.
+    /// The device is not enrolled, and no enrolment token was given.
     #[error("{0} has no key that a cluster knows, and there is no enrolment token")]
     NoToken(PathBuf),
-    /// A file, or the key in it.
+    /// The token or key file is inaccessible or malformed.
     #[error(transparent)]
     File(#[from] TlsError),
-    /// A server's address.
+    /// The server list is empty or contains an invalid URL.
     #[error(transparent)]
     Server(#[from] InvalidDevice),
-    /// The token is not valid for this device: it was used, has expired, or is for another device.
+    /// The cluster rejected the token: it has been used, has expired or is for another device.
     #[error("refused: {0}")]
     Refused(String),
-    /// The request is invalid, such as an id that is too long.
+    /// The request is invalid, for example because the device id is too long.
     #[error("not valid: {0}")]
     Invalid(String),
 }
 
-/// Access by a key of the device's own. The first time the device makes the key and has it bound, and tries again for as long as no
-/// server answers; from then on no server is asked.
+/// Returns `access` with the device key as its credentials, enrolling the device first if it has no
+/// key.
+///
+/// Enrolment generates a key and registers it with the cluster, retrying until a server responds.
+/// If the key already exists, no server is contacted.
 ///
 /// # Errors
 /// See [`EnrolError`].
 ///
 /// # Cancel safety
-/// If the future is dropped, the device may be enrolled or not. The same call completes it, with the same token.
+/// If the future is dropped, the device may or may not be enrolled. Calling this function again
+/// with the same token completes the enrolment.
 pub async fn enrol(servers: &[String], access: Access, enrolment: &Enrolment) -> Result<Access, EnrolError> {
     if !enrolment.folder.join(KEY).exists() {
         enrol_again(servers, &access, enrolment).await?;
@@ -72,13 +82,13 @@ pub async fn enrol(servers: &[String], access: Access, enrolment: &Enrolment) ->
     Ok(access.with_key(enrolment.load(KEY)?))
 }
 
-/// Has a new key bound to the device, in place of its former one. Connections use the new one from the next attach on.
+/// Enrols a new key, replacing any previous one. It is used from the next attach onwards.
 ///
 /// # Errors
-/// See [`EnrolError`]: the device has the key that it had.
+/// See [`EnrolError`]. On failure, the previous key is kept.
 ///
 /// # Cancel safety
-/// As of [`enrol`].
+/// See [`enrol`].
 pub(crate) async fn enrol_again(
     servers: &[String],
     access: &Access,
@@ -102,7 +112,7 @@ impl Enrolment {
         DeviceKey::load(&self.folder.join(name), &self.namespace, &self.device_id)
     }
 
-    /// A new key that is still to be bound, and the token for that.
+    /// Reads the token, and loads or generates the key to enrol.
     fn prepare(&self) -> Result<(DeviceKey, String), EnrolError> {
         let path = self.token.as_ref().ok_or_else(|| EnrolError::NoToken(self.folder.clone()))?;
         let text = read_text(path).map_err(|cause| unreadable(path, cause))?;
@@ -120,7 +130,7 @@ impl Enrolment {
         Ok((self.load(NEW_KEY)?, token.to_owned()))
     }
 
-    /// Replaces the device's key by the new one.
+    /// Atomically and durably replaces the device key with the new one.
     fn keep(&self) -> Result<(), EnrolError> {
         let kept = fs::rename(self.folder.join(NEW_KEY), self.folder.join(KEY))
             .and_then(|()| File::open(&self.folder)?.sync_all());
@@ -132,7 +142,7 @@ fn unreadable(path: &Path, cause: std::io::Error) -> EnrolError {
     TlsError::Unreadable { path: path.to_owned(), cause }.into()
 }
 
-/// Asks one server after the other until one has answered.
+/// Sends `request` to each server in turn, with backoff, until one accepts or rejects it.
 async fn redeem(servers: &[String], access: &Access, request: EnrolRequest) -> Result<(), EnrolError> {
     let parse = |server: &String| url(server).ok_or_else(|| InvalidDevice::Server(server.clone()));
     let urls = servers.iter().map(parse).collect::<Result<Vec<_>, _>>()?;

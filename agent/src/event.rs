@@ -1,4 +1,4 @@
-//! What a device says without being asked: [`Event`], and the [`Emitter`] that sends it.
+//! Events: messages that a device publishes to subscribers, through an [`Emitter`].
 
 use std::{
     collections::BTreeMap,
@@ -16,18 +16,18 @@ use tokio::sync::{OwnedSemaphorePermit, Semaphore, mpsc};
 
 use crate::limits::{EVENTS_WAITING_KIB, RETIRE_GRACE};
 
-/// The payload of an event, and its media type.
+/// The content of an event. Any type that converts into [`Bytes`] also converts into an event.
 #[derive(Debug, Clone, Default, PartialEq, Eq)]
 #[non_exhaustive]
 pub struct Event {
-    /// What subscribers get. At most 64 KiB.
+    /// The data delivered to subscribers, at most 64 KiB.
     pub payload: Bytes,
-    /// The payload's media type; may be empty.
+    /// The media type of the payload. May be empty.
     pub content_type: String,
 }
 
 impl Event {
-    /// The same event with a media type.
+    /// Sets the media type of the payload.
     #[must_use]
     pub fn content_type(mut self, content_type: impl Into<String>) -> Self {
         self.content_type = content_type.into();
@@ -41,23 +41,23 @@ impl<T: Into<Bytes>> From<T> for Event {
     }
 }
 
-/// Why an event was dropped.
+/// The reason why an event was dropped.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, thiserror::Error)]
 #[non_exhaustive]
 pub enum EmitError {
-    /// The device is not attached. Events are live: none is kept for later.
+    /// The device is not attached. Events are not buffered while it is offline.
     #[error("the device is not connected")]
     NotConnected,
-    /// The node that holds the device passes no events on.
+    /// The node that holds the device's session does not support events.
     #[error("the device's node is too old for events")]
     NodeTooOld,
-    /// The connection does not take them so fast.
+    /// Events are being emitted faster than the connection can send them.
     #[error("too many events wait for the connection")]
     QueueFull,
-    /// The topic is empty or longer than 128 bytes, or one that only nodes use.
+    /// The topic is empty, longer than 128 bytes, or starts with the reserved prefix `rollcall.`.
     #[error("a topic must have 1 to 128 bytes, and must not begin with `rollcall.`")]
     InvalidTopic,
-    /// The payload has more than 64 KiB, or its media type more than 512 bytes.
+    /// The payload exceeds 64 KiB, or the media type exceeds 512 bytes.
     #[error("the event is too large")]
     TooLarge,
 }
@@ -71,7 +71,7 @@ impl From<InvalidEvent> for EmitError {
     }
 }
 
-/// Sends events of one device. Cheap to clone.
+/// Publishes events on behalf of one device. Cheap to clone.
 #[derive(Debug, Clone)]
 pub struct Emitter {
     inner: Arc<Inner>,
@@ -82,38 +82,38 @@ struct Inner {
     device: usize,
     /// An [`Intake`].
     intake: AtomicU8,
-    /// For the events of all devices of the connection.
+    /// The byte budget for queued events, one permit per KiB. Shared by all devices on the
+    /// connection.
     room: Arc<Semaphore>,
-    /// Unbounded, but each event takes its part of `room`.
+    /// Bounded by `room`.
     queue: mpsc::UnboundedSender<Emitted>,
 }
 
-/// What becomes of a device's events now.
+/// Whether a device can currently emit events.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(crate) enum Intake {
     /// The device is not attached.
     NotConnected,
-    /// Its node ignores them.
+    /// The node does not support events.
     NodeTooOld,
-    /// Its node passes them on.
     Open,
 }
 
-/// An event on its way to the connection.
+/// An event queued for the worker.
 #[derive(Debug)]
 pub(crate) struct Emitted {
     /// The index of the device.
     pub(crate) device: usize,
     pub(crate) event: wire::Event,
-    /// Held until the event is among the bytes that the transport takes next.
+    /// The event's share of the queue budget, released when it is written to the send buffer.
     pub(crate) room: OwnedSemaphorePermit,
 }
 
-/// Accepted events that wait for their device's next session: during a move, the old session can end before the new one is confirmed.
-/// Each event keeps its `room`, which bounds them.
+/// Accepted events waiting for their device's next session. During a move, the old session can end
+/// before the new one is confirmed. Each event keeps its `room` permit, which bounds the total.
 #[derive(Debug, Default)]
 pub(crate) struct HeldEvents {
-    /// By device, with the time of the oldest.
+    /// The time of the oldest event and the events, by device index.
     devices: BTreeMap<usize, (Duration, Vec<Emitted>)>,
 }
 
@@ -123,7 +123,8 @@ impl HeldEvents {
         self.devices.entry(event.device).or_insert((now, Vec::new())).1.push(event);
     }
 
-    /// Removes a device's events. Returns them in order, unless they are too old to count as live.
+    /// Removes a device's events and returns them in order. Returns none if the oldest has waited
+    /// for `RETIRE_GRACE` or longer.
     pub(crate) fn release(&mut self, device: usize, now: Duration) -> Vec<Emitted> {
         let held = self.devices.remove(&device).filter(|(since, _)| now < *since + RETIRE_GRACE);
         held.map(|(_, events)| events).unwrap_or_default()
@@ -131,7 +132,7 @@ impl HeldEvents {
 }
 
 impl Emitter {
-    /// Emitters for so many devices of one connection, and their events.
+    /// Creates one emitter for each device of a connection, and the receiver of their events.
     pub(crate) fn for_devices(devices: usize) -> (Vec<Self>, mpsc::UnboundedReceiver<Emitted>) {
         let (queue, emitted) = mpsc::unbounded_channel();
         let room = Arc::new(Semaphore::new(EVENTS_WAITING_KIB));
@@ -139,7 +140,7 @@ impl Emitter {
         ((0..devices).map(emitter).collect(), emitted)
     }
 
-    /// The emitter of a device that is never attached.
+    /// Creates an emitter that always fails with `NotConnected`.
     pub(crate) fn of_nobody() -> Self {
         Self::new(0, Arc::new(Semaphore::new(0)), mpsc::unbounded_channel().0)
     }
@@ -149,12 +150,13 @@ impl Emitter {
         Self { inner: Arc::new(Inner { device, intake, room, queue }) }
     }
 
-    /// Says something to the services that subscribe to this topic. Never waits.
+    /// Publishes an event to the subscribers of `topic`, without blocking.
     ///
-    /// The event is sent at most once: `Ok` means that it is on its way to the node, and not that anybody listens.
+    /// Delivery is at most once. `Ok` means that the event was queued for the node, not that a
+    /// subscriber received it.
     ///
     /// # Errors
-    /// Why it was dropped.
+    /// Returns an [`EmitError`] if the event was dropped.
     pub fn emit(&self, topic: impl Into<String>, event: impl Into<Event>) -> Result<(), EmitError> {
         let (name, Event { payload, content_type }) = (topic.into(), event.into());
         check_event(&name, payload.len(), &content_type)?;
@@ -163,7 +165,7 @@ impl Emitter {
             intake if intake == Intake::NodeTooOld as u8 => return Err(EmitError::NodeTooOld),
             _ => return Err(EmitError::NotConnected),
         }
-        // The length was checked, so that it fits.
+        // `check_event` has bounded the length, so the conversion cannot fail.
         let kib = u32::try_from(1 + payload.len() / 1024).unwrap_or(u32::MAX);
         let room = Arc::clone(&self.inner.room).try_acquire_many_owned(kib);
         let room = room.map_err(|_full| EmitError::QueueFull)?;

@@ -1,23 +1,29 @@
-//! The trait of handlers, and its form without generics that the worker holds.
+//! The [`Handler`] trait and its type-erased form.
 
 use std::{future::Future, pin::Pin, sync::Arc};
 
 use crate::call::{Call, HandlerError, Reply};
 
-/// Answers the calls of one action.
+/// Handles the calls of one action.
 ///
-/// Async closures are handlers: `|call: Call| async move { Ok(Reply::from(call.payload)) }`.
+/// Closures that return a future implement this trait, for example `|call: Call| async move {
+/// Ok(Reply::from(call.payload)) }`.
 ///
-/// Handlers begin one after the other, in the task that holds the device's connection, and calls that came together are answered together.
-/// Handlers that compute for longer than some microseconds run on all threads of the runtime. One that blocks its thread all of a sudden
-/// delays the others by some hundredths of a second. Then they go on without it, if there is another thread.
+/// # Scheduling
+/// By default a handler is first polled in the connection's task, so that replies to a batch of
+/// calls are written together. It moves to a separate task if it has to wait. If handlers take more
+/// than about 50 microseconds on average, they are spawned immediately and run on all threads of
+/// the runtime.
+///
+/// A handler that unexpectedly blocks its thread delays other calls by a few tens of milliseconds,
+/// after which another thread takes over, if the runtime has one.
 ///
 /// # Cancel safety
-/// The future is dropped when the caller gives up or its deadline passes: at an `.await`, at any of them. A handler that
-/// blocks its thread cannot be stopped; use `tokio::task::spawn_blocking` for such work. A panic becomes a
-/// [`HandlerError`].
+/// The future is dropped, at any `.await`, when the caller cancels the call or the deadline passes.
+/// A handler that blocks its thread cannot be cancelled; use `tokio::task::spawn_blocking` for
+/// blocking work. A panic is converted into a [`HandlerError`].
 pub trait Handler: Send + Sync + 'static {
-    /// Answers one call.
+    /// Handles one call and returns its reply.
     fn handle(&self, call: Call) -> impl Future<Output = Result<Reply, HandlerError>> + Send;
 }
 
@@ -34,9 +40,9 @@ where
 /// The future of a running handler.
 pub(crate) type HandlerFuture = Pin<Box<dyn Future<Output = Result<Reply, HandlerError>> + Send>>;
 
-/// [`Handler`] as a trait object.
+/// A dyn-compatible version of [`Handler`].
 pub(crate) trait DynHandler: Send + Sync {
-    /// Nothing runs before the future is polled.
+    /// Returns the handler's future. No handler code runs until it is polled.
     fn start(self: Arc<Self>, call: Call) -> HandlerFuture;
 }
 

@@ -1,6 +1,13 @@
-//! The device side of Rollcall: holds a device's connection to a cluster and runs its handlers.
+//! The Rust library for Rollcall devices.
 //!
-//! `docs/devices/protocol.md` describes the protocol, `rollcall-session` has the rules that nodes share.
+//! An [`Agent`] connects a device to a Rollcall cluster and runs a [`Handler`] for each call that
+//! the device receives. It reconnects with backoff, moves to another node when its node drains, and
+//! resends results that a broken connection may have lost. The wire protocol is described in
+//! `docs/devices/protocol.md`; the logic shared with nodes is in `rollcall-session`.
+//!
+//! # Examples
+//!
+//! A device with one action:
 //!
 //! ```no_run
 //! use rollcall_agent::{Agent, Call, Reply};
@@ -19,20 +26,27 @@
 //! }
 //! ```
 //!
-//! A device also says something without being asked, with [`AgentHandle::emit`] or, in a handler, [`Call::emit`].
+//! A device can also publish events, with [`AgentHandle::emit`] or, from a handler, [`Call::emit`].
 //!
-//! Several devices share one connection as a [`Site`]:
+//! Use a [`Site`] to run several devices over one connection:
 //!
 //! ```no_run
 //! # use rollcall_agent::{Call, Device, Reply, Site};
 //! # async fn run() {
 //! let phone = |id: &str| {
-//!     Device::new(id).group("sign").action("echo", |call: Call| async move { Ok(Reply::from(call.payload)) })
+//!     Device::new(id)
+//!         .group("sign")
+//!         .action("echo", |call: Call| async move { Ok(Reply::from(call.payload)) })
 //! };
-//! let site = Site::builder(["http://127.0.0.1:7401"]).device(phone("phone-1")).device(phone("phone-2")).start();
+//! let site = Site::builder(["http://127.0.0.1:7401"])
+//!     .device(phone("phone-1"))
+//!     .device(phone("phone-2"))
+//!     .start();
 //! # site.shutdown().await;
 //! # }
 //! ```
+//!
+//! For TLS and credentials, see [`AgentBuilder::access`] and [`enrol`].
 
 #![warn(missing_docs)]
 

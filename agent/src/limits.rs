@@ -1,4 +1,5 @@
-//! Every bound of this crate, with its reason. Bounds that the node has as well are the protocol's.
+//! The agent's limits and timeouts. Those shared with nodes are re-exported from
+//! `rollcall-session`.
 
 mod deprecated;
 
@@ -13,117 +14,138 @@ pub use rollcall_session::limits::{
 
 pub use self::deprecated::*;
 
-/// The oldest protocol the agent speaks.
+/// The oldest supported protocol version.
 pub const PROTOCOL_MIN: u32 = 1;
-/// The newest protocol the agent speaks.
+/// The newest supported protocol version.
 pub const PROTOCOL_MAX: u32 = 1;
 
-/// The largest frame that is decoded: a chunk, or a call's names and metadata, with room.
+/// The maximum size of an incoming frame. Ample for a chunk, or for a call's names and metadata.
 pub const FRAME_BYTES: usize = 8 * 1024 * 1024;
 
-/// The largest HTTP/2 frame that is taken: a chunk with what belongs to it. By default it is a quarter of a chunk, and each costs a read.
+/// The maximum HTTP/2 frame size, which fits a chunk and its framing. The HTTP/2 default is a
+/// quarter of a chunk, and each frame costs a read.
 pub const HTTP2_FRAME_BYTES: u32 = 2 * CHUNK_BYTES as u32;
 
-/// Frames that wait for one connection. More than every call's answer at full capacity: a node that lets it fill
-/// does not read, and the connection is dropped.
+/// The maximum number of frames queued for one connection, which exceeds one result per call at
+/// full capacity. If the queue fills, the node is not reading and the connection is dropped.
 pub const OUTBOX_FRAMES: usize = 2 * CAPACITY as usize;
-/// Bytes of frames that are made ready while the transport waits for them.
+/// The size of the send buffer while the transport is waiting for data.
 pub const READY_BYTES: usize = 128 * 1024;
-/// The same while it is busy. Results among them count as sent.
+/// The size of the send buffer while the transport is busy. Results in the buffer count as sent.
 pub const WRITTEN_TOGETHER_BYTES: usize = 32 * 1024;
-/// Kibibytes of events that wait for one connection. Each event takes one at least, so that these are 4,096 events at most.
+/// The budget for events queued on one connection, in KiB. Each event takes at least 1 KiB, so at
+/// most 4,096 events are queued.
 pub const EVENTS_WAITING_KIB: usize = 4_096;
 
-/// Frames that the worker handles before other tasks have their turn on its thread: a tenth of a millisecond.
+/// The number of frames that the worker handles before yielding to other tasks, about 0.1 ms of
+/// work.
 pub const FRAMES_A_TURN: usize = 128;
-/// How often somebody looks for handlers that hold up the worker. After two looks within one turn another thread goes on with it.
+/// How often the watchdog checks for blocked workers. Another thread takes over a worker that is in
+/// the same turn at two consecutive checks.
 pub const LOOK_INTERVAL: Duration = Duration::from_millis(20);
-/// Handlers that hold their thread for longer, on average, run on all threads: to wake another one costs some microseconds.
+/// The average poll time above which handlers are spawned as separate tasks. Below it, waking
+/// another thread, which takes several microseconds, is not worthwhile.
 pub const LONG_HANDLER: Duration = Duration::from_micros(50);
-/// Handlers that run beside the worker after others have held it up: such handlers rarely come alone.
+/// The number of handlers spawned as separate tasks after a slow one is detected. Slow handlers
+/// tend to come in bursts.
 pub const HANDLERS_APART: u32 = 1_000;
 
-/// How long a connection may take to be dialled, its RPC to be accepted included.
+/// The timeout for connecting to a node, including the acceptance of the `Attach` RPC.
 pub const DIAL_TIMEOUT: Duration = Duration::from_secs(5);
-/// As [`DIAL_TIMEOUT`], for a server that fell silent while others are known: its host may be lost, and callers
-/// wait for the device no longer than the resume window, which must leave time for a dial elsewhere.
+/// Replaces [`DIAL_TIMEOUT`] for a server that missed its heartbeats, if other servers are known.
+/// Its host may be down, and the agent must reach another node within the resume window, after
+/// which callers stop waiting.
 pub const SUSPECT_DIAL_TIMEOUT: Duration = Duration::from_secs(1);
-/// How long an enrolment may take: a dial, and the commit that the node waits for.
+/// The timeout for one enrolment attempt, which covers connecting and the node's Raft commit.
 pub const ENROL_TIMEOUT: Duration = Duration::from_secs(15);
-/// How long a node may take to answer Hello.
+/// The timeout for the node's response to `Hello`.
 pub const WELCOME_TIMEOUT: Duration = Duration::from_secs(10);
-/// How long a node may take to answer Attach. It waits up to 10 s for its own commit.
+/// The timeout for the node's response to `Attach`. The node waits up to 10 seconds for its Raft
+/// commit.
 pub const ATTACH_TIMEOUT: Duration = Duration::from_secs(15);
-/// HTTP/2 keepalive: finds a dead network path even where no heartbeat is due.
+/// The interval of HTTP/2 keepalive pings, which detect a dead network path even when no heartbeat
+/// is due.
 pub const KEEPALIVE_INTERVAL: Duration = Duration::from_secs(10);
-/// How long an HTTP/2 keepalive may stay unanswered.
+/// The timeout for the response to an HTTP/2 keepalive ping.
 pub const KEEPALIVE_TIMEOUT: Duration = Duration::from_secs(10);
 
-/// The pause after the first failed round of servers; it doubles with each round.
+/// The initial reconnect backoff. It doubles after each failed round of servers.
 pub const BACKOFF_MIN: Duration = Duration::from_millis(200);
-/// The longest pause between two dials.
+/// The maximum reconnect backoff.
 pub const BACKOFF_MAX: Duration = Duration::from_secs(30);
-/// The wait after `SUPERSEDED`: two agents with one id must not take the device from each other. Also the longest after a refusal of credentials.
+/// The minimum delay after `SUPERSEDED`, which keeps two agents with the same device id from
+/// constantly displacing each other. Also the maximum backoff after rejected credentials.
 pub const SUPERSEDED_WAIT: Duration = Duration::from_secs(60);
-/// The wait after the first refusal of credentials; it doubles with each further one.
+/// The initial backoff after rejected credentials. It doubles with each further rejection.
 pub const REFUSED_BACKOFF_MIN: Duration = Duration::from_secs(2);
-/// An attachment that lasted this long starts the back-off afresh; a shorter one counts as a failure.
+/// How long a session must last to reset the backoff. A shorter one counts as a failure.
 pub const STABLE_SESSION: Duration = Duration::from_secs(5);
-/// A connection without any session is kept while the next attach is nearer than this.
+/// A connection without sessions is kept open if the next attach is due within this time.
 pub const IDLE_CONNECTION: Duration = Duration::from_secs(5);
-/// How long a connection may take to end after the last frame was handed to it.
+/// How long to wait for a connection to close after its last frame was queued.
 pub const CLOSE_TIMEOUT: Duration = Duration::from_secs(2);
-/// How long past its deadline a handler may run: the node cancels it at the deadline, and knows the caller's clock better.
+/// How long a handler may overrun its deadline. The node, which has the more accurate deadline,
+/// normally cancels the call first.
 pub const DEADLINE_SLACK: Duration = Duration::from_millis(500);
-/// How long running handlers may go on after `shutdown`.
+/// The default grace period for running handlers on shutdown.
 pub const STOP_GRACE: Duration = Duration::from_secs(10);
-/// Addresses learned from nodes that are kept, beside the configured ones.
+/// The maximum number of addresses learned from nodes, in addition to the configured ones.
 pub const LEARNED_SERVERS: usize = 32;
 
-/// Results of one connection's devices that could not be sent and wait for the next attach.
+/// The maximum number of results buffered for replay, over all devices of a connection.
 pub const REPLAY_RESULTS: usize = 4_096;
-/// Bytes of all kept results.
+/// The maximum total size of the results buffered for replay.
 pub const REPLAY_BYTES: u64 = 64 * 1024 * 1024;
-/// How long an unsent result is kept: callers rarely wait longer.
+/// How long an unsent result is buffered. Callers rarely wait longer.
 pub const REPLAY_FOR: Duration = Duration::from_secs(60);
-/// Results that were sent, but perhaps into a dead connection: kept until silence would have shown that.
+/// The maximum number of sent results retained in case their connection was already dead.
 pub const SENT_RESULTS: usize = 256;
-/// Heartbeat intervals within which a node has noticed a dead connection: after two, and it looks a little later. A sent
-/// result is kept so long and the node's resume window beyond, because its caller waits that long.
+/// The number of heartbeat intervals within which a node detects a dead connection: two, plus the
+/// delay of its check. A sent result is retained for this long plus the resume window, because its
+/// caller may wait that long.
 pub const NOTICED_INTERVALS: u32 = 3;
-/// Payloads up to this size are copied where they are kept: a copy costs less than the memory around them, which they would keep.
+/// Payloads up to this size are copied rather than sliced, because a slice would keep a much larger
+/// buffer alive.
 pub const COPIED_PAYLOAD_BYTES: usize = 1_024;
-/// The memory that results share: some dozens of small ones.
+/// The size of the memory blocks into which results are encoded. Each holds dozens of small
+/// results.
 pub const RESULT_BLOCK_BYTES: usize = 4 * 1_024;
-/// Bytes of all sent results that are kept: some dozens of half a megabyte. At the bound the oldest is given up.
+/// The maximum total size of the retained sent results, enough for 32 of 512 KiB. The oldest are
+/// evicted first.
 pub const SENT_BYTES: u64 = 16 * 1024 * 1024;
-/// Calls that have run and are remembered by their tokens for as long as they may be waited for, 100 bytes each: 2,000 a
-/// second for half a minute.
+/// The maximum number of tokens of executed calls, which are retained while their callers may be
+/// waiting. Covers 2,000 calls per second for 30 seconds, at about 100 bytes each.
 pub const ENDED_CALLS: usize = 65_536;
 
-/// Idempotent calls that are remembered after they ran; beyond it the oldest is forgotten.
+/// The maximum number of finished idempotent calls retained for deduplication. The oldest are
+/// evicted first.
 pub const IDEMPOTENT_CALLS: usize = 4_096;
-/// Bytes of their results; beyond it the oldest is given up, and the same call again is refused as `REPLY_LOST`.
+/// The maximum total size of the stored results of idempotent calls. The oldest are evicted first,
+/// and a retry of such a call is refused with `REPLY_LOST`.
 pub const IDEMPOTENT_BYTES: u64 = 16 * 1024 * 1024;
-/// How long a device command is remembered after it ran: as long as the cluster keeps one by default.
+/// How long an executed device command is retained for deduplication. Matches the cluster's default
+/// retention.
 pub const COMMANDS_KNOWN_FOR: Duration = Duration::from_secs(24 * 3_600);
-/// Bytes of the results of device commands: those of 64 KiB are kept at least as long as 64 more come.
+/// The maximum total size of the stored results of device commands, enough for 64 results of 64
+/// KiB.
 pub const COMMAND_RESULT_BYTES: u64 = 4 * 1024 * 1024;
 
-/// The longest that the handler `block` blocks: a drill that was forgotten ends by itself.
+/// The maximum time for which the `block` handler blocks, so that a forgotten test ends by itself.
 pub const BLOCK_MAX: Duration = Duration::from_secs(600);
-/// Threads that the binary's handlers run on. Only `block` blocks them, and nodes are to notice that.
+/// The number of handler threads in `rollcall-agent`. One is enough, because only `block` blocks
+/// it, and nodes are meant to detect that.
 pub const HANDLER_THREADS: usize = 1;
 
-/// Bytes of standard error that an `exec:` handler's failure shows.
+/// The number of trailing bytes of standard error included in the error of an `exec:` handler.
 pub const STDERR_TAIL_BYTES: usize = 4 * 1024 - 256;
 
-/// Pipes that an `exec:` handler keeps open for processes that its programs have started, two for each that writes to both. Further
-/// processes get an error when they write.
+/// The maximum number of pipes that an `exec:` handler keeps open for background processes.
+/// Standard output and standard error count separately. Beyond the limit, writes by such processes
+/// fail.
 pub const OPEN_PIPES: usize = 256;
-/// Lines of standard input that are read before the device can emit them.
+/// The number of lines that `--emit-lines` reads ahead.
 pub const LINES_AHEAD: usize = 64;
-/// Log lines that wait to be written; more are dropped.
+/// The number of buffered log lines. Further lines are dropped.
 pub const LOG_LINES: usize = 4_096;
 
 const _: () = assert!(SENT_RESULTS <= REPLAY_RESULTS);

@@ -1,7 +1,9 @@
-//! The frames that wait for one gRPC connection, as the bytes that its transport takes.
+//! The outgoing frames of one connection.
 //!
-//! Nearly all are written at once, one behind the other. Only while long results wait does `rollcall_session` decide about the order.
-//! The transport takes pieces when it has room, so that a connection that takes none costs nobody a wait.
+//! Most frames are encoded directly into a send buffer. If the buffer is full or a chunked result
+//! is pending, frames go through `rollcall_session::ResultQueue` instead, which interleaves chunks
+//! with small frames and applies flow control. The transport pulls data when it is ready, so a
+//! stalled connection never blocks the worker.
 
 use std::{
     convert::Infallible,
@@ -27,41 +29,43 @@ use crate::{
     limits,
 };
 
-/// The frames of one connection: the worker adds them, and an [`OutboxBody`] hands them to the transport.
+/// A connection's send queue. The worker pushes frames, and an [`OutboxBody`] yields them to the
+/// transport.
 #[derive(Debug)]
 pub(crate) struct Outbox {
     state: Mutex<State>,
-    /// Unbounded, but never longer than the table of calls.
+    /// Bounded by the size of the call table.
     written: mpsc::UnboundedSender<CallId>,
 }
 
 #[derive(Debug)]
 struct State {
-    /// What the transport takes next.
+    /// The send buffer: encoded frames that the transport takes next.
     ready: MessageWriter,
-    /// What comes behind that: long results, and all frames that came while one could be sent.
+    /// Frames that follow `ready`: chunked results, and anything that could not be written
+    /// directly.
     queue: ResultQueue<Taken>,
     chunk_bytes: usize,
-    /// Wakes the transport, which has found nothing.
+    /// Set while the transport is waiting for data.
     transport: Option<Waker>,
     has_ended: bool,
 }
 
-/// What follows when the transport has taken a frame out of the queue.
+/// What to do when a frame leaves the queue.
 #[derive(Debug)]
 enum Taken {
-    /// The call's result is out.
+    /// Report the call's result as written.
     Result(CallId),
-    /// The room of an event is free.
+    /// Release the event's share of the queue budget.
     Event(OwnedSemaphorePermit),
 }
 
-/// More frames wait than a node that reads ever lets wait.
+/// The outbox is full, which means that the node has stopped reading.
 #[derive(Debug)]
 pub(crate) struct Full;
 
 impl Outbox {
-    /// Nothing waits. Calls whose results leave the queue are reported to `written`.
+    /// Creates an empty outbox. Calls are reported to `written` when their results leave the queue.
     pub(crate) fn new(written: mpsc::UnboundedSender<CallId>) -> Self {
         let state = State {
             ready: MessageWriter::default(),
@@ -77,10 +81,11 @@ impl Outbox {
         self.state.lock().unwrap_or_else(PoisonError::into_inner)
     }
 
-    /// Adds a small frame; of an event with its room, which is free once the event is among the bytes that go out next.
+    /// Adds a control frame or an event. An event's `room` permit is released once the event is in
+    /// the send buffer.
     ///
     /// # Errors
-    /// The node does not read.
+    /// Returns [`Full`] if too many frames are queued.
     pub(crate) fn push(&self, frame: AttachRequest, room: Option<OwnedSemaphorePermit>) -> Result<(), Full> {
         let mut state = self.lock();
         if state.is_open_for_all() {
@@ -95,11 +100,11 @@ impl Outbox {
         Ok(())
     }
 
-    /// Adds a result on a slot. Returns its call if the transport as good as has it; otherwise the call is reported once the last part
-    /// was taken.
+    /// Adds a result for `slot`. Returns `call` if the result went directly into the send buffer.
+    /// Otherwise `call` is reported to `written` when the last chunk leaves the queue.
     ///
     /// # Errors
-    /// The node does not read.
+    /// Returns [`Full`] if too many frames are queued.
     pub(crate) fn push_result(
         &self,
         slot: u32,
@@ -116,29 +121,29 @@ impl Outbox {
         Ok(None)
     }
 
-    /// From now on, chunks have at most this many bytes.
+    /// Sets the maximum chunk size.
     pub(crate) fn set_chunk_bytes(&self, bytes: usize) {
         let mut state = self.lock();
         state.chunk_bytes = bytes;
         state.queue.set_chunk_bytes(bytes);
     }
 
-    /// From now on, all but the first part of a long result waits for credit.
+    /// Enables flow control: every part of a chunked result after the first requires credit.
     pub(crate) fn wait_for_credit(&self) {
         self.lock().queue.wait_for_credit();
     }
 
-    /// The node has room for more of the result of this tag on this slot.
+    /// Adds `bytes` of send credit for the result identified by `slot` and `tag`.
     pub(crate) fn add_credit(&self, slot: u32, tag: u64, bytes: u64) {
         self.lock().queue.add_credit(slot, tag, bytes);
     }
 
-    /// Drops the long results of a slot.
+    /// Discards the chunked results of `slot`.
     pub(crate) fn discard(&self, slot: u32) {
         self.lock().queue.discard(slot);
     }
 
-    /// Wakes the transport if there is something for it: once for all frames that were added together.
+    /// Wakes the transport if there is anything to send. Called once per batch of frames.
     pub(crate) fn flush(&self) {
         let mut state = self.lock();
         let has_news = !state.ready.is_empty() || !state.queue.is_idle() || state.has_ended;
@@ -149,20 +154,20 @@ impl Outbox {
         }
     }
 
-    /// Nothing more will come: the stream ends behind what waits.
+    /// Ends the stream after the queued frames.
     pub(crate) fn end(&self) {
         self.lock().has_ended = true;
         self.flush();
     }
 
-    /// Makes the next frames of the queue ready: about as many as are written together.
+    /// Moves frames from the queue to the send buffer, up to about `WRITTEN_TOGETHER_BYTES`.
     fn fill(&self, state: &mut State) {
         while state.ready.len() < limits::WRITTEN_TOGETHER_BYTES
             && let Some((frame, taken)) = state.queue.pop()
         {
             write(frame, &mut state.ready);
             match taken {
-                // Nobody listens any more only when the agent itself is gone.
+                // The receiver is only dropped when the agent has stopped.
                 Some(Taken::Result(call)) => drop(self.written.send(call)),
                 Some(Taken::Event(room)) => drop(room),
                 None => {}
@@ -172,8 +177,8 @@ impl Outbox {
 }
 
 impl State {
-    /// True if a frame may be written behind those that are ready: nothing else is to go out before it, and the transport takes what
-    /// it gets.
+    /// Returns whether a frame can bypass the queue: no queued frame must precede it, and the send
+    /// buffer is not full.
     fn is_open_for_all(&self) -> bool {
         let bytes =
             if self.transport.is_some() { limits::READY_BYTES } else { limits::WRITTEN_TOGETHER_BYTES };
@@ -185,7 +190,7 @@ impl State {
     }
 }
 
-/// Writes a frame. Its payload, if it has one, comes last, and is not copied if it is long.
+/// Encodes a frame. The payload is encoded last, so that a large one need not be copied.
 fn write(frame: AttachRequest, into: &mut MessageWriter) {
     into.push(|into| match frame {
         AttachRequest { slot, frame: Some(attach_request::Frame::Result(mut result)) } => {
@@ -215,11 +220,11 @@ fn write(frame: AttachRequest, into: &mut MessageWriter) {
 }
 
 fn encode(message: &impl Message, into: &mut Vec<u8>) {
-    // A buffer that grows has room for everything.
+    // Encoding into a `Vec` cannot fail.
     let _ = message.encode(into);
 }
 
-/// The body of the request that is the agent's side of a connection. It ends once the outbox was ended and everything was taken.
+/// The request body of the `Attach` RPC. It ends when the outbox has been ended and drained.
 #[derive(Debug)]
 pub(crate) struct OutboxBody(pub(crate) Arc<Outbox>);
 

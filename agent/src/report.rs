@@ -1,4 +1,4 @@
-//! State changes as log lines that a field engineer can read.
+//! Logs changes in a device's state.
 
 use std::time::Duration;
 
@@ -13,7 +13,7 @@ pub(crate) fn report(namespace: &str, device: &str, state: &AgentState) {
             let code = code.as_str_name().trim_start_matches("CLOSE_CODE_");
             let retry_in = rounded(*retry_in);
             if matches!(code, "UNAUTHENTICATED" | "FORBIDDEN") {
-                // Only people can change it.
+                // Logged as an error because it needs an operator.
                 let hint = "the node refuses this device's credentials or id; correct them or the access rules. Trying again with the files as they are then";
                 return tracing::error!(namespace, device, code, reason = message, ?retry_in, "{hint}");
             }
@@ -28,14 +28,14 @@ pub(crate) fn report(namespace: &str, device: &str, state: &AgentState) {
     }
 }
 
-/// Logs that a device is attached again after an interruption.
+/// Logs that a device has reattached after a disconnect.
 pub(crate) fn returned(namespace: &str, device: &str, away: Duration, resumed: bool, results: usize) {
     let away = rounded(away);
     let session = if resumed { "the former one goes on" } else { "a new one" };
     tracing::info!(namespace, device, ?away, session, results_sent_again = results, "back");
 }
 
-/// Rounded down to milliseconds, for people.
+/// Truncates a duration to milliseconds for display.
 fn rounded(wait: Duration) -> Duration {
     Duration::from_millis(u64::try_from(wait.as_millis()).unwrap_or(u64::MAX))
 }

@@ -1,4 +1,5 @@
-//! Many devices on one connection: a site controller with its phones behind it.
+//! [`Site`]: several devices on one connection, such as a controller and the phones connected to
+//! it.
 
 use std::time::Duration;
 
@@ -19,7 +20,7 @@ use crate::{
     worker::{Command, Owner, PROGRAM, Watchers, Worker, drive},
 };
 
-/// Describes the devices of a [`Site`].
+/// Configures and starts a [`Site`].
 pub struct SiteBuilder {
     servers: Vec<String>,
     devices: Vec<Device>,
@@ -29,18 +30,18 @@ pub struct SiteBuilder {
     access: Access,
 }
 
-/// The order in which servers are tried until one has been good.
+/// The order in which servers are tried before the first successful attach.
 #[derive(Debug, Clone, Copy)]
 enum Order {
     AsGiven,
     Shuffled,
 }
 
-/// Devices that share one connection.
+/// A set of devices that share one connection. Start one with [`Site::builder`].
 #[derive(Debug, Clone, Copy)]
 pub struct Site;
 
-/// A device's state and counters, for the owner.
+/// The handle's view of one device.
 #[derive(Debug)]
 struct Watched {
     namespace: String,
@@ -50,7 +51,10 @@ struct Watched {
     emitter: Emitter,
 }
 
-/// The owner's end of running devices. Dropping it stops them at once; [`SiteHandle::shutdown`] does it gracefully.
+/// A handle to a running site.
+///
+/// Dropping the handle stops all devices immediately. Use [`SiteHandle::shutdown`] to let running
+/// calls finish.
 #[derive(Debug)]
 pub struct SiteHandle {
     devices: Vec<Watched>,
@@ -58,8 +62,10 @@ pub struct SiteHandle {
 }
 
 impl Site {
-    /// Starts with the servers: `http://HOST:PORT` of the nodes' device listeners, or `https://HOST:PORT` where they have
-    /// certificates; all of the same kind.
+    /// Creates a builder for a site that connects to one of `servers`.
+    ///
+    /// Each server is the URL of a node's device listener: `http://HOST:PORT`, or
+    /// `https://HOST:PORT` with TLS. All must use the same scheme.
     pub fn builder<S: Into<String>>(servers: impl IntoIterator<Item = S>) -> SiteBuilder {
         SiteBuilder {
             servers: servers.into_iter().map(Into::into).collect(),
@@ -73,51 +79,55 @@ impl Site {
 }
 
 impl SiteBuilder {
-    /// Adds a device. A node takes 1,024 on one connection by default; surplus ones wait.
+    /// Adds a device. By default a node accepts 1,024 devices per connection; any others stay
+    /// unattached.
     #[must_use]
     pub fn device(mut self, device: Device) -> Self {
         self.devices.push(device);
         self
     }
 
-    /// The name and version that nodes log; by default this library's.
+    /// Sets the agent name and version that nodes log. Defaults to those of this library.
     #[must_use]
     pub fn agent_name(mut self, name: impl Into<String>) -> Self {
         self.agent = name.into();
         self
     }
 
-    /// Tries the servers in the order in which they were given until one has been good. By default each agent draws an
-    /// order of its own, so that devices with the same list spread over all servers.
+    /// Tries the servers in the given order until the first successful attach. By default the list
+    /// is shuffled, so that sites with the same list spread over all servers.
     #[must_use]
     pub fn in_order(mut self) -> Self {
         self.order = Order::AsGiven;
         self
     }
 
-    /// The authorities that are trusted, and the devices' credentials. By default the system's authorities, and no credentials.
+    /// Sets the trusted CAs and the devices' credentials. Defaults to the system's CAs and no
+    /// credentials.
     #[must_use]
     pub fn access(mut self, access: Access) -> Self {
         self.access = access;
         self
     }
 
-    /// Runs the handlers on another runtime than the connection. A handler that blocks its threads then does not
-    /// silence the connection: the node finds out by calling `rollcall.health` there, and gives the device's calls to
-    /// others meanwhile. The runtime needs tokio's timer.
+    /// Runs handlers on `runtime` instead of the connection's runtime.
+    ///
+    /// Heartbeats then continue even if a handler blocks its thread. The node detects the stall by
+    /// calling `rollcall.health`, which also runs on `runtime`, and routes calls to other devices
+    /// until it ends. The runtime must have its time driver enabled.
     #[must_use]
     pub fn handlers_on(mut self, runtime: Handle) -> Self {
         self.executor = Some(runtime);
         self
     }
 
-    /// Starts to connect, in a task of the current tokio runtime.
+    /// Starts the site in a task on the current tokio runtime.
     ///
-    /// # Errors
-    /// None here: an invalid device shows as [`AgentState::Stopped`] with [`StopReason::Invalid`], for all devices.
+    /// If any part of the configuration is invalid, no device starts, and each reports
+    /// [`AgentState::Stopped`] with [`StopReason::Invalid`].
     ///
     /// # Panics
-    /// Outside of a tokio runtime.
+    /// Panics if called outside a tokio runtime.
     #[must_use = "dropping the handle stops the devices"]
     pub fn start(self) -> SiteHandle {
         let checked = self.check();
@@ -178,19 +188,19 @@ impl SiteBuilder {
 }
 
 impl SiteHandle {
-    /// A device's state; `None` if there is no such device.
+    /// Returns a receiver for a device's state, or `None` if the site has no such device.
     #[must_use]
     pub fn state(&self, namespace: &str, device_id: &str) -> Option<watch::Receiver<AgentState>> {
         self.watched(namespace, device_id).map(|device| device.state.clone())
     }
 
-    /// The counters of a device's connection; `None` if there is no such device.
+    /// Returns a device's connection statistics, or `None` if the site has no such device.
     #[must_use]
     pub fn stats(&self, namespace: &str, device_id: &str) -> Option<ConnectionStats> {
         self.watched(namespace, device_id).map(|device| *device.stats.borrow())
     }
 
-    /// Sends events of a device; `None` if there is no such device.
+    /// Returns an [`Emitter`] for a device's events, or `None` if the site has no such device.
     #[must_use]
     pub fn emitter(&self, namespace: &str, device_id: &str) -> Option<Emitter> {
         self.watched(namespace, device_id).map(|device| device.emitter.clone())
@@ -200,25 +210,28 @@ impl SiteHandle {
         self.devices.iter().find(|device| device.namespace == namespace && device.id == device_id)
     }
 
-    /// Takes no more calls, lets running handlers finish for up to 10 s, detaches, ends. Returns when all devices have stopped.
+    /// Shuts all devices down gracefully and waits until they have stopped.
+    ///
+    /// The devices refuse new calls, give running handlers up to 10 seconds to finish, and detach.
     ///
     /// # Cancel safety
-    /// Once polled, the stop goes on even if the future is dropped; but dropping the handle cuts the grace short.
+    /// The future owns the handle. If it is dropped, the shutdown continues, but running handlers
+    /// may not get the full grace period.
     pub async fn shutdown(self) {
         self.shutdown_within(limits::STOP_GRACE).await;
     }
 
-    /// [`SiteHandle::shutdown`] with another grace.
+    /// Like [`SiteHandle::shutdown`], with a custom grace period.
     pub async fn shutdown_within(self, grace: Duration) {
-        // It has stopped already if nobody takes the command.
+        // Sending only fails if the worker has already stopped.
         let _ = self.commands.send(Command::Stop(grace.min(limits::DURATION_MAX))).await;
         self.commands.closed().await;
     }
 
-    /// Resolves when all devices have stopped, with the reason of the first.
+    /// Waits until all devices have stopped and returns the first device's reason.
     ///
     /// # Cancel safety
-    /// Safe: it only looks.
+    /// This method is cancel safe.
     pub async fn stopped(&self) -> StopReason {
         let mut reason = None;
         for device in &self.devices {

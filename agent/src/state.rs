@@ -1,4 +1,4 @@
-//! The state of an agent, as its owner sees it.
+//! The observable state of a device.
 
 use std::time::Duration;
 
@@ -10,66 +10,66 @@ use crate::device::InvalidDevice;
 #[derive(Debug, Clone, PartialEq, Eq)]
 #[non_exhaustive]
 pub enum AgentState {
-    /// A connection is being opened, or an attach awaits its answer.
+    /// The agent is connecting to a node, or waiting for the response to its attach request.
     Connecting {
-        /// The server.
+        /// The URL of the server.
         server: String,
     },
-    /// The device is attached and takes calls.
+    /// The device is attached and accepts calls.
     Attached {
-        /// The name of the node that holds the device.
+        /// The name of the node that holds the session.
         node: String,
-        /// The session's epoch.
+        /// The epoch of the session.
         epoch: u64,
     },
-    /// A node refused or ended the session; it is tried again.
+    /// A node refused or closed the session. The agent will retry.
     Refused {
-        /// Why.
+        /// The close code that classifies the refusal.
         code: CloseCode,
-        /// Why, for people.
+        /// A human-readable explanation.
         message: String,
-        /// How long until the next try.
+        /// The delay before the next attempt.
         retry_in: Duration,
     },
-    /// No connection; it is tried again.
+    /// The connection failed or was lost. The agent will reconnect.
     Waiting {
-        /// Why, for people.
+        /// A human-readable description of the failure.
         why: String,
-        /// How long until the next try.
+        /// The delay before the next attempt.
         retry_in: Duration,
     },
-    /// The device has stopped for good.
+    /// The device has stopped permanently.
     Stopped(StopReason),
 }
 
-/// Why a session is over for good.
+/// The reason why a device stopped permanently.
 #[derive(Debug, Clone, PartialEq, Eq, thiserror::Error)]
 #[non_exhaustive]
 pub enum StopReason {
-    /// The owner asked for it.
+    /// The application called `shutdown` or dropped the handle.
     #[error("shut down")]
     Shutdown,
-    /// A node refused it for a reason that trying again does not change.
+    /// A node refused the device for a reason that retrying cannot fix.
     #[error("refused as {}: {message}", .code.as_str_name().trim_start_matches("CLOSE_CODE_"))]
     Refused {
-        /// Why.
+        /// The close code that classifies the refusal.
         code: CloseCode,
-        /// Why, for people.
+        /// A human-readable explanation.
         message: String,
     },
-    /// The device or the list of servers is invalid.
+    /// The device configuration or the server list is invalid.
     #[error("invalid configuration: {0}")]
     Invalid(#[from] InvalidDevice),
 }
 
 impl AgentState {
-    /// True if the device is attached and takes calls.
+    /// Returns whether the device is attached and accepts calls.
     #[must_use]
     pub fn is_attached(&self) -> bool {
         matches!(self, Self::Attached { .. })
     }
 
-    /// The reason if the device has stopped for good.
+    /// Returns the reason if the device has stopped permanently.
     #[must_use]
     pub fn stopped(&self) -> Option<&StopReason> {
         match self {

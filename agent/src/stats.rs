@@ -1,21 +1,22 @@
-//! Counters of a device's connection.
+//! Connection statistics.
 
 use std::time::Duration;
 
-/// Counters of a device's connection since the agent's start.
+/// A device's connection statistics since the agent started.
 #[derive(Debug, Clone, Copy, Default, PartialEq, Eq)]
 #[non_exhaustive]
 pub struct ConnectionStats {
-    /// How often the device was attached.
+    /// The number of successful attaches.
     pub attached: u64,
-    /// How often a former session was resumed, with its calls in flight.
+    /// The number of attaches that resumed the previous session and its in-flight calls.
     pub resumed: u64,
-    /// How often the connection was lost.
+    /// The number of times that the connection was lost.
     pub lost: u64,
-    /// Results that were sent again, because the first copy may have been lost.
+    /// The number of results resent after a reconnect.
     pub replayed_results: u64,
-    /// Results that could not be sent and were dropped for lack of room, of all devices on the connection.
+    /// The number of unsent results dropped because the replay buffer was full, over all devices on
+    /// the connection.
     pub results_given_up: u64,
-    /// How long the last interruption was.
+    /// The duration of the most recent disconnect.
     pub last_away: Option<Duration>,
 }

@@ -1,4 +1,4 @@
-//! `block`: a handler that hangs, to try out what a cluster does with such a device.
+//! The `block` handler, for testing how a cluster treats an unresponsive device.
 
 use std::{thread, time::Duration};
 
@@ -8,8 +8,8 @@ use crate::{
     limits,
 };
 
-/// Blocks its thread for as many milliseconds as the payload says, at most [`limits::BLOCK_MAX`]. It cannot be
-/// cancelled, and no other handler of the same thread runs meanwhile.
+/// Blocks its thread for the number of milliseconds given in the payload, up to
+/// [`limits::BLOCK_MAX`]. It cannot be cancelled, and stalls all other handlers on that thread.
 #[derive(Debug, Clone, Copy)]
 pub struct Block;
 

@@ -1,11 +1,11 @@
-//! `echo`: the reply is the call.
+//! The `echo` handler.
 
 use crate::{
     call::{Call, HandlerError, Reply},
     handler::Handler,
 };
 
-/// Answers with the payload, the media type and the metadata of the call.
+/// Replies with the call's payload, media type and metadata.
 #[derive(Debug, Clone, Copy)]
 pub struct Echo;
 

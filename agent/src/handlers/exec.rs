@@ -1,4 +1,4 @@
-//! `exec:COMMAND`: each call runs a program of its own, payload on standard input, reply from standard output.
+//! The `exec:COMMAND` handler, which runs a process for each call.
 
 use std::{
     env, future,
@@ -26,26 +26,31 @@ use crate::{
     limits,
 };
 
-/// Runs a program without a shell.
+/// Runs a program, without a shell, with the payload on standard input, and replies with its
+/// standard output.
 ///
-/// The program finds the call's names in `ROLLCALL_ACTION`, `ROLLCALL_REQUEST_ID`, `ROLLCALL_DEVICE_ID`,
-/// `ROLLCALL_NAMESPACE`, `ROLLCALL_GROUP` and `ROLLCALL_CONTENT_TYPE`, and the call's metadata in `ROLLCALL_METADATA_KEY` for each
-/// key and `ROLLCALL_METADATA`, a JSON object. The call is answered when the program has ended; what it has started may run on. Until
-/// then it is killed, with all of its process group, when the caller gives up or its deadline passes. Replies above 16 MiB are an
-/// error.
+/// The environment describes the call in `ROLLCALL_ACTION`, `ROLLCALL_REQUEST_ID`,
+/// `ROLLCALL_DEVICE_ID`, `ROLLCALL_NAMESPACE`, `ROLLCALL_GROUP` and `ROLLCALL_CONTENT_TYPE`. Each
+/// metadata entry is passed as `ROLLCALL_METADATA_KEY`, and all of them as a JSON object in
+/// `ROLLCALL_METADATA`.
+///
+/// The call completes when the process exits; any background processes that it started keep
+/// running. If the call is cancelled or its deadline passes first, the whole process group is
+/// killed. A non-zero exit status or more than 16 MiB of output fails the call.
 #[derive(Debug, Clone)]
 pub struct Exec {
     program: String,
     arguments: Vec<String>,
-    /// Permits to keep pipes open for processes that programs have started.
+    /// Limits the number of pipes kept open for background processes.
     kept_pipes: Arc<Semaphore>,
 }
 
 impl Exec {
-    /// Splits a command into words as a shell would: quotes and backslashes count; variables, globs and pipes do not.
+    /// Splits `command` into words like a shell. Quotes and backslashes are interpreted; variables,
+    /// globs and pipes are not.
     ///
     /// # Errors
-    /// If there is no word or a quote is left open.
+    /// Fails if the command is empty or has an unclosed quote.
     pub fn parse(command: &str) -> Result<Self, InvalidHandler> {
         let invalid = |why: &str| InvalidHandler::Command(format!("{command:?}: {why}"));
         let mut words = shell_words::split(command).map_err(|error| invalid(&error.to_string()))?.into_iter();
@@ -54,10 +59,10 @@ impl Exec {
         Ok(Self { program, arguments: words.collect(), kept_pipes })
     }
 
-    /// Looks the program up, without running it.
+    /// Checks that the program can be run, without running it.
     ///
     /// # Errors
-    /// The program does not exist, or cannot be run.
+    /// Fails if the program does not exist or is not executable.
     pub(super) fn check(&self) -> Result<(), InvalidHandler> {
         program::check(&self.program, env::var_os("PATH").as_deref())
             .map_err(|why| InvalidHandler::Command(format!("{:?} {why}", self.program)))
@@ -86,9 +91,10 @@ impl Exec {
             .map(Group)
     }
 
-    /// Keeps reading from processes that the program has started: without a reader, their next line would end them.
+    /// Drains a pipe that a background process has inherited. Without a reader, its next write
+    /// would raise SIGPIPE.
     fn keep_open(&self, mut pipe: impl AsyncRead + Unpin + Send + 'static) {
-        // Beyond the bound the pipe is closed.
+        // At the limit, the pipe is closed instead.
         let Ok(permit) = Arc::clone(&self.kept_pipes).try_acquire_owned() else { return };
         tokio::spawn(async move {
             let mut part = [0; 4096];
@@ -113,7 +119,7 @@ impl Handler for Exec {
                 async { feed(stdin, &call.payload).await.map_err(|error| ("its standard input", error)) };
             let read =
                 async { reply.read(&mut stdout).await.map_err(|error| ("its standard output", error)) };
-            // Standard error is only quoted, so that a part of it is enough.
+            // Standard error only appears in error messages, so a read error can be ignored.
             let quoted = async {
                 let _ = tail.read(&mut stderr).await;
                 Ok(())
@@ -121,7 +127,8 @@ impl Handler for Exec {
             tokio::try_join!(fed, read, quoted)?;
             future::pending::<Result<(), (&str, io::Error)>>().await
         };
-        // The program's own end counts: processes that it has started may hold its pipes open for ever.
+        // Wait for the exit rather than for EOF: background processes may hold the pipes open
+        // indefinitely.
         let status = tokio::select! {
             ended = group.0.wait() => ended.map_err(|error| failed("its end", error))?,
             Err((what, error)) = pass_on => return Err(failed(what, error)),
@@ -142,21 +149,21 @@ impl Handler for Exec {
     }
 }
 
-/// The process group of a program.
+/// A child process whose process group is killed on drop, unless the child has been reaped.
 struct Group(Child);
 
 impl Drop for Group {
     fn drop(&mut self) {
-        // Without an id the program has been waited for, and the group's number may belong to others now.
+        // A reaped child has no id, and its process group id may have been reused.
         let pid = self.0.id().and_then(|id| i32::try_from(id).ok()).and_then(Pid::from_raw);
         if let Some(pid) = pid {
-            // It may have ended by itself meanwhile.
+            // The group may have exited already.
             let _ = kill_process_group(pid, Signal::KILL);
         }
     }
 }
 
-/// A program need not read its input to the end.
+/// Writes `payload` to standard input. The process is not required to read all of it.
 async fn feed(stdin: Option<ChildStdin>, payload: &Bytes) -> io::Result<()> {
     let Some(mut stdin) = stdin else { return Ok(()) };
     match stdin.write_all(payload).await {

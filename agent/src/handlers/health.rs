@@ -1,11 +1,12 @@
-//! `rollcall.health`: shows that handlers run.
+//! The built-in handler for `rollcall.health`.
 
 use crate::{
     call::{Call, HandlerError, Reply},
     handler::Handler,
 };
 
-/// Answers at once with an empty reply. It runs where the other handlers run, so that it hangs when they do.
+/// Replies immediately with an empty payload. It runs on the same runtime as the other handlers, so
+/// it stalls when they do.
 #[derive(Debug, Clone, Copy)]
 pub struct Health;
 

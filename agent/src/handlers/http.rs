@@ -1,7 +1,7 @@
-//! `http://…`: each call is a POST to a server near the device.
+//! The `http://…` handler, which forwards each call to a local web server.
 //!
-//! Built on hyper-util's client, which is in the tree through tonic, where a larger client would add nothing that plain
-//! HTTP to a local server needs.
+//! It uses hyper-util's client, which tonic already depends on and which is sufficient for plain
+//! HTTP.
 
 use bytes::Bytes;
 use http::{
@@ -21,16 +21,21 @@ use crate::{
     limits,
 };
 
-/// How much of an error's body the caller sees.
+/// The maximum number of bytes of an error response's body that are returned to the caller.
 const ERROR_BODY_BYTES: usize = 1_024;
 
-/// Posts the payload to a URL and answers with the response's body and media type.
+/// Posts the payload to a URL, and replies with the response's body and media type.
 ///
-/// The request carries `content-type`, `x-request-id` and `x-rollcall-action`, `-device-id`, `-namespace`, `-group`, and the call's
-/// metadata as `x-rollcall-metadata-KEY`. Each request has a connection of its own: a server may close an idle connection just when the next call
-/// is sent on it, and then it is unknown whether that was executed. A status other than 2xx is a device error with the start of the body.
-/// Redirects are not followed. Bodies above 16 MiB are an error. The request is dropped when the caller gives up or its deadline
-/// passes.
+/// The request has the headers `content-type`, `x-request-id`, `x-rollcall-action`,
+/// `x-rollcall-device-id`, `x-rollcall-namespace` and `x-rollcall-group`. Each metadata entry is
+/// passed as `x-rollcall-metadata-KEY`.
+///
+/// A status other than 2xx fails the call with the start of the body as the message. Redirects are
+/// not followed, and a body larger than 16 MiB is an error. The request is aborted if the call is
+/// cancelled or its deadline passes.
+///
+/// Connections are not reused: if a server closed an idle connection just as a request was sent, it
+/// would be unknown whether the call was executed.
 #[derive(Debug, Clone)]
 pub struct Http {
     uri: Uri,
@@ -38,10 +43,10 @@ pub struct Http {
 }
 
 impl Http {
-    /// A handler for this URL.
+    /// Creates a handler that posts to `url`.
     ///
     /// # Errors
-    /// If it is not `http://HOST[:PORT]/PATH`.
+    /// Fails if `url` is not of the form `http://HOST[:PORT]/PATH`.
     pub fn parse(url: &str) -> Result<Self, InvalidHandler> {
         let invalid = || InvalidHandler::Url(url.to_owned());
         let uri: Uri = url.parse().map_err(|_| invalid())?;
@@ -54,7 +59,7 @@ impl Http {
     fn request(&self, call: Call) -> Result<Request<Full<Bytes>>, http::Error> {
         let mut request = Request::post(self.uri.clone())
             .header(CONNECTION, HeaderValue::from_static("close"))
-            // Also for an empty payload: small servers refuse a POST without its length.
+            // Set even for an empty payload, because some small servers reject a POST without it.
             .header(CONTENT_LENGTH, call.payload.len())
             .header("x-request-id", call.request_id)
             .header("x-rollcall-action", call.action)
@@ -91,7 +96,8 @@ fn media_type(response: &Response<()>) -> String {
     value.unwrap_or_default().to_owned()
 }
 
-/// The error with its causes: the outermost only says that a connection failed.
+/// Formats an error with its chain of sources. The outermost error alone only reports that the
+/// connection failed.
 fn describe(error: &dyn std::error::Error) -> String {
     let causes = std::iter::successors(Some(error), |error| error.source());
     causes.map(ToString::to_string).collect::<Vec<_>>().join(": ")

@@ -1,18 +1,19 @@
-//! Passes a call's metadata to programs and web servers, under a prefix of its own, so that a caller can set no other variable and no
-//! other header. The trace of the call has the names that tracing libraries look for.
+//! Converts call metadata to environment variables and HTTP headers.
+//!
+//! Names are prefixed so that a caller cannot set arbitrary variables or headers. The exception is
+//! W3C Trace Context, which keeps the names that tracing libraries expect.
 
 use std::{collections::HashMap, env, ffi::OsString, hash::Hash};
 
 use http::{HeaderMap, HeaderName, HeaderValue};
 
-/// The prefix of metadata's variables.
 const VARIABLE: &str = "ROLLCALL_METADATA";
-/// The prefix of metadata's headers.
 const HEADER: &str = "x-rollcall-metadata";
-/// Keys that keep their names, without the prefix: W3C Trace Context.
+/// The W3C Trace Context keys, which are passed without a prefix.
 const TRACE: [&str; 2] = ["traceparent", "tracestate"];
 
-/// The variables for a program: `ROLLCALL_METADATA_KEY` for each entry, and `ROLLCALL_METADATA` with all of them as JSON.
+/// Returns `ROLLCALL_METADATA_KEY` for each entry, and `ROLLCALL_METADATA` with all entries as
+/// JSON.
 pub(super) fn variables(metadata: &HashMap<String, String>) -> Vec<(String, String)> {
     if metadata.is_empty() {
         return Vec::new();
@@ -30,7 +31,8 @@ pub(super) fn variables(metadata: &HashMap<String, String>) -> Vec<(String, Stri
     variables
 }
 
-/// The variables with such names in the agent's own environment: programs must not take them for a call's.
+/// Returns the metadata variables set in the agent's own environment. They must be removed, or a
+/// child process would attribute them to the call.
 pub(super) fn inherited() -> impl Iterator<Item = OsString> {
     env::vars_os().map(|(name, _)| name).filter(|name| {
         let name = name.to_string_lossy();
@@ -38,8 +40,8 @@ pub(super) fn inherited() -> impl Iterator<Item = OsString> {
     })
 }
 
-/// The headers for a web server: `x-rollcall-metadata-KEY` for each entry that a header can carry, and `x-rollcall-metadata` with the
-/// others as JSON.
+/// Returns `x-rollcall-metadata-KEY` for each entry that is valid as a header, and
+/// `x-rollcall-metadata` with the remaining entries as JSON.
 pub(super) fn headers(metadata: &HashMap<String, String>) -> HeaderMap {
     let (headers, others) = apart(metadata, |key, value| {
         let name = match key {
@@ -47,7 +49,7 @@ pub(super) fn headers(metadata: &HashMap<String, String>) -> HeaderMap {
             key if TRACE.contains(&key) => key.to_owned(),
             key => format!("{HEADER}-{key}"),
         };
-        // Servers drop spaces around a value, and each reads characters beyond ASCII differently.
+        // Servers trim whitespace around values, and disagree on how to decode non-ASCII bytes.
         let fits = value.trim() == value && value.bytes().all(|byte| (b' '..=b'~').contains(&byte));
         let value = HeaderValue::from_str(value).ok().filter(|_| fits)?;
         Some((HeaderName::from_bytes(name.as_bytes()).ok()?, value))
@@ -61,11 +63,10 @@ pub(super) fn headers(metadata: &HashMap<String, String>) -> HeaderMap {
     headers
 }
 
-/// An entry of metadata.
 type Entry<'a> = (&'a String, &'a String);
 
-/// Splits the entries into those with a name of their own, and the others: those that cannot have a name, and those that would share
-/// one.
+/// Partitions `metadata` into the entries that `named` maps to a unique name, and those that have
+/// no valid name or collide with another entry.
 fn apart<'a, N: Eq + Hash, V>(
     metadata: &'a HashMap<String, String>,
     named: impl Fn(&str, &str) -> Option<(N, V)>,
@@ -87,7 +88,7 @@ fn apart<'a, N: Eq + Hash, V>(
     (with, without)
 }
 
-/// As a JSON object in ASCII, sorted by key.
+/// Encodes `entries` as an ASCII-only JSON object, sorted by key.
 fn json<'a>(entries: impl Iterator<Item = Entry<'a>>) -> String {
     let object: serde_json::Map<String, serde_json::Value> =
         entries.map(|(key, value)| (key.clone(), value.clone().into())).collect();
@@ -95,7 +96,8 @@ fn json<'a>(entries: impl Iterator<Item = Entry<'a>>) -> String {
     let mut ascii = String::with_capacity(text.len());
     for character in text.chars() {
         match character {
-            // JSON does not escape this character, and no header allows it.
+            // `serde_json` does not escape DEL and non-ASCII characters, which are not safe in
+            // headers.
             '\u{7f}'.. => character.encode_utf16(&mut [0; 2]).iter().for_each(|unit| {
                 ascii.push_str(&format!("\\u{unit:04x}"));
             }),
@@ -113,7 +115,7 @@ mod tests {
         entries.iter().map(|(key, value)| ((*key).to_owned(), (*value).to_owned())).collect()
     }
 
-    /// Names that would change how a handler runs if they were taken as they are.
+    /// Names that would alter a handler's behaviour if passed without a prefix.
     const HOSTILE: [&str; 9] = [
         "PATH",
         "LD_PRELOAD",

@@ -1,4 +1,5 @@
-//! The handlers of the binary (`echo`, `exec:COMMAND`, `http://…`, `block`), and the one that every agent has.
+//! Built-in handlers: those that `rollcall-agent --action` offers (`echo`, `exec:COMMAND`,
+//! `http://…` and `block`), and the default health check.
 
 pub mod block;
 pub mod echo;
@@ -14,29 +15,29 @@ use std::sync::Arc;
 pub use self::{block::Block, echo::Echo, exec::Exec, health::Health, http::Http};
 use crate::handler::DynHandler;
 
-/// A handler that was named on the command line.
+/// A built-in handler selected by [`parse`].
 #[derive(Clone)]
 pub struct Chosen(pub(crate) Arc<dyn DynHandler>);
 
-/// Why a text names no handler.
+/// An error in a handler specification.
 #[derive(Debug, Clone, PartialEq, Eq, thiserror::Error)]
 #[non_exhaustive]
 pub enum InvalidHandler {
-    /// No handler has this name.
+    /// The specification matches no built-in handler.
     #[error("{0:?} is no handler: use echo, exec:COMMAND, http://HOST[:PORT]/PATH or block")]
     Unknown(String),
     /// The command cannot be split into words, or its program cannot be run.
     #[error("exec: {0}")]
     Command(String),
-    /// The URL cannot be used.
+    /// The URL is not of the form `http://HOST[:PORT]/PATH`.
     #[error("{0:?} is not of the form http://HOST[:PORT]/PATH")]
     Url(String),
 }
 
-/// The handler that a text names.
+/// Parses a handler specification, such as `echo` or `exec:COMMAND`.
 ///
 /// # Errors
-/// If it names none, or one whose command, program or URL cannot be used.
+/// Fails if the handler is unknown, its command or URL is invalid, or its program cannot be run.
 pub fn parse(text: &str) -> Result<Chosen, InvalidHandler> {
     if text == "echo" {
         return Ok(Chosen(Arc::new(Echo)));

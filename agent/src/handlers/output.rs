@@ -1,4 +1,5 @@
-//! The output of a program, up to its end. Other processes may write to the same pipe later; their output is ignored.
+//! Captures the output of a child process until it exits. Anything that its background processes
+//! write to the pipe afterwards is ignored.
 
 use std::{
     io::{self, ErrorKind},
@@ -10,29 +11,30 @@ use tokio::io::{AsyncRead, AsyncReadExt};
 
 use crate::limits;
 
-/// Bytes that are read at once: a part of a pipe's buffer.
+/// The size of one read, a fraction of a pipe's buffer.
 const PART_BYTES: usize = 16 * 1024;
 
-/// The bytes that were read from a pipe.
+/// The output captured from a pipe.
 #[derive(Debug)]
 pub(super) enum Output {
-    /// All of it, up to the largest payload.
+    /// All output, up to the payload size limit.
     Whole(Vec<u8>),
-    /// The end of it.
+    /// Only the last `STDERR_TAIL_BYTES` bytes.
     Tail(Vec<u8>),
 }
 
-/// The state of a pipe whose program has ended.
+/// The state of a pipe after the child process has exited.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(super) enum End {
-    /// No process has it open any more.
+    /// All writers have closed the pipe.
     Closed,
-    /// A process that the program has started may still write to it.
+    /// A background process still has the pipe open.
     Open,
 }
 
 impl Output {
-    /// Reads until all writers have closed the pipe. If the future is dropped, the bytes that were read stay in `self`.
+    /// Reads until all writers have closed the pipe. Cancel safe: bytes already read remain in
+    /// `self`.
     pub(super) async fn read(&mut self, pipe: &mut (impl AsyncRead + Unpin)) -> io::Result<()> {
         let mut part = vec![0; PART_BYTES];
         loop {
@@ -43,7 +45,7 @@ impl Output {
         }
     }
 
-    /// Reads what the program had written when it ended. Does not wait.
+    /// Reads, without blocking, the output still buffered in the pipe after the process has exited.
     pub(super) fn read_rest(&mut self, pipe: impl AsFd) -> io::Result<End> {
         let mut part = vec![0; PART_BYTES];
         let mut waiting = ioctl_fionread(&pipe)?;
@@ -55,13 +57,14 @@ impl Output {
         }
         match read(&pipe, &mut part[..1]) {
             Ok(0) => Ok(End::Closed),
-            // The byte comes from another process.
+            // Any further byte was written by a background process and is discarded.
             Ok(_) | Err(Errno::AGAIN) => Ok(End::Open),
             Err(error) => Err(error.into()),
         }
     }
 
-    /// Adds bytes. More than a payload may have is an error at once, so that memory stays bounded.
+    /// Appends `part`. Fails as soon as `Whole` exceeds the payload size limit, to bound memory
+    /// use.
     fn add(&mut self, part: &[u8]) -> io::Result<()> {
         match self {
             Self::Whole(all) if (all.len() + part.len()) as u64 > limits::PAYLOAD_BYTES => {
@@ -72,7 +75,7 @@ impl Output {
             Self::Tail(tail) => {
                 tail.extend_from_slice(part);
                 let mut surplus = tail.len().saturating_sub(limits::STDERR_TAIL_BYTES);
-                // The rest of a character that was cut.
+                // Do not start in the middle of a UTF-8 sequence.
                 while surplus > 0 && tail.get(surplus).is_some_and(|byte| byte & 0xc0 == 0x80) {
                     surplus += 1;
                 }

@@ -10,21 +10,21 @@ use std::{
 
 use rustix::fs::{Access, access};
 
-/// The search path without `PATH`, as in the C library.
+/// The C library's default search path, used if `PATH` is unset.
 const DEFAULT_PATH: &str = "/bin:/usr/bin";
-/// How much of a script's first line the system reads.
+/// The number of bytes of a shebang line that the kernel reads.
 const SCRIPT_HEAD: u64 = 256;
 
-/// Looks a program up as the system will.
+/// Resolves `program` as `execvp` would, and checks that it and its interpreter are executable.
 ///
 /// # Errors
-/// Why it cannot be run.
+/// Returns a description of why the program cannot be run.
 pub(super) fn check(program: &str, path: Option<&OsStr>) -> Result<(), String> {
     let found = find(program, path)?;
     let Some(line) = script_head(&found) else { return Ok(()) };
     let (interpreter, argument) = line.split_once([' ', '\t']).unwrap_or((&line, ""));
     runnable(Path::new(interpreter)).map_err(|why| format!("its interpreter {interpreter:?} {why}"))?;
-    // `#!/usr/bin/env python3`: the second word is what matters. With options it is left to `env`.
+    // For `#!/usr/bin/env python3`, also check the argument, unless `env` is given options.
     let argument = argument.trim_matches([' ', '\t']);
     let is_name = !argument.is_empty() && !argument.starts_with('-') && !argument.contains([' ', '\t', '=']);
     if Path::new(interpreter).ends_with("env") && is_name {
@@ -59,7 +59,7 @@ fn runnable(program: &Path) -> Result<(), String> {
     access(program, Access::EXEC_OK).map_err(|_| "is not executable".to_owned())
 }
 
-/// The interpreter that a script's first line names; `None` if the program is no script, or cannot be read.
+/// Returns the shebang line without `#!`, or `None` if the file is not a script or is unreadable.
 fn script_head(program: &Path) -> Option<String> {
     let mut head = Vec::new();
     File::open(program).ok()?.take(SCRIPT_HEAD).read_to_end(&mut head).ok()?;

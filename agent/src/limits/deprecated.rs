@@ -1,4 +1,4 @@
-//! Constants under the names that they had in released versions.
+//! Deprecated constants, kept for compatibility with version 0.1.0.
 
 use std::time::Duration;
 
@@ -36,10 +36,10 @@ renamed! {
     KEPT_PIPES: usize = OPEN_PIPES;
 }
 
-/// Batches of frames that were read ahead of the worker.
+/// Unused. Formerly the number of frame batches read ahead of the worker.
 #[deprecated(note = "the worker reads by itself")]
 pub const INBOX_BATCHES: usize = 16;
-/// Frames of one batch.
+/// Unused. Formerly the number of frames in a batch.
 #[deprecated(note = "the worker reads by itself")]
 pub const INBOX_BATCH: usize = 256;
 

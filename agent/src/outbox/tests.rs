@@ -1,4 +1,4 @@
-//! What the transport gets, as a node reads it.
+//! Tests that decode the outbox's output as a node would.
 
 use proptest::prelude::*;
 use rollcall_proto::{
@@ -10,7 +10,7 @@ use tokio::sync::Semaphore;
 use super::*;
 use crate::core::{ResultEncoder, Token};
 
-/// Everything that the transport can take now, and true if that was all for ever.
+/// Returns all frames that are available now, and whether the stream has ended.
 fn take_all(outbox: &Arc<Outbox>) -> (Vec<AttachRequest>, bool) {
     let (mut body, mut reader) = (OutboxBody(Arc::clone(outbox)), MessageReader::new(usize::MAX));
     let mut frames = Vec::new();
@@ -41,7 +41,7 @@ fn pong(number: u64) -> AttachRequest {
     AttachRequest { slot: 0, frame: Some(Sent::Pong(Pong { number })) }
 }
 
-/// A frame as `r2` or `c2`: its kind and its tag.
+/// Abbreviates a frame to its kind and tag, such as `r2` or `c2`.
 fn name(frame: &AttachRequest) -> String {
     match &frame.frame {
         Some(Sent::Result(result)) => format!("r{}", result.tag),
@@ -63,7 +63,7 @@ fn small_frames_are_as_good_as_sent_and_long_results_are_reported_at_their_end()
     assert_eq!(push(1, 100), Some(CallId(1)));
     outbox.push(pong(2), None).expect("room");
     assert_eq!(push(3, 25_000), None);
-    // It has its turn behind the long one, or between its parts.
+    // This result is queued, and sent after the large one or between its chunks.
     assert_eq!(push(4, 100), None);
     assert!(reports.try_recv().is_err());
     assert_eq!(names(&outbox), "r1 p2 r4 r3 c3 c3");
@@ -76,7 +76,7 @@ fn what_the_transport_does_not_take_is_not_as_good_as_sent() {
     let (outbox, mut reports) = outbox();
     let push = |tag: u64| outbox.push_result(1, Some(CallId(tag)), result(tag, 1_000)).expect("room");
     let mut last = 0;
-    // First it is busy, then it waits.
+    // First with a busy transport, then with a waiting one.
     for bytes in [limits::WRITTEN_TOGETHER_BYTES, limits::READY_BYTES] {
         let ready = (last + 1..).take_while(|tag| push(*tag).is_some()).count() as u64;
         assert!(((ready - 1) * 1_000..ready * 1_100).contains(&(bytes as u64)), "{ready} results");

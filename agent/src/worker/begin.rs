@@ -1,4 +1,4 @@
-//! Begins handlers. Most answer at once; one that waits for something goes on in a task of its own.
+//! Starts handlers. Most complete on their first poll; the others continue in a separate task.
 
 use std::{
     panic::{AssertUnwindSafe, catch_unwind},
@@ -24,7 +24,7 @@ use crate::{
     limits,
 };
 
-/// A call whose handler has not begun.
+/// An admitted call whose handler has not been started.
 pub(super) struct ReadyCall {
     pub(super) id: CallId,
     pub(super) handler: Arc<dyn DynHandler>,
@@ -35,11 +35,9 @@ pub(super) struct ReadyCall {
     pub(super) deadline: Option<Instant>,
 }
 
-/// What the first poll of a handler gave.
+/// The result of polling a handler for the first time.
 pub(super) enum FirstPoll {
-    /// It has ended.
     Ready(HandlerOutcome),
-    /// It waits for something.
     Pending(PendingHandler),
 }
 
@@ -47,7 +45,7 @@ impl ReadyCall {
     /// Polls the handler for the first time.
     pub(super) fn begin(self) -> FirstPoll {
         let deadline = self.deadline;
-        // What the handler leaves behind may panic, too, when it is dropped.
+        // Drop the future inside `catch_unwind` too, because its destructor may panic.
         let begun = catch_unwind(AssertUnwindSafe(|| {
             let mut running = self.start();
             match (&mut running).now_or_never() {
@@ -64,7 +62,7 @@ impl ReadyCall {
         PendingHandler::new(self.start(), deadline)
     }
 
-    /// Nothing runs before the future is polled.
+    /// Creates the handler's future. No handler code runs until it is polled.
     fn start(self) -> HandlerFuture {
         let Self { handler, call, namespace, device_id, emitter, deadline, .. } = self;
         handler.start(Call {
@@ -98,7 +96,7 @@ impl PendingHandler {
         Self { running, deadline, stop, registration }
     }
 
-    /// What stops it.
+    /// Returns a handle that aborts the handler.
     pub(super) fn stop_handle(&self) -> AbortHandle {
         self.stop.clone()
     }
@@ -120,10 +118,11 @@ impl PendingHandler {
     }
 }
 
-/// The deadline of a call without one: longer than any caller waits, and short enough for clocks.
+/// The timeout for a call without a deadline: longer than any caller waits, but too short to
+/// overflow an `Instant`.
 const FOR_EVER: Duration = Duration::from_secs(365 * 24 * 60 * 60);
 
-/// Reports the outcome when it is dropped: at the end of the handler, also of one that never began.
+/// Reports a handler's outcome on drop, so that it is reported even if the task is never polled.
 pub(super) struct OutcomeGuard {
     pub(super) call: CallId,
     pub(super) outcome: Option<HandlerOutcome>,
@@ -133,7 +132,7 @@ pub(super) struct OutcomeGuard {
 impl Drop for OutcomeGuard {
     fn drop(&mut self) {
         let outcome = self.outcome.take().unwrap_or(HandlerOutcome::Stopped);
-        // Nobody listens any more only when the agent itself is gone.
+        // The receiver is only dropped when the agent has stopped.
         let _ = self.reports.send((self.call, outcome));
     }
 }

@@ -1,4 +1,5 @@
-//! Opens a connection: a call of `DeviceService/Attach` whose messages the agent reads and writes by itself.
+//! Opens a connection, which is one `DeviceService/Attach` RPC. The agent does the gRPC framing
+//! itself.
 
 use std::sync::Arc;
 
@@ -21,28 +22,27 @@ use crate::{
     outbox::{Outbox, OutboxBody},
 };
 
-/// The method that devices call.
 const ATTACH: &str = "/rollcall.device.v1.DeviceService/Attach";
-/// This library and its version.
+/// The default agent name, also sent as the user agent.
 pub(crate) const PROGRAM: &str = concat!("rollcall-agent/", env!("CARGO_PKG_VERSION"));
 
 type BoxError = Box<dyn std::error::Error + Send + Sync>;
 
-/// The first frame of a connection.
+/// Builds the first frame of a connection.
 pub(super) fn hello(agent: &str) -> AttachRequest {
     let (protocol_min, protocol_max) = (limits::PROTOCOL_MIN, limits::PROTOCOL_MAX);
     let hello = Hello { protocol_min, protocol_max, agent: agent.to_owned(), credit: true };
     AttachRequest { slot: 0, frame: Some(Frame::Hello(hello)) }
 }
 
-/// The token that its file holds now; `None` if the device has none.
+/// Builds a `Credentials` frame with the current token, or returns `None` if the device has none.
 pub(super) async fn credentials(access: &Access) -> Option<AttachRequest> {
     let value = access.authorization().await?;
     let token = value.to_str().ok()?.strip_prefix("Bearer ")?.to_owned();
     Some(AttachRequest { slot: 0, frame: Some(Frame::Credentials(Credentials { token })) })
 }
 
-/// Opens the connection, and reports that or the reason why not.
+/// Opens a connection to `server` and sends the outcome to `dialled`.
 pub(super) async fn run(
     connection: ConnectionId,
     server: String,
@@ -54,7 +54,7 @@ pub(super) async fn run(
     let opened = opened.unwrap_or_else(|_elapsed| {
         Err(Fault::transient(format!("{server} did not answer within {:?}", limits::DIAL_TIMEOUT)))
     });
-    // The worker is gone only when the agent is.
+    // The receiver is only dropped when the agent has stopped.
     let _ = dialled.send(Dialled(connection, opened));
 }
 
@@ -77,7 +77,8 @@ fn attach_uri(server: &str) -> Result<Uri, BoxError> {
     Ok(Uri::from_parts(parts)?)
 }
 
-/// A connection that ends with its one request. It is hyper's own: tonic's channel lets a megabyte of chunks wait unsent.
+/// Opens an HTTP/2 connection for a single request. Uses hyper directly, because tonic's channel
+/// buffers up to a megabyte of unsent chunks.
 async fn connect(uri: &Uri, access: &Access) -> Result<http2::SendRequest<OutboxBody>, BoxError> {
     let connection = access.connector().with_unsent_bytes(limits::UNSENT_BYTES).open(uri).await?;
     let (requests, connection) = http2::Builder::new(TokioExecutor::new())
@@ -89,7 +90,7 @@ async fn connect(uri: &Uri, access: &Access) -> Result<http2::SendRequest<Outbox
         .max_send_buf_size(limits::UNSENT_BYTES as usize)
         .handshake(TokioIo::new(connection))
         .await?;
-    // If it fails, so does the request.
+    // A connection error also fails the request, and is reported there.
     tokio::spawn(connection);
     Ok(requests)
 }
@@ -107,7 +108,7 @@ fn request(uri: Uri, outbox: Arc<Outbox>, authorization: Option<HeaderValue>) ->
     request
 }
 
-/// The gRPC status of a response by something that does not speak gRPC, such as a proxy.
+/// Maps the HTTP status of a non-gRPC response, such as one from a proxy, to a gRPC status.
 fn http_status(status: StatusCode) -> Option<Status> {
     let code = match status {
         StatusCode::OK => return None,
@@ -119,7 +120,8 @@ fn http_status(status: StatusCode) -> Option<Status> {
     Some(Status::new(code, format!("the HTTP status is {status}")))
 }
 
-/// What the refusal of a connection means. A device whose clock is wrong has signed an invalid token: it takes the node's time for the next one.
+/// Classifies a rejected `Attach` RPC. A device with a skewed clock signs invalid tokens, so it
+/// adopts the node's time for the next attempt.
 fn refused(server: &str, access: &Access, status: &Status) -> Fault {
     if status.metadata().contains_key(KEY_REVOKED) {
         let message = format!("{server}: this device's key was revoked");
@@ -132,7 +134,7 @@ fn refused(server: &str, access: &Access, status: &Status) -> Fault {
     fault(server, status)
 }
 
-/// The close code that a gRPC status stands for.
+/// Converts a gRPC status to a fault whose message starts with `what`.
 pub(super) fn fault(what: &str, status: &Status) -> Fault {
     let code = match status.code() {
         Code::Unauthenticated => CloseCode::Unauthenticated,
@@ -150,7 +152,8 @@ fn describe(status: &Status) -> String {
     if status.message().is_empty() { format!("{:?}", status.code()) } else { status.message().to_owned() }
 }
 
-/// The innermost cause, which says "connection refused" where the outermost says "transport error".
+/// Formats the innermost source of `error`, such as "connection refused" rather than "transport
+/// error".
 pub(crate) fn root(error: &dyn std::error::Error) -> String {
     let mut cause = error;
     while let Some(source) = cause.source() {

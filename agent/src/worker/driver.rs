@@ -1,5 +1,7 @@
-//! The task that runs a worker, and begins its handlers between two of its steps. The worker is not locked while a handler begins, so
-//! that another task can go on with it if the handler blocks its thread.
+//! The task that drives a worker and polls handlers between its steps.
+//!
+//! The worker's lock is released while a handler is polled. If the handler blocks the thread, the
+//! watchdog spawns a replacement driver, and the old one exits when the handler returns.
 
 use std::{
     pin::Pin,
@@ -12,30 +14,30 @@ use tokio::runtime::{Handle, RuntimeFlavor};
 
 use super::{shell::Worker, turn::Step, watch::Turn};
 
-/// Runs a worker to its end, in a task of the current tokio runtime.
+/// Spawns a task on the current tokio runtime that runs `worker` until it stops.
 pub(crate) fn drive(worker: Worker) {
     let state = State { worker: Some(worker), driver: 0, waker: Waker::noop().clone() };
     let shared = Shared { state: Mutex::new(state), runtime: Handle::current() };
     tokio::spawn(Driver { shared: Arc::new(shared), number: 0 });
 }
 
-/// A worker, and which task runs it.
+/// The state shared by a worker's drivers and the watchdog.
 pub(super) struct Shared {
     state: Mutex<State>,
     runtime: Handle,
 }
 
 struct State {
-    /// None once the agent has stopped.
+    /// `None` after the agent has stopped.
     worker: Option<Worker>,
-    /// The number of the present driver.
+    /// The number of the current driver.
     driver: u64,
-    /// Wakes it.
+    /// Wakes the current driver.
     waker: Waker,
 }
 
 impl State {
-    /// The worker, if this driver is to run it.
+    /// Returns the worker if `driver` is the current driver.
     fn driven_by(&mut self, driver: u64) -> Option<&mut Worker> {
         self.worker.as_mut().filter(|_| self.driver == driver)
     }
@@ -46,20 +48,20 @@ impl Shared {
         self.state.lock().unwrap_or_else(PoisonError::into_inner)
     }
 
-    /// Has another task run the worker: the thread of the present one is blocked.
+    /// Hands the worker to a new task, because the current driver's thread is blocked.
     pub(super) fn replace_driver(self: &Arc<Self>) {
         let mut state = self.lock();
         let Some(worker) = &mut state.worker else { return };
         worker.handlers.offload_next();
         state.driver += 1;
         let driver = Driver { shared: Arc::clone(self), number: state.driver };
-        // If the present one is not blocked after all, it ends when it finds out.
+        // Wake the old driver so that it exits if it is no longer blocked.
         state.waker.wake_by_ref();
         drop(state);
         self.runtime.spawn(driver);
     }
 
-    /// True if there are other threads that could go on.
+    /// Returns whether the runtime has other threads that could take over.
     fn is_watched(&self) -> bool {
         self.runtime.runtime_flavor() != RuntimeFlavor::CurrentThread
     }
@@ -82,7 +84,8 @@ impl Future for Driver {
         }
         loop {
             let Some(worker) = state.driven_by(self.number) else {
-                // What the last handler has changed may concern the other driver.
+                // This driver was replaced. Wake the new one, because the last handler may have
+                // produced work.
                 state.waker.wake_by_ref();
                 return Poll::Ready(());
             };

@@ -1,4 +1,4 @@
-//! What a node sends on a connection, message by message out of the pieces in which they come.
+//! Splits the response body of the `Attach` RPC into gRPC messages.
 
 use std::{
     pin::Pin,
@@ -13,32 +13,31 @@ use tonic::{Code, Status, body::Body};
 use super::dial::fault;
 use crate::{core::Fault, limits};
 
-/// The node's side of an open connection.
+/// The receiving half of a connection.
 pub(super) struct FrameReader {
     body: Body,
     messages: MessageReader,
 }
 
 impl FrameReader {
-    /// Reads the body of the node's response.
     pub(super) fn new(body: Body) -> Self {
         Self { body, messages: MessageReader::new(limits::FRAME_BYTES) }
     }
 
-    /// The next message that has come; `None`: [`Self::poll_more`] is to be asked.
+    /// Returns the next buffered message, or `None` if [`Self::poll_more`] must be called first.
     ///
     /// # Errors
-    /// It cannot be read, and the connection is over.
+    /// Fails if the framing is invalid. The connection is then unusable.
     pub(super) fn next_message(&mut self) -> Result<Option<Bytes>, Fault> {
         self.messages
             .next_message()
             .map_err(|invalid| Fault::transient(format!("the connection broke: {invalid}")))
     }
 
-    /// Waits for further messages.
+    /// Polls the body for more data.
     ///
     /// # Errors
-    /// Why there will be none.
+    /// Fails if the stream has ended or broken.
     pub(super) fn poll_more(&mut self, cx: &mut Context<'_>) -> Poll<Result<(), Fault>> {
         let end = || Fault::transient("the node ended the connection");
         let piece = match ready!(Pin::new(&mut self.body).poll_frame(cx)) {

@@ -25,9 +25,9 @@ pub(super) struct HandlerTable {
     runtime: Handle,
     /// True if `runtime` is not the worker's. All handlers are offloaded then.
     has_own_runtime: bool,
-    /// How many of the next handlers are offloaded.
+    /// The number of upcoming handlers to offload.
     offloaded_next: u32,
-    /// The moving average of first polls in the worker's task.
+    /// The moving average duration of first polls in the worker's task.
     average_poll: Duration,
     /// Handlers that have no task yet; at most one for each frame of a turn.
     unspawned: Vec<(CallId, PendingHandler)>,
@@ -42,7 +42,7 @@ pub(super) struct HandlerTable {
 }
 
 impl HandlerTable {
-    /// With a `runtime`, all handlers run there.
+    /// Creates a table. If `runtime` is set, all handlers run on it.
     pub(super) fn new(runtime: Option<Handle>) -> Self {
         let (reporter, reports) = mpsc::unbounded_channel();
         Self {

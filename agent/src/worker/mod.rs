@@ -1,7 +1,13 @@
-//! The shell around the core: a worker that reads the connections, begins handlers and sends their results, all in one task.
+//! The I/O layer around the `core` state machine.
 //!
-//! The worker never waits for a handler or for a connection to take a frame. `shell` does what the core says, `turn` tells it what
-//! has happened, and `driver` is the task.
+//! A single task reads frames, starts handlers and queues their results. It never waits for a
+//! handler to finish or for a connection to accept a frame. Each poll of the task is a *turn*: the
+//! worker collects finished handlers, events and commands, processes a bounded number of frames,
+//! and then flushes the outboxes once.
+//!
+//! - `turn` converts I/O events to inputs for the core.
+//! - `shell` performs the core's effects.
+//! - `driver` is the task, which `watch` replaces if a handler blocks its thread.
 
 mod begin;
 mod dial;

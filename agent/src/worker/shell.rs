@@ -1,4 +1,4 @@
-//! The worker: the core with everything that runs for it. It does what the core says; what happens comes from `turn`.
+//! The worker's state, and the execution of the core's effects.
 
 use std::{pin::Pin, sync::Arc, time::Duration};
 
@@ -31,21 +31,21 @@ use crate::{
     stats::ConnectionStats,
 };
 
-/// Commands from the owner.
+/// A command from the `SiteHandle`.
 #[derive(Debug)]
 pub(crate) enum Command {
-    /// Stop within this time.
+    /// Shut down with this grace period.
     Stop(Duration),
 }
 
-/// What the owner wants, and what the devices say.
+/// The channels from the application to the worker.
 #[derive(Debug)]
 pub(crate) struct Owner {
     pub(crate) commands: mpsc::Receiver<Command>,
     pub(crate) emitted: mpsc::UnboundedReceiver<Emitted>,
 }
 
-/// Where the owner reads the state and the counters and emits events, by device.
+/// The per-device channels that the worker updates for the application, indexed by device.
 #[derive(Debug, Default)]
 pub(crate) struct Watchers {
     pub(crate) states: Vec<watch::Sender<AgentState>>,
@@ -53,14 +53,14 @@ pub(crate) struct Watchers {
     pub(crate) emitters: Vec<Emitter>,
 }
 
-/// A connection that was opened, or why it was not.
+/// The outcome of a dial.
 pub(super) struct Dialled(pub(super) ConnectionId, pub(super) Result<FrameReader, Fault>);
 
-/// A connection from its dial to its end.
+/// The I/O state of a connection, from dial to close.
 pub(super) struct OpenConnection {
     pub(super) id: ConnectionId,
     pub(super) outbox: Arc<Outbox>,
-    /// What the node sends, once the connection is open.
+    /// `None` until the dial has succeeded.
     pub(super) frames: Option<FrameReader>,
     dial: AbortHandle,
 }
@@ -72,14 +72,14 @@ impl Drop for OpenConnection {
     }
 }
 
-/// Both ends of a channel whose length the table of calls, or the number of connections, bounds.
+/// An unbounded channel. Its length is limited by the number of calls or connections.
 type Channel<T> = (mpsc::UnboundedSender<T>, mpsc::UnboundedReceiver<T>);
 
-/// Owns the core and everything that runs for it.
+/// Owns the core, the connections and the running handlers.
 pub(crate) struct Worker {
     pub(super) core: Core,
     pub(super) owner: Owner,
-    /// False once the owner's handle is gone.
+    /// False after the `SiteHandle` has been dropped.
     pub(super) is_owned: bool,
     devices: Vec<Device>,
     states: Vec<watch::Sender<AgentState>>,
@@ -90,23 +90,23 @@ pub(crate) struct Worker {
     pub(super) access: Access,
 
     pub(super) started: Instant,
-    /// The time of this turn.
+    /// The time and random number passed to the core in this turn.
     pub(super) at: StepContext,
     pub(super) alarm: Pin<Box<Sleep>>,
-    /// Frames that may still be handled in this turn; 0 ends it.
+    /// The remaining frame budget of this turn. Setting it to 0 ends the turn.
     pub(super) frames_left: usize,
     pub(super) connections: Vec<OpenConnection>,
-    /// Connections that the node does not read.
+    /// Connections to drop because their outbox is full.
     pub(super) unread: Vec<ConnectionId>,
     pub(super) dialled: Channel<Dialled>,
     pub(super) written: Channel<CallId>,
 
     pub(super) handlers: HandlerTable,
-    /// The call whose handler begins next in this task.
+    /// The call whose handler the driver polls next.
     pub(super) ready: Option<ReadyCall>,
 
     effects: Vec<Effect>,
-    /// The call whose result an outbox has taken at once.
+    /// A call whose result went directly into a send buffer, and is yet to be reported as written.
     sent: Option<CallId>,
     /// True until the first turn.
     pub(super) is_new: bool,
@@ -114,8 +114,8 @@ pub(crate) struct Worker {
 }
 
 impl Worker {
-    /// A worker for these devices; what becomes of them is told to `watchers`, in the same order. Handlers run in its own task unless
-    /// they have a runtime of their own.
+    /// Creates a worker. `devices` and `watchers` must be in the same order. If `runtime` is set,
+    /// handlers run on it.
     pub(crate) fn new(
         core: Core,
         devices: Vec<Device>,
@@ -154,14 +154,14 @@ impl Worker {
         }
     }
 
-    /// A handler has begun in this task.
+    /// Processes the result of a handler's first poll.
     pub(super) fn begun(&mut self, call: CallId, begun: FirstPoll) {
         if let Some(outcome) = self.handlers.begun(call, begun) {
             self.input(Input::Finished(call, outcome));
         }
     }
 
-    /// Hands an event to the connection that has its device, or holds it for the device's next session.
+    /// Sends an event on its device's connection, or holds it for the device's next session.
     pub(super) fn emit(&mut self, emitted: Emitted) {
         let Some((connection, slot)) = self.core.event_route(emitted.device) else {
             return self.held_events.hold(emitted, self.at.now);
@@ -170,10 +170,10 @@ impl Worker {
         self.send(connection, AttachRequest { slot, frame: Some(Frame::Event(event)) }, Some(room));
     }
 
-    /// Tells the core of something, and does what it says.
+    /// Passes `input` to the core and performs the resulting effects.
     pub(super) fn input(&mut self, input: Input) {
         self.step(input);
-        // A result that its outbox has taken at once counts as written.
+        // A result that bypassed the queue counts as written immediately.
         if let Some(call) = self.sent.take() {
             self.step(Input::Written(call));
         }
@@ -190,7 +190,8 @@ impl Worker {
 
     fn perform(&mut self, effect: Effect) {
         if wakes_a_task(&effect) {
-            // It has its turn before another handler begins. If that one blocked, no other thread could steal the task from the LIFO slot.
+            // End the turn before polling another handler. If that handler blocked, no other thread
+            // could steal the woken task from the LIFO slot.
             self.frames_left = 0;
         }
         match effect {
@@ -236,7 +237,7 @@ impl Worker {
 
     fn dial(&mut self, id: ConnectionId, server: String) {
         let outbox = Arc::new(Outbox::new(self.written.0.clone()));
-        // A new one has room.
+        // A new outbox cannot be full.
         let _ = outbox.push(dial::hello(&self.agent), None);
         let dialling =
             dial::run(id, server, self.access.clone(), Arc::clone(&outbox), self.dialled.0.clone());
@@ -244,20 +245,21 @@ impl Worker {
         self.connections.push(OpenConnection { id, outbox, frames: None, dial });
     }
 
-    /// Queues without waiting. A connection that does not take its frames is dropped.
+    /// Queues a frame. If the outbox is full, marks the connection to be dropped.
     fn send(&mut self, connection: ConnectionId, frame: AttachRequest, room: Option<OwnedSemaphorePermit>) {
         if let Some(Err(Full)) = self.outbox(connection).map(|outbox| outbox.push(frame, room)) {
             self.unread.push(connection);
         }
     }
 
-    /// Reads the token's file in a task of its own: the worker waits for no disk.
+    /// Sends the current token. The file is read in a separate task so that disk I/O cannot stall
+    /// the worker.
     fn renew(&self, connection: ConnectionId) {
         let Some(outbox) = self.outbox(connection).cloned() else { return };
         let access = self.access.clone();
         tokio::spawn(async move {
             if let Some(frame) = dial::credentials(&access).await {
-                // A connection that is full will be asked again, or has no need.
+                // If the outbox is full, the node will ask again or the connection will be dropped.
                 let _ = outbox.push(frame, None);
                 outbox.flush();
             }
@@ -270,7 +272,7 @@ impl Worker {
         let handler = match owner.actions.get(&call.action).or_else(any) {
             Some(handler) => Arc::clone(handler),
             None if call.action == HEALTH_ACTION => Arc::new(Health),
-            // The core has looked the action up in the same device's profile.
+            // Unreachable: the core only admits actions in the device's profile.
             None => return,
         };
         self.ready = self.handlers.start(ReadyCall {
@@ -326,7 +328,8 @@ impl Worker {
     }
 }
 
-/// True if an effect spawns or wakes a task. Results and frames do that at the end of the turn.
+/// Returns whether `effect` immediately spawns or wakes a task. Frames and results only do so at
+/// the end of the turn.
 fn wakes_a_task(effect: &Effect) -> bool {
     match effect {
         Effect::Dial(..)

@@ -1,4 +1,4 @@
-//! The worker with a node whose frames the test chooses: what happens when many calls come together, and when a handler blocks its thread.
+//! Tests of the worker's batching and its handling of blocked threads, against a mock node.
 
 use std::{
     future::poll_fn,
@@ -34,7 +34,7 @@ fn agent(node: &Node) -> AgentBuilder {
     Agent::builder([node.url.clone()]).device("d").group("g").capacity(1_000).action("echo", echo)
 }
 
-/// A handler that blocks its thread until something is sent, and then echoes.
+/// Returns a handler that blocks its thread until the sender is signalled, and then echoes.
 fn blocks() -> (blocking::Sender<()>, impl Handler) {
     let (release, blocked) = blocking::channel();
     let blocked = Arc::new(Mutex::new(blocked));
@@ -99,11 +99,11 @@ async fn a_handler_that_waits_goes_on_while_the_next_one_blocks_its_thread() {
     };
     let _agent = agent(&node).action("compute", compute).action("wait", wait).action("block", block).start();
     let (mut connection, _) = node.attach(1).await;
-    // While the first one computes, the others come together.
+    // The other calls arrive as one batch while the first is computing.
     for (tag, action) in [(1, "compute"), (2, "wait"), (3, "block")] {
         connection.call(tag, action, Bytes::from(tag.to_string())).await;
     }
-    // The first one is overtaken if the machine holds its thread up.
+    // The first result may be overtaken if its thread is preempted.
     let mut tags = [connection.result().await.tag, connection.result().await.tag];
     tags.sort_unstable();
     assert_eq!(tags, [1, 2]);
@@ -161,7 +161,7 @@ async fn handlers_that_compute_run_on_all_threads() {
     };
     let _agent = agent(&node).action("compute", compute).start();
     let (mut connection, _) = node.attach(1).await;
-    // No turn is so long that somebody notices it from outside.
+    // Each turn is too short for the watchdog to notice.
     for first in (1..=200).step_by(4) {
         for tag in first..first + 4 {
             connection.call(tag, "compute", Bytes::new()).await;
@@ -180,7 +180,7 @@ async fn all_written_results_are_counted_before_the_next_call() {
     for call in 0..1_000 {
         worker.written.0.send(CallId(call)).expect("the worker is there");
     }
-    // Tokio ends the turn of a task that takes more out of its channels.
+    // Tokio's cooperative budget limits how many messages a task receives in one poll.
     poll_fn(|cx| {
         worker.begin_turn(cx);
         Poll::Ready(())
@@ -189,7 +189,7 @@ async fn all_written_results_are_counted_before_the_next_call() {
     assert_eq!(worker.written.1.len(), 0);
 }
 
-/// A worker of one device that no task drives, and what its owner holds.
+/// Returns an undriven worker with one device, and the channel ends that keep it alive.
 fn worker(node: &Node) -> (Worker, impl Sized + use<>) {
     let device = Device::new("d").group("g");
     let session = Session::new("default".into(), "d".into(), device.profile());
@@ -205,7 +205,7 @@ async fn a_turn_ends_early_if_it_has_woken_a_task_or_lasts_for_long() {
     let (mut worker, _owned) = worker(&node);
     let mut cx = Context::from_waker(Waker::noop());
     worker.begin_turn(&mut cx);
-    // It dials.
+    // The first step dials.
     assert!(matches!(worker.next_step(&mut cx), Step::Yield));
     worker.begin_turn(&mut cx);
     assert!(matches!(worker.next_step(&mut cx), Step::Wait));

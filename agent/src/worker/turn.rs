@@ -1,4 +1,5 @@
-//! What happens, as inputs for the core: first everything beside frames, then the frames that have come, one after the other.
+//! One turn of the worker: polls channels, connections and the timer, and feeds the results to the
+//! core.
 
 use std::{
     task::{Context, Poll, ready},
@@ -18,20 +19,21 @@ use crate::{
     limits,
 };
 
-/// What the worker's task does next.
+/// The driver's next action.
 pub(super) enum Step {
-    /// It begins this handler.
+    /// Poll this call's handler.
     Begin(ReadyCall),
-    /// It waits until it is woken.
+    /// Wait to be woken.
     Wait,
-    /// It lets other tasks have their turn.
+    /// Yield to other tasks.
     Yield,
-    /// It ends, as the agent has stopped.
+    /// Exit, because the agent has stopped.
     Stopped,
 }
 
 impl Worker {
-    /// Takes up what has happened since the last turn, but for frames.
+    /// Starts a turn by processing everything except frames: written results, finished handlers,
+    /// events, commands and dials.
     pub(super) fn begin_turn(&mut self, cx: &mut Context<'_>) {
         self.read_clock();
         self.frames_left = limits::FRAMES_A_TURN;
@@ -46,7 +48,7 @@ impl Worker {
         while self.is_owned
             && let Poll::Ready(command) = self.owner.commands.poll_recv(cx)
         {
-            // Events that were emitted before the stop go out before it.
+            // Send events that were emitted before the shutdown request first.
             self.emit_waiting(cx);
             self.is_owned = command.is_some();
             let grace = command.map_or(Duration::ZERO, |Command::Stop(grace)| grace);
@@ -65,7 +67,7 @@ impl Worker {
         }
     }
 
-    /// Goes on until there is a handler to begin, or nothing to do.
+    /// Processes frames and timers until a handler is ready to start or the turn ends.
     pub(super) fn next_step(&mut self, cx: &mut Context<'_>) -> Step {
         loop {
             if self.has_stopped {
@@ -75,7 +77,7 @@ impl Worker {
                 return Step::Begin(call);
             }
             if let Some(connection) = self.unread.pop() {
-                // Each frame that found no room has named it.
+                // The connection was pushed once for each rejected frame.
                 self.unread.retain(|other| *other != connection);
                 tracing::warn!(
                     bound = limits::OUTBOX_FRAMES,
@@ -83,7 +85,8 @@ impl Worker {
                 );
                 self.lose(connection, Fault::transient("the node did not read what it was sent"));
             } else if self.frames_left == 0 {
-                // What is due must not wait for the alarm, which has its turn only when no frame is left.
+                // The alarm is only polled when no frames are pending, so check here to avoid
+                // starving timers.
                 if self.core.wake_at().is_some_and(|wake| wake <= self.at.now) {
                     self.input(Input::Tick);
                 }
@@ -96,18 +99,19 @@ impl Worker {
         }
     }
 
-    /// Ends this turn if handlers have made it long: without another thread that takes over, answers and heartbeats wait for its end.
+    /// Ends the turn if handlers have made it long. On a single-threaded runtime, results and
+    /// heartbeats are delayed until the turn ends.
     pub(super) fn end_long_turn(&mut self) {
         if self.started.elapsed() >= self.at.now + limits::LOOK_INTERVAL {
             self.frames_left = 0;
         }
     }
 
-    /// Sends what this turn has brought.
+    /// Spawns pending handlers and flushes the outboxes.
     fn end_turn(&mut self, cx: &Context<'_>) {
         self.handlers.flush(cx);
         self.connections.iter().for_each(|open| open.outbox.flush());
-        // None is always read first.
+        // Rotate the connections so that none starves the others.
         if self.connections.len() > 1 {
             self.connections.rotate_left(1);
         }
@@ -117,10 +121,12 @@ impl Worker {
         self.at = StepContext { now: self.started.elapsed(), random: rand::random() };
     }
 
-    /// A node may send the next call as soon as it has a result, so written results are counted before each call.
+    /// Reports written results to the core. A node may send the next call as soon as it receives a
+    /// result, so this must run before new frames are handled.
     fn count_written(&mut self, cx: &mut Context<'_>) {
         loop {
-            // `poll_recv` alone ends early once tokio's budget for this turn is spent: then the next call would be refused in vain.
+            // `poll_recv` returns `Pending` once tokio's cooperative budget is spent, which would
+            // cause the next call to be wrongly refused as busy.
             let next = match self.written.1.try_recv() {
                 Ok(call) => Poll::Ready(Some(call)),
                 Err(_) => self.written.1.poll_recv(cx),
@@ -131,7 +137,7 @@ impl Worker {
     }
 
     fn emit_waiting(&mut self, cx: &mut Context<'_>) {
-        // No more than may wait, as others go on emitting.
+        // Bound the loop by the queue's capacity, because other threads may keep emitting.
         for _ in 0..limits::EVENTS_WAITING_KIB {
             let Poll::Ready(Some(event)) = self.owner.emitted.poll_recv(cx) else { return };
             self.emit(event);
@@ -139,7 +145,7 @@ impl Worker {
         cx.waker().wake_by_ref();
     }
 
-    /// Handles the next frame, or takes up the next piece, of any connection.
+    /// Handles one frame or reads more data, on the first connection that is ready.
     fn poll_frame(&mut self, cx: &mut Context<'_>) -> Poll<()> {
         for at in 0..self.connections.len() {
             let OpenConnection { id, frames: Some(frames), .. } = &mut self.connections[at] else { continue };
@@ -163,7 +169,7 @@ impl Worker {
         if let Ok((slot, call)) = IncomingCall::read(&message) {
             return self.input(Input::Call(connection, slot, call));
         }
-        // Devices that are refused together are not to come back together.
+        // Use fresh jitter for each frame, so that devices refused together do not retry together.
         self.at.random = rand::random();
         match AttachResponse::decode(message) {
             Ok(AttachResponse { slot, frame: Some(frame) }) => {
@@ -172,7 +178,7 @@ impl Worker {
                 }
                 self.input(Input::Frame(connection, slot, Box::new(frame)));
             }
-            // It is of a later version.
+            // Ignore frame types from newer protocol versions.
             Ok(AttachResponse { frame: None, .. }) => {}
             Err(error) => self.lose(connection, Fault::transient(format!("the connection broke: {error}"))),
         }
@@ -183,11 +189,12 @@ impl Worker {
         self.input(Input::Lost(connection, fault));
     }
 
-    /// Does what is due, or waits for the time at which something will be.
+    /// Polls the timer, and sends `Input::Tick` when the core's wake-up time is reached.
     fn poll_alarm(&mut self, cx: &mut Context<'_>) -> Poll<()> {
         while let Some(wake) = self.core.wake_at() {
             let at = self.started + wake;
-            // With each frame the time moves. To be woken too early now and then costs less than to set the alarm anew.
+            // Every frame postpones the wake-up time. An occasional early wake-up is cheaper than
+            // resetting the timer each time.
             if at < self.alarm.deadline() || self.alarm.is_elapsed() {
                 self.alarm.as_mut().reset(at);
             }

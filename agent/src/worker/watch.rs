@@ -1,6 +1,8 @@
-//! Finds workers that a handler holds up, and has another thread go on with them.
+//! A watchdog that moves a worker to another thread if a handler blocks it.
 //!
-//! A thread of its own looks: while a thread of a runtime is blocked, it may be the one that the runtime's timers need.
+//! Drivers register each turn in which they poll a handler. The watchdog checks every
+//! `LOOK_INTERVAL`, and replaces the driver of a turn that it sees twice. It runs on a dedicated
+//! thread, because the blocked thread may be the one that drives the runtime's timers.
 
 use std::{
     sync::{Arc, LazyLock, Mutex, MutexGuard, PoisonError},
@@ -10,10 +12,10 @@ use std::{
 use super::driver::Shared;
 use crate::limits;
 
-/// The turns of all workers of the process in which handlers have begun. There is at most one for each thread.
+/// The registered turns of all workers in the process, at most one per thread.
 static TURNS: Mutex<Turns> = Mutex::new(Turns { running: Vec::new(), last: 0, is_asleep: true });
 
-/// The thread that looks; `None` if there can be no further one.
+/// The watchdog thread, or `None` if it could not be spawned.
 static WATCHER: LazyLock<Option<Thread>> =
     LazyLock::new(|| match thread::Builder::new().name("rollcall-watch".to_owned()).spawn(watch) {
         Ok(watcher) => Some(watcher.thread().clone()),
@@ -25,24 +27,24 @@ static WATCHER: LazyLock<Option<Thread>> =
 
 struct Turns {
     running: Vec<Running>,
-    /// The number of the newest turn.
+    /// The number of the most recent turn.
     last: u64,
-    /// The thread waits for the next turn.
+    /// Whether the watchdog is parked until the next turn begins.
     is_asleep: bool,
 }
 
 struct Running {
     number: u64,
-    /// How often it was seen.
+    /// The number of checks that have seen this turn.
     looks: u32,
     worker: Arc<Shared>,
 }
 
-/// A turn in which handlers begin. It ends when this is dropped.
+/// Registers a turn with the watchdog until dropped.
 pub(super) struct Turn(u64);
 
 impl Turn {
-    /// A turn of this worker, which another task takes over if it lasts for long.
+    /// Registers a turn of `worker`, and unparks the watchdog if necessary.
     pub(super) fn begin(worker: &Arc<Shared>) -> Self {
         let mut turns = lock();
         turns.last += 1;
