@@ -60,7 +60,7 @@ pub const RETRY_EARNS_MILLI: u32 = 100;
 /// the meantime, if there are any.
 pub const REDIAL_INTERVAL: Duration = Duration::from_secs(1);
 
-/// The default number of concurrent calls on one [`super::CallStream`].
+/// A suggested number of concurrent calls on one [`super::CallStream`].
 pub const STREAM_CREDITS: usize = 1_000;
 /// The maximum number of concurrent calls on one stream. Nodes refuse calls beyond it.
 pub const STREAM_CREDITS_MAX: usize = 10_000;
