@@ -102,8 +102,8 @@ pub enum InvalidMessage {
 impl fmt::Display for InvalidMessage {
     fn fmt(&self, to: &mut fmt::Formatter<'_>) -> fmt::Result {
         match self {
-            Self::Compressed => to.write_str("a message is compressed, and nothing says how"),
-            Self::TooLong(bytes) => write!(to, "a message has {bytes} bytes, which is above the limit"),
+            Self::Compressed => to.write_str("received a compressed message without a negotiated encoding"),
+            Self::TooLong(bytes) => write!(to, "a message of {bytes} bytes exceeds the size limit"),
         }
     }
 }
@@ -129,7 +129,7 @@ impl MessageReader {
 
     /// Adds the next piece. Call this only after [`Self::next_message`] has returned `None`.
     pub fn push(&mut self, piece: Bytes) {
-        debug_assert!(self.piece.is_empty(), "messages wait");
+        debug_assert!(self.piece.is_empty(), "the previous piece has unread messages");
         self.piece = piece;
     }
 

@@ -207,9 +207,13 @@ fn check<M: Message + Default + PartialEq + Debug>(
     if std::env::var_os("UPDATE_GOLDEN").is_some() {
         released.entry(name.to_owned()).or_insert_with(|| encoded.clone());
     }
-    let bytes = released.get(name).unwrap_or_else(|| panic!("{name} has no line"));
-    assert_eq!(&encoded, bytes, "{name} is sent differently");
-    assert_eq!(&M::decode(&from_hex(bytes)[..]).expect("a frame"), frame, "{name} is understood differently");
+    let bytes = released.get(name).unwrap_or_else(|| panic!("{name} is missing from released/frames.txt"));
+    assert_eq!(&encoded, bytes, "the encoding of {name} has changed");
+    assert_eq!(
+        &M::decode(&from_hex(bytes)[..]).expect("a frame"),
+        frame,
+        "the decoding of {name} has changed"
+    );
 }
 
 #[test]

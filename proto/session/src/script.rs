@@ -20,7 +20,7 @@ pub(crate) fn check(name: &str, mut run: impl FnMut(&str) -> String) {
         for input in inputs.lines().filter(|line| !line.starts_with('#')) {
             let effect = run(input);
             if !effect.is_empty() {
-                write!(effects, "\n{effect}").expect("a string takes all");
+                write!(effects, "\n{effect}").expect("writing to a string cannot fail");
             }
         }
         if std::env::var_os("UPDATE_GOLDEN").is_none() {
@@ -37,5 +37,5 @@ pub(crate) fn check(name: &str, mut run: impl FnMut(&str) -> String) {
 
 /// Parses a numeric argument of a script line.
 pub(crate) fn number<T: std::str::FromStr>(word: &str) -> T {
-    word.parse().unwrap_or_else(|_| panic!("no number: {word:?}"))
+    word.parse().unwrap_or_else(|_| panic!("not a number: {word:?}"))
 }

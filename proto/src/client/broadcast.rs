@@ -44,7 +44,7 @@ impl BroadcastStream {
     ) -> Result<Self, Status> {
         match answers.message().await?.and_then(|answer| answer.kind) {
             Some(Kind::Start(start)) => Ok(Self { start, answers, give_up, over: false }),
-            _ => Err(Status::unknown("the node answered a broadcast without its start")),
+            _ => Err(Status::unknown("the broadcast stream did not begin with a start message")),
         }
     }
 

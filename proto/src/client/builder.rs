@@ -16,10 +16,10 @@ use crate::api::invoke_service_client::InvokeServiceClient;
 #[derive(Debug, Error)]
 pub enum BuildError {
     /// The list of nodes is empty.
-    #[error("name at least one node to call through")]
+    #[error("at least one node address is required")]
     NoNodes,
     /// A node's address is invalid.
-    #[error("`{address}` is no address of a node: {problem}")]
+    #[error("invalid node address `{address}`: {problem}")]
     Address {
         /// The address as it was passed to the builder.
         address: String,

@@ -145,7 +145,7 @@ impl CallTable {
         let end = match answer {
             Answer::Response(response) => Ok(response),
             Answer::Failure(failure) => Err(failed((*failure).into(), credit)),
-            Answer::Nothing => Err(for_good(Status::unknown("an answer that says nothing").into())),
+            Answer::Nothing => Err(for_good(Status::unknown("the node sent an empty result").into())),
         };
         if let Some(waiter) = waiter {
             let _ = waiter.send(end);

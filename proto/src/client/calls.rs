@@ -243,7 +243,7 @@ async fn answer<T>(
         (Some(status), false) => status.into(),
         (None, true) if Instant::now() < deadline => CallError::unreachable(share),
         (None, true) => {
-            let message = "the deadline passed before there was a connection to a node".into();
+            let message = "the deadline passed before a connection to a node was established".into();
             CallError { message, unreachable: true, ..CallError::deadline(Outcome::NotExecuted) }
         }
         (None, false) => CallError::deadline(Outcome::Unknown),

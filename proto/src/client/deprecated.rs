@@ -3,7 +3,7 @@
 use super::RetryDecision;
 
 /// Renamed to [`RetryDecision`].
-#[deprecated(note = "it is `RetryDecision`")]
+#[deprecated(note = "renamed to `RetryDecision`")]
 pub type Verdict = RetryDecision;
 
 #[cfg(test)]

@@ -72,7 +72,7 @@ impl CallError {
 
     /// Creates the error for a connection attempt that timed out.
     pub(super) fn unreachable(within: Duration) -> Self {
-        let message = format!("no connection within {:.1} s", within.as_secs_f64());
+        let message = format!("failed to connect to the node within {:.1} s", within.as_secs_f64());
         let error = Self::local(Code::Unavailable, Reason::Unspecified, Outcome::NotExecuted, message);
         Self { unreachable: true, ..error }
     }

@@ -67,7 +67,9 @@ impl NodeStream {
         let mut node = Grpc::new(channel)
             .max_decoding_message_size(message_bytes)
             .max_encoding_message_size(message_bytes);
-        node.ready().await.map_err(|error| Status::unknown(format!("the node is not ready: {error}")))?;
+        node.ready()
+            .await
+            .map_err(|error| Status::unknown(format!("the connection is not ready: {error}")))?;
         let answered = node.streaming(request, INVOKE_STREAM, EncodedMessages).await;
         opening.begin();
         let response = answered?;
@@ -105,11 +107,12 @@ impl NodeStream {
         let mut in_flight = InFlight { table: &self.table, id, has_ended: false };
         let ended = answer.await;
         in_flight.has_ended = true;
-        let lost =
-            |_| CallError::local(Code::Unknown, Reason::Unspecified, Outcome::Unknown, "the stream is gone");
+        let lost = |_| {
+            CallError::local(Code::Unknown, Reason::Unspecified, Outcome::Unknown, "the stream was dropped")
+        };
         let response = ended.map_err(|error| for_good(lost(error)))??;
         let malformed =
-            |error| for_good(Status::internal(format!("the answer cannot be read: {error}")).into());
+            |error| for_good(Status::internal(format!("failed to decode the reply: {error}")).into());
         read_response(&response).map_err(malformed)
     }
 }
@@ -170,7 +173,7 @@ impl Stream for Outgoing {
 }
 
 fn too_large(bytes: usize, most: usize) -> CallError {
-    let message = format!("the call has {bytes} bytes: a message has {most} at most");
+    let message = format!("the call is {bytes} bytes, which exceeds the message size limit of {most} bytes");
     CallError::local(Code::OutOfRange, Reason::PayloadTooLarge, Outcome::NotExecuted, message)
 }
 
@@ -183,7 +186,7 @@ struct Reader {
 
 impl Reader {
     fn of(table: &SharedTable) -> Self {
-        let message = "the runtime that read the answers has ended";
+        let message = "the Tokio runtime that was driving the stream has shut down";
         let why = CallError::local(Code::Unavailable, Reason::Unspecified, Outcome::Unknown, message);
         Self { table: table.clone(), why }
     }
@@ -212,7 +215,7 @@ async fn read(mut reader: Reader, mut answers: Streaming<Bytes>) {
                     Err(status) => break status,
                 };
                 if let Err(error) = read {
-                    break Status::internal(format!("an answer cannot be read: {error}"));
+                    break Status::internal(format!("failed to decode a message from the node: {error}"));
                 }
             }
             () = &mut look => {

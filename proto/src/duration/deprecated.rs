@@ -3,7 +3,7 @@
 use std::time::Duration;
 
 /// Renamed to [`from_proto`](super::from_proto).
-#[deprecated(note = "it is `from_proto`")]
+#[deprecated(note = "renamed to `from_proto`")]
 pub fn said(duration: prost_types::Duration) -> Option<Duration> {
     super::from_proto(duration)
 }

@@ -79,15 +79,15 @@ impl ClientConnection {
 fn problem(received: &[u8]) -> &'static str {
     match received {
         [] => {
-            "the server closed the connection without an answer; if it speaks TLS, its address needs https://"
+            "the server closed the connection without responding; if it uses TLS, its address needs https://"
         }
         _ if received.starts_with(&TLS_ALERT) => {
-            "the server speaks TLS on this port: its address needs https://, not http://"
+            "the server uses TLS on this port: its address needs https://, not http://"
         }
         _ if received.starts_with(b"HTTP/") => {
-            "the server speaks HTTP/1.1 on this port, not gRPC; if it speaks TLS, its address needs https://"
+            "the server responded with HTTP/1.1 instead of gRPC; if it uses TLS, its address needs https://"
         }
-        _ => "the server does not speak gRPC on this port",
+        _ => "the server does not serve gRPC on this port",
     }
 }
 

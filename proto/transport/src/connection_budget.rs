@@ -46,7 +46,7 @@ struct Shared {
 
 /// The connection has reached its memory limit.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Error)]
-#[error("the connection has reached its limit of memory")]
+#[error("the connection has reached its memory limit")]
 pub struct OverLimit;
 
 impl ConnectionBudget {

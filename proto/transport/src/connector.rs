@@ -146,10 +146,10 @@ impl Tls {
             let _ = tokio::task::spawn_blocking(move || match tls.files.refresh() {
                 Ok(Reloaded::Unchanged) => {}
                 Ok(Reloaded::Changed) => {
-                    tracing::info!("certificates have changed; new connections use the new ones")
+                    tracing::info!("reloaded the TLS certificates for new outgoing connections")
                 }
                 Err(error) => {
-                    tracing::warn!(%error, "the new certificates are invalid; the old ones stay in use")
+                    tracing::warn!(%error, "failed to reload the TLS certificates; keeping the previous ones")
                 }
             })
             .await;
@@ -175,7 +175,7 @@ impl Tls {
         if is_refusal && last_refusal.is_none_or(|last| last.elapsed() >= limits::CERTIFICATE_REFUSALS_PAUSE)
         {
             *last_refusal = Some(Instant::now());
-            tracing::warn!(target: "audit", server, why = %error, "the certificate of a node is refused");
+            tracing::warn!(target: "audit", server, why = %error, "rejected the TLS certificate of a node");
         }
     }
 }
@@ -199,7 +199,7 @@ impl Connector {
     /// Fails if no connection could be established. No request has been sent in that case.
     pub async fn open(&self, uri: &Uri) -> io::Result<ClientConnection> {
         if uri.scheme_str() != Some("https") && self.scheme == "https" {
-            return Err(io::Error::other("only connections by TLS are opened here"));
+            return Err(io::Error::other("TLS is required: the address must use https://"));
         }
         let loss = self.network.as_ref().map(Network::loss).transpose()?;
         let host = uri.host().unwrap_or_default().trim_matches(['[', ']']);
@@ -248,7 +248,7 @@ impl Connector {
                 else => break,
             }
         }
-        problem.get_or_insert_with(|| io::Error::other("the name has no address"));
+        problem.get_or_insert_with(|| io::Error::other("the host name resolved to no addresses"));
         None
     }
 
@@ -290,7 +290,7 @@ fn explained(error: io::Error) -> io::Error {
     }
     io::Error::new(
         error.kind(),
-        "the server speaks no TLS on this port: its address needs http://, not https://",
+        "the server does not use TLS on this port: its address needs http://, not https://",
     )
 }
 
@@ -300,7 +300,10 @@ async fn after<T>(pause: Duration, then: impl Future<Output = T>) -> T {
 }
 
 fn no_answer(within: Duration) -> io::Error {
-    io::Error::new(io::ErrorKind::TimedOut, format!("no answer within {:.1} s", within.as_secs_f64()))
+    io::Error::new(
+        io::ErrorKind::TimedOut,
+        format!("connection timed out after {:.1} s", within.as_secs_f64()),
+    )
 }
 
 type OpenFuture = Pin<Box<dyn Future<Output = io::Result<TokioIo<ClientConnection>>> + Send>>;
@@ -323,7 +326,9 @@ impl Service<Uri> for Connector {
             let mut dial = JoinSet::new();
             dial.spawn(async move { connector.open(&uri).await });
             let opened = dial.join_next().await.and_then(Result::ok);
-            opened.unwrap_or_else(|| Err(io::Error::other("the dial was ended"))).map(TokioIo::new)
+            opened
+                .unwrap_or_else(|| Err(io::Error::other("the connection attempt was aborted")))
+                .map(TokioIo::new)
         })
     }
 }

@@ -22,7 +22,7 @@ pub fn exit_on_critical_panic(exit_code: i32) {
     panic::set_hook(Box::new(move |panic| {
         report(panic);
         if CRITICAL.try_with(|()| ()).is_ok() {
-            eprintln!("a critical task has panicked: the process ends");
+            eprintln!("a critical task panicked; exiting");
             process::exit(exit_code);
         }
     }));

@@ -81,10 +81,10 @@ impl DeviceKey {
             Ok(pair) if pair.public() == self.public() => {}
             Ok(pair) => {
                 self.current.store(Arc::new(pair));
-                tracing::info!("using the device's new key");
+                tracing::info!("reloaded the device key");
             }
             Err(error) => {
-                tracing::warn!(%error, "cannot read the device's key again; the old one stays in use")
+                tracing::warn!(%error, "failed to reload the device key; keeping the previous one")
             }
         }
     }
@@ -101,7 +101,7 @@ impl DeviceKey {
     /// Fails if the file already exists or cannot be written.
     pub fn make(path: &Path) -> Result<(), TlsError> {
         let made = Ed25519KeyPair::generate_pkcs8(&SystemRandom::new());
-        let made = made.map_err(|_| unusable(path, "the system has no random numbers"))?;
+        let made = made.map_err(|_| unusable(path, "the system's random number generator failed"))?;
         let pem =
             format!("-----BEGIN PRIVATE KEY-----\n{}\n-----END PRIVATE KEY-----\n", STANDARD.encode(&made));
         let opened = OpenOptions::new().write(true).create_new(true).mode(0o600).open(path);
@@ -151,7 +151,7 @@ impl Pair {
     fn read(path: &Path) -> Result<Self, TlsError> {
         let pem = reloading::read(path).map_err(|cause| unreadable(path, cause))?;
         let PrivateKeyDer::Pkcs8(der) = key(path, &pem)? else {
-            return Err(unusable(path, "the key is not in PKCS #8"));
+            return Err(unusable(path, "the key is not in PKCS #8 format"));
         };
         // Some tools write keys without the public half.
         let pair = Ed25519KeyPair::from_pkcs8_maybe_unchecked(der.secret_pkcs8_der());

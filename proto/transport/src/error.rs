@@ -11,7 +11,7 @@ pub enum TlsError {
     #[error("cannot read {path}: {cause}")]
     Unreadable { path: PathBuf, cause: io::Error },
     /// A file does not have the expected contents.
-    #[error("{path} does not hold a {wanted}: {problem}")]
+    #[error("{path} does not contain a {wanted}: {problem}")]
     Malformed {
         path: PathBuf,
         /// The expected contents, such as "certificate".
@@ -27,6 +27,6 @@ pub enum TlsError {
         problem: String,
     },
     /// The system has no trusted CA certificates.
-    #[error("the system has no trusted authorities: name a file with authorities of your own (--ca)")]
+    #[error("no trusted CA certificates were found on this system; specify a CA file with --ca")]
     NoSystemAuthorities,
 }

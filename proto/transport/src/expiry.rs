@@ -14,7 +14,7 @@ impl AccessFiles {
     /// Omits files that are unset or unreadable, and tokens that are short-lived or have no expiry.
     pub fn ends(&self) -> Vec<(String, SystemTime)> {
         let own = self.identity.as_ref().map(|own| &own.certificate);
-        let files = [(own, "your certificate"), (self.ca.as_ref(), "the last authority that you trust")];
+        let files = [(own, "your certificate"), (self.ca.as_ref(), "your last trusted CA certificate")];
         let of_certificates = files.into_iter().filter_map(|(path, what)| {
             let path = path?;
             let read = certificates(path, &reloading::read(path).ok()?).ok()?;

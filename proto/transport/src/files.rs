@@ -51,7 +51,8 @@ impl IdentityFiles {
             Some(at) => Err(unusable(
                 path,
                 format!(
-                    "the certificates are in the wrong order: the one that belongs to the key {} is number {} and must be the first",
+                    "the certificates are in the wrong order: the one that matches the key {} is number {}, \
+                     but must come first",
                     self.key.display(),
                     at + 1
                 ),
@@ -79,7 +80,7 @@ impl IdentityFiles {
         let date = httpdate::fmt_http_date;
         let dates = format!("from {} to {}", date(certificate.not_before), date(certificate.not_after));
         let problem =
-            format!("the certificate {problem}: it is valid {dates}, and the time is {}", date(now));
+            format!("the certificate {problem}: it is valid {dates}, and the current time is {}", date(now));
         Err(unusable(&self.certificate, problem))
     }
 }
@@ -105,7 +106,7 @@ pub(crate) fn key(path: &Path, contents: &[u8]) -> Result<PrivateKeyDer<'static>
     let text = String::from_utf8_lossy(contents);
     if text.contains("BEGIN ENCRYPTED PRIVATE KEY") || text.contains("Proc-Type: 4,ENCRYPTED") {
         return Err(malformed(
-            "the key is encrypted, and nobody can type its passphrase; `openssl pkey -in FILE -out NEW` writes it without one"
+            "encrypted keys are not supported; remove the passphrase with `openssl pkey -in FILE -out NEW`"
                 .to_owned(),
         ));
     }
@@ -135,15 +136,15 @@ fn missing_section(section: &str, command: &str, contents: &[u8]) -> String {
     let text = String::from_utf8_lossy(contents);
     let labels = text.split("-----BEGIN ").skip(1).filter_map(|rest| rest.split_once("-----"));
     let labels: Vec<&str> = labels.map(|(label, _)| label).filter(|label| label.len() < 40).collect();
-    let found = if labels.is_empty() { "nothing in PEM format".to_owned() } else { labels.join(", ") };
-    format!("it has no {section} section, but {found}")
+    let found = if labels.is_empty() { "no PEM data".to_owned() } else { labels.join(", ") };
+    format!("expected a {section} section, found {found}")
 }
 
 /// Formats a PEM error without the offending line, which may contain a secret.
 fn without_quote(error: &pem::Error) -> String {
     match error {
         pem::Error::IllegalSectionStart { .. } => {
-            "a line begins with `-----BEGIN` and does not end with `-----`".to_owned()
+            "a line begins with `-----BEGIN` but does not end with `-----`".to_owned()
         }
         pem::Error::MissingSectionEnd { .. } => "the `-----END` line is missing".to_owned(),
         error => error.to_string(),
@@ -155,7 +156,7 @@ pub(crate) fn authorities(path: &Path, contents: &[u8]) -> Result<Arc<RootCertSt
     for certificate in certificates(path, contents)? {
         roots.add(certificate).map_err(|error| TlsError::Malformed {
             path: path.to_owned(),
-            wanted: "certificate of an authority",
+            wanted: "CA certificate",
             problem: error.to_string(),
         })?;
     }

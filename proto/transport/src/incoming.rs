@@ -215,7 +215,7 @@ impl AcceptLoop {
             match next {
                 Some(Ok(stream)) => self.accept(stream).await,
                 Some(Err(error)) => {
-                    tracing::debug!(%error, listener = self.name, "accepting a connection failed");
+                    tracing::debug!(%error, listener = self.name, "failed to accept a connection");
                     if !is_of_one_connection(&error) {
                         sleep(limits::ACCEPT_PAUSE).await;
                     }
@@ -262,8 +262,8 @@ impl AcceptLoop {
             tracing::warn!(
                 listener = self.name,
                 open_files = self.options.files,
-                "closing new connections: the last open files are reserved for the node itself; raise the limit \
-                 (ulimit -Hn, LimitNOFILE= in systemd)"
+                "closing new connections because the remaining file descriptors are reserved for the node; \
+                 raise the limit on open files (ulimit -Hn, or LimitNOFILE= in systemd)"
             );
         }
     }
@@ -391,7 +391,7 @@ fn log(error: &io::Error, listener: &'static str, from: Option<SocketAddr>) {
     let is_refusal =
         matches!(cause, Some(rustls::Error::InvalidCertificate(_) | rustls::Error::NoCertificatesPresented));
     if !is_refusal {
-        tracing::debug!(%error, listener, "a handshake failed");
+        tracing::debug!(%error, listener, "TLS handshake failed");
     } else if let Some(left_out) = next_refusal() {
         let from = from.map(tracing::field::display);
         tracing::warn!(target: "audit", from, what = listener, why = %error, left_out, "refused");

@@ -48,7 +48,7 @@ impl LastSession {
         let mut last = self.session.lock();
         let is_known = last.as_ref().is_some_and(|last| last.cluster_id == session.cluster_id);
         if !is_known && let Err(error) = self.write(&session) {
-            tracing::warn!(%error, path = %self.path.display(), "cannot store the device's last session");
+            tracing::warn!(%error, path = %self.path.display(), "failed to store the device's last session");
         }
         *last = Some(session);
     }

@@ -44,7 +44,7 @@ impl Network {
     pub(crate) fn loss(&self) -> io::Result<NetworkLoss> {
         let mut is_lost = self.is_lost.subscribe();
         if *is_lost.borrow_and_update() {
-            return Err(io::Error::new(io::ErrorKind::NetworkUnreachable, "the network is lost"));
+            return Err(io::Error::new(io::ErrorKind::NetworkUnreachable, "the simulated network is down"));
         }
         let lost = async move {
             // The first change is always an outage. If the sender is dropped, the network stays up.

@@ -51,7 +51,12 @@ impl TrustedProxies {
         let mut logged = self.logged.lock();
         if logged.is_none_or(|last| now.duration_since(last) >= limits::PROXY_ERRORS_PAUSE) {
             *logged = Some(now);
-            tracing::warn!(listener, ?proxy, %error, "closed the connection of a trusted proxy: its PROXY header is missing or wrong");
+            tracing::warn!(
+                listener,
+                ?proxy,
+                %error,
+                "closed a connection from a trusted proxy: missing or invalid PROXY header"
+            );
         }
     }
 }
@@ -59,23 +64,24 @@ impl TrustedProxies {
 /// An invalid or missing PROXY header.
 #[derive(Debug, Error)]
 pub enum BadHeader {
-    #[error("the proxy speaks version 1 of the PROXY protocol: set it to version 2")]
+    #[error("the proxy sent version 1 of the PROXY protocol; configure it to send version 2")]
     Version1,
     #[error(
-        "the proxy does not speak the PROXY protocol: let it send version 2, or remove its address from the trusted proxies"
+        "the proxy sent no PROXY protocol header; configure it to send version 2, or remove its address \
+         from the trusted proxies"
     )]
     Missing,
     /// The header exceeds `PROXY_HEADER_BYTES`. The value is its length.
-    #[error("the header has {0} bytes, more than {most}", most = limits::PROXY_HEADER_BYTES)]
+    #[error("the header is {0} bytes, which exceeds the limit of {most}", most = limits::PROXY_HEADER_BYTES)]
     TooLong(usize),
     #[error("the header is malformed: {0}")]
     Malformed(#[from] ParseError),
     /// The header describes a datagram or Unix socket.
     #[error("the header does not describe a TCP connection")]
     Foreign,
-    #[error("the connection ended within the header: {0}")]
+    #[error("failed to read the header: {0}")]
     Broken(#[from] io::Error),
-    #[error("the header did not arrive in time")]
+    #[error("timed out waiting for the header")]
     Late,
 }
 

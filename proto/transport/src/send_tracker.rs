@@ -64,7 +64,7 @@ impl http_body::Body for TrackedBody {
         cx: &mut Context<'_>,
     ) -> Poll<Option<Result<Frame<Bytes>, Status>>> {
         if !self.tracker.begin() {
-            return Poll::Ready(Some(Err(Status::cancelled("the request was given up"))));
+            return Poll::Ready(Some(Err(Status::cancelled("the request was abandoned before it was sent"))));
         }
         Pin::new(&mut self.body).poll_frame(cx)
     }

@@ -36,7 +36,7 @@ pub fn read_file(path: &Path, max_bytes: u64) -> io::Result<Vec<u8>> {
     let mut contents = Vec::new();
     File::open(path)?.take(max_bytes + 1).read_to_end(&mut contents)?;
     if contents.len() as u64 > max_bytes {
-        return Err(io::Error::other(format!("it is larger than {max_bytes} bytes")));
+        return Err(io::Error::other(format!("the file is larger than {max_bytes} bytes")));
     }
     Ok(as_utf8(contents))
 }
@@ -57,7 +57,7 @@ pub fn read_text(path: &Path) -> io::Result<String> {
 /// Fails if the file is unreadable, too large, or not valid UTF-8 or UTF-16.
 pub fn read_text_up_to(path: &Path, max_bytes: u64) -> io::Result<String> {
     let text = String::from_utf8(read_file(path, max_bytes)?);
-    text.map_err(|_| io::Error::new(io::ErrorKind::InvalidData, "it is not text in UTF-8 or UTF-16"))
+    text.map_err(|_| io::Error::new(io::ErrorKind::InvalidData, "the file is not valid UTF-8 or UTF-16"))
 }
 
 /// Extracts the token from a token file, stripping any quotes and `Authorization: Bearer` prefix
@@ -67,7 +67,7 @@ pub fn read_text_up_to(path: &Path, max_bytes: u64) -> io::Result<String> {
 ///
 /// Returns a description of the problem, which never includes the token.
 pub fn token_in(text: &[u8]) -> Result<&str, &'static str> {
-    let text = std::str::from_utf8(text).map_err(|_| "it is not text in UTF-8 or UTF-16")?;
+    let text = std::str::from_utf8(text).map_err(|_| "the file is not valid UTF-8 or UTF-16")?;
     let mut token = text.trim();
     loop {
         let before = token;
@@ -84,11 +84,11 @@ pub fn token_in(text: &[u8]) -> Result<&str, &'static str> {
         }
     }
     match token {
-        "" => Err("it is empty"),
-        _ if token.contains(['\n', '\r']) => Err("it has more than one line"),
-        _ if token.starts_with('{') => Err("it is JSON; the file must hold the token and nothing else"),
+        "" => Err("the token is empty"),
+        _ if token.contains(['\n', '\r']) => Err("the file has more than one line"),
+        _ if token.starts_with('{') => Err("the file is JSON, but must contain only the token"),
         _ if !token.bytes().all(|byte| matches!(byte, b' '..=b'~')) => {
-            Err("it has characters that are not allowed in tokens")
+            Err("the token contains characters other than printable ASCII")
         }
         _ => Ok(token),
     }

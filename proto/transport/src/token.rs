@@ -64,8 +64,8 @@ impl Token {
     fn refresh(&self) {
         match self.file.refresh() {
             Ok(Reloaded::Unchanged) => {}
-            Ok(Reloaded::Changed) => tracing::debug!("the token has changed"),
-            Err(error) => tracing::warn!(%error, "cannot use the new token; the old one stays in use"),
+            Ok(Reloaded::Changed) => tracing::debug!("reloaded the token"),
+            Err(error) => tracing::warn!(%error, "failed to reload the token; keeping the previous one"),
         }
     }
 }
@@ -86,7 +86,7 @@ impl ReloadSource for TokenFile {
         };
         let token = token_in(contents.first().map(Vec::as_slice).unwrap_or_default()).map_err(malformed)?;
         let mut value = HeaderValue::from_str(&format!("Bearer {token}"))
-            .map_err(|_| malformed("it has characters that are not allowed in tokens"))?;
+            .map_err(|_| malformed("the token contains characters other than printable ASCII"))?;
         value.set_sensitive(true);
         Ok(value)
     }

@@ -19,6 +19,6 @@ pub(crate) fn limit_unsent(_socket: &impl AsFd, _bytes: u32) {
 /// A failure is not fatal: some sandboxes lack the option, and connections work without it.
 fn log(result: io::Result<()>) {
     if let Err(error) = result {
-        tracing::debug!(%error, "the unsent bytes of a socket cannot be limited");
+        tracing::debug!(%error, "failed to set TCP_NOTSENT_LOWAT on a socket");
     }
 }

@@ -5,7 +5,7 @@ use std::time::Duration;
 macro_rules! renamed {
     ($($old:ident: $kind:ty = $new:ident;)*) => {$(
         #[doc = concat!("Renamed to [`", stringify!($new), "`](super::", stringify!($new), ").")]
-        #[deprecated(note = "it has another name")]
+        #[deprecated(note = "renamed; see this constant's documentation for the new name")]
         pub const $old: $kind = super::$new;
     )*};
 }

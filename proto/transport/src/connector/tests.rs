@@ -63,7 +63,7 @@ async fn connections_break_with_their_network() {
     network.lose();
     let broken = opened.read_u8().await.unwrap_err();
     assert_eq!(broken.kind(), io::ErrorKind::ConnectionReset);
-    assert_eq!(problem(&connector, &uri(address).to_string()).await, "the network is lost");
+    assert_eq!(problem(&connector, &uri(address).to_string()).await, "the simulated network is down");
 
     network.restore();
     let mut opened = connector.open(&uri(address)).await.unwrap();
@@ -100,7 +100,7 @@ async fn a_server_that_accepts_a_connection_and_hangs_is_an_error() {
     let hung = TcpListener::bind("127.0.0.1:0").await.unwrap();
     let connector = Connector::system().within(Duration::from_millis(100));
     let problem = problem(&connector, &format!("http://{}", hung.local_addr().unwrap())).await;
-    assert!(problem.contains("no answer within"), "{problem}");
+    assert!(problem.contains("timed out after"), "{problem}");
 }
 
 #[tokio::test]

@@ -39,7 +39,7 @@ fn the_problem_of_a_file_is_named() {
     let der = files.write("der", &der[0]);
     assert!(problem(&der, &good.key).contains("DER"));
     assert!(problem(&good.certificate, &der).contains("openssl pkey -inform der"));
-    assert!(problem(&good.key, &good.key).contains("but PRIVATE KEY"));
+    assert!(problem(&good.key, &good.key).contains("found PRIVATE KEY"));
     assert!(
         problem(&good.certificate, &other.key).contains("other-key.pem does not belong to this certificate")
     );
@@ -50,7 +50,7 @@ fn the_problem_of_a_file_is_named() {
         [("PRIVATE KEY", "ENCRYPTED PRIVATE KEY"), ("KEY-----\n", "KEY-----\nProc-Type: 4,ENCRYPTED\n")]
     {
         let encrypted = files.write("encrypted", read(&good.key).replace(begin, end));
-        assert!(problem(&good.certificate, &encrypted).contains("encrypted"));
+        assert!(problem(&good.certificate, &encrypted).contains("encrypted keys are not supported"));
     }
     // The error must not contain key material.
     let one_line = files.write("one-line", read(&good.key).replace('\n', "\\n"));
