@@ -90,12 +90,12 @@ declare_metrics! {
     Counter LINK_RECEIVED = "rollcall_link_received_bytes_total", peer;
 }
 
-/// By which way a call reached its device.
+/// The route that a call took, exported as the `path` label.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(crate) enum Path {
-    /// This node holds the device, or the call never left it.
+    /// This node holds the device, or the call failed before it was forwarded.
     Local,
-    /// A peer holds it.
+    /// The call was forwarded to a peer.
     Peer,
 }
 
@@ -111,7 +111,7 @@ impl Path {
 const PATHS: [Path; 2] = [Path::Local, Path::Peer];
 const FAILURES: usize = Reason::ALL.len() * Outcome::ALL.len();
 
-/// The counters of the calls that fail by this path, by reason and then by outcome.
+/// Creates the failure counters of `path`, indexed by reason and then by outcome.
 fn failures(path: Path) -> [Counter; FAILURES] {
     std::array::from_fn(|at| {
         let (reason, outcome) = (Reason::ALL[at / Outcome::ALL.len()], Outcome::ALL[at % Outcome::ALL.len()]);
@@ -136,18 +136,19 @@ fn create_enumerated_series() {
     }
 }
 
-/// Counts an attach that was refused, by the router or by the node before it.
+/// Counts a refused attach. Also used for attaches that the node refuses before they reach the
+/// router.
 pub fn attach_refused(code: CloseCode) {
     counter!(ATTACHES_REFUSED, "reason" => code.as_str_name()).increment(1);
 }
 
-/// Events of devices, by what became of them.
+/// Counters of device events, by result.
 pub(crate) struct DeviceEventCounters {
-    /// Passed on.
+    /// Accepted.
     pub(crate) taken: Counter,
-    /// Dropped, because the device sends too many.
+    /// Dropped by the rate limit.
     pub(crate) too_many: Counter,
-    /// Dropped, because they break a rule.
+    /// Dropped because they failed validation.
     pub(crate) invalid: Counter,
 }
 
@@ -158,66 +159,41 @@ impl DeviceEventCounters {
     }
 }
 
-/// The handles.
+/// Cached metric handles. The declarations above describe each metric.
 pub(crate) struct Metrics {
     answered: [Counter; 2],
     failed: [[Counter; FAILURES]; 2],
-    /// By path, however they ended.
+    /// Call durations by path, for both replies and failures.
     seconds: [Histogram; 2],
-    /// Calls that entered through this node and have not ended.
     pub(crate) in_flight: Gauge,
-    /// At least how long one of them has been in flight.
     pub(crate) oldest_call: Gauge,
-    /// Broadcasts that run.
     pub(crate) broadcasts: Gauge,
-    /// Calls that this node's devices have.
     pub(crate) device_calls: Gauge,
-    /// Calls that wait for their devices' return.
     pub(crate) orphaned_calls: Gauge,
-    /// Answers that wait for the node of their callers.
     pub(crate) held_replays: Gauge,
-    /// Idempotent calls that run on this node's devices.
     pub(crate) idempotent_runs: Gauge,
-    /// Open device sessions.
     pub(crate) sessions: Gauge,
-    /// Sessions opened.
     pub(crate) opened: Counter,
-    /// Sessions without a connection, to which their devices may come back.
     pub(crate) away: Gauge,
-    /// Sessions that lost their connection.
     pub(crate) suspended: Counter,
-    /// Sessions that their devices came back to.
     pub(crate) resumed: Counter,
-    /// Answers that came over another connection than their calls.
     pub(crate) replayed: Counter,
-    /// Calls for which a peer reported the chosen device.
     pub(crate) picked: Counter,
-    /// Results, and parts of results, that came after their call had ended.
     pub(crate) late: Counter,
-    /// Idempotent calls tried again.
     pub(crate) retries: Counter,
-    /// How hard the node is pressed.
     pub(crate) pressure: Gauge,
-    /// Sites that were lost.
     pub(crate) sites_lost: Counter,
-    /// Events of devices.
     pub(crate) device_events: DeviceEventCounters,
-    /// Devices taken over by another agent process too often.
     pub(crate) flaps: Counter,
-    /// Attaches let in.
     pub(crate) attaches_admitted: Counter,
-    /// Devices that became suspect.
     pub(crate) suspect: Counter,
-    /// Health calls made.
     pub(crate) health_calls: Counter,
-    /// Devices that were ejected.
     pub(crate) ejected: Counter,
-    /// Devices that are ejected now.
     pub(crate) ejected_now: Gauge,
 }
 
 impl Metrics {
-    /// Declares the metrics. The recorder must be installed before.
+    /// Registers the metrics and creates the handles. The recorder must already be installed.
     pub(crate) fn new() -> Self {
         CATALOG.iter().for_each(Metric::register);
         create_enumerated_series();
@@ -255,20 +231,20 @@ impl Metrics {
         }
     }
 
-    /// A call was answered by its device.
+    /// Records a call that received a reply.
     pub(crate) fn answered(&self, path: Path, took: Duration) {
         self.answered[path as usize].increment(1);
         self.seconds[path as usize].record(took);
     }
 
-    /// A call failed.
+    /// Records a failed call.
     pub(crate) fn failed(&self, path: Path, failure: &Failure, took: Duration) {
         self.count(path, failure);
         self.seconds[path as usize].record(took);
     }
 
-    /// A call was refused by a limit. Its duration is not recorded: it is near zero and would
-    /// distort the histogram.
+    /// Records a call refused by a limit. Its duration is not recorded, because it is near zero and
+    /// would distort the histogram.
     pub(crate) fn refused(&self, failure: &Failure) {
         self.count(Path::Local, failure);
     }
@@ -278,37 +254,37 @@ impl Metrics {
         self.failed[path as usize][at].increment(1);
     }
 
-    /// A device session ended.
+    /// Counts a closed device session.
     pub(crate) fn closed(&self, code: CloseCode) {
         counter!(SESSIONS_CLOSED, "reason" => code.as_str_name()).increment(1);
     }
 
-    /// The node refused some work because of its load.
+    /// Counts work that was shed.
     pub(crate) fn shed(&self, work: Work) {
         counter!(SHED, "work" => work.as_str()).increment(1);
     }
 
-    /// There is a peer: shows what has not happened between it and this node.
+    /// Creates a new peer's counters, so that they are exported before their first increment.
     pub(crate) fn peer_known(&self, peer: &str) {
         counter!(LINK_BREAKS, "peer" => peer.to_owned()).absolute(0);
         self.traffic(peer);
     }
 
-    /// A peer can be reached, or cannot; it answers so soon, as far as is known.
+    /// Sets the number of usable links to `peer` and its latest round-trip time.
     pub(crate) fn link_up(&self, peer: &str, links: usize, round_trip: Option<Duration>) {
         gauge!(LINK_UP, "peer" => peer.to_owned()).set(links as f64);
         let round_trip = round_trip.map_or(f64::NAN, |time| time.as_secs_f64());
         gauge!(LINK_ROUND_TRIP, "peer" => peer.to_owned()).set(round_trip);
     }
 
-    /// A peer was removed: its gauges disappear instead of showing it as down.
+    /// Sets a removed peer's gauges to NaN, so that it does not appear to be down.
     pub(crate) fn link_gone(&self, peer: &str) {
         for name in [LINK_UP, LINK_ROUND_TRIP] {
             gauge!(name, "peer" => peer.to_owned()).set(f64::NAN);
         }
     }
 
-    /// Bytes over the links to a peer.
+    /// Returns the byte counters for the links to `peer`.
     pub(crate) fn traffic(&self, peer: &str) -> Traffic {
         Traffic {
             sent: counter!(LINK_SENT, "peer" => peer.to_owned()),
@@ -316,17 +292,17 @@ impl Metrics {
         }
     }
 
-    /// A link to a peer broke.
+    /// Counts a broken link to `peer`.
     pub(crate) fn link_broke(&self, peer: &str) {
         counter!(LINK_BREAKS, "peer" => peer.to_owned()).increment(1);
     }
 }
 
-/// Bytes over the links to one peer.
+/// The byte counters for the links to one peer.
 #[derive(Clone)]
 pub(crate) struct Traffic {
-    /// Of packets with calls.
+    /// Bytes of packets that carry calls.
     pub(crate) sent: Counter,
-    /// Of packets with answers.
+    /// Bytes of packets that carry results.
     pub(crate) received: Counter,
 }

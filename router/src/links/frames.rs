@@ -1,6 +1,8 @@
-//! The encoding of a link's packets. A packet is one gRPC message, `LinkRequest` or `LinkResponse`,
-//! with several frames. Calls, replies and chunks are so many that they are encoded by hand; other
-//! frames use the types generated from `link.proto`.
+//! The encoding of link packets.
+//!
+//! A packet is one gRPC message, a `LinkRequest` or `LinkResponse`, that carries a batch of frames.
+//! Calls, replies and chunks are on the hot path and are encoded by hand; all other frames use the
+//! types generated from `link.proto`.
 
 pub(crate) mod call;
 pub(crate) mod reply;
@@ -11,7 +13,7 @@ use rollcall_proto::fields::{Fields, Unusual, Value, put_bytes, put_length, put_
 
 use crate::limits;
 
-/// Bytes that are no message of a link.
+/// A packet or frame could not be decoded.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(crate) struct Malformed;
 
@@ -43,31 +45,32 @@ pub(crate) mod field {
     };
     use rollcall_proto::field_numbers::peer::{link_response, reply_frame};
 
-    // Both directions of a link share the code that reads and writes these fields.
+    // Both directions of a link share the code for these fields, so their numbers must match.
     const _: () = assert!(FRAME == link_response::FRAMES);
     const _: () = assert!(CALL_ID == reply_frame::CALL_ID && CHUNK == reply_frame::CHUNK);
 }
 
-/// The first part of a payload, as its frame begins it.
+/// The part of a payload that is sent with its call or reply frame.
 #[derive(Debug, Clone, Copy)]
 pub(crate) struct FirstPart<'a> {
     pub(crate) bytes: &'a [u8],
-    /// The length of the whole payload.
+    /// The length of the complete payload.
     pub(crate) total: u64,
 }
 
 impl FirstPart<'_> {
-    /// True if the part is written into the frame. A longer one is sent behind it, as it is.
+    /// Returns whether the part is small enough to be copied into the frame. A larger one is sent
+    /// after the frame, without copying.
     pub(crate) fn is_copied(self) -> bool {
         self.bytes.len() <= limits::LINK_COPIED_BYTES
     }
 
-    /// The bytes that are sent behind the frame.
+    /// Returns the number of payload bytes that follow the encoded frame.
     fn following(self) -> usize {
         if self.is_copied() { 0 } else { self.bytes.len() }
     }
 
-    /// Writes the payload's field. It must be the last one: bytes that are not copied follow the frame.
+    /// Encodes the payload field. It must come last, because uncopied bytes follow the frame.
     fn write(self, field: u32, into: &mut Vec<u8>) {
         if self.is_copied() {
             put_bytes(field, self.bytes, into);
@@ -77,14 +80,14 @@ impl FirstPart<'_> {
     }
 }
 
-/// A frame whose contents have not been read yet.
+/// A frame whose body has not been decoded yet.
 #[derive(Debug)]
 pub(crate) struct RawFrame<'a> {
     pub(crate) call_id: u64,
-    /// The number of the field with the contents; 0: the frame is to be decoded by its generated type.
+    /// The field number of `contents`, or 0 if the frame needs the generated decoder.
     pub(crate) kind: u32,
     pub(crate) contents: &'a [u8],
-    /// See `link.proto`.
+    /// The value of `ReplyFrame.group_calls` in `link.proto`.
     pub(crate) group_calls: Option<u64>,
 }
 
@@ -99,7 +102,7 @@ impl<'a> RawFrame<'a> {
                 (kind, Value::Bytes(contents)) if read.kind == 0 => {
                     (read.kind, read.contents) = (kind, contents)
                 }
-                // For the generated type: credit, a second kind, or a field of a later version.
+                // Leave credit, a second body and unknown fields to the generated decoder.
                 _ => is_usual = false,
             }
         }
@@ -110,7 +113,7 @@ impl<'a> RawFrame<'a> {
     }
 }
 
-/// The frames of a packet, in order.
+/// Iterates over the frames of a packet.
 pub(crate) fn frames(packet: &[u8]) -> impl Iterator<Item = Result<&[u8], Malformed>> {
     Fields::of(packet).filter_map(|field| match field {
         Ok((field::FRAME, frame)) => Some(frame.bytes().map_err(Malformed::from)),
@@ -119,12 +122,13 @@ pub(crate) fn frames(packet: &[u8]) -> impl Iterator<Item = Result<&[u8], Malfor
     })
 }
 
-/// Decodes a frame by its generated type.
+/// Decodes a frame with the generated decoder.
 pub(crate) fn decode<M: Message + Default>(frame: &[u8]) -> Result<M, Malformed> {
     Ok(M::decode(frame)?)
 }
 
-/// When a packet was made, by its sender's clock; 0: it does not say. It stands behind the frames.
+/// Returns the packet's creation time by the sender's clock, or 0 if it is not set. The field
+/// follows the frames, so this scans the whole packet.
 pub(crate) fn made_at_ms(packet: &[u8]) -> Result<u64, Malformed> {
     let mut made_at_ms = 0;
     for field in Fields::of(packet) {
@@ -135,7 +139,8 @@ pub(crate) fn made_at_ms(packet: &[u8]) -> Result<u64, Malformed> {
     Ok(made_at_ms)
 }
 
-/// Writes a frame with a part of a payload, up to the part itself. `kind` is the frame's field.
+/// Encodes a chunk frame except for the bytes of `part`, which the caller sends after it. `kind` is
+/// the field number of the frame's body.
 pub(crate) fn write_chunk(call_id: u64, kind: u32, part: &[u8], last: bool, into: &mut Vec<u8>) {
     put_message(field::FRAME, part.len(), into, |into| {
         put_number(field::CALL_ID, call_id, into);
@@ -146,7 +151,7 @@ pub(crate) fn write_chunk(call_id: u64, kind: u32, part: &[u8], last: bool, into
     });
 }
 
-/// A part of a payload out of a packet, and true for the last one.
+/// Decodes a chunk. Returns its data, as a slice of `packet`, and whether it is the last one.
 pub(crate) fn read_chunk(packet: &Bytes, chunk: &[u8]) -> Result<(Bytes, bool), Malformed> {
     let (mut data, mut last) = (&[][..], false);
     for field in Fields::of(chunk) {
@@ -208,7 +213,7 @@ mod tests {
         assert_eq!(kind(&credit), 0);
         assert_eq!(kind(&[call.clone(), credit].concat()), 0);
         assert_eq!(kind(&[call.clone(), call.clone()].concat()), 0);
-        // Only frames towards the origin have this field today.
+        // Only frames sent to the origin define this field.
         let mut later = call;
         put_bytes(field::GROUP_CALLS, b"of a later version", &mut later);
         assert_eq!(kind(&later), 0);

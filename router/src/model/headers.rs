@@ -1,17 +1,17 @@
-//! The media type and metadata that travel with a payload.
+//! The media type and metadata that accompany a payload.
 
 use std::{collections::HashMap, sync::Arc};
 
-/// The bytes of texts with their names.
+/// Returns the total length of all keys and values.
 pub(crate) fn text_bytes(texts: &HashMap<String, String>) -> usize {
     texts.iter().map(|(key, value)| key.len() + value.len()).sum()
 }
 
-/// The media type of a payload, and metadata. Neither the router nor a link looks into it: it is
-/// made once, where a request or a frame is read, and cloned by reference from there on.
+/// A payload's media type and metadata, which are opaque to the router. They are allocated once,
+/// when a request or frame is decoded, and clones share that allocation.
 #[derive(Debug, Clone, Default, PartialEq, Eq)]
 pub struct Headers {
-    /// `None`: both are empty, as in most calls.
+    /// `None` if both are empty, as in most calls.
     parts: Option<Arc<Parts>>,
 }
 
@@ -22,7 +22,7 @@ struct Parts {
 }
 
 impl Headers {
-    /// Headers of a payload with this media type.
+    /// Creates headers. Does not allocate if both arguments are empty.
     pub fn new(content_type: String, metadata: HashMap<String, String>) -> Self {
         let is_empty = content_type.is_empty() && metadata.is_empty();
         let parts = || Arc::new(Parts { content_type, metadata });
@@ -34,28 +34,28 @@ impl Headers {
         self.parts.as_ref().map_or(0, |parts| parts.content_type.len() + text_bytes(&parts.metadata))
     }
 
-    /// The media type; may be empty.
+    /// Returns the media type, which may be empty.
     pub fn content_type(&self) -> &str {
         self.parts.as_ref().map_or("", |parts| &parts.content_type)
     }
 
-    /// The metadata, in any order.
+    /// Iterates over the metadata in arbitrary order.
     pub fn metadata(&self) -> impl Iterator<Item = (&str, &str)> {
         let metadata = self.parts.iter().flat_map(|parts| &parts.metadata);
         metadata.map(|(key, value)| (key.as_str(), value.as_str()))
     }
 
-    /// The metadata under a key.
+    /// Returns the metadata value for `key`.
     pub fn get(&self, key: &str) -> Option<&str> {
         self.parts.as_ref()?.metadata.get(key).map(String::as_str)
     }
 
-    /// Sets the metadata under a key. Other clones keep what they have.
+    /// Sets a metadata entry. Existing clones are not affected.
     pub fn insert(&mut self, key: String, value: String) {
         Arc::make_mut(self.parts.get_or_insert_default()).metadata.insert(key, value);
     }
 
-    /// Media type and metadata: free unless there are other clones.
+    /// Returns the media type and metadata, copying them only if they are shared.
     pub fn into_parts(self) -> (String, HashMap<String, String>) {
         let Parts { content_type, metadata } = self.parts.map(Arc::unwrap_or_clone).unwrap_or_default();
         (content_type, metadata)

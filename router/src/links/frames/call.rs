@@ -1,4 +1,5 @@
-//! A call as the bytes of its frame: written from the caller's, and read without copies of its texts.
+//! A hand-written codec for `ForwardCall` frames, which avoids intermediate messages and string
+//! copies.
 
 use std::{collections::BTreeMap, time::Duration};
 
@@ -21,35 +22,36 @@ use crate::{
     model::{call::Call, call_token::CallToken, delivery::Queueing, headers::Headers},
 };
 
-/// A call for another node, and how it was routed.
+/// A call to forward to another node, with its routing decision.
 #[derive(Debug, Clone, Copy)]
 pub(crate) struct RoutedCall<'a> {
     pub(crate) call: &'a Call,
-    /// Its name; the link chooses the last part.
+    /// The call's token. Its `call` component is replaced by the link's call id.
     pub(crate) token: CallToken,
-    /// The device; empty if the holder is to pick one.
+    /// The target device, or empty if the holder is to pick one.
     pub(crate) device: &'a str,
-    /// The device's session; 0 if the holder is to pick one.
+    /// The epoch of the target session, or 0 if the holder is to pick a device.
     pub(crate) epoch: Epoch,
-    /// The index of the registry by which it was routed.
+    /// The log index of the registry state that the call was routed with.
     pub(crate) index: LogIndex,
-    /// The number of this attempt, from 1.
+    /// The attempt number, starting at 1.
     pub(crate) attempt: u32,
-    /// May it wait at the holder for room?
+    /// Whether the call may queue at the holder if no device has free capacity.
     pub(crate) queueing: Queueing,
 }
 
-/// The width of any call's id.
+/// The fixed width of an encoded call id, which is the longest 64-bit varint.
 const ID_WIDTH: usize = 10;
-/// Where a frame has its remaining time. All before it has a fixed width, so that the time can be set
-/// when the frame goes out: the keys and lengths of frame and call, the id, and the time's own key.
+/// The offset of the remaining time in a frame. Everything before it has a fixed width, so that the
+/// time can be patched just before sending: the frame's key and length, the call id, the call's key
+/// and length, and the duration's key and length.
 const REMAINING_AT: usize = (1 + LENGTH_WIDTH) + (1 + ID_WIDTH) + (1 + LENGTH_WIDTH) + (1 + 1);
-/// The bytes of a remaining time: two numbers with their keys.
+/// The encoded size of the remaining time: seconds and nanoseconds, each with its key.
 const REMAINING_BYTES: usize = 2 * (1 + NUMBER_WIDTH);
-/// The width of seconds up to [`limits::DURATION_MAX`], and of nanoseconds.
+/// The varint width that fits both nanoseconds and the seconds of [`limits::DURATION_MAX`].
 const NUMBER_WIDTH: usize = 5;
 
-/// Writes the frame of a call, up to a payload that is sent behind it.
+/// Encodes a call frame. If `payload` is not copied, the caller must send it after the frame.
 pub(crate) fn write(call_id: u64, routed: &RoutedCall<'_>, payload: FirstPart<'_>, into: &mut Vec<u8>) {
     let following = payload.following();
     put_message(frame::FRAME, following, into, |into| {
@@ -84,7 +86,7 @@ fn write_call(call_id: u64, routed: &RoutedCall<'_>, payload: FirstPart<'_>, int
     payload.write(field::PAYLOAD, into);
 }
 
-/// Sets how long the caller of a written frame still waits.
+/// Patches the time left until the deadline into an encoded call frame.
 pub(crate) fn set_remaining(frame: &mut [u8], time: Duration) {
     if let Some(place) = frame.get_mut(REMAINING_AT..REMAINING_AT + REMAINING_BYTES) {
         place.copy_from_slice(&remaining(time));
@@ -102,7 +104,7 @@ fn remaining(time: Duration) -> [u8; REMAINING_BYTES] {
     bytes
 }
 
-/// A call that a peer has forwarded, as it stands in its frame.
+/// A call forwarded by a peer, borrowed from its frame.
 #[derive(Debug, Default, Clone, PartialEq)]
 pub(crate) struct ForwardedCall<'a> {
     pub(crate) token: peer::CallToken,
@@ -110,25 +112,25 @@ pub(crate) struct ForwardedCall<'a> {
     pub(crate) group: &'a str,
     pub(crate) action: &'a str,
     pub(crate) device_id: &'a str,
-    /// 0: the holder picks a device.
+    /// 0 if the holder is to pick a device.
     pub(crate) epoch: u64,
     pub(crate) route_index: u64,
     pub(crate) remaining: prost_types::Duration,
     /// The payload, or its first part.
     pub(crate) payload: &'a [u8],
-    /// The length of the whole payload.
+    /// The length of the complete payload.
     pub(crate) payload_bytes: u64,
     pub(crate) request_id: &'a str,
     pub(crate) idempotent: bool,
     pub(crate) may_queue: bool,
     content_type: &'a str,
     metadata: Vec<(&'a str, &'a str)>,
-    /// The labels that the device must carry.
+    /// The labels that the device must have.
     pub(crate) labels: Vec<(&'a str, &'a str)>,
 }
 
 impl<'a> ForwardedCall<'a> {
-    /// Reads the contents of a call's frame.
+    /// Decodes the body of a call frame.
     pub(crate) fn read(message: &'a [u8]) -> Result<Self, Malformed> {
         let mut call = Self::default();
         for field in Fields::of(message) {
@@ -154,13 +156,13 @@ impl<'a> ForwardedCall<'a> {
             }
         }
         if call.labels.len() > 1 {
-            // Of entries with the same key the last one counts.
+            // As in any protobuf map, the last entry for a key wins.
             call.labels = call.labels.into_iter().collect::<BTreeMap<_, _>>().into_iter().collect();
         }
         Ok(call)
     }
 
-    /// The media type and metadata of the payload.
+    /// Copies the media type and metadata into `Headers`.
     pub(crate) fn headers(&self) -> Headers {
         let metadata = self.metadata.iter().map(|(key, value)| ((*key).to_owned(), (*value).to_owned()));
         Headers::new(self.content_type.to_owned(), metadata.collect())
@@ -208,7 +210,7 @@ mod tests {
         }
     }
 
-    /// What a holder makes of a message.
+    /// Returns the expected result of decoding `message`.
     fn understood(message: &ForwardCall) -> ForwardedCall<'_> {
         let mut labels: Vec<(&str, &str)> =
             message.labels.iter().map(|(key, value)| (key.as_str(), value.as_str())).collect();
@@ -233,7 +235,8 @@ mod tests {
         }
     }
 
-    /// Compares all but the metadata, which become headers.
+    /// Asserts that `bytes` decodes to `message`. Metadata is not compared entry by entry, because
+    /// it becomes `Headers`.
     fn assert_same(bytes: &[u8], message: &ForwardCall) {
         let mut read = ForwardedCall::read(bytes).expect("a call");
         assert_eq!(read.headers(), Headers::new(message.content_type.clone(), message.metadata.clone()));
@@ -245,7 +248,7 @@ mod tests {
         #[test]
         fn it_is_read_as_its_message_would_be(first in message(), second in message()) {
             assert_same(&first.encode_to_vec(), &first);
-            // Fields in another order, unknown ones, and several of each: later ones count.
+            // Cover reordered, unknown and repeated fields. The last occurrence wins.
             let mut both = first.encode_to_vec();
             put_bytes(99, b"of a later version", &mut both);
             second.encode(&mut both).expect("a buffer that grows");

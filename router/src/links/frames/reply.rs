@@ -1,5 +1,5 @@
-//! A device's reply as the bytes of its frame: to the node where the call entered, and also to where a
-//! late answer is awaited.
+//! A hand-written codec for the frames that carry a device's reply to the origin, including replies
+//! replayed after a reconnect.
 
 use bytes::Bytes;
 use rollcall_proto::{
@@ -18,7 +18,7 @@ use crate::{
     },
 };
 
-/// Writes the frame of a reply, up to a payload that is sent behind it.
+/// Encodes a reply frame. If `payload` is not copied, the caller must send it after the frame.
 pub(crate) fn write(
     call_id: u64,
     group_calls: Option<u64>,
@@ -30,14 +30,15 @@ pub(crate) fn write(
     put_message(frame::FRAME, following, into, |into| {
         put_number(frame::CALL_ID, call_id, into);
         if let Some(calls) = group_calls {
-            // Zero says something, too.
+            // Zero is meaningful here, and `put_number` would omit it.
             prost::encoding::uint64::encode(frame::GROUP_CALLS, &calls, into);
         }
         put_message(frame::REPLY, following, into, |into| write_reply(reply, payload, into));
     });
 }
 
-/// Writes the frame of a late answer that is a reply, up to a payload that is sent behind it.
+/// Encodes the frame of a replayed reply. If `payload` is not copied, the caller must send it after
+/// the frame.
 pub(crate) fn write_replay(
     number: u64,
     (token, device, epoch): (CallToken, &DeviceKey, Epoch),
@@ -75,8 +76,8 @@ fn write_reply(reply: &DeviceReply, payload: FirstPart<'_>, into: &mut Vec<u8>) 
     payload.write(field::PAYLOAD, into);
 }
 
-/// Reads the contents of a reply's frame out of a packet. Returns the length of the whole payload too:
-/// the reply may have only its first part.
+/// Decodes the body of a reply frame. Also returns the length of the complete payload, because the
+/// reply may contain only its first part.
 pub(crate) fn read(packet: &Bytes, contents: &[u8]) -> Result<(DeviceReply, u64), Malformed> {
     let (mut payload, mut payload_bytes) = (&[][..], 0);
     let (mut content_type, mut metadata) = ("", Vec::new());
@@ -158,7 +159,7 @@ mod tests {
     proptest! {
         #[test]
         fn it_is_read_as_its_message_would_be(first in message(), second in message()) {
-            // Fields in another order, unknown ones, and several of each: later ones count.
+            // Cover reordered, unknown and repeated fields. The last occurrence wins.
             let mut both = first.encode_to_vec();
             put_bytes(99, b"of a later version", &mut both);
             second.encode(&mut both).expect("a buffer that grows");

@@ -1,5 +1,7 @@
-//! A frame for an agent, and its bytes. Calls are written from what the router has of them, without a
-//! message in between: there are as many of them as all other frames together.
+//! Frames sent to agents, and their encoding.
+//!
+//! Calls make up about half of all frames, so they are encoded directly from the router's types,
+//! without building a generated message.
 
 use std::time::Duration;
 
@@ -14,60 +16,58 @@ use rollcall_registry::model::ids::Epoch;
 
 use crate::{model::delivery::Delivery, sessions::device::calls::Tag};
 
-/// A frame for an agent. Its time has come: it is to be written at once.
+/// A frame that is due to be sent to an agent and must be written immediately.
 #[derive(Debug)]
 pub enum OutgoingFrame {
-    /// Run a handler.
     Call(OutgoingCall),
-    /// A further part of a call's payload.
+    /// A continuation of a call's payload.
     Chunk(OutgoingChunk),
-    /// Any other frame.
     Other(Box<AttachResponse>),
 }
 
-/// A call as its device gets it.
+/// A call addressed to a slot of an agent's connection.
 #[derive(Debug)]
 pub struct OutgoingCall {
     pub(crate) slot: u32,
     pub(crate) tag: Tag,
-    /// Of the device's session.
+    /// The epoch of the device's session.
     pub(crate) epoch: Epoch,
-    /// How long the caller still waits.
+    /// The time left until the call's deadline.
     pub(crate) remaining: Duration,
     /// The call without its payload.
     pub(crate) delivery: Box<Delivery>,
     /// The payload, or its first part.
     pub(crate) payload: Bytes,
-    /// The length of the whole payload.
+    /// The length of the complete payload.
     pub(crate) payload_bytes: u64,
 }
 
-/// A part of a call's payload.
+/// A chunk of a call's payload.
 #[derive(Debug)]
 pub struct OutgoingChunk {
     pub(crate) slot: u32,
-    /// Of the call.
+    /// The tag of the call.
     pub(crate) tag: Tag,
     pub(crate) data: Bytes,
-    /// True for the last part.
     pub(crate) last: bool,
 }
 
 impl OutgoingFrame {
-    /// Writes the frame as an [`AttachResponse`], but for the payload at its end, which is returned.
+    /// Encodes the frame as an [`AttachResponse`]. The trailing payload is returned instead of
+    /// copied, and must be sent after the encoded bytes.
     pub fn write(self, into: &mut Vec<u8>) -> Bytes {
         match self {
             Self::Call(call) => call.write(into),
             Self::Chunk(chunk) => chunk.write(into),
             Self::Other(frame) => {
-                // A buffer that grows has room for everything.
+                // Encoding into a `Vec` cannot fail.
                 let _ = frame.encode(into);
                 Bytes::new()
             }
         }
     }
 
-    /// All of the frame in one piece.
+    /// Encodes the frame, including its payload, into one buffer.
     pub fn into_bytes(self) -> Bytes {
         let mut bytes = Vec::new();
         let payload = self.write(&mut bytes);
@@ -75,14 +75,14 @@ impl OutgoingFrame {
         bytes.into()
     }
 
-    /// The frame as a message, for those who look into it.
+    /// Converts the frame to the generated message type.
     pub fn into_message(self) -> AttachResponse {
         match self {
             Self::Other(frame) => *frame,
             Self::Call(_) | Self::Chunk(_) => {
                 let mut head = Vec::new();
                 let payload = self.write(&mut head);
-                // What was written here can be read.
+                // Cannot fail, because `write` produced these bytes.
                 AttachResponse::decode(head.as_slice().chain(payload)).unwrap_or_default()
             }
         }
