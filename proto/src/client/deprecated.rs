@@ -9,7 +9,7 @@ pub type Verdict = RetryDecision;
 #[cfg(test)]
 mod tests {
     #[test]
-    #[expect(deprecated, reason = "that is what is tested")]
+    #[expect(deprecated, reason = "the test covers the deprecated names")]
     fn a_retry_decision_still_goes_by_its_old_name() {
         use crate::client::{RetryDecision, Verdict};
         assert_eq!(Verdict::Final, RetryDecision::Final);

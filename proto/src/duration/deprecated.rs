@@ -11,7 +11,7 @@ pub fn said(duration: prost_types::Duration) -> Option<Duration> {
 #[cfg(test)]
 mod tests {
     #[test]
-    #[expect(deprecated, reason = "that is what is tested")]
+    #[expect(deprecated, reason = "the test covers the deprecated names")]
     fn from_proto_still_goes_by_its_old_name() {
         let second = prost_types::Duration { seconds: 1, nanos: 0 };
         assert_eq!(crate::duration::said(second), crate::duration::from_proto(second));

@@ -23,7 +23,7 @@ renamed! {
 #[cfg(test)]
 mod tests {
     #[test]
-    #[expect(deprecated, reason = "that is what is tested")]
+    #[expect(deprecated, reason = "the test covers the deprecated names")]
     fn old_names_have_the_values_of_the_new_ones() {
         assert_eq!(crate::client::limits::ANSWER_PATIENCE, crate::client::limits::ANSWER_TIMEOUT);
         assert_eq!(crate::client::limits::CONNECT_PATIENCE, crate::client::limits::CONNECT_TIMEOUT);
