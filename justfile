@@ -9,27 +9,27 @@ default:
 fmt:
     cargo fmt --all
 
-# Check the format and the lints.
+# Check formatting and lints.
 check:
     cargo fmt --all --check
     cargo clippy --workspace --all-targets -- -D warnings
 
-# The quick tier: unit tests, properties and golden scripts, without clusters.
+# Run the fast tests: unit tests, property tests and golden scripts.
 test *filter:
     cargo test --workspace --exclude 'rollcall-*-simulated' --lib -- {{ filter }}
 
-# Test one node from the outside, with the CLI.
+# Run black-box tests of a single node and the CLI.
 test-node *filter:
     cargo test --workspace --test node -- {{ filter }}
 
-# Integration tests and fault scenarios, on clusters of real processes.
+# Run integration tests and fault scenarios on clusters of real processes.
 test-cluster *filter:
     RUST_TEST_THREADS=5 cargo test --workspace --test integration --test scenarios -- {{ filter }}
 
-# Everything that a merge must pass.
+# Run all checks required for a merge.
 ci:
     .ci/run
 
-# The checks before a release.
+# Run the long checks required for a release.
 ci-long:
     .ci/long
