@@ -35,28 +35,29 @@ use crate::{
 
 const EXIT_CODES: &str = "\
 Handlers:
-  echo              the reply is the call's payload
-  exec:COMMAND      runs COMMAND without a shell (split into words as a shell would); the payload
-                    is its standard input, the reply its standard output; a non-zero exit is a
-                    device error with the end of its standard error; it is killed when the caller
-                    gives up or its deadline passes; what it has started may run on after its end
-  http://HOST/PATH  posts the payload there; the reply is the response's body; a status other than
-                    2xx is a device error
-  block             for drills: blocks the thread that all handlers share for as many milliseconds
-                    as the payload says
+  echo              Reply with the call's payload.
+  exec:COMMAND      Run COMMAND without a shell (split into words as a shell would), with the
+                    payload on standard input, and reply with its standard output. A non-zero exit
+                    status is a device error that includes the end of standard error. The process
+                    is killed if the call is cancelled or times out. Background processes may keep
+                    running after it exits.
+  http://HOST/PATH  POST the payload to the URL and reply with the response body. A status other
+                    than 2xx is a device error.
+  block             For testing: block the thread shared by all handlers for the number of
+                    milliseconds given in the payload.
 
 Exit codes:
-  0  stopped by SIGTERM, SIGINT or Ctrl-C, after running calls had finished
-  1  something inside failed
-  2  the command line or the environment is wrong, or nothing of it can be attached
-  3  refused for good: the node says that the device is malformed (INVALID)
-  4  refused for good: no common protocol version (VERSION); upgrade the agent or the cluster
-  5  refused for good: the device's own key was revoked
-  6  refused for good: the agent broke the protocol (PROTOCOL_ERROR)
+  0  stopped by SIGTERM, SIGINT or Ctrl-C, after running calls finished
+  1  internal error
+  2  invalid command line, environment or device configuration
+  3  permanently refused: the node rejected the device as malformed (INVALID)
+  4  permanently refused: no common protocol version (VERSION); upgrade the agent or the cluster
+  5  permanently refused: the device key was revoked
+  6  permanently refused: the agent violated the protocol (PROTOCOL_ERROR)
+All other failures (unreachable servers, rejected credentials, SUPERSEDED, overload) are retried
+indefinitely, using the current contents of the credential files.
 
-Everything else (no server reachable, credentials that are not accepted, SUPERSEDED, overload) is
-tried again for ever, with the files as they are then.
-RUST_LOG, if set, takes the place of --log-level.";
+RUST_LOG, if set, overrides --log-level.";
 
 /// Connects a device to a Rollcall cluster and handles its calls.
 #[derive(Args)]
@@ -253,7 +254,7 @@ async fn run_until(options: Options, signal: impl Future<Output = &'static str>)
     let plain = match options.access() {
         Ok(access) => access,
         Err(error) => {
-            tracing::error!(%error, "cannot read the certificates or the token");
+            tracing::error!(%error, "failed to load the certificates or the token");
             return Ok(ExitCode::from(2));
         }
     };
@@ -269,13 +270,13 @@ async fn run_until(options: Options, signal: impl Future<Output = &'static str>)
             enrolled = device_key::enrol(&options.server, &plain, enrolment) => match enrolled {
                 Ok(access) => access,
                 Err(error) => {
-                    tracing::error!(%error, "enrolment failed: the device has no key of its own");
+                    tracing::error!(%error, "failed to enrol the device");
                     return Ok(ExitCode::from(2));
                 }
             },
         },
     };
-    let handlers = Handlers::start().context("cannot start the handlers' threads")?;
+    let handlers = Handlers::start().context("failed to start the handler runtime")?;
     let mut lines = options.emit_lines.clone().map(Lines::read);
     loop {
         let agent = options.start(access.clone(), handlers.handle());
@@ -295,7 +296,7 @@ async fn run_until(options: Options, signal: impl Future<Output = &'static str>)
         };
         let reason = tokio::select! {
             name = &mut signal => {
-                tracing::info!(signal = name, ?grace, "stopping: running calls may finish");
+                tracing::info!(signal = name, ?grace, "stopping after running calls finish");
                 agent.shutdown_within(grace).await;
                 return Ok(ExitCode::SUCCESS);
             }
@@ -311,7 +312,7 @@ async fn run_until(options: Options, signal: impl Future<Output = &'static str>)
         tokio::select! {
             _ = &mut signal => return Ok(ExitCode::SUCCESS),
             enrolled = enrol_again(&options.server, &plain, enrolment) => if let Err(error) = enrolled {
-                tracing::error!(%error, "the device's key was revoked, and it could not be enrolled again");
+                tracing::error!(%error, "the device key was revoked and re-enrolment failed");
                 return Ok(exit_code(&reason));
             },
         }

@@ -29,13 +29,13 @@ pub struct Device {
 #[non_exhaustive]
 pub enum InvalidDevice {
     /// The server list is empty.
-    #[error("no server is given")]
+    #[error("no servers are configured")]
     NoServer,
     /// A server's URL is not `http://HOST:PORT` or `https://HOST:PORT`.
     #[error("server {0:?} is not of the form http://HOST:PORT or https://HOST:PORT")]
     Server(String),
     /// A name is empty or too long.
-    #[error("{what} {name:?} must have 1 to {max} bytes", max = limits::NAME_BYTES)]
+    #[error("{what} {name:?} must be 1 to {max} bytes long", max = limits::NAME_BYTES)]
     Name {
         /// The kind of name, such as `group`.
         what: &'static str,
@@ -43,7 +43,7 @@ pub enum InvalidDevice {
         name: String,
     },
     /// A count is outside its allowed range.
-    #[error("{found} {what}: must be {min} to {max}")]
+    #[error("the device has {found} {what}, but must have {min} to {max}")]
     Count {
         /// The item being counted, such as `labels`.
         what: &'static str,
@@ -55,7 +55,7 @@ pub enum InvalidDevice {
         max: usize,
     },
     /// Two devices have the same namespace and id.
-    #[error("device {0:?} is given twice")]
+    #[error("device {0:?} is configured more than once")]
     Twice(String),
 }
 

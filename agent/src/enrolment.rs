@@ -47,7 +47,7 @@ pub struct Enrolment {
 #[non_exhaustive]
 pub enum EnrolError {
     /// The device is not enrolled, and no enrolment token was given.
-    #[error("{0} has no key that a cluster knows, and there is no enrolment token")]
+    #[error("{0} contains no enrolled device key, and no enrolment token was given")]
     NoToken(PathBuf),
     /// The token or key file is inaccessible or malformed.
     #[error(transparent)]
@@ -56,10 +56,10 @@ pub enum EnrolError {
     #[error(transparent)]
     Server(#[from] InvalidDevice),
     /// The cluster rejected the token: it has been used, has expired or is for another device.
-    #[error("refused: {0}")]
+    #[error("enrolment refused: {0}")]
     Refused(String),
     /// The request is invalid, for example because the device id is too long.
-    #[error("not valid: {0}")]
+    #[error("invalid enrolment request: {0}")]
     Invalid(String),
 }
 
@@ -103,7 +103,7 @@ pub(crate) async fn enrol_again(
     };
     redeem(servers, access, request).await?;
     enrolment.keep()?;
-    tracing::info!(device = enrolment.device_id, "enrolled: the device has a key of its own");
+    tracing::info!(device = enrolment.device_id, "enrolled a new device key");
     Ok(())
 }
 
@@ -162,10 +162,10 @@ async fn redeem(servers: &[String], access: &Access, request: EnrolRequest) -> R
                 return Err(EnrolError::Refused(status.message().to_owned()));
             }
             Ok(Err(status)) => status.message().to_owned(),
-            Err(_) => "no answer".to_owned(),
+            Err(_) => "timed out".to_owned(),
         };
         let wait = pause(failures, count, rand::random());
-        tracing::warn!(server, problem, ?wait, "not enrolled yet");
+        tracing::warn!(server, problem, ?wait, "enrolment attempt failed; retrying");
         tokio::time::sleep(wait).await;
     }
     Ok(())

@@ -49,16 +49,16 @@ pub enum EmitError {
     #[error("the device is not connected")]
     NotConnected,
     /// The node that holds the device's session does not support events.
-    #[error("the device's node is too old for events")]
+    #[error("the device's node does not support events; upgrade the cluster")]
     NodeTooOld,
     /// Events are being emitted faster than the connection can send them.
-    #[error("too many events wait for the connection")]
+    #[error("the event queue is full")]
     QueueFull,
     /// The topic is empty, longer than 128 bytes, or starts with the reserved prefix `rollcall.`.
-    #[error("a topic must have 1 to 128 bytes, and must not begin with `rollcall.`")]
+    #[error("the topic must be 1 to 128 bytes long and must not start with `rollcall.`")]
     InvalidTopic,
     /// The payload exceeds 64 KiB, or the media type exceeds 512 bytes.
-    #[error("the event is too large")]
+    #[error("the event is too large: the limits are 64 KiB of payload and 512 bytes of media type")]
     TooLarge,
 }
 

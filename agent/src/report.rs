@@ -14,17 +14,25 @@ pub(crate) fn report(namespace: &str, device: &str, state: &AgentState) {
             let retry_in = rounded(*retry_in);
             if matches!(code, "UNAUTHENTICATED" | "FORBIDDEN") {
                 // Logged as an error because it needs an operator.
-                let hint = "the node refuses this device's credentials or id; correct them or the access rules. Trying again with the files as they are then";
+                let hint = "the node rejected this device's credentials or id; fix them or the access rules \
+                            (retrying with the current credential files)";
                 return tracing::error!(namespace, device, code, reason = message, ?retry_in, "{hint}");
             }
-            tracing::warn!(namespace, device, code, reason = message, ?retry_in, "no session; trying again");
+            tracing::warn!(
+                namespace,
+                device,
+                code,
+                reason = message,
+                ?retry_in,
+                "session refused or closed; trying again"
+            );
         }
         AgentState::Waiting { why, retry_in } => {
             let retry_in = rounded(*retry_in);
             tracing::warn!(namespace, device, reason = why, ?retry_in, "no connection; trying again");
         }
         AgentState::Stopped(StopReason::Shutdown) => tracing::info!(namespace, device, "stopped"),
-        AgentState::Stopped(reason) => tracing::error!(namespace, device, %reason, "stopped for good"),
+        AgentState::Stopped(reason) => tracing::error!(namespace, device, %reason, "stopped permanently"),
     }
 }
 
@@ -32,7 +40,7 @@ pub(crate) fn report(namespace: &str, device: &str, state: &AgentState) {
 pub(crate) fn returned(namespace: &str, device: &str, away: Duration, resumed: bool, results: usize) {
     let away = rounded(away);
     let session = if resumed { "the former one goes on" } else { "a new one" };
-    tracing::info!(namespace, device, ?away, session, results_sent_again = results, "back");
+    tracing::info!(namespace, device, ?away, session, results_sent_again = results, "reconnected");
 }
 
 /// Truncates a duration to milliseconds for display.

@@ -332,7 +332,7 @@ async fn a_wrong_command_line_says_what_is_wrong_and_exits_with_2() {
     };
     let (code, text) =
         run(&["--server", "http://h:1", "--device-id", "d", "--group", "g", "--action", "do=nothing"]).await;
-    assert!(code == Some(2) && text.contains("\"nothing\" is no handler"), "{text}");
+    assert!(code == Some(2) && text.contains("unknown handler \"nothing\""), "{text}");
     let (code, text) =
         run(&["--server", "http://h:1", "--device-id", "d", "--group", "g", "--action", "do=exec:/no/such"])
             .await;

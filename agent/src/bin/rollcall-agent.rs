@@ -20,9 +20,9 @@ fn main() -> anyhow::Result<ExitCode> {
 #[tokio::main]
 async fn attach() -> anyhow::Result<ExitCode> {
     let options = Options::parse();
-    options.log().context("cannot set up the log")?;
-    let mut terminate = signal(SignalKind::terminate()).context("cannot wait for SIGTERM")?;
-    let mut interrupt = signal(SignalKind::interrupt()).context("cannot wait for SIGINT")?;
+    options.log().context("failed to set up logging")?;
+    let mut terminate = signal(SignalKind::terminate()).context("failed to install the SIGTERM handler")?;
+    let mut interrupt = signal(SignalKind::interrupt()).context("failed to install the SIGINT handler")?;
     let stop = async move {
         tokio::select! {
             _ = terminate.recv() => "SIGTERM",

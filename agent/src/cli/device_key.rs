@@ -35,7 +35,7 @@ pub(super) async fn enrol(
             device,
             reason = why,
             ?retry_in,
-            "the enrolment token is not accepted; trying again with the token that its file holds then"
+            "the enrolment token was rejected; will read the token file again and retry"
         );
         sleep(retry_in).await;
     }
@@ -55,7 +55,7 @@ pub(super) async fn re_enrol_on_refusal(
     while enrolment.token.is_some() && state.wait_for(is_refused).await.is_ok() {
         tokio::select! {
             enrolled = enrolment::enrol_again(servers, access, enrolment) => if let Err(error) = enrolled {
-                tracing::warn!(device = enrolment.device_id, %error, "the device's key is not accepted, and it could not be enrolled again");
+                tracing::warn!(device = enrolment.device_id, %error, "the device key was rejected and re-enrolment failed");
             },
             // The old key is accepted again.
             _ = state.wait_for(AgentState::is_attached) => {}

@@ -62,7 +62,7 @@ impl Lines {
         thread::spawn(move || {
             let read = read_lines(io::stdin().lock(), |line| sender.blocking_send(line).is_ok());
             if let Err(error) = read {
-                tracing::error!(%error, "standard input cannot be read any more: no further lines are emitted");
+                tracing::error!(%error, "failed to read standard input; no further lines will be emitted");
             }
         });
         Self { topic, lines, first: None, pace: Pace::default() }
@@ -91,7 +91,7 @@ impl Lines {
                 }
                 Err(EmitError::NotConnected | EmitError::QueueFull) => sleep(PAUSE).await,
                 Err(error) => {
-                    tracing::warn!(%error, topic = self.topic, "a line of standard input was not emitted");
+                    tracing::warn!(%error, topic = self.topic, "failed to emit a line of standard input");
                     self.first = None;
                 }
             }
@@ -102,10 +102,7 @@ impl Lines {
 impl Drop for Lines {
     fn drop(&mut self) {
         if self.first.is_some() {
-            tracing::warn!(
-                topic = self.topic,
-                "the agent stops before it has emitted all lines of standard input"
-            );
+            tracing::warn!(topic = self.topic, "stopping before all lines of standard input were emitted");
         }
     }
 }

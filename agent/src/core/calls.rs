@@ -177,14 +177,14 @@ impl Calls {
     fn take_permit(&mut self, call: &IncomingCall, by: &Admission<'_>) -> Result<Permit, String> {
         if call.action == HEALTH_ACTION {
             let free = self.checked.insert(by.device);
-            return if free { Ok(Permit::Reserved) } else { Err("a health call runs already".into()) };
+            return if free { Ok(Permit::Reserved) } else { Err("a health call is already running".into()) };
         }
         if self.busy.len() <= by.device {
             self.busy.resize(by.device + 1, 0);
         }
         let busy = &mut self.busy[by.device];
         if *busy >= by.profile.capacity.max(1) {
-            return Err(format!("{busy} calls run already"));
+            return Err(format!("the device is at capacity ({busy} running)"));
         }
         *busy += 1;
         Ok(Permit::Ordinary)
@@ -196,19 +196,25 @@ impl Calls {
             return refuse(RefusedReason::Stopping, why.to_owned());
         }
         if call.epoch < by.newest {
-            let message = format!("epoch {} is older than {}, the newest held", call.epoch, by.newest);
+            let message = format!("stale epoch {}: the device's latest epoch is {}", call.epoch, by.newest);
             return refuse(RefusedReason::StaleEpoch, message);
         }
         let offers = |action: &str| by.profile.actions.iter().any(|known| known == action);
         if call.action != HEALTH_ACTION && !offers(&call.action) && !offers(ANY_ACTION) {
-            return refuse(RefusedReason::ActionUnknown, format!("no action {:?} here", call.action));
+            return refuse(
+                RefusedReason::ActionUnknown,
+                format!("the device has no handler for action {:?}", call.action),
+            );
         }
         if call.remaining.is_some_and(|remaining| remaining.is_zero()) {
-            return refuse(RefusedReason::Expired, "the caller's time had run out".into());
+            return refuse(RefusedReason::Expired, "the deadline passed before the handler started".into());
         }
         let bytes = call.payload_bytes.max(call.payload.len() as u64);
         if bytes > by.max_payload {
-            return refuse(RefusedReason::TooLarge, format!("{bytes} bytes; at most {}", by.max_payload));
+            return refuse(
+                RefusedReason::TooLarge,
+                format!("the payload of {bytes} bytes exceeds the limit of {} bytes", by.max_payload),
+            );
         }
         Ok(())
     }

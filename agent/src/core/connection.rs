@@ -155,7 +155,7 @@ impl Connection {
             Phase::Retiring { until } => {
                 [(until, "its devices have moved"), (silent, SILENT)].into_iter().min()
             }
-            Phase::Ending { until } => Some((until, "it was to end")),
+            Phase::Ending { until } => Some((until, "timed out while closing")),
             Phase::Open | Phase::Leaving => {
                 overdue.map(|until| (until, "the node did not answer Attach")).chain([(silent, SILENT)]).min()
             }

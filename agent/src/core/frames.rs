@@ -172,7 +172,7 @@ impl Core {
         }
         self.servers.learn(&welcome.device_addrs);
         for device in max_slots..self.sessions.len() {
-            let message = format!("the node takes {max_slots} devices on one connection");
+            let message = format!("the node accepts at most {max_slots} devices per connection");
             let state =
                 AgentState::Refused { code: CloseCode::Overloaded, message, retry_in: limits::BACKOFF_MAX };
             self.sessions[device].retry_at = now + limits::BACKOFF_MAX;

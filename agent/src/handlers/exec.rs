@@ -54,7 +54,7 @@ impl Exec {
     pub fn parse(command: &str) -> Result<Self, InvalidHandler> {
         let invalid = |why: &str| InvalidHandler::Command(format!("{command:?}: {why}"));
         let mut words = shell_words::split(command).map_err(|error| invalid(&error.to_string()))?.into_iter();
-        let program = words.next().ok_or_else(|| invalid("no command"))?;
+        let program = words.next().ok_or_else(|| invalid("the command is empty"))?;
         let kept_pipes = Arc::new(Semaphore::new(limits::OPEN_PIPES));
         Ok(Self { program, arguments: words.collect(), kept_pipes })
     }
@@ -115,10 +115,12 @@ impl Handler for Exec {
         };
         let (mut reply, mut tail) = (Output::Whole(Vec::new()), Output::Tail(Vec::new()));
         let pass_on = async {
-            let fed =
-                async { feed(stdin, &call.payload).await.map_err(|error| ("its standard input", error)) };
-            let read =
-                async { reply.read(&mut stdout).await.map_err(|error| ("its standard output", error)) };
+            let fed = async {
+                feed(stdin, &call.payload).await.map_err(|error| ("cannot write to standard input", error))
+            };
+            let read = async {
+                reply.read(&mut stdout).await.map_err(|error| ("cannot read standard output", error))
+            };
             // Standard error only appears in error messages, so a read error can be ignored.
             let quoted = async {
                 let _ = tail.read(&mut stderr).await;
@@ -130,7 +132,7 @@ impl Handler for Exec {
         // Wait for the exit rather than for EOF: background processes may hold the pipes open
         // indefinitely.
         let status = tokio::select! {
-            ended = group.0.wait() => ended.map_err(|error| failed("its end", error))?,
+            ended = group.0.wait() => ended.map_err(|error| failed("cannot wait for the process", error))?,
             Err((what, error)) = pass_on => return Err(failed(what, error)),
         };
         let answered = reply.read_rest(&stdout);
@@ -144,7 +146,7 @@ impl Handler for Exec {
             let tail = String::from_utf8_lossy(&tail.into_bytes()).into_owned();
             return Err(HandlerError::new(format!("{}: {status}: {}", self.program, tail.trim_end())));
         }
-        answered.map_err(|error| failed("its standard output", error))?;
+        answered.map_err(|error| failed("cannot read standard output", error))?;
         Ok(Reply::from(reply.into_bytes()))
     }
 }

@@ -24,7 +24,7 @@ pub struct Chosen(pub(crate) Arc<dyn DynHandler>);
 #[non_exhaustive]
 pub enum InvalidHandler {
     /// The specification matches no built-in handler.
-    #[error("{0:?} is no handler: use echo, exec:COMMAND, http://HOST[:PORT]/PATH or block")]
+    #[error("unknown handler {0:?}: use echo, exec:COMMAND, http://HOST[:PORT]/PATH or block")]
     Unknown(String),
     /// The command cannot be split into words, or its program cannot be run.
     #[error("exec: {0}")]

@@ -68,7 +68,7 @@ impl Output {
     fn add(&mut self, part: &[u8]) -> io::Result<()> {
         match self {
             Self::Whole(all) if (all.len() + part.len()) as u64 > limits::PAYLOAD_BYTES => {
-                let problem = format!("more than {} bytes", limits::PAYLOAD_BYTES);
+                let problem = format!("the output exceeds the limit of {} bytes", limits::PAYLOAD_BYTES);
                 return Err(io::Error::new(ErrorKind::FileTooLarge, problem));
             }
             Self::Whole(all) => all.extend_from_slice(part),

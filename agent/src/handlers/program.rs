@@ -23,12 +23,13 @@ pub(super) fn check(program: &str, path: Option<&OsStr>) -> Result<(), String> {
     let found = find(program, path)?;
     let Some(line) = script_head(&found) else { return Ok(()) };
     let (interpreter, argument) = line.split_once([' ', '\t']).unwrap_or((&line, ""));
-    runnable(Path::new(interpreter)).map_err(|why| format!("its interpreter {interpreter:?} {why}"))?;
+    runnable(Path::new(interpreter))
+        .map_err(|why| format!("needs the interpreter {interpreter:?}, which {why}"))?;
     // For `#!/usr/bin/env python3`, also check the argument, unless `env` is given options.
     let argument = argument.trim_matches([' ', '\t']);
     let is_name = !argument.is_empty() && !argument.starts_with('-') && !argument.contains([' ', '\t', '=']);
     if Path::new(interpreter).ends_with("env") && is_name {
-        find(argument, path).map_err(|why| format!("its interpreter {argument:?} {why}"))?;
+        find(argument, path).map_err(|why| format!("needs the interpreter {argument:?}, which {why}"))?;
     }
     Ok(())
 }
@@ -47,13 +48,13 @@ fn find(program: &str, path: Option<&OsStr>) -> Result<PathBuf, String> {
             Err(_) => {}
         }
     }
-    Err(problem.unwrap_or_else(|| format!("is in no folder of PATH ({})", path.to_string_lossy())))
+    Err(problem.unwrap_or_else(|| format!("was not found in PATH ({})", path.to_string_lossy())))
 }
 
 fn runnable(program: &Path) -> Result<(), String> {
     match fs::metadata(program) {
         Err(error) => return Err(format!("cannot be found: {error}")),
-        Ok(found) if found.is_dir() => return Err("is a folder".to_owned()),
+        Ok(found) if found.is_dir() => return Err("is a directory".to_owned()),
         Ok(_) => {}
     }
     access(program, Access::EXEC_OK).map_err(|_| "is not executable".to_owned())
@@ -93,14 +94,23 @@ mod tests {
         }
         assert!(check("sh", None).is_ok());
         for (bad, cause) in [
-            ("no-such-program", "is in no folder of PATH"),
+            ("no-such-program", "was not found in PATH"),
             ("/no/such/program", "cannot be found: No such file"),
-            (&folder.path().display().to_string(), "is a folder"),
+            (&folder.path().display().to_string(), "is a directory"),
             (&file("plain", "x", 0o644), "is not executable"),
             ("plain", "is not executable"),
-            (&file("windows", "#!/bin/sh\r\necho", 0o755), r#"its interpreter "/bin/sh\r" cannot be found"#),
-            (&file("old", "#!/no/python2\n", 0o755), r#"its interpreter "/no/python2" cannot be found"#),
-            (&file("other", "#!/usr/bin/env no-python\n", 0o755), r#"its interpreter "no-python" is in no"#),
+            (
+                &file("windows", "#!/bin/sh\r\necho", 0o755),
+                r#"needs the interpreter "/bin/sh\r", which cannot be found"#,
+            ),
+            (
+                &file("old", "#!/no/python2\n", 0o755),
+                r#"needs the interpreter "/no/python2", which cannot be found"#,
+            ),
+            (
+                &file("other", "#!/usr/bin/env no-python\n", 0o755),
+                r#"needs the interpreter "no-python", which was not"#,
+            ),
         ] {
             let why = check(bad, path).unwrap_err();
             assert!(why.contains(cause), "{bad}: {why}");

@@ -5,7 +5,7 @@ use std::time::Duration;
 macro_rules! renamed {
     ($($old:ident: $kind:ty = $new:ident;)*) => {$(
         #[doc = concat!("Renamed to [`", stringify!($new), "`](super::", stringify!($new), ").")]
-        #[deprecated(note = "it has another name")]
+        #[deprecated(note = "renamed; see the documentation for the new name")]
         pub const $old: $kind = super::$new;
     )*};
 }
@@ -37,10 +37,10 @@ renamed! {
 }
 
 /// Unused. Formerly the number of frame batches read ahead of the worker.
-#[deprecated(note = "the worker reads by itself")]
+#[deprecated(note = "has no effect: frames are not read ahead")]
 pub const INBOX_BATCHES: usize = 16;
 /// Unused. Formerly the number of frames in a batch.
-#[deprecated(note = "the worker reads by itself")]
+#[deprecated(note = "has no effect: frames are not read ahead")]
 pub const INBOX_BATCH: usize = 256;
 
 #[cfg(test)]

@@ -52,7 +52,7 @@ pub(super) async fn run(
 ) {
     let opened = tokio::time::timeout(limits::DIAL_TIMEOUT, open(&server, &access, outbox)).await;
     let opened = opened.unwrap_or_else(|_elapsed| {
-        Err(Fault::transient(format!("{server} did not answer within {:?}", limits::DIAL_TIMEOUT)))
+        Err(Fault::transient(format!("{server} did not respond within {:?}", limits::DIAL_TIMEOUT)))
     });
     // The receiver is only dropped when the agent has stopped.
     let _ = dialled.send(Dialled(connection, opened));
@@ -117,7 +117,7 @@ fn http_status(status: StatusCode) -> Option<Status> {
         StatusCode::NOT_FOUND => Code::Unimplemented,
         _ => Code::Unavailable,
     };
-    Some(Status::new(code, format!("the HTTP status is {status}")))
+    Some(Status::new(code, format!("unexpected HTTP status {status}")))
 }
 
 /// Classifies a rejected `Attach` RPC. A device with a skewed clock signs invalid tokens, so it

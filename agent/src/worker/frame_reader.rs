@@ -39,7 +39,7 @@ impl FrameReader {
     /// # Errors
     /// Fails if the stream has ended or broken.
     pub(super) fn poll_more(&mut self, cx: &mut Context<'_>) -> Poll<Result<(), Fault>> {
-        let end = || Fault::transient("the node ended the connection");
+        let end = || Fault::transient("the node closed the connection");
         let piece = match ready!(Pin::new(&mut self.body).poll_frame(cx)) {
             Some(piece) => piece.map_err(|status| fault("the connection broke", &status))?,
             None => return Poll::Ready(Err(end())),

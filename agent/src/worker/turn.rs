@@ -81,9 +81,9 @@ impl Worker {
                 self.unread.retain(|other| *other != connection);
                 tracing::warn!(
                     bound = limits::OUTBOX_FRAMES,
-                    "the node does not read: dropping the connection"
+                    "dropping the connection: the send queue is full because the node is not reading"
                 );
-                self.lose(connection, Fault::transient("the node did not read what it was sent"));
+                self.lose(connection, Fault::transient("the node stopped reading from the connection"));
             } else if self.frames_left == 0 {
                 // The alarm is only polled when no frames are pending, so check here to avoid
                 // starving timers.

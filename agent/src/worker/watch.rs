@@ -16,14 +16,15 @@ use crate::limits;
 static TURNS: Mutex<Turns> = Mutex::new(Turns { running: Vec::new(), last: 0, is_asleep: true });
 
 /// The watchdog thread, or `None` if it could not be spawned.
-static WATCHER: LazyLock<Option<Thread>> =
-    LazyLock::new(|| match thread::Builder::new().name("rollcall-watch".to_owned()).spawn(watch) {
+static WATCHER: LazyLock<Option<Thread>> = LazyLock::new(|| {
+    match thread::Builder::new().name("rollcall-watch".to_owned()).spawn(watch) {
         Ok(watcher) => Some(watcher.thread().clone()),
         Err(error) => {
-            tracing::warn!(%error, "handlers that block their thread will hold up their devices");
+            tracing::warn!(%error, "failed to start the watchdog thread; blocking handlers will stall their devices");
             None
         }
-    });
+    }
+});
 
 struct Turns {
     running: Vec<Running>,

@@ -92,17 +92,23 @@ impl Calls {
                     report_start(call, route, out);
                     return true;
                 }
-                Some(_) | None => (RefusedReason::Busy, "too many calls wait for the same execution"),
+                Some(_) | None => (
+                    RefusedReason::Busy,
+                    "too many calls with this request ID are waiting for the same execution",
+                ),
             },
-            Some(Known::Refused(Refusal::Conflict)) => {
-                (RefusedReason::RequestIdConflict, "the request id belongs to another action or payload")
-            }
-            Some(Known::Refused(Refusal::Lost)) => {
-                (RefusedReason::ReplyLost, "the call ran before, and its result was given up")
-            }
-            Some(Known::Refused(Refusal::Crowded)) => {
-                (RefusedReason::Busy, "too many calls wait for the same execution")
-            }
+            Some(Known::Refused(Refusal::Conflict)) => (
+                RefusedReason::RequestIdConflict,
+                "the request ID was already used for this device with a different action or payload",
+            ),
+            Some(Known::Refused(Refusal::Lost)) => (
+                RefusedReason::ReplyLost,
+                "the call was already executed, but its stored reply has been evicted",
+            ),
+            Some(Known::Refused(Refusal::Crowded)) => (
+                RefusedReason::Busy,
+                "too many calls with this request ID are waiting for the same execution",
+            ),
         };
         out.push(refused(route, reason, message.to_owned()));
         true

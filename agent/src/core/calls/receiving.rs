@@ -54,7 +54,11 @@ impl Calls {
         self.receive_credit.end(id);
         if deadline.is_some_and(|deadline| deadline <= now) {
             self.remove(id);
-            out.push(refused(route, RefusedReason::Expired, "the caller's time had run out".into()));
+            out.push(refused(
+                route,
+                RefusedReason::Expired,
+                "the deadline passed before the handler started".into(),
+            ));
             return Ok(());
         }
         call.payload = payload.into_payload().into_bytes();
