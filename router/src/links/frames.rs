@@ -31,7 +31,7 @@ impl From<DecodeError> for Malformed {
 
 impl From<Malformed> for &'static str {
     fn from(_: Malformed) -> Self {
-        "a message that cannot be read"
+        "malformed message"
     }
 }
 

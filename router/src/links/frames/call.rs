@@ -235,8 +235,8 @@ mod tests {
         }
     }
 
-    /// Asserts that `bytes` decodes to `message`. Metadata is not compared entry by entry, because
-    /// it becomes `Headers`.
+    /// Asserts that `bytes` decodes to `message`. The media type and metadata are compared as
+    /// `Headers`.
     fn assert_same(bytes: &[u8], message: &ForwardCall) {
         let mut read = ForwardedCall::read(bytes).expect("a call");
         assert_eq!(read.headers(), Headers::new(message.content_type.clone(), message.metadata.clone()));
