@@ -55,7 +55,11 @@ pub(super) async fn re_enrol_on_refusal(
     while enrolment.token.is_some() && state.wait_for(is_refused).await.is_ok() {
         tokio::select! {
             enrolled = enrolment::enrol_again(servers, access, enrolment) => if let Err(error) = enrolled {
-                tracing::warn!(device = enrolment.device_id, %error, "the device key was rejected and re-enrolment failed");
+                tracing::warn!(
+                    device = enrolment.device_id,
+                    %error,
+                    "the device key was rejected and re-enrolment failed"
+                );
             },
             // The old key is accepted again.
             _ = state.wait_for(AgentState::is_attached) => {}

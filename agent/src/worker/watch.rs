@@ -20,7 +20,7 @@ static WATCHER: LazyLock<Option<Thread>> = LazyLock::new(|| {
     match thread::Builder::new().name("rollcall-watch".to_owned()).spawn(watch) {
         Ok(watcher) => Some(watcher.thread().clone()),
         Err(error) => {
-            tracing::warn!(%error, "failed to start the watchdog thread; blocking handlers will stall their devices");
+            tracing::warn!(%error, "failed to start the watchdog; blocking handlers will stall their devices");
             None
         }
     }
