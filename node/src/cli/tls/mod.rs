@@ -4,13 +4,17 @@
 mod authority;
 mod leaf;
 
-use std::path::PathBuf;
+use std::{collections::BTreeSet, path::PathBuf};
 
 use clap::{Args, Subcommand};
 
 use super::{CliError, output};
 use authority::Authority;
 use leaf::Leaf;
+
+/// The stems of the file names of the two CAs.
+const NODE_CA: &str = "ca";
+const CLIENT_CA: &str = "client-ca";
 
 /// Examples shown in `--help`.
 pub(super) const EXAMPLES: &[&str] =
@@ -45,15 +49,34 @@ pub struct Init {
 impl Tls {
     pub(super) fn run(self) -> Result<(), CliError> {
         let Self::Init(init) = self;
+        init.check_names().map_err(CliError::Usage)?;
         init.run().map_err(|error| CliError::Io(format!("{error:#}")))
     }
 }
 
 impl Init {
+    /// Refuses names whose files would overwrite a CA's or each other. Case is ignored, as some file
+    /// systems do.
+    fn check_names(&self) -> Result<(), String> {
+        let leaves = self.node.iter().chain(&self.client).map(|leaf| leaf.name.as_str());
+        let mut files = BTreeSet::new();
+        for name in [NODE_CA, CLIENT_CA].into_iter().chain(leaves) {
+            for file in [format!("{name}.pem"), format!("{name}-key.pem")] {
+                if !files.insert(file.to_lowercase()) {
+                    return Err(format!(
+                        "the name `{name}` would overwrite {file}, which belongs to a CA or another \
+                         certificate; choose a different name"
+                    ));
+                }
+            }
+        }
+        Ok(())
+    }
+
     fn run(self) -> anyhow::Result<()> {
         std::fs::create_dir_all(&self.folder)?;
-        let nodes = Authority::open_or_make(&self.folder, "ca", "Rollcall nodes", self.days)?;
-        let clients = Authority::open_or_make(&self.folder, "client-ca", "Rollcall clients", self.days)?;
+        let nodes = Authority::open_or_make(&self.folder, NODE_CA, "Rollcall nodes", self.days)?;
+        let clients = Authority::open_or_make(&self.folder, CLIENT_CA, "Rollcall clients", self.days)?;
         for leaf in &self.node {
             nodes.issue(&self.folder, leaf, self.days)?;
         }
@@ -62,5 +85,28 @@ impl Init {
         }
         output::say(&format!("wrote test certificates to {}", self.folder.display()))?;
         Ok(())
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    fn init(folder: &std::path::Path, node: &str, client: &str) -> Result<(), CliError> {
+        let node = vec![leaf::node(node).unwrap()];
+        let client = vec![leaf::client(client).unwrap()];
+        Tls::Init(Init { folder: folder.to_owned(), node, client, days: 1 }).run()
+    }
+
+    #[test]
+    fn names_that_would_overwrite_a_ca_or_each_other_are_refused() {
+        let folder = tempfile::tempdir().unwrap();
+        init(folder.path(), "n1", "shop").unwrap();
+        let ca_key = || std::fs::read(folder.path().join("ca-key.pem")).unwrap();
+        let before = ca_key();
+        for (node, client) in [("ca", "shop"), ("n1", "client-ca"), ("CA-key", "shop"), ("n1", "n1")] {
+            assert!(matches!(init(folder.path(), node, client), Err(CliError::Usage(_))), "{node} {client}");
+        }
+        assert_eq!(ca_key(), before);
     }
 }
