@@ -36,8 +36,11 @@ fn send(backup: Backup, parts: &mpsc::Sender<Result<SaveSnapshotResponse, Status
     let manifest = Some(manifest(backup.manifest(), backup.file_bytes()));
     let mut next = Ok(SaveSnapshotResponse { manifest, data: Bytes::new() });
     let mut file = backup.into_reader();
-    // Stop when the client disconnects.
-    while parts.blocking_send(next).is_ok() {
+    loop {
+        let has_failed = next.is_err();
+        if parts.blocking_send(next).is_err() || has_failed {
+            return;
+        }
         next = match read(&mut file) {
             Ok(data) if data.is_empty() => return,
             Ok(data) => Ok(SaveSnapshotResponse { manifest: None, data }),
