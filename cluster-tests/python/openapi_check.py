@@ -27,14 +27,13 @@ GENERATED_REQUESTS = 12
 
 DEVICE = {"device_id": "phone-1"}
 CALL = {"group": "sign", "action": "echo", "payload": "aGk="}
-POLICY = {"group": "sign", "max_timeout": "1s", "rules": [{"name": "keep", "sample": {"percent": 100}}]}
+POLICY = {"group": "sign", "max_timeout": "1s", "rules": [{"name": "keep", "sample": {"answered": True, "payloads": True}}]}
 # Random requests rarely succeed. These do, in this order, so that responses with content are checked too.
 EXAMPLES = [
     ("SetGroupPolicy", {"policy": POLICY}),
     ("Invoke", CALL),
     ("SendCommand", CALL | {"key": "k"}),
-    ("CreateDevice", {"device": {"device_id": "spare", "enabled": True}}),
-    ("InviteDevice", {"device_id": "new", "groups": ["sign"]}),
+    ("CreateDevice", {"device_id": "spare"}),
     ("GetDevice", DEVICE),
     ("GetDeviceStatus", DEVICE),
     ("ExplainRoute", DEVICE),

@@ -11,7 +11,7 @@ async fn responses_conform_to_the_openapi_description() -> anyhow::Result<()> {
         return Ok(());
     };
     // Generated calls may ask to wait for a device for years.
-    let cluster = ClusterPlan::of(1).flag("max-timeout", "2s").start().await?;
+    let cluster = ClusterPlan::of(1).flag("default-timeout", "2s").flag("max-timeout", "2s").start().await?;
     let node = &cluster.nodes[0];
     let _device = DeviceBuilder::new("phone-1", "sign").attach(&[node.device_url()]).await?;
     // Hypothesis writes caches into its working directory.
