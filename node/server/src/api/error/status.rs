@@ -80,7 +80,7 @@ pub mod kind {
     /// The change requires a higher feature level than the cluster's. The `needed` and
     /// `feature_level` metadata have the two levels.
     pub const FEATURE_LEVEL_TOO_LOW: ErrorKind = kind(Code::FailedPrecondition, "FEATURE_LEVEL_TOO_LOW");
-    /// The node runs without access control, so stored access rules would have no effect on it.
+    /// The node runs without access control, so stored rules and enrolment would have no effect.
     pub const ACCESS_IS_OPEN: ErrorKind = kind(Code::FailedPrecondition, "ACCESS_IS_OPEN");
     /// The limit on device keys or on unused enrolment tokens has been reached.
     pub const TOO_MANY_ENROLMENTS: ErrorKind = kind(Code::ResourceExhausted, "TOO_MANY_ENROLMENTS");
@@ -136,10 +136,11 @@ impl Refusal {
         Self::new(kind::UNKNOWN_COMMAND, message).with("command_id", command_id)
     }
 
-    /// Creates the error for storing access rules through a node without access control.
+    /// Creates the error for storing access rules or enrolling a device on a node without
+    /// access control.
     pub fn access_is_open() -> Self {
-        let message = "access control is disabled on this node, so stored access rules would have \
-            no effect: set `access` in its configuration";
+        let message = "access control is disabled on this node, so stored access rules and \
+            device enrolment would have no effect: set `access` in its configuration";
         Self::new(kind::ACCESS_IS_OPEN, message)
     }
 
