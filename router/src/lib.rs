@@ -45,7 +45,7 @@ mod placement;
 pub mod router;
 mod sessions;
 
-pub use calls::pipeline::{CallFacts, FinishedCall, Pipeline};
+pub use calls::pipeline::{CallMetadata, FinishedCall, Pipeline};
 pub use config::{Isolation, RouterConfig};
 pub use history::activity::Activity;
 pub use history::device_log::{EndReason, FailedCall, SessionEnd};

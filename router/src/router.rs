@@ -189,7 +189,7 @@ impl<R: Registrar> Router<R> {
     /// Dropping the event receiver stops the broadcast and cancels the calls in flight on their
     /// devices.
     pub async fn broadcast(&self, broadcast: Broadcast) -> Result<RunningBroadcast, Failure> {
-        let sender = Sender::prepare(&self.inner.engine, broadcast).await?;
+        let sender = BroadcastDriver::prepare(&self.inner.engine, broadcast).await?;
         let (events, receiver) = mpsc::channel(limits::BROADCAST_CHANNEL);
         let (targets, index, engine) = (sender.targets(), sender.index(), Arc::clone(&self.inner.engine));
         tokio::spawn(sender.run(engine, events));

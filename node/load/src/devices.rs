@@ -30,7 +30,7 @@ use super::{
 
 /// The addresses, credentials and ids with which simulated devices connect.
 #[derive(Debug, Clone)]
-pub struct Place {
+pub struct DeviceEndpoints {
     /// The URLs of the nodes' device listeners.
     pub servers: Vec<String>,
     pub access: Access,
@@ -71,7 +71,7 @@ struct Behaviour {
 
 /// One connection and its devices.
 struct Connection {
-    place: Arc<Place>,
+    place: Arc<DeviceEndpoints>,
     ids: Vec<String>,
     behaviour: Arc<Behaviour>,
     stop: CancellationToken,
@@ -79,7 +79,7 @@ struct Connection {
 
 impl Fleet {
     /// Starts connecting all devices, at [`CONNECTIONS_PER_SECOND`].
-    pub fn start(place: Place, groups: Vec<DeviceGroup>) -> Self {
+    pub fn start(place: DeviceEndpoints, groups: Vec<DeviceGroup>) -> Self {
         let (place, counts, stop) = (Arc::new(place), Arc::<Counts>::default(), CancellationToken::new());
         let mut fleet = Self { connections: JoinSet::new(), counts, stop, devices: 0 };
         for group in groups {
@@ -186,7 +186,7 @@ impl Connection {
     }
 
     fn start(&self, network: &Network) -> SiteHandle {
-        let Place { servers, access, .. } = &*self.place;
+        let DeviceEndpoints { servers, access, .. } = &*self.place;
         let site = Site::builder(servers.iter().cloned())
             .access(access.clone().with_network(network.clone()))
             .agent_name(concat!("rollcall-bench/", env!("CARGO_PKG_VERSION")));

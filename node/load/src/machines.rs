@@ -24,7 +24,7 @@ use tonic::{Code, Status};
 
 use super::{
     device_ids::host_name,
-    devices::{Place, problem_of},
+    devices::{DeviceEndpoints, problem_of},
     limits::{ATTACH_TIMEOUT, MACHINE_AWAY, MACHINES, REPORT_TIMEOUT, SHOWN},
     report::{Report, merge},
     team::{Gathering, Team, now},
@@ -57,7 +57,7 @@ impl Machines {
     /// device, or if the clocks differ too much.
     pub async fn join(
         count: usize,
-        place: Place,
+        place: DeviceEndpoints,
         client: Client,
         channel: AuthorizedChannel,
         show: impl Fn(String),
@@ -196,7 +196,7 @@ fn is_final(code: Code) -> bool {
 /// Starts the agent that represents this machine in the cluster.
 fn start(
     name: &str,
-    place: Place,
+    place: DeviceEndpoints,
     count: usize,
     report: watch::Sender<Option<Bytes>>,
     taken_by: watch::Sender<HashSet<Bytes>>,

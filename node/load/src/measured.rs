@@ -7,7 +7,7 @@ use serde::{Deserialize, Serialize};
 use super::{
     latencies::Latencies,
     limits::{REASONS, TARGETS},
-    moments::Moments,
+    moments::TimeSeries,
 };
 
 /// The failure reason of calls that were due but never sent because of the in-flight limit.
@@ -63,7 +63,7 @@ pub struct FailureCount {
 
 /// Statistics for a subset of the calls: one target or one interval.
 #[derive(Debug, Clone, Default, PartialEq, Serialize, Deserialize)]
-pub struct Part {
+pub struct CallStats {
     pub answered: u64,
     pub failed: u64,
     #[serde(default)]
@@ -74,7 +74,7 @@ pub struct Part {
 
 /// Statistics for all calls of a test.
 #[derive(Debug, Clone, PartialEq, Serialize, Deserialize)]
-pub struct Measured {
+pub struct Measurements {
     pub answered: u64,
     /// Replies of `fallback` rules. They count neither as answered nor as failed, and have no
     /// latency.
@@ -91,12 +91,12 @@ pub struct Measured {
     pub at_device: Latencies,
     /// The delay between each call's due time and its sending.
     pub late: Latencies,
-    pub targets: BTreeMap<String, Part>,
+    pub targets: BTreeMap<String, CallStats>,
     /// The time series, by due time.
-    pub moments: Moments,
+    pub moments: TimeSeries,
 }
 
-impl Default for Measured {
+impl Default for Measurements {
     fn default() -> Self {
         Self {
             answered: 0,
@@ -109,12 +109,12 @@ impl Default for Measured {
             at_device: Latencies::of_whole(),
             late: Latencies::of_whole(),
             targets: BTreeMap::new(),
-            moments: Moments::default(),
+            moments: TimeSeries::default(),
         }
     }
 }
 
-impl Part {
+impl CallStats {
     fn add(&mut self, call: &EndedCall) {
         match call.result {
             Ok(answer) if answer.is_fallback => self.fallbacks += 1,
@@ -135,7 +135,7 @@ impl Part {
     }
 }
 
-impl Measured {
+impl Measurements {
     /// Records a call. `start` is the start of the test in Unix seconds.
     pub fn add(&mut self, call: &EndedCall, start: u64) {
         self.sent_bytes += call.bytes as u64;
@@ -210,7 +210,7 @@ impl Measured {
         }
     }
 
-    fn target(&mut self, name: &str) -> &mut Part {
+    fn target(&mut self, name: &str) -> &mut CallStats {
         let has_room = self.targets.len() < TARGETS || self.targets.contains_key(name);
         let name = if has_room { name } else { OTHER };
         self.targets.entry(name.to_owned()).or_default()
@@ -237,8 +237,8 @@ mod tests {
         }
     }
 
-    fn of(calls: &[EndedCall]) -> Measured {
-        let mut measured = Measured::default();
+    fn of(calls: &[EndedCall]) -> Measurements {
+        let mut measured = Measurements::default();
         calls.iter().for_each(|call| measured.add(call, 1_000));
         measured
     }
@@ -291,7 +291,7 @@ mod tests {
 
     #[test]
     fn names_without_end_share_an_entry() {
-        let mut measured = Measured::default();
+        let mut measured = Measurements::default();
         for number in 0..2_000 {
             measured.add(&call(&number.to_string(), 0, Err(&format!("R{number}"))), 0);
         }

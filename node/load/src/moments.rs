@@ -5,26 +5,26 @@ use std::collections::BTreeMap;
 
 use serde::{Deserialize, Serialize};
 
-use super::{limits::MOMENTS, measured::Part};
+use super::{limits::MOMENTS, measured::CallStats};
 
 /// Statistics per interval. All intervals have the same length, which starts at one second and
 /// doubles whenever their number would exceed [`MOMENTS`].
 #[derive(Debug, Clone, PartialEq, Serialize, Deserialize)]
 #[serde(try_from = "Stored")]
-pub struct Moments {
+pub struct TimeSeries {
     /// The interval length, a power of two.
     seconds: u64,
     /// Keyed by the interval's start in Unix seconds, which is a multiple of its length.
-    parts: BTreeMap<u64, Part>,
+    parts: BTreeMap<u64, CallStats>,
 }
 
 #[derive(Deserialize)]
 struct Stored {
     seconds: u64,
-    parts: BTreeMap<u64, Part>,
+    parts: BTreeMap<u64, CallStats>,
 }
 
-impl TryFrom<Stored> for Moments {
+impl TryFrom<Stored> for TimeSeries {
     type Error = String;
 
     fn try_from(Stored { seconds, parts }: Stored) -> Result<Self, String> {
@@ -35,25 +35,25 @@ impl TryFrom<Stored> for Moments {
     }
 }
 
-impl Default for Moments {
+impl Default for TimeSeries {
     fn default() -> Self {
         Self { seconds: 1, parts: BTreeMap::new() }
     }
 }
 
-impl Moments {
+impl TimeSeries {
     /// Returns the interval length in seconds.
     pub fn seconds(&self) -> u64 {
         self.seconds
     }
 
     /// Iterates over the intervals' start times, in Unix seconds, and their statistics.
-    pub fn iter(&self) -> impl Iterator<Item = (u64, &Part)> {
+    pub fn iter(&self) -> impl Iterator<Item = (u64, &CallStats)> {
         self.parts.iter().map(|(at, part)| (*at, part))
     }
 
     /// Returns the interval that contains `second`, creating it if necessary.
-    pub fn part(&mut self, second: u64) -> &mut Part {
+    pub fn part(&mut self, second: u64) -> &mut CallStats {
         while self.parts.len() >= MOMENTS && !self.parts.contains_key(&self.begin_of(second)) {
             self.double();
         }
@@ -98,13 +98,13 @@ mod tests {
 
     use super::*;
 
-    fn of(seconds: impl IntoIterator<Item = u64>) -> Moments {
-        let mut moments = Moments::default();
+    fn of(seconds: impl IntoIterator<Item = u64>) -> TimeSeries {
+        let mut moments = TimeSeries::default();
         seconds.into_iter().for_each(|second| moments.part(second).failed += 1);
         moments
     }
 
-    fn failed(moments: &Moments) -> u64 {
+    fn failed(moments: &TimeSeries) -> u64 {
         moments.iter().map(|(_, part)| part.failed).sum()
     }
 
@@ -118,10 +118,10 @@ mod tests {
 
     #[test]
     fn moments_without_calls_have_their_place() {
-        let begins = |moments: &Moments| moments.iter().map(|(at, _)| at).collect::<Vec<_>>();
+        let begins = |moments: &TimeSeries| moments.iter().map(|(at, _)| at).collect::<Vec<_>>();
         let moments = of([101, 104]).without_gaps(100, 106);
         assert_eq!((begins(&moments), failed(&moments)), ((100..106).collect(), 2));
-        assert!(begins(&Moments::default().without_gaps(7, 7)).is_empty());
+        assert!(begins(&TimeSeries::default().without_gaps(7, 7)).is_empty());
         // A report file can claim any duration.
         let endless = of([5]).without_gaps(0, u64::MAX);
         assert!(endless.iter().count() <= MOMENTS && failed(&endless) == 1, "{} s", endless.seconds());
@@ -150,7 +150,9 @@ mod tests {
     #[test]
     fn a_file_with_other_moments_is_refused() {
         let stored = serde_json::to_string(&of([7])).unwrap();
-        assert_eq!(serde_json::from_str::<Moments>(&stored).unwrap(), of([7]));
-        assert!(serde_json::from_str::<Moments>(&stored.replace("\"seconds\":1", "\"seconds\":0")).is_err());
+        assert_eq!(serde_json::from_str::<TimeSeries>(&stored).unwrap(), of([7]));
+        assert!(
+            serde_json::from_str::<TimeSeries>(&stored.replace("\"seconds\":1", "\"seconds\":0")).is_err()
+        );
     }
 }

@@ -8,7 +8,7 @@ use rollcall_proto::control;
 use super::{
     chart::{Curve, Mark, chart},
     expectation::{Verdict, in_words},
-    measured::Part,
+    measured::CallStats,
     report::Report,
     summary::{Table, sentences, tables},
 };
@@ -78,7 +78,7 @@ fn by_time(report: &Report) -> String {
     let all = report.calls.moments.clone().without_gaps(report.start, end.ceil() as u64);
     let length = all.seconds() as f64;
     // The first and last intervals may lie only partly within the test.
-    let moments: Vec<(f64, f64, &Part)> = all
+    let moments: Vec<(f64, f64, &CallStats)> = all
         .iter()
         .map(|(at, part)| {
             let (from, to) = ((at as f64).max(start), (at as f64 + length).min(end));
@@ -86,12 +86,12 @@ fn by_time(report: &Report) -> String {
         })
         .collect();
     let last = moments.last().map_or(1.0, |(at, _, _)| at.max(1.0));
-    let curve = |name, class, value: &dyn Fn(f64, &Part) -> Option<f64>| {
+    let curve = |name, class, value: &dyn Fn(f64, &CallStats) -> Option<f64>| {
         let points = moments.iter().map(|(at, seconds, part)| (at / last, value(*seconds, part)));
         Curve { name, class, points: points.collect() }
     };
     let percentile = |at: f64| {
-        move |_: f64, part: &Part| part.latencies.percentile(at).map(|time| time.as_secs_f64() * 1_000.0)
+        move |_: f64, part: &CallStats| part.latencies.percentile(at).map(|time| time.as_secs_f64() * 1_000.0)
     };
     let marks: Vec<Mark> = (0..=MARKS as u32)
         .map(|mark| {
@@ -116,8 +116,8 @@ fn by_time(report: &Report) -> String {
         + &chart("Latency over time", &times, millis, &marks, &notes)
 }
 
-fn note(at: f64, part: &Part) -> String {
-    let Part { answered, failed, fallbacks, latencies } = part;
+fn note(at: f64, part: &CallStats) -> String {
+    let CallStats { answered, failed, fallbacks, latencies } = part;
     let fallbacks = if *fallbacks > 0 { format!(", {fallbacks} fallback replies") } else { String::new() };
     let times = [("p50", 0.5), ("p99", 0.99), ("max", 1.0)];
     let times = times.into_iter().filter_map(|(name, part)| Some((name, latencies.percentile(part)?)));

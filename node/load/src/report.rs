@@ -9,7 +9,7 @@ use humantime::format_rfc3339_seconds;
 use rollcall_proto::api::GetActivityResponse;
 use serde::{Deserialize, Serialize};
 
-use super::measured::Measured;
+use super::measured::Measurements;
 
 /// The hint for reports that cannot be merged.
 const SIDE_BY_SIDE: &str = "`rollcall bench compare` shows two reports side by side";
@@ -33,7 +33,7 @@ pub struct Report {
     /// The number of calls that succeeded between the start and the end, regardless of their due
     /// times. `None` in reports from older versions.
     pub answered_by_end: Option<u64>,
-    pub calls: Measured,
+    pub calls: Measurements,
     /// The nodes' own statistics, which include other callers' traffic. Empty if unavailable.
     pub nodes: Vec<NodeFigures>,
     /// Statistics of the simulated devices, if there were any.
@@ -203,7 +203,7 @@ mod tests {
     use crate::measured::{EndedCall, Reply};
 
     fn report(start: u64, seconds: f64) -> Report {
-        let mut calls = Measured::default();
+        let mut calls = Measurements::default();
         calls.add_not_sent(start, 1);
         let load = BTreeSet::from(["100 calls a second".to_owned()]);
         Report { load, callers: 1, cluster_id: "c".into(), start, seconds, calls, ..Report::default() }
@@ -245,7 +245,7 @@ mod tests {
 
     #[test]
     fn the_rate_is_that_of_answers_until_the_end() {
-        let mut calls = Measured::default();
+        let mut calls = Measurements::default();
         let answer = EndedCall {
             target: "a/x".into(),
             due: Duration::ZERO,

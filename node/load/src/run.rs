@@ -24,7 +24,7 @@ use super::{
     call_mix::CallMix,
     caller::Caller,
     limits::{CATCH_UP, ENDED_BATCH, ENDED_CALLS, SENDING, SHOWN},
-    measured::{EndedCall, Measured},
+    measured::{EndedCall, Measurements},
     pace,
     schedule::Schedule,
 };
@@ -32,7 +32,7 @@ use crate::interrupt::Interrupt;
 
 /// Determines when calls are sent.
 #[derive(Debug, Clone)]
-pub enum Drive {
+pub enum LoadMode {
     /// Open loop: on a schedule, whether or not earlier calls have completed.
     Open(Schedule),
     /// Closed loop: as soon as an earlier call completes, for this duration.
@@ -41,7 +41,7 @@ pub enum Drive {
 
 /// The calls of a test and their timing.
 pub struct Load {
-    pub drive: Drive,
+    pub drive: LoadMode,
     pub calls: CallMix,
     /// The maximum number of calls in flight.
     pub in_flight: usize,
@@ -54,7 +54,7 @@ pub struct Load {
 /// The results of [`run`].
 #[derive(Debug, Default)]
 pub struct Run {
-    pub calls: Measured,
+    pub calls: Measurements,
     /// The due time of the first recorded call, in Unix seconds.
     pub start: u64,
     /// The duration of the test, excluding the warm-up.
@@ -68,7 +68,7 @@ pub struct Run {
 
 /// A snapshot of a running test, for the progress display.
 pub struct Progress<'a> {
-    pub calls: &'a Measured,
+    pub calls: &'a Measurements,
     pub in_flight: u64,
     pub elapsed: Duration,
 }
@@ -77,8 +77,8 @@ impl Load {
     /// Returns the duration of the test, including the warm-up.
     pub fn length(&self) -> Duration {
         match &self.drive {
-            Drive::Open(schedule) => schedule.length(),
-            Drive::Closed(length) => *length,
+            LoadMode::Open(schedule) => schedule.length(),
+            LoadMode::Closed(length) => *length,
         }
     }
 }
@@ -98,8 +98,8 @@ pub async fn run(
     let (load, sent) = (Arc::new(load), Arc::<AtomicU64>::default());
     let (ended, mut ended_calls) = mpsc::channel(ENDED_CALLS);
     let due_calls = match &load.drive {
-        Drive::Open(schedule) => Some(pace::start(schedule.clone(), begun)?),
-        Drive::Closed(_) => None,
+        LoadMode::Open(schedule) => Some(pace::start(schedule.clone(), begun)?),
+        LoadMode::Closed(_) => None,
     };
     let sender =
         Sender { load: Arc::clone(&load), caller: Arc::new(caller), sent: Arc::clone(&sent), begun, ended };
@@ -134,7 +134,7 @@ pub async fn run(
             }
         }
     }
-    if let Drive::Open(schedule) = &load.drive {
+    if let LoadMode::Open(schedule) = &load.drive {
         counts.add_not_sent(schedule, sent.load(Relaxed), schedule.length());
     }
     Ok(counts.run)
@@ -162,11 +162,11 @@ impl Counts {
     }
 
     /// Ends the test after `elapsed`. Calls that were due by then but never sent count as failures.
-    fn interrupted(mut self, drive: &Drive, sent: u64, elapsed: Duration) -> Run {
+    fn interrupted(mut self, drive: &LoadMode, sent: u64, elapsed: Duration) -> Run {
         self.run.length = self.run.length.min(elapsed.saturating_sub(self.warm_up));
         self.run.unfinished = sent.saturating_sub(self.ended);
         self.run.is_interrupted = true;
-        if let Drive::Open(schedule) = drive {
+        if let LoadMode::Open(schedule) = drive {
             self.add_not_sent(schedule, sent, elapsed.saturating_sub(SENDING));
         }
         self.run
@@ -285,7 +285,7 @@ mod tests {
 
     #[test]
     fn an_interrupt_loses_no_call_that_was_due_and_found_no_room() {
-        let drive = Drive::Open(schedule());
+        let drive = LoadMode::Open(schedule());
         // Two of 22 calls are in flight, and the following ones have been waiting since 2.2 s.
         let run = answered(20).interrupted(&drive, 22, Duration::from_millis(3_350));
         assert_eq!((run.length.as_millis(), run.unfinished, run.calls.failed()), (2_350, 2, 11));

@@ -12,7 +12,7 @@ use serde_json::json;
 
 use super::{
     CliError, client,
-    output::{self, Form, Output},
+    output::{self, Format, Output},
 };
 
 /// Examples shown in `--help`.
@@ -83,16 +83,16 @@ impl Common {
         let mut client = ClusterServiceClient::new(self.nodes.connect().await?);
         let stored = client.get_access_rules(GetAccessRulesRequest {}).await?.into_inner();
         match self.output.output {
-            Form::Json => output::print_json(&json!({
+            Format::Json => output::print_json(&json!({
                 "text": stored.text,
                 "etag": stored.etag,
                 "index": stored.index,
                 "cluster_id": stored.cluster_id,
             }))?,
-            Form::Text if stored.etag.is_empty() => {
+            Format::Text if stored.etag.is_empty() => {
                 output::print("# no access rules are stored: each node uses its local file")?;
             }
-            Form::Text => {
+            Format::Text => {
                 let text = stored.text.replace("\r\n", "\n");
                 output::print(&format!("# version {}\n{}", stored.etag, escape_json(text.trim_end())))?;
             }
@@ -105,11 +105,11 @@ impl Common {
         let done = client.set_access_rules(SetAccessRulesRequest { text, etag }).await?.into_inner();
         let SetAccessRulesResponse { etag, index, cluster_id } = done;
         match self.output.output {
-            Form::Json => {
+            Format::Json => {
                 output::print_json(&json!({ "etag": etag, "index": index, "cluster_id": cluster_id }))?
             }
-            Form::Text if etag.is_empty() => output::print("removed the stored access rules")?,
-            Form::Text => output::print(&format!("stored as version {etag}"))?,
+            Format::Text if etag.is_empty() => output::print("removed the stored access rules")?,
+            Format::Text => output::print(&format!("stored as version {etag}"))?,
         }
         Ok(())
     }

@@ -9,7 +9,7 @@ use serde_json::{Value, json};
 
 use super::{
     CliError, client,
-    output::{self, Form, Output},
+    output::{self, Format, Output},
 };
 
 /// The period that the table summarises.
@@ -20,8 +20,8 @@ pub(super) async fn show(nodes: &client::Nodes, output: Output) -> Result<(), Cl
     let mut client = ClusterServiceClient::new(nodes.connect().await?);
     let activity = client.get_activity(GetActivityRequest { intervals: 0 }).await?.into_inner();
     match output.output {
-        Form::Json => output::print_json(&as_json(&activity))?,
-        Form::Text => {
+        Format::Json => output::print_json(&as_json(&activity))?,
+        Format::Text => {
             let header = ["node", "calls/s", "failures/s", "p99 ms", "devices", ""];
             let interval = seconds(&activity);
             output::print(&output::table(header, activity.nodes.iter().map(|node| row(node, interval))))?;

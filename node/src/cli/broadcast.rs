@@ -14,7 +14,7 @@ use serde_json::{Value, json};
 use super::{
     CliError, client, format,
     invoke::milliseconds,
-    output::{self, Form, Output},
+    output::{self, Format, Output},
     payload_args::PayloadArgs,
 };
 
@@ -66,23 +66,23 @@ impl Broadcast {
             Err(error) => return Err(nodes.explain(error).await),
         };
         let progress = progress(answers.start().targets);
-        if form == Form::Text {
+        if form == Format::Text {
             progress.suspend(|| output::say(&row("DEVICE", "OUTCOME", "NODE", "TIME", "ANSWER")))?;
         }
         while let Some(item) = answers.next().await? {
             match item {
                 BroadcastItem::Result { device_id, result } => {
                     progress.suspend(|| match form {
-                        Form::Text => output::say(&result_row(&device_id, &result)),
-                        Form::Json => output::print_json_line(&result_json(&device_id, &result)),
+                        Format::Text => output::say(&result_row(&device_id, &result)),
+                        Format::Json => output::print_json_line(&result_json(&device_id, &result)),
                     })?;
                     progress.inc(1);
                 }
                 BroadcastItem::Summary(summary) => {
                     progress.finish_and_clear();
                     match form {
-                        Form::Text => output::tell(&in_words(&summary)),
-                        Form::Json => output::print_json_line(&summary_json(&summary))?,
+                        Format::Text => output::tell(&in_words(&summary)),
+                        Format::Json => output::print_json_line(&summary_json(&summary))?,
                     }
                     let all = summary.answered == summary.targets;
                     return Ok(if all { ExitCode::SUCCESS } else { super::Exit::Refused.into() });

@@ -9,7 +9,7 @@ use serde_json::json;
 
 use super::{
     CliError, client,
-    output::{self, Form, Output, Watch},
+    output::{self, Format, Output, Watch},
     recover,
     shrink::Shrink,
 };
@@ -72,8 +72,8 @@ async fn status(nodes: &client::Nodes, output: Output) -> Result<(), CliError> {
     let mut client = ClusterServiceClient::new(nodes.connect().await?);
     let status = client.get_cluster(GetClusterRequest {}).await?.into_inner();
     match output.output {
-        Form::Json => output::print_json(&as_json(&status))?,
-        Form::Text => output::print(&in_words(&status))?,
+        Format::Json => output::print_json(&as_json(&status))?,
+        Format::Text => output::print(&in_words(&status))?,
     }
     Ok(())
 }
@@ -82,11 +82,11 @@ async fn transfer_leadership(to: String, nodes: client::Nodes, output: Output) -
     let mut client = ClusterServiceClient::new(nodes.connect().await?);
     let answer = client.transfer_leadership(TransferLeadershipRequest { to }).await?.into_inner();
     match output.output {
-        Form::Json => {
+        Format::Json => {
             let answer = json!({ "from": answer.from, "to": answer.to, "term": answer.term });
             output::print_json(&answer)?;
         }
-        Form::Text => output::say(&format!("{} is the leader (term {})", answer.to, answer.term))?,
+        Format::Text => output::say(&format!("{} is the leader (term {})", answer.to, answer.term))?,
     }
     Ok(())
 }

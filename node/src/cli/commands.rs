@@ -22,7 +22,7 @@ use super::{
     commands_waves::{MaxFailed, Rollout, Waves},
     exit::Exit,
     format,
-    output::{self, Form, Output},
+    output::{self, Format, Output},
     pages,
     payload_args::PayloadArgs,
 };
@@ -203,7 +203,7 @@ impl Common {
         Ok(CommandServiceClient::new(self.nodes.connect().await?))
     }
 
-    fn form(&self) -> Form {
+    fn form(&self) -> Format {
         self.output.output
     }
 }
@@ -252,7 +252,7 @@ impl SendArgs {
         let mut client = self.common.client().await?;
         let sent = client.send_command(request).await?.into_inner();
         match form {
-            Form::Json => output::print_json(&json!({
+            Format::Json => output::print_json(&json!({
                 "command": sent.command.as_ref().map(as_json),
                 "key": sent.key,
                 "commands": sent.commands,
@@ -260,7 +260,7 @@ impl SendArgs {
                 "index": sent.index,
                 "cluster_id": sent.cluster_id,
             }))?,
-            Form::Text => output::say(&match &sent.command {
+            Format::Text => output::say(&match &sent.command {
                 Some(command) => in_words(command),
                 None => count_in_words(&sent),
             })?,
@@ -288,7 +288,7 @@ impl Get {
         let found = client.get_command(request).await?.into_inner();
         let command = found.command.unwrap_or_default();
         match form {
-            Form::Json => {
+            Format::Json => {
                 let mut value = as_json(&command);
                 value["content_type"] = found.content_type.into();
                 value["metadata"] = json!(format::sorted(&found.metadata));
@@ -296,7 +296,7 @@ impl Get {
                 value[key] = payload;
                 output::print_json(&value)?;
             }
-            Form::Text => output::print(&output::facts([
+            Format::Text => output::print(&output::facts([
                 ("command", command.command_id.clone()),
                 ("state", state(&command).to_lowercase()),
                 ("device", command.device_id.clone()),
@@ -326,8 +326,8 @@ impl Cancel {
         let cancelled = client.cancel_command(request).await?.into_inner();
         let command = cancelled.command.unwrap_or_default();
         match form {
-            Form::Json => output::print_json(&as_json(&command))?,
-            Form::Text => output::say(&in_words(&command))?,
+            Format::Json => output::print_json(&as_json(&command))?,
+            Format::Text => output::say(&in_words(&command))?,
         }
         Ok(())
     }
@@ -350,14 +350,14 @@ impl Cancel {
             return Err(CliError::Local(Exit::Refused, text));
         }
         match form {
-            Form::Json => output::print_json(&json!({
+            Format::Json => output::print_json(&json!({
                 "key": key,
                 "cancelled": done.cancelled,
                 "commands": done.commands,
                 "index": done.index,
                 "cluster_id": done.cluster_id,
             }))?,
-            Form::Text => {
+            Format::Text => {
                 output::say(&format!(
                     "cancelled {} of {} commands with key {key}",
                     done.cancelled, done.commands
@@ -375,11 +375,11 @@ impl List {
         let form = self.common.form();
         let commands = self.all().await?;
         match form {
-            Form::Json => {
+            Format::Json => {
                 let commands: Vec<Value> = commands.iter().map(as_json).collect();
                 output::print_json(&json!({ "commands": commands }))?;
             }
-            Form::Text => {
+            Format::Text => {
                 let row = |command: &Command| {
                     [
                         command.command_id.clone(),
@@ -405,8 +405,8 @@ impl List {
         let request = CountCommandsRequest { namespace, group, device_id: device, key, min_index: 0 };
         let counts = client.count_commands(request).await?.into_inner();
         match form {
-            Form::Json => output::print_json(&counts_as_json(&counts))?,
-            Form::Text => {
+            Format::Json => output::print_json(&counts_as_json(&counts))?,
+            Format::Text => {
                 let lines = counts_by_state(&counts).map(|(state, count)| (state, count.to_string()));
                 output::print(&output::facts(lines))?;
             }

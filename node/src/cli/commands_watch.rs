@@ -13,10 +13,10 @@ use super::{
     client::Nodes,
     commands_connection::{Connection, RETRY_DELAY},
     commands_format::{as_json, in_words},
-    output::{self, Form},
+    output::{self, Format},
 };
 
-pub(super) async fn run(nodes: Nodes, request: WatchCommandsRequest, form: Form) -> Result<(), CliError> {
+pub(super) async fn run(nodes: Nodes, request: WatchCommandsRequest, form: Format) -> Result<(), CliError> {
     let mut connection = Connection::open(nodes, Duration::MAX).await?;
     // The last printed version of each command. Each listing drops those that the cluster has
     // deleted.
@@ -35,8 +35,8 @@ pub(super) async fn run(nodes: Nodes, request: WatchCommandsRequest, form: Form)
             let version = version_of(&command);
             if earlier.remove(&command.command_id).as_ref() != Some(&version) {
                 match form {
-                    Form::Json => output::print_json_line(&as_json(&command))?,
-                    Form::Text => output::say(&in_words(&command))?,
+                    Format::Json => output::print_json_line(&as_json(&command))?,
+                    Format::Text => output::say(&in_words(&command))?,
                 }
             }
             printed.insert(command.command_id, version);

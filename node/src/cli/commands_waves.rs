@@ -19,7 +19,7 @@ use super::{
     commands_connection::Connection,
     commands_format::counts_as_json,
     exit::Exit,
-    output::{self, Form},
+    output::{self, Format},
 };
 
 /// The shortest interval between two counts of a wave's commands.
@@ -124,7 +124,7 @@ pub(super) struct Rollout {
     pub(super) connection: Connection,
     pub(super) request: SendCommandRequest,
     pub(super) max_failed: MaxFailed,
-    pub(super) form: Form,
+    pub(super) form: Format,
 }
 
 impl Rollout {
@@ -246,14 +246,14 @@ impl Rollout {
     /// Prints progress. With JSON output it goes to stderr, so that stdout holds a single document.
     fn report(&self, line: &str) -> Result<(), CliError> {
         match self.form {
-            Form::Text => output::say(line)?,
-            Form::Json => output::tell(line),
+            Format::Text => output::say(line)?,
+            Format::Json => output::tell(line),
         }
         Ok(())
     }
 
     fn print_result(&self, result: &str, counts: &CountCommandsResponse) -> Result<(), CliError> {
-        if matches!(self.form, Form::Json) {
+        if matches!(self.form, Format::Json) {
             let counts = counts_as_json(counts);
             output::print_json(&json!({ "key": self.request.key, "result": result, "counts": counts }))?;
         }

@@ -13,7 +13,7 @@ use serde_json::{Value, json};
 
 use super::{
     CliError, Exit, client,
-    output::{self, Form, Output},
+    output::{self, Format, Output},
     policy_check,
 };
 
@@ -97,8 +97,8 @@ impl Check {
             }
         }
         match self.output.output {
-            Form::Json => output::print_json(&json!({ "findings": problems, "warnings": warnings }))?,
-            Form::Text => {
+            Format::Json => output::print_json(&json!({ "findings": problems, "warnings": warnings }))?,
+            Format::Text => {
                 problems.iter().try_for_each(|problem| output::say(problem))?;
                 warnings.iter().try_for_each(|warning| output::say(&format!("warning: {warning}")))?;
                 if problems.is_empty() && warnings.is_empty() {
@@ -146,9 +146,9 @@ impl Check {
 }
 
 /// Formats all settings with their values and sources.
-pub(super) fn printed(layers: &Layers, form: Form) -> String {
+pub(super) fn printed(layers: &Layers, form: Format) -> String {
     match form {
-        Form::Json => {
+        Format::Json => {
             let rows = table::ALL.iter().flat_map(|setting| {
                 let value = layers.get(setting);
                 // Repeat the setting under its previous names, which scripts may still look up.
@@ -157,7 +157,7 @@ pub(super) fn printed(layers: &Layers, form: Form) -> String {
             });
             format!("{:#}", Value::from(rows.collect::<Vec<_>>()))
         }
-        Form::Text => {
+        Format::Text => {
             let rows = table::ALL.iter().map(|setting| {
                 let value = layers.get(setting);
                 let origin = match &value.source {
@@ -196,7 +196,7 @@ mod tests {
 
     #[test]
     fn settings_print_as_a_table_with_their_sources() {
-        let printed = printed(&layers(), Form::Text);
+        let printed = printed(&layers(), Format::Text);
         let rows: Vec<String> =
             printed.lines().map(|row| row.split_whitespace().collect::<Vec<_>>().join(" ")).collect();
         assert_eq!(rows.len(), 1 + table::ALL.len());
@@ -214,7 +214,7 @@ mod tests {
 
     #[test]
     fn settings_print_as_json_with_their_sources_by_former_names_too() {
-        let printed: Vec<Value> = serde_json::from_str(&printed(&layers(), Form::Json)).expect("JSON");
+        let printed: Vec<Value> = serde_json::from_str(&printed(&layers(), Format::Json)).expect("JSON");
         let find = |name: &str| printed.iter().find(|row| row["setting"] == name).expect(name).clone();
         let row = |name, value, source, origin: Option<&str>| json!({"setting": name, "value": value, "source": source, "origin": origin});
         assert_eq!(find("drain_grace"), row("drain_grace", "10s", "env", Some("ROLLCALL_DRAIN_GRACE")));

@@ -14,7 +14,7 @@ use super::{
     CliError,
     devices::Common,
     format,
-    output::{self, Form},
+    output::{self, Format},
 };
 
 /// Arguments of `rollcall devices status`.
@@ -33,8 +33,8 @@ impl DeviceStatus {
         let request = GetDeviceStatusRequest { namespace: self.common.namespace, device_id: self.device };
         let status = client.get_device_status(request).await?.into_inner();
         match form {
-            Form::Json => output::print_json(&as_json(&status))?,
-            Form::Text => output::print(&in_words(&status))?,
+            Format::Json => output::print_json(&as_json(&status))?,
+            Format::Text => output::print(&in_words(&status))?,
         }
         Ok(())
     }

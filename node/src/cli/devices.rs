@@ -15,7 +15,7 @@ use super::{
     device_status::DeviceStatus,
     devices_edit::{Access, Create, Delete, Policy, Switch, Update},
     format,
-    output::{self, Form, Output},
+    output::{self, Format, Output},
     pages, reopen,
 };
 
@@ -136,7 +136,7 @@ impl Common {
         Ok(RegistryServiceClient::new(self.nodes.connect().await?))
     }
 
-    pub(super) fn form(&self) -> Form {
+    pub(super) fn form(&self) -> Format {
         self.output.output
     }
 }
@@ -164,11 +164,11 @@ impl List {
         let form = self.common.form();
         let devices = self.all().await?;
         match form {
-            Form::Json => {
+            Format::Json => {
                 let devices: Vec<Value> = devices.iter().map(format::device).collect();
                 output::print_json(&json!({ "devices": devices }))?;
             }
-            Form::Text => output::print(&output::table(HEADER, devices.iter().map(row)))?,
+            Format::Text => output::print(&output::table(HEADER, devices.iter().map(row)))?,
         }
         Ok(())
     }
@@ -227,8 +227,8 @@ impl Get {
         };
         let device = client.get_device(request).await?.into_inner().device.unwrap_or_default();
         match form {
-            Form::Json => output::print_json(&format::device(&device))?,
-            Form::Text => {
+            Format::Json => output::print_json(&format::device(&device))?,
+            Format::Text => {
                 let [id, node, epoch, capacity, groups, actions, labels, state] = row(&device);
                 output::print(&output::facts([
                     ("device", id),
@@ -265,8 +265,8 @@ impl Watch {
             cursor.clone_from(&change.cursor);
             match form {
                 _ if change.kind() == DeviceEventKind::Unspecified => {}
-                Form::Json => output::print_json_line(&as_json(&change))?,
-                Form::Text => output::say(&in_words(&change))?,
+                Format::Json => output::print_json_line(&as_json(&change))?,
+                Format::Text => output::say(&in_words(&change))?,
             }
         }
     }
@@ -323,13 +323,13 @@ impl Disconnect {
         };
         let ended = client.disconnect_device(request).await?.into_inner();
         match form {
-            Form::Json => output::print_json(&json!({
+            Format::Json => output::print_json(&json!({
                 "device_id": self.device,
                 "epoch": ended.epoch,
                 "index": ended.index,
                 "cluster_id": ended.cluster_id,
             }))?,
-            Form::Text => output::say(&format!("{}: disconnected (epoch {})", self.device, ended.epoch))?,
+            Format::Text => output::say(&format!("{}: disconnected (epoch {})", self.device, ended.epoch))?,
         }
         Ok(())
     }

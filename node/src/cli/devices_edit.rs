@@ -15,7 +15,7 @@ use super::{
     CliError,
     devices::Common,
     format,
-    output::{self, Form},
+    output::{self, Format},
 };
 
 /// Examples shown in `--help`.
@@ -176,18 +176,18 @@ impl Delete {
         };
         let deleted = self.common.client().await?.delete_device(request).await?.into_inner();
         match form {
-            Form::Json => output::print_json(&json!({
+            Format::Json => output::print_json(&json!({
                 "device_id": self.device,
                 "index": deleted.index,
                 "cluster_id": deleted.cluster_id,
                 "has_key": deleted.has_key,
             }))?,
-            Form::Text if deleted.has_key => output::say(&format!(
+            Format::Text if deleted.has_key => output::say(&format!(
                 "{}: deleted. The device is still enrolled and can reconnect: run `rollcall enrol revoke` \
                  to revoke its key",
                 self.device
             ))?,
-            Form::Text => output::say(&format!("{}: deleted", self.device))?,
+            Format::Text => output::say(&format!("{}: deleted", self.device))?,
         }
         Ok(())
     }
@@ -213,10 +213,10 @@ impl Switch {
     }
 }
 
-fn say(form: Form, device: &Device, done: &str) -> Result<(), CliError> {
+fn say(form: Format, device: &Device, done: &str) -> Result<(), CliError> {
     match form {
-        Form::Json => output::print_json(&format::device(device))?,
-        Form::Text => output::say(&format!("{}: {done}, etag {}", device.device_id, device.etag))?,
+        Format::Json => output::print_json(&format::device(device))?,
+        Format::Text => output::say(&format!("{}: {done}, etag {}", device.device_id, device.etag))?,
     }
     Ok(())
 }
@@ -232,8 +232,8 @@ impl Policy {
         };
         let policy = policy.unwrap_or_default();
         match self.common.form() {
-            Form::Json => output::print_json(&as_json(&policy))?,
-            Form::Text => output::print(&output::facts([
+            Format::Json => output::print_json(&as_json(&policy))?,
+            Format::Text => output::print(&output::facts([
                 ("registration", mode(&policy).to_owned()),
                 ("record ttl", humantime::format_duration(record_ttl(&policy)).to_string()),
             ]))?,

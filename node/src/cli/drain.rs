@@ -13,7 +13,7 @@ use tonic::Status;
 
 use super::{
     CliError, Exit, client, format, nodes,
-    output::{self, Form, Output},
+    output::{self, Format, Output},
 };
 
 /// Examples shown in `--help`.
@@ -100,12 +100,12 @@ const STATUS_HINT: &str = "`rollcall nodes list` shows when it has stopped";
 
 /// Shows progress as a spinner on a terminal, and as lines otherwise.
 struct ProgressPrinter {
-    form: Form,
+    form: Format,
     bar: ProgressBar,
 }
 
 impl ProgressPrinter {
-    fn new(form: Form) -> Self {
+    fn new(form: Format) -> Self {
         let style = ProgressStyle::with_template("{spinner} {msg} {elapsed}");
         let bar =
             ProgressBar::new_spinner().with_style(style.unwrap_or_else(|_| ProgressStyle::default_spinner()));
@@ -118,17 +118,17 @@ impl ProgressPrinter {
         self.bar.tick();
         let changed = to_text(name, last) != text;
         match self.form {
-            Form::Json if step != last => output::print_json_line(&as_json(name, step))?,
+            Format::Json if step != last => output::print_json_line(&as_json(name, step))?,
             // Without a terminal the spinner is hidden.
-            Form::Text if changed && self.bar.is_hidden() => output::say(&text)?,
-            Form::Json | Form::Text => {}
+            Format::Text if changed && self.bar.is_hidden() => output::say(&text)?,
+            Format::Json | Format::Text => {}
         }
         Ok(())
     }
 
     /// Prints the final message in text mode. In JSON mode the last step already reports the phase.
     fn drained(&self, name: &str, last: &DrainNodeResponse) -> Result<(), CliError> {
-        if self.form == Form::Text {
+        if self.form == Format::Text {
             let left = in_numbers(last);
             output::say(&format!("{name} has drained and is stopping ({left} left)"))?;
         }

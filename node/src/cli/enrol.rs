@@ -12,7 +12,7 @@ use super::{
     CliError,
     devices::Common,
     format,
-    output::{self, Form},
+    output::{self, Format},
     pages,
     token::write_secret,
 };
@@ -112,12 +112,12 @@ impl Token {
             },
         };
         match self.common.form() {
-            Form::Json => {
+            Format::Json => {
                 let mut document = as_json(&enrolment);
                 document["token"] = shown.into();
                 output::print_json(&document)?;
             }
-            Form::Text => output::print(&output::facts([
+            Format::Text => output::print(&output::facts([
                 ("device", enrolment.device_id.clone()),
                 ("groups", enrolment.groups.join(",")),
                 ("name", enrolment.token_id.clone()),
@@ -145,11 +145,11 @@ impl List {
         })
         .await?;
         match common.form() {
-            Form::Json => {
+            Format::Json => {
                 let enrolments: Vec<Value> = enrolments.iter().map(as_json).collect();
                 output::print_json(&json!({ "enrolments": enrolments }))?;
             }
-            Form::Text => {
+            Format::Text => {
                 let time =
                     |at: Option<prost_types::Timestamp>| at.map(|at| at.to_string()).unwrap_or_default();
                 let row = |it: &Enrolment| {
@@ -179,13 +179,13 @@ impl Revoke {
         };
         let done = self.common.client().await?.revoke_enrolment(request).await?.into_inner();
         match self.common.form() {
-            Form::Json => output::print_json(&json!({
+            Format::Json => output::print_json(&json!({
                 "device_id": self.device,
                 "token_id": self.token,
                 "index": done.index,
                 "cluster_id": done.cluster_id,
             }))?,
-            Form::Text => {
+            Format::Text => {
                 let what = self.device.or(self.token).unwrap_or_default();
                 output::say(&format!("{what}: revoked"))?;
             }

@@ -17,7 +17,7 @@ use super::{
     CliError,
     devices::Common,
     format,
-    output::{self, Form},
+    output::{self, Format},
     reopen,
 };
 
@@ -106,7 +106,7 @@ impl Events {
 /// Prints the rest of a stream whose end was announced, skipping the events in `previous` and
 /// recording all events in `printed`. Returns the stream's final status.
 async fn print_rest(
-    form: Form,
+    form: Format,
     events: &mut Streaming<SubscribeEventsResponse>,
     mut previous: Overlap,
     printed: &mut Overlap,
@@ -125,21 +125,21 @@ async fn print_rest(
 
 /// Prints the number of lost events, if any, and the message's event if `is_new` accepts it.
 fn show(
-    form: Form,
+    form: Format,
     message: SubscribeEventsResponse,
     is_new: impl FnOnce(&Event) -> bool,
 ) -> Result<(), CliError> {
     let SubscribeEventsResponse { event, lost, .. } = message;
     match form {
-        Form::Json if lost > 0 => output::print_json_line(&json!({ "lost": lost }))?,
-        Form::Text if lost > 0 => output::tell(&format!(
+        Format::Json if lost > 0 => output::print_json_line(&json!({ "lost": lost }))?,
+        Format::Text if lost > 0 => output::tell(&format!(
             "rollcall: {lost} events were lost: they were not read fast enough, or a device exceeded its rate"
         )),
-        Form::Json | Form::Text => {}
+        Format::Json | Format::Text => {}
     }
     match (form, event.filter(is_new)) {
-        (Form::Json, Some(event)) => output::print_json_line(&as_json(&event))?,
-        (Form::Text, Some(event)) => output::say(&in_words(&event))?,
+        (Format::Json, Some(event)) => output::print_json_line(&as_json(&event))?,
+        (Format::Text, Some(event)) => output::say(&in_words(&event))?,
         (_, None) => {}
     }
     Ok(())

@@ -20,7 +20,7 @@ use super::{
     CliError,
     devices::Common,
     format,
-    output::{self, Form},
+    output::{self, Format},
     pages,
 };
 
@@ -181,11 +181,11 @@ impl List {
         })
         .await?;
         match form {
-            Form::Json => {
+            Format::Json => {
                 let groups: Vec<Value> = groups.iter().map(group_as_json).collect();
                 output::print_json(&json!({ "groups": groups }))?;
             }
-            Form::Text => {
+            Format::Text => {
                 let row = |it: &Group| {
                     let [connected, capacity, devices] =
                         [it.connected, it.capacity, it.devices].map(|count| count.to_string());
@@ -218,11 +218,11 @@ impl Policies {
             return Ok(output::print(&policy_file::write(&policies).map_err(CliError::Usage)?)?);
         }
         match form {
-            Form::Json => {
+            Format::Json => {
                 let policies: Vec<Value> = policies.iter().map(as_json).collect();
                 output::print_json(&json!({ "policies": policies }))?;
             }
-            Form::Text => {
+            Format::Text => {
                 let row = |it: &GroupPolicy| {
                     iter::once(shown_group(it)).chain(fields(it).into_iter().map(|field| field.text))
                 };
@@ -278,8 +278,8 @@ impl Policy {
             );
         }
         match form {
-            Form::Json => output::print_json(&as_json(&policy))?,
-            Form::Text => {
+            Format::Json => output::print_json(&as_json(&policy))?,
+            Format::Text => {
                 let shown = fields(&policy).into_iter().map(|field| (field.name, field.text));
                 output::print(&output::facts(iter::once(("group", shown_group(&policy))).chain(shown)))?;
                 if !policy.rules.is_empty() || policy.webhook.is_some() {

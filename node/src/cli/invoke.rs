@@ -11,7 +11,7 @@ use serde_json::json;
 
 use super::{
     CliError, client, format,
-    output::{self, Form, Output},
+    output::{self, Format, Output},
     payload_args::PayloadArgs,
 };
 
@@ -63,7 +63,7 @@ impl Invoke {
         let response = match self.call().await {
             Ok(response) => response,
             Err(failed) => {
-                if form == Form::Json {
+                if form == Format::Json {
                     output::print_json(&failed.as_json())?;
                 }
                 return Err(match failed {
@@ -73,8 +73,8 @@ impl Invoke {
             }
         };
         match form {
-            Form::Json => output::print_json(&as_json(&response))?,
-            Form::Text => {
+            Format::Json => output::print_json(&as_json(&response))?,
+            Format::Text => {
                 output::until_read(write_payload(&response.payload))?;
                 output::tell(&summary(&response));
             }

@@ -6,7 +6,7 @@ use serde_json::json;
 
 use super::{
     CliError, client, nodes,
-    output::{self, Form, Output},
+    output::{self, Format, Output},
 };
 
 /// Examples shown in `--help`.
@@ -44,13 +44,13 @@ impl Log {
         let request = SetLogFilterRequest { name: node, filter };
         let answer = ClusterServiceClient::new(channel).set_log_filter(request).await?.into_inner();
         match output.output {
-            Form::Json => output::print_json(
+            Format::Json => output::print_json(
                 &json!({ "node": answer.node, "former": answer.former, "filter": answer.filter }),
             )?,
-            Form::Text if answer.former == answer.filter => {
+            Format::Text if answer.former == answer.filter => {
                 output::say(&format!("{}: log level is {}", answer.node, answer.filter))?;
             }
-            Form::Text => {
+            Format::Text => {
                 output::say(&format!(
                     "{}: log level is {} (was {})",
                     answer.node, answer.filter, answer.former

@@ -10,7 +10,7 @@ use serde_json::{Value, json};
 
 use super::{
     CliError, activity, client, format,
-    output::{self, Form, Output, Watch},
+    output::{self, Format, Output, Watch},
     pages,
 };
 
@@ -87,11 +87,11 @@ impl Nodes {
 async fn list(nodes: &client::Nodes, output: Output) -> Result<(), CliError> {
     let all = all(nodes.connect().await?).await?;
     match output.output {
-        Form::Json => {
+        Format::Json => {
             let nodes: Vec<Value> = all.iter().map(format::node).collect();
             output::print_json(&json!({ "nodes": nodes }))?;
         }
-        Form::Text => {
+        Format::Text => {
             // Most clusters have no zones.
             let zoned = all.iter().any(|node| !node.zone.is_empty());
             let row = |node: &Node| row(node).into_iter().chain(zoned.then(|| node.zone.clone()));
@@ -131,14 +131,14 @@ impl Named {
     fn print(&self, done: &str, changed: &Changed) -> Result<(), CliError> {
         let Changed { node_id, index, cluster_id } = changed;
         match self.output.output {
-            Form::Json => output::print_json(&json!({
+            Format::Json => output::print_json(&json!({
                 "node": self.name,
                 "change": done,
                 "node_id": node_id,
                 "index": index,
                 "cluster_id": cluster_id,
             }))?,
-            Form::Text => output::say(&format!("{} (node {node_id}) {done}", self.name))?,
+            Format::Text => output::say(&format!("{} (node {node_id}) {done}", self.name))?,
         }
         Ok(())
     }

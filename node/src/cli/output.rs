@@ -20,7 +20,7 @@ use super::{CliError, format};
 
 /// The output format.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, ValueEnum)]
-pub enum Form {
+pub enum Format {
     /// Human-readable text
     Text,
     /// Machine-readable JSON
@@ -31,8 +31,8 @@ pub enum Form {
 #[derive(Debug, Clone, Copy, Args)]
 pub struct Output {
     /// Output format
-    #[arg(short, long, value_name = "FORM", value_enum, default_value_t = Form::Text)]
-    pub output: Form,
+    #[arg(short, long, value_name = "FORM", value_enum, default_value_t = Format::Text)]
+    pub output: Format,
 }
 
 /// The `--watch` flag.

@@ -16,7 +16,7 @@ use super::{
     CliError, Exit, client,
     limits::{REBALANCE_LOOK, REBALANCE_ROUNDS, REBALANCE_SETTLE},
     nodes,
-    output::{self, Form, Output},
+    output::{self, Format, Output},
 };
 
 /// Examples shown in `--help`.
@@ -46,14 +46,14 @@ struct Target {
 impl Rebalance {
     pub(super) async fn run(self) -> Result<(), CliError> {
         let mut targets = self.targets().await?;
-        let before = self.ask(&mut targets, What::Look).await?;
+        let before = self.ask(&mut targets, Mode::Look).await?;
         let mut after = before.clone();
         if !self.dry_run {
             for _ in 0..REBALANCE_ROUNDS {
                 if surplus(&after).is_empty() {
                     break;
                 }
-                let asked = self.ask(&mut targets, What::Move).await?;
+                let asked = self.ask(&mut targets, Mode::Move).await?;
                 if asked.iter().all(|node| node.asked == 0) {
                     break;
                 }
@@ -84,13 +84,13 @@ impl Rebalance {
         Ok(targets)
     }
 
-    async fn ask(&self, targets: &mut [Target], what: What) -> Result<Vec<RebalanceNodeResponse>, CliError> {
+    async fn ask(&self, targets: &mut [Target], what: Mode) -> Result<Vec<RebalanceNodeResponse>, CliError> {
         let mut answers = Vec::new();
         for target in targets {
             let request = RebalanceNodeRequest {
                 name: target.name.clone(),
                 per_second: self.rate,
-                dry_run: what == What::Look,
+                dry_run: what == Mode::Look,
             };
             answers.push(target.client.rebalance_node(request).await?.into_inner());
         }
@@ -109,7 +109,7 @@ impl Rebalance {
         let (end, bar) =
             (Instant::now() + over + REBALANCE_SETTLE, bar(asked.iter().map(|node| node.asked).sum()));
         loop {
-            let now = self.ask(targets, What::Look).await?;
+            let now = self.ask(targets, Mode::Look).await?;
             let moved = asked
                 .iter()
                 .zip(&now)
@@ -131,7 +131,7 @@ impl Rebalance {
     ) -> Result<(), CliError> {
         let nodes = before.iter().zip(after);
         match self.output.output {
-            Form::Json => {
+            Format::Json => {
                 let nodes = nodes.map(|(before, after)| {
                     json!({
                         "node": before.node,
@@ -145,7 +145,7 @@ impl Rebalance {
                     &json!({ "dry_run": self.dry_run, "nodes": nodes.collect::<Vec<_>>() }),
                 )?)
             }
-            Form::Text => {
+            Format::Text => {
                 let rows = nodes.map(|(before, after)| {
                     let numbers = [before.sessions, before.share, before.surplus, after.sessions];
                     let [held, share, surplus, now] = numbers.map(|number| number.to_string());
@@ -159,7 +159,7 @@ impl Rebalance {
 
 /// Whether a request only reads a node's surplus or also moves it.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
-enum What {
+enum Mode {
     Look,
     Move,
 }

@@ -15,7 +15,7 @@ use serde_json::json;
 
 use super::{
     CliError,
-    output::{self, Form, Output},
+    output::{self, Format, Output},
     progress::{blocking, waiting},
     snapshot::print_new_cluster,
 };
@@ -67,8 +67,8 @@ impl Recover {
         }
         let order = blocking(move || schedule_recovery(&self.data_dir)).await??.display().to_string();
         match self.output.output {
-            Form::Json => output::print_json(&json!({ "order": order }))?,
-            Form::Text => {
+            Format::Json => output::print_json(&json!({ "order": order }))?,
+            Format::Text => {
                 output::say(&format!("Restart the node to recover. To cancel before then, remove {order}"))?;
             }
         }

@@ -12,7 +12,7 @@ use super::{
     CliError,
     devices::Common,
     format, nodes,
-    output::{self, Form},
+    output::{self, Format},
 };
 
 /// Examples shown in `--help`.
@@ -64,8 +64,8 @@ impl Route {
         };
         let route = RegistryServiceClient::new(channel).explain_route(request).await?.into_inner();
         match form {
-            Form::Json => output::print_json(&as_json(&route))?,
-            Form::Text => output::print(&in_words(&route))?,
+            Format::Json => output::print_json(&as_json(&route))?,
+            Format::Text => output::print(&in_words(&route))?,
         }
         Ok(())
     }

@@ -13,7 +13,7 @@ use super::{
     CliError, Exit, client,
     limits::{SHRINK_TIMEOUT, SHRINK_TRIES},
     nodes,
-    output::{self, Form, Output},
+    output::{self, Format, Output},
 };
 
 /// Examples shown in `--help`.
@@ -102,13 +102,13 @@ impl Shrink {
         }
         for name in &surplus {
             demote(channel.clone(), name).await?;
-            if self.output.output == Form::Text {
+            if self.output.output == Format::Text {
                 output::say(&format!("{name} demoted"))?;
             }
         }
         match self.output.output {
-            Form::Json => output::print_json(&json!({ "voters": to, "demoted": surplus }))?,
-            Form::Text => output::print(&format!("done: the cluster has at most {to} voters"))?,
+            Format::Json => output::print_json(&json!({ "voters": to, "demoted": surplus }))?,
+            Format::Text => output::print(&format!("done: the cluster has at most {to} voters"))?,
         }
         Ok(())
     }

@@ -9,7 +9,7 @@ use serde_json::json;
 
 use super::{
     CliError, client,
-    output::{self, Form, Output},
+    output::{self, Format, Output},
 };
 
 /// Examples shown in `--help`.
@@ -33,7 +33,7 @@ impl Usage {
         let request = GetNamespaceUsageRequest { namespace: self.namespace.clone() };
         let usage = client.get_namespace_usage(request).await?.into_inner();
         match self.output.output {
-            Form::Json => {
+            Format::Json => {
                 let resources = usage.resources.iter().map(|ResourceUsage { resource, used, limit, quota, per_node }| {
                     json!({ "resource": resource, "used": used, "limit": limit, "quota": quota, "per_node": per_node })
                 });
@@ -42,7 +42,7 @@ impl Usage {
                     &json!({ "namespace": self.namespace, "node": usage.node, "resources": resources }),
                 )?;
             }
-            Form::Text => {
+            Format::Text => {
                 let rows = usage.resources.iter().map(|resource| row(resource, &usage.node));
                 output::print(&output::table(["resource", "used", "limit", "set by", "counted"], rows))?;
             }

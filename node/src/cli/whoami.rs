@@ -8,7 +8,7 @@ use serde_json::{Value, json};
 
 use super::{
     CliError, client,
-    output::{self, Form, Output},
+    output::{self, Format, Output},
 };
 
 /// Examples shown in `--help`.
@@ -29,8 +29,8 @@ impl Whoami {
         let mut client = ClusterServiceClient::new(self.nodes.connect().await?);
         let caller = client.who_am_i(WhoAmIRequest {}).await?.into_inner();
         match self.output.output {
-            Form::Json => output::print_json(&as_json(&caller))?,
-            Form::Text => output::print(&in_words(&caller))?,
+            Format::Json => output::print_json(&as_json(&caller))?,
+            Format::Text => output::print(&in_words(&caller))?,
         }
         Ok(())
     }

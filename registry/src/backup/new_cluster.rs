@@ -43,7 +43,7 @@ pub struct NewCluster {
 
 /// The inputs for creating a new cluster, other than the records themselves.
 #[derive(Debug)]
-pub(super) struct Origin<'a> {
+pub(super) struct SourceCluster<'a> {
     pub(super) scan: &'a RecordScan,
     /// The last log entry reflected in the records.
     pub(super) last_log_id: StoredLogId,
@@ -53,7 +53,7 @@ pub(super) struct Origin<'a> {
     pub(super) addresses: Addresses,
 }
 
-impl Origin<'_> {
+impl SourceCluster<'_> {
     /// Writes the log, snapshot and identity of the new cluster into the empty directory `folder`.
     /// Performs blocking I/O.
     ///

@@ -9,7 +9,9 @@ use std::{
 use prost::Message;
 use rollcall_proto::storage::{self, NodeIdentity};
 
-use super::{BackupError, NewCluster, manifest::members, new_cluster::Origin, record_scan::RecordScan};
+use super::{
+    BackupError, NewCluster, manifest::members, new_cluster::SourceCluster, record_scan::RecordScan,
+};
 use crate::{
     codec::command_from_proto,
     limits::LOG_READ_BYTES,
@@ -99,7 +101,7 @@ impl Survivor {
         let scan = RecordScan::of(&mut open()?)
             .map_err(|error| StorageError::io("read", &spool)(io::Error::other(error)))?;
         let addresses = self.state.view().node(self.report.node).map(|node| node.addresses.clone());
-        let origin = Origin {
+        let origin = SourceCluster {
             scan: &scan,
             last_log_id: self.last,
             name: &self.report.name,

@@ -2,7 +2,7 @@
 
 use std::path::PathBuf;
 
-use super::{BackupError, BackupFile, NewCluster, new_cluster::Origin};
+use super::{BackupError, BackupFile, NewCluster, new_cluster::SourceCluster};
 use crate::{
     model::node::Addresses,
     storage::{DataDir, StoredLogId, incoming},
@@ -53,7 +53,7 @@ pub fn restore_at_next_start(backup: &BackupFile, target: &RestoreTarget) -> Res
 /// Builds the new cluster in a staging directory inside the target directory.
 fn build(backup: &BackupFile, target: &RestoreTarget) -> Result<(DataDir, NewCluster), BackupError> {
     let at = backup.manifest().to_proto().last_log_id.unwrap_or_default();
-    let origin = Origin {
+    let origin = SourceCluster {
         scan: backup.scan(),
         last_log_id: StoredLogId { term: at.term, leader: at.leader, index: at.index },
         name: &target.name,

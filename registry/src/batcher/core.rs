@@ -50,7 +50,7 @@ pub struct Batcher {
     last_number: BatchNumber,
     /// The wall-clock time recorded in new batches.
     at: UnixMillis,
-    queue: VecDeque<(SessionChange, Waiting)>,
+    queue: VecDeque<(SessionChange, Submitter)>,
     in_flight: Option<InFlight>,
     /// Set after a large batch. Its submitters are likely to send further changes soon, and a short
     /// delay keeps those in a single batch.
@@ -69,7 +69,7 @@ struct Regroup {
 
 /// The submitter of a change, if one is still waiting, and its deadline.
 #[derive(Debug, Clone, Copy)]
-struct Waiting {
+struct Submitter {
     ticket: Option<Ticket>,
     deadline: BootInstant,
 }
@@ -79,7 +79,7 @@ struct InFlight {
     number: BatchNumber,
     command: Arc<Command>,
     /// One element per change in the batch, in the same order.
-    waiting: Vec<Waiting>,
+    waiting: Vec<Submitter>,
     proposal: Proposal,
 }
 
@@ -132,7 +132,7 @@ impl Batcher {
         if ticket.is_some() && self.first_deadline.is_none_or(|first| deadline < first) {
             self.first_deadline = Some(deadline);
         }
-        self.queue.push_back((change, Waiting { ticket, deadline }));
+        self.queue.push_back((change, Submitter { ticket, deadline }));
     }
 
     /// Records that the node has registered as `incarnation`. Batch numbers restart at 1.
@@ -282,7 +282,7 @@ impl Batcher {
             ChangeError::Unknown { retry_after: BATCH_RETRY_AFTER },
         );
         let mut first = None;
-        let mut stays = |waiting: &Waiting, error: &ChangeError| match waiting.ticket {
+        let mut stays = |waiting: &Submitter, error: &ChangeError| match waiting.ticket {
             Some(ticket) if waiting.deadline <= now => {
                 effects.push(fail(ticket, error.clone()));
                 false

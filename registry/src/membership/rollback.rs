@@ -22,7 +22,7 @@ use crate::model::{
 
 /// The state that a restarted node found in its data directory.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
-pub struct Found {
+pub struct DiskClaim {
     pub storage: StorageId,
     /// The number of starts, this one included.
     pub boot: BootCounter,
@@ -75,7 +75,7 @@ pub enum Rollback {
 ///
 /// # Errors
 /// Returns the first sign that the directory has lost state.
-pub fn check(found: &Found, expected: &Expected) -> Result<(), Rollback> {
+pub fn check(found: &DiskClaim, expected: &Expected) -> Result<(), Rollback> {
     if found.storage != expected.storage {
         return Err(Rollback::OtherFolder);
     }
@@ -121,19 +121,19 @@ mod tests {
         boot: BootCounter(3),
         min_log_position: Some(LogFloor { term: 2, index: LogIndex(100) }),
     };
-    const SOUND: Found =
-        Found { storage: StorageId(7), boot: BootCounter(4), vote_term: 2, last_log: LogIndex(100) };
+    const SOUND: DiskClaim =
+        DiskClaim { storage: StorageId(7), boot: BootCounter(4), vote_term: 2, last_log: LogIndex(100) };
 
     #[test]
     fn a_folder_that_has_everything_is_sound() {
         assert_eq!(check(&SOUND, &EXPECTED), Ok(()));
-        let ahead = Found { vote_term: 9, last_log: LogIndex(900), boot: BootCounter(9), ..SOUND };
+        let ahead = DiskClaim { vote_term: 9, last_log: LogIndex(900), boot: BootCounter(9), ..SOUND };
         assert_eq!(check(&ahead, &EXPECTED), Ok(()));
     }
 
     #[test]
     fn a_copy_from_before_an_earlier_start_counts_too_few_starts() {
-        let found = Found { boot: BootCounter(3), ..SOUND };
+        let found = DiskClaim { boot: BootCounter(3), ..SOUND };
         assert_eq!(
             check(&found, &EXPECTED),
             Err(Rollback::Boot { seen: BootCounter(3), counted: BootCounter(3) })
@@ -142,20 +142,20 @@ mod tests {
 
     #[test]
     fn a_copy_from_within_the_last_start_lacks_acknowledged_entries() {
-        let found = Found { last_log: LogIndex(99), ..SOUND };
+        let found = DiskClaim { last_log: LogIndex(99), ..SOUND };
         let behind = Rollback::Log { acknowledged: LogIndex(100), last: LogIndex(99) };
         assert_eq!(check(&found, &EXPECTED), Err(behind));
     }
 
     #[test]
     fn a_copy_from_before_a_vote_lacks_it() {
-        let found = Found { vote_term: 1, ..SOUND };
+        let found = DiskClaim { vote_term: 1, ..SOUND };
         assert_eq!(check(&found, &EXPECTED), Err(Rollback::Vote { followed: 2, term: 1 }));
     }
 
     #[test]
     fn another_folder_is_refused() {
-        let found = Found { storage: StorageId(8), ..SOUND };
+        let found = DiskClaim { storage: StorageId(8), ..SOUND };
         assert_eq!(check(&found, &EXPECTED), Err(Rollback::OtherFolder));
     }
 }

@@ -67,7 +67,7 @@ impl RegistryView {
             return Vec::new();
         }
         let tables = self.tables.load();
-        let listed = Listed { tables: &tables, namespace: namespace_or_default(namespace), filter };
+        let listed = Listing { tables: &tables, namespace: namespace_or_default(namespace), filter };
         let after = after.unwrap_or_default();
         if let Some(page) = listed.of_small_group(after, limit) {
             return page;
@@ -90,13 +90,13 @@ impl RegistryView {
 }
 
 /// A device listing from which pages are read.
-struct Listed<'a> {
+struct Listing<'a> {
     tables: &'a Tables,
     namespace: &'a str,
     filter: &'a DeviceFilter<'a>,
 }
 
-impl Listed<'_> {
+impl Listing<'_> {
     /// Scans `chunks` for the first `limit` matching devices after `after`.
     fn first(&self, chunks: &[Arc<Chunk>], after: &str, limit: usize) -> Vec<DeviceView> {
         let mut page = BinaryHeap::new();

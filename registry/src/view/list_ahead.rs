@@ -21,7 +21,7 @@ use crate::{limits::LISTS_AHEAD, model::ids::DeviceKey};
 
 /// The cached id ranges.
 #[derive(Debug, Default)]
-pub(super) struct ListAhead {
+pub(super) struct ReadAhead {
     /// Whether any ranges exist. Lets the writer skip the lock when there are none.
     is_used: AtomicBool,
     ranges: Mutex<Ranges>,
@@ -79,7 +79,7 @@ impl Range {
     }
 }
 
-impl ListAhead {
+impl ReadAhead {
     /// Reserves a range that starts after `after`, and returns its number. Must be called before
     /// scanning the rows, so that the range captures ids created during the scan.
     ///
@@ -171,14 +171,14 @@ mod tests {
         ids.iter().map(|id| CompactString::new(id)).collect()
     }
 
-    fn next(ahead: &ListAhead, after: &str, limit: usize) -> Option<Vec<String>> {
+    fn next(ahead: &ReadAhead, after: &str, limit: usize) -> Option<Vec<String>> {
         let ids = ahead.next("default", after, limit)?;
         Some(ids.into_iter().map(|id| id.to_string()).collect())
     }
 
     #[test]
     fn a_range_has_the_ids_that_were_read_and_those_that_came_since() {
-        let ahead = ListAhead::default();
+        let ahead = ReadAhead::default();
         ahead.created(&DeviceKey::new("", "c0"));
         let number = ahead.begin("default", "b", 100).expect("a range");
         for id in ["b", "c1", "e1", "d5"] {
@@ -198,7 +198,7 @@ mod tests {
 
     #[test]
     fn the_last_range_says_that_nothing_follows() {
-        let ahead = ListAhead::default();
+        let ahead = ReadAhead::default();
         let number = ahead.begin("default", "b", 100).expect("a range");
         ahead.complete(number, ids(&["c", "d"]), None);
         assert_eq!(next(&ahead, "b", 1), Some(vec!["c".into()]));
@@ -208,7 +208,7 @@ mod tests {
 
     #[test]
     fn ranges_are_few_and_do_not_grow_for_ever() {
-        let ahead = ListAhead::default();
+        let ahead = ReadAhead::default();
         for number in 0..LISTS_AHEAD {
             let begun = ahead.begin(&format!("n{number}"), "", 3).expect("a range");
             ahead.complete(begun, ids(&["a", "b"]), None);

@@ -16,7 +16,7 @@ use super::{
     cluster_view::ClusterView,
     group_index::GroupIndex,
     holder::Holder,
-    list_ahead::ListAhead,
+    list_ahead::ReadAhead,
     row::Row,
     shard::{Chunk, RowNumber, Shard},
 };
@@ -58,7 +58,7 @@ pub(crate) struct Tables {
     /// milliseconds.
     pub(crate) device_commands: RwLock<DeviceCommandTable>,
     pub(super) devices: AtomicU64,
-    pub(super) ahead: ListAhead,
+    pub(super) ahead: ReadAhead,
     applied: AtomicU64,
     moves: AtomicU64,
     /// Held while an entry is applied, and while [`Self::consistent_rows`] clones the chunk
@@ -75,7 +75,7 @@ impl Tables {
             cluster: ArcSwap::default(),
             device_commands: RwLock::default(),
             devices: AtomicU64::new(0),
-            ahead: ListAhead::default(),
+            ahead: ReadAhead::default(),
             applied: AtomicU64::new(0),
             moves: AtomicU64::new(0),
             entry: Mutex::new(()),

@@ -1,6 +1,6 @@
 //! Broadcasts: one call to every connected device that matches a group and labels.
 //!
-//! [`Sender::prepare`] lists the matching devices at a single registry index. [`Sender::run`] then
+//! [`BroadcastDriver::prepare`] lists the matching devices at a single registry index. [`BroadcastDriver::run`] then
 //! calls them as the [`Schedule`] directs and streams each result to the reader, followed by a
 //! summary. Each device gets an ordinary call, with its own epoch check, deadline and accounting.
 //! All calls run in one task, which stops when the reader is dropped.
@@ -34,7 +34,7 @@ use tokio::{
 };
 
 use self::{
-    schedule::{Attempt, Bounds, CallEnd, Schedule, Step, Target, pacer::Pacer},
+    schedule::{Attempt, Bounds, FailureAction, Schedule, Step, Target, pacer::Pacer},
     targets::Targets,
 };
 use super::{choose::no_device, engine::Engine, pipeline::Pipeline};
@@ -52,7 +52,7 @@ use crate::{
 const GATE_INTERVAL: Duration = Duration::from_millis(500);
 
 /// Drives a broadcast whose target devices have been determined.
-pub(crate) struct Sender {
+pub(crate) struct BroadcastDriver {
     /// Template for the per-device calls, without a device ID.
     call: Call,
     device_timeout: Duration,
@@ -70,7 +70,7 @@ pub(crate) struct Sender {
     _permit: Permit,
 }
 
-impl Sender {
+impl BroadcastDriver {
     /// Validates `broadcast` and lists its target devices at a single registry index.
     ///
     /// # Errors
@@ -202,8 +202,8 @@ impl Sender {
                 bytes
             }
             Err(failure) => match self.schedule.failed(attempt, failure, Instant::now()) {
-                CallEnd::Again => return,
-                CallEnd::Result => 0,
+                FailureAction::Again => return,
+                FailureAction::Result => 0,
             },
         };
         self.result(attempt.target, result, bytes);

@@ -22,10 +22,10 @@ use crate::{
     model::{
         call::{Call, Reply, Timings},
         call_token::CallToken,
-        delivery::{CallName, Delivery, DeliveryResult, OnLoss, ReplyTo},
+        delivery::{Delivery, DeliveryResult, IdempotencyKey, OnLoss, ReplyTo},
         outcome::{Failure, Outcome, Reason, Stage},
     },
-    sessions::{connection::slot::Terms, failures::CancelReason, ticket::Ticket},
+    sessions::{connection::slot::DeliveryOptions, failures::CancelReason, ticket::Ticket},
 };
 
 /// An attempt that a local device or a link has accepted. Dropping it before the result arrives
@@ -125,8 +125,8 @@ impl<R: Registrar> Engine<R> {
         let call = &active.call;
         let name = call
             .idempotent
-            .then(|| CallName::new(&call.request_id, &call.action, std::iter::once(&call.payload[..])));
-        let terms = Terms {
+            .then(|| IdempotencyKey::new(&call.request_id, &call.action, std::iter::once(&call.payload[..])));
+        let terms = DeliveryOptions {
             token: self.token(),
             on_loss: if call.idempotent && target.session.is_none() { OnLoss::End } else { OnLoss::Wait },
             deadline: call.deadline,

@@ -46,13 +46,13 @@ use crate::{
 pub struct FinishedCall {
     /// The tag passed to [`Pipeline::start`].
     pub tag: u64,
-    pub call: CallFacts,
+    pub call: CallMetadata,
     pub result: Result<Reply, Failure>,
 }
 
 /// The metadata of a call that is still needed after it ends, for logging, tracing and accounting.
 #[derive(Debug, Clone)]
-pub struct CallFacts {
+pub struct CallMetadata {
     pub request_id: CompactString,
     pub namespace: CompactString,
     /// May be empty if the call names a device.
@@ -62,14 +62,14 @@ pub struct CallFacts {
     pub arrived: Instant,
 }
 
-impl From<Call> for CallFacts {
+impl From<Call> for CallMetadata {
     fn from(call: Call) -> Self {
         let Call { request_id, namespace, group, action, arrived, .. } = call;
         Self { request_id, namespace, group, action, arrived }
     }
 }
 
-impl CallFacts {
+impl CallMetadata {
     /// Copies the metadata of `call`.
     pub fn of(call: &Call) -> Self {
         let Call { request_id, namespace, group, action, arrived, .. } = call;
@@ -112,7 +112,7 @@ struct Entry {
 /// A call on the slow path, driven by a dedicated future.
 struct WaitingCall {
     future: AbortHandle,
-    call: CallFacts,
+    call: CallMetadata,
 }
 
 /// Resolves to a call's tag and result.
@@ -176,7 +176,7 @@ impl<R: Registrar> Pipeline<R> {
             (entry.tag, [namespace.as_str(), group, action])
         });
         let waiting = self.waiting.iter().map(|(tag, waiting)| {
-            let CallFacts { namespace, group, action, .. } = &waiting.call;
+            let CallMetadata { namespace, group, action, .. } = &waiting.call;
             (*tag, [namespace.as_str(), group, action])
         });
         sent.chain(waiting)
@@ -193,7 +193,7 @@ impl<R: Registrar> Pipeline<R> {
     pub fn start_at(&mut self, now: Instant, tag: u64, call: Call) {
         let mut active = ActiveCall::new(call);
         if let Err(failure) = self.engine.enter(&mut active) {
-            let call = CallFacts::from(active.call);
+            let call = CallMetadata::from(active.call);
             return self.finished.push_back(FinishedCall { tag, call, result: Err(failure) });
         }
         let id = self.next_id();
@@ -281,7 +281,7 @@ impl<R: Registrar> Pipeline<R> {
             let result = self.engine.end(&active, Err(*failure), now);
             return Some(FinishedCall { tag, call: active.call.into(), result });
         }
-        let call = CallFacts::of(&active.call);
+        let call = CallMetadata::of(&active.call);
         let (future, registration) = AbortHandle::new_pair();
         let running = Engine::run(Arc::clone(&self.engine), Box::new(active), next);
         let running = running.map(move |result| (tag, result)).boxed();

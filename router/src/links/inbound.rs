@@ -1,6 +1,6 @@
 //! The holder's end of a link.
 //!
-//! [`Inbound`] tracks each forwarded call from its first frame until its result is queued for the
+//! [`InboundLink`] tracks each forwarded call from its first frame until its result is queued for the
 //! origin. It is shared by the link's reader, the device sessions that produce results, and the
 //! transport that polls for packets. A call normally goes from `Starting` to `Running`. Before
 //! that, it may be `Assembling` while its chunks arrive, or `CatchingUp` while the local registry
@@ -64,7 +64,7 @@ pub(crate) struct AcceptedCall {
 }
 
 /// The holder's end of one link.
-pub(crate) struct Inbound {
+pub(crate) struct InboundLink {
     node_name: String,
     max_payload_bytes: u64,
     /// Routes the results that are produced after the link has closed.
@@ -84,7 +84,7 @@ pub(crate) enum ReceivedMessage {
     Doubt(DeviceKey, Epoch),
 }
 
-impl Inbound {
+impl InboundLink {
     pub(crate) fn new(node_name: String, max_payload_bytes: usize, late: Arc<dyn OtherNodes>) -> Self {
         Self {
             node_name,

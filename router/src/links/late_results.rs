@@ -33,7 +33,7 @@ use crate::{
         call_token::CallToken,
         delivery::{DeliveryResult, DeviceReply, LateResult},
     },
-    sessions::{failures, live_device::LiveDevice, other_nodes::OtherNodes, table::SessionTable},
+    sessions::{failures, live_device::LiveSession, other_nodes::OtherNodes, table::SessionTable},
 };
 
 /// Asks a device's new holder which calls of a previous session the device never started.
@@ -112,7 +112,7 @@ impl<R: Registrar> OtherNodes for LateResults<R> {
     /// An attach can commit long after the device abandoned it and resumed `live`, and such a
     /// session has no record of the calls made since. In that case the calls fail at the end of the
     /// resume window, unless the device resumes `live` again.
-    fn ask(&self, live: &LiveDevice, calls: Vec<CallToken>) {
+    fn ask(&self, live: &LiveSession, calls: Vec<CallToken>) {
         let newest = self.table.registry.view().device(&live.key).and_then(|device| device.session);
         let knows_them = |session: &SessionView| {
             session.instance == live.instance && session.attach_number > live.attach_number
@@ -294,7 +294,7 @@ impl<R: Registrar> LateResults<R> {
     }
 
     /// Returns the local session with `epoch` if its device responds to a liveness check.
-    async fn present(&self, device: &DeviceKey, epoch: Epoch) -> Option<Arc<LiveDevice>> {
+    async fn present(&self, device: &DeviceKey, epoch: Epoch) -> Option<Arc<LiveSession>> {
         self.table.live.get(epoch)?;
         if self.table.answers(device, epoch).await { self.table.live.get(epoch) } else { None }
     }

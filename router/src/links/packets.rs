@@ -21,7 +21,7 @@ use tonic::{
     codegen::http::{HeaderMap, HeaderValue},
 };
 
-use super::{inbound::Inbound, outbound::OutboundLink};
+use super::{inbound::InboundLink, outbound::OutboundLink};
 use crate::{limits, metrics::Traffic};
 
 type NextPart = Poll<Option<Result<Frame<Bytes>, Infallible>>>;
@@ -61,14 +61,14 @@ impl HttpBody for CallPackets {
 /// The response body, sent from holder to origin: packets followed by the gRPC status. Dropping it
 /// closes the link.
 pub(crate) struct ReplyPackets {
-    link: Arc<Inbound>,
+    link: Arc<InboundLink>,
     /// The part of the current packet that the transport has not taken yet.
     rest: Payload,
     has_ended: bool,
 }
 
 impl ReplyPackets {
-    pub(crate) fn new(link: Arc<Inbound>) -> Self {
+    pub(crate) fn new(link: Arc<InboundLink>) -> Self {
         Self { link, rest: Payload::default(), has_ended: false }
     }
 }

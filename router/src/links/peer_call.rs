@@ -14,18 +14,20 @@ use tokio::time::Instant;
 
 use super::{
     frames::call::ForwardedCall,
-    inbound::{AcceptedCall, Inbound},
+    inbound::{AcceptedCall, InboundLink},
     wire,
 };
 use crate::{
     config::Isolation,
     model::{
-        delivery::{CallName, Delivery, OnLoss, Queueing, ReplyTo},
+        delivery::{Delivery, IdempotencyKey, OnLoss, Queueing, ReplyTo},
         group_query::GroupQuery,
         outcome::{Failure, Reason},
     },
     placement::group_load::GroupLoad,
-    sessions::{connection::slot::Terms, device_sessions::DeviceSessions, failures, ticket::Ticket},
+    sessions::{
+        connection::slot::DeliveryOptions, device_sessions::DeviceSessions, failures, ticket::Ticket,
+    },
 };
 
 /// A call's encoded frame, borrowed from the packet that it arrived in.
@@ -62,7 +64,7 @@ impl PeerCall<'_> {
     pub(super) fn start<R: Registrar>(
         mut self,
         sessions: &Arc<DeviceSessions<R>>,
-        link: &Arc<Inbound>,
+        link: &Arc<InboundLink>,
         now: Instant,
     ) {
         match self.deliver(sessions, link, now) {
@@ -80,7 +82,7 @@ impl PeerCall<'_> {
     }
 
     /// Reports to the link whether the call was accepted.
-    fn settle(self, link: &Inbound, delivered: Result<Ticket, (ReplyTo, Failure)>, now: Instant) {
+    fn settle(self, link: &InboundLink, delivered: Result<Ticket, (ReplyTo, Failure)>, now: Instant) {
         let Self { call_id, call, load, .. } = self;
         match delivered {
             Ok(ticket) => {
@@ -97,7 +99,7 @@ impl PeerCall<'_> {
     fn deliver<R: Registrar>(
         &mut self,
         sessions: &DeviceSessions<R>,
-        link: &Arc<Inbound>,
+        link: &Arc<InboundLink>,
         now: Instant,
     ) -> Result<Ticket, (ReplyTo, Failure)> {
         let (call, payload) = (self.call, &mut self.payload);
@@ -106,9 +108,10 @@ impl PeerCall<'_> {
         if !serves && !sessions.table.registry.lease_held() {
             return Err((reply, failures::fenced()));
         }
-        let name = call.idempotent.then(|| CallName::new(call.request_id, call.action, payload.parts()));
+        let name =
+            call.idempotent.then(|| IdempotencyKey::new(call.request_id, call.action, payload.parts()));
         let elsewhere = call.idempotent && call.epoch == 0;
-        let terms = Terms {
+        let terms = DeliveryOptions {
             token: wire::token_of(Some(call.token)),
             on_loss: if elsewhere { OnLoss::End } else { OnLoss::Wait },
             deadline: self.frame.since + wire::from_proto(Some(call.remaining)),
@@ -147,7 +150,7 @@ impl PeerCall<'_> {
 /// more delivery attempt.
 async fn start_later<R: Registrar>(
     sessions: Arc<DeviceSessions<R>>,
-    link: Arc<Inbound>,
+    link: Arc<InboundLink>,
     call_id: u64,
     contents: Bytes,
     payload: Payload,

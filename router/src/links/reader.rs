@@ -16,7 +16,7 @@ use tokio::time::Instant;
 use super::{
     dialer::CUT_OFF,
     frames::{self, RawFrame, call::ForwardedCall, field},
-    inbound::{Inbound, PartialCall, ReceivedMessage},
+    inbound::{InboundLink, PartialCall, ReceivedMessage},
     link_delay::LinkDelay,
     packets::IncomingPackets,
     peer_call::{ArrivedFrame, PeerCall},
@@ -27,7 +27,7 @@ use crate::limits;
 
 pub(super) struct LinkReader<R> {
     pub(super) server: LinkServer<R>,
-    pub(super) link: Arc<Inbound>,
+    pub(super) link: Arc<InboundLink>,
     /// The node that opened the link.
     pub(super) source: NodeId,
 }

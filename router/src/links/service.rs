@@ -28,7 +28,7 @@ use tonic::{
 
 use super::{
     dialer::CUT_OFF,
-    inbound::Inbound,
+    inbound::InboundLink,
     late_results::LateResults,
     packets::{IncomingPackets, ReplyPackets},
     peers::Peers,
@@ -83,7 +83,7 @@ impl<R: Registrar> LinkServer<R> {
         self.check(request.headers())?;
         let config = &self.sessions.table.context.config;
         let late = Arc::clone(&self.late_answers) as Arc<dyn OtherNodes>;
-        let link = Arc::new(Inbound::new(config.node_name.clone(), config.max_payload_bytes, late));
+        let link = Arc::new(InboundLink::new(config.node_name.clone(), config.max_payload_bytes, late));
         let source = source(request.headers());
         let reader = LinkReader { server: self.clone(), link: Arc::clone(&link), source };
         tokio::spawn(reader.run(IncomingPackets::new(request.into_body())));

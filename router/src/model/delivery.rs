@@ -166,14 +166,14 @@ impl ReplyTo {
 
 /// The deduplication key of an idempotent call.
 #[derive(Debug, Clone, PartialEq, Eq)]
-pub(crate) struct CallName {
+pub(crate) struct IdempotencyKey {
     pub(crate) request_id: CompactString,
     /// Digest of the action and payload, used to detect a request ID that is reused for a different
     /// call.
     pub(crate) digest: Digest,
 }
 
-impl CallName {
+impl IdempotencyKey {
     /// Creates the key for a call whose payload consists of `parts`.
     pub(crate) fn new<'a>(request_id: &str, action: &str, parts: impl Iterator<Item = &'a [u8]>) -> Self {
         Self { request_id: request_id.into(), digest: call_digest(action, parts) }

@@ -34,11 +34,11 @@ use self::{
     host::Host,
     incoming::IncomingFrame,
     outgoing_frame::OutgoingFrame,
-    slot::Terms,
+    slot::DeliveryOptions,
     state::{Location, State, Supersession, Sweep, WriteStep},
 };
 use super::{
-    device::calls::Tag, failures::CancelReason, live_device::LiveDevice, report::SessionReport,
+    device::calls::Tag, failures::CancelReason, live_device::LiveSession, report::SessionReport,
     resume_report::ResumeReport, ticket::SessionCall,
 };
 use crate::{
@@ -128,7 +128,7 @@ impl Connection {
     pub(crate) fn opened(
         self: &Arc<Self>,
         opening: u64,
-        live: Arc<LiveDevice>,
+        live: Arc<LiveSession>,
         attached: device::Attached,
     ) -> bool {
         self.step(|state, now, _| state.opened(opening, live, attached, now))
@@ -140,12 +140,12 @@ impl Connection {
     }
 
     /// See [`State::updated`].
-    pub(crate) fn updated(self: &Arc<Self>, live: Arc<LiveDevice>, number: u64) -> bool {
+    pub(crate) fn updated(self: &Arc<Self>, live: Arc<LiveSession>, number: u64) -> bool {
         self.step(|state, now, effects| state.updated(live, number, now, effects))
     }
 
     /// See [`State::reassigned`].
-    pub(crate) fn reassigned(self: &Arc<Self>, live: Arc<LiveDevice>) -> bool {
+    pub(crate) fn reassigned(self: &Arc<Self>, live: Arc<LiveSession>) -> bool {
         self.step(|state, now, effects| state.reassigned(live, now, effects))
     }
 
@@ -153,7 +153,7 @@ impl Connection {
     pub(crate) fn renewed(
         self: &Arc<Self>,
         former: Epoch,
-        live: Arc<LiveDevice>,
+        live: Arc<LiveSession>,
         attached: device::Attached,
     ) -> bool {
         self.step(|state, now, effects| state.renewed(former, live, attached, now, effects))
@@ -167,9 +167,9 @@ impl Connection {
     /// Hands a call to the session `live` without waiting. On refusal, returns `reply` with the
     /// failure.
     pub(crate) fn deliver(
-        live: Arc<LiveDevice>,
+        live: Arc<LiveSession>,
         delivery: impl FnOnce() -> Box<Delivery>,
-        terms: Terms<'_>,
+        terms: DeliveryOptions<'_>,
         reply: ReplyTo,
     ) -> Result<SessionCall, (ReplyTo, Failure)> {
         let deliver = |state: &mut State, _: &mut Effects| state.deliver(&live, delivery, terms, reply);
@@ -179,7 +179,7 @@ impl Connection {
 
     /// Cancels a call. The caller gets a failure immediately, and the device gets a `Cancel` frame
     /// if the call was already sent.
-    pub(crate) fn cancel(self: &Arc<Self>, live: &LiveDevice, tag: Tag, why: CancelReason) {
+    pub(crate) fn cancel(self: &Arc<Self>, live: &LiveSession, tag: Tag, why: CancelReason) {
         let (mut connection, mut slot) = (Arc::clone(self), live.slot);
         let step = |connection: &Arc<Self>, slot| {
             connection.step(|state, now, effects| state.cancel((slot, live), tag, why, now, effects))
@@ -194,7 +194,7 @@ impl Connection {
     /// See [`State::answered_elsewhere`].
     pub(crate) fn answered_elsewhere(
         self: &Arc<Self>,
-        live: &LiveDevice,
+        live: &LiveSession,
         token: CallToken,
         answer: DeliveryResult,
     ) -> Option<DeliveryResult> {
@@ -206,8 +206,8 @@ impl Connection {
     pub(crate) fn adopt(
         self: &Arc<Self>,
         opening: u64,
-        former: &LiveDevice,
-        live: &Arc<LiveDevice>,
+        former: &LiveSession,
+        live: &Arc<LiveSession>,
         attached: device::Attached,
         resume_report: &ResumeReport,
     ) -> bool {
@@ -239,12 +239,12 @@ impl Connection {
     }
 
     /// See [`State::location`].
-    pub(crate) fn location(&self, live: &LiveDevice) -> Location {
+    pub(crate) fn location(&self, live: &LiveSession) -> Location {
         self.state.lock().location(live)
     }
 
     /// See [`State::report`].
-    pub(crate) fn report(&self, live: &LiveDevice) -> Option<SessionReport> {
+    pub(crate) fn report(&self, live: &LiveSession) -> Option<SessionReport> {
         self.state.lock().report(live, Instant::now())
     }
 
@@ -254,12 +254,12 @@ impl Connection {
     }
 
     /// See [`State::superseded`].
-    pub(crate) fn superseded(self: &Arc<Self>, live: &LiveDevice, by: Supersession) {
+    pub(crate) fn superseded(self: &Arc<Self>, live: &LiveSession, by: Supersession) {
         self.step(|state, now, effects| state.superseded(live, by, now, effects));
     }
 
     /// See [`State::close`].
-    pub(crate) fn close(self: &Arc<Self>, live: &LiveDevice, code: CloseCode, message: &str) {
+    pub(crate) fn close(self: &Arc<Self>, live: &LiveSession, code: CloseCode, message: &str) {
         self.step(|state, now, effects| state.close(live, code, message.to_owned(), now, effects));
     }
 

@@ -17,7 +17,7 @@ use crate::placement::{devices::Load, group_load::GroupCount};
 /// The value is immutable. When the session's epoch, connection or profile changes, a new *version*
 /// replaces it in the table, and all versions share one `status`.
 #[derive(Clone)]
-pub(crate) struct LiveDevice {
+pub(crate) struct LiveSession {
     pub(crate) key: DeviceKey,
     pub(crate) epoch: Epoch,
     /// The epoch at the time of the device's last attach. It is lower than `epoch` if the session
@@ -49,7 +49,7 @@ pub(crate) struct LiveDevice {
     pub(crate) counted: GroupCount,
 }
 
-impl LiveDevice {
+impl LiveSession {
     /// Returns a new version of the session with a different effective profile.
     pub(crate) fn with(&self, profile: Arc<Profile>) -> Self {
         Self { profile, ..self.clone() }

@@ -14,9 +14,9 @@ use tokio::time::Instant;
 
 use self::idempotent::{IdempotentCalls, IdempotentStart};
 use super::{
-    connection::{Connection, slot::Terms},
+    connection::{Connection, slot::DeliveryOptions},
     failures,
-    live_device::LiveDevice,
+    live_device::LiveSession,
     table::SessionTable,
     ticket::Ticket,
 };
@@ -24,7 +24,7 @@ use crate::{
     config::Isolation,
     limits,
     model::{
-        delivery::{CallName, Delivery, Queueing, ReplyTo},
+        delivery::{Delivery, IdempotencyKey, Queueing, ReplyTo},
         group_query::GroupQuery,
         outcome::{Failure, Reason},
     },
@@ -71,7 +71,7 @@ impl<R: Registrar> LocalCalls<R> {
         &self,
         epoch: Epoch,
         delivery: impl FnOnce() -> Box<Delivery>,
-        terms: Terms<'_>,
+        terms: DeliveryOptions<'_>,
         reply: ReplyTo,
     ) -> Result<Ticket, (ReplyTo, Failure)> {
         match self.table.live.get(epoch) {
@@ -93,7 +93,7 @@ impl<R: Registrar> LocalCalls<R> {
         &self,
         query: GroupQuery<'_>,
         mut delivery: impl FnMut() -> Box<Delivery>,
-        terms: Terms<'_>,
+        terms: DeliveryOptions<'_>,
         mut reply: ReplyTo,
     ) -> Result<Ticket, (ReplyTo, Failure)> {
         let mut refused = None;
@@ -136,9 +136,9 @@ impl<R: Registrar> LocalCalls<R> {
 
     fn hand_over(
         &self,
-        live: Arc<LiveDevice>,
+        live: Arc<LiveSession>,
         delivery: impl FnOnce() -> Box<Delivery>,
-        terms: Terms<'_>,
+        terms: DeliveryOptions<'_>,
         reply: ReplyTo,
     ) -> Result<Ticket, (ReplyTo, Failure)> {
         // Check the lease first, because reading the silence takes the connection's lock.
@@ -158,10 +158,10 @@ impl<R: Registrar> LocalCalls<R> {
     /// stored result.
     fn enter(
         &self,
-        live: Arc<LiveDevice>,
+        live: Arc<LiveSession>,
         delivery: impl FnOnce() -> Box<Delivery>,
-        terms: Terms<'_>,
-        name: &CallName,
+        terms: DeliveryOptions<'_>,
+        name: &IdempotencyKey,
         reply: ReplyTo,
     ) -> Result<Ticket, (ReplyTo, Failure)> {
         let (waiter, execution) = match self.idempotent.enter(&live.key, name, reply) {

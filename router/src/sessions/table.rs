@@ -32,7 +32,7 @@ use self::{
     opening::OpeningDevices,
     sites::SiteWatch,
 };
-use super::{connection::state::Supersession, live_device::LiveDevice};
+use super::{connection::state::Supersession, live_device::LiveSession};
 use crate::{context::RouterContext, limits};
 
 /// Close message for an agent that loses its session because it failed a liveness check.
@@ -75,7 +75,7 @@ impl<R: Registrar> SessionTable<R> {
     }
 
     /// Returns the live or detached session with `epoch`.
-    pub(crate) fn get(&self, epoch: Epoch) -> Option<Arc<LiveDevice>> {
+    pub(crate) fn get(&self, epoch: Epoch) -> Option<Arc<LiveSession>> {
         self.live.get(epoch).or_else(|| self.detached.get(epoch))
     }
 
@@ -95,14 +95,14 @@ impl<R: Registrar> SessionTable<R> {
 
     /// Marks a session as no longer registered. It receives no new calls, and nothing is committed
     /// when it ends.
-    fn unregistered(&self, epoch: Epoch, code: CloseCode) -> Option<Arc<LiveDevice>> {
+    fn unregistered(&self, epoch: Epoch, code: CloseCode) -> Option<Arc<LiveSession>> {
         let Some(live) = self.take(epoch, code) else { return self.detached.unregister(epoch) };
         self.detached.insert(Arc::clone(&live), DetachedState::Unregistered);
         Some(live)
     }
 
     /// Moves a session that has lost its connection from the live table to the detached one.
-    pub(crate) fn connection_lost(&self, live: Arc<LiveDevice>, code: CloseCode) {
+    pub(crate) fn connection_lost(&self, live: Arc<LiveSession>, code: CloseCode) {
         if self.is_carried(&live) {
             tracing::debug!(
                 device = %live.key, epoch = %live.epoch, code = code.as_str_name(),
@@ -118,7 +118,7 @@ impl<R: Registrar> SessionTable<R> {
 
     /// Removes a session that its connection has ended, and closes it in the registry if it is
     /// still registered.
-    pub(crate) fn closed(&self, live: &LiveDevice, code: CloseCode) {
+    pub(crate) fn closed(&self, live: &LiveSession, code: CloseCode) {
         // A session that is in neither table was already closed by the registry.
         let registered = match self.detached.remove(live.epoch) {
             Some((_, DetachedState::Resumable)) => {
@@ -134,12 +134,12 @@ impl<R: Registrar> SessionTable<R> {
     }
 
     /// Returns `true` if the session is live and has not moved to another connection.
-    fn is_carried(&self, live: &LiveDevice) -> bool {
+    fn is_carried(&self, live: &LiveSession) -> bool {
         self.live.get(live.epoch).is_some_and(|at| Arc::ptr_eq(&at.connection, &live.connection))
     }
 
     /// Removes a session from the live table and records its end.
-    pub(crate) fn take(&self, epoch: Epoch, code: CloseCode) -> Option<Arc<LiveDevice>> {
+    pub(crate) fn take(&self, epoch: Epoch, code: CloseCode) -> Option<Arc<LiveSession>> {
         let live = self.live.remove(epoch)?;
         self.site_loses(&live, code);
         self.has_ended(&live, code);

@@ -3,7 +3,7 @@
 use std::sync::Arc;
 
 use super::{
-    device::calls::Tag, failures::CancelReason, live_device::LiveDevice, local_calls::idempotent::Waiter,
+    device::calls::Tag, failures::CancelReason, live_device::LiveSession, local_calls::idempotent::Waiter,
 };
 
 /// A handle to an accepted call.
@@ -32,7 +32,7 @@ impl Ticket {
 #[derive(Clone)]
 pub(crate) struct SessionCall {
     /// The version of the session that accepted the call.
-    pub(crate) live: Arc<LiveDevice>,
+    pub(crate) live: Arc<LiveSession>,
     pub(crate) tag: Tag,
 }
 

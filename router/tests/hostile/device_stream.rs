@@ -13,7 +13,7 @@ use tokio::time::{sleep, timeout};
 
 use super::{
     script::Script,
-    stage::{BYSTANDER, STEPS, Stage, play},
+    stage::{BYSTANDER, FuzzEnvironment, STEPS, play},
 };
 use crate::testbed::{agent::incoming, registrar::FakeRegistrar};
 
@@ -25,7 +25,7 @@ const HEARD: usize = 256;
 /// Runs the fuzz input `bytes` as an agent against a complete router. Returns the number of calls
 /// that the agent received.
 pub(crate) fn device_stream(bytes: &[u8]) -> usize {
-    play(async |stage: &mut Stage| {
+    play(async |stage: &mut FuzzEnvironment| {
         let mut script = Script::new(bytes);
         let mut stranger = Stranger::new(stage.router(), &mut script).await;
         for _ in 0..STEPS {
@@ -80,7 +80,7 @@ impl Stranger {
     }
 
     /// Runs one step. The first bit of its input selects the connection.
-    async fn step(&mut self, script: &mut Script<'_>, stage: &mut Stage) {
+    async fn step(&mut self, script: &mut Script<'_>, stage: &mut FuzzEnvironment) {
         let byte = script.byte();
         let at = usize::from(byte % 2);
         match (byte / 2) % 64 {

@@ -23,7 +23,7 @@ use tonic::{Request, Streaming};
 
 use super::{
     script::Script,
-    stage::{BYSTANDER, STEPS, Stage, play},
+    stage::{BYSTANDER, FuzzEnvironment, STEPS, play},
 };
 use crate::testbed::agent::Agent;
 
@@ -37,7 +37,7 @@ const MUTE: &str = "b";
 /// Runs the fuzz input `bytes` as an origin against a complete router. Returns the number of calls
 /// that reached a device.
 pub(crate) fn inbound_link(bytes: &[u8]) -> usize {
-    play(async |stage: &mut Stage| {
+    play(async |stage: &mut FuzzEnvironment| {
         let mut script = Script::new(bytes);
         let tokens = Arc::new(Mutex::new(Vec::new()));
         let mute = tokio::spawn(listen(Agent::attached(stage.router(), MUTE, 3).await, Arc::clone(&tokens)));
@@ -93,7 +93,7 @@ struct Origin {
 }
 
 impl Origin {
-    async fn open(stage: &Stage) -> Self {
+    async fn open(stage: &FuzzEnvironment) -> Self {
         let cluster = stage.cluster.registrar(1).view().cluster_id().expect("a cluster").to_string();
         let (packets, sent) = mpsc::channel(64);
         let mut request = Request::new(ReceiverStream::new(sent));
@@ -110,7 +110,7 @@ impl Origin {
     }
 
     /// Sends a packet, opening a new link first if the router has closed this one.
-    async fn say(&mut self, packet: LinkRequest, stage: &Stage) {
+    async fn say(&mut self, packet: LinkRequest, stage: &FuzzEnvironment) {
         if self.packets.send(packet).await.is_err() {
             *self = Self::open(stage).await;
         }
@@ -125,7 +125,7 @@ impl Origin {
     }
 }
 
-fn frame(script: &mut Script<'_>, stage: &Stage, tokens: &[CallToken]) -> CallFrame {
+fn frame(script: &mut Script<'_>, stage: &FuzzEnvironment, tokens: &[CallToken]) -> CallFrame {
     let kind = match script.one_of(16) {
         0..=4 => Kind::Call(Box::new(call(script, stage))),
         5 | 6 => Kind::Chunk(chunk(script)),
@@ -155,7 +155,7 @@ fn chunk(script: &mut Script<'_>) -> LinkChunk {
 }
 
 /// Picks a device and, usually, its correct epoch.
-fn device(script: &mut Script<'_>, stage: &Stage) -> (&'static str, u64) {
+fn device(script: &mut Script<'_>, stage: &FuzzEnvironment) -> (&'static str, u64) {
     let device = [BYSTANDER, MUTE, "nobody", ""][script.one_of(4)];
     let known = stage.cluster.registrar(1).view().device(&DeviceKey::new("", device));
     let session = known.and_then(|known| known.session);
@@ -172,7 +172,7 @@ fn token(script: &mut Script<'_>, tokens: &[CallToken]) -> CallToken {
     })
 }
 
-fn call(script: &mut Script<'_>, stage: &Stage) -> ForwardCall {
+fn call(script: &mut Script<'_>, stage: &FuzzEnvironment) -> ForwardCall {
     let (device, epoch) = device(script, stage);
     let (payload, seconds) = (script.payload(), script.one_of(4) as i64);
     ForwardCall {
@@ -196,7 +196,7 @@ fn call(script: &mut Script<'_>, stage: &Stage) -> ForwardCall {
     }
 }
 
-fn replay(script: &mut Script<'_>, stage: &Stage, tokens: &[CallToken]) -> ReplayedAnswer {
+fn replay(script: &mut Script<'_>, stage: &FuzzEnvironment, tokens: &[CallToken]) -> ReplayedAnswer {
     let (device, epoch) = device(script, stage);
     let answer = if script.flag() {
         Answer::Reply(reply(script))

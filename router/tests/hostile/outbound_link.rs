@@ -34,7 +34,7 @@ use tonic::{Request, Response, Status, Streaming, transport::Server};
 use super::{
     inbound_link::reply,
     script::Script,
-    stage::{STEPS, Stage, play},
+    stage::{FuzzEnvironment, STEPS, play},
 };
 use crate::testbed::wait_until;
 
@@ -50,7 +50,7 @@ const HOLDER: NodeId = NodeId(2);
 /// Runs the fuzz input `bytes` as a holder against a complete router. Returns the number of calls
 /// received on the last link.
 pub(crate) fn outbound_link(bytes: &[u8]) -> usize {
-    play(async |stage: &mut Stage| {
+    play(async |stage: &mut FuzzEnvironment| {
         let mut script = Script::new(bytes);
         let listener = TcpListener::bind("127.0.0.1:0").await.expect("a free port");
         join(stage, listener.local_addr().expect("an address"));
@@ -90,7 +90,7 @@ pub(crate) fn outbound_link(bytes: &[u8]) -> usize {
 }
 
 /// Registers the holder at `address`, with sessions for the devices that will be called.
-fn join(stage: &Stage, address: SocketAddr) {
+fn join(stage: &FuzzEnvironment, address: SocketAddr) {
     let log = &stage.cluster.log;
     let addresses = Addresses { peer: address.to_string(), ..Addresses::default() };
     let (storage, feature_level) = (StorageId(2), FeatureLevel::NEWEST);

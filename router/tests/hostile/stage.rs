@@ -36,13 +36,13 @@ thread_local! {
 }
 
 /// One node, with its well-behaved device and the calls made so far.
-pub(crate) struct Stage {
+pub(crate) struct FuzzEnvironment {
     pub(crate) cluster: Cluster,
     calls: Vec<JoinHandle<Result<Reply, Failure>>>,
 }
 
 /// Runs `story` in a fresh environment, checks that no state has leaked, and returns its result.
-pub(crate) fn play<T>(story: impl AsyncFnOnce(&mut Stage) -> T) -> T {
+pub(crate) fn play<T>(story: impl AsyncFnOnce(&mut FuzzEnvironment) -> T) -> T {
     WATCH.call_once(|| {
         let told = panic::take_hook();
         panic::set_hook(Box::new(move |panic| {
@@ -52,7 +52,7 @@ pub(crate) fn play<T>(story: impl AsyncFnOnce(&mut Stage) -> T) -> T {
     });
     let runtime = Builder::new_current_thread().enable_all().start_paused(true).build().expect("a runtime");
     let (told, registry) = runtime.block_on(async {
-        let mut stage = Stage::set().await;
+        let mut stage = FuzzEnvironment::set().await;
         let told = story(&mut stage).await;
         (told, stage.clear().await)
     });
@@ -62,7 +62,7 @@ pub(crate) fn play<T>(story: impl AsyncFnOnce(&mut Stage) -> T) -> T {
     told
 }
 
-impl Stage {
+impl FuzzEnvironment {
     async fn set() -> Self {
         let cluster = Cluster::with(1, |config| {
             config.heartbeat_interval = HEARTBEAT;

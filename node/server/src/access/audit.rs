@@ -74,7 +74,7 @@ pub(crate) enum Outcome {
 /// An administrative action in progress. It is logged on drop, so cancelled requests are audited
 /// too, with an unknown outcome.
 #[derive(Debug)]
-pub(crate) struct AdminAct {
+pub(crate) struct AdminAction {
     who: String,
     from: Option<SocketAddr>,
     what: String,
@@ -82,7 +82,7 @@ pub(crate) struct AdminAct {
     outcome: Option<Outcome>,
 }
 
-impl AdminAct {
+impl AdminAction {
     /// Starts auditing a request. The service names the target later by calling [`about`].
     pub(crate) fn begin(who: &str, from: Option<SocketAddr>, what: &str, request: &mut Extensions) -> Self {
         let object = Object::default();
@@ -96,7 +96,7 @@ impl AdminAct {
     }
 }
 
-impl Drop for AdminAct {
+impl Drop for AdminAction {
     fn drop(&mut self) {
         let Self { who, from, what, object, outcome } = self;
         let object = object.0.get().map_or("", String::as_str);

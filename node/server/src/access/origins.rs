@@ -73,10 +73,10 @@ impl OriginPattern {
 /// The trusted browser origins and the node's host names. By default, no origin is trusted and
 /// `localhost` is the only known name. Cheap to clone.
 #[derive(Debug, Clone, Default)]
-pub struct Origins(Arc<Known>);
+pub struct Origins(Arc<TrustedNames>);
 
 #[derive(Debug, Default)]
-struct Known {
+struct TrustedNames {
     allowed: Vec<OriginPattern>,
     hosts: Vec<String>,
 }
@@ -93,7 +93,7 @@ impl Origins {
     /// Trusts the `allowed` origins on a node that is reached as one of `hosts`. The hosts in
     /// `allowed` also count as known names.
     pub fn new(allowed: Vec<OriginPattern>, hosts: Vec<String>) -> Self {
-        Self(Arc::new(Known { allowed, hosts }))
+        Self(Arc::new(TrustedNames { allowed, hosts }))
     }
 
     /// Returns whether `origin` is trusted, and so may read cross-origin responses.

@@ -48,7 +48,7 @@ impl fmt::Debug for RuleFiles {
 }
 
 /// A snapshot of all sources of the rules.
-struct Look {
+struct SourceSnapshot {
     written: RulesFile,
     keys: Vec<Bytes>,
     urls: Vec<RemoteKeySet>,
@@ -148,7 +148,11 @@ fn warn_of(policy: &RuleSet) {
     }
 }
 
-fn look(path: &Path, text: &[u8], fetched: &Mutex<HashMap<String, Bytes>>) -> Result<Look, AccessError> {
+fn look(
+    path: &Path,
+    text: &[u8],
+    fetched: &Mutex<HashMap<String, Bytes>>,
+) -> Result<SourceSnapshot, AccessError> {
     let written = file::read(text)?;
     let folder = path.parent().map(PathBuf::from).unwrap_or_default();
     let (mut keys, mut urls) = (Vec::new(), Vec::new());
@@ -167,7 +171,7 @@ fn look(path: &Path, text: &[u8], fetched: &Mutex<HashMap<String, Bytes>>) -> Re
         hash.update((content.len() as u64).to_be_bytes());
         hash.update(content);
     }
-    Ok(Look { written, keys, urls, digest: hash.finalize().into() })
+    Ok(SourceSnapshot { written, keys, urls, digest: hash.finalize().into() })
 }
 
 fn read(path: &Path) -> Result<Vec<u8>, AccessError> {

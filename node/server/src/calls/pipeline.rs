@@ -15,7 +15,7 @@ use super::{
     CallContext, CallError, CallReply, CallRequest, CallService, InvalidField,
     admitted_call::{AdmittedCall, EarlyEnd},
     limiter::CallsInFlight,
-    policy::{DenyWatch, Entry, Next, RuledCall, UnderWay},
+    policy::{DenyWatch, Entry, InFlightCall, Next, RuledCall},
 };
 use crate::{access::Identity, telemetry::traces::CallTrace};
 
@@ -149,7 +149,7 @@ impl CallPipeline {
                 None => Entry::Direct,
             };
             let call =
-                UnderWay { caller: &caller.name, address: self.address, namespace, group, action, entry };
+                InFlightCall { caller: &caller.name, address: self.address, namespace, group, action, entry };
             Some((tag, policies.denied(call)?))
         });
         let denied: HashMap<u64, Failure> = denied.collect();

@@ -10,7 +10,7 @@ use std::{
 use compact_str::CompactString;
 use futures::{FutureExt, future::BoxFuture};
 use rollcall_registry::{Registry, RegistryView};
-use rollcall_router::{CallFacts, Failure, Reason, Reply, Router};
+use rollcall_router::{CallMetadata, Failure, Reason, Reply, Router};
 use rollcall_transport::ConnectionBudget;
 use tokio::time::Instant;
 use tokio_util::sync::CancellationToken;
@@ -21,7 +21,7 @@ use super::{
     broadcast::BroadcastEnds,
     limiter::{CallLimiter, CallsInFlight},
     memory,
-    policy::{CopiedCall, GroupRules, Next, Policies, RuledCall, UnderWay},
+    policy::{CopiedCall, GroupRules, InFlightCall, Next, Policies, RuledCall},
     validate,
 };
 use crate::{
@@ -128,7 +128,7 @@ impl CallService {
         let mut in_flight = CallsInFlight::default();
         let admitted =
             self.admit(request, context, &mut in_flight).map(|AdmittedCall { call, trace, ruled }| {
-                (CallFacts::of(&call), self.inner.router.invoke(call).boxed(), trace, ruled)
+                (CallMetadata::of(&call), self.inner.router.invoke(call).boxed(), trace, ruled)
             });
         async move {
             let _until_its_end = in_flight;
@@ -138,7 +138,7 @@ impl CallService {
                 Err(EarlyEnd::Refused(error)) => return Err(error),
             };
             let result = match ruled {
-                None => self.inner.policies.unless_denied(routed, UnderWay::new(context, &facts)).await,
+                None => self.inner.policies.unless_denied(routed, InFlightCall::new(context, &facts)).await,
                 Some(ruled) => Box::pin(self.follow_rules(routed, ruled, &mut facts, context)).await,
             };
             Ok(self.finish(facts, result, trace.as_deref(), context.identity, context.connection)?)
@@ -150,12 +150,12 @@ impl CallService {
         &self,
         routed: BoxFuture<'_, Result<Reply, Failure>>,
         mut ruled: Box<RuledCall>,
-        facts: &mut CallFacts,
+        facts: &mut CallMetadata,
         context: CallContext<'_>,
     ) -> Result<Reply, Failure> {
         let mut routed = routed;
         let result = loop {
-            let direct = UnderWay::new(context, facts);
+            let direct = InFlightCall::new(context, facts);
             let call = ruled.redirected_to().map_or(direct, |group| direct.redirected_to(group));
             let mut result = self.inner.policies.unless_denied(routed, call).await;
             match ruled.ended(&mut result, Instant::now()) {
@@ -187,7 +187,7 @@ impl CallService {
             rules.as_ref().map_or(self.inner.limits, |rules| rules.limits_within(&self.inner.limits));
         let mut broadcast = validate::broadcast(request, arrival, &limits)
             .map_err(|invalid| self.refuse(arrival, invalid))?;
-        let (facts, mut in_flight) = (CallFacts::of_broadcast(&broadcast), CallsInFlight::default());
+        let (facts, mut in_flight) = (CallMetadata::of_broadcast(&broadcast), CallsInFlight::default());
         self.permit(context, &facts.namespace, &facts.group, &facts.action, &mut in_flight)
             .map_err(|failure| self.refused(&facts, failure.into()))?;
         let refusal = match validate::group(&self.inner.view, &facts.namespace, &facts.group) {
@@ -206,7 +206,7 @@ impl CallService {
             (self.inner.policies.clone(), context.identity.name.clone(), context.address);
         let watched = facts.clone();
         let denied =
-            Box::pin(async move { policies.wait_denied(UnderWay::of(&caller, address, &watched)).await });
+            Box::pin(async move { policies.wait_denied(InFlightCall::of(&caller, address, &watched)).await });
         let mut trace = self.inner.traces.begin_broadcast(context.method, &mut broadcast.headers, facts);
         let started = self.inner.router.broadcast(broadcast).await.inspect_err(|failure| {
             if let Some(trace) = &mut trace {
@@ -229,7 +229,10 @@ impl CallService {
     /// Records a call that a front end rejected before fully decoding it, and returns the error.
     pub fn refuse(&self, arrival: Arrival, error: impl Into<CallError>) -> CallError {
         let [request_id, namespace, group, action] = [const { CompactString::const_new("") }; 4];
-        self.refused(&CallFacts { request_id, namespace, group, action, arrived: arrival.at }, error.into())
+        self.refused(
+            &CallMetadata { request_id, namespace, group, action, arrived: arrival.at },
+            error.into(),
+        )
     }
 
     /// Runs all admission checks. On success, the call has been added to `in_flight`.
@@ -251,7 +254,7 @@ impl CallService {
         let mut call =
             validate::call(request, arrival, &limits).map_err(|invalid| self.refuse(arrival, invalid))?;
         self.permit(context, &call.namespace, &call.group, &call.action, in_flight)
-            .map_err(|failure| self.refused(&CallFacts::of(&call), failure.into()))?;
+            .map_err(|failure| self.refused(&CallMetadata::of(&call), failure.into()))?;
         let begun = rules.and_then(|rules| {
             self.inner.policies.begin(&rules, &mut call, context, || self.inner.router.pressure())
         });
@@ -267,7 +270,7 @@ impl CallService {
                             self.inner.limiter.refund_caller(in_flight);
                         }
                         in_flight.end_one();
-                        return Err(self.end_early(CallFacts::from(call), result, context));
+                        return Err(self.end_early(CallMetadata::from(call), result, context));
                     }
                 }
             }
@@ -285,8 +288,8 @@ impl CallService {
             (Arc::clone(&self.inner), context.identity.name.clone(), context.address);
         tokio::spawn(async move {
             let CopiedCall { call, place: _until_its_end } = copied;
-            let facts = CallFacts::of(&call);
-            let copy = UnderWay::of(&caller, address, &facts).redirected_to(&facts.group);
+            let facts = CallMetadata::of(&call);
+            let copy = InFlightCall::of(&caller, address, &facts).redirected_to(&facts.group);
             let _ = inner.policies.unless_denied(inner.router.invoke(*call).boxed(), copy).await;
         });
     }
@@ -294,7 +297,7 @@ impl CallService {
     /// Records a call that a rule refused or replied to.
     fn end_early(
         &self,
-        facts: CallFacts,
+        facts: CallMetadata,
         result: Result<Reply, Failure>,
         context: CallContext<'_>,
     ) -> EarlyEnd {
@@ -329,7 +332,7 @@ impl CallService {
     /// Records a completed call and returns the result to send to the caller.
     pub(super) fn finish(
         &self,
-        call: CallFacts,
+        call: CallMetadata,
         mut result: Result<Reply, Failure>,
         trace: Option<&CallTrace>,
         caller: &Identity,
@@ -355,7 +358,7 @@ impl CallService {
         Ok(CallReply { reply, request_id: call.request_id, cluster_id: self.cluster_id() })
     }
 
-    fn refused(&self, call: &CallFacts, error: CallError) -> CallError {
+    fn refused(&self, call: &CallMetadata, error: CallError) -> CallError {
         let failure = Failure::from(error.clone());
         self.inner.router.refused(&failure);
         self.inner.stats.refused(&ended(call, call.arrived.elapsed(), None, Some(&failure)));
@@ -380,7 +383,7 @@ impl CallService {
 }
 
 fn ended<'a>(
-    call: &'a CallFacts,
+    call: &'a CallMetadata,
     elapsed: Duration,
     device_id: Option<&'a str>,
     failure: Option<&'a Failure>,

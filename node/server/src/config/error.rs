@@ -49,8 +49,8 @@ pub enum ConfigError {
     /// The values of two settings are incompatible.
     #[error("{left} conflicts with {right}: {rule}")]
     Conflict {
-        left: Box<Written>,
-        right: Box<Written>,
+        left: Box<SettingValue>,
+        right: Box<SettingValue>,
         /// The constraint that they violate.
         rule: &'static str,
     },
@@ -69,13 +69,13 @@ impl ConfigError {
 
 /// A setting's value and source, formatted for error messages.
 #[derive(Debug, Clone, PartialEq, Eq)]
-pub struct Written {
+pub struct SettingValue {
     pub key: &'static str,
     pub value: String,
     pub origin: Source,
 }
 
-impl fmt::Display for Written {
+impl fmt::Display for SettingValue {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         write!(f, "{} = `{}` from {}", self.key, self.value, self.origin)
     }

@@ -29,7 +29,7 @@ pub(crate) mod webhook_address;
 
 pub use calls::{CallLimits, RateLimits};
 pub use connections::ConnectionLimits;
-pub use error::{BadValue, ConfigError, Written};
+pub use error::{BadValue, ConfigError, SettingValue};
 pub use flags::SettingFlags;
 pub use layers::{Effective, Environment, Layers, Source};
 pub use listeners::{Addresses, Listeners};

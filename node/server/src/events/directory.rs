@@ -112,7 +112,7 @@ mod tests {
 
     use super::*;
     use crate::{
-        events::{Delivery, mailbox::Links},
+        events::{Delivery, mailbox::HubHandles},
         limits::SUBSCRIBER_EVENTS,
     };
 
@@ -130,7 +130,7 @@ mod tests {
 
     #[test]
     fn each_subscriber_gets_every_event_or_learns_of_its_loss() {
-        let mailboxes = [(); 2].map(|()| Arc::new(Mailbox::new(Links::default())));
+        let mailboxes = [(); 2].map(|()| Arc::new(Mailbox::new(HubHandles::default())));
         let subscribers = Subscribers::new(false, mailboxes.to_vec(), 0);
         let event = EncodedEvent::from(Bytes::from_static(b"event"));
         let mut lost = 0;
@@ -146,7 +146,7 @@ mod tests {
 
     #[test]
     fn in_a_queue_a_slow_subscriber_leaves_its_events_to_the_others() {
-        let mailboxes = [(); 3].map(|()| Arc::new(Mailbox::new(Links::default())));
+        let mailboxes = [(); 3].map(|()| Arc::new(Mailbox::new(HubHandles::default())));
         let subscribers = Subscribers::new(true, mailboxes.to_vec(), 0);
         let event = EncodedEvent::from(Bytes::from_static(b"event"));
         for _ in 0..30 {

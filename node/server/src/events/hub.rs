@@ -15,11 +15,11 @@ use tokio::{
 };
 
 use super::{
-    Claim, EncodedEvent, Interest, InterestId, NodeOutbox, Reach, Subscription, Tap, TooManySubscribers,
-    WantedEvents,
+    Acknowledged, Claim, EncodedEvent, Interest, InterestId, NodeOutbox, Subscription, Tap,
+    TooManySubscribers, WantedEvents,
     budget::Budget,
     directory::Directory,
-    mailbox::{Links, Mailbox},
+    mailbox::{HubHandles, Mailbox},
     occurrence::Occurrence,
     reach::ReachedNodes,
     registrations::Registrations,
@@ -118,7 +118,7 @@ impl EventHub {
         interest: Interest,
         quota: Option<u64>,
     ) -> Result<Subscription, TooManySubscribers> {
-        let mailbox = Arc::new(Mailbox::new(Links {
+        let mailbox = Arc::new(Mailbox::new(HubHandles {
             account: self.inner.budget.lock().account(&interest.namespace),
             wakeups: Some(Arc::clone(&self.inner.wakeups)),
             availability: (!interest.queue.is_empty()).then(|| Arc::clone(&self.inner.availability)),
@@ -132,7 +132,7 @@ impl EventHub {
     /// interest.
     pub(crate) fn new_tap(&self, namespace: &str) -> (Tap, Subscription) {
         let account = self.inner.budget.lock().account(namespace);
-        let mailbox = Arc::new(Mailbox::new(Links { account, ..Links::default() }));
+        let mailbox = Arc::new(Mailbox::new(HubHandles { account, ..HubHandles::default() }));
         (Tap(Arc::clone(&mailbox)), Subscription { hub: self.clone(), registered: None, mailbox })
     }
 
@@ -309,7 +309,7 @@ impl EventHub {
     }
 
     /// Records which version of the interest list `node` has acknowledged. `None` removes the node.
-    pub(crate) fn reached(&self, node: NodeId, reach: Option<Reach>) {
+    pub(crate) fn reached(&self, node: NodeId, reach: Option<Acknowledged>) {
         self.inner.reached.send_modify(|nodes| match reach {
             Some(reach) => nodes.set(node, reach),
             None => nodes.remove(node),

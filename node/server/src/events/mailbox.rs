@@ -25,7 +25,7 @@ use crate::limits::{SUBSCRIBER_BYTES, SUBSCRIBER_EVENTS, SUBSCRIBER_SHARE_BYTES}
 #[derive(Debug)]
 pub(super) struct Mailbox {
     contents: Mutex<Contents>,
-    links: Links,
+    links: HubHandles,
     /// Set when the mailbox is half full, and cleared when it is empty. The other half absorbs the
     /// events that other nodes send before the change reaches them.
     is_behind: AtomicBool,
@@ -35,7 +35,7 @@ pub(super) struct Mailbox {
 
 /// The state that a mailbox shares with its hub.
 #[derive(Debug, Default)]
-pub(super) struct Links {
+pub(super) struct HubHandles {
     pub(super) account: Arc<Account>,
     /// If `None`, the reader is always woken directly.
     pub(super) wakeups: Option<Arc<Wakeups>>,
@@ -59,7 +59,7 @@ fn charged(bytes: usize) -> usize {
 }
 
 impl Mailbox {
-    pub(super) fn new(links: Links) -> Self {
+    pub(super) fn new(links: HubHandles) -> Self {
         let events = Buffer::new(Bounds { events: SUBSCRIBER_EVENTS, bytes: SUBSCRIBER_BYTES });
         let contents = Mutex::new(Contents { events, lost: 0, waker: None });
         Self { contents, links, is_behind: AtomicBool::new(false), is_leaving: AtomicBool::new(false) }
@@ -175,7 +175,8 @@ mod tests {
         const EVENT_BYTES: usize = 64 * 1024;
         let event = EncodedEvent::from(Bytes::from(vec![0; EVENT_BYTES]));
         let fill = |budget: &mut Budget, namespace| {
-            let mailbox = Mailbox::new(Links { account: budget.account(namespace), ..Links::default() });
+            let mailbox =
+                Mailbox::new(HubHandles { account: budget.account(namespace), ..HubHandles::default() });
             let bytes = EVENT_BYTES * (0..).take_while(|_| mailbox.offer(&event)).count();
             (mailbox, bytes)
         };
@@ -194,7 +195,7 @@ mod tests {
     #[test]
     fn a_subscriber_learns_where_events_are_missing_and_how_many() {
         let (mailbox, event) =
-            (Mailbox::new(Links::default()), EncodedEvent::from(Bytes::from_static(b"event")));
+            (Mailbox::new(HubHandles::default()), EncodedEvent::from(Bytes::from_static(b"event")));
         let mut lost = 0;
         for _ in 0..SUBSCRIBER_EVENTS + 3 {
             if !mailbox.offer(&event) {

@@ -37,7 +37,7 @@ pub use encoded::EncodedEvent;
 pub use hub::EventHub;
 pub use interest::{Interest, Scope};
 pub(crate) use node_outbox::{NodeOutbox, Relayed};
-pub(crate) use reach::Reach;
+pub(crate) use reach::Acknowledged;
 pub use registrations::TooManySubscribers;
 pub(crate) use registrations::WantedEvents;
 pub(crate) use routing::{Claim, InterestId};

@@ -6,7 +6,7 @@ use rollcall_registry::model::ids::NodeId;
 
 /// The acknowledgement state of another node.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
-pub(crate) enum Reach {
+pub(crate) enum Acknowledged {
     /// The node has acknowledged this version. Versions start at 1, so 0 means none.
     Knows(u64),
     /// The node is unreachable, or runs a version without events.
@@ -15,10 +15,10 @@ pub(crate) enum Reach {
 
 /// The state of every other node that is up.
 #[derive(Debug, Default)]
-pub(super) struct ReachedNodes(HashMap<NodeId, Reach>);
+pub(super) struct ReachedNodes(HashMap<NodeId, Acknowledged>);
 
 impl ReachedNodes {
-    pub(super) fn set(&mut self, node: NodeId, reach: Reach) {
+    pub(super) fn set(&mut self, node: NodeId, reach: Acknowledged) {
         self.0.insert(node, reach);
     }
 
@@ -29,8 +29,8 @@ impl ReachedNodes {
     /// Returns whether every reachable node has acknowledged at least `version`.
     pub(super) fn know(&self, version: u64) -> bool {
         self.0.values().all(|reach| match reach {
-            Reach::Knows(known) => *known >= version,
-            Reach::Unreachable => true,
+            Acknowledged::Knows(known) => *known >= version,
+            Acknowledged::Unreachable => true,
         })
     }
 }
@@ -43,10 +43,10 @@ mod tests {
     fn a_subscription_waits_for_each_node_that_may_answer_and_for_no_other() {
         let mut nodes = ReachedNodes::default();
         assert!(nodes.know(1), "this node is alone");
-        nodes.set(NodeId(2), Reach::Knows(0));
-        nodes.set(NodeId(3), Reach::Knows(1));
+        nodes.set(NodeId(2), Acknowledged::Knows(0));
+        nodes.set(NodeId(3), Acknowledged::Knows(1));
         assert!(!nodes.know(1));
-        nodes.set(NodeId(2), Reach::Unreachable);
+        nodes.set(NodeId(2), Acknowledged::Unreachable);
         assert!(nodes.know(1) && !nodes.know(2));
         nodes.remove(NodeId(3));
         assert!(nodes.know(2));

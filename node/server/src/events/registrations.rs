@@ -187,10 +187,10 @@ mod tests {
     use rollcall_registry::model::profile::Profile;
 
     use super::*;
-    use crate::events::mailbox::Links;
+    use crate::events::mailbox::HubHandles;
 
     fn mailbox() -> Arc<Mailbox> {
-        Arc::new(Mailbox::new(Links::default()))
+        Arc::new(Mailbox::new(HubHandles::default()))
     }
 
     fn interest(topic: &str, queue: &str) -> Interest {

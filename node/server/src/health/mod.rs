@@ -12,6 +12,6 @@ pub mod stateful_set;
 pub mod tolerance;
 
 pub use drain_control::DrainControl;
-pub use next_start::{Ends, NextStart, ends_soon, without_effect};
+pub use next_start::{Expiry, NextStart, ends_soon, without_effect};
 pub use quorum_check::{OtherVoter, VoterStatus, waits_for};
 pub use readiness::{Observation, Readiness, judge};

@@ -55,10 +55,10 @@ impl NextStart {
     /// Records a problem if `what` has expired, or a warning if it expires soon.
     fn note_expiry(&mut self, what: &str, end: SystemTime, now: SystemTime) {
         match ends_soon(end, now) {
-            Some(Ends::Ended) => {
+            Some(Expiry::Ended) => {
                 self.problems.push(format!("{what} has expired: renew it, or TLS handshakes will fail"))
             }
-            Some(Ends::In(days)) => self.warnings.push(format!("{what} expires in {days} days")),
+            Some(Expiry::In(days)) => self.warnings.push(format!("{what} expires in {days} days")),
             None => {}
         }
     }
@@ -66,7 +66,7 @@ impl NextStart {
 
 /// An imminent or past expiry.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
-pub enum Ends {
+pub enum Expiry {
     /// Already expired.
     Ended,
     /// Expires in this many whole days.
@@ -74,10 +74,10 @@ pub enum Ends {
 }
 
 /// Classifies the expiry time `end`. Returns `None` if it is more than [`EXPIRES_SOON`] away.
-pub fn ends_soon(end: SystemTime, now: SystemTime) -> Option<Ends> {
+pub fn ends_soon(end: SystemTime, now: SystemTime) -> Option<Expiry> {
     match end.duration_since(now) {
-        Err(_) => Some(Ends::Ended),
-        Ok(left) if left <= EXPIRES_SOON => Some(Ends::In(left.as_secs() / 86_400)),
+        Err(_) => Some(Expiry::Ended),
+        Ok(left) if left <= EXPIRES_SOON => Some(Expiry::In(left.as_secs() / 86_400)),
         Ok(_) => None,
     }
 }
@@ -166,7 +166,7 @@ mod tests {
     fn an_expiry_within_two_weeks_is_soon() {
         let (now, day) = (SystemTime::now(), Duration::from_secs(86_400));
         assert_eq!(ends_soon(now + 15 * day, now), None);
-        assert_eq!(ends_soon(now + 13 * day, now), Some(Ends::In(13)));
-        assert_eq!(ends_soon(now - day, now), Some(Ends::Ended));
+        assert_eq!(ends_soon(now + 13 * day, now), Some(Expiry::In(13)));
+        assert_eq!(ends_soon(now - day, now), Some(Expiry::Ended));
     }
 }

@@ -13,7 +13,7 @@ use crate::limits::BALANCE_LOOK;
 
 /// Periodically moves surplus devices, at `per_second` devices per second. Never returns.
 pub(super) async fn rebalance_forever(cluster: Registry, router: Router<Registry>, per_second: u32) {
-    let mut calm = Calm::default();
+    let mut calm = NodeSetTracker::default();
     let mut looks = interval(BALANCE_LOOK);
     looks.set_missed_tick_behavior(MissedTickBehavior::Delay);
     loop {
@@ -39,11 +39,11 @@ pub(super) async fn rebalance_forever(cluster: Registry, router: Router<Registry
 /// Detects changes in the set of nodes. Rebalancing during one is pointless, because devices are
 /// moving anyway and each node's share is still changing.
 #[derive(Debug, Default)]
-struct Calm {
+struct NodeSetTracker {
     seen: Vec<(NodeId, Incarnation, bool, bool)>,
 }
 
-impl Calm {
+impl NodeSetTracker {
     /// Returns whether no node has changed since the previous call.
     fn since_the_last_look<'a>(&mut self, nodes: impl Iterator<Item = &'a NodeView>) -> bool {
         let now: Vec<_> = nodes.map(|node| (node.id, node.incarnation, node.up, node.draining)).collect();

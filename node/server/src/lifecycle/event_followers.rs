@@ -32,7 +32,7 @@ use tonic::{
 
 use crate::{
     events::{
-        Claim, EventHub, InterestId, Reach, WantedEvents,
+        Acknowledged, Claim, EventHub, InterestId, WantedEvents,
         presence::{Presence, another_node_serves},
     },
     limits::{
@@ -54,7 +54,7 @@ const LAST_EVENTS: Duration = Duration::from_secs(2);
 const SUBSCRIBERS_MOVE: Duration = Duration::from_secs(4);
 
 /// Identifies one incarnation of another node, with its peer address.
-type Life = (NodeId, Incarnation, String);
+type NodeIncarnation = (NodeId, Incarnation, String);
 
 /// Spawns the task that publishes local events and receives remote ones until it is aborted. Must
 /// be called before the node joins its cluster.
@@ -101,7 +101,7 @@ async fn follow_nodes(hub: EventHub, cluster: Registry, connector: Connector) {
 struct Followed {
     hub: EventHub,
     /// Dropping a guard ends its task.
-    tasks: HashMap<Life, DropGuard>,
+    tasks: HashMap<NodeIncarnation, DropGuard>,
 }
 
 impl Followed {
@@ -119,7 +119,7 @@ impl Followed {
         gone.into_iter().for_each(|node| hub.reached(node, None));
         for node in nodes {
             self.tasks.entry(life(node)).or_insert_with(|| {
-                hub.reached(node.id, Some(Reach::Knows(0)));
+                hub.reached(node.id, Some(Acknowledged::Knows(0)));
                 let follower = Follower {
                     hub: hub.clone(),
                     cluster: cluster.clone(),
@@ -158,7 +158,7 @@ impl Follower {
     }
 
     /// Records the node's reachability, unless a newer incarnation may own that state by now.
-    fn reached(&self, reach: Reach) {
+    fn reached(&self, reach: Acknowledged) {
         if !self.gone.is_cancelled() {
             self.hub.reached(self.node.id, Some(reach));
         }
@@ -182,7 +182,7 @@ impl Follower {
                 sleep(RELAY_BACKOFF_MIN).await;
                 continue;
             };
-            self.reached(Reach::Unreachable);
+            self.reached(Acknowledged::Unreachable);
             tracing::debug!(node = %self.node.name, %status, "event stream from a peer failed");
             sleep(pause_after(&status, failures, rand::random())).await;
             failures = failures.saturating_add(1);
@@ -212,7 +212,7 @@ impl Follower {
 
     fn take(&self, RelayResponse { version, events, lost }: RelayResponse) {
         if version > 0 {
-            self.reached(Reach::Knows(version));
+            self.reached(Acknowledged::Knows(version));
         }
         for lost in lost {
             self.hub.lost(InterestId(lost.interest), lost.count);

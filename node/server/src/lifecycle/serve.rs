@@ -32,7 +32,7 @@ use crate::{
     access::{AccessControl, RequestRateLimiter},
     api::{
         grpc::{AccessLayer, ClusterApi, DrainSignals, OtherNodes},
-        probes::Pages,
+        probes::ProbeState,
         sekiro::{self, Sekiro},
     },
     calls::policy::Policies,
@@ -234,7 +234,7 @@ impl Node {
             stop_background.cancelled().await;
             background.iter().for_each(JoinHandle::abort);
         });
-        let pages = Pages { readiness: readiness.clone(), metrics };
+        let pages = ProbeState { readiness: readiness.clone(), metrics };
         let (closing, close_api) = (close_rest.clone(), DrainSignals::default());
         certificates.clone().keep_fresh(access.clone(), closing.clone())?;
         let view = cluster.view().clone();

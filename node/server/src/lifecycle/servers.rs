@@ -36,7 +36,7 @@ use crate::{
             UnreadResponsesLayer, UsageApi, connect, reflection,
         },
         http::CallRoute,
-        probes::{self, Pages},
+        probes::{self, ProbeState},
         routes::{self, ApiRoutes},
         websocket::WebSocketDevices,
     },
@@ -247,7 +247,7 @@ pub(super) fn serve_peers(
 }
 
 /// Spawns the server for health probes and metrics, which runs until it is aborted.
-pub(super) fn serve_pages(incoming: Incoming, pages: Pages, limits: ConnectionLimits) -> Running {
+pub(super) fn serve_pages(incoming: Incoming, pages: ProbeState, limits: ConnectionLimits) -> Running {
     // Use a short idle timeout, or connections leaked by scrapers would exhaust their address's
     // limit.
     let idle = limits.request_timeout;

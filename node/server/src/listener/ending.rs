@@ -18,14 +18,14 @@ use super::unread_body::Unread;
 
 /// The conditions under which a connection starts to close. Cheap to clone.
 #[derive(Debug, Clone)]
-pub(crate) struct Ending {
+pub(crate) struct CloseSignal {
     /// Cancelled when the server closes all connections.
     pub(crate) stop: CancellationToken,
     /// When the connection reaches its maximum age, if it has one.
     pub(crate) retires_at: Option<Instant>,
 }
 
-impl Ending {
+impl CloseSignal {
     /// Resolves when the connection should start to close.
     pub(crate) async fn begun(&self) {
         let Some(age) = self.retires_at else { return self.stop.cancelled().await };
@@ -47,14 +47,14 @@ pin_project! {
     pub(crate) struct LastResponse<F> {
         #[pin]
         response: F,
-        ending: Option<Ending>,
+        ending: Option<CloseSignal>,
         unread: Option<Unread>,
     }
 }
 
 impl<F> LastResponse<F> {
     /// `ending` and `unread` are `None` for HTTP/2, which does not use the header.
-    pub(super) fn new(response: F, ending: Option<Ending>, unread: Option<Unread>) -> Self {
+    pub(super) fn new(response: F, ending: Option<CloseSignal>, unread: Option<Unread>) -> Self {
         Self { response, ending, unread }
     }
 }
@@ -68,7 +68,7 @@ where
     fn poll(self: Pin<&mut Self>, cx: &mut Context<'_>) -> Poll<F::Output> {
         let this = self.project();
         let mut response = ready!(this.response.poll(cx))?;
-        let is_last = this.ending.as_ref().is_some_and(Ending::has_begun)
+        let is_last = this.ending.as_ref().is_some_and(CloseSignal::has_begun)
             || this.unread.as_ref().is_some_and(Unread::get);
         if is_last && response.status() != StatusCode::SWITCHING_PROTOCOLS {
             response.headers_mut().insert(CONNECTION, HeaderValue::from_static("close"));
@@ -83,7 +83,7 @@ mod tests {
 
     use super::*;
 
-    async fn says_close(ending: Option<Ending>) -> bool {
+    async fn says_close(ending: Option<CloseSignal>) -> bool {
         let response = ready(Ok::<_, Infallible>(Response::new(())));
         let response = LastResponse::new(response, ending, None).await.unwrap();
         response.headers().get(CONNECTION).is_some_and(|value| value == "close")
@@ -93,7 +93,7 @@ mod tests {
     async fn responses_say_that_the_connection_ends_from_then_on() {
         let age = Instant::now() + Duration::from_secs(60);
         for by_age in [false, true] {
-            let ending = Ending { stop: CancellationToken::new(), retires_at: Some(age) };
+            let ending = CloseSignal { stop: CancellationToken::new(), retires_at: Some(age) };
             assert!(!says_close(Some(ending.clone())).await);
             match by_age {
                 true => sleep_until(age).await,

@@ -24,7 +24,7 @@ use tower::{BoxError, Service, ServiceExt, util::Oneshot};
 use super::{
     batched_writes::BatchedWrites,
     connection_task::{ConnectionTask, StreamExecutor},
-    ending::{Ending, LastResponse},
+    ending::{CloseSignal, LastResponse},
     header_timer::HeaderTimer,
     unread_body::TrackedBody,
 };
@@ -61,14 +61,19 @@ pub(crate) trait FastPath: Send + Sync + 'static {
     fn serve_connection(
         self: Arc<Self>,
         connection: Connection,
-        ending: Ending,
+        ending: CloseSignal,
         idle: Duration,
     ) -> impl Future<Output = Option<Connection>> + Send;
 }
 
 /// For listeners without a fast path.
 impl FastPath for Infallible {
-    async fn serve_connection(self: Arc<Self>, _: Connection, _: Ending, _: Duration) -> Option<Connection> {
+    async fn serve_connection(
+        self: Arc<Self>,
+        _: Connection,
+        _: CloseSignal,
+        _: Duration,
+    ) -> Option<Connection> {
         match *self {}
     }
 }
@@ -167,8 +172,8 @@ where
         }
     }
 
-    fn ending_of(&self, connection: &Connection) -> Ending {
-        Ending { stop: self.ending.clone(), retires_at: connection.peer().retires_at }
+    fn ending_of(&self, connection: &Connection) -> CloseSignal {
+        CloseSignal { stop: self.ending.clone(), retires_at: connection.peer().retires_at }
     }
 
     /// Serves a connection with hyper.
@@ -242,7 +247,7 @@ fn builder(options: &ServerOptions, executor: StreamExecutor, timer: HeaderTimer
 struct PeerService<S> {
     service: Arc<S>,
     peer: Peer,
-    ending: Ending,
+    ending: CloseSignal,
     executor: StreamExecutor,
     inline: &'static [&'static str],
 }

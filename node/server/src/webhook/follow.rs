@@ -27,7 +27,7 @@ use tokio::{
 
 use super::{
     WebhookTargets,
-    poster::{Order, Poster},
+    poster::{Poster, PosterConfig},
     posts,
     sender::WebhookSender,
 };
@@ -97,7 +97,7 @@ struct Posters {
 
 struct Running {
     tap: Tap,
-    order: watch::Sender<Order>,
+    order: watch::Sender<PosterConfig>,
 }
 
 impl Posters {
@@ -165,7 +165,7 @@ impl Posters {
     fn start(&mut self, policy: &GroupKey, webhook: &Webhook) -> Running {
         let (tap, events) = self.events.new_tap(&policy.namespace);
         let (order, orders) =
-            watch::channel(Order { webhook: webhook.clone(), deadline: None, inherited_losses: 0 });
+            watch::channel(PosterConfig { webhook: webhook.clone(), deadline: None, inherited_losses: 0 });
         let poster = Poster {
             policy: policy.clone(),
             orders,

@@ -18,7 +18,7 @@ use crate::{
 
 /// A poster's current configuration.
 #[derive(Debug, Clone)]
-pub(super) struct Order {
+pub(super) struct PosterConfig {
     pub(super) webhook: Webhook,
     /// Set once no more events will arrive. The poster then ends when it has flushed its events, or
     /// at this time.
@@ -31,7 +31,7 @@ pub(super) struct Order {
 pub(super) struct Poster {
     /// The policy's key. An empty group stands for all groups of the namespace.
     pub(super) policy: GroupKey,
-    pub(super) orders: watch::Receiver<Order>,
+    pub(super) orders: watch::Receiver<PosterConfig>,
     pub(super) events: Subscription,
     pub(super) targets: WebhookTargets,
     pub(super) sender: WebhookSender,
@@ -66,8 +66,11 @@ impl Poster {
 
     /// Returns once there is a deadline and nothing more can be posted before it.
     async fn post(&mut self, batch: &mut Batch, counters: &Counters) {
-        let mut order =
-            Order { webhook: self.orders.borrow().webhook.clone(), deadline: None, inherited_losses: 0 };
+        let mut order = PosterConfig {
+            webhook: self.orders.borrow().webhook.clone(),
+            deadline: None,
+            inherited_losses: 0,
+        };
         let mut id = String::new();
         loop {
             self.follow(&mut order, batch);
@@ -104,7 +107,7 @@ impl Poster {
 
     /// Adopts the newest order. A request in flight has finished by now, so a batch that the
     /// previous URL accepted is not sent again.
-    fn follow(&mut self, order: &mut Order, batch: &mut Batch) {
+    fn follow(&mut self, order: &mut PosterConfig, batch: &mut Batch) {
         let newest = self.orders.borrow_and_update();
         let (old, new) = (&order.webhook, &newest.webhook);
         if old.url != new.url || old.authorization_secret != new.authorization_secret {

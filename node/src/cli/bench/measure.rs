@@ -13,7 +13,7 @@ use rollcall_load::{
     caller::Caller,
     device_group::DeviceGroup,
     device_ids::{DeviceIds, host_name},
-    devices::{Fleet, Place},
+    devices::{DeviceEndpoints, Fleet},
     expectation::in_words,
     interrupt::Interrupt,
     machines::Machines,
@@ -147,7 +147,7 @@ impl Bench {
     async fn join(
         &self,
         count: usize,
-        place: Place,
+        place: DeviceEndpoints,
         channel: AuthorizedChannel,
     ) -> Result<(Machines, Duration), CliError> {
         let shown = RefCell::<String>::default();
@@ -172,7 +172,7 @@ impl Bench {
     ///
     /// # Errors
     /// Fails if no device address is available.
-    fn place(&self, cluster: &TargetCluster, devices: &[DeviceGroup]) -> Result<Place, CliError> {
+    fn place(&self, cluster: &TargetCluster, devices: &[DeviceGroup]) -> Result<DeviceEndpoints, CliError> {
         let told = cluster.nodes.iter().map(|node| &node.device_addr).filter(|address| !address.is_empty());
         let servers = match &self.device_addr[..] {
             [] => told.map(|address| self.nodes.url_of(address)).collect(),
@@ -183,7 +183,7 @@ impl Bench {
                          credentials may not list nodes): set --device-addr";
             return Err(CliError::Usage(words.to_owned()));
         }
-        Ok(Place { servers, access: self.nodes.load_access()?, ids: self.ids(devices) })
+        Ok(DeviceEndpoints { servers, access: self.nodes.load_access()?, ids: self.ids(devices) })
     }
 }
 
@@ -253,7 +253,7 @@ async fn present_index(channel: AuthorizedChannel, group: &DeviceGroup) -> u64 {
 }
 
 /// Starts the devices and waits until all of them are attached.
-async fn attach(place: Place, groups: Vec<DeviceGroup>) -> Result<Fleet, CliError> {
+async fn attach(place: DeviceEndpoints, groups: Vec<DeviceGroup>) -> Result<Fleet, CliError> {
     let bar = bar(
         "{bar:30} {pos}/{len} simulated devices are attached",
         groups.iter().map(|group| u64::from(group.count)).sum(),

@@ -9,7 +9,7 @@ use rollcall_load::{
     device_group::DeviceGroup,
     limits::{IN_FLIGHT_AT_RATE, IN_FLIGHT_BY_HTTP, OTHER_FILES},
     load_file, replay,
-    run::{Drive, Load},
+    run::{Load, LoadMode},
     schedule::Schedule,
     target_cluster::Demand,
 };
@@ -118,11 +118,11 @@ impl Bench {
             return Err(CliError::Usage("--duration must be greater than 0s".to_owned()));
         }
         let drive = match (self.rate, self.in_flight, times) {
-            (Some(rate), _, _) => Drive::Open(Schedule::constant(rate, length)),
-            (None, Some(_), _) => Drive::Closed(length),
-            (None, None, None) => Drive::Open(Schedule::constant(RATE, length)),
+            (Some(rate), _, _) => LoadMode::Open(Schedule::constant(rate, length)),
+            (None, Some(_), _) => LoadMode::Closed(length),
+            (None, None, None) => LoadMode::Open(Schedule::constant(RATE, length)),
             (None, None, Some(times)) => {
-                Drive::Open(Schedule::recorded(times, self.speed.unwrap_or(1.0), self.duration))
+                LoadMode::Open(Schedule::recorded(times, self.speed.unwrap_or(1.0), self.duration))
             }
         };
         let most = calls.most_in_flight();
@@ -143,10 +143,10 @@ impl Plan {
     /// number of other connected devices in the simulated groups.
     pub(super) fn demand(&self, machines: usize, neighbours: u64) -> Demand {
         let rate = match &self.load {
-            Some(Load { drive: Drive::Open(schedule), .. }) => {
+            Some(Load { drive: LoadMode::Open(schedule), .. }) => {
                 Some(schedule.busiest_second() * machines as f64)
             }
-            Some(Load { drive: Drive::Closed(_), .. }) => None,
+            Some(Load { drive: LoadMode::Closed(_), .. }) => None,
             None => Some(0.0),
         };
         let in_flight = self.load.as_ref().map_or(0, |load| load.in_flight) * machines;
@@ -164,10 +164,10 @@ impl Plan {
                 targets => format!("{} actions", targets.len()),
             };
             let pace = match &load.drive {
-                Drive::Open(schedule) => {
+                LoadMode::Open(schedule) => {
                     format!("up to {:.0} calls per second", schedule.busiest_second().ceil())
                 }
-                Drive::Closed(_) => format!("{} concurrent calls", load.in_flight),
+                LoadMode::Closed(_) => format!("{} concurrent calls", load.in_flight),
             };
             let by = match self.route.transport {
                 Transport::Unary => "gRPC",

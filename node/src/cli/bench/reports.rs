@@ -16,7 +16,7 @@ use serde_json::{Map, Value, json};
 use super::{read, show};
 use crate::cli::{
     CliError, Exit,
-    output::{self, Form, Output},
+    output::{self, Format, Output},
 };
 
 /// Arguments of `rollcall bench compare`.
@@ -50,8 +50,8 @@ impl Compare {
     pub(super) async fn run(self) -> Result<ExitCode, CliError> {
         let (first, second) = (read_report(&self.first).await?, read_report(&self.second).await?);
         match self.output.output {
-            Form::Text => output::print(&show::table(comparison(&first, &second)))?,
-            Form::Json => {
+            Format::Text => output::print(&show::table(comparison(&first, &second)))?,
+            Format::Json => {
                 let rows = figures(&first).into_iter().zip(figures(&second)).map(|(one, other)| {
                     let change = change(one.value, other.value);
                     let row = json!({ "first": one.value, "second": other.value, "change_percent": change });

@@ -11,14 +11,14 @@ use rollcall_load::{
 
 use crate::cli::{
     CliError,
-    output::{self, Form},
+    output::{self, Format},
 };
 
 /// Prints a report and optionally writes it to `html`. Returns whether it meets all expectations.
 pub(super) fn report(
     report: &Report,
     expected: &[Expectation],
-    form: Form,
+    form: Format,
     html: Option<&Path>,
 ) -> Result<bool, CliError> {
     let verdicts: Vec<Verdict> = expected.iter().map(|expected| expected.judge(report)).collect();
@@ -28,12 +28,12 @@ pub(super) fn report(
     }
     match form {
         // Compact JSON, because most of the report is raw data for `merge` and `compare`.
-        Form::Json => {
+        Format::Json => {
             let value =
                 summary::as_json(report, &verdicts).map_err(|error| CliError::Io(error.to_string()))?;
             output::print_json_line(&value)?;
         }
-        Form::Text => output::print(&in_words(report, &verdicts))?,
+        Format::Text => output::print(&in_words(report, &verdicts))?,
     }
     Ok(verdicts.iter().all(|verdict| verdict.is_met))
 }

@@ -17,12 +17,12 @@ const RAISE_OPEN_FILES: &str = "raise the limit (ulimit -n, LimitNOFILE=): each 
 #[derive(Debug, Clone, Copy)]
 pub(super) struct NodeReport<'a> {
     pub(super) node: &'a Node,
-    pub(super) examined: Result<&'a Examined, &'a String>,
+    pub(super) examined: Result<&'a Examination, &'a String>,
 }
 
 /// A node's response to `ExamineNode`.
 #[derive(Debug, Clone, Default)]
-pub(super) struct Examined {
+pub(super) struct Examination {
     pub(super) answer: ExamineNodeResponse,
     /// How far the node's clock is ahead of the local clock, in seconds.
     pub(super) ahead_s: f64,
@@ -98,7 +98,7 @@ fn about_node(report: &NodeReport<'_>) -> Vec<Finding> {
     let mut add = |severity, what: String, todo| {
         found.push(Finding { severity, about: report.node.name.clone(), what, todo })
     };
-    let Examined { answer, .. } = match report.examined {
+    let Examination { answer, .. } = match report.examined {
         Ok(examined) => examined,
         Err(problem) => {
             let learner = report.node.role() == NodeRole::Learner;
@@ -235,7 +235,7 @@ fn listed(values: &BTreeMap<&str, Vec<&str>>) -> String {
 mod tests {
     use super::*;
 
-    fn well() -> Examined {
+    fn well() -> Examination {
         let answer = ExamineNodeResponse {
             version: "1".into(),
             ready: true,
@@ -244,7 +244,7 @@ mod tests {
             common_settings: vec!["voters=3".into()],
             ..ExamineNodeResponse::default()
         };
-        Examined { answer, ahead_s: 0.0 }
+        Examination { answer, ahead_s: 0.0 }
     }
 
     fn cluster() -> GetClusterResponse {
@@ -256,7 +256,7 @@ mod tests {
         }
     }
 
-    fn found(cluster: &GetClusterResponse, second: Result<&Examined, &String>) -> Vec<(Severity, String)> {
+    fn found(cluster: &GetClusterResponse, second: Result<&Examination, &String>) -> Vec<(Severity, String)> {
         let node = |name: &str| Node { name: name.into(), role: NodeRole::Voter as i32, ..Node::default() };
         let (nodes, first) = ([node("n1"), node("n2")], well());
         let reports = [
@@ -276,7 +276,7 @@ mod tests {
 
     #[test]
     fn each_problem_is_found() {
-        type Change = fn(&mut Examined);
+        type Change = fn(&mut Examination);
         let problems: [(Change, Severity, &str); 12] = [
             (|it| it.answer.ready = false, Severity::Bad, "n2: "),
             (

@@ -14,12 +14,12 @@ use rollcall_proto::api::{
 use serde_json::{Value, json};
 use tokio::time::timeout;
 
-use self::findings::{Examined, Finding, NodeReport, Severity};
+use self::findings::{Examination, Finding, NodeReport, Severity};
 use super::{
     CliError, Exit, client, format,
     limits::DOCTOR_TIMEOUT,
     nodes,
-    output::{self, Form, Output, Watch},
+    output::{self, Format, Output, Watch},
 };
 
 /// Examples shown in `--help`.
@@ -57,8 +57,8 @@ impl Doctor {
         findings.extend(findings::about_caller(self.nodes.credentials_end()?, SystemTime::now()));
         findings.sort_by_key(|finding| finding.severity);
         match self.output.output {
-            Form::Json => output::print_json(&as_json(&reports, &findings))?,
-            Form::Text => output::print(&in_words(&reports, &findings))?,
+            Format::Json => output::print_json(&as_json(&reports, &findings))?,
+            Format::Text => output::print(&in_words(&reports, &findings))?,
         }
         let bad = findings.iter().filter(|finding| finding.severity == Severity::Bad).count();
         if bad > 0 {
@@ -69,7 +69,7 @@ impl Doctor {
 }
 
 /// Examines a node and measures its clock offset from the local clock.
-async fn examine(nodes: &client::Nodes, node: &Node) -> Result<Examined, String> {
+async fn examine(nodes: &client::Nodes, node: &Node) -> Result<Examination, String> {
     let asked = async {
         let channel = nodes.connect_to(&node.api_addr).await.map_err(|error| error.to_string())?;
         let mut client = ClusterServiceClient::new(channel);
@@ -84,7 +84,7 @@ async fn examine(nodes: &client::Nodes, node: &Node) -> Result<Examined, String>
             Ok(ahead) => ahead.as_secs_f64(),
             Err(behind) => -behind.duration().as_secs_f64(),
         };
-        Ok(Examined { answer, ahead_s })
+        Ok(Examination { answer, ahead_s })
     };
     timeout(DOCTOR_TIMEOUT, asked).await.unwrap_or_else(|_| Err("timed out".to_owned()))
 }
@@ -106,7 +106,7 @@ fn in_words(reports: &[NodeReport<'_>], findings: &[Finding]) -> String {
                 none(),
             ]
         }
-        Ok(Examined { answer, ahead_s }) => {
+        Ok(Examination { answer, ahead_s }) => {
             let [name, role, state] = who(report.node);
             let ready = if answer.ready { "yes" } else { "NO" };
             [
@@ -161,7 +161,7 @@ fn as_json(reports: &[NodeReport<'_>], findings: &[Finding]) -> Value {
 }
 
 fn node_json(report: &NodeReport<'_>) -> Value {
-    let Examined { answer, ahead_s } = match report.examined {
+    let Examination { answer, ahead_s } = match report.examined {
         Ok(examined) => examined,
         Err(problem) => return json!({ "node": report.node.name, "error": problem }),
     };
@@ -188,7 +188,7 @@ fn node_json(report: &NodeReport<'_>) -> Value {
 }
 
 fn names(answer: &ExamineNodeResponse) -> Vec<Value> {
-    let name = |found: &rollcall_proto::api::NameFound| json!({ "name": found.name, "error": found.error, "took_s": seconds(found.took) });
+    let name = |found: &rollcall_proto::api::LookupResult| json!({ "name": found.name, "error": found.error, "took_s": seconds(found.took) });
     answer.names.iter().map(name).collect()
 }
 

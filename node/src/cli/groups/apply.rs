@@ -17,7 +17,7 @@ use super::{as_json, changes};
 use crate::cli::{
     CliError, Exit,
     devices::Common,
-    output::{self, Form},
+    output::{self, Format},
     policy_check,
 };
 
@@ -51,7 +51,7 @@ impl Apply {
         }
         let changes = upload.send_all(dry_run).await?;
         match common.form() {
-            Form::Json => {
+            Format::Json => {
                 let change = |change: &GroupPolicyChange| {
                     let policy = |policy: &Option<GroupPolicy>| policy.as_ref().map(as_json);
                     json!({ "before": policy(&change.before), "after": policy(&change.after) })
@@ -59,8 +59,8 @@ impl Apply {
                 let changes: Vec<Value> = changes.iter().map(change).collect();
                 output::print_json(&json!({ "changes": changes, "dry_run": dry_run }))?;
             }
-            Form::Text if changes.is_empty() => output::print("no changes: all policies match the file")?,
-            Form::Text => {
+            Format::Text if changes.is_empty() => output::print("no changes: all policies match the file")?,
+            Format::Text => {
                 output::print(&changes::describe(changes, &common.namespace).map_err(CliError::Usage)?)?;
                 if dry_run {
                     output::print("dry run: nothing was changed")?;

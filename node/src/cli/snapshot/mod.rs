@@ -12,7 +12,7 @@ use serde_json::{Value, json};
 
 use super::{
     CliError,
-    output::{self, Form},
+    output::{self, Format},
 };
 
 #[derive(Debug, Subcommand)]
@@ -49,12 +49,12 @@ fn open(path: &Path) -> Result<File, CliError> {
 }
 
 /// Prints a backup's manifest.
-fn print_backup(backup: &BackupFile, form: Form) -> Result<(), CliError> {
+fn print_backup(backup: &BackupFile, form: Format) -> Result<(), CliError> {
     let manifest = backup.manifest();
     let sha256: String = manifest.sha256().iter().map(|byte| format!("{byte:02x}")).collect();
     let created_at = manifest.created_at().map(rfc3339).unwrap_or_default();
     match form {
-        Form::Json => output::print_json(&json!({
+        Format::Json => output::print_json(&json!({
             "file": backup.path().display().to_string(),
             "format": manifest.format(),
             "cluster_id": manifest.cluster().to_string(),
@@ -71,7 +71,7 @@ fn print_backup(backup: &BackupFile, form: Form) -> Result<(), CliError> {
             "file_bytes": backup.file_bytes(),
             "sha256": sha256,
         }))?,
-        Form::Text => output::print(&output::facts([
+        Format::Text => output::print(&output::facts([
             ("file", format!("{}, {} bytes", backup.path().display(), backup.file_bytes())),
             ("cluster", manifest.cluster().to_string()),
             ("index", format!("{} (term {})", manifest.index(), manifest.term())),
@@ -92,11 +92,11 @@ fn rfc3339(at: SystemTime) -> String {
 }
 
 /// Prints a restored or recovered cluster and how to start it.
-pub(super) fn print_new_cluster(new: &NewCluster, data_dir: &str, form: Form) -> Result<(), CliError> {
+pub(super) fn print_new_cluster(new: &NewCluster, data_dir: &str, form: Format) -> Result<(), CliError> {
     let archive = new.archive.as_ref().map(|path| path.display().to_string());
     match form {
-        Form::Json => output::print_json(&as_json(new, data_dir, archive.as_deref()))?,
-        Form::Text => {
+        Format::Json => output::print_json(&as_json(new, data_dir, archive.as_deref()))?,
+        Format::Text => {
             let facts = output::facts([
                 ("cluster", new.cluster.to_string()),
                 ("founder", format!("{} (node {})", new.name, new.node)),

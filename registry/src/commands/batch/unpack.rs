@@ -33,10 +33,10 @@ struct Columns<'a> {
     names: Vec<CompactString>,
     profiles: Vec<Arc<Profile>>,
     namespaces: Column<'a, u32>,
-    device_ids: Texts<'a>,
+    device_ids: StringColumn<'a>,
     instances: Column<'a, u64>,
     attach_numbers: Column<'a, u64>,
-    remote_addrs: Texts<'a>,
+    remote_addrs: StringColumn<'a>,
     only_if_epochs: Column<'a, u64>,
     profile_positions: Column<'a, u32>,
     epochs: Column<'a, u64>,
@@ -51,10 +51,10 @@ impl<'a> Columns<'a> {
             profiles: profiles.collect::<Result<_, _>>()?,
             names,
             namespaces: Column::of("the namespaces", &batch.namespaces),
-            device_ids: Texts::of("the device ids", &batch.device_ids, &batch.device_id_bytes),
+            device_ids: StringColumn::of("the device ids", &batch.device_ids, &batch.device_id_bytes),
             instances: Column::of("the instances", &batch.instances),
             attach_numbers: Column::of("the attach numbers", &batch.attach_numbers),
-            remote_addrs: Texts::of("the remote addresses", &batch.remote_addrs, &batch.remote_addr_bytes),
+            remote_addrs: StringColumn::of("the remote addresses", &batch.remote_addrs, &batch.remote_addr_bytes),
             only_if_epochs: Column::of("the conditions", &batch.only_if_epochs),
             profile_positions: Column::of("the profiles' positions", &batch.profile_positions),
             epochs: Column::of("the epochs", &batch.epochs),
@@ -129,12 +129,12 @@ impl<'a, T: Copy> Column<'a, T> {
 }
 
 /// A cursor into a column of concatenated strings.
-struct Texts<'a> {
+struct StringColumn<'a> {
     lengths: Column<'a, u32>,
     left: &'a str,
 }
 
-impl<'a> Texts<'a> {
+impl<'a> StringColumn<'a> {
     fn of(what: &'static str, texts: &'a str, lengths: &'a [u32]) -> Self {
         Self { lengths: Column::of(what, lengths), left: texts }
     }

@@ -19,7 +19,7 @@ use crate::{
     limits::{JOIN_TIMEOUT, ROLLBACK_CHECK_EVERY},
     membership::{
         identity_file::IdentityFile,
-        rollback::{self, Expected, Found},
+        rollback::{self, DiskClaim, Expected},
     },
     model::ids::{BootCounter, LogIndex, NodeId, StorageId},
     raft::{
@@ -189,7 +189,7 @@ pub(crate) fn compare(
         // This replica is behind and has no record of the node, so it has nothing to compare with.
         return compare_response::Result::Agreed(true);
     };
-    let found = Found {
+    let found = DiskClaim {
         storage: StorageId::from_bytes(&request.storage_id).unwrap_or_default(),
         boot: BootCounter(request.boot_counter),
         vote_term: request.vote_term,

@@ -67,7 +67,7 @@ pub(crate) enum Step {
 
 /// How the schedule treats a failed attempt.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
-pub(crate) enum CallEnd {
+pub(crate) enum FailureAction {
     /// The failure is the device's final result.
     Result,
     /// The call was not executed and the device may be about to reconnect, so a retry was
@@ -162,7 +162,7 @@ impl Schedule {
     }
 
     /// Records a failed attempt and schedules a retry if the failure and the bounds allow one.
-    pub(crate) fn failed(&mut self, attempt: Attempt, failure: &Failure, now: Instant) -> CallEnd {
+    pub(crate) fn failed(&mut self, attempt: Attempt, failure: &Failure, now: Instant) -> FailureAction {
         self.out -= 1;
         let due = now + self.bounds.pause;
         let again = failure.retryable()
@@ -171,11 +171,11 @@ impl Schedule {
             && due < self.deadline;
         if again {
             self.again.push_back((due, Attempt { number: attempt.number + 1, ..attempt }));
-            return CallEnd::Again;
+            return FailureAction::Again;
         }
         self.counts.failed(failure.reason, failure.outcome);
         self.held += 1;
-        CallEnd::Result
+        FailureAction::Result
     }
 
     /// Records that the reader consumed a result of `bytes` bytes.

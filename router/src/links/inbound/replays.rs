@@ -4,7 +4,7 @@ use hashbrown::HashMap;
 use rollcall_proto::peer::{LinkChunk, ReplayedAnswer, replayed_answer};
 use rollcall_session::{Assembled, Assembly, Payload};
 
-use super::{Inbound, ReceivedMessage};
+use super::{InboundLink, ReceivedMessage};
 use crate::{limits, links::wire};
 
 /// Replays whose chunks are still arriving.
@@ -22,7 +22,7 @@ impl Replays {
     }
 }
 
-impl Inbound {
+impl InboundLink {
     pub(super) fn replay(&self, number: u64, mut replay: ReplayedAnswer) -> Option<ReceivedMessage> {
         let (mut first, mut expected) = (bytes::Bytes::new(), 0);
         if let Some(replayed_answer::Answer::Reply(reply)) = &mut replay.answer {

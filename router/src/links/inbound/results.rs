@@ -5,7 +5,7 @@ use rollcall_proto::peer::{ReplyFrame, reply_frame};
 use rollcall_session::Flow;
 
 use super::{
-    Inbound,
+    InboundLink,
     state::{Call, State},
 };
 use crate::{
@@ -19,7 +19,7 @@ use crate::{
     sessions::ticket::Ticket,
 };
 
-impl ResultSink for Inbound {
+impl ResultSink for InboundLink {
     fn answer(&self, call_id: u64, answer: DeliveryResult) {
         let waker = {
             let mut state = self.state.lock();
@@ -43,7 +43,7 @@ impl ResultSink for Inbound {
     }
 }
 
-impl Inbound {
+impl InboundLink {
     fn push_answer(&self, state: &mut State, call_id: u64, group_calls: Option<u64>, answer: DeliveryResult) {
         match answer {
             Ok(mut reply) => {

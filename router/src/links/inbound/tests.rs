@@ -5,7 +5,7 @@ use rollcall_proto::peer::LinkResponse;
 use rollcall_registry::model::ids::NodeId;
 
 use super::*;
-use crate::{links::packets::message_of, sessions::live_device::LiveDevice};
+use crate::{links::packets::message_of, sessions::live_device::LiveSession};
 
 const CALL: u64 = 7;
 
@@ -13,21 +13,21 @@ struct NoOtherNodes;
 
 impl OtherNodes for NoOtherNodes {
     fn pass_on(&self, _answer: LateResult) {}
-    fn ask(&self, _live: &LiveDevice, _calls: Vec<CallToken>) {}
+    fn ask(&self, _live: &LiveSession, _calls: Vec<CallToken>) {}
     fn check_session(&self, _node: NodeId, _device: &DeviceKey, _epoch: Epoch) {}
     fn review(&self) {}
 }
 
 /// Returns a link with one call that is waiting for the registry replica to catch up.
-fn link_with_postponed_call() -> Inbound {
-    let link = Inbound::new("n2".into(), 1_024, Arc::new(NoOtherNodes));
+fn link_with_postponed_call() -> InboundLink {
+    let link = InboundLink::new("n2".into(), 1_024, Arc::new(NoOtherNodes));
     link.state.lock().calls.insert(CALL, Call::Starting);
     link.postpone(CALL);
     link
 }
 
 /// Returns the outcome of the failure in the link's next packet.
-fn outcome(link: &Inbound) -> Outcome {
+fn outcome(link: &InboundLink) -> Outcome {
     let Poll::Ready(Some(packet)) = link.poll_packet(&Context::from_waker(Waker::noop())) else {
         panic!("no packet waits");
     };

@@ -25,7 +25,7 @@ use crate::{
     limits,
     sessions::{
         connection::state::{Location, Supersession},
-        live_device::LiveDevice,
+        live_device::LiveSession,
         table::detached::DetachedState,
     },
 };
@@ -61,7 +61,7 @@ pub(crate) async fn announce<R: Registrar>(attaches: Weak<Attaches<R>>, lapsed: 
 
 impl<R: Registrar> Attaches<R> {
     /// Returns the live sessions from before `incarnation`, or none if the node is draining.
-    fn left_behind(&self, incarnation: Incarnation) -> Vec<Arc<LiveDevice>> {
+    fn left_behind(&self, incarnation: Incarnation) -> Vec<Arc<LiveSession>> {
         if self.table.context.is_draining() {
             return Vec::new();
         }
@@ -71,13 +71,13 @@ impl<R: Registrar> Attaches<R> {
     /// Announces the sessions whose devices have sent a frame in the last `within`. A silent device
     /// may have moved to another node. It either responds later or is dropped by the heartbeat
     /// timeout.
-    async fn announce_answered(&self, left: &[Arc<LiveDevice>], within: Duration) {
+    async fn announce_answered(&self, left: &[Arc<LiveSession>], within: Duration) {
         let answered = left.iter().filter(|live| live.connection.silence() < within);
         let announcements = futures::stream::iter(answered);
         announcements.for_each_concurrent(limits::ANNOUNCED_AT_ONCE, |live| self.announce_one(live)).await;
     }
 
-    async fn announce_one(&self, live: &Arc<LiveDevice>) {
+    async fn announce_one(&self, live: &Arc<LiveSession>) {
         let open = OpenSession {
             instance: live.instance,
             attach_number: live.attach_number,
@@ -106,9 +106,9 @@ impl<R: Registrar> Attaches<R> {
     }
 
     /// Switches the session to its new epoch and notifies the agent with an `Attached` frame.
-    fn announced(&self, former: &LiveDevice, incarnation: Incarnation, opened: Opened) {
+    fn announced(&self, former: &LiveSession, incarnation: Incarnation, opened: Opened) {
         let profile = self.table.registered_profile(&former.key, opened.epoch);
-        let live = Arc::new(LiveDevice {
+        let live = Arc::new(LiveSession {
             epoch: opened.epoch,
             incarnation,
             profile: profile.unwrap_or_else(|| Arc::clone(&former.profile)),
@@ -139,7 +139,7 @@ impl<R: Registrar> Attaches<R> {
         }
     }
 
-    fn not_announced(&self, live: &LiveDevice, error: &ChangeError) {
+    fn not_announced(&self, live: &LiveSession, error: &ChangeError) {
         match error {
             ChangeError::Refused(ChangeRefusal::OlderAttach { newer }) => {
                 self.table.superseded(live.epoch, Supersession { winner: *newer, same_instance: true });

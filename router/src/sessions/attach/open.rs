@@ -28,7 +28,7 @@ use crate::{
     sessions::{
         attach_request::AttachRequest,
         connection::{Connection, state::refusal},
-        live_device::LiveDevice,
+        live_device::LiveSession,
         resume_token::resume_token,
         table::sites::site_of,
     },
@@ -157,7 +157,7 @@ impl<R: Registrar> Attaches<R> {
         let site = site_of(&attach.profile);
         let registered_profile = self.table.registered_profile(&attach.key, opened.epoch);
         let profile = registered_profile.unwrap_or_else(|| Arc::clone(&attach.profile));
-        let live = Arc::new(LiveDevice {
+        let live = Arc::new(LiveSession {
             key: attach.key.clone(),
             epoch: opened.epoch,
             attached_as: opened.epoch,
@@ -190,7 +190,7 @@ impl<R: Registrar> Attaches<R> {
         self.table.arrivals.add();
     }
 
-    pub(crate) fn attached(&self, live: &LiveDevice, stream: SessionStart) -> device::Attached {
+    pub(crate) fn attached(&self, live: &LiveSession, stream: SessionStart) -> device::Attached {
         let view = self.table.registry.view();
         let cluster = view.cluster_id().unwrap_or_default();
         let token = view.token_key().map(|key| resume_token(&key, cluster, &live.key, live.epoch));
@@ -225,7 +225,7 @@ impl<R: Registrar> Attaches<R> {
 
     /// Commits a new profile for a session. Closes the session if the profile is invalid or the
     /// commit fails.
-    pub(crate) async fn update(self: Arc<Self>, live: Arc<LiveDevice>, number: u64, profile: Arc<Profile>) {
+    pub(crate) async fn update(self: Arc<Self>, live: Arc<LiveSession>, number: u64, profile: Arc<Profile>) {
         if let Err(message) = self.check_names(&live.key, &profile) {
             return live.connection.close(&live, CloseCode::Invalid, &message);
         }
@@ -238,7 +238,7 @@ impl<R: Registrar> Attaches<R> {
         let registered_profile =
             self.table.registered_profile(&live.key, live.epoch).unwrap_or_else(|| Arc::clone(&profile));
         let own = one_copy(profile, &registered_profile);
-        let renewed = Arc::new(LiveDevice { own, profile: registered_profile, ..LiveDevice::clone(&live) });
+        let renewed = Arc::new(LiveSession { own, profile: registered_profile, ..LiveSession::clone(&live) });
         if self.table.live.get(live.epoch).is_some() && live.connection.updated(Arc::clone(&renewed), number)
         {
             if self.table.live.replace(&renewed) {
@@ -248,7 +248,7 @@ impl<R: Registrar> Attaches<R> {
         }
     }
 
-    fn close_after_failed_update(&self, live: &LiveDevice) {
+    fn close_after_failed_update(&self, live: &LiveSession) {
         live.connection.close(live, CloseCode::Unavailable, "the cluster did not commit the profile update");
     }
 

@@ -17,7 +17,7 @@ use crate::sessions::{
         Connection,
         state::{Location, refusal},
     },
-    live_device::LiveDevice,
+    live_device::LiveSession,
     resume_report::ResumeReport,
     resume_token::is_genuine,
     table::detached::DetachedState,
@@ -65,7 +65,7 @@ impl<R: Registrar> Attaches<R> {
                 "superseded by a later attach from the same agent".to_owned(),
             ))),
             Decision::Resume => {
-                let renewed = Arc::new(LiveDevice {
+                let renewed = Arc::new(LiveSession {
                     connection: Arc::clone(connection),
                     since: Instant::now(),
                     slot,
@@ -91,7 +91,7 @@ impl<R: Registrar> Attaches<R> {
 
     /// Returns the epoch in the device's record if that record names this node, in the session's
     /// incarnation, as the holder.
-    fn row_here(&self, live: &LiveDevice) -> Option<Epoch> {
+    fn row_here(&self, live: &LiveSession) -> Option<Epoch> {
         let session = self.table.registry.view().device(&live.key)?.session?;
         let here = session.node == self.table.registry.node() && session.incarnation == live.incarnation;
         here.then_some(session.epoch)
@@ -101,8 +101,8 @@ impl<R: Registrar> Attaches<R> {
     /// ended or the attach was abandoned.
     fn carry_on(
         &self,
-        former: &Arc<LiveDevice>,
-        live: &Arc<LiveDevice>,
+        former: &Arc<LiveSession>,
+        live: &Arc<LiveSession>,
         opening: u64,
         resume_report: &ResumeReport,
     ) -> bool {
@@ -131,7 +131,7 @@ impl<R: Registrar> Attaches<R> {
         true
     }
 
-    fn put_back(&self, former: &Arc<LiveDevice>) {
+    fn put_back(&self, former: &Arc<LiveSession>) {
         self.table.live.insert(former);
         match former.connection.location(former) {
             Location::Slot => {}

@@ -13,7 +13,7 @@ use crate::{
         delivery::LateResult,
         device_event::{DeviceEvent, DroppedEvents},
     },
-    sessions::{attach_request::AttachRequest, live_device::LiveDevice},
+    sessions::{attach_request::AttachRequest, live_device::LiveSession},
 };
 
 /// Work that a connection asks its host to do.
@@ -27,13 +27,13 @@ pub(crate) enum Request {
     },
     /// Replace the profile of a session.
     Update {
-        live: Arc<LiveDevice>,
+        live: Arc<LiveSession>,
         /// Echoed to the agent.
         update_number: u64,
         profile: Arc<Profile>,
     },
     /// A session has lost its connection. Stop routing calls to it until it is resumed.
-    Detached { live: Arc<LiveDevice>, code: CloseCode },
+    Detached { live: Arc<LiveSession>, code: CloseCode },
     /// Pass a device event to the event sink.
     PassEvent(DeviceEvent),
     /// Report dropped events to the event sink.
@@ -43,12 +43,12 @@ pub(crate) enum Request {
     /// Ask the device's newest session which of these calls the device never received.
     Ask {
         /// The session that the calls were sent to.
-        live: Arc<LiveDevice>,
+        live: Arc<LiveSession>,
         tokens: Vec<CallToken>,
     },
     /// A session has ended. Remove it from the table and, if it is still registered, from the
     /// registry.
-    Closed { live: Arc<LiveDevice>, code: CloseCode },
+    Closed { live: Arc<LiveSession>, code: CloseCode },
 }
 
 /// The services that the node provides to a connection.

@@ -34,7 +34,7 @@ use crate::{
     limits,
     model::{
         call_token::CallToken,
-        delivery::{CallName, Delivery, OnLoss, Queueing, ReplyTo},
+        delivery::{Delivery, IdempotencyKey, OnLoss, Queueing, ReplyTo},
         outcome::{Failure, Outcome, Stage},
     },
     placement::health::{Health, HealthState},
@@ -44,7 +44,7 @@ use crate::{
             calls::{CallInfo, Tag},
         },
         failures::{self, CancelReason, EndCause},
-        live_device::LiveDevice,
+        live_device::LiveSession,
     },
 };
 
@@ -65,7 +65,7 @@ pub(crate) fn frame(slot: u32, frame: Frame) -> Box<AttachResponse> {
 /// An open session and its calls.
 pub(crate) struct OpenSlot {
     /// The session's entry in the live table.
-    pub(crate) live: Arc<LiveDevice>,
+    pub(crate) live: Arc<LiveSession>,
     pub(crate) context: Arc<RouterContext>,
     pub(crate) health: Health,
     /// Set once the session is retiring: the time until which it may still deliver results.
@@ -94,7 +94,7 @@ struct Replay {
 }
 
 impl OpenSlot {
-    pub(crate) fn new(live: Arc<LiveDevice>, context: &Arc<RouterContext>, now: Instant) -> Self {
+    pub(crate) fn new(live: Arc<LiveSession>, context: &Arc<RouterContext>, now: Instant) -> Self {
         let mut device = Device::new(live.profile.capacity.max(1), context.config.device_queue);
         if live.came_back {
             device.start_slowly(now);
@@ -125,7 +125,7 @@ impl OpenSlot {
     pub(crate) fn deliver(
         &mut self,
         delivery: impl FnOnce() -> Box<Delivery>,
-        terms: Terms<'_>,
+        terms: DeliveryOptions<'_>,
         reply: ReplyTo,
         outbox: &mut Outbox,
     ) -> Result<Tag, (ReplyTo, Failure)> {
@@ -235,7 +235,7 @@ impl OpenSlot {
     pub(crate) fn update(
         &mut self,
         profile: &Profile,
-        live: Arc<LiveDevice>,
+        live: Arc<LiveSession>,
         now: Instant,
         outbox: &mut Outbox,
         effects: &mut Effects,
@@ -250,7 +250,7 @@ impl OpenSlot {
     /// the old epoch, so they fail with `STALE_ROUTE`.
     pub(crate) fn renew(
         &mut self,
-        live: Arc<LiveDevice>,
+        live: Arc<LiveSession>,
         now: Instant,
         outbox: &mut Outbox,
         effects: &mut Effects,
@@ -369,13 +369,13 @@ impl Drop for OpenSlot {
 
 /// The parameters for delivering a call to a session.
 #[derive(Debug, Clone, Copy)]
-pub(crate) struct Terms<'a> {
+pub(crate) struct DeliveryOptions<'a> {
     pub(crate) token: CallToken,
     /// What happens to the call if the connection is lost while it runs.
     pub(crate) on_loss: OnLoss,
     pub(crate) deadline: Instant,
     pub(crate) queueing: Queueing,
     /// The deduplication key, if the call is idempotent.
-    pub(crate) name: Option<&'a CallName>,
+    pub(crate) name: Option<&'a IdempotencyKey>,
     pub(crate) now: Instant,
 }

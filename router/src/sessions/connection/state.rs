@@ -28,7 +28,7 @@ pub(crate) use self::{detached::Location, writing::WriteStep};
 use self::{detached::MovedSessions, events::ClosedSlots};
 use super::{
     effects::Effects,
-    slot::{OpenSlot, Outbox, PayloadKey, Terms, frame},
+    slot::{DeliveryOptions, OpenSlot, Outbox, PayloadKey, frame},
 };
 use crate::{
     context::RouterContext,
@@ -40,7 +40,7 @@ use crate::{
     sessions::{
         device::calls::Tag,
         failures::{self, EndCause},
-        live_device::LiveDevice,
+        live_device::LiveSession,
     },
 };
 
@@ -166,7 +166,7 @@ impl State {
     pub(crate) fn opened(
         &mut self,
         opening: u64,
-        live: Arc<LiveDevice>,
+        live: Arc<LiveSession>,
         attached: device::Attached,
         now: Instant,
     ) -> bool {
@@ -196,7 +196,7 @@ impl State {
     /// session has ended.
     pub(crate) fn updated(
         &mut self,
-        live: Arc<LiveDevice>,
+        live: Arc<LiveSession>,
         number: u64,
         now: Instant,
         effects: &mut Effects,
@@ -210,7 +210,7 @@ impl State {
     }
 
     /// Applies a new profile without notifying the agent. Returns `false` if the session has ended.
-    pub(crate) fn reassigned(&mut self, live: Arc<LiveDevice>, now: Instant, effects: &mut Effects) -> bool {
+    pub(crate) fn reassigned(&mut self, live: Arc<LiveSession>, now: Instant, effects: &mut Effects) -> bool {
         let Some(open) = self.open_slot(live.slot, live.epoch) else { return false };
         let profile = Arc::clone(&live.profile);
         open.1.update(&profile, live, now, open.0, effects);
@@ -230,9 +230,9 @@ impl State {
     /// Hands a call to the session `live`. On refusal, returns `reply` with the failure.
     pub(crate) fn deliver(
         &mut self,
-        live: &LiveDevice,
+        live: &LiveSession,
         delivery: impl FnOnce() -> Box<Delivery>,
-        terms: Terms<'_>,
+        terms: DeliveryOptions<'_>,
         reply: ReplyTo,
     ) -> Result<Tag, (ReplyTo, Failure)> {
         if self.detached.contains_key(&live.epoch) {

@@ -15,7 +15,7 @@ use tokio::time::Instant;
 use crate::{
     limits,
     model::{
-        delivery::{CallName, DeliveryResult, DeviceTimings, ReplyTo, ResultSink},
+        delivery::{DeliveryResult, DeviceTimings, IdempotencyKey, ReplyTo, ResultSink},
         outcome::{Failure, Outcome, Reason, Stage},
     },
     sessions::{
@@ -66,7 +66,7 @@ impl IdempotentCalls {
     pub(crate) fn enter(
         self: &Arc<Self>,
         device: &DeviceKey,
-        name: &CallName,
+        name: &IdempotencyKey,
         reply: ReplyTo,
     ) -> IdempotentStart {
         let start = reply.start().cloned();

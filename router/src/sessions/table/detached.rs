@@ -12,7 +12,7 @@ use tokio::time::Instant;
 
 use crate::{
     limits,
-    sessions::{connection::Connection, live_device::LiveDevice},
+    sessions::{connection::Connection, live_device::LiveSession},
 };
 
 /// Why a session accepts no new calls.
@@ -25,7 +25,7 @@ pub(crate) enum DetachedState {
 }
 
 struct DetachedSession {
-    live: Arc<LiveDevice>,
+    live: Arc<LiveSession>,
     state: DetachedState,
     /// The epoch of the successor that was last queried about this session's calls, and the time of
     /// the query.
@@ -42,13 +42,13 @@ pub(crate) struct DetachedSessions {
 
 impl DetachedSessions {
     /// Adds or replaces a session.
-    pub(crate) fn insert(&self, live: Arc<LiveDevice>, state: DetachedState) {
+    pub(crate) fn insert(&self, live: Arc<LiveSession>, state: DetachedState) {
         let former = self.by_epoch.lock().insert(live.epoch, DetachedSession { live, state, asked: None });
         self.count(former.map(|former| former.state), Some(state));
     }
 
     /// Marks a session as [`DetachedState::Unregistered`] and returns it, if it is present.
-    pub(crate) fn unregister(&self, epoch: Epoch) -> Option<Arc<LiveDevice>> {
+    pub(crate) fn unregister(&self, epoch: Epoch) -> Option<Arc<LiveSession>> {
         let mut table = self.by_epoch.lock();
         let detached = table.get_mut(&epoch)?;
         let former = std::mem::replace(&mut detached.state, DetachedState::Unregistered);
@@ -56,7 +56,7 @@ impl DetachedSessions {
         Some(Arc::clone(&detached.live))
     }
 
-    pub(crate) fn remove(&self, epoch: Epoch) -> Option<(Arc<LiveDevice>, DetachedState)> {
+    pub(crate) fn remove(&self, epoch: Epoch) -> Option<(Arc<LiveSession>, DetachedState)> {
         let removed = self.by_epoch.lock().remove(&epoch)?;
         self.count(Some(removed.state), None);
         Some((removed.live, removed.state))
@@ -76,7 +76,7 @@ impl DetachedSessions {
         asked.is_some_and(|(of, at)| of == newer && at.elapsed() < limits::QUESTION_TIMEOUT)
     }
 
-    pub(crate) fn get(&self, epoch: Epoch) -> Option<Arc<LiveDevice>> {
+    pub(crate) fn get(&self, epoch: Epoch) -> Option<Arc<LiveSession>> {
         self.by_epoch.lock().get(&epoch).map(|detached| Arc::clone(&detached.live))
     }
 
@@ -92,7 +92,7 @@ impl DetachedSessions {
     }
 
     /// Returns a snapshot of all sessions.
-    pub(crate) fn all(&self) -> Vec<Arc<LiveDevice>> {
+    pub(crate) fn all(&self) -> Vec<Arc<LiveSession>> {
         self.by_epoch.lock().values().map(|detached| Arc::clone(&detached.live)).collect()
     }
 

@@ -14,12 +14,12 @@ use tokio::time::Instant;
 use super::SessionTable;
 use crate::{
     history::device_log::{EndReason, SessionEnd},
-    sessions::{live_device::LiveDevice, status::SessionStatus},
+    sessions::{live_device::LiveSession, status::SessionStatus},
 };
 
 impl<R: Registrar> SessionTable<R> {
     /// Records the end of a local session.
-    pub(super) fn has_ended(&self, live: &LiveDevice, code: CloseCode) {
+    pub(super) fn has_ended(&self, live: &LiveSession, code: CloseCode) {
         self.context.metrics.closed(code);
         let end = SessionEnd {
             at: Instant::now(),

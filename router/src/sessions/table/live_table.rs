@@ -28,7 +28,7 @@ use crate::{
         devices::{self, Readiness},
         group_load::GroupLoad,
     },
-    sessions::live_device::LiveDevice,
+    sessions::live_device::LiveSession,
 };
 
 const SHARDS: usize = 16;
@@ -41,7 +41,7 @@ fn shard(epoch: Epoch) -> usize {
 
 #[derive(Default)]
 struct Members {
-    devices: IndexMap<Epoch, Arc<LiveDevice>>,
+    devices: IndexMap<Epoch, Arc<LiveSession>>,
     turn: AtomicUsize,
     load: Arc<GroupLoad>,
 }
@@ -69,7 +69,7 @@ impl Members {
 
 #[derive(Default)]
 pub(crate) struct LiveTable {
-    by_epoch: [RwLock<SeededMap<Epoch, Arc<LiveDevice>>>; SHARDS],
+    by_epoch: [RwLock<SeededMap<Epoch, Arc<LiveSession>>>; SHARDS],
     by_group: [RwLock<HashMap<GroupKey, Members>>; SHARDS],
     hasher: RandomState,
     len: AtomicUsize,
@@ -83,14 +83,14 @@ impl LiveTable {
     }
 
     /// Adds a session, or replaces the version with the same epoch.
-    pub(crate) fn insert(&self, live: &Arc<LiveDevice>) {
+    pub(crate) fn insert(&self, live: &Arc<LiveSession>) {
         let _changes = self.changes[shard(live.epoch)].lock();
         self.put(live);
     }
 
     /// Replaces the stored version of a session. Returns `false` if the session is absent or has
     /// moved to another connection.
-    pub(crate) fn replace(&self, live: &Arc<LiveDevice>) -> bool {
+    pub(crate) fn replace(&self, live: &Arc<LiveSession>) -> bool {
         let _changes = self.changes[shard(live.epoch)].lock();
         let is_there = self.get(live.epoch).is_some_and(|at| Arc::ptr_eq(&at.connection, &live.connection));
         if is_there {
@@ -99,7 +99,7 @@ impl LiveTable {
         is_there
     }
 
-    fn put(&self, live: &Arc<LiveDevice>) {
+    fn put(&self, live: &Arc<LiveSession>) {
         let former = self.epochs(live.epoch).write().insert(live.epoch, Arc::clone(live));
         match former {
             Some(former) => self.leave_groups(&former),
@@ -115,7 +115,7 @@ impl LiveTable {
         live.counted.join(live.profile.groups.iter().map(join).collect());
     }
 
-    pub(crate) fn remove(&self, epoch: Epoch) -> Option<Arc<LiveDevice>> {
+    pub(crate) fn remove(&self, epoch: Epoch) -> Option<Arc<LiveSession>> {
         let _changes = self.changes[shard(epoch)].lock();
         let live = self.epochs(epoch).write().remove(&epoch)?;
         self.len.fetch_sub(1, Ordering::Relaxed);
@@ -123,13 +123,13 @@ impl LiveTable {
         Some(live)
     }
 
-    pub(crate) fn get(&self, epoch: Epoch) -> Option<Arc<LiveDevice>> {
+    pub(crate) fn get(&self, epoch: Epoch) -> Option<Arc<LiveSession>> {
         self.epochs(epoch).read().get(&epoch).cloned()
     }
 
     /// Picks the least loaded device that matches `query`, rotating among equals. Returns `None` if
     /// none matches.
-    pub(crate) fn pick(&self, query: GroupQuery<'_>) -> Option<(Arc<LiveDevice>, Readiness)> {
+    pub(crate) fn pick(&self, query: GroupQuery<'_>) -> Option<(Arc<LiveSession>, Readiness)> {
         let groups = self.groups(query.namespace, query.group).read();
         let members = groups.get(&GroupRef { namespace: query.namespace, group: query.group })?;
         let (at, readiness) = members.pick(query, members.turn.fetch_add(1, Ordering::Relaxed))?;
@@ -152,11 +152,11 @@ impl LiveTable {
     }
 
     /// Returns a snapshot of all sessions.
-    pub(crate) fn all(&self) -> Vec<Arc<LiveDevice>> {
+    pub(crate) fn all(&self) -> Vec<Arc<LiveSession>> {
         self.by_epoch.iter().flat_map(|shard| shard.read().values().cloned().collect::<Vec<_>>()).collect()
     }
 
-    fn leave_groups(&self, live: &LiveDevice) {
+    fn leave_groups(&self, live: &LiveSession) {
         for group in &live.profile.groups {
             let mut groups = self.groups(&live.key.namespace, group).write();
             let query = GroupRef { namespace: &live.key.namespace, group };
@@ -168,7 +168,7 @@ impl LiveTable {
         }
     }
 
-    fn epochs(&self, epoch: Epoch) -> &RwLock<SeededMap<Epoch, Arc<LiveDevice>>> {
+    fn epochs(&self, epoch: Epoch) -> &RwLock<SeededMap<Epoch, Arc<LiveSession>>> {
         &self.by_epoch[shard(epoch)]
     }
 

@@ -13,7 +13,7 @@ use rollcall_registry::{
 };
 
 use super::SessionTable;
-use crate::sessions::{connection::state::Supersession, live_device::LiveDevice};
+use crate::sessions::{connection::state::Supersession, live_device::LiveSession};
 
 impl<R: Registrar> SessionTable<R> {
     /// Returns the profile in the device's record if the record still has the session `epoch`.
@@ -51,7 +51,7 @@ impl<R: Registrar> SessionTable<R> {
 
     /// Compares a session with its record, and updates, supersedes or closes the session if they
     /// differ.
-    pub(crate) fn compare(&self, live: &LiveDevice) {
+    pub(crate) fn compare(&self, live: &LiveSession) {
         let session = self.registry.view().device(&live.key).and_then(|device| device.session);
         match session {
             Some(session) if session.epoch == live.epoch => self.sync_with_record(live.epoch),

@@ -21,7 +21,7 @@ use super::{
 };
 use crate::{
     model::{call::Call, outcome::Failure},
-    sessions::{failures, live_device::LiveDevice},
+    sessions::{failures, live_device::LiveSession},
 };
 
 /// The label that names a device's site.
@@ -51,7 +51,7 @@ pub(crate) fn site_of(profile: &Profile) -> Option<CompactString> {
 
 impl<R: Registrar> SessionTable<R> {
     /// Counts a session that has become live towards its site.
-    pub(crate) fn site_gains(&self, live: &LiveDevice) {
+    pub(crate) fn site_gains(&self, live: &LiveSession) {
         if let Some(site) = &live.site {
             self.sites.with(|sites, now| sites.arrived(site, now));
         }
@@ -59,7 +59,7 @@ impl<R: Registrar> SessionTable<R> {
 
     /// Removes a session from its site's count, and checks the site's other devices if this loss
     /// indicates a site failure.
-    pub(crate) fn site_loses(&self, live: &LiveDevice, code: CloseCode) {
+    pub(crate) fn site_loses(&self, live: &LiveSession, code: CloseCode) {
         let Some(site) = &live.site else { return };
         let lost = matches!(code, CloseCode::Unspecified | CloseCode::Heartbeat | CloseCode::TooSlow);
         if !lost || live.status.has_left() {
@@ -78,7 +78,7 @@ impl<R: Registrar> SessionTable<R> {
     /// Pings the remaining devices of `site` and blocks calls to each until it responds.
     fn check_site(&self, site: &str) {
         self.context.metrics.sites_lost.increment(1);
-        let of_site = |live: &Arc<LiveDevice>| live.site.as_deref() == Some(site);
+        let of_site = |live: &Arc<LiveSession>| live.site.as_deref() == Some(site);
         let rest: Vec<_> = self.live.all().into_iter().filter(of_site).collect();
         tracing::warn!(
             site,

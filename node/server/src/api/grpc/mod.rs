@@ -35,7 +35,7 @@ pub use invoke::service::InvokeApi;
 pub use invoke::unary_call::{INVOKE, UnaryCallLayer, UnaryCalls};
 pub use layers::access::AccessLayer;
 pub use layers::deadline::DeadlineLayer;
-pub use layers::read_timeout::{ReadTimeoutLayer, TimedAlready};
+pub use layers::read_timeout::{ReadTimeoutApplied, ReadTimeoutLayer};
 pub(crate) use layers::request::GRPC_ENCODING;
 pub use layers::request::RequestLayer;
 pub use layers::single_method::SingleMethod;

@@ -31,7 +31,7 @@ use crate::{
     limits::CONTENT_TYPE_BYTES,
     listener::{
         FastPath,
-        ending::Ending,
+        ending::CloseSignal,
         request_body::{BodyError, RequestBody},
     },
     telemetry::{
@@ -179,7 +179,7 @@ impl FastPath for CallRoute {
     fn serve_connection(
         self: Arc<Self>,
         connection: Connection,
-        ending: Ending,
+        ending: CloseSignal,
         idle: Duration,
     ) -> impl Future<Output = Option<Connection>> + Send {
         CallConnection::new(connection, self, ending, idle).serve()

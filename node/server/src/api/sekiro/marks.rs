@@ -23,19 +23,19 @@ pub(super) struct CallMark {
     /// A random, unguessable name.
     pub(super) name: String,
     /// `None` for the original call.
-    pub(super) question: Option<Question>,
+    pub(super) question: Option<FollowUp>,
 }
 
 /// A follow-up query about an earlier call.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
-pub(super) enum Question {
+pub(super) enum FollowUp {
     /// Fetches the next part of the reply.
     Part,
     /// Fetches the sequence number under which the device received the call.
     Number,
 }
 
-impl Question {
+impl FollowUp {
     fn as_str(self) -> &'static str {
         match self {
             Self::Part => "part",
@@ -51,7 +51,7 @@ impl CallMark {
     }
 
     /// Returns the mark of a follow-up query about this call.
-    pub(super) fn asking(&self, question: Question) -> Self {
+    pub(super) fn asking(&self, question: FollowUp) -> Self {
         Self { name: self.name.clone(), question: Some(question) }
     }
 
@@ -69,7 +69,7 @@ impl CallMark {
     pub(super) fn of(metadata: &HashMap<String, String>) -> Option<Self> {
         let question = metadata.get(QUESTION).map(String::as_str);
         let known =
-            [Question::Part, Question::Number].into_iter().find(|known| Some(known.as_str()) == question);
+            [FollowUp::Part, FollowUp::Number].into_iter().find(|known| Some(known.as_str()) == question);
         metadata.get(CALL).map(|name| Self { name: name.clone(), question: known })
     }
 }
@@ -132,7 +132,7 @@ mod tests {
     #[test]
     fn marks_are_read_as_they_were_written() {
         let call = CallMark::new();
-        for mark in [call.clone(), call.asking(Question::Part), call.asking(Question::Number)] {
+        for mark in [call.clone(), call.asking(FollowUp::Part), call.asking(FollowUp::Number)] {
             assert_eq!(CallMark::of(&mark.headers().into_parts().1), Some(mark));
         }
         assert_ne!(CallMark::new().name, call.name);

@@ -21,7 +21,7 @@ pub(super) struct Scope {
 
 /// How a call reaches a group.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
-pub(in crate::calls) enum Entry {
+pub(in crate::calls) enum CallPath {
     /// The caller addressed the group.
     Direct,
     /// A `copy` or `fallback` rule sent the call. Only a `deny` with `include_redirected` applies.
@@ -33,11 +33,11 @@ impl AccessRules {
     /// if there are `allow` rules and none matches.
     pub(super) fn refuses(&self, call: &CallView<'_>) -> Option<&Rule<Scope>> {
         let is_allowed = || self.allows.iter().any(|rule| rule.when.matches_strictly(call));
-        self.denied_by(call, Entry::Direct).or_else(|| self.allows.first().filter(|_| !is_allowed()))
+        self.denied_by(call, CallPath::Direct).or_else(|| self.allows.first().filter(|_| !is_allowed()))
     }
 
     /// Returns the first `deny` rule that matches `call`.
-    pub(super) fn denied_by(&self, call: &CallView<'_>, entry: Entry) -> Option<&Rule<Scope>> {
+    pub(super) fn denied_by(&self, call: &CallView<'_>, entry: CallPath) -> Option<&Rule<Scope>> {
         self.denies_for(entry).find(|rule| rule.when.matches(call))
     }
 
@@ -48,13 +48,13 @@ impl AccessRules {
         caller: &str,
         address: Option<IpAddr>,
         action: &str,
-        entry: Entry,
+        entry: CallPath,
     ) -> Option<Failure> {
         self.denies_for(entry).find(|rule| rule.when.matches_by_origin(caller, address, action)).map(cut_off)
     }
 
-    fn denies_for(&self, entry: Entry) -> impl Iterator<Item = &Rule<Scope>> {
-        self.denies.iter().filter(move |rule| entry == Entry::Direct || rule.does.include_redirected)
+    fn denies_for(&self, entry: CallPath) -> impl Iterator<Item = &Rule<Scope>> {
+        self.denies.iter().filter(move |rule| entry == CallPath::Direct || rule.does.include_redirected)
     }
 }
 

@@ -22,7 +22,7 @@ use crate::{calls::InvalidField, limits::BREAKER_PROBES};
 
 /// The configuration of a `breaker` rule.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
-pub(super) struct BreakerTerms {
+pub(super) struct BreakerConfig {
     failure_percent: u32,
     min_calls: u32,
     window: Duration,
@@ -32,7 +32,7 @@ pub(super) struct BreakerTerms {
     held_open: Option<bool>,
 }
 
-impl BreakerTerms {
+impl BreakerConfig {
     pub(super) fn read(rule: &api::BreakerRule) -> Result<Self, InvalidField> {
         let held_open = rule.open;
         if !(1..=100).contains(&rule.failure_percent) && (rule.failure_percent != 0 || held_open.is_none()) {
@@ -100,7 +100,7 @@ pub(super) struct Breaker(Mutex<State>);
 #[derive(Debug, Default)]
 struct State {
     phase: Phase,
-    parts: [Part; PARTS],
+    parts: [Bucket; PARTS],
     /// The time by which all counted calls have left the window and any pause has ended.
     relevant_until: Duration,
 }
@@ -127,7 +127,7 @@ pub(super) enum Passage {
 
 /// One bucket of the sliding window.
 #[derive(Debug, Clone, Copy, Default)]
-struct Part {
+struct Bucket {
     /// The bucket's start time divided by the bucket length.
     number: u128,
     calls: u32,
@@ -140,7 +140,7 @@ impl Breaker {
     ///
     /// # Errors
     /// Returns the delay before a retry if the breaker is open or has no probes left.
-    pub(super) fn begin(&self, terms: &BreakerTerms, now: Duration) -> Result<Passage, Duration> {
+    pub(super) fn begin(&self, terms: &BreakerConfig, now: Duration) -> Result<Passage, Duration> {
         match terms.held_open {
             Some(true) => return Err(terms.pause),
             Some(false) => return Ok(Passage::Usual),
@@ -168,7 +168,7 @@ impl Breaker {
     /// Records the result of an admitted call. Returns whether it opened the breaker.
     pub(super) fn ended(
         &self,
-        terms: &BreakerTerms,
+        terms: &BreakerConfig,
         passage: Passage,
         has_failed: Option<bool>,
         now: Duration,
@@ -216,16 +216,16 @@ impl Account for Breaker {
 
 impl State {
     /// Adds a result to the window. Returns whether it is a failure that reaches the threshold.
-    fn count(&mut self, terms: &BreakerTerms, has_failed: bool, now: Duration) -> bool {
+    fn count(&mut self, terms: &BreakerConfig, has_failed: bool, now: Duration) -> bool {
         let number = now.as_nanos() / (terms.window / PARTS as u32).as_nanos().max(1);
         let part = &mut self.parts[(number % PARTS as u128) as usize];
         if part.number != number {
-            *part = Part { number, ..Part::default() };
+            *part = Bucket { number, ..Bucket::default() };
         }
         part.calls += 1;
         part.failed += u32::from(has_failed);
         let recent = || {
-            let is_recent = |part: &&Part| part.number <= number && part.number + PARTS as u128 > number;
+            let is_recent = |part: &&Bucket| part.number <= number && part.number + PARTS as u128 > number;
             self.parts.iter().filter(is_recent)
         };
         let calls: u64 = recent().map(|part| u64::from(part.calls)).sum();
@@ -244,7 +244,7 @@ mod tests {
     #[test]
     fn a_breaker_is_kept_while_its_counts_or_its_pause_matter() {
         let rule = api::BreakerRule { failure_percent: 50, min_calls: 2, ..Default::default() };
-        let (terms, breaker) = (BreakerTerms::read(&rule).unwrap(), Breaker::default());
+        let (terms, breaker) = (BreakerConfig::read(&rule).unwrap(), Breaker::default());
         assert!(breaker.is_idle(Duration::ZERO));
         assert!(!breaker.ended(&terms, Passage::Usual, Some(true), Duration::ZERO));
         assert!(!breaker.is_idle(9 * SECOND) && breaker.is_idle(10 * SECOND));

@@ -8,7 +8,7 @@ use rollcall_router::{Failure, Outcome, Reason};
 
 use super::{
     access::{AccessRules, Scope},
-    breaker::BreakerTerms,
+    breaker::BreakerConfig,
     copy::CopyTo,
     fallback::Fallback,
     limit::Limit,
@@ -48,7 +48,7 @@ pub(super) struct Chain {
     pub(super) access: AccessRules,
     pub(super) limits: Vec<Rule<Limit>>,
     pub(super) priorities: Vec<Rule<Priority>>,
-    pub(super) breakers: Vec<Rule<BreakerTerms>>,
+    pub(super) breakers: Vec<Rule<BreakerConfig>>,
     pub(super) steering: Vec<Rule<Steering>>,
     pub(super) fallbacks: Vec<Rule<Fallback>>,
     pub(super) copies: Vec<Rule<CopyTo>>,
@@ -103,7 +103,7 @@ impl Chain {
                 self.priorities.push(head.with(if *low { Priority::Low } else { Priority::High }));
             }
             Some(Kind::Breaker(terms)) => {
-                self.breakers.push(head.with(BreakerTerms::read(terms).map_err(at)?))
+                self.breakers.push(head.with(BreakerConfig::read(terms).map_err(at)?))
             }
             Some(Kind::Steer(steer)) => self.steering.push(head.with(Steering::read(steer).map_err(at)?)),
             Some(Kind::Fallback(written)) => {

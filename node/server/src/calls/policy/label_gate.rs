@@ -11,7 +11,7 @@ use rollcall_router::{Broadcast, Failure, model::broadcast::DeviceGate};
 
 use super::{
     Policies,
-    access::{self, AccessRules, Entry},
+    access::{self, AccessRules, CallPath},
     matcher::CallView,
 };
 use crate::calls::{CallContext, Headers};
@@ -72,7 +72,7 @@ impl DeviceGate for LabelGate {
 
     fn cancels(&self, device_id: &str) -> Option<Failure> {
         self.check_groups(device_id, |rules| {
-            rules.ends(&self.caller, self.address, &self.action, Entry::Direct)
+            rules.ends(&self.caller, self.address, &self.action, CallPath::Direct)
         })
     }
 }

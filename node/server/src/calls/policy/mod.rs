@@ -72,7 +72,7 @@ use self::{
 use super::CallContext;
 use crate::{config::CallLimits, limits::RULES_SHOWN, telemetry::metric_names::POLICY_RULES};
 
-pub(super) use access::Entry;
+pub(super) use access::CallPath;
 pub use chain::check_rules;
 pub(crate) use command::{AdmittedCommand, CommandRules, command_call, command_request_id};
 pub use fallback::MARK as FALLBACK_MARK;
@@ -81,7 +81,7 @@ pub(super) use ruled_call::{CopiedCall, Next, RuledCall};
 pub use sample::Sample;
 pub use secrets::MASK;
 pub(super) use table::GroupRules;
-pub(super) use under_way::{DenyWatch, UnderWay};
+pub(super) use under_way::{DenyWatch, InFlightCall};
 
 /// This node's view of all group policies, and the runtime state of their rules. Cheap to clone.
 #[derive(Clone)]

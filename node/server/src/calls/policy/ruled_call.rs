@@ -11,11 +11,11 @@ use std::{
 };
 
 use compact_str::CompactString;
-use rollcall_router::{Call, CallFacts, Failure, Outcome, Reason, Reply};
+use rollcall_router::{Call, CallMetadata, Failure, Outcome, Reason, Reply};
 use tokio::time::Instant;
 
 use super::{
-    access::{self, Entry},
+    access::{self, CallPath},
     accounts::Accounts,
     breaker::{Breaker, Passage, TimeAllowed, has_failed},
     chain::{Chain, ChainSource},
@@ -135,7 +135,7 @@ impl Redirect {
 /// Returns whether the group `target` denies a call redirected by a `copy` or `fallback` rule.
 fn denies_redirect(chains: &dyn ChainSource, namespace: &str, target: &str, call: &CallView<'_>) -> bool {
     let Some(chain) = chains.chain(namespace, target) else { return false };
-    chain.access.denied_by(call, Entry::Redirected).inspect(|rule| rule.acted.increment(1)).is_some()
+    chain.access.denied_by(call, CallPath::Redirected).inspect(|rule| rule.acted.increment(1)).is_some()
 }
 
 /// The index of the matching `sample` rule, and the caller details to store with the sample.
@@ -434,7 +434,7 @@ impl RuledCall {
     }
 
     /// Attributes a redirected call to the group that the caller addressed.
-    pub(in crate::calls) fn name_group(&self, facts: &mut CallFacts) {
+    pub(in crate::calls) fn name_group(&self, facts: &mut CallMetadata) {
         if self.sent_by.is_some() {
             facts.group.clone_from(&self.group);
         }

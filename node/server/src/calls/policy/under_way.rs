@@ -15,37 +15,41 @@ use std::{
 };
 
 use futures::future::BoxFuture;
-use rollcall_router::{CallFacts, Failure};
+use rollcall_router::{CallMetadata, Failure};
 use tokio::sync::{Notify, futures::OwnedNotified};
 
-use super::{Policies, access::Entry};
+use super::{Policies, access::CallPath};
 use crate::calls::CallContext;
 
 /// The attributes of a call in flight that a `deny` rule can test.
 #[derive(Debug, Clone, Copy)]
-pub(in crate::calls) struct UnderWay<'a> {
+pub(in crate::calls) struct InFlightCall<'a> {
     pub(in crate::calls) caller: &'a str,
     pub(in crate::calls) address: Option<SocketAddr>,
     pub(in crate::calls) namespace: &'a str,
     pub(in crate::calls) group: &'a str,
     pub(in crate::calls) action: &'a str,
-    pub(in crate::calls) entry: Entry,
+    pub(in crate::calls) entry: CallPath,
 }
 
-impl<'a> UnderWay<'a> {
-    pub(in crate::calls) fn new(context: CallContext<'a>, facts: &'a CallFacts) -> Self {
+impl<'a> InFlightCall<'a> {
+    pub(in crate::calls) fn new(context: CallContext<'a>, facts: &'a CallMetadata) -> Self {
         let (caller, address) = (context.identity.name.as_str(), context.address);
         Self::of(caller, address, facts)
     }
 
-    pub(in crate::calls) fn of(caller: &'a str, address: Option<SocketAddr>, facts: &'a CallFacts) -> Self {
-        let CallFacts { namespace, group, action, .. } = facts;
-        Self { caller, address, namespace, group, action, entry: Entry::Direct }
+    pub(in crate::calls) fn of(
+        caller: &'a str,
+        address: Option<SocketAddr>,
+        facts: &'a CallMetadata,
+    ) -> Self {
+        let CallMetadata { namespace, group, action, .. } = facts;
+        Self { caller, address, namespace, group, action, entry: CallPath::Direct }
     }
 
     /// Returns the attributes of this call after a rule has redirected it to `group`.
     pub(in crate::calls) fn redirected_to(self, group: &'a str) -> Self {
-        Self { group, entry: Entry::Redirected, ..self }
+        Self { group, entry: CallPath::Redirected, ..self }
     }
 }
 
@@ -68,14 +72,14 @@ impl DenyChanges {
 
 impl Policies {
     /// Returns the failure for `call` if a current `deny` rule matches it.
-    pub(in crate::calls) fn denied(&self, call: UnderWay<'_>) -> Option<Failure> {
+    pub(in crate::calls) fn denied(&self, call: InFlightCall<'_>) -> Option<Failure> {
         let rules = self.of(call.namespace, call.group)?;
         let address = call.address.map(|address| address.ip());
         rules.chain.as_ref()?.access.ends(call.caller, address, call.action, call.entry)
     }
 
     /// Waits until a `deny` rule matches `call`.
-    pub(in crate::calls) async fn wait_denied(&self, call: UnderWay<'_>) -> Failure {
+    pub(in crate::calls) async fn wait_denied(&self, call: InFlightCall<'_>) -> Failure {
         loop {
             // Subscribe before checking, so that no change is missed.
             let changed = self.inner.deny_changes.waiters.notified();
@@ -93,7 +97,7 @@ impl Policies {
     pub(in crate::calls) async fn unless_denied<T>(
         &self,
         mut routed: BoxFuture<'_, Result<T, Failure>>,
-        call: UnderWay<'_>,
+        call: InFlightCall<'_>,
     ) -> Result<T, Failure> {
         let mut was_woken = false;
         let ended = poll_fn(|cx| match routed.as_mut().poll(cx) {

@@ -8,7 +8,7 @@ use rollcall_registry::model::{
 };
 use tokio::time::Instant;
 
-use super::{Account, Context, Effect, End, Queue};
+use super::{Context, Effect, End, Queue, ThrottleKey};
 
 /// The maximum number of attempts in flight per device. More would only delay its calls.
 const MAX_WINDOW: usize = 4;
@@ -48,7 +48,7 @@ pub(super) struct Device {
     /// Whether the device is queued in a group's line.
     pub(super) is_in_line: bool,
     /// The throttled lines in which the device is queued.
-    pub(super) throttled_in: Vec<Account>,
+    pub(super) throttled_in: Vec<ThrottleKey>,
     /// Whether the device's next turn is a retry on behalf of a throttled line.
     pub(super) is_retrying: bool,
     epoch: Epoch,

@@ -110,13 +110,13 @@ pub(super) enum End {
 /// The key of a throttled line. Rules can count by action and by caller, so each combination has
 /// its own line.
 #[derive(Debug, Clone, PartialEq, Eq, PartialOrd, Ord, Hash)]
-struct Account {
+struct ThrottleKey {
     group: GroupKey,
     action: CompactString,
     sender: CompactString,
 }
 
-impl Account {
+impl ThrottleKey {
     fn of(command: &DeviceCommand) -> Self {
         let request = &command.request;
         Self { group: group_of(command), action: request.action.clone(), sender: request.sender.clone() }
@@ -129,7 +129,7 @@ pub(super) struct Scheduler {
     /// Only devices that are in a line, have attempts in flight or wait for a retry.
     devices: HashMap<DeviceKey, Device>,
     ready: Lines<GroupKey>,
-    throttled: Lines<Account>,
+    throttled: Lines<ThrottleKey>,
     slots: Slots,
     /// When to wake a device again.
     timers: BTreeSet<(Instant, DeviceKey)>,
@@ -176,7 +176,7 @@ impl Scheduler {
         self.slots.release(&group_of(command));
         self.ready.unblock();
         // It may have freed a slot of a `limit` rule, or closed a breaker.
-        self.throttled.set_next_at(&Account::of(command), now);
+        self.throttled.set_next_at(&ThrottleKey::of(command), now);
         self.update(command, now, |device| device.ended(command.id, end, now));
     }
 
@@ -282,7 +282,7 @@ impl Scheduler {
                 Err(Refusal { rule, retry_after }) => {
                     effects.extend(held(command, &rule));
                     refused.push((group, rule));
-                    let account = Account::of(command);
+                    let account = ThrottleKey::of(command);
                     // New arrivals must not postpone the retry of devices that are already waiting.
                     let postpones = is_retrying || self.throttled.is_empty(&account);
                     if !device.throttled_in.contains(&account) {

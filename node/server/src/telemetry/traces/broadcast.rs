@@ -3,11 +3,11 @@
 use std::time::SystemTime;
 
 use opentelemetry::{KeyValue, SpanId, trace::SpanKind};
-use rollcall_router::{CallFacts, Failure, Outcome, Reason, Summary};
+use rollcall_router::{CallMetadata, Failure, Outcome, Reason, Summary};
 
 use super::{
     Method, Recording, TraceContext, ago,
-    spans::{Part, is_servers_fault, of_call, of_failure, of_rpc},
+    spans::{SpanHeader, is_servers_fault, of_call, of_failure, of_rpc},
 };
 
 /// The trace state of a sampled broadcast. The span is exported on drop, and counts as cancelled by
@@ -18,7 +18,7 @@ pub struct BroadcastTrace {
     method: &'static Method,
     parent: Option<SpanId>,
     span: TraceContext,
-    call: CallFacts,
+    call: CallMetadata,
     began: SystemTime,
     end: Option<Result<Vec<KeyValue>, Failure>>,
 }
@@ -29,7 +29,7 @@ impl BroadcastTrace {
         method: &'static Method,
         parent: Option<SpanId>,
         span: TraceContext,
-        call: CallFacts,
+        call: CallMetadata,
     ) -> Self {
         let began = ago(call.arrived.elapsed());
         Self { recording, method, parent, span, call, began, end: None }
@@ -59,7 +59,7 @@ impl Drop for BroadcastTrace {
     fn drop(&mut self) {
         let left = || Failure::new(Reason::Cancelled, Outcome::Unknown, "cancelled by the caller");
         let end = self.end.take().unwrap_or_else(|| Err(left()));
-        let part = Part {
+        let part = SpanHeader {
             name: self.method.name,
             kind: SpanKind::Server,
             context: self.span,

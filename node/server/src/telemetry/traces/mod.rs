@@ -19,7 +19,7 @@ use std::{
 
 use opentelemetry::SpanId;
 use opentelemetry_sdk::trace::SpanData;
-use rollcall_router::{CallFacts, FailedAttempts, Failure, Headers, Reply};
+use rollcall_router::{CallMetadata, FailedAttempts, Failure, Headers, Reply};
 use tokio::{sync::mpsc, time::Instant};
 
 pub use broadcast::BroadcastTrace;
@@ -101,7 +101,7 @@ impl Traces {
         &self,
         method: &'static Method,
         headers: &mut Headers,
-        call: CallFacts,
+        call: CallMetadata,
     ) -> Option<BroadcastTrace> {
         let recording = self.recording.as_ref()?;
         let (parent, span) = recording.span(headers)?;
@@ -111,7 +111,7 @@ impl Traces {
 
     /// Queues the spans of a completed call. If the export queue is full, they are dropped and
     /// counted.
-    pub fn end(&self, trace: &CallTrace, call: &CallFacts, result: &Result<Reply, Failure>) {
+    pub fn end(&self, trace: &CallTrace, call: &CallMetadata, result: &Result<Reply, Failure>) {
         let Some(recording) = &self.recording else { return };
         spans::of(trace, call, result).into_iter().for_each(|span| recording.export(span));
     }

@@ -11,19 +11,19 @@ use opentelemetry::{
     trace::{SpanContext, SpanKind, Status, TraceState},
 };
 use opentelemetry_sdk::trace::{SpanData, SpanEvents, SpanLinks};
-use rollcall_router::{CallFacts, FailedAttempt, Failure, Reason, Reply, Timings};
+use rollcall_router::{CallMetadata, FailedAttempt, Failure, Reason, Reply, Timings};
 
 use super::{CallTrace, Method, TraceContext, new_span};
 
 /// The start time and duration of a span.
-type When = (SystemTime, Duration);
+type SpanTiming = (SystemTime, Duration);
 
 /// Builds the spans of a completed call: the server span, a delivery span if the call was handed to
 /// a device or node, and one span per attempt if there were several.
-pub(super) fn of(trace: &CallTrace, call: &CallFacts, result: &Result<Reply, Failure>) -> Vec<SpanData> {
+pub(super) fn of(trace: &CallTrace, call: &CallMetadata, result: &Result<Reply, Failure>) -> Vec<SpanData> {
     let when = (trace.began, call.arrived.elapsed());
     let failed = trace.failed.so_far();
-    let whole = Part {
+    let whole = SpanHeader {
         name: trace.method.name,
         kind: SpanKind::Server,
         context: trace.call,
@@ -41,7 +41,7 @@ pub(super) fn of(trace: &CallTrace, call: &CallFacts, result: &Result<Reply, Fai
     let began = |attempt: &FailedAttempt| trace.began + attempt.began.saturating_duration_since(call.arrived);
     let first = failed.first().map_or(last.0, began).min(last.0);
     let end = last.0 + last.1;
-    let delivery = Part {
+    let delivery = SpanHeader {
         name: "rollcall deliver",
         kind: SpanKind::Client,
         context: TraceContext { span: trace.hop, ..trace.call },
@@ -52,8 +52,8 @@ pub(super) fn of(trace: &CallTrace, call: &CallFacts, result: &Result<Reply, Fai
     let attributes = place.iter().cloned().chain(error).collect();
     spans.push(delivery.span((first, end.duration_since(first).unwrap_or_default()), attributes));
     if failed.len() + usize::from(result.is_ok()) > 1 {
-        let attempt = |when: When, attributes, failed| {
-            let part = Part {
+        let attempt = |when: SpanTiming, attributes, failed| {
+            let part = SpanHeader {
                 name: "rollcall attempt",
                 kind: SpanKind::Client,
                 context: TraceContext { span: new_span(), ..trace.call },
@@ -75,7 +75,7 @@ pub(super) fn of(trace: &CallTrace, call: &CallFacts, result: &Result<Reply, Fai
 /// Estimates the timing of the last hop, which ends with the call and lasts as long as the reply's
 /// timings add up to. Earlier time was spent on this node, waiting for a device or on stale routes.
 /// A failed call has no timings, so its whole duration is used.
-fn hop_of((began, took): When, result: &Result<Reply, Failure>) -> When {
+fn hop_of((began, took): SpanTiming, result: &Result<Reply, Failure>) -> SpanTiming {
     let Ok(reply) = result else { return (began, took) };
     let Timings { queue, forward, write, device, total: _ } = reply.timings;
     let hop = [queue, forward, write, device].into_iter().flatten().sum::<Duration>().min(took);
@@ -138,7 +138,7 @@ fn error_type(failure: &Failure) -> KeyValue {
 }
 
 /// Returns the attributes that identify the call.
-pub(super) fn of_call(call: &CallFacts) -> Vec<KeyValue> {
+pub(super) fn of_call(call: &CallMetadata) -> Vec<KeyValue> {
     vec![
         KeyValue::new("rollcall.group", call.group.to_string()),
         KeyValue::new("rollcall.action", call.action.to_string()),
@@ -147,7 +147,7 @@ pub(super) fn of_call(call: &CallFacts) -> Vec<KeyValue> {
 }
 
 /// The identity and status of a span, without its timing and attributes.
-pub(super) struct Part<'a> {
+pub(super) struct SpanHeader<'a> {
     pub(super) name: &'static str,
     pub(super) kind: SpanKind,
     pub(super) context: TraceContext,
@@ -155,9 +155,9 @@ pub(super) struct Part<'a> {
     pub(super) failed: Option<&'a Failure>,
 }
 
-impl Part<'_> {
+impl SpanHeader<'_> {
     /// Completes the span with its timing and attributes.
-    pub(super) fn span(self, (began, took): When, attributes: Vec<KeyValue>) -> SpanData {
+    pub(super) fn span(self, (began, took): SpanTiming, attributes: Vec<KeyValue>) -> SpanData {
         let (context, state) = (self.context, TraceState::NONE);
         SpanData {
             span_context: SpanContext::new(context.trace, context.span, context.flags(), false, state),

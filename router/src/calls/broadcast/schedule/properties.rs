@@ -83,8 +83,8 @@ impl World {
                 self.may_have_run[attempt.target as usize] += u32::from(outcome != Outcome::NotExecuted);
                 let failure = Failure::new(reason, outcome, "");
                 match self.schedule.failed(attempt, &failure, self.now) {
-                    CallEnd::Result => self.result(attempt.target, 0),
-                    CallEnd::Again => assert!(failure.retryable() && attempt.number < BOUNDS.attempts),
+                    FailureAction::Result => self.result(attempt.target, 0),
+                    FailureAction::Again => assert!(failure.retryable() && attempt.number < BOUNDS.attempts),
                 }
             }
             Input::Taken => {

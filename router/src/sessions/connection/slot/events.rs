@@ -21,7 +21,7 @@ use crate::{
     model::device_event::{DeviceEvent, DroppedEvents},
     sessions::{
         connection::{effects::Effects, host::Request},
-        live_device::LiveDevice,
+        live_device::LiveSession,
     },
 };
 
@@ -59,7 +59,7 @@ struct Source {
 }
 
 impl Source {
-    fn of(live: &LiveDevice) -> Self {
+    fn of(live: &LiveSession) -> Self {
         Self { device: live.key.clone(), epoch: live.epoch, profile: Arc::clone(&live.profile) }
     }
 }

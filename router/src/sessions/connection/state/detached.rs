@@ -14,7 +14,7 @@ use crate::{
         connection::{Connection, effects::Effects, host::Request, slot::OpenSlot},
         device::calls::Tag,
         failures::{CancelReason, EndCause},
-        live_device::LiveDevice,
+        live_device::LiveSession,
         resume_report::ResumeReport,
         status::SessionStatus,
     },
@@ -36,7 +36,7 @@ pub(super) struct MovedSessions(Vec<MovedSession>);
 
 /// A forwarding entry for a session that was resumed on another connection.
 struct MovedSession {
-    /// Identifies the session across its versions. Holding the `LiveDevice` would create a
+    /// Identifies the session across its versions. Holding the `LiveSession` would create a
     /// reference cycle with this connection.
     status: Arc<SessionStatus>,
     to: Arc<Connection>,
@@ -81,7 +81,7 @@ impl State {
 
     pub(crate) fn superseded_while_detached(
         &mut self,
-        live: &LiveDevice,
+        live: &LiveSession,
         by: Supersession,
         effects: &mut Effects,
     ) {
@@ -96,7 +96,7 @@ impl State {
     }
 
     /// Returns where this connection has the session `live`.
-    pub(crate) fn location(&self, live: &LiveDevice) -> Location {
+    pub(crate) fn location(&self, live: &LiveSession) -> Location {
         match self.slots.get(&live.slot) {
             Some(Slot::Open(open)) if open.live.epoch == live.epoch => Location::Slot,
             _ if self.detached.contains_key(&live.epoch) => Location::Detached,
@@ -154,7 +154,7 @@ impl State {
     /// possibly via another node. Returns `answer` back if no caller is waiting for it here.
     pub(crate) fn answered_elsewhere(
         &mut self,
-        live: &LiveDevice,
+        live: &LiveSession,
         token: CallToken,
         answer: DeliveryResult,
         now: Instant,
@@ -176,7 +176,7 @@ impl State {
     /// cancellation must be repeated.
     pub(crate) fn cancel(
         &mut self,
-        at: (u32, &LiveDevice),
+        at: (u32, &LiveSession),
         tag: Tag,
         why: CancelReason,
         now: Instant,
@@ -204,7 +204,7 @@ impl State {
     /// not here or has been superseded.
     pub(crate) fn hand_on(
         &mut self,
-        live: &LiveDevice,
+        live: &LiveSession,
         to: (&Arc<Connection>, u32),
         now: Instant,
         effects: &mut Effects,
@@ -251,7 +251,7 @@ impl State {
     pub(crate) fn adopt(
         &mut self,
         mut open: Box<OpenSlot>,
-        live: Arc<LiveDevice>,
+        live: Arc<LiveSession>,
         attached: device::Attached,
         resume_report: &ResumeReport,
         now: Instant,

@@ -12,7 +12,7 @@ use crate::{
     sessions::{
         connection::{effects::Effects, host::Request},
         failures::EndCause,
-        live_device::LiveDevice,
+        live_device::LiveSession,
     },
 };
 
@@ -107,7 +107,7 @@ impl State {
     /// both belong to the same agent process, and ended otherwise.
     pub(crate) fn superseded(
         &mut self,
-        live: &LiveDevice,
+        live: &LiveSession,
         by: Supersession,
         now: Instant,
         effects: &mut Effects,
@@ -132,7 +132,7 @@ impl State {
     /// reconnect, the session is detached so that its calls can wait.
     pub(crate) fn close(
         &mut self,
-        live: &LiveDevice,
+        live: &LiveSession,
         code: CloseCode,
         message: String,
         now: Instant,

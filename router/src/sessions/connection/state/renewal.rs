@@ -8,7 +8,7 @@ use rollcall_registry::model::ids::Epoch;
 use tokio::time::Instant;
 
 use super::{Phase, State, frame};
-use crate::sessions::{connection::effects::Effects, live_device::LiveDevice};
+use crate::sessions::{connection::effects::Effects, live_device::LiveSession};
 
 impl State {
     /// Replaces the session with the epoch `former` by its re-announced version `live`, and queues
@@ -16,7 +16,7 @@ impl State {
     pub(crate) fn renewed(
         &mut self,
         former: Epoch,
-        live: Arc<LiveDevice>,
+        live: Arc<LiveSession>,
         attached: device::Attached,
         now: Instant,
         effects: &mut Effects,

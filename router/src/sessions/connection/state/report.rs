@@ -6,14 +6,14 @@ use super::{Slot, State};
 use crate::{
     placement::devices::Intake,
     sessions::{
-        live_device::LiveDevice,
+        live_device::LiveSession,
         report::{SessionReport, SessionState},
     },
 };
 
 impl State {
     /// Returns the current state of the session `live`, or `None` if it is not on this connection.
-    pub(crate) fn report(&self, live: &LiveDevice, now: Instant) -> Option<SessionReport> {
+    pub(crate) fn report(&self, live: &LiveSession, now: Instant) -> Option<SessionReport> {
         let open = match self.slots.get(&live.slot) {
             Some(Slot::Open(open)) if open.live.epoch == live.epoch => open,
             Some(_) | None => self.detached.get(&live.epoch)?,

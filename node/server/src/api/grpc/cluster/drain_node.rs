@@ -27,7 +27,7 @@ pub(super) struct Drain {
 
 /// When the drain of a voter starts.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
-pub(super) enum When {
+pub(super) enum DrainStart {
     /// Once the other voters are ready and caught up.
     InTurn,
     /// Immediately.
@@ -36,7 +36,7 @@ pub(super) enum When {
 
 /// Starts a drain. Dropping the returned stream cancels a drain that is still waiting for the other
 /// voters.
-pub(super) fn begin(drain: Drain, when: When) -> Steps {
+pub(super) fn begin(drain: Drain, when: DrainStart) -> Steps {
     // A slow client misses intermediate reports, but always receives the final one.
     let (steps, receiver) = mpsc::channel(1);
     tokio::spawn(drain.run(when, steps));
@@ -44,8 +44,8 @@ pub(super) fn begin(drain: Drain, when: When) -> Steps {
 }
 
 impl Drain {
-    async fn run(self, when: When, steps: mpsc::Sender<Result<DrainNodeResponse, Status>>) {
-        if when == When::InTurn {
+    async fn run(self, when: DrainStart, steps: mpsc::Sender<Result<DrainNodeResponse, Status>>) {
+        if when == DrainStart::InTurn {
             let turn = self.drain_control.wait_for_quorum(|reasons| {
                 let waits = self.step(DrainPhase::Waiting, reasons.to_vec());
                 drop(steps.try_send(Ok(waits)));

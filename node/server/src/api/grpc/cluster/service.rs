@@ -22,7 +22,7 @@ use tonic::{Request, Response, Status};
 
 use super::{
     access_rules, activity,
-    drain_node::{self, Drain, When},
+    drain_node::{self, Drain, DrainStart},
     examine_node, rebalance_node, save_snapshot, who_am_i,
 };
 use crate::{
@@ -227,7 +227,7 @@ impl ClusterService for ClusterApi {
             drain_control: self.drain_control.clone(),
             drained: self.drained.clone(),
         };
-        let when = if request.now { When::Now } else { When::InTurn };
+        let when = if request.now { DrainStart::Now } else { DrainStart::InTurn };
         Ok(Response::new(drain_node::begin(drain, when)))
     }
 

@@ -32,9 +32,9 @@ use tower::ServiceExt;
 pub(crate) use self::services::{GrpcServices, grpc_services};
 use self::{
     request::{Encoding, MessageReader},
-    response::Form,
+    response::ResponseFormat,
 };
-use super::{GRPC_ENCODING, JsonMessages, TimedAlready};
+use super::{GRPC_ENCODING, JsonMessages, ReadTimeoutApplied};
 use crate::{
     api::error::{Refusal, json::Failure},
     descriptors::API,
@@ -89,7 +89,7 @@ impl Connect {
         let (mut head, body) = request.into_parts();
         let (encoding, form) = forms(&method, &head.headers)?;
         let connection = head.extensions.get::<Peer>().map(|peer| peer.budget.clone()).unwrap_or_default();
-        let is_stream = matches!(form, Form::JsonStream(_) | Form::ProtoStream);
+        let is_stream = matches!(form, ResponseFormat::JsonStream(_) | ResponseFormat::ProtoStream);
         let (coding_header, accept_header) = match is_stream {
             true => (STREAM_ENCODING, STREAM_ACCEPT_ENCODING),
             false => (header::CONTENT_ENCODING, header::ACCEPT_ENCODING),
@@ -114,8 +114,8 @@ impl Connect {
         to_grpc(&mut head.headers)?;
         // The services see a message only after it has been received and translated in full, so
         // their read timeout would misfire. `RequestBody` enforces the timeout instead.
-        head.extensions.insert(TimedAlready);
-        if matches!(form, Form::Lines(_) | Form::JsonStream(_)) {
+        head.extensions.insert(ReadTimeoutApplied);
+        if matches!(form, ResponseFormat::Lines(_) | ResponseFormat::JsonStream(_)) {
             head.extensions.insert(JsonMessages);
         }
         let body = RequestBody::new(body, self.request_timeout, connection.clone());
@@ -155,18 +155,20 @@ fn method(path: &str) -> Result<MethodDescriptor, Refused> {
 }
 
 /// Selects the request encoding and the response format from the content type.
-fn forms(method: &MethodDescriptor, headers: &HeaderMap) -> Result<(Encoding, Form), Refused> {
+fn forms(method: &MethodDescriptor, headers: &HeaderMap) -> Result<(Encoding, ResponseFormat), Refused> {
     let kind = headers.get(header::CONTENT_TYPE).and_then(|kind| kind.to_str().ok()).unwrap_or_default();
     let (input, output) = (method.input(), method.output());
     let has_stream = method.is_client_streaming() || method.is_server_streaming();
     match kind.split(';').next().unwrap_or_default().trim().to_ascii_lowercase().as_str() {
-        "application/json" if !has_stream => Ok((Encoding::Json(input), Form::Json(output))),
+        "application/json" if !has_stream => Ok((Encoding::Json(input), ResponseFormat::Json(output))),
         "application/json" if !method.is_client_streaming() => {
-            Ok((Encoding::Json(input), Form::Lines(output)))
+            Ok((Encoding::Json(input), ResponseFormat::Lines(output)))
         }
-        "application/proto" if !has_stream => Ok((Encoding::Proto, Form::Proto)),
-        "application/connect+json" if has_stream => Ok((Encoding::Json(input), Form::JsonStream(output))),
-        "application/connect+proto" if has_stream => Ok((Encoding::Proto, Form::ProtoStream)),
+        "application/proto" if !has_stream => Ok((Encoding::Proto, ResponseFormat::Proto)),
+        "application/connect+json" if has_stream => {
+            Ok((Encoding::Json(input), ResponseFormat::JsonStream(output)))
+        }
+        "application/connect+proto" if has_stream => Ok((Encoding::Proto, ResponseFormat::ProtoStream)),
         _ => {
             let wanted = match (has_stream, method.is_client_streaming()) {
                 (false, _) => "application/json (curl: --json) or application/proto",

@@ -23,7 +23,7 @@ use crate::{
 
 /// The format of a response body.
 #[derive(Debug, Clone)]
-pub(super) enum Form {
+pub(super) enum ResponseFormat {
     /// A single protobuf message.
     Proto,
     /// A single JSON object.
@@ -36,7 +36,7 @@ pub(super) enum Form {
     ProtoStream,
 }
 
-impl Form {
+impl ResponseFormat {
     fn content_type(&self) -> &'static str {
         match self {
             Self::Proto => "application/proto",
@@ -65,23 +65,23 @@ impl Form {
 /// the client has read it.
 pub(super) async fn translate(
     response: http::Response<GrpcBody>,
-    form: Form,
+    form: ResponseFormat,
     connection: ConnectionBudget,
 ) -> Response {
     let (head, body) = response.into_parts();
     let refused = Status::from_header_map(&head.headers);
-    let is_connect_stream = matches!(form, Form::JsonStream(_) | Form::ProtoStream);
+    let is_connect_stream = matches!(form, ResponseFormat::JsonStream(_) | ResponseFormat::ProtoStream);
     if let Some(status) = refused.as_ref().filter(|_| !is_connect_stream) {
         return failed(status);
     }
     let kind = form.content_type();
-    let is_stream = !matches!(form, Form::Proto | Form::Json(_));
+    let is_stream = !matches!(form, ResponseFormat::Proto | ResponseFormat::Json(_));
     let body = match form {
-        Form::Proto | Form::Json(_) => match one_message(body, form, &connection).await {
+        ResponseFormat::Proto | ResponseFormat::Json(_) => match one_message(body, form, &connection).await {
             Ok(message) => Body::from(message),
             Err(status) => return failed(&status),
         },
-        Form::Lines(_) | Form::JsonStream(_) | Form::ProtoStream => {
+        ResponseFormat::Lines(_) | ResponseFormat::JsonStream(_) | ResponseFormat::ProtoStream => {
             let is_json = head.extensions.get::<JsonMessages>().is_some();
             let messages =
                 Messages { body, is_json, frames: Frames::default(), form, connection, end: refused };
@@ -128,7 +128,11 @@ fn failed(status: &Status) -> Response {
     failure.response(http).map(Body::from)
 }
 
-async fn one_message(body: GrpcBody, form: Form, connection: &ConnectionBudget) -> Result<Bytes, Status> {
+async fn one_message(
+    body: GrpcBody,
+    form: ResponseFormat,
+    connection: &ConnectionBudget,
+) -> Result<Bytes, Status> {
     let body = body.collect().await?;
     let end = body.trailers().and_then(Status::from_header_map);
     if let Some(status) = end.filter(|status| status.code() != Code::Ok) {
@@ -140,7 +144,7 @@ async fn one_message(body: GrpcBody, form: Form, connection: &ConnectionBudget) 
     }
     let message = message.split_off(PREFIX_BYTES);
     match form {
-        Form::Json(known) => {
+        ResponseFormat::Json(known) => {
             let json = to_json(known, message).await.map_err(Status::internal)?;
             hold(connection, json.into())
         }
@@ -161,7 +165,7 @@ struct Messages {
     /// Whether the service already encoded its messages as JSON; see [`JsonMessages`].
     is_json: bool,
     frames: Frames,
-    form: Form,
+    form: ResponseFormat,
     connection: ConnectionBudget,
     /// The final status, once the stream has ended.
     end: Option<Status>,
@@ -189,7 +193,7 @@ impl Messages {
             }
             match self.body.frame().await? {
                 Ok(frame) => match frame.into_data() {
-                    Ok(data) if matches!(self.form, Form::ProtoStream) => return Some(data),
+                    Ok(data) if matches!(self.form, ResponseFormat::ProtoStream) => return Some(data),
                     Ok(data) => self.frames.push(&data),
                     Err(frame) => self.end = frame.trailers_ref().and_then(Status::from_header_map),
                 },
@@ -203,7 +207,7 @@ impl Messages {
         let mut part = Vec::with_capacity(PREFIX_BYTES + first.len() + self.frames.len());
         let mut next = Some(first);
         while let Some(message) = next {
-            if matches!(self.form, Form::Lines(_)) {
+            if matches!(self.form, ResponseFormat::Lines(_)) {
                 part.extend_from_slice(&message);
                 part.push(b'\n');
             } else {
@@ -220,7 +224,7 @@ impl Messages {
             self.end.unwrap_or_else(|| Status::unknown("the response stream ended without a status"));
         let failure = (status.code() != Code::Ok).then(|| json!({ "error": Failure::from(&status) }));
         match self.form {
-            Form::Lines(_) => failure.map(|failure| format!("{failure}\n").into()),
+            ResponseFormat::Lines(_) => failure.map(|failure| format!("{failure}\n").into()),
             _ => Some(frame(END, failure.unwrap_or(json!({})).to_string().as_bytes())),
         }
     }

@@ -16,7 +16,7 @@ use tower::{Layer, Service};
 use super::stream_guard::StreamGuard;
 use crate::access::{
     AccessControl, AccessDenied, Admission, Admitted, Decision, RequestRateLimiter,
-    audit::{AdminAct, Outcome},
+    audit::{AdminAction, Outcome},
 };
 
 /// A layer that authenticates and authorizes requests.
@@ -120,7 +120,7 @@ where
     let act = is_administrative.then(|| {
         let from = request.extensions().get::<Peer>().and_then(|peer| peer.address);
         let what = request.uri().path().to_owned();
-        AdminAct::begin(&identity.name, from, &what, request.extensions_mut())
+        AdminAction::begin(&identity.name, from, &what, request.extensions_mut())
     });
     request.extensions_mut().insert(identity);
     if let Some(credential) = &credential {

@@ -52,7 +52,7 @@ impl<S> Layer<S> for ReadTimeoutLayer {
 
 /// A request extension that marks a body on which these limits are already enforced.
 #[derive(Debug, Clone, Copy)]
-pub struct TimedAlready;
+pub struct ReadTimeoutApplied;
 
 /// The service produced by [`ReadTimeoutLayer`].
 #[derive(Debug, Clone)]
@@ -76,7 +76,7 @@ where
     fn call(&mut self, request: Request<B>) -> Self::Future {
         let timeout = self.timeout;
         let path = request.uri().path();
-        let is_timed = request.extensions().get::<TimedAlready>().is_some();
+        let is_timed = request.extensions().get::<ReadTimeoutApplied>().is_some();
         let progress = if is_timed || OWN_TIMEOUTS.contains(&path) {
             Progress::of_nobody()
         } else if !streams_requests(path) {

@@ -34,7 +34,7 @@ use self::{
 use super::reply_headers::HttpReply;
 use crate::{
     limits::{HTTP1_ENDING, PIPELINED_AHEAD, SMALL_CALL_BYTES, SMALL_CALL_TIMEOUT},
-    listener::ending::Ending,
+    listener::ending::CloseSignal,
 };
 
 /// A reply, or the HTTP error response for a failed call.
@@ -51,7 +51,7 @@ pub(super) trait Calls: Send + Sync + 'static {
 pub(super) struct CallConnection<C> {
     connection: Connection,
     calls: Arc<C>,
-    ending: Ending,
+    ending: CloseSignal,
     idle: Duration,
     /// The timers. `FuturesUnordered` polls one only after it has fired, rather than on each wakeup
     /// for a request or reply.
@@ -90,7 +90,7 @@ impl From<io::Error> for End {
 
 impl<C: Calls> CallConnection<C> {
     /// Wraps a new connection, which is closed after it has been idle for at least `idle`.
-    pub(super) fn new(connection: Connection, calls: Arc<C>, ending: Ending, idle: Duration) -> Self {
+    pub(super) fn new(connection: Connection, calls: Arc<C>, ending: CloseSignal, idle: Duration) -> Self {
         let (alarms, end) = (FuturesUnordered::new(), ending.clone());
         alarms.push(alarm_after(idle));
         let ended = async move {

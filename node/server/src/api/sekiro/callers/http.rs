@@ -39,7 +39,7 @@ use crate::{
 static BY_HTTP: Method = Method { system: "sekiro", name: "/business/invoke", status: status::name_of_end };
 
 /// A parsed and authenticated request.
-pub(super) struct Asked {
+pub(super) struct AdmittedRequest {
     pub(super) caller: Caller,
     pub(super) call: Call,
     head: Parts,
@@ -48,7 +48,7 @@ pub(super) struct Asked {
 impl Callers {
     /// Handles `/business/invoke`.
     pub(in crate::api::sekiro) async fn invoke_page(&self, request: Request) -> Response {
-        let Asked { caller, call, head } = match self.read(request, INVOKE).await {
+        let AdmittedRequest { caller, call, head } = match self.read(request, INVOKE).await {
             Ok(asked) => asked,
             Err(response) => return *response,
         };
@@ -67,7 +67,11 @@ impl Callers {
     ///
     /// # Errors
     /// Returns the error response if the request is malformed or denied.
-    pub(super) async fn read(&self, request: Request, method: &str) -> Result<Asked, Box<Response>> {
+    pub(super) async fn read(
+        &self,
+        request: Request,
+        method: &str,
+    ) -> Result<AdmittedRequest, Box<Response>> {
         let (head, body) = request.into_parts();
         let format = BodyFormat::of(&head)?;
         let peer = head.extensions.get::<Peer>().cloned();
@@ -101,7 +105,7 @@ impl Callers {
             None => Call::from(parameters),
         };
         let caller = Caller::new(admitted.identity, peer.as_ref());
-        Ok(Asked { caller, call, head: shown.into_parts().0 })
+        Ok(AdmittedRequest { caller, call, head: shown.into_parts().0 })
     }
 
     /// Adds the body of an authenticated request to the `parameters` of its query.

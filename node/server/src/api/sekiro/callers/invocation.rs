@@ -14,7 +14,7 @@ use super::{
 };
 use crate::{
     api::sekiro::{
-        marks::{self, CallMark, Question},
+        marks::{self, CallMark, FollowUp},
         offload,
         parameters::{Parameters, name},
     },
@@ -145,7 +145,7 @@ impl Invocation {
         let extent = if has_more { Extent::Part } else { extent };
         let client_id = self.target.client_id(&reply.device_id).to_owned();
         self.next.device_id = reply.device_id;
-        self.next.headers = self.mark.asking(Question::Part).headers();
+        self.next.headers = self.mark.asking(FollowUp::Part).headers();
         let (headers, payload) = (reply.headers, reply.payload);
         let cost = payload.len();
         (offload::run(cost, move || Reply::of_device(&client_id, &headers, payload, extent)).await, has_more)
@@ -177,7 +177,7 @@ impl Invocation {
         }
         let request = CallRequest {
             device_id: device_id.into(),
-            headers: self.mark.asking(Question::Number).headers(),
+            headers: self.mark.asking(FollowUp::Number).headers(),
             timeout: Some(NUMBER_TIMEOUT),
             request_id: CompactString::default(),
             ..self.next.clone()

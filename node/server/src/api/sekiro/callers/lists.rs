@@ -5,7 +5,7 @@ use rollcall_registry::{model::ids::DEFAULT_NAMESPACE, view::DeviceFilter};
 
 use super::{
     Callers,
-    http::{Asked, answer},
+    http::{AdmittedRequest, answer},
     reply::{Reply, ServerReply, Target},
 };
 use crate::{
@@ -21,7 +21,7 @@ impl Callers {
     /// Handles `/business/groupList`, which lists the groups with connected devices in sorted
     /// order.
     pub(in crate::api::sekiro) async fn groups_page(&self, request: Request) -> Response {
-        let Asked { caller, .. } = match self.read(request, LIST_GROUPS).await {
+        let AdmittedRequest { caller, .. } = match self.read(request, LIST_GROUPS).await {
             Ok(asked) => asked,
             Err(response) => return *response,
         };
@@ -43,7 +43,7 @@ impl Callers {
     /// Handles `/business/clientQueue`, which lists the connected devices of a group in sorted
     /// order.
     pub(in crate::api::sekiro) async fn clients_page(&self, request: Request) -> Response {
-        let Asked { caller, call, .. } = match self.read(request, LIST_DEVICES).await {
+        let AdmittedRequest { caller, call, .. } = match self.read(request, LIST_DEVICES).await {
             Ok(asked) => asked,
             Err(response) => return *response,
         };

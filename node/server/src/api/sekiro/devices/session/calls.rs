@@ -16,7 +16,7 @@ use crate::{
     api::sekiro::{
         devices::reply::Content,
         json,
-        marks::{self, CallMark, Question},
+        marks::{self, CallMark, FollowUp},
         parameters::{Parameters, name},
         text::Charset,
     },
@@ -36,7 +36,7 @@ const LATE_ANSWER: Duration = Duration::from_secs(30);
 
 /// The fields that identify a call in the node's frames.
 #[derive(Debug, Clone, Default)]
-pub(super) struct CallName {
+pub(super) struct CallRef {
     pub(super) tag: u64,
     token: Bytes,
     epoch: u64,
@@ -44,7 +44,7 @@ pub(super) struct CallName {
 
 /// A call in flight on the device.
 pub(super) struct RunningCall {
-    pub(super) name: CallName,
+    pub(super) name: CallRef,
     pub(super) kind: Kind,
     /// When the call was cancelled, if it still occupies its slot.
     pub(super) cancelled: Option<Instant>,
@@ -70,7 +70,7 @@ pub(super) struct GivenUp {
     number: i32,
 }
 
-impl CallName {
+impl CallRef {
     fn of(call: &device::Call) -> Self {
         Self { tag: call.tag, token: call.token.clone(), epoch: call.epoch }
     }
@@ -158,7 +158,7 @@ impl Session {
     }
 
     fn call(&mut self, call: &device::Call, payload: Bytes, now: Instant, effects: &mut Effects) {
-        let name = CallName::of(call);
+        let name = CallRef::of(call);
         if call.action == HEALTH_ACTION && call.token.is_empty() {
             return self.ask_for_health(name, now, effects);
         }
@@ -180,7 +180,7 @@ impl Session {
         self.start(name, kind, &parameters, effects);
     }
 
-    fn start(&mut self, name: CallName, kind: Kind, parameters: &Parameters, effects: &mut Effects) {
+    fn start(&mut self, name: CallRef, kind: Kind, parameters: &Parameters, effects: &mut Effects) {
         let memory = PartialRequest::new(self.buffer.clone());
         let call = RunningCall { name, kind, cancelled: None, fragments: Fragments::default(), memory };
         self.has_call_timers |= call.has_timer();
@@ -192,7 +192,7 @@ impl Session {
 
     /// Checks the device's health by calling an action that it does not have. Any reply shows that
     /// its handlers are running.
-    fn ask_for_health(&mut self, name: CallName, now: Instant, effects: &mut Effects) {
+    fn ask_for_health(&mut self, name: CallRef, now: Instant, effects: &mut Effects) {
         if self.takes_one_at_a_time() && !self.calls.is_empty() {
             return name.refuse(RefusedReason::Busy, "", effects);
         }
@@ -205,15 +205,15 @@ impl Session {
     /// Handles a Sekiro caller's follow-up query about an earlier call.
     fn asked(
         &mut self,
-        name: CallName,
+        name: CallRef,
         mark: &CallMark,
-        question: Question,
+        question: FollowUp,
         now: Instant,
         effects: &mut Effects,
     ) {
         match question {
-            Question::Part => self.parts.asked(&mark.name, name, now, effects),
-            Question::Number => {
+            FollowUp::Part => self.parts.asked(&mark.name, name, now, effects),
+            FollowUp::Number => {
                 let known = self.given_up.iter().find(|call| call.mark == mark.name);
                 let number = known.map_or(0, |call| call.number).to_string();
                 if self.silent_calls < SILENT_CALLS {
@@ -231,7 +231,7 @@ impl Session {
     /// running.
     pub(super) fn cancelled(&mut self, tag: u64, now: Instant, effects: &mut Effects) {
         if let Some((call, _)) = self.arriving.remove(&tag) {
-            return CallName::of(&call).cancelled(false, effects);
+            return CallRef::of(&call).cancelled(false, effects);
         }
         let Some((number, call)) = self.calls.iter_mut().find(|(_, call)| call.name.tag == tag) else {
             return self.parts.cancelled(tag, effects);

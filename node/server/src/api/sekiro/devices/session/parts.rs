@@ -11,7 +11,7 @@ use std::{
 use rollcall_transport::{ConnectionBudget, PartialRequest};
 use tokio::time::Instant;
 
-use super::{Effects, calls::CallName, replies::BUFFER_FULL};
+use super::{Effects, calls::CallRef, replies::BUFFER_FULL};
 use crate::{api::sekiro::devices::reply::DeviceReply, limits::SEKIRO_PARTS_BYTES};
 
 /// How long a stream is kept without a request for its next part. After that, the caller is assumed
@@ -41,7 +41,7 @@ struct PartialReply {
     /// Charges `bytes` to the session's buffer.
     memory: PartialRequest,
     /// The pending request for the next part.
-    asking: Option<CallName>,
+    asking: Option<CallRef>,
     /// When a part was last requested or delivered.
     used: Instant,
     /// Why no further parts follow those in `arrived`.
@@ -134,7 +134,7 @@ impl Parts {
     }
 
     /// Handles a request for the next part of the reply to `call`.
-    pub(super) fn asked(&mut self, call: &str, asking: CallName, now: Instant, effects: &mut Effects) {
+    pub(super) fn asked(&mut self, call: &str, asking: CallRef, now: Instant, effects: &mut Effects) {
         let Some(answer) = self.answers.get_mut(call) else {
             return asking.fail(GIVEN_UP.to_owned(), effects);
         };

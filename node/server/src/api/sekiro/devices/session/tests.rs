@@ -6,7 +6,7 @@ use rollcall_proto::device::{
 use super::*;
 use crate::api::sekiro::{
     envelope::{self, Envelope},
-    marks::{CallMark, Question, lost},
+    marks::{CallMark, FollowUp, lost},
 };
 
 /// Drives a session as both the device and the node.
@@ -118,8 +118,8 @@ fn callers_of_sekiro_hear_the_number_of_a_call_that_was_lost_or_late() {
         frame(player.node(NodeFrame::Cancel(Cancel { tag: 1, ..Cancel::default() }))),
         Frame::Cancelled(_)
     ));
-    assert_eq!(result(player.call(4, "", Some(&late.asking(Question::Number)))).0, "2");
-    assert_eq!(result(player.call(5, "", Some(&lost_call.asking(Question::Number)))).0, "0");
+    assert_eq!(result(player.call(4, "", Some(&late.asking(FollowUp::Number)))).0, "2");
+    assert_eq!(result(player.call(5, "", Some(&lost_call.asking(FollowUp::Number)))).0, "0");
     let mut effects = Effects::default();
     player.session.lost(&mut effects);
     assert_eq!(result(effects).1, lost(3), "the node tells the other caller");
@@ -133,7 +133,7 @@ fn a_device_that_may_hang_gives_no_sign_of_life_by_the_number_of_a_call() {
         player.call(tag, "{}", Some(&mark));
         player.node(NodeFrame::Cancel(Cancel { tag, ..Cancel::default() }));
     }
-    let Frame::Refused(refused) = frame(player.call(9, "", Some(&mark.asking(Question::Number)))) else {
+    let Frame::Refused(refused) = frame(player.call(9, "", Some(&mark.asking(FollowUp::Number)))) else {
         panic!("it was answered")
     };
     assert_eq!((refused.reason(), refused.message.as_str()), (RefusedReason::ActionUnknown, "2"));
@@ -150,7 +150,7 @@ fn an_answer_in_parts_is_given_part_by_part_or_whole() {
     assert_eq!(result(player.device(more(2, part("a"), true))).0, "a");
     assert_eq!(player.device(more(3, part("x"), true)), Effects::default());
     assert_eq!(result(player.device(more(3, part("y"), false))).0, "xy");
-    let next = mark.asking(Question::Part);
+    let next = mark.asking(FollowUp::Part);
     // Either the request or the part may arrive first.
     assert_eq!(player.call(3, "", Some(&next)), Effects::default());
     assert_eq!(result(player.device(more(2, part("b"), true))).0, "b");
@@ -312,7 +312,7 @@ fn empty_parts_count_against_the_limit_of_a_stream() {
     let mark = CallMark::new();
     player.call(1, "{}", Some(&mark));
     let problem = (0..200_000).find_map(|_| player.device(FromDevice::Reply(2, text_part(""), true)).problem);
-    assert_eq!(result(player.call(2, "", Some(&mark.asking(Question::Part)))).1, problem.unwrap());
+    assert_eq!(result(player.call(2, "", Some(&mark.asking(FollowUp::Part)))).1, problem.unwrap());
 }
 
 #[test]
@@ -327,7 +327,7 @@ fn a_stream_with_a_lost_part_fails_instead_of_succeeding_without_it() {
     assert_eq!(result(player.device(FromDevice::Unreadable(3, "bad gzip".to_owned()))).1, "bad gzip");
     player.device(FromDevice::Unreadable(4, "bad gzip".to_owned()));
     player.device(FromDevice::Reply(4, text_part("c"), false));
-    assert_eq!(result(player.call(2, "", Some(&mark.asking(Question::Part)))).1, "bad gzip");
+    assert_eq!(result(player.call(2, "", Some(&mark.asking(FollowUp::Part)))).1, "bad gzip");
 }
 
 #[test]
@@ -353,8 +353,8 @@ fn streams_and_given_up_calls_cost_linear_work() {
             player.node(NodeFrame::Cancel(Cancel { tag: 3, ..Cancel::default() }));
         }
         for _ in 0..*count {
-            player.call(4, "", Some(&mark.asking(Question::Part)));
-            player.call(5, "", Some(&mark.asking(Question::Number)));
+            player.call(4, "", Some(&mark.asking(FollowUp::Part)));
+            player.call(5, "", Some(&mark.asking(FollowUp::Number)));
         }
     };
     crate::scaling::assert_linear("session", 100, |count| count.try_into().unwrap(), run);
