@@ -1,4 +1,4 @@
-//! What was measured, beside its goals: as a table for people, as JSON for programs, and as a section of `FIGURES.md`.
+//! What was measured, beside its goals: as a table for people, as JSON for programs, and as a section of `results.md`.
 
 use std::{borrow::Cow, fmt::Write, path::PathBuf, process::ExitCode, time::Instant};
 
@@ -27,7 +27,7 @@ pub(crate) struct ReportOptions {
     /// How figures are shown.
     #[arg(long, value_enum, default_value = "table")]
     output: Output,
-    /// Write the figures into this page too, as a section: the project keeps them in cluster-tests/FIGURES.md.
+    /// Also write the results as a section of this file, normally cluster-tests/bench/results.md.
     #[arg(long, value_name = "FILE")]
     results: Option<PathBuf>,
 }

@@ -1,4 +1,4 @@
-//! `FIGURES.md`, the page of current figures: each command that measures writes a section of its own.
+//! Updates `bench/results.md`, in which each measuring command has a section.
 
 use std::{fs, io::ErrorKind, path::Path};
 
@@ -6,10 +6,10 @@ use anyhow::Context;
 
 /// The page before its first section.
 const HEAD: &str = "\
-# Current figures
+# Raw results
 
-Each section names the command that measured it. With `--results cluster-tests/FIGURES.md` that command writes the section
-anew, from a release build of a clean tree. [README.md](README.md) says how things are measured.
+This file is generated: each section is written by the command that it lists, which must be run as a
+release build of a clean tree. [Figures](../../docs/figures.md) summarizes and explains the results.
 ";
 
 /// Writes a section into a page: in the place of the section with the same heading, or at the end.
@@ -43,7 +43,7 @@ fn sections(page: &str) -> impl Iterator<Item = (&str, &str)> {
 /// A section of this crate's own page, if there is one.
 #[cfg(test)]
 pub(crate) fn current_section(heading: &str) -> anyhow::Result<Option<String>> {
-    let page = fs::read_to_string(concat!(env!("CARGO_MANIFEST_DIR"), "/FIGURES.md"))?;
+    let page = fs::read_to_string(concat!(env!("CARGO_MANIFEST_DIR"), "/bench/results.md"))?;
     Ok(sections(&page).find(|(other, _)| *other == heading).map(|(_, text)| text.to_owned()))
 }
 

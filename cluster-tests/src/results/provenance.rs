@@ -44,7 +44,7 @@ impl Provenance {
     /// Looks all of it up.
     pub fn look(binaries: &Binaries, with_faults: Option<&Binaries>, seed: u64) -> anyhow::Result<Self> {
         let root = Path::new(env!("CARGO_MANIFEST_DIR"));
-        let changes = said("git", &["status", "--porcelain", "--", ":!FIGURES.md"], root)?;
+        let changes = said("git", &["status", "--porcelain", "--", ":!bench/results.md"], root)?;
         let hash = |binaries: &Binaries| {
             let said = said("sha256sum", &["-b", &binaries.rollcall.to_string_lossy()], root)?;
             said.split_whitespace().next().map(str::to_owned).context("no hash")

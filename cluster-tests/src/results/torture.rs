@@ -1,4 +1,4 @@
-//! The section of `FIGURES.md` that `torture` writes. It shows failed and inconclusive runs too.
+//! The section of `bench/results.md` that `torture` writes. It shows failed and inconclusive runs too.
 
 use std::{fmt::Write, time::Duration};
 
@@ -81,7 +81,7 @@ pub fn section(run_stats: &RunStats, rows: &[&Scenario], from: &Provenance, took
     ];
     let mut text = format!(
         "What three nodes, their callers and devices go through under each fault of the failure matrix \
-         ([what the columns mean](README.md#a-run-of-a-scenario)).\n\n{}",
+         ([what the columns mean](../README.md#a-run-of-a-scenario)).\n\n{}",
         from.lines()
     );
     for (fact, value) in FACTS.iter().zip(facts) {

@@ -1,4 +1,4 @@
-//! What a soak found: for people, and as a section of `FIGURES.md`.
+//! What a soak found: for people, and as a section of `bench/results.md`.
 
 use std::fmt::Write;
 
@@ -52,7 +52,7 @@ pub fn section(soaked: &SoakReport, from: &Provenance) -> String {
     let facts = [from.seed.to_string(), format!("{minutes:.1} minutes"), soaked.verdict()];
     let mut text = format!(
         "What three nodes hold before and after devices, callers, administrators and nodes come and go for a while \
-         ([how](README.md#the-soak)).\n\n{}",
+         ([how](../README.md#the-soak)).\n\n{}",
         from.lines()
     );
     for (fact, value) in FACTS.iter().zip(facts) {

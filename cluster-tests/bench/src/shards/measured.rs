@@ -2,15 +2,15 @@
 
 /// A device's record and session in the memory of each node that has them, with their indexes: `bench registry`, "memory per session row".
 pub(super) const ROW_BYTES: f64 = 110.0;
-/// A connected device in the memory of its node: FIGURES.md, Calls, "memory per idle device by WebSocket".
+/// A connected device in the memory of its node: results.md, Calls, "memory per idle device by WebSocket".
 pub(super) const CONNECTION_BYTES: f64 = 9_185.0;
-/// A node without devices: FIGURES.md, Soak, resident memory.
+/// A node without devices: results.md, Soak, resident memory.
 pub(super) const NODE_BYTES: f64 = 128.0 * 1024.0 * 1024.0;
 /// Attaches that one log commits in a second: `bench registry`, "attaches over 6 device connections", all on two processors.
 pub(super) const ATTACHES_OF_A_LOG: f64 = 69_000.0;
-/// Devices that connect in a second for each processor: FIGURES.md, Calls, "devices connected and attached", on two.
+/// Devices that connect in a second for each processor: results.md, Calls, "devices connected and attached", on two.
 pub(super) const CONNECTS_OF_A_PROCESSOR: f64 = 2_967.0 / 2.0;
-/// Calls in a second for each processor: FIGURES.md, Calls, "unary, device on another node", on two.
+/// Calls in a second for each processor: results.md, Calls, "unary, device on another node", on two.
 pub(super) const CALLS_OF_A_PROCESSOR: f64 = 23_076.0 / 2.0;
 /// Bytes of an attach in the log, and on the way to each follower: the test of this file counts them.
 pub(super) const CHANGE_BYTES: f64 = 51.0;

@@ -26,7 +26,7 @@ struct Cli {
     /// Where progress is written, a line each half minute.
     #[arg(long, value_name = "FILE", default_value = "soak.tsv")]
     progress: PathBuf,
-    /// Write the results into this page too, as a section: the project keeps them in cluster-tests/FIGURES.md.
+    /// Also write the results as a section of this file, normally cluster-tests/bench/results.md.
     #[arg(long, value_name = "FILE")]
     results: Option<PathBuf>,
 }

@@ -50,7 +50,7 @@ struct Cli {
     /// At most so many runs.
     #[arg(long)]
     runs: Option<u64>,
-    /// Write the results into this page too, as a section: the project keeps them in cluster-tests/FIGURES.md.
+    /// Also write the results as a section of this file, normally cluster-tests/bench/results.md.
     #[arg(long, value_name = "FILE")]
     results: Option<PathBuf>,
 }
