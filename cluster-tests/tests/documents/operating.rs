@@ -1,6 +1,9 @@
 //! Runs the commands of the pages for operators.
 
+mod production;
+
 use anyhow::{Context, ensure};
+use production::{ON_THREE_MACHINES, THEN_THE_CA_SIGNS};
 use rollcall_cluster_tests::{Cli, Cluster, ClusterPlan, HEAL_TIMEOUT, Scratch};
 
 use crate::{
@@ -14,19 +17,23 @@ use crate::{
 const OPERATING: &str = "docs/operating";
 const UPGRADING: &str = "docs/kubernetes/operations.md";
 
-/// Without any: it starts nodes itself.
+/// The block starts its own nodes.
 const OWN_NODES: &str = "own nodes";
-/// Where n3 is down and has lost its disk.
+/// Node n3 is down and has lost its disk.
 const WITHOUT_N3: &str = "without n3";
-/// Where all nodes are gone: with a backup and an empty folder, or with the folder of one.
+/// All nodes are down. The block gets a backup and an empty data directory.
 const FROM_A_BACKUP: &str = "from a backup";
+/// All nodes are down. The block gets a copy of one node's data directory.
 const ON_A_SURVIVOR: &str = "on a survivor";
-/// All blocks of the document in one shell, where five pods run.
+/// All blocks of the page run in one shell, against five nodes that stand in for pods.
 const IN_KUBERNETES: &str = "in Kubernetes";
 
 /// The `<!-- run: … -->` markers that these tests handle, by page or directory.
 pub(crate) const RUNNERS: &[(&str, &[&str])] = &[
-    (OPERATING, &["sh", OWN_NODES, WITHOUT_N3, FROM_A_BACKUP, ON_A_SURVIVOR]),
+    (
+        OPERATING,
+        &["sh", OWN_NODES, WITHOUT_N3, FROM_A_BACKUP, ON_A_SURVIVOR, ON_THREE_MACHINES, THEN_THE_CA_SIGNS],
+    ),
     (UPGRADING, &[IN_KUBERNETES]),
 ];
 
@@ -39,7 +46,7 @@ async fn the_commands_for_operators_work() -> anyhow::Result<()> {
 async fn nodes_that_are_started_by_hand_become_clusters() -> anyhow::Result<()> {
     let scratch = Scratch::new("by-hand")?;
     for (number, (block, how)) in to_run(OPERATING, &[OWN_NODES])?.into_iter().enumerate() {
-        // Ports of its own: those of the block before are free only once its nodes have died of their signal.
+        // Reserve new ports: the killed nodes of the previous block may still hold theirs.
         let cluster = ClusterPlan::of(3).prepare().await?;
         let folder = scratch.folder(&format!("block-{number}"))?;
         let mut meaning = addresses_of(&cluster);
@@ -55,7 +62,7 @@ async fn a_node_without_its_disk_comes_back_as_the_runbooks_say() -> anyhow::Res
     let cluster = Cluster::start(3).await?;
     let (lost, scratch) = (cluster.node("n3")?, Scratch::new("runbooks")?);
     let mut runbooks = to_run(OPERATING, &[WITHOUT_N3])?;
-    // Several disasters need the same command.
+    // Several runbooks use the same command.
     runbooks.dedup_by(|one, another| one.0.text == another.0.text);
     for (number, (block, how)) in runbooks.into_iter().enumerate() {
         lost.kill9()?;
@@ -109,7 +116,7 @@ async fn the_commands_for_kubernetes_work_in_their_order() -> anyhow::Result<()>
         cluster.node(removed)?.ended(HEAL_TIMEOUT).await?;
     }
 
-    // A backup waits beside what the first pod has. Kubernetes starts them all anew, the others with empty volumes.
+    // The first pod's volume holds a staged restore. Restart all pods, the others with empty volumes.
     let (founder, other) = (cluster.node("n1")?, cluster.node("n2")?);
     let former = founder.api()?.cluster().await?.cluster_id;
     founder.kill9()?;
