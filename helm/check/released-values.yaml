@@ -1,4 +1,4 @@
-# The values of the first release, as an upgrade with --reuse-values brings them. They never change.
+# The first release's defaults, which an upgrade with --reuse-values carries over. Do not edit them.
 nameOverride: ""
 fullnameOverride: ""
 commonLabels: {}
@@ -182,7 +182,7 @@ monitoring:
     enabled: false
     labels: {}
     alertLabels: {}
-    runbookUrl: docs/operating/alerts.md#{alert}
+    runbookUrl: node/docs/operating.md#{alert}
     extraGroups: []
 alerts:
   RollcallNoLeader: {enabled: true, for: 1m, severity: critical}
