@@ -6,6 +6,9 @@ from pathlib import Path
 
 ROOT = Path(__file__).resolve().parents[3]
 CHART = ROOT / "helm" / "rollcall"
+INSTALL_GUIDE = ROOT / "docs/kubernetes/install.md"
+OPERATIONS_GUIDE = ROOT / "docs/kubernetes/operations.md"
+RESOURCES_GUIDE = ROOT / "docs/kubernetes/resources.md"
 
 
 def code_blocks(document: Path, language: str = "sh") -> list[str]:

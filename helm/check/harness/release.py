@@ -8,7 +8,7 @@ from pathlib import Path
 from testcluster.config import Json, bracketed
 
 from . import http
-from .documents import CHART, code_block
+from .documents import CHART, OPERATIONS_GUIDE, code_block
 from .namespace import Namespace, Result
 from .waiting import TIMEOUT, log, wait_until
 
@@ -100,11 +100,10 @@ class Release:
         return [one["status"] for one in self.namespace.helm("history", self.name, "--output=json").json()]
 
     def follow_guide(self, containing: str) -> Result:
-        """Runs the block of UPGRADING.md that contains a string. Its `helm upgrade …` uses `self.values`."""
-        guide = CHART.parents[1] / "docs/kubernetes/operations.md"
+        """Runs the block of the operations guide that contains a string. Its `helm upgrade …` uses `self.values`."""
         upgrade = shlex.join(["helm", "upgrade", self.name, str(CHART), f"--values={self.values_file()}"])
-        script = code_block(guide, "rc() {") + code_block(guide, containing).replace("helm upgrade …", upgrade)
-        return self.namespace.shell(script)
+        block = code_block(OPERATIONS_GUIDE, containing).replace("helm upgrade …", upgrade)
+        return self.namespace.shell(code_block(OPERATIONS_GUIDE, "rc() {") + block)
 
     def _helm(self, command: str, *arguments: str, check: bool) -> Result:
         # A later --timeout among the arguments overrides this one.

@@ -5,7 +5,7 @@ import re
 import pytest
 import yaml
 
-from harness import CHART, RESTRICTED, Release, code_block, wait_until
+from harness import OPERATIONS_GUIDE, RESOURCES_GUIDE, RESTRICTED, Release, code_block, wait_until
 from testcluster.admission import ASSIGN_IDS_LABEL, ASSIGNED_ID, MESH_LABEL
 
 POLICIES = {"policies": [{"group": "sign", "default_timeout": "7s"}]}
@@ -100,7 +100,7 @@ def test_mesh_sidecar_is_only_for_jobs_that_call_nodes(make_namespace):
 
 def test_openshift_assigns_user_ids(make_namespace):
     release = Release(make_namespace(RESTRICTED | {ASSIGN_IDS_LABEL: "on"}))
-    release.configure(yaml.safe_load(code_block(CHART.parents[1] / "docs/kubernetes/resources.md", "runAsUser: null", "yaml")))
+    release.configure(yaml.safe_load(code_block(RESOURCES_GUIDE, "runAsUser: null", "yaml")))
     run_every_job(release)
     assert release.namespace.require("pods", "rollcall-0")["spec"]["securityContext"]["runAsUser"] == ASSIGNED_ID
 
@@ -156,6 +156,6 @@ def test_documented_pod_reads_a_backup_under_restricted(namespace, release):
     assert back_up(namespace)
 
     [name] = set(re.findall(r"rollcall-\w+\.backup", namespace.logs("backup-*", "save")))
-    script = code_block(CHART.parents[1] / "docs/kubernetes/operations.md", "kind: Pod")
+    script = code_block(OPERATIONS_GUIDE, "kind: Pod")
     namespace.shell(re.sub(r"rollcall-\w+\.backup", name, script))
     namespace.run("rollcall", "snapshot", "inspect", "before.backup")

@@ -3,7 +3,7 @@
 import pytest
 from test_released_charts import released_chart
 
-from harness import CHART, code_block, wait_until
+from harness import OPERATIONS_GUIDE, code_block, wait_until
 
 FAIR = {"group": "sign", "rules": [{"name": "fair", "limit": {"per_second": 100}}]}
 TYPO = {"group": "sign", "rules": [{"name": "fair", "limit": {"per_secnd": 100}}]}
@@ -46,7 +46,7 @@ def test_rollback_restores_policies_and_removes_newer_ones(namespace, release):
     release.rollback(1, "--wait")
     wait_until(lambda: rules(release) == {"sign": ["fair"], "manual": []}, "revision 1's policies are in force")
     assert rules(release, "shop") == {}
-    log = namespace.shell(code_block(CHART.parents[1] / "docs/kubernetes/operations.md", "rollcall/task=policies")).stdout
+    log = namespace.shell(code_block(OPERATIONS_GUIDE, "rollcall/task=policies")).stdout
     assert "shut" in log
 
 

@@ -1,14 +1,14 @@
-"""The commands of the chart's README, as a reader runs them."""
+"""The commands of the chart's README and of the install guide, as a reader runs them."""
 
 import re
 
 import pytest
 
-from harness import CHART, RESTRICTED, ROOT, code_block, code_blocks
+from harness import CHART, INSTALL_GUIDE, RESTRICTED, ROOT, code_block, code_blocks
 
 README = CHART / "README.md"
-# Strings that identify the README's blocks.
-NEEDS_DOCKER = ["kind create cluster", "docker push"]
+# Strings that identify the blocks of the two pages.
+NEEDS_DOCKER = {README: "kind create cluster", INSTALL_GUIDE: "docker push"}
 FORWARD = "port-forward service/rollcall-api"
 TRIAL = ["--set insecure=true", FORWARD, "ws://127.0.0.1"]
 PRODUCTION = ["openssl rand", "selfSigned", "production.yaml", FORWARD, "wss://localhost"]
@@ -23,26 +23,27 @@ kubectl() {
 """
 
 
-def follow(namespace, steps):
+def follow(namespace, page, steps):
     """Runs blocks in one shell, in a directory that looks like the repository's root, and returns the output."""
     for directory in ("helm", "agent"):
         (namespace.directory / directory).symlink_to(ROOT / directory)
-    script = "".join(code_block(README, step) for step in steps)
+    script = "".join(code_block(page, step) for step in steps)
     return namespace.shell(f"NAMESPACE={namespace.name}{PRELUDE}{script}").stdout
 
 
 # One test with one version of Helm, because the commands use fixed local ports.
 @pytest.mark.helm(4)
 def test_trial_and_production_install_end_with_a_call(make_namespace):
-    known = {code_block(README, step) for step in NEEDS_DOCKER + TRIAL + PRODUCTION}
-    assert known == set(code_blocks(README)), "the README has a block that this test does not know"
+    for page, steps in ((README, TRIAL), (INSTALL_GUIDE, PRODUCTION)):
+        known = {code_block(page, step) for step in [NEEDS_DOCKER[page], *steps]}
+        assert known == set(code_blocks(page)), f"{page.name} has a block that this test does not cover"
 
     trial = make_namespace(RESTRICTED)
-    assert follow(trial, TRIAL).splitlines()[-1] == "3"
+    assert follow(trial, README, TRIAL).splitlines()[-1] == "3"
     trial.destroy()
 
     production = make_namespace(RESTRICTED)
-    output = follow(production, PRODUCTION)
+    output = follow(production, INSTALL_GUIDE, PRODUCTION)
     assert output.splitlines()[-1] == "3"
     assert "WARNING" not in output
     production.kubectl("create", "job", "backup", "--from=cronjob/rollcall-backup")

@@ -1,4 +1,4 @@
-"""Backups, and the repairs that UPGRADING.md describes, run with its commands."""
+"""Backups, and the recovery procedures from the operations guide, using its commands."""
 
 import pytest
 

@@ -37,7 +37,7 @@ def test_rollout_waits_for_a_node_that_is_down(namespace, release):
         assert not namespace.journal("exited", pod="rollcall-2")
 
         namespace.resume("rollcall-0")
-        release.follow_guide("# until it is through")
+        release.follow_guide("# waits for the rollout to finish")
         release.wait_settled()
 
     assert node_exits(namespace) == [("rollcall-0", 137), ("rollcall-2", 0), ("rollcall-1", 0), ("rollcall-0", 0)]

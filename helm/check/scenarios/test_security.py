@@ -5,7 +5,7 @@ import json
 import pytest
 import yaml
 
-from harness import CHART, Writer, code_block, wait_until
+from harness import OPERATIONS_GUIDE, Writer, code_block, wait_until
 
 EXPIRY = "rollcall_certificate_expiry_timestamp_seconds"
 
@@ -73,7 +73,7 @@ def test_peer_ca_is_rotated_without_downtime(namespace, release):
     peers = {series: expiry for series, expiry in expiries(release, 0).items() if "peers" in series}
     assert peers
     old_ca = namespace.secret("rollcall-peer-tls", "ca.crt")
-    both = yaml.safe_load(code_block(CHART.parents[1] / "docs/kubernetes/operations.md", "rollcall-authorities", "yaml"))
+    both = yaml.safe_load(code_block(OPERATIONS_GUIDE, "rollcall-authorities", "yaml"))
     (namespace.directory / "both-authorities.yaml").write_text(json.dumps(both))
 
     with Writer(release):

@@ -69,7 +69,8 @@ def test_renaming_the_nodes_is_refused(namespace, release):
     release.install()
     # Neither another chart's StatefulSet nor that of another alias in the release counts as a previous name.
     own = namespace.require("statefulsets", "rollcall")
-    alias_labels = own["metadata"]["labels"] | {"helm.sh/chart": "rollcall-eu-0.1.0"}
+    labels = own["metadata"]["labels"]
+    alias_labels = labels | {"helm.sh/chart": labels["helm.sh/chart"].replace("rollcall", "rollcall-eu")}
     for metadata in ({"name": "other"}, {"name": "rollcall-eu", "labels": alias_labels}):
         spec = own["spec"] | {"replicas": 0}
         namespace.apply({"apiVersion": "apps/v1", "kind": "StatefulSet", "metadata": metadata, "spec": spec})
