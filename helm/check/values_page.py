@@ -1,6 +1,6 @@
-"""VALUES.md: every value of the chart with what it does and its default, made from the comments of values.yaml.
+"""Generates docs/reference/chart-values.md from the `##` comments in values.yaml.
 
-usage: values_page.py [--write]     without it: fails if the page is old
+usage: values_page.py [--write]     without --write, fails if the page is out of date
 """
 
 import json
@@ -10,20 +10,24 @@ import textwrap
 
 import yaml
 
-from rendering import CHART, Report
+from rendering import CHART, ROOT, Report
 
-PAGE = CHART.parents[1] / "docs/reference/chart-values.md"
-HEAD = """# Values of the Rollcall chart
+PAGE = ROOT / "docs/reference/chart-values.md"
+HEAD = """# Chart values
 
-`helm/check/run --write` makes this page from the comments in [values.yaml](values.yaml), which shows
-the defaults that are `{…}` here.
+<!-- Generated from helm/rollcall/values.yaml by `helm/check/run --write`. Do not edit. -->
+
+This page lists every value of the Helm chart. For a complete example, see
+[Install on Kubernetes](../kubernetes/install.md). Long defaults appear as `{…}`; look them up in
+[values.yaml](../../helm/rollcall/values.yaml).
 """
+TABLE_HEAD = "| Value | Default | Description |\n|---|---|---|\n"
 WIDTH = 100
 report = Report()
 
 
 def default(values, path):
-    """The default of a value, short; None if there is no such value."""
+    """The default at `path` as JSON, abbreviated if it is long. None if the value does not exist."""
     for key in path.split("."):
         if not isinstance(values, dict) or key not in values:
             return None
@@ -33,7 +37,7 @@ def default(values, path):
 
 
 def leaves(values, documented, path=""):
-    """The paths of all values; those that are documented as a whole are not looked into."""
+    """The paths of all values, without descending into objects that are documented as a whole."""
     for key, value in values.items():
         whole = f"{path}{key}"
         if isinstance(value, dict) and value and whole not in documented:
@@ -43,15 +47,17 @@ def leaves(values, documented, path=""):
 
 
 def filled(text):
-    """The text in lines that fit a terminal."""
-    indent = "  " if text.startswith("- ") else ""
-    return textwrap.fill(text, WIDTH, subsequent_indent=indent, break_long_words=False, break_on_hyphens=False) + "\n"
+    """Wraps a paragraph without splitting its links."""
+    joined = re.sub(r"\[[^\]]+\]\(", lambda link: link[0].replace(" ", "\0"), text)
+    return textwrap.fill(joined, WIDTH, break_long_words=False, break_on_hyphens=False).replace("\0", " ") + "\n"
 
 
 def page(text):
-    """The page, of the comments that begin with `##`."""
+    """The Markdown page for the contents of values.yaml."""
     values, parts, documented, prose = yaml.safe_load(text), [HEAD], set(), []
     for line in re.findall(r"^## ?(.*)$", text, re.MULTILINE):
+        # Links in values.yaml are relative to the repository root.
+        line = line.replace("](docs/", "](../")
         section = re.fullmatch(r"@section (.+)", line)
         value = re.fullmatch(r"@param (\S+) (?:\[\w+\] )?(.+)", line)
         if line and not section and not value:
@@ -61,14 +67,16 @@ def page(text):
             parts.append(filled(" ".join(prose)) + "\n")
             prose = []
         if section:
-            parts.append(f"\n## {section[1]}\n")
+            parts.append(f"\n## {section[1]}\n\n")
         elif value:
             path, shown = value[1], default(values, value[1])
-            report.demand(shown is not None, f"values.yaml documents {path}, which is not there")
+            report.demand(shown is not None, f"values.yaml documents {path}, which does not exist")
             documented.add(path)
-            parts.append(filled(f"- `{path}` = `{shown}`: {value[2]}"))
+            if not parts[-1].startswith("|"):
+                parts.append(TABLE_HEAD)
+            parts.append(f"| `{path}` | `{shown}` | {value[2]} |\n")
     for path in leaves(values, documented):
-        report.demand(path in documented, f"values.yaml does not say what {path} is for")
+        report.demand(path in documented, f"values.yaml has no @param comment for {path}")
     return "".join(parts)
 
 
@@ -76,7 +84,7 @@ def main():
     made = page((CHART / "values.yaml").read_text())
     if "--write" in sys.argv:
         PAGE.write_text(made)
-    report.demand(PAGE.exists() and PAGE.read_text() == made, "docs/reference/chart-values.md is old: helm/check/run --write")
+    report.demand(PAGE.exists() and PAGE.read_text() == made, "docs/reference/chart-values.md is out of date: run helm/check/run --write")
     report.exit("values page")
 
 

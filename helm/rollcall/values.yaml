@@ -1,11 +1,12 @@
-# Values of the chart. helm/check/run --write makes VALUES.md from the comments here.
+# Default values of the Rollcall chart. `helm/check/run --write` generates
+# docs/reference/chart-values.md from the `##` comments. Links are relative to the repository root.
 
 ## @section Names
-## @param nameOverride Replaces the chart's name in the objects' names
-## @param fullnameOverride Replaces the objects' common name; at most 40 letters are used
-## @param selectorName The label `app.kubernetes.io/name`, by which the chart selects its pods. It can never be changed; a second alias of the chart in one release needs another value
-## @param commonLabels [object] Labels of all objects and pods
-## @param commonAnnotations [object] Annotations of all objects
+## @param nameOverride Replaces the chart name in resource names.
+## @param fullnameOverride Replaces the prefix of all resource names. Truncated to 40 characters.
+## @param selectorName Value of the `app.kubernetes.io/name` label, which the chart uses to select its pods. It cannot be changed after the install. A second alias of the chart in the same release needs a different value.
+## @param commonLabels [object] Labels added to all resources and pods.
+## @param commonAnnotations [object] Annotations added to all resources.
 ##
 nameOverride: ""
 fullnameOverride: ""
@@ -14,16 +15,16 @@ commonLabels: {}
 commonAnnotations: {}
 
 ## @section Image
-## No image is published yet: build it with the project's Dockerfile and push it to a registry that your nodes can reach.
-## @param global.imageRegistry Registry in front of the repository, for all charts of a release; it replaces the `localhost/` of the default repository
-## @param global.imagePullSecrets [array] Names of existing Secrets for the registry, for all charts of a release
-## @param global.storageClass Storage class of volumes that name none, for all charts of a release. A StatefulSet that exists keeps the class it has
-## @param global.defaultStorageClass The same, where `global.storageClass` is empty
-## @param image.repository Repository; `localhost/` is where `buildah build -t rollcall` puts it
-## @param image.tag Tag; empty: the chart's appVersion
-## @param image.digest Digest, `sha256:…`; wins over the tag
-## @param image.pullPolicy `Always`, `IfNotPresent` or `Never`
-## @param image.pullSecrets [array] Names of existing Secrets for the registry
+## No image is published. Build one with the repository's Dockerfile, and push it to a registry that your cluster can pull from.
+## @param global.imageRegistry Registry prefix for the images of all charts in the release. It replaces `localhost/` in the default repository.
+## @param global.imagePullSecrets [array] Names of existing image pull Secrets, for all charts in the release.
+## @param global.storageClass Storage class for volumes that do not set one, for all charts in the release. An existing StatefulSet keeps its class.
+## @param global.defaultStorageClass Fallback for an empty `global.storageClass`.
+## @param image.repository Image repository. The default matches a local `buildah build -t rollcall`.
+## @param image.tag Image tag. Defaults to the chart's `appVersion`.
+## @param image.digest Image digest (`sha256:…`). Takes precedence over `image.tag`.
+## @param image.pullPolicy Image pull policy: `Always`, `IfNotPresent` or `Never`.
+## @param image.pullSecrets [array] Names of existing image pull Secrets.
 ##
 global:
   imageRegistry: ""
@@ -38,14 +39,14 @@ image:
   pullSecrets: []
 
 ## @section Cluster
-## @param replicas Nodes that vote: 1, 3 or 5. An even number tolerates no more failures than the odd one below it
-## @param bootstrap Found a new cluster once all replicas see each other with empty disks. `false`: only join an existing one
-## @param extraJoin [array] Peer addresses (`host:7402`) of nodes outside this release; only with `bootstrap: false`
-## @param scaleDown `ask`: before an upgrade with fewer replicas, a Job checks that no more nodes vote, and refuses the upgrade otherwise. `askAlways`: the same before every upgrade, for tools that render without the cluster, such as Argo CD; set it after their first sync. `allow`: no check; the terminating nodes release their votes
-## @param config [object] Settings of the node, except those that the chart sets itself; their names are in docs/reference/settings.md
-## @param drainGraceSeconds How long calls in flight may still take when a pod stops (`drain_grace`)
-## @param clusterDomain The DNS domain of the Kubernetes cluster
-## @param listenAddress The address of the listeners: `0.0.0.0`, or `[::]` if pods only have IPv6
+## @param replicas Number of voters: 1, 3 or 5. An even number would tolerate no more failures than the odd number below it.
+## @param bootstrap Create a new cluster once all replicas have started with empty disks and can reach each other. If `false`, the nodes only join an existing cluster.
+## @param extraJoin [array] Peer addresses (`host:7402`) of nodes outside this release. Requires `bootstrap: false`.
+## @param scaleDown When to run the [scale-down check](docs/kubernetes/operations.md#scale-down), which fails an upgrade that would remove voters. `ask` runs it when `replicas` decreases. `askAlways` runs it before every upgrade, for tools such as Argo CD that render without cluster access; set it after the first sync. `allow` skips it, and the terminating nodes release their votes.
+## @param config [object] Node [settings](docs/reference/settings.md), except those that the chart manages.
+## @param drainGraceSeconds How long a stopping node waits for calls in flight (the `drain_grace` setting).
+## @param clusterDomain DNS domain of the Kubernetes cluster.
+## @param listenAddress Address that the listeners bind to. Use `[::]` if pods have only IPv6 addresses.
 ##
 replicas: 3
 bootstrap: true
@@ -58,14 +59,14 @@ clusterDomain: cluster.local
 listenAddress: 0.0.0.0
 
 ## @section Jobs
-## Short-lived pods: the chart's Jobs, and the pod of `helm test`.
-## @param configCheck A Job before each upgrade checks the settings and `policies`, and refuses the upgrade if they are invalid
-## @param jobs.resources [object] Resources of each of their containers; a namespace with a quota requires requests and limits
-## @param jobs.labels [object] Labels of these pods
-## @param jobs.annotations [object] Annotations of these pods
-## @param jobs.affinity [object] Their affinity, as in a pod's spec; templates in it are rendered. Empty: the nodes' node affinity
-## @param jobs.priorityClassName Their priority class; empty: as `priorityClassName`
-## @param jobs.meshSidecar Let a [service mesh](../kubernetes/resources.md#service-meshes) add its sidecar to the pods that call the nodes, as strict mTLS requires. It must be a native sidecar. `false`: the pods opt out
+## The `jobs` values apply to the pods of the chart's Jobs and of `helm test`.
+## @param configCheck Run a Job before each upgrade that validates the settings and `policies`, and fails the upgrade if they are invalid.
+## @param jobs.resources [object] Resources of each container. A namespace with a ResourceQuota requires both requests and limits.
+## @param jobs.labels [object] Extra pod labels.
+## @param jobs.annotations [object] Extra pod annotations.
+## @param jobs.affinity [object] Pod affinity, rendered as a template. Defaults to the node affinity of the Rollcall pods.
+## @param jobs.priorityClassName Priority class. Defaults to `priorityClassName`.
+## @param jobs.meshSidecar Let a [service mesh](docs/kubernetes/resources.md#service-meshes) inject a native sidecar into the pods that connect to the nodes, as strict mTLS requires. If `false`, the pods opt out of injection.
 ##
 configCheck: true
 jobs:
@@ -79,21 +80,21 @@ jobs:
   meshSidecar: false
 
 ## @section TLS
-## The nodes' certificate needs the names that `rollcall-peers` gives the pods (`*.<name>-peers.<namespace>.svc.<domain>`) and
-## those by which callers and devices connect, and both usages, server auth and client auth. Changed Secrets are read
-## again while the nodes run, so the pods have no checksum of them and do not restart.
-## @param insecure Start without certificates and access rules, in plain text, open to anybody; not together with certificates. `false` needs tls.secretName, and access.secretName or access.open
-## @param access.secretName Secret with `access.toml`, the access rules, and the key sets that they name; all are read again when they change. Empty only with access.open or insecure
-## @param access.tokenSecretName Secret with `token`, the credential of `helm test`, the chart's Jobs and commands in the pods; the access rules need a role for it: `token:NAME`
-## @param access.open Anybody may do anything, also with TLS; for trials only
-## @param tls.secretName Secret with `tls.crt`, `tls.key` and `ca.crt`, as cert-manager makes it; empty only with tls.certManager or insecure
-## @param tls.peerSecretName The same for the traffic between nodes, from an authority that issues certificates only for nodes; empty: tls.secretName
-## @param tls.clientCaSecretName Secret with the `ca.crt` for the certificates of callers and devices; empty: they are not asked for one
-## @param tls.certManager.enabled Let cert-manager make both Secrets, with the names of Services and pods, and an authority only for the nodes. Needs `insecure: false`
-## @param tls.certManager.issuerRef [object] The issuer of the certificate for callers and devices: `name`, `kind` (`Issuer` or `ClusterIssuer`), `group`. It must be a private authority: public ones issue no certificates for names inside a cluster
-## @param tls.certManager.dnsNames [array] Further names in that certificate, such as those by which devices connect from outside
-## @param tls.certManager.duration How long certificates last
-## @param tls.certManager.renewBefore How long before their end they are renewed
+## The nodes' certificate must cover the pods' DNS names (`*.<name>-peers.<namespace>.svc.<domain>`) and
+## every name that callers and devices connect to. It must allow both server and client authentication.
+## Nodes reload changed Secrets while running, so changing a Secret does not restart the pods.
+## @param insecure Run without TLS or access rules, so that anyone who can connect has full access. Cannot be combined with certificates. If `false`, you must set `tls.secretName` or `tls.certManager`, and `access.secretName` or `access.open`.
+## @param access.secretName Secret with the [access rules](docs/operating/access.md) in `access.toml`, and any JWT key sets that they refer to. Required unless `access.open` or `insecure` is set.
+## @param access.tokenSecretName Secret whose `token` key authenticates `helm test`, the chart's Jobs and CLI commands in the pods. The access rules must give that token (`token:NAME`) a role.
+## @param access.open Give every client full access, even with TLS. For trials only.
+## @param tls.secretName Secret with `tls.crt`, `tls.key` and `ca.crt`, in cert-manager's format. Required unless `tls.certManager` or `insecure` is set.
+## @param tls.peerSecretName Secret in the same format for traffic between nodes, from a CA that issues certificates only to nodes. Defaults to `tls.secretName`.
+## @param tls.clientCaSecretName Secret with the `ca.crt` that verifies the client certificates of callers and devices. If empty, nodes do not request client certificates.
+## @param tls.certManager.enabled Use cert-manager to issue both certificates, with the names of the Services and pods, and to create a dedicated CA for traffic between nodes. Requires `insecure: false`.
+## @param tls.certManager.issuerRef [object] Issuer of the certificate that callers and devices see: `name`, `kind` (`Issuer` or `ClusterIssuer`) and `group`. It must be a private CA, because public CAs do not sign cluster-internal names.
+## @param tls.certManager.dnsNames [array] Extra DNS names for that certificate, such as the names that external devices connect to.
+## @param tls.certManager.duration Lifetime of the certificates.
+## @param tls.certManager.renewBefore How long before expiry the certificates are renewed.
 ##
 insecure: false
 access:
@@ -112,20 +113,21 @@ tls:
     renewBefore: 720h
 
 ## @section Learners
-## Learners have the full registry, hold devices and accept calls, and do not vote. They may be autoscaled: a learner that is scaled away
-## drains and leaves the cluster. If it had no time for that, the leader removes it after `learner_ttl` (10 min).
-## @param learners.replicas How many
-## @param learners.autoscaled Something else sets their number, such as a HorizontalPodAutoscaler: the chart then leaves it alone. Not with `device.external: perPod`
-## @param learners.leaveOnStop A pod that stops leaves the cluster, and joins as a new node with a copy of everything when it comes back. `false`: it stays a member, and is only removed after `learner_ttl`
-## @param learners.resources [object] Resources; empty: as `resources`
-## @param learners.persistence.size Size of their volumes; empty: as `persistence.size`
-## @param learners.persistence.storageClassName Storage class of their volumes; empty: as `persistence.storageClassName`
-## @param learners.nodeSelector [object] Node labels; empty: as `nodeSelector`
-## @param learners.tolerations [array] Tolerations; empty: as `tolerations`
-## @param learners.podLabels [object] Labels of their pods, beside `podLabels`
-## @param learners.podAnnotations [object] Annotations of their pods, beside `podAnnotations`
-## @param learners.maxUnavailable How many of them an eviction may take at a time: a number or a percentage
-## @param learners.updateStrategy `RollingUpdate` (one after the other, by itself) or `OnDelete`
+## A learner is a node that stores the full registry, holds device sessions and accepts calls, but does not vote.
+## Learners can be autoscaled: a learner that is scaled away drains and leaves the cluster. If it is killed
+## before it can leave, the leader removes it after `learner_ttl` (10 minutes).
+## @param learners.replicas Number of learners.
+## @param learners.autoscaled Leave the number of learners to an autoscaler, such as a HorizontalPodAutoscaler. Cannot be combined with `device.external: perPod`.
+## @param learners.leaveOnStop Make a stopping learner leave the cluster. It rejoins as a new node and copies the whole registry. If `false`, it remains a member until `learner_ttl` expires.
+## @param learners.resources [object] Container resources. Defaults to `resources`.
+## @param learners.persistence.size Volume size. Defaults to `persistence.size`.
+## @param learners.persistence.storageClassName Storage class. Defaults to `persistence.storageClassName`.
+## @param learners.nodeSelector [object] Node selector. Defaults to `nodeSelector`.
+## @param learners.tolerations [array] Tolerations. Defaults to `tolerations`.
+## @param learners.podLabels [object] Pod labels, in addition to `podLabels`.
+## @param learners.podAnnotations [object] Pod annotations, in addition to `podAnnotations`.
+## @param learners.maxUnavailable Number or percentage of learners that can be evicted at the same time.
+## @param learners.updateStrategy Update strategy of the learners' StatefulSet: `RollingUpdate` or `OnDelete`.
 ##
 learners:
   replicas: 0
@@ -142,31 +144,31 @@ learners:
   maxUnavailable: 1
   updateStrategy: RollingUpdate
 
-## @section API: for callers
-## A Service with one address, and a headless one for clients that balance their calls themselves.
-## @param api.service.type `ClusterIP`, `NodePort` or `LoadBalancer`
-## @param api.service.port Port of the Service
-## @param api.service.appProtocol The port's application protocol; `kubernetes.io/h2c` is left out if the nodes use TLS. Meshes may want `grpc`, or `tls`
-## @param api.service.annotations [object] Annotations
-## @param api.service.trafficDistribution `PreferSameZone`, `PreferSameNode`; before Kubernetes 1.34 `PreferClose`; empty: not set
-## @param api.service.ipFamilyPolicy `SingleStack`, `PreferDualStack` or `RequireDualStack`; empty: not set
-## @param api.service.externalTrafficPolicy `Cluster` or `Local`; not with `ClusterIP`
-## @param api.service.loadBalancerClass Class of the load balancer; only with `LoadBalancer`
-## @param api.service.loadBalancerSourceRanges [array] Networks that may connect; only with `LoadBalancer`
-## @param api.trustedProxies [array] Networks (CIDR) of the load balancers in front of the API port that speak PROXY protocol v2; all their connections must use it, and no others may. Pods within these networks can no longer call
-## @param api.ingress.enabled Make an Ingress, for calls by gRPC and by HTTP
-## @param api.ingress.className Ingress class
-## @param api.ingress.annotations [object] Annotations, beside those for ingress-nginx; [other controllers](../kubernetes/resources.md#time-outs-on-the-way) need their own
-## @param api.ingress.hosts [array] Host names; at least one
-## @param api.ingress.tls [array] TLS of the Ingress, as in its spec
-## @param api.httpRoute.enabled Make an HTTPRoute of the Gateway API, for calls by HTTP, and by gRPC if the nodes speak plain text; if they use TLS, it needs a BackendTLSPolicy that you make
-## @param api.httpRoute.annotations [object] Annotations
-## @param api.httpRoute.parentRefs [array] The Gateways; at least one
-## @param api.httpRoute.hostnames [array] Host names; not those of the GRPCRoute, because Gateways take one kind of route for a name
-## @param api.grpcRoute.enabled Make a GRPCRoute, for calls by gRPC alone
-## @param api.grpcRoute.annotations [object] Annotations
-## @param api.grpcRoute.parentRefs [array] The Gateways; at least one
-## @param api.grpcRoute.hostnames [array] Host names
+## @section API
+## Callers connect to the API Service. A second, headless Service supports client-side load balancing.
+## @param api.service.type Service type: `ClusterIP`, `NodePort` or `LoadBalancer`.
+## @param api.service.port Service port.
+## @param api.service.appProtocol Application protocol of the port. `kubernetes.io/h2c` is omitted when the nodes use TLS. A service mesh may need `grpc` or `tls`.
+## @param api.service.annotations [object] Service annotations.
+## @param api.service.trafficDistribution Traffic distribution: `PreferSameZone`, `PreferSameNode`, or `PreferClose` before Kubernetes 1.34. Omitted if empty.
+## @param api.service.ipFamilyPolicy IP family policy: `SingleStack`, `PreferDualStack` or `RequireDualStack`. Omitted if empty.
+## @param api.service.externalTrafficPolicy External traffic policy: `Cluster` or `Local`. Not allowed with type `ClusterIP`.
+## @param api.service.loadBalancerClass Load balancer class. Requires type `LoadBalancer`.
+## @param api.service.loadBalancerSourceRanges [array] CIDR ranges that may connect. Requires type `LoadBalancer`.
+## @param api.trustedProxies [array] CIDR ranges of load balancers that send PROXY protocol v2 to the API port. Connections from these ranges must send the header, and other connections must not, so pods inside the ranges cannot call the API directly.
+## @param api.ingress.enabled Create an Ingress for gRPC and HTTP calls.
+## @param api.ingress.className Ingress class.
+## @param api.ingress.annotations [object] Ingress annotations, in addition to the chart's annotations for ingress-nginx. Other controllers need [longer timeouts](docs/kubernetes/resources.md#proxy-timeouts).
+## @param api.ingress.hosts [array] Host names. At least one is required.
+## @param api.ingress.tls [array] The `tls` field of the Ingress.
+## @param api.httpRoute.enabled Create a Gateway API HTTPRoute for HTTP calls. If the nodes do not use TLS, it also carries gRPC. If they do, you must add a [BackendTLSPolicy](docs/kubernetes/resources.md#tls-between-the-proxy-and-the-nodes).
+## @param api.httpRoute.annotations [object] Route annotations.
+## @param api.httpRoute.parentRefs [array] Gateways to attach the route to. At least one is required.
+## @param api.httpRoute.hostnames [array] Host names. They must differ from the GRPCRoute's, because a Gateway accepts only one kind of route per host name.
+## @param api.grpcRoute.enabled Create a Gateway API GRPCRoute for gRPC calls.
+## @param api.grpcRoute.annotations [object] Route annotations.
+## @param api.grpcRoute.parentRefs [array] Gateways to attach the route to. At least one is required.
+## @param api.grpcRoute.hostnames [array] Host names.
 ##
 api:
   service:
@@ -198,37 +200,37 @@ api:
     hostnames: []
 
 ## @section Devices
-## @param device.external How devices outside reach the nodes: `none`, `loadBalancer` or `nodePort` (one for all), `perPod` (a load balancer for each pod)
-## @param device.service.port Port of the Services
-## @param device.service.appProtocol The same for devices
-## @param device.service.annotations [object] Annotations of the Service
-## @param device.service.ipFamilyPolicy `SingleStack`, `PreferDualStack` or `RequireDualStack`; empty: not set
-## @param device.service.nodePort A fixed node port; only with `nodePort`; 0: Kubernetes chooses
-## @param device.service.externalTrafficPolicy `Cluster`, or `Local` to keep the devices' addresses; not with `none`
-## @param device.service.loadBalancerClass Class of the load balancers; with `loadBalancer` and `perPod`
-## @param device.service.loadBalancerSourceRanges [array] Networks that may connect; with `loadBalancer` and `perPod`
-## @param device.trustedProxies [array] The same for the device port: limits and logs then use the devices' own addresses. Annotations of your load balancer switch the protocol on
-## @param device.perPod.hostname With `perPod`: the host name that each node advertises to devices; `{pod}` stands for the pod's name, `{index}` for its number
-## @param device.perPod.annotations [object] With `perPod`: annotations of each pod's Service; `{pod}`, `{index}` and `{hostname}` are replaced
-## @param device.ingress.enabled Make an Ingress, for devices by gRPC; its controller must [keep streams open](../kubernetes/resources.md#time-outs-on-the-way) for hours
-## @param device.ingress.className Ingress class
-## @param device.ingress.annotations [object] Annotations, beside those for ingress-nginx
-## @param device.ingress.hosts [array] Host names; at least one
-## @param device.ingress.tls [array] TLS of the Ingress, as in its spec
-## @param device.grpcRoute.enabled Make a GRPCRoute of the Gateway API, for devices by gRPC
-## @param device.grpcRoute.annotations [object] Annotations
-## @param device.grpcRoute.parentRefs [array] The Gateways; at least one
-## @param device.grpcRoute.hostnames [array] Host names
-## @param device.websocket.ingress.enabled Make an Ingress for devices by WebSocket, such as web pages: `wss://<host>/v1/attach`. It may share its hosts with `device.ingress`
-## @param device.websocket.ingress.className Ingress class
-## @param device.websocket.ingress.annotations [object] Annotations, beside those for ingress-nginx
-## @param device.websocket.ingress.hosts [array] Host names; at least one
-## @param device.websocket.ingress.tls [array] TLS of the Ingress, as in its spec
-## @param device.websocket.httpRoute.enabled Make an HTTPRoute of the Gateway API for them
-## @param device.websocket.httpRoute.annotations [object] Annotations
-## @param device.websocket.httpRoute.parentRefs [array] The Gateways; at least one
-## @param device.websocket.httpRoute.hostnames [array] Host names; not those of the GRPCRoute
-## @param device.websocket.serviceAnnotations [object] Annotations of the Service behind both
+## @param device.external How devices outside the cluster reach the nodes: `none`, `loadBalancer` or `nodePort` (one Service for all nodes), or `perPod` (one load balancer per pod).
+## @param device.service.port Port of the device Services.
+## @param device.service.appProtocol Application protocol of the port. See `api.service.appProtocol`.
+## @param device.service.annotations [object] Service annotations.
+## @param device.service.ipFamilyPolicy IP family policy: `SingleStack`, `PreferDualStack` or `RequireDualStack`. Omitted if empty.
+## @param device.service.nodePort Fixed node port, or 0 to let Kubernetes choose one. Requires `device.external: nodePort`.
+## @param device.service.externalTrafficPolicy External traffic policy: `Cluster`, or `Local` to preserve the devices' IP addresses. Not allowed with `device.external: none`.
+## @param device.service.loadBalancerClass Load balancer class. Requires `device.external: loadBalancer` or `perPod`.
+## @param device.service.loadBalancerSourceRanges [array] CIDR ranges that may connect. Requires `device.external: loadBalancer` or `perPod`.
+## @param device.trustedProxies [array] Like `api.trustedProxies`, for the device port. Limits and logs then use the devices' real IP addresses. Enable the PROXY protocol on the load balancer with your provider's annotations.
+## @param device.perPod.hostname Host name that each node advertises to devices in `perPod` mode. `{pod}` is replaced with the pod's name, and `{index}` with its ordinal.
+## @param device.perPod.annotations [object] Annotations of each pod's Service in `perPod` mode. `{pod}`, `{index}` and `{hostname}` are replaced.
+## @param device.ingress.enabled Create an Ingress for gRPC devices. Its controller must [keep streams open](docs/kubernetes/resources.md#proxy-timeouts) for hours.
+## @param device.ingress.className Ingress class.
+## @param device.ingress.annotations [object] Ingress annotations, in addition to the chart's annotations for ingress-nginx.
+## @param device.ingress.hosts [array] Host names. At least one is required.
+## @param device.ingress.tls [array] The `tls` field of the Ingress.
+## @param device.grpcRoute.enabled Create a Gateway API GRPCRoute for gRPC devices.
+## @param device.grpcRoute.annotations [object] Route annotations.
+## @param device.grpcRoute.parentRefs [array] Gateways to attach the route to. At least one is required.
+## @param device.grpcRoute.hostnames [array] Host names.
+## @param device.websocket.ingress.enabled Create an Ingress for WebSocket devices, such as web pages, at `wss://<host>/v1/attach`. It can share host names with `device.ingress`.
+## @param device.websocket.ingress.className Ingress class.
+## @param device.websocket.ingress.annotations [object] Ingress annotations, in addition to the chart's annotations for ingress-nginx.
+## @param device.websocket.ingress.hosts [array] Host names. At least one is required.
+## @param device.websocket.ingress.tls [array] The `tls` field of the Ingress.
+## @param device.websocket.httpRoute.enabled Create a Gateway API HTTPRoute for WebSocket devices.
+## @param device.websocket.httpRoute.annotations [object] Route annotations.
+## @param device.websocket.httpRoute.parentRefs [array] Gateways to attach the route to. At least one is required.
+## @param device.websocket.httpRoute.hostnames [array] Host names. They must differ from the GRPCRoute's.
+## @param device.websocket.serviceAnnotations [object] Annotations of the Service behind the WebSocket Ingress and HTTPRoute.
 ##
 device:
   external: none
@@ -270,14 +272,14 @@ device:
       hostnames: []
     serviceAnnotations: {}
 
-## @section Sekiro's clients
-## Devices and callers of a fleet that moves here from Sekiro, without a change to their scripts: docs/operating/sekiro.md.
-## @param sekiro.enabled Open the listener `sekiro_addr`, with a Service of its own
-## @param sekiro.plainText With certificates: accept clients without TLS there, too (`sekiro_plain_text`). Sekiro's own clients have no TLS
-## @param sekiro.service.type Type of the Service: `ClusterIP`, `NodePort` or `LoadBalancer`
-## @param sekiro.service.port Port of the Service
-## @param sekiro.service.annotations [object] Annotations of the Service
-## @param sekiro.trustedProxies [array] As `device.trustedProxies`, for this port
+## @section Sekiro compatibility
+## The Sekiro listener lets existing devices and callers [migrate from Sekiro](docs/operating/sekiro.md) without changes to their scripts.
+## @param sekiro.enabled Enable the Sekiro listener (the `sekiro_addr` setting), and create a Service for it.
+## @param sekiro.plainText Accept plaintext connections on that listener even when the nodes use TLS (the `sekiro_plain_text` setting). Sekiro's official clients do not support TLS.
+## @param sekiro.service.type Service type: `ClusterIP`, `NodePort` or `LoadBalancer`.
+## @param sekiro.service.port Service port.
+## @param sekiro.service.annotations [object] Service annotations.
+## @param sekiro.trustedProxies [array] Like `device.trustedProxies`, for the Sekiro port.
 ##
 sekiro:
   enabled: false
@@ -288,18 +290,18 @@ sekiro:
     annotations: {}
   trustedProxies: []
 
-## @section Web pages
-## @param allowedOrigins [array] Origins of the web pages that may call and be devices, such as `https://shop.example.com` (`allowed_origins`)
+## @section Browsers
+## @param allowedOrigins [array] Origins of the web pages that may make calls or connect as devices, such as `https://shop.example.com` (the `allowed_origins` setting).
 ##
 allowedOrigins: []
 
 ## @section Storage
-## @param persistence.enabled Give each node a volume. `false`, for trials: a deleted pod loses its data, and joins as a new node
-## @param persistence.size Size of each node's volume
-## @param persistence.storageClassName Storage class; empty: the default one. Use disks with a fast fsync
-## @param persistence.annotations [object] Annotations of the claims
-## @param persistence.whenDeleted The claims when the StatefulSet is deleted: `Retain` or `Delete`
-## @param persistence.whenScaled The claims of pods that are scaled away: `Retain` or `Delete`
+## @param persistence.enabled Give each node a persistent volume. If `false`, a deleted pod loses its data and rejoins as a new node, which is suitable only for trials.
+## @param persistence.size Size of each node's volume.
+## @param persistence.storageClassName Storage class. Choose one with low fsync latency. If empty, the `global` values or the cluster's default class apply. Use `-` for manually provisioned volumes without a class.
+## @param persistence.annotations [object] Annotations of the PersistentVolumeClaims.
+## @param persistence.whenDeleted Whether to `Retain` or `Delete` the claims when the StatefulSet is deleted.
+## @param persistence.whenScaled Whether to `Retain` or `Delete` the claims of pods that are scaled away.
 ##
 persistence:
   enabled: true
@@ -310,13 +312,13 @@ persistence:
   whenScaled: Retain
 
 ## @section Backups
-## A CronJob saves the registry to a volume. If it uses a token, the access rules must allow that to `administer`.
-## @param backup.enabled Make the CronJob
-## @param backup.schedule When, in the syntax of cron
-## @param backup.keep How many backups are kept
-## @param backup.existingClaim The PersistentVolumeClaim for them. It is yours, so it outlives the release
-## @param backup.upload [object] A container that runs after each backup, with the volume at /backups, for example to copy it to an object store
-## @param backup.extraVolumes [array] Volumes for that container
+## A CronJob saves the registry to a volume. With access rules, the token in `access.tokenSecretName` needs the `administer` permission.
+## @param backup.enabled Create the backup CronJob.
+## @param backup.schedule Schedule, in cron syntax.
+## @param backup.keep Number of backups to keep.
+## @param backup.existingClaim PersistentVolumeClaim that stores the backups. You create it yourself, so that it outlives the release.
+## @param backup.upload [object] Container that runs after each backup with the volume mounted at `/backups`, for example to copy the files to an object store.
+## @param backup.extraVolumes [array] Extra volumes for the upload container.
 ##
 backup:
   enabled: false
@@ -327,21 +329,21 @@ backup:
   extraVolumes: []
 
 ## @section Pods
-## @param resources [object] Resources of a node
-## @param podLabels [object] Labels of the nodes' pods
-## @param podAnnotations [object] Annotations of the nodes' pods
-## @param priorityClassName Priority class
-## @param hostAntiAffinity Two nodes on one host: `required` never, `preferred` only if there is no other host, `none` allowed
-## @param zoneSpread How hard nodes are spread over zones: `ScheduleAnyway`, `DoNotSchedule`, `none`
-## @param zoneKey The label of Kubernetes nodes that names their zone. Nodes know their zone if their pods have this label too: Kubernetes copies `topology.kubernetes.io/zone` to pods from 1.35 on. Without it they have no zone
-## @param zone The zone of all nodes of this release, in place of that label
-## @param nodeSelector [object] Labels of the Kubernetes nodes to run on
-## @param tolerations [array] Tolerations
-## @param nodeAffinity [object] Node affinity, as in a pod's spec
-## @param affinity [object] Whole affinity, as in a pod's spec, in place of hostAntiAffinity and nodeAffinity; templates in it are rendered
-## @param topologySpreadConstraints [array] Further constraints, as in a pod's spec
-## @param podSecurityContext [object] Security context of all pods; fits the `restricted` standard
-## @param containerSecurityContext [object] Security context of all containers; fits the `restricted` standard
+## @param resources [object] Resources of the Rollcall container.
+## @param podLabels [object] Extra labels for the Rollcall pods.
+## @param podAnnotations [object] Extra annotations for the Rollcall pods.
+## @param priorityClassName Priority class.
+## @param hostAntiAffinity Whether to keep Rollcall pods on separate machines: `required`, `preferred` (share a machine only if there is no other) or `none`.
+## @param zoneSpread How strictly to spread the pods across zones: `ScheduleAnyway`, `DoNotSchedule` or `none`.
+## @param zoneKey Label that identifies the zone of a Kubernetes node. A Rollcall node reads its zone from the same label on its pod, and has no zone if the label is missing. Kubernetes 1.35 and later copy `topology.kubernetes.io/zone` to pods.
+## @param zone Zone of all nodes in this release. Overrides the pod label.
+## @param nodeSelector [object] Node selector.
+## @param tolerations [array] Tolerations.
+## @param nodeAffinity [object] The `affinity.nodeAffinity` field of the pods.
+## @param affinity [object] The complete `affinity` field of the pods, rendered as a template. Replaces `hostAntiAffinity` and `nodeAffinity`.
+## @param topologySpreadConstraints [array] Extra topology spread constraints.
+## @param podSecurityContext [object] Security context of all pods. The default meets the `restricted` Pod Security Standard.
+## @param containerSecurityContext [object] Security context of all containers. The default meets the `restricted` Pod Security Standard.
 ##
 resources:
   requests:
@@ -373,17 +375,17 @@ containerSecurityContext:
   capabilities:
     drop: [ALL]
 
-## @section Start, stop, upgrade
-## @param updateStrategy `RollingUpdate`: Kubernetes restarts the pods, and each waits until the others are ready. `OnDelete`: you delete them, one by one
-## @param minReadySeconds How long a pod must be ready before it counts as available
-## @param preStopTurnSeconds How long a pod waits before it stops, at most, until every other voting node is ready and up to date; 0: not at all, and then use `OnDelete`
-## @param preStopSleepSeconds How long a pod goes on after that, so that Services remove it first; 0: not at all
-## @param terminationGracePeriodSeconds The total time to stop; 0: preStopTurnSeconds + preStopSleepSeconds + drainGraceSeconds + 15
-## @param podDisruptionBudget.enabled Let evictions take one voting node at a time; there is none with one replica
-## @param podDisruptionBudget.unhealthyPodEvictionPolicy `IfHealthyBudget` or `AlwaysAllow`
-## @param startupProbe [object] On /livez; its failures allow the time for opening the data folder
-## @param livenessProbe [object] On /livez, which never depends on the cluster. A node that fails it has drainGraceSeconds + 15 seconds to stop, and does not wait for the others
-## @param readinessProbe [object] On /readyz
+## @section Pod lifecycle
+## @param updateStrategy With `RollingUpdate`, Kubernetes replaces the pods, and each pod waits until the other voters are ready before it stops. With `OnDelete`, you delete the pods one at a time.
+## @param minReadySeconds How long a pod must be ready before it counts as available.
+## @param preStopTurnSeconds Maximum time that a terminating pod waits for all other voters to be ready and caught up. 0 disables the wait; use `updateStrategy: OnDelete` in that case.
+## @param preStopSleepSeconds How long a terminating pod keeps serving after that wait, so that Services can remove it from their endpoints. 0 disables the delay.
+## @param terminationGracePeriodSeconds Total time that a pod has to stop. If 0, it is `preStopTurnSeconds` + `preStopSleepSeconds` + `drainGraceSeconds` + 15.
+## @param podDisruptionBudget.enabled Create a PodDisruptionBudget that allows one voter to be evicted at a time. A single replica gets no budget.
+## @param podDisruptionBudget.unhealthyPodEvictionPolicy Eviction policy for unhealthy pods: `IfHealthyBudget` or `AlwaysAllow`.
+## @param startupProbe [object] Timing of the startup probe on `/livez`. Its failure threshold must leave enough time to open the data directory.
+## @param livenessProbe [object] Timing of the liveness probe on `/livez`, which does not depend on other nodes. A node that fails it has `drainGraceSeconds` + 15 seconds to stop, and does not wait for the other voters.
+## @param readinessProbe [object] Timing of the readiness probe on `/readyz`.
 ##
 updateStrategy: RollingUpdate
 minReadySeconds: 10
@@ -405,19 +407,19 @@ readinessProbe:
   timeoutSeconds: 2
   failureThreshold: 2
 
-## @section Access
-## @param serviceAccount.create Make a ServiceAccount; it has no rights, and its token is not mounted
-## @param serviceAccount.name Its name; empty: the common name, or `default` when none is made. If the chart does not make it, its Jobs use it too, and it must exist before an upgrade
-## @param serviceAccount.annotations [object] Annotations
-## @param networkPolicy.enabled Make a NetworkPolicy: the peer port is only open to the nodes, the others as set below
-## @param networkPolicy.peersFrom [array] The sources of the nodes in `extraJoin`, as a policy's `from`; required for them
-## @param networkPolicy.apiFrom [array] The sources that may call, as a policy's `from`; empty: all
-## @param networkPolicy.deviceFrom [array] The sources from which devices may connect; empty: all
-## @param networkPolicy.sekiroFrom [array] The sources from which Sekiro's clients may connect; empty: all
-## @param networkPolicy.metricsFrom [array] The sources that may read health and metrics; empty: all
-## @param networkPolicy.egress.enabled Nodes and Jobs may only reach the nodes and DNS. A namespace that denies egress by default needs this
-## @param networkPolicy.egress.rules [array] Further destinations, as a policy's `egress`: URLs of key sets, a collector for traces, a mesh's control plane
-## @param networkPolicy.egress.uploadRules [array] Destinations of `backup.upload`, as a policy's `egress`; empty: all
+## @section Service account and network policies
+## @param serviceAccount.create Create a ServiceAccount. It has no permissions, and its token is not mounted.
+## @param serviceAccount.name Name of the ServiceAccount. Defaults to the prefix of all resource names, or to `default` if `serviceAccount.create` is `false`. An account that the chart does not create is also used by its Jobs, and must exist before an upgrade.
+## @param serviceAccount.annotations [object] ServiceAccount annotations.
+## @param networkPolicy.enabled Create a NetworkPolicy that opens the peer port only to the nodes, and the other ports to the sources below. Each list of sources has the format of a NetworkPolicy's `from` field.
+## @param networkPolicy.peersFrom [array] Sources that match the nodes in `extraJoin`. Required if there are any.
+## @param networkPolicy.apiFrom [array] Sources that may connect to the API port. If empty, all are allowed.
+## @param networkPolicy.deviceFrom [array] Sources that may connect to the device port. If empty, all are allowed.
+## @param networkPolicy.sekiroFrom [array] Sources that may connect to the Sekiro port. If empty, all are allowed.
+## @param networkPolicy.metricsFrom [array] Sources that may connect to the health and metrics port. If empty, all are allowed.
+## @param networkPolicy.egress.enabled Limit the egress of nodes and Jobs to the nodes and DNS. Required in a namespace that denies egress by default.
+## @param networkPolicy.egress.rules [array] Extra `egress` rules, for example for JWT key set URLs, a trace collector or a service mesh's control plane.
+## @param networkPolicy.egress.uploadRules [array] The `egress` rules for `backup.upload`. If empty, all destinations are allowed.
 ##
 serviceAccount:
   create: true
@@ -435,32 +437,32 @@ networkPolicy:
     rules: []
     uploadRules: []
 
-## @section Policies
-## Each install, upgrade and [rollback](../kubernetes/operations.md#policies) applies them. An upgrade leaves groups alone that it does not name.
-## @param policies [array] Policies of groups, as in a file of `rollcall groups policy apply`; or such a file itself: `--set-file policies=policies.toml`
+## @section Group policies
+## Every install, upgrade and [rollback](docs/kubernetes/operations.md#group-policies) applies these policies. An upgrade does not change groups that are not listed.
+## @param policies [array] List of [group policies](docs/operating/policies.md) in the format of `rollcall groups policy apply`, or the contents of such a file: `--set-file policies=policies.toml`.
 ##
 policies: []
 
 ## @section Monitoring
-## The objects of the Prometheus operator and of Grafana's sidecar. All are off by default, because they need their custom resource definitions in the cluster.
-## @param monitoring.serviceMonitor.enabled Make a ServiceMonitor; not together with the PodMonitor
-## @param monitoring.serviceMonitor.labels [object] Labels by which your Prometheus finds it; kube-prometheus-stack looks for `release: <its release>`
-## @param monitoring.serviceMonitor.interval Scrape interval; empty: Prometheus' own
-## @param monitoring.serviceMonitor.scrapeTimeout Scrape time-out; empty: Prometheus' own
-## @param monitoring.serviceMonitor.metricRelabelings [array] Metric relabelings
-## @param monitoring.podMonitor.enabled Make a PodMonitor; not together with the ServiceMonitor
-## @param monitoring.podMonitor.labels [object] Labels by which your Prometheus finds it
-## @param monitoring.podMonitor.interval Scrape interval; empty: Prometheus' own
-## @param monitoring.podMonitor.scrapeTimeout Scrape time-out; empty: Prometheus' own
-## @param monitoring.podMonitor.metricRelabelings [array] Metric relabelings
-## @param monitoring.dashboard.enabled Make a ConfigMap with the Grafana dashboard
-## @param monitoring.dashboard.labels [object] Labels by which Grafana's sidecar finds it
-## @param monitoring.dashboard.annotations [object] Annotations, such as `grafana_folder`
-## @param monitoring.rules.enabled Make a PrometheusRule with the alerts below. They need one of the monitors above: without it all nodes are reported as down
-## @param monitoring.rules.labels [object] Labels by which your Prometheus finds it
-## @param monitoring.rules.alertLabels [object] Labels of every alert
-## @param monitoring.rules.runbookUrl The address of your copy of docs/operating/alerts.md, for the links in alerts; `{alert}` stands for the alert's name in lower case. The default is a path in this project, not a link
-## @param monitoring.rules.extraGroups [array] Further groups of rules
+## These resources are disabled by default, because they need the Prometheus Operator's custom resource definitions or Grafana's dashboard sidecar.
+## @param monitoring.serviceMonitor.enabled Create a ServiceMonitor. Cannot be combined with the PodMonitor.
+## @param monitoring.serviceMonitor.labels [object] Labels that your Prometheus selects ServiceMonitors by. kube-prometheus-stack requires `release: <its release name>`.
+## @param monitoring.serviceMonitor.interval Scrape interval. Defaults to the global Prometheus setting.
+## @param monitoring.serviceMonitor.scrapeTimeout Scrape timeout. Defaults to the global Prometheus setting.
+## @param monitoring.serviceMonitor.metricRelabelings [array] Metric relabeling rules.
+## @param monitoring.podMonitor.enabled Create a PodMonitor. Cannot be combined with the ServiceMonitor.
+## @param monitoring.podMonitor.labels [object] Labels that your Prometheus selects PodMonitors by.
+## @param monitoring.podMonitor.interval Scrape interval. Defaults to the global Prometheus setting.
+## @param monitoring.podMonitor.scrapeTimeout Scrape timeout. Defaults to the global Prometheus setting.
+## @param monitoring.podMonitor.metricRelabelings [array] Metric relabeling rules.
+## @param monitoring.dashboard.enabled Create a ConfigMap with the Grafana dashboard.
+## @param monitoring.dashboard.labels [object] Labels that Grafana's sidecar selects dashboards by.
+## @param monitoring.dashboard.annotations [object] ConfigMap annotations, such as `grafana_folder`.
+## @param monitoring.rules.enabled Create a PrometheusRule with the alerts below. Also enable one of the monitors, or the alerts report all nodes as down.
+## @param monitoring.rules.labels [object] Labels that your Prometheus selects PrometheusRules by.
+## @param monitoring.rules.alertLabels [object] Labels added to every alert.
+## @param monitoring.rules.runbookUrl URL of your copy of the [runbooks](docs/operating/alerts.md), for the link in each alert. `{alert}` is replaced with the alert's name in lower case. The default is a path in the repository, not a URL.
+## @param monitoring.rules.extraGroups [array] Extra rule groups.
 ##
 monitoring:
   serviceMonitor:
@@ -488,32 +490,32 @@ monitoring:
     extraGroups: []
 
 ## @section Alerts
-## Each has `enabled`, `for` and `severity`. What they mean and what to do: docs/operating/alerts.md, "Alerts".
-## @param alerts.RollcallNoLeader [object] No node has a leader, or all nodes are down
-## @param alerts.RollcallFailureToleranceZero [object] If one more voting node is lost, devices cannot connect and records cannot change
-## @param alerts.RollcallLeaderFlapping [object] The leader changed more than `changes` times within 15 minutes
-## @param alerts.RollcallApplyLag [object] A node has more than `entries` log entries that it has not applied
-## @param alerts.RollcallLeaseAtRisk [object] A lease had less than `seconds` left
-## @param alerts.RollcallNodeDown [object] A node cannot be scraped, or there are fewer voting nodes than `replicas`
-## @param alerts.RollcallNodeNotReady [object] A node runs and is not ready
-## @param alerts.RollcallPeerLinkDown [object] Two nodes run, but calls from one to the other fail
-## @param alerts.RollcallFsyncSlow [object] A disk is slow; `seconds` is the limit for the 99th percentile of a flush
-## @param alerts.RollcallDiskFillsIn4h [object] A data folder's disk will be full
-## @param alerts.RollcallClusterFaultBurnRate [object] Calls fail by the cluster's own fault, faster than `objectivePercent` allows over 30 days; fewer than `leastFailures` do not count
-## @param alerts.RollcallCallP99 [object] Calls take long, including the time of the devices; `seconds` is the limit for the 99th percentile
-## @param alerts.RollcallTrafficJump [object] Calls per second changed by more than `factor` within an hour; fewer than `leastPerSecond` before and after do not count
-## @param alerts.RollcallPendingLeak [object] A call is in flight for longer than any call may take
-## @param alerts.RollcallDevicesLost [object] More than `percent` of the devices, and at least `leastDevices`, were lost within ten minutes
-## @param alerts.RollcallDeviceFlap [object] Two processes use the same device id, or devices reconnected more than `perDevice` times within 15 minutes, on average
-## @param alerts.RollcallSiteLost [object] Half of a site's devices were lost at once
-## @param alerts.RollcallDevicesEjected [object] More than `percent` of the connected devices, and at least `leastDevices`, get no calls because they fail their health calls
-## @param alerts.RollcallAttachRefused [object] More than `perSecond` attaches a second are refused
-## @param alerts.RollcallProtocolErrors [object] Devices are disconnected because they violate the protocol
-## @param alerts.RollcallCertExpires [object] The certificate of a listener expires within `days`
-## @param alerts.RollcallVersionSkew [object] Nodes run different versions for long
-## @param alerts.RollcallLogLinesDropped [object] Log lines were dropped
-## @param alerts.RollcallBackupFailed [object] The latest backup Job failed. Only with `backup.enabled`; needs kube-state-metrics
-## @param alerts.RollcallBackupOverdue [object] A backup is due, and none has succeeded for `hours`. Only with `backup.enabled`; also fires without kube-state-metrics
+## Each alert has the fields `enabled`, `for` and `severity`, and some have thresholds. The [runbooks](docs/operating/alerts.md) explain how to respond.
+## @param alerts.RollcallNoLeader [object] No node has a leader, or all nodes are down.
+## @param alerts.RollcallFailureToleranceZero [object] The cluster will lose its quorum if one more voter fails.
+## @param alerts.RollcallLeaderFlapping [object] The leader changed more than `changes` times in 15 minutes.
+## @param alerts.RollcallApplyLag [object] A node has more than `entries` unapplied Raft entries.
+## @param alerts.RollcallLeaseAtRisk [object] A node's lease came within `seconds` of expiring.
+## @param alerts.RollcallNodeDown [object] A node cannot be scraped, or Prometheus finds fewer voters than `replicas`.
+## @param alerts.RollcallNodeNotReady [object] A node is running but not ready.
+## @param alerts.RollcallPeerLinkDown [object] Two nodes are running, but one cannot forward calls to the other.
+## @param alerts.RollcallFsyncSlow [object] The 99th percentile of a node's fsync latency exceeds `seconds`.
+## @param alerts.RollcallDiskFillsIn4h [object] A node's data volume is predicted to be full within four hours.
+## @param alerts.RollcallClusterFaultBurnRate [object] Call failures caused by the cluster exceed the rate that a 30-day objective of `objectivePercent` allows. Fewer than `leastFailures` failures are ignored.
+## @param alerts.RollcallCallP99 [object] The 99th percentile of call latency, including time on the device, exceeds `seconds`.
+## @param alerts.RollcallTrafficJump [object] The call rate rose or fell by more than `factor` within an hour. Ignored if the rate was below `leastPerSecond` both before and after.
+## @param alerts.RollcallPendingLeak [object] A call has been in flight for longer than `max_timeout`.
+## @param alerts.RollcallDevicesLost [object] The number of connected devices fell by more than `percent` in ten minutes, starting from at least `leastDevices`.
+## @param alerts.RollcallDeviceFlap [object] Two processes use the same device ID, or devices reconnected more than `perDevice` times on average in 15 minutes.
+## @param alerts.RollcallSiteLost [object] Half of a site's devices disconnected within five seconds.
+## @param alerts.RollcallDevicesEjected [object] More than `percent` of the connected devices, and at least `leastDevices`, are ejected because they fail health checks.
+## @param alerts.RollcallAttachRefused [object] Nodes refuse more than `perSecond` device connections per second.
+## @param alerts.RollcallProtocolErrors [object] Nodes are disconnecting devices that violate the protocol.
+## @param alerts.RollcallCertExpires [object] A listener's certificate expires within `days`.
+## @param alerts.RollcallVersionSkew [object] Nodes are running different versions.
+## @param alerts.RollcallLogLinesDropped [object] A node dropped log lines.
+## @param alerts.RollcallBackupFailed [object] The latest backup Job failed. Requires `backup.enabled` and kube-state-metrics.
+## @param alerts.RollcallBackupOverdue [object] A backup is due, and none has succeeded for `hours`. Requires `backup.enabled`. Also fires if kube-state-metrics is missing.
 ##
 alerts:
   RollcallNoLeader: {enabled: true, for: 1m, severity: critical}
@@ -542,17 +544,17 @@ alerts:
   RollcallBackupFailed: {enabled: true, for: 5m, severity: warning}
   RollcallBackupOverdue: {enabled: true, for: 1h, severity: warning, hours: 25}
 
-## @section Anything else
-## @param extraEnv [array] Environment of the nodes; `ROLLCALL_…` variables are settings
-## @param extraEnvFrom [array] Sources of the nodes' environment, read only when a pod starts
-## @param extraArgs [array] Arguments behind `rollcall serve`
-## @param initContainers [array] Init containers of the nodes
-## @param extraContainers [array] Further containers beside each node
-## @param extraVolumes [array] Volumes of the nodes' pods
-## @param extraVolumeMounts [array] Mounts of the nodes' container
-## @param extraObjects [array] Further objects, as text or YAML; templates in them are rendered
-## @param tests.enabled Make the pod of `helm test`, which attaches a device and calls it
-## @param tests.group The group of that device
+## @section Extensions and tests
+## @param extraEnv [array] Extra environment variables for the Rollcall container. `ROLLCALL_…` variables are node settings.
+## @param extraEnvFrom [array] Extra `envFrom` sources for the Rollcall container. They are read only when a pod starts.
+## @param extraArgs [array] Extra arguments for `rollcall serve`.
+## @param initContainers [array] Init containers for the Rollcall pods.
+## @param extraContainers [array] Sidecar containers for the Rollcall pods.
+## @param extraVolumes [array] Extra volumes for the Rollcall pods.
+## @param extraVolumeMounts [array] Extra volume mounts for the Rollcall container.
+## @param extraObjects [array] Extra Kubernetes resources, as objects or strings, rendered as templates.
+## @param tests.enabled Create the `helm test` pod, which connects a device and calls it.
+## @param tests.group Group of the test device.
 ##
 extraEnv: []
 extraEnvFrom: []
