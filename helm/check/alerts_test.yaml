@@ -1,10 +1,11 @@
-# promtool's unit tests of the alerts, as a release `rel` in the namespace `ns` with default values makes them; all are on.
-# Each group says which alerts fire, and so that no other does, but for those that miss the nodes where a story has none.
-# `rules.yaml` is rendered beside this file.
+# promtool unit tests for the alerts of a release `rel` in the namespace `ns`, with default
+# thresholds and every alert enabled. Each test lists the alerts that fire, and so asserts that no
+# others do, apart from the alerts for missing nodes in tests that define no node series.
+# rules.py renders `rules.yaml` next to a copy of this file.
 rule_files: [rules.yaml]
 evaluation_interval: 1m
 tests:
-  - name: a healthy cluster under steady traffic alerts nobody
+  - name: a healthy cluster under steady traffic fires no alerts
     interval: 1m
     input_series:
       - {series: 'up{job="rel-rollcall",namespace="ns",instance="rel-rollcall-0"}', values: '1x480'}
@@ -44,11 +45,11 @@ tests:
       - {series: 'rollcall_data_dir_free_bytes{job="rel-rollcall",namespace="ns",instance="rel-rollcall-0"}', values: '8e9x480'}
       - {series: 'rollcall_data_dir_size_bytes{job="rel-rollcall",namespace="ns",instance="rel-rollcall-0"}', values: '1e10x480'}
     promql_expr_test:
-      # Just installed, and long after.
+      # Check shortly after the install, and again much later.
       - {eval_time: 25m, expr: 'ALERTS{alertstate="firing"}', exp_samples: []}
       - {eval_time: 7h, expr: 'ALERTS{alertstate="firing"}', exp_samples: []}
 
-  - name: the quorum is lost, and the nodes that are left say so
+  - name: the quorum is lost, and the remaining node is degraded
     interval: 1m
     input_series:
       - {series: 'up{job="rel-rollcall",namespace="ns",instance="rel-rollcall-0"}', values: '1x20'}
@@ -71,10 +72,10 @@ tests:
           - exp_labels: {severity: critical, job: rel-rollcall, namespace: ns}
             exp_annotations:
               summary: Rollcall has no leader
-              description: Devices cannot connect and records cannot change. Nodes that still run continue calls to connected devices.
+              description: Devices cannot connect and the registry is read-only. Running nodes still serve calls to connected devices.
               runbook: docs/operating/alerts.md#rollcallnoleader
 
-  - name: three of five voters run, and are all that there shall be
+  - name: the three expected replicas are running, but the cluster still has five voters
     interval: 1m
     input_series:
       - {series: 'up{job="rel-rollcall",namespace="ns",instance="rel-rollcall-0"}', values: '1x20'}
@@ -92,7 +93,7 @@ tests:
         expr: count by (alertname, namespace, job) (ALERTS{alertstate="firing"})
         exp_samples: [{labels: '{alertname="RollcallFailureToleranceZero",namespace="ns",job="rel-rollcall"}', value: 1}]
 
-  - name: one node is cut off from all others, and takes the leader for lost
+  - name: one node is partitioned from the others and reports no leader
     interval: 1m
     input_series:
       - {series: 'up{job="rel-rollcall",namespace="ns",instance="rel-rollcall-0"}', values: '1x20'}
@@ -109,7 +110,7 @@ tests:
         expr: count by (alertname) (ALERTS{alertstate="firing"})
         exp_samples: [{labels: '{alertname="RollcallFailureToleranceZero"}', value: 1}]
 
-  - name: all nodes die at once, and what they said of themselves ends with them
+  - name: all nodes crash together, and their series disappear
     interval: 1m
     input_series:
       - {series: 'up{job="rel-rollcall",namespace="ns",instance="rel-rollcall-0"}', values: '1x5 0x15'}
@@ -149,7 +150,7 @@ tests:
           - {labels: '{alertname="RollcallNoLeader"}', value: 1}
           - {labels: '{alertname="RollcallNodeNotReady"}', value: 1}
 
-  - name: one node of three is down, and a learner does not make up for it
+  - name: one of three voters is down, and a learner does not count as a replacement
     interval: 1m
     input_series:
       - {series: 'up{job="rel-rollcall",namespace="ns",instance="rel-rollcall-0"}', values: '1x20'}
@@ -168,7 +169,7 @@ tests:
           - {labels: '{alertname="RollcallFailureToleranceZero"}', value: 1}
           - {labels: '{alertname="RollcallNodeDown"}', value: 1}
 
-  - name: the pod of one node of three is pending, so that it is no target, and a learner does not make up for it
+  - name: one of three voters is pending and has no scrape target, and a learner does not count as a replacement
     interval: 1m
     input_series:
       - {series: 'up{job="rel-rollcall",namespace="ns",instance="rel-rollcall-0"}', values: '1x20'}
@@ -180,8 +181,8 @@ tests:
         exp_alerts:
           - exp_labels: {severity: warning, job: rel-rollcall, namespace: ns}
             exp_annotations:
-              summary: A voting node cannot be scraped
-              description: The node is down, its pod does not start, or Prometheus cannot reach it.
+              summary: A voter cannot be scraped
+              description: The node is down, its pod has not started, or Prometheus cannot reach it.
               runbook: docs/operating/alerts.md#rollcallnodedown
 
   - name: nothing is scraped at all
@@ -195,7 +196,7 @@ tests:
           - {labels: '{alertname="RollcallNoLeader"}', value: 1}
           - {labels: '{alertname="RollcallNodeDown"}', value: 1}
 
-  - name: a link to a node that runs is down, one to itself or to a node that was removed is none
+  - name: a link to a running node is down, and links to the node itself or to a removed node are ignored
     interval: 1m
     input_series:
       - {series: 'rollcall_link_up{job="rel-rollcall",namespace="ns",instance="rel-rollcall-0",peer="rel-rollcall-1"}', values: '0x20'}
@@ -207,7 +208,7 @@ tests:
         expr: count by (alertname, peer) (ALERTS{alertstate="firing",alertname!~"Rollcall(FailureToleranceZero|NoLeader|NodeDown)"})
         exp_samples: [{labels: '{alertname="RollcallPeerLinkDown",peer="rel-rollcall-1"}', value: 1}]
 
-  - name: leaders follow one another every two minutes
+  - name: the leader changes every two minutes
     interval: 1m
     input_series:
       - {series: 'rollcall_raft_leader_changes_total{job="rel-rollcall",namespace="ns",instance="rel-rollcall-0"}', values: '0 0 1 1 2 2 3 3 4 4 5 5 6 6 7 7 8 8 9 9'}
@@ -226,7 +227,7 @@ tests:
         expr: count by (alertname, instance) (ALERTS{alertstate="firing",alertname!~"Rollcall(FailureToleranceZero|NoLeader|NodeDown)"})
         exp_samples: [{labels: '{alertname="RollcallApplyLag",instance="rel-rollcall-0"}', value: 1}]
 
-  - name: a node beats so late that its lease nearly lapses
+  - name: late heartbeats make a lease nearly expire
     interval: 1m
     input_series:
       - {series: 'rollcall_lease_remaining_seconds{job="rel-rollcall",namespace="ns",instance="rel-rollcall-0"}', values: '2.7 0.4 2.7 0.3 2.7 0.4 2.7 0.3 2.7 0.4 2.7 0.3 2.7 0.4 2.7 0.3'}
@@ -272,7 +273,7 @@ tests:
         exp_samples:
           - {labels: '{alertname="RollcallDiskFillsIn4h",instance="rel-rollcall-learner-0"}', value: 1}
 
-  - name: two calls in a hundred fail by the cluster's fault
+  - name: two calls in a hundred fail because of the cluster
     interval: 1m
     input_series:
       - {series: 'rollcall_calls_total{job="rel-rollcall",namespace="ns",instance="rel-rollcall-0",path="peer",outcome="EXECUTED",reason="",fault=""}', values: '0+9800x120'}
@@ -291,7 +292,7 @@ tests:
       - {eval_time: 63m, expr: 'ALERTS{alertname="RollcallClusterFaultBurnRate"}', exp_samples: []}
       - {eval_time: 90m, expr: 'ALERTS{alertname="RollcallClusterFaultBurnRate"}', exp_samples: []}
 
-  - name: one call a minute, and from the second hour on each fails
+  - name: one call a minute, and all of them fail after the first hour
     interval: 1m
     input_series:
       - {series: 'rollcall_calls_total{job="rel-rollcall",namespace="ns",instance="rel-rollcall-0",path="peer",outcome="EXECUTED",reason="",fault=""}', values: '0+1x60 60x60'}
@@ -302,7 +303,7 @@ tests:
         expr: count by (alertname) (ALERTS{alertname="RollcallClusterFaultBurnRate"})
         exp_samples: [{labels: '{alertname="RollcallClusterFaultBurnRate"}', value: 1}]
 
-  - name: as many fail by their devices' fault
+  - name: calls fail because of their devices
     interval: 1m
     input_series:
       - {series: 'rollcall_calls_total{job="rel-rollcall",namespace="ns",instance="rel-rollcall-0",path="peer",outcome="EXECUTED",reason="",fault=""}', values: '0+9800x120'}
@@ -310,7 +311,7 @@ tests:
     promql_expr_test:
       - {eval_time: 90m, expr: 'ALERTS{alertstate="firing",alertname!~"Rollcall(FailureToleranceZero|NoLeader|NodeDown)"}', exp_samples: []}
 
-  - name: calls take longer than they may
+  - name: call latency exceeds the threshold
     interval: 1m
     input_series:
       - {series: 'rollcall_call_seconds_bucket{job="rel-rollcall",namespace="ns",instance="rel-rollcall-0",path="peer",le="10"}', values: '0+90x30'}
@@ -321,7 +322,7 @@ tests:
         expr: count by (alertname) (ALERTS{alertstate="firing",alertname!~"Rollcall(FailureToleranceZero|NoLeader|NodeDown)"})
         exp_samples: [{labels: '{alertname="RollcallCallP99"}', value: 1}]
 
-  - name: the callers have gone silent
+  - name: the call rate drops
     interval: 1m
     input_series:
       - {series: 'rollcall_calls_total{job="rel-rollcall",namespace="ns",instance="rel-rollcall-0",path="peer",outcome="EXECUTED",reason="",fault=""}', values: '0+6000x120 720000x40'}
@@ -331,7 +332,7 @@ tests:
         expr: count by (alertname) (ALERTS{alertstate="firing",alertname!~"Rollcall(FailureToleranceZero|NoLeader|NodeDown)"})
         exp_samples: [{labels: '{alertname="RollcallTrafficJump"}', value: 1}]
 
-  - name: one call hangs among many that end, and on another node calls take as long as they may
+  - name: one call is stuck, while calls on another node stay within max_timeout
     interval: 1m
     input_series:
       - {series: 'rollcall_calls_total{job="rel-rollcall",namespace="ns",instance="rel-rollcall-0",path="local",outcome="EXECUTED",reason="",fault=""}', values: '0+6000x60'}
@@ -345,7 +346,7 @@ tests:
         expr: count by (alertname, instance) (ALERTS{alertstate="firing",alertname!~"Rollcall(FailureToleranceZero|NoLeader|NodeDown)"})
         exp_samples: [{labels: '{alertname="RollcallPendingLeak",instance="rel-rollcall-0"}', value: 1}]
 
-  - name: one of a thousand devices is taken from each other by two processes, every five minutes
+  - name: two processes share the ID of one in a thousand devices, and supersede each other every five minutes
     interval: 1m
     input_series:
       - {series: 'rollcall_device_sessions{job="rel-rollcall",namespace="ns",instance="rel-rollcall-0"}', values: '1000x60'}
@@ -356,7 +357,7 @@ tests:
         expr: count by (alertname) (ALERTS{alertstate="firing",alertname!~"Rollcall(FailureToleranceZero|NoLeader|NodeDown)"})
         exp_samples: [{labels: '{alertname="RollcallDeviceFlap"}', value: 1}]
 
-  - name: a site loses its network, then its devices come and go
+  - name: a site loses its network, then its devices reconnect repeatedly
     interval: 1m
     input_series:
       - {series: 'rollcall_device_sessions{job="rel-rollcall",namespace="ns",instance="rel-rollcall-0"}', values: '1000x30 700x60'}
@@ -371,7 +372,7 @@ tests:
         expr: count by (alertname) (ALERTS{alertstate="firing",alertname!~"Rollcall(FailureToleranceZero|NoLeader|NodeDown)"})
         exp_samples: [{labels: '{alertname="RollcallDeviceFlap"}', value: 1}]
 
-  - name: one of two nodes cannot be scraped for a while, and its devices are well
+  - name: one of two nodes cannot be scraped for a while, and its devices stay connected
     interval: 1m
     input_series:
       - {series: 'rollcall_device_sessions{job="rel-rollcall",namespace="ns",instance="rel-rollcall-0"}', values: '500x60'}
@@ -391,7 +392,7 @@ tests:
         expr: count by (alertname) (ALERTS{alertstate="firing",alertname!~"Rollcall(FailureToleranceZero|NoLeader|NodeDown)"})
         exp_samples: [{labels: '{alertname="RollcallDevicesEjected"}', value: 1}]
 
-  - name: devices are refused by the hundred
+  - name: hundreds of devices are refused
     interval: 1m
     input_series:
       - {series: 'rollcall_device_attaches_refused_total{job="rel-rollcall",namespace="ns",instance="rel-rollcall-0",reason="CLOSE_CODE_FORBIDDEN"}', values: '0+100x30'}
@@ -400,7 +401,7 @@ tests:
         expr: count by (alertname, reason) (ALERTS{alertstate="firing",alertname!~"Rollcall(FailureToleranceZero|NoLeader|NodeDown)"})
         exp_samples: [{labels: '{alertname="RollcallAttachRefused",reason="CLOSE_CODE_FORBIDDEN"}', value: 1}]
 
-  - name: the first protocol error of all counts, and is forgotten after a quarter of an hour
+  - name: the first protocol error fires the alert, which resolves after 15 minutes
     interval: 1m
     input_series:
       - {series: 'rollcall_device_sessions_closed_total{job="rel-rollcall",namespace="ns",instance="rel-rollcall-0",reason="CLOSE_CODE_PROTOCOL_ERROR"}', values: '_x10 1x60'}
@@ -410,7 +411,7 @@ tests:
         exp_samples: [{labels: '{alertname="RollcallProtocolErrors",reason="CLOSE_CODE_PROTOCOL_ERROR"}', value: 1}]
       - {eval_time: 50m, expr: 'ALERTS{alertname="RollcallProtocolErrors"}', exp_samples: []}
 
-  - name: agents of a version that nodes do not speak with any more
+  - name: agents use an unsupported protocol version
     interval: 1m
     input_series:
       - {series: 'rollcall_device_attaches_refused_total{job="rel-rollcall",namespace="ns",instance="rel-rollcall-0",reason="CLOSE_CODE_VERSION"}', values: '0x10 0+1x30'}
@@ -419,7 +420,7 @@ tests:
         expr: count by (alertname, reason) (ALERTS{alertstate="firing",alertname!~"Rollcall(FailureToleranceZero|NoLeader|NodeDown)"})
         exp_samples: [{labels: '{alertname="RollcallProtocolErrors",reason="CLOSE_CODE_VERSION"}', value: 1}]
 
-  - name: a certificate that nobody renews
+  - name: a certificate is not renewed
     interval: 1m
     input_series:
       - {series: 'rollcall_certificate_expiry_timestamp_seconds{job="rel-rollcall",namespace="ns",instance="rel-rollcall-0",listener="peers"}', values: '1212000x150'}
@@ -441,7 +442,7 @@ tests:
         expr: count by (alertname) (ALERTS{alertstate="firing",alertname!~"Rollcall(FailureToleranceZero|NoLeader|NodeDown)"})
         exp_samples: [{labels: '{alertname="RollcallVersionSkew"}', value: 1}]
 
-  - name: nobody reads the logs fast enough
+  - name: log lines are dropped
     interval: 1m
     input_series:
       - {series: 'rollcall_log_lines_dropped_total{job="rel-rollcall",namespace="ns",instance="rel-rollcall-0"}', values: '0x10 40x20'}

@@ -1,6 +1,6 @@
-"""The dashboard by the rules of Grafana's dashboard linter, its queries as PromQL, its metrics as the nodes have them.
+"""Checks the dashboard against the rules of Grafana's dashboard linter, and validates its queries and metric names.
 
-usage: dashboard.py PROMTOOL WORK_FOLDER
+usage: dashboard.py PROMTOOL WORK_DIRECTORY
 """
 
 import json
@@ -36,54 +36,54 @@ def concrete(expression, job=".+", instance=".+"):
 
 
 def variables(board):
-    """Data source, job and instance, as the linter wants them, and the namespace: two of them may have releases of one name."""
+    """Checks the variables that the linter requires, and `namespace`, which separates releases with the same name."""
     known = {one["name"]: one for one in board["templating"]["list"]}
     report.demand(list(known) == ["datasource", "namespace", "job", "instance"], f"variables: {list(known)}")
-    report.demand(known["datasource"]["type"] == "datasource", "datasource chooses no data source")
-    report.demand(known["datasource"]["label"] == "Data source", "the data source's label is another")
+    report.demand(known["datasource"]["type"] == "datasource", "the datasource variable has the wrong type")
+    report.demand(known["datasource"]["label"] == "Data source", "the datasource variable has the wrong label")
     # Nodes outside Kubernetes have no namespace.
     for name, everything in (("namespace", ".*"), ("job", ".+"), ("instance", ".+")):
         one = known[name]
-        report.demand(one["label"] == name.capitalize(), f"{name}: label")
-        report.demand(one["multi"] and one["includeAll"] and one["allValue"] == everything, f"{name}: not all at once")
-        report.demand(one["refresh"] == 2, f"{name} is not looked up anew when the time changes")
+        report.demand(one["label"] == name.capitalize(), f"{name}: wrong label")
+        report.demand(one["multi"] and one["includeAll"] and one["allValue"] == everything, f"{name}: cannot select all values")
+        report.demand(one["refresh"] == 2, f"{name} is not refreshed when the time range changes")
 
 
 def panels(board):
-    """Every panel says what it shows, in which unit, from which source; ids and places are its own."""
+    """Every panel has a title, description, unit and data source, a unique ID, and overlaps no other panel."""
     shown = [panel for panel in board["panels"] if panel["type"] != "row"]
-    report.demand(board["panels"][0]["type"] == "row", "the first panels are in no row")
+    report.demand(board["panels"][0]["type"] == "row", "the first panels are not in a row")
     ids = [panel["id"] for panel in board["panels"]]
-    report.demand(len(set(ids)) == len(ids), "two panels have one id")
+    report.demand(len(set(ids)) == len(ids), "two panels have the same ID")
     taken = {}
     for panel in board["panels"]:
         place = panel["gridPos"]
         for x in range(place["x"], place["x"] + place["w"]):
             for y in range(place["y"], place["y"] + place["h"]):
                 other = taken.setdefault((x, y), panel["title"])
-                report.demand(other == panel["title"] and x < 24, f"{panel['title']} lies over {other}")
+                report.demand(other == panel["title"] and x < 24, f"{panel['title']} overlaps {other}")
     for panel in shown:
         title = panel["title"]
         report.demand(title and panel["description"], f"{title}: no title or description")
         report.demand(panel["fieldConfig"]["defaults"].get("unit"), f"{title}: no unit")
-        report.demand(panel["datasource"]["uid"] == "${datasource}", f"{title}: another data source")
+        report.demand(panel["datasource"]["uid"] == "${datasource}", f"{title}: wrong data source")
         sources = {target["datasource"]["uid"] for target in panel["targets"]}
-        report.demand(sources == {"${datasource}"}, f"{title}: a query has another data source")
+        report.demand(sources == {"${datasource}"}, f"{title}: a query has the wrong data source")
     return len(shown)
 
 
 def expressions(board, promtool, work):
-    """Matchers, intervals and syntax of every query."""
+    """Checks the label matchers, range intervals and syntax of every query."""
     declared, rules = declared_metrics(), []
     for title, expression in queries(board):
         for selector in re.findall(r"\{([^{}]*)\}", expression):
             ours = selector.startswith('namespace=~"$namespace",job=~"$job",instance=~"$instance"')
-            report.demand(ours, f"{title}: not by namespace, job and instance: {selector}")
+            report.demand(ours, f"{title}: does not filter by namespace, job and instance: {selector}")
         for window in re.findall(r"\[([^\]]+)\]", expression):
-            report.demand(window == "$__rate_interval", f"{title}: a window of {window}")
+            report.demand(window == "$__rate_interval", f"{title}: uses the fixed range {window}")
         for counter in re.findall(r"\b\w+_total\b", expression):
             report.demand(f"rate({counter}" in expression, f"{title}: {counter} without rate")
-        report.demand(not metrics_in(expression) - declared, f"{title}: no node has {metrics_in(expression) - declared}")
+        report.demand(not metrics_in(expression) - declared, f"{title}: unknown metrics {metrics_in(expression) - declared}")
         rules.append({"record": f"panel:{len(rules)}", "expr": concrete(expression)})
     file = pathlib.Path(work) / "dashboard_rules.yaml"
     file.write_text(yaml.dump({"groups": [{"name": "dashboard", "rules": rules}]}))
@@ -94,7 +94,7 @@ def expressions(board, promtool, work):
 
 def main():
     board = dashboard()
-    report.demand(board["editable"] is False, "it is editable")
+    report.demand(board["editable"] is False, "the dashboard is editable")
     variables(board)
     count = panels(board)
     print(f"{count} panels, {expressions(board, sys.argv[1], sys.argv[2])} queries")

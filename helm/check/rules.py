@@ -1,6 +1,6 @@
-"""The alerts: valid, unit-tested, each with a switch, a runbook and a test, over metrics that the nodes have.
+"""Checks that each alert is valid, can be disabled, has a runbook and a unit test, and uses existing metrics.
 
-usage: rules.py PROMTOOL WORK_FOLDER [--write]     --write: makes the alerts for those without Kubernetes anew
+usage: rules.py PROMTOOL WORK_DIRECTORY [--write]     --write regenerates node/deploy/alerts.yaml
 """
 
 import pathlib
@@ -27,7 +27,7 @@ def rules_of(values):
 
 
 def check_defaults(alerts):
-    """The `defaults` that stand in for values.yaml after `--reuse-values` are the same as there."""
+    """Each alert's `defaults`, which apply after `--reuse-values`, match values.yaml."""
     values = yaml.safe_load((CHART / "values.yaml").read_text())["alerts"]
     for alert in alerts:
         name = alert["alert"]
@@ -35,7 +35,7 @@ def check_defaults(alerts):
 
 
 def declared_metrics():
-    """The names in the crates' files of metrics."""
+    """The metric names declared in the Rust sources."""
     names = set()
     for crate in [*ROOT.glob("*/src"), *ROOT.glob("proto/*/src"), *ROOT.glob("node/*/src")]:
         for path in crate.glob("**/metric*.rs"):
@@ -44,22 +44,25 @@ def declared_metrics():
 
 
 def metrics_in(text):
-    """The metrics that an expression or a dashboard names, histograms by their own name."""
+    """The metric names in an expression, without the suffixes of histogram series."""
     return {re.sub(r"_(bucket|sum|count)$", "", name) for name in re.findall(r"\b(?:rollcall|grpc_server)_[a-z_]+\b", text)}
 
 
 def without_kubernetes(promtool, is_written):
-    """The same alerts for three nodes on machines of one's own: a file beside a configuration for Prometheus."""
+    """Generates and checks node/deploy/alerts.yaml, the alerts for three nodes outside Kubernetes."""
     folder = ROOT / "node" / "deploy"
     rules = rules_of(ON | {"fullnameOverride": "rollcall"})
     for rule in rules:
         rule["expr"] = rule["expr"].replace(',namespace="ns"', "").replace(',instance=~"rollcall-[0-9]+"', "")
         rule["labels"] = {"severity": rule["labels"]["severity"]}
-    head = "# The alerts of helm/rollcall/alerts for three voting nodes of the job `rollcall`, made by `helm/check/run --write`.\n"
+    head = (
+        "# Prometheus alerts for a cluster of three voters, scraped as the job `rollcall`.\n"
+        "# Generated from helm/rollcall/alerts by `helm/check/run --write`.\n"
+    )
     made = head + yaml.dump({"groups": [{"name": "rollcall", "rules": rules}]}, sort_keys=False, width=100)
     if is_written:
         (folder / "alerts.yaml").write_text(made)
-    report.demand((folder / "alerts.yaml").read_text() == made, "node/deploy/alerts.yaml is old: helm/check/run --write")
+    report.demand((folder / "alerts.yaml").read_text() == made, "node/deploy/alerts.yaml is out of date: run helm/check/run --write")
     done = subprocess.run([promtool, "check", "config", folder / "prometheus.yml"], capture_output=True, text=True)
     report.demand(done.returncode == 0, f"node/deploy/prometheus.yml: {done.stdout}{done.stderr}")
 
@@ -71,21 +74,21 @@ def main():
     names = [one["alert"] for one in alerts]
     all_on = ON | {"alerts": {name: {"enabled": True} for name in names}}
     rules, without_backup = rules_of(all_on | BACKUP), rules_of(all_on)
-    report.demand([rule["alert"] for rule in rules] == names, "not every alert can be switched on")
+    report.demand([rule["alert"] for rule in rules] == names, "some alerts cannot be enabled")
     for off in (names[::2], names[1::2]):
         switches = {"alerts": {name: {"enabled": name not in off} for name in names}}
         left = [rule["alert"] for rule in rules_of(ON | BACKUP | switches)]
-        report.demand(left == [name for name in names if name not in off], f"off are {off}, and there are {left}")
-    runbooks = (ROOT / "node" / "docs" / "operating.md").read_text()
+        report.demand(left == [name for name in names if name not in off], f"disabling {off} left {left}")
+    runbooks = (ROOT / "docs/operating/alerts.md").read_text()
     tests = "".join((pathlib.Path(__file__).parent / name).read_text() for name in TESTS)
     declared = declared_metrics()
     for rule in rules:
         name = rule["alert"]
         report.demand(re.search(rf"^#+ {name}$", runbooks, re.MULTILINE), f"{name} has no runbook in docs/operating/alerts.md")
         report.demand(f'alertname="{name}"' in tests, f"{name} has no test")
-        report.demand("%" not in re.sub(r" % ", " ", rule["expr"]), f"{name}: a placeholder is left: {rule['expr']}")
+        report.demand("%" not in re.sub(r" % ", " ", rule["expr"]), f"{name}: unreplaced placeholder: {rule['expr']}")
         unknown = metrics_in(rule["expr"]) - declared
-        report.demand(not unknown, f"{name}: no node has {unknown}")
+        report.demand(not unknown, f"{name}: unknown metrics {unknown}")
     work.mkdir(parents=True, exist_ok=True)
     groups = (without_backup, [rule for rule in rules if rule not in without_backup])
     for (test_file, rule_file), group in zip(TESTS.items(), groups, strict=True):
@@ -95,7 +98,7 @@ def main():
         done = subprocess.run([promtool, *words], cwd=work, capture_output=True, text=True)
         report.demand(done.returncode == 0, f"promtool {' '.join(words)}:\n{done.stdout}{done.stderr}")
     without_kubernetes(promtool, "--write" in sys.argv)
-    print(f"{len(rules)} alerts, {tests.count('  - name: ')} stories")
+    print(f"{len(rules)} alerts, {tests.count('  - name: ')} tests")
     report.exit("alerts")
 
 

@@ -1,10 +1,11 @@
-# The alerts of helm/rollcall/alerts for three voting nodes of the job `rollcall`, made by `helm/check/run --write`.
+# Prometheus alerts for a cluster of three voters, scraped as the job `rollcall`.
+# Generated from helm/rollcall/alerts by `helm/check/run --write`.
 groups:
 - name: rollcall
   rules:
   - alert: RollcallNoLeader
     annotations:
-      description: Devices cannot connect and records cannot change. Nodes that still run continue calls
+      description: Devices cannot connect and the registry is read-only. Running nodes still serve calls
         to connected devices.
       runbook: docs/operating/alerts.md#rollcallnoleader
       summary: Rollcall has no leader
@@ -14,9 +15,10 @@ groups:
       severity: critical
   - alert: RollcallFailureToleranceZero
     annotations:
-      description: If one more voting node is lost, devices cannot connect and records cannot change.
+      description: If one more voter fails, the cluster loses its quorum. Devices then cannot connect,
+        and the registry becomes read-only.
       runbook: docs/operating/alerts.md#rollcallfailuretolerancezero
-      summary: Rollcall cannot afford to lose another node
+      summary: Rollcall cannot tolerate another node failure
     expr: (sum(rollcall_ready{job="rollcall"} - rollcall_degraded{job="rollcall"}) or vector(0)) <= 2
       or max(rollcall_failure_tolerance{job="rollcall"}) < 1
     for: 5m
@@ -24,20 +26,20 @@ groups:
       severity: warning
   - alert: RollcallLeaderFlapping
     annotations:
-      description: There were {{ $value | humanize }} changes of leader within 15 minutes. Connecting
-        devices wait for each election.
+      description: The leader changed {{ $value | humanize }} times in 15 minutes. Each election delays
+        devices that are connecting.
       runbook: docs/operating/alerts.md#rollcallleaderflapping
-      summary: The leader changes too often
+      summary: The Raft leader is changing frequently
     expr: max(increase(rollcall_raft_leader_changes_total{job="rollcall"}[15m])) > 3
     for: 0m
     labels:
       severity: warning
   - alert: RollcallApplyLag
     annotations:
-      description: It has {{ $value }} log entries that it has not applied yet, so it routes calls by
-        old data.
+      description: The node has {{ $value }} unapplied Raft entries, so it routes calls using outdated
+        state.
       runbook: docs/operating/alerts.md#rollcallapplylag
-      summary: '{{ $labels.instance }} does not keep up with the log'
+      summary: '{{ $labels.instance }} is falling behind the Raft log'
     expr: rollcall_raft_last_log_index{job="rollcall"} - rollcall_raft_applied_index{job="rollcall"} >
       1000
     for: 2m
@@ -45,10 +47,10 @@ groups:
       severity: warning
   - alert: RollcallLeaseAtRisk
     annotations:
-      description: Its heartbeats reach the leader late. It had {{ $value | humanizeDuration }} left;
-        when a lease expires, all sessions of the node end.
+      description: The node's heartbeats are reaching the leader late, and its lease came within {{ $value
+        | humanizeDuration }} of expiring. If the lease expires, all of the node's device sessions end.
       runbook: docs/operating/alerts.md#rollcallleaseatrisk
-      summary: The lease of {{ $labels.instance }} has nearly expired
+      summary: The lease of {{ $labels.instance }} nearly expired
     expr: "min_over_time(rollcall_lease_remaining_seconds{job=\"rollcall\"}[5m]) < 1\n  and min_over_time(rollcall_ready{job=\"\
       rollcall\"}[5m]) == 1\n  unless max_over_time(rollcall_degraded{job=\"rollcall\"}[5m]) == 1"
     for: 5m
@@ -56,16 +58,16 @@ groups:
       severity: warning
   - alert: RollcallNodeDown
     annotations:
-      description: The node is down, its pod does not start, or Prometheus cannot reach it.
+      description: The node is down, its pod has not started, or Prometheus cannot reach it.
       runbook: docs/operating/alerts.md#rollcallnodedown
-      summary: '{{ or $labels.instance "A voting node" }} cannot be scraped'
+      summary: '{{ or $labels.instance "A voter" }} cannot be scraped'
     expr: up{job="rollcall"} == 0 or (count(up{job="rollcall"}) or vector(0)) < 3
     for: 3m
     labels:
       severity: warning
   - alert: RollcallNodeNotReady
     annotations:
-      description: The node runs but accepts no calls. /readyz shows the reason.
+      description: The node is running but does not accept calls. Its /readyz endpoint reports the reason.
       runbook: docs/operating/alerts.md#rollcallnodenotready
       summary: '{{ $labels.instance }} is not ready'
     expr: rollcall_ready{job="rollcall"} == 0
@@ -74,8 +76,8 @@ groups:
       severity: warning
   - alert: RollcallPeerLinkDown
     annotations:
-      description: Both nodes run, but calls from {{ $labels.instance }} to devices of {{ $labels.peer
-        }} fail.
+      description: Both nodes are running, but {{ $labels.instance }} cannot forward calls to devices
+        that are connected to {{ $labels.peer }}.
       runbook: docs/operating/alerts.md#rollcallpeerlinkdown
       summary: '{{ $labels.instance }} has no link to {{ $labels.peer }}'
     expr: "rollcall_link_up{job=\"rollcall\"} == 0\n  and on (peer) label_replace(rollcall_ready{job=\"\
@@ -86,8 +88,8 @@ groups:
       severity: warning
   - alert: RollcallFsyncSlow
     annotations:
-      description: One fsync in a hundred takes {{ $value | humanizeDuration }} or longer. Devices that
-        connect wait for it.
+      description: The 99th percentile of fsync latency is {{ $value | humanizeDuration }}, which delays
+        devices that are connecting.
       runbook: docs/operating/alerts.md#rollcallfsyncslow
       summary: The disk of {{ $labels.instance }} is slow
     expr: histogram_quantile(0.99, sum by (instance, le) (rate(rollcall_storage_fsync_seconds_bucket{job="rollcall"}[5m])))
@@ -97,7 +99,7 @@ groups:
       severity: warning
   - alert: RollcallDiskFillsIn4h
     annotations:
-      description: A node stops when its disk is full. The forecast uses the rate of the last hour.
+      description: The prediction is based on the last hour's growth. A node stops when its disk is full.
       runbook: docs/operating/alerts.md#rollcalldiskfillsin4h
       summary: The disk of {{ $labels.instance }} will be full within four hours
     expr: "predict_linear(rollcall_data_dir_free_bytes{job=\"rollcall\"}[1h], 4 * 3600) < 0\n  and rollcall_data_dir_free_bytes{job=\"\
@@ -107,10 +109,10 @@ groups:
       severity: warning
   - alert: RollcallClusterFaultBurnRate
     annotations:
-      description: '{{ $value | humanizePercentage }} of the calls fail for reasons that are neither the
-        caller''s nor the device''s.'
+      description: '{{ $value | humanizePercentage }} of calls are failing because of the cluster, rather
+        than the caller or the device.'
       runbook: docs/operating/alerts.md#rollcallclusterfaultburnrate
-      summary: Calls fail by Rollcall's own fault
+      summary: Cluster faults are using up the error budget for calls
     expr: "(\n  sum(rate(rollcall_calls_total{job=\"rollcall\",fault=\"cluster\"}[5m])) / sum(rate(rollcall_calls_total{job=\"\
       rollcall\"}[5m])) > 14.4 * (1 - 99.9 / 100) and sum(rate(rollcall_calls_total{job=\"rollcall\",fault=\"\
       cluster\"}[1h])) / sum(rate(rollcall_calls_total{job=\"rollcall\"}[1h])) > 14.4 * (1 - 99.9 / 100)\n\
@@ -123,10 +125,10 @@ groups:
       severity: critical
   - alert: RollcallTrafficJump
     annotations:
-      description: There are {{ $value | humanize }} calls a second now, more than 3 times as many or
-        as few as in the hour before.
+      description: The rate is {{ $value | humanize }} calls per second, which differs from the previous
+        hour's by more than a factor of 3.
       runbook: docs/operating/alerts.md#rollcalltrafficjump
-      summary: Calls per second have changed a lot
+      summary: The call rate has changed sharply
     expr: "(\n  (\n    sum(rate(rollcall_calls_total{job=\"rollcall\"}[5m])) > 3 * sum(rate(rollcall_calls_total{job=\"\
       rollcall\"}[1h] offset 10m)) and sum(rate(rollcall_calls_total{job=\"rollcall\"}[5m])) > 5\n  )\
       \ or (\n    sum(rate(rollcall_calls_total{job=\"rollcall\"}[5m])) < sum(rate(rollcall_calls_total{job=\"\
@@ -137,10 +139,9 @@ groups:
       severity: info
   - alert: RollcallPendingLeak
     annotations:
-      description: It has been in flight for {{ $value | humanizeDuration }}, longer than any call may
-        take.
+      description: The call has been in flight for {{ $value | humanizeDuration }}, which exceeds max_timeout.
       runbook: docs/operating/alerts.md#rollcallpendingleak
-      summary: A call at {{ $labels.instance }} does not end
+      summary: A call on {{ $labels.instance }} is stuck
     expr: rollcall_oldest_call_seconds{job="rollcall"} > rollcall_max_timeout_seconds{job="rollcall"}
       + 60
     for: 5m
@@ -148,9 +149,10 @@ groups:
       severity: warning
   - alert: RollcallDevicesLost
     annotations:
-      description: '{{ $value }} devices are connected, more than 20 % fewer than ten minutes ago.'
+      description: The number of connected devices fell by more than 20% in ten minutes, to {{ $value
+        }}.
       runbook: docs/operating/alerts.md#rollcalldeviceslost
-      summary: Many devices were lost at once
+      summary: Many devices have disconnected
     expr: "max(rollcall_registry_sessions{job=\"rollcall\"}) < (1 - 20 / 100) * max(rollcall_registry_sessions{job=\"\
       rollcall\"} offset 10m)\n  and max(rollcall_registry_sessions{job=\"rollcall\"} offset 10m) >= 10"
     for: 1m
@@ -158,10 +160,10 @@ groups:
       severity: warning
   - alert: RollcallDeviceFlap
     annotations:
-      description: Two processes use the same device id, or more than 3 sessions were opened for each
-        device within 15 minutes.
+      description: Two processes are using the same device ID, or devices opened more than 3 sessions
+        each on average in 15 minutes.
       runbook: docs/operating/alerts.md#rollcalldeviceflap
-      summary: Devices reconnect too often
+      summary: Devices are reconnecting frequently
     expr: "sum(increase(rollcall_device_flaps_total{job=\"rollcall\"}[15m])) > 0\n  or sum(increase(rollcall_device_sessions_opened_total{job=\"\
       rollcall\"}[15m]))\n    > 3 * clamp_min(sum(rollcall_device_sessions{job=\"rollcall\"}), 1)"
     for: 15m
@@ -169,20 +171,20 @@ groups:
       severity: warning
   - alert: RollcallSiteLost
     annotations:
-      description: Half of a site's devices were lost within five seconds. Calls for the site are refused
-        until it is back.
+      description: Half of a site's devices disconnected within five seconds. Calls to the site fail with
+        SITE_LOST until its devices return, for at most 30 seconds.
       runbook: docs/operating/alerts.md#rollcallsitelost
-      summary: A site was lost
+      summary: A site has gone offline
     expr: sum(increase(rollcall_sites_lost_total{job="rollcall"}[10m])) > 0
     for: 0m
     labels:
       severity: warning
   - alert: RollcallDevicesEjected
     annotations:
-      description: '{{ $value }} devices fail their health calls and get no other calls, more than 10
-        % of the connected devices.'
+      description: '{{ $value }} devices, more than 10% of those connected, are ejected and receive no
+        calls until they pass a health check.'
       runbook: docs/operating/alerts.md#rollcalldevicesejected
-      summary: Many connected devices do not work
+      summary: Many connected devices are failing health checks
     expr: "sum(rollcall_devices_ejected{job=\"rollcall\"}) > 10 / 100 * sum(rollcall_device_sessions{job=\"\
       rollcall\"})\n  and sum(rollcall_devices_ejected{job=\"rollcall\"}) >= 5"
     for: 5m
@@ -190,18 +192,19 @@ groups:
       severity: warning
   - alert: RollcallAttachRefused
     annotations:
-      description: '{{ $value | humanize }} attaches a second are refused.'
+      description: Nodes are refusing {{ $value | humanize }} device connections per second.
       runbook: docs/operating/alerts.md#rollcallattachrefused
-      summary: Devices are refused with {{ $labels.reason }}
+      summary: Devices are being refused with {{ $labels.reason }}
     expr: sum by (reason) (rate(rollcall_device_attaches_refused_total{job="rollcall"}[5m])) > 1
     for: 10m
     labels:
       severity: warning
   - alert: RollcallProtocolErrors
     annotations:
-      description: They violate the protocol, and need a fix to connect.
+      description: The devices violate the protocol or use an unsupported version of it. Fix or upgrade
+        their software.
       runbook: docs/operating/alerts.md#rollcallprotocolerrors
-      summary: Devices are disconnected with {{ $labels.reason }}
+      summary: Devices are being disconnected with {{ $labels.reason }}
     expr: "sum by (reason) (increase(rollcall_device_sessions_closed_total{job=\"rollcall\",reason=~\"\
       CLOSE_CODE_(PROTOCOL_ERROR|VERSION|INVALID)\"}[15m])) > 0\n  or sum by (reason) (rollcall_device_sessions_closed_total{job=\"\
       rollcall\",reason=~\"CLOSE_CODE_(PROTOCOL_ERROR|VERSION|INVALID)\"} unless rollcall_device_sessions_closed_total{job=\"\
@@ -215,8 +218,8 @@ groups:
       severity: warning
   - alert: RollcallCertExpires
     annotations:
-      description: The certificate for {{ $labels.listener }} expires in {{ $value | humanizeDuration
-        }}. Nobody can connect there after that.
+      description: The certificate of the {{ $labels.listener }} listener expires in {{ $value | humanizeDuration
+        }}. After that, new connections to the listener will fail.
       runbook: docs/operating/alerts.md#rollcallcertexpires
       summary: A certificate of {{ $labels.instance }} expires soon
     expr: min by (instance, listener) (rollcall_certificate_expiry_timestamp_seconds{job="rollcall"})
@@ -226,18 +229,19 @@ groups:
       severity: warning
   - alert: RollcallVersionSkew
     annotations:
-      description: '{{ $value }} versions run side by side: an upgrade is not finished.'
+      description: The cluster is running {{ $value }} versions, which suggests an unfinished upgrade.
       runbook: docs/operating/alerts.md#rollcallversionskew
-      summary: Nodes run different versions
+      summary: Nodes are running different versions
     expr: count(count by (version) (rollcall_build_info{job="rollcall"})) > 1
     for: 1h
     labels:
       severity: warning
   - alert: RollcallLogLinesDropped
     annotations:
-      description: The reader of its stderr is too slow; {{ $value | humanize }} lines are missing.
+      description: The node dropped {{ $value | humanize }} log lines in 15 minutes, because its standard
+        error is not being read fast enough.
       runbook: docs/operating/alerts.md#rollcallloglinesdropped
-      summary: '{{ $labels.instance }} drops log lines'
+      summary: '{{ $labels.instance }} is dropping log lines'
     expr: increase(rollcall_log_lines_dropped_total{job="rollcall"}[15m]) > 0
     for: 0m
     labels:
