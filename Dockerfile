@@ -1,16 +1,16 @@
-# The image of a node and of the agent: two binaries on a base without a shell, run by a user without a name.
+# Builds an image with `rollcall` and `rollcall-agent`. It has no shell and runs as a non-root user.
 #
-#   buildah build -t rollcall --build-arg VERSION=0.1.0 --build-arg REVISION=$(git rev-parse HEAD) .
+#   buildah build -t rollcall --build-arg VERSION=0.2.0 --build-arg REVISION=$(git rev-parse HEAD) .
 #
-# Both bases may be your own: BUILD_IMAGE needs a Rust toolchain, a C compiler and make, BASE_IMAGE needs glibc no older than
-# the one that BUILD_IMAGE links against, and libgcc.
+# You can override both base images. BUILD_IMAGE needs a Rust toolchain, a C compiler and make.
+# BASE_IMAGE needs libgcc, and a glibc at least as new as the one in BUILD_IMAGE.
 ARG BUILD_IMAGE=docker.io/library/rust:1-bookworm
 ARG BASE_IMAGE=gcr.io/distroless/cc-debian12:nonroot
 
 FROM ${BUILD_IMAGE} AS build
 WORKDIR /src
 COPY . .
-# Function names stay for backtraces; line tables are most of the size.
+# Strip the debug info, which is most of the size, but keep the symbol names for backtraces.
 RUN --mount=type=cache,target=/usr/local/cargo/registry --mount=type=cache,target=/src/target \
     cargo build --profile dist --locked --package rollcall-node --package rollcall-agent --features rollcall-node/jemalloc \
     && mkdir -p /out/bin /out/data \
@@ -26,10 +26,10 @@ LABEL org.opencontainers.image.title="Rollcall" \
       org.opencontainers.image.version="${VERSION}" \
       org.opencontainers.image.revision="${REVISION}"
 COPY --from=build /out/bin/ /usr/local/bin/
-# The only folder that is written; the root may be read-only.
+# A node writes only to this directory, so the root file system can be read-only.
 COPY --from=build --chown=10001:10001 /out/data/ /var/lib/rollcall/
 USER 10001:10001
-# Services, devices, the other nodes, health and metrics.
+# API, devices, peers, and health and metrics.
 EXPOSE 7400 7401 7402 7403
 STOPSIGNAL SIGTERM
 ENTRYPOINT ["/usr/local/bin/rollcall"]

@@ -1,6 +1,6 @@
-"""The chart without a cluster: every set of values renders into valid objects that fit each other, bad-* are refused.
+"""Checks without a cluster that each values file renders valid, consistent objects, and that bad-* files are rejected.
 
-usage: chart.py CUSTOM_OBJECTS_FILE   (writes the objects that have no schema in Kubernetes itself, for crds.mjs)
+usage: chart.py CUSTOM_OBJECTS_FILE   (writes the custom resources to that file, for crds.mjs)
 """
 
 import json
@@ -16,7 +16,7 @@ import yaml
 
 import design
 from rendering import (
-    CHART, ROOT, TRIAL, Report, containers, nodes_and_tasks, of_kind, pod_specs, render, selected, value_sets,
+    CHART, METADATA, ROOT, TRIAL, Report, containers, nodes_and_tasks, of_kind, pod_specs, render, selected, value_sets,
 )
 
 KUBERNETES = ["1.30", "1.33", "1.37"]
@@ -24,13 +24,13 @@ report = Report()
 
 
 def lint():
-    """Helm's own opinion; an icon is not demanded."""
+    """Runs `helm lint`, ignoring informational messages such as the missing icon."""
     for message in helm.lint(str(CHART), TRIAL, strict=True)["messages"]:
         report.demand(message["severity"] < 2, f"lint: {message['path']}: {message['error']}")
 
 
 def valid(name, objects, custom):
-    """Each object by the schemas of several Kubernetes versions; those without a schema are put aside."""
+    """Validates each object against several Kubernetes versions, and adds those without a schema to `custom`."""
     first_line = (CHART / "ci" / f"{name}.yaml").read_text().splitlines()[0] if name != "trial" else ""
     since = re.search(r"Kubernetes: ([\d.]+)", first_line)
     versions = [version for version in KUBERNETES if not since or version >= since[1]]
@@ -47,15 +47,15 @@ def valid(name, objects, custom):
 
 
 def distinct(name, objects):
-    """No two objects of one kind and name; every one in the release's namespace."""
+    """Every object has a unique kind and name, and is in the release's namespace."""
     ids = [(one["kind"], one["metadata"]["name"]) for one in objects]
-    report.demand(len(ids) == len(set(ids)), f"{name}: an object is there twice: {ids}")
+    report.demand(len(ids) == len(set(ids)), f"{name}: duplicate object: {ids}")
     for one in objects:
-        report.demand(one["metadata"].get("namespace") == "ns", f"{name}: {one['kind']} names no namespace")
+        report.demand(one["metadata"].get("namespace") == "ns", f"{name}: {one['kind']} is not in the release's namespace")
 
 
 def restricted(name, objects):
-    """The `restricted` pod security standard, a read-only root, and no token."""
+    """Pods meet the `restricted` Pod Security Standard, have a read-only root, and mount no ServiceAccount token."""
     for pod, _, spec in pod_specs(objects):
         where, security = f"{name}: pod {pod}", spec.get("securityContext", {})
         report.demand(security.get("runAsNonRoot") is True, f"{where} may run as root")
@@ -74,30 +74,30 @@ def restricted(name, objects):
 
 
 def fits(name, objects):
-    """What refers to something finds it: Services and budgets their pods, ports their names, variables theirs."""
+    """All references resolve: selectors to pods, target ports to container ports, and `$(NAME)` to variables."""
     nodes, tasks = nodes_and_tasks(objects)
     for service in of_kind(objects, "Service"):
         spec, where = service["spec"], f"{name}: Service {service['metadata']['name']}"
         # Kubernetes itself adds the pod's name.
         selector = {key: value for key, value in spec["selector"].items() if not key.startswith("statefulset.")}
-        report.demand(all(selected(labels, selector) for labels, _ in nodes), f"{where} misses nodes")
-        report.demand(not any(selected(labels, selector) for labels, _ in tasks), f"{where} takes a Job for a node")
+        report.demand(all(selected(labels, selector) for labels, _ in nodes), f"{where} does not select all nodes")
+        report.demand(not any(selected(labels, selector) for labels, _ in tasks), f"{where} selects a Job's pod")
         ports = {port["name"] for _, pod in nodes for port in pod["containers"][0]["ports"]}
         report.demand(all(port["targetPort"] in ports for port in spec["ports"]), f"{where}: no such port")
     for budget in of_kind(objects, "PodDisruptionBudget"):
         matched = [1 for labels, _ in nodes if selected(labels, budget["spec"]["selector"]["matchLabels"])]
-        report.demand(len(matched) == 1, f"{name}: a budget is for {len(matched)} StatefulSets")
+        report.demand(len(matched) == 1, f"{name}: a budget selects {len(matched)} StatefulSets")
     scaled = [one["metadata"]["name"] for one in of_kind(objects, "StatefulSet") if "replicas" not in one["spec"]]
     for one in of_kind(objects, "HorizontalPodAutoscaler"):
         target = one["spec"]["scaleTargetRef"]["name"]
-        report.demand(target in scaled, f"{name}: an autoscaler is for {target}, and not for one of {scaled}")
+        report.demand(target in scaled, f"{name}: an autoscaler targets {target} instead of one of {scaled}")
     for one in of_kind(objects, "StatefulSet"):
         spec, where = one["spec"], f"{name}: StatefulSet {one['metadata']['name']}"
         fixed = spec["selector"]["matchLabels"]
         report.demand(selected(spec["template"]["metadata"]["labels"], fixed), f"{where} does not select its pods")
         for claim in spec.get("volumeClaimTemplates", []):
             labels = claim["metadata"]["labels"]
-            report.demand(labels == fixed, f"{where}: labels of claims can never change, these might: {labels}")
+            report.demand(labels == fixed, f"{where}: claim labels are immutable, but these may change: {labels}")
         pod = spec["template"]["spec"]
         hook = pod["containers"][0].get("lifecycle", {}).get("preStop", {})
         waits = re.findall(r"^(\d+)s$", "\n".join(hook.get("exec", {}).get("command", [])), re.MULTILINE)
@@ -107,16 +107,16 @@ def fits(name, objects):
         report.demand(pod["terminationGracePeriodSeconds"] >= stop + grace + 5, f"{where} is killed while it drains")
         for probe in ("startupProbe", "livenessProbe"):
             patience = pod["containers"][0][probe].get("terminationGracePeriodSeconds", pod["terminationGracePeriodSeconds"])
-            report.demand(grace + 5 <= patience <= grace + 15, f"{where}: who fails its {probe} is killed after {patience} s")
+            report.demand(grace + 5 <= patience <= grace + 15, f"{where}: a pod that fails its {probe} is killed after {patience} s")
         known = set()
         for variable in pod["containers"][0]["env"]:
             for used in re.findall(r"\$\((\w+)\)", variable.get("value", "")):
-                report.demand(used in known, f"{where}: {variable['name']} uses {used}, which comes later or never")
-            report.demand(variable["name"] not in known, f"{where}: {variable['name']} is there twice")
+                report.demand(used in known, f"{where}: {variable['name']} uses {used}, which is not defined before it")
+            report.demand(variable["name"] not in known, f"{where}: {variable['name']} is defined twice")
             known.add(variable["name"])
 
 
-# The variables of a node's settings that the first release sets. Its image refuses others, and an upgrade of the chart may keep it.
+# The setting variables that the first release uses. A chart upgrade may keep that release's image, which rejects others.
 RELEASED_VARIABLES = {
     "ROLLCALL_" + name
     for name in (
@@ -127,7 +127,7 @@ RELEASED_VARIABLES = {
 
 
 def from_the_first_release():
-    """`helm upgrade --reuse-values` from the first release: its values are enough, and what a StatefulSet cannot change is the same."""
+    """`helm upgrade --reuse-values` from the first release renders, and changes no immutable StatefulSet field."""
     with tempfile.TemporaryDirectory(prefix="rollcall-released-") as folder:
         released = pathlib.Path(folder) / "rollcall"
         shutil.copytree(CHART, released)
@@ -156,18 +156,18 @@ def from_the_first_release():
 
 
 def in_parent(values, *wanted):
-    """The objects of a release of another chart that depends on this one, once for each of `wanted`."""
+    """Renders a parent chart that has one dependency on this chart for each entry of `wanted`."""
     with tempfile.TemporaryDirectory(prefix="rollcall-parent-") as folder:
         parent = pathlib.Path(folder)
         shutil.copytree(CHART, parent / "charts" / "rollcall")
-        dependencies = [{"name": "rollcall", "version": "0.1.0"} | one for one in wanted]
+        dependencies = [{"name": "rollcall", "version": METADATA["version"]} | one for one in wanted]
         chart = {"apiVersion": "v2", "name": "shop", "version": "1.0.0", "dependencies": dependencies}
         (parent / "Chart.yaml").write_text(yaml.dump(chart))
         return render(values, folder=parent)[0]
 
 
 def as_dependency():
-    """Another chart depends on this one: its condition and the values for all charts work as elsewhere."""
+    """As a dependency, the chart honours its condition and the `global` values."""
     wanted = {"condition": "rollcall.enabled"}
     everywhere = {"imageRegistry": "mirror.example.com", "imagePullSecrets": ["mirror"], "storageClass": "fast", "other": 1}
     learners = {"replicas": 1, "persistence": {"storageClassName": "own"}}
@@ -179,14 +179,15 @@ def as_dependency():
         "secrets": [secret["name"] for secret in pod["imagePullSecrets"]],
         "classes": [one["volumeClaimTemplates"][0]["spec"]["storageClassName"] for one in sets],
     }
-    expected = {"image": "mirror.example.com/rollcall:0.1.0", "secrets": ["mirror", "own"], "classes": ["fast", "own"]}
+    image = f"mirror.example.com/rollcall:{METADATA['appVersion']}"
+    expected = {"image": image, "secrets": ["mirror", "own"], "classes": ["fast", "own"]}
     report.demand(found == expected, f"as a dependency: {found}")
     values["rollcall"]["enabled"] = False
-    report.demand(in_parent(values, wanted) == [], "as a dependency that is off it makes objects")
+    report.demand(in_parent(values, wanted) == [], "a disabled dependency renders objects")
 
 
 def twice_in_one_release():
-    """Two aliases of the chart in one release are two clusters: no Service of one finds a pod of the other."""
+    """Two aliases of the chart in one release are separate clusters, whose Services select only their own pods."""
     values = {"rollcall": TRIAL, "rollcall-eu": TRIAL | {"selectorName": "rollcall-eu"}}
     objects = in_parent(values, {}, {"alias": "rollcall-eu"})
     pods = list(pod_specs(objects))
@@ -194,34 +195,33 @@ def twice_in_one_release():
         name, selector = service["metadata"]["name"], service["spec"]["selector"]
         found = [pod for pod, labels, _ in pods if selected(labels, selector)]
         expected = ["rel-rollcall-eu" if name.startswith("rel-rollcall-eu-") else "rel-rollcall"]
-        report.demand(found == expected, f"two aliases in one release: Service {name} finds the pods of {found}")
+        report.demand(found == expected, f"two aliases in one release: Service {name} selects the pods of {found}")
 
 
 def names_are_short_enough():
-    """The longest release name that Helm allows still makes names that Kubernetes takes."""
+    """The longest release name that Helm allows still produces valid object names."""
     values = TRIAL | {"learners": {"replicas": 1}, "device": {"external": "perPod", "perPod": {"hostname": "{pod}"}}}
     for one in render(values, release="r" * 53)[0]:
-        # A StatefulSet's pods carry its name with a revision's hash of ten letters as a label.
+        # A StatefulSet's pods have a label that consists of its name and a ten-character revision hash.
         most = 52 if one["kind"] == "StatefulSet" else 63
         name = one["metadata"]["name"]
-        report.demand(len(name) <= most, f"{one['kind']} {name}: a name of {len(name)} letters")
+        report.demand(len(name) <= most, f"{one['kind']} {name}: the name has {len(name)} characters")
 
 
 def versions_agree():
-    """The chart says the version of the node that it is for."""
+    """The chart's appVersion matches the Cargo workspace's version."""
     workspace = re.search(r'\[workspace.package\]\nversion = "(.*)"', (ROOT / "Cargo.toml").read_text())[1]
-    chart = yaml.safe_load((CHART / "Chart.yaml").read_text())
-    report.demand(chart["appVersion"] == workspace, f"appVersion is {chart['appVersion']}, the workspace {workspace}")
+    report.demand(METADATA["appVersion"] == workspace, f"appVersion is {METADATA['appVersion']}, but Cargo.toml has {workspace}")
 
 
 def refused(name, error):
-    """A set is refused for what its file says, and for nothing else."""
+    """A values file is rejected with exactly the errors in its `# refused:` comments."""
     if not report.demand(name.startswith("bad-"), f"{name}: {error}"):
         return
     by_schema = [line for line in re.findall(r"^ *- (at .*)$", error, re.MULTILINE) if not line.endswith("'allOf' failed")]
     reasons = by_schema or [error.split("): ", 1)[-1]]
     said = re.findall(r"^# refused: (.+)$", (CHART / "ci" / f"{name}.yaml").read_text(), re.MULTILINE)
-    if report.demand(reasons == said, f"{name}.yaml says that it is refused with {said}, and it is with {reasons}"):
+    if report.demand(reasons == said, f"{name}.yaml expects the errors {said}, but got {reasons}"):
         print(f"refused {name}: {said[0]}")
 
 
@@ -245,13 +245,13 @@ def main():
             report.demand(False, f"{name}: {problem}")
         valid(name, objects, custom)
         upgraded, upgrade_notes = render(values, upgrade=True)
-        report.demand(upgraded == objects, f"{name}: an upgrade makes other objects")
+        report.demand(upgraded == objects, f"{name}: an upgrade renders different objects")
         by_hand = values.get("updateStrategy") == "OnDelete"
         told = "kubectl -n ns delete pod" in upgrade_notes
-        report.demand("Rollcall" in notes and told == by_hand, f"{name}: the notes do not say who restarts the pods")
+        report.demand("Rollcall" in notes and told == by_hand, f"{name}: the notes are wrong about restarting pods manually")
         rules = values.get("monitoring", {}).get("rules", {})
         lost = rules.get("enabled", False) and "runbookUrl" not in rules
-        report.demand(("runbookUrl is no URL" in notes) == lost, f"{name}: the notes are wrong about the runbooks' address")
+        report.demand(("runbookUrl is not a URL" in notes) == lost, f"{name}: the notes are wrong about runbookUrl")
         print(f"rendered {name}: {len(objects)} objects")
     for problem in design.defaults(render(TRIAL)[0]):
         report.demand(False, f"default values: {problem}")

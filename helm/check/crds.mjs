@@ -1,5 +1,5 @@
-// Validates the objects that have no schema in Kubernetes itself by those of their own projects.
-// usage: node crds.mjs FILE PACKAGES   (FILE from chart.py; PACKAGES: the folder with node_modules)
+// Validates custom resources against the schemas that their projects publish.
+// usage: node crds.mjs FILE PACKAGES   (chart.py writes FILE; PACKAGES contains node_modules)
 import { readFileSync } from "node:fs";
 import { pathToFileURL } from "node:url";
 import { join } from "node:path";
@@ -24,5 +24,5 @@ for (const { set, object } of JSON.parse(readFileSync(file, "utf8"))) {
     console.log(`FAIL ${set}: ${object.kind} ${object.metadata.name}: ${error.message}`);
   }
 }
-console.log(`custom objects: ${Object.entries(seen).map(([kind, count]) => `${count} ${kind}`).join(", ")}, ${wrong} wrong`);
+console.log(`custom objects: ${Object.entries(seen).map(([kind, count]) => `${count} ${kind}`).join(", ")}, ${wrong} failed`);
 process.exit(wrong === 0 ? 0 : 1);

@@ -1,18 +1,18 @@
-"""What the chart promises and no schema knows: how nodes start, where they run, who is let in, whose names certificates have.
+"""Invariants of the chart that no schema covers: startup, scheduling, network access and certificate names.
 
-Each function gives what is wrong.
+Each check yields a message for every violation.
 """
 
 import re
 
 from rendering import containers, covers, nodes_and_tasks, of_kind, pod_specs, selected, variables
 
-# A pod that is nobody's.
+# The labels of a pod outside the release.
 STRANGER = {"app.kubernetes.io/name": "stranger"}
 
 
 def problems(objects, values):
-    """What is wrong with a release of any values."""
+    """Runs the checks that apply to every set of values."""
     yield from start(objects)
     yield from network(objects, values.get("networkPolicy", {}))
     yield from task_egress(objects, values.get("networkPolicy", {}))
@@ -25,22 +25,22 @@ def problems(objects, values):
     for one in of_kind(objects, "StatefulSet"):
         scaled = one["metadata"]["name"].endswith("-learner") and values.get("learners", {}).get("autoscaled", False)
         if ("replicas" in one["spec"]) == scaled:
-            yield f"an upgrade of {one['metadata']['name']} {'undoes what its autoscaler did' if scaled else 'leaves its size'}"
+            yield f"an upgrade of {one['metadata']['name']} {'overrides its autoscaler' if scaled else 'does not set its replicas'}"
 
 
 def start(objects):
-    """Nodes start together and find each other before they are ready; callers and devices find those that are."""
+    """Pods start in parallel, and only the peers and metrics Services include nodes that are not ready."""
     for one in of_kind(objects, "StatefulSet"):
         if one["spec"]["podManagementPolicy"] != "Parallel":
             yield f"the pods of {one['metadata']['name']} wait for each other"
     for service in of_kind(objects, "Service"):
         name, early = service["metadata"]["name"], service["spec"].get("publishNotReadyAddresses", False)
         if early != name.endswith(("-peers", "-metrics")):
-            yield f"Service {name} {'names' if early else 'hides'} nodes that are not ready"
+            yield f"Service {name} {'includes' if early else 'omits'} nodes that are not ready"
 
 
 def defaults(objects):
-    """Without a word of the user volumes are kept, and no host or zone has more nodes than it must."""
+    """By default, volumes are retained and the nodes are spread across hosts and zones."""
     for one in of_kind(objects, "StatefulSet"):
         spec, pod = one["spec"], one["spec"]["template"]["spec"]
         if set(spec["persistentVolumeClaimRetentionPolicy"].values()) != {"Retain"}:
@@ -50,17 +50,17 @@ def defaults(objects):
         for kind, terms, key in (("host", apart, "kubernetes.io/hostname"), ("zone", over, "topology.kubernetes.io/zone")):
             labels = [term["labelSelector"]["matchLabels"] for term in terms if term["topologyKey"] == key]
             if not any(selected(spec["template"]["metadata"]["labels"], one) for one in labels):
-                yield f"nothing keeps the nodes from one {kind}"
+                yield f"the nodes are not spread by {kind}"
 
 
 def admitted(policy, port):
-    """From where a port is reached; None: from everywhere."""
+    """The sources that may connect to a port, or None if all may."""
     rules = [rule for rule in policy["spec"]["ingress"] if port in [one["port"] for one in rule["ports"]]]
     return None if any("from" not in rule for rule in rules) else [source for rule in rules for source in rule["from"]]
 
 
 def network(objects, said):
-    """A NetworkPolicy lets in the release's own pods where they come in, whom the values name, and nobody else."""
+    """The NetworkPolicy admits only the release's pods, on the ports that they need, and the sources in the values."""
     nodes, helpers = ([labels for labels, _ in pods] for pods in nodes_and_tasks(objects))
     others = said.get("peersFrom", [])
     ways = {
@@ -76,12 +76,12 @@ def network(objects, said):
             continue
         subject = policy["spec"]["podSelector"]["matchLabels"]
         if [labels for labels in nodes + helpers if selected(labels, subject)] != nodes:
-            yield "the NetworkPolicy is not for exactly the nodes"
+            yield "the NetworkPolicy does not select exactly the nodes"
         for port, (key, own, nodes_elsewhere) in ways.items():
             sources, named = admitted(policy, port), said.get(key, [])
             if sources is None:
                 if named or port == "peer":
-                    yield f"everybody reaches the port {port}"
+                    yield f"the port {port} is open to all sources"
                 continue
             named = named + nodes_elsewhere
             inside = [source["podSelector"]["matchLabels"] for source in sources if source not in named]
@@ -105,7 +105,7 @@ def task_egress(objects, values):
 
 
 def certificates(objects):
-    """By cert-manager: whatever host somebody is told to dial is in the certificate that is shown there."""
+    """With cert-manager, every host name that a client is given is in the certificate of that listener."""
     names = {one["spec"]["secretName"]: one["spec"].get("dnsNames", []) for one in of_kind(objects, "Certificate")}
     if not names:
         return
@@ -119,11 +119,11 @@ def certificates(objects):
         shown = names[secrets["peer-tls" if "PEER" in name else "tls"]]
         for host in re.findall(r"(?:https://|^)([a-z0-9.-]+):[0-9]+$", text):
             if not covers(shown, host):
-                yield f"{name} names {host}, and the certificate does not"
+                yield f"{name} uses {host}, which is not in the certificate"
 
 
 def protocols(objects):
-    """Whoever stands before the nodes is told how they speak and whether by TLS, in each of the ways there are to say it."""
+    """Services, Ingresses and routes declare the protocol that the nodes use, including whether it has TLS."""
     probe = of_kind(objects, "StatefulSet")[0]["spec"]["template"]["spec"]["containers"][0]["livenessProbe"]
     tls = probe["httpGet"]["scheme"] == "HTTPS"
     config = of_kind(objects, "StatefulSet")[0]["spec"]["template"]["metadata"]["annotations"]["rollcall/config"]
@@ -132,14 +132,14 @@ def protocols(objects):
         name = service["metadata"]["name"]
         for port in service["spec"]["ports"]:
             if not name.endswith("-headless") and port.get("appProtocol") != said.get(port["name"]):
-                yield f"Service {name} says that {port['name']} is {port.get('appProtocol')}"
+                yield f"Service {name} declares {port['name']} as {port.get('appProtocol')}"
         if not tls and name.endswith(("-api", "-device")) and f'"http://{name}:*"' not in config:
-            yield f"curl http://{name} is refused for its name"
+            yield f"allowed_origins lacks http://{name}"
     for ingress in of_kind(objects, "Ingress"):
         name, annotations = ingress["metadata"]["name"], ingress["metadata"]["annotations"]
         spoken = annotations["nginx.ingress.kubernetes.io/backend-protocol"]
         if spoken != ("HTTP" if name.endswith("-websocket") else "GRPC") + ("S" if tls else ""):
-            yield f"Ingress {name} speaks {spoken} to the nodes"
+            yield f"Ingress {name} uses the backend protocol {spoken}"
     hosts = [rule["host"] for one in of_kind(objects, "Ingress") for rule in one["spec"]["rules"]
              if not one["metadata"]["name"].endswith("-device")]
     hosts += [host for one in of_kind(objects, "HTTPRoute") for host in one["spec"].get("hostnames", [])]
@@ -150,41 +150,41 @@ def protocols(objects):
     for route in of_kind(objects, "GRPCRoute", "HTTPRoute"):
         behind = {backend["name"] for rule in route["spec"]["rules"] for backend in rule["backendRefs"]}
         if (behind <= secured) != tls:
-            yield f"{route['kind']} {route['metadata']['name']}: no Gateway gets through to the nodes"
+            yield f"{route['kind']} {route['metadata']['name']}: its BackendTLSPolicies do not match the nodes' TLS setting"
 
 
 def ways_in(objects):
-    """Every Ingress and route leads to a port that is there, and leaves calls and connections the time that they take."""
+    """Every Ingress and route targets an existing port, and allows long calls and connections."""
     ports = {(one["metadata"]["name"], port[key]) for one in of_kind(objects, "Service")
              for port in one["spec"]["ports"] for key in ("name", "port")}
     for ingress in of_kind(objects, "Ingress"):
         name, annotations = ingress["metadata"]["name"], ingress["metadata"]["annotations"]
         if any(int(annotations[f"nginx.ingress.kubernetes.io/proxy-{side}-timeout"]) < 3600 for side in ("read", "send")):
-            yield f"Ingress {name} cuts quiet connections"
+            yield f"Ingress {name} closes idle connections"
         sizes = [annotations[f"nginx.ingress.kubernetes.io/proxy-{size}-size"] for size in ("buffer", "busy-buffers")]
         if sizes != ["16k", "16k"] or annotations["nginx.ingress.kubernetes.io/proxy-buffering"] != "off":
-            yield f"Ingress {name} buffers streams, or has no room for a reply's metadata"
+            yield f"Ingress {name} buffers streams, or its buffers are too small for reply metadata"
         for rule in ingress["spec"]["rules"]:
             for path in rule["http"]["paths"]:
                 service = path["backend"]["service"]
                 if (service["name"], service["port"]["name"]) not in ports:
-                    yield f"Ingress {name} leads nowhere: {service}"
+                    yield f"Ingress {name} targets a missing port: {service}"
     for route in of_kind(objects, "GRPCRoute", "HTTPRoute"):
         for rule in route["spec"]["rules"]:
             if any((backend["name"], backend["port"]) not in ports for backend in rule["backendRefs"]):
-                yield f"{route['kind']} {route['metadata']['name']} leads nowhere: {rule['backendRefs']}"
-            # Only an HTTPRoute can say it; the default of many Gateways is 15 s.
+                yield f"{route['kind']} {route['metadata']['name']} targets a missing port: {rule['backendRefs']}"
+            # Only an HTTPRoute has a timeout field. Many Gateways default to 15 s.
             if route["kind"] == "HTTPRoute" and rule["timeouts"] != {"request": "0s"}:
-                yield f"HTTPRoute {route['metadata']['name']} ends long calls"
+                yield f"HTTPRoute {route['metadata']['name']} has a request timeout"
 
 
 def places(objects, values):
-    """Every pod runs where the values say: where nothing else may run, a Job or a test without them would wait for ever."""
+    """Every pod has the configured scheduling constraints. Without them, a Job could stay pending on dedicated machines."""
     for name, _, spec in pod_specs(objects):
         own = values.get("learners", {}) if name.endswith("-learner") else {}
         for key in ("nodeSelector", "tolerations"):
             if spec.get(key) != (own.get(key) or values.get(key)):
-                yield f"pod {name} has other {key} than the values say"
+                yield f"pod {name} does not have the configured {key}"
     jobs = values.get("jobs", {})
     node_affinity = of_kind(objects, "StatefulSet")[0]["spec"]["template"]["spec"].get("affinity", {}).get("nodeAffinity")
     expected = {
@@ -198,16 +198,16 @@ def places(objects, values):
 
 
 def tasks(objects, values):
-    """Jobs and tests run in any namespace: within a quota, before the release's own ServiceAccount is there."""
+    """Jobs and tests can run under a quota, and before the release's ServiceAccount exists."""
     account = values.get("serviceAccount", {})
     existing = None if account.get("create", True) else account.get("name")
     for name, _, spec in pod_specs(of_kind(objects, "Job", "CronJob", "Pod")):
         if spec.get("serviceAccountName") != existing:
-            yield f"{name} runs as {spec.get('serviceAccountName')}; the ServiceAccount that hooks find is {existing}"
+            yield f"{name} runs as {spec.get('serviceAccountName')}, but the ServiceAccount available to hooks is {existing}"
         for one in containers(spec):
             resources = one.get("resources", {})
             if any(set(resources.get(kind, {})) < {"cpu", "memory"} for kind in ("requests", "limits")):
-                yield f"{name}, {one['name']}: a quota refuses it: {resources}"
+                yield f"{name}, {one['name']}: a quota would reject these resources: {resources}"
 
 
 def hook_events(one):

@@ -1,4 +1,4 @@
-"""Renders the chart as Helm does, and reads what came out. Decides nothing."""
+"""Helpers that render the chart with Helm's engine and inspect the resulting objects."""
 
 import pathlib
 import re
@@ -8,17 +8,18 @@ import yaml
 
 ROOT = pathlib.Path(__file__).resolve().parents[2]
 CHART = ROOT / "helm" / "rollcall"
+METADATA = yaml.safe_load((CHART / "Chart.yaml").read_text())
 
 
 class Strict(yaml.SafeLoader):
-    """YAML in which a key that is there twice is an error: Kubernetes would take either."""
+    """A YAML loader that rejects duplicate keys, for which Kubernetes might use either value."""
 
 
 def _mapping(loader, node, deep=False):
     keys = [loader.construct_object(key, deep=deep) for key, _ in node.value]
     twice = {key for key in keys if keys.count(key) > 1}
     if twice:
-        raise yaml.YAMLError(f"line {node.start_mark.line + 1}: twice there: {', '.join(sorted(twice))}")
+        raise yaml.YAMLError(f"line {node.start_mark.line + 1}: duplicate keys: {', '.join(sorted(twice))}")
     return yaml.SafeLoader.construct_mapping(loader, node, deep)
 
 
@@ -39,19 +40,19 @@ def render(values=None, release="rel", namespace="ns", upgrade=False, folder=CHA
     return objects, notes
 
 
-# Who tries the chart has to say so: its default values are refused.
+# The smallest valid values. The chart rejects its defaults, because they configure no TLS.
 TRIAL = {"insecure": True}
 
 
 def value_sets():
-    """(name, values) of a trial with nothing else, and of every file in ci/."""
+    """(name, values) of a minimal trial, and of every file in ci/."""
     yield "trial", TRIAL
     for path in sorted((CHART / "ci").glob("*.yaml")):
         yield path.stem, yaml.safe_load(path.read_text())
 
 
 def of_kind(objects, *kinds):
-    """The objects of these kinds."""
+    """The objects whose kind is one of `kinds`."""
     return [one for one in objects if one["kind"] in kinds]
 
 
@@ -73,7 +74,7 @@ def nodes_and_tasks(objects):
 
 
 def selected(labels, selector):
-    """Whether labels match a selector of equals."""
+    """Whether labels match an equality-based selector."""
     return all(labels.get(key) == value for key, value in selector.items())
 
 
@@ -105,19 +106,19 @@ def covers(names, host):
 
 
 class Report:
-    """Counts what is wrong, and says it."""
+    """Prints and counts failed checks."""
 
     def __init__(self):
         self.wrong = 0
 
     def demand(self, holds, problem):
-        """Says `problem` unless it holds."""
+        """Reports `problem` if `holds` is false, and returns `holds`."""
         if not holds:
             self.wrong += 1
             print(f"FAIL {problem}")
         return bool(holds)
 
     def exit(self, what):
-        """Ends the process: 0 if nothing was wrong."""
-        print(f"{what}: {'well' if not self.wrong else f'{self.wrong} wrong'}")
+        """Prints a summary and exits, with code 1 if any check failed."""
+        print(f"{what}: {'passed' if not self.wrong else f'{self.wrong} failed'}")
         raise SystemExit(1 if self.wrong else 0)

@@ -1,6 +1,6 @@
-"""Every rendered configuration is one that a node would start with, by `rollcall config check`.
+"""Validates every rendered node configuration with `rollcall config check`.
 
-usage: settings.py FOLDER_WITH_BINARIES
+usage: settings.py BINARIES_DIRECTORY
 """
 
 import pathlib
@@ -14,7 +14,7 @@ report = Report()
 
 
 def environment(pod, spec):
-    """The variables of a pod's node, as Kubernetes would set them."""
+    """The node's environment variables, as Kubernetes would set them."""
     literal = {one["name"]: one["value"] for one in containers(spec)[0].get("env", []) if "value" in one}
     return {name: value.replace("$(POD_NAME)", pod).replace("$(POD_INDEX)", "0") for name, value in literal.items()}
 
@@ -31,7 +31,7 @@ def main():
             with tempfile.NamedTemporaryFile("w", suffix=".toml") as file:
                 file.write(one["spec"]["template"]["metadata"]["annotations"]["rollcall/config"])
                 file.flush()
-                # The files that it names are in Secrets.
+                # The files that the configuration refers to exist only in Secrets.
                 command = [rollcall, "config", "check", "--without-files", "--config", file.name]
                 done = subprocess.run(command, env=environment(pod, one["spec"]["template"]["spec"]), capture_output=True, text=True)
             report.demand(done.returncode == 0, f"{name}: {pod}: {done.stdout}{done.stderr}")

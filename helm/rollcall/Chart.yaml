@@ -1,10 +1,10 @@
 apiVersion: v2
 name: rollcall
-description: A gateway for calls to devices behind long connections, as a replicated cluster.
+description: A replicated gateway that lets services call devices over long-lived connections.
 type: application
-version: 0.1.0
-appVersion: 0.1.0
-# preStop's `sleep` is there from 1.30 on.
+version: 0.2.0
+appVersion: 0.2.0
+# The `sleep` action of preStop hooks requires Kubernetes 1.30.
 kubeVersion: ">=1.30.0-0"
 keywords: [devices, gateway, grpc, raft]
 annotations:

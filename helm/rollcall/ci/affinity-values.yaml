@@ -1,4 +1,4 @@
-# An affinity of its own, and no volumes: for trials.
+# A custom affinity, and no persistent volumes.
 insecure: true
 persistence: {enabled: false}
 learners: {replicas: 1}

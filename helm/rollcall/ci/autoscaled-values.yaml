@@ -1,4 +1,4 @@
-# Learners whose number is an autoscaler's: one more where they are busy, one less in five minutes where they are not.
+# Autoscaled learners: scale up on CPU load, and scale down by one pod every five minutes.
 insecure: true
 learners: {autoscaled: true}
 extraObjects:

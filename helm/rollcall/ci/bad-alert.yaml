@@ -1,4 +1,4 @@
-# Must be refused: an alert that is none
+# Must be refused: an unknown alert.
 # refused: at '/alerts': additional properties 'RollcallEverything' not allowed
 insecure: true
 alerts: {RollcallEverything: {enabled: true}}

@@ -1,4 +1,4 @@
-# Must be refused: a Service for each of nobody knows how many pods
+# Must be refused: per-pod Services for an unknown number of pods.
 # refused: at '/learners/autoscaled': value must be false
 insecure: true
 learners: {autoscaled: true}

@@ -1,4 +1,4 @@
-# Must be refused: backups that go with their pod
+# Must be refused: backups without a persistent volume.
 # refused: at '/backup/existingClaim': minLength: got 0, want 1
 insecure: true
 backup: {enabled: true}

@@ -1,4 +1,4 @@
-# Must be refused: a container of nothing
+# Must be refused: an upload container without an image.
 # refused: at '/backup/upload': missing property 'image'
 insecure: true
 backup: {enabled: true, existingClaim: backups, upload: {command: [upload]}}

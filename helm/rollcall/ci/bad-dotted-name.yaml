@@ -1,4 +1,4 @@
-# Must be refused: Kubernetes would take the StatefulSet, and then refuse its Services
-# refused: fullnameOverride: "gate.way" is not a valid name of a Service: use lower-case letters, digits and '-', and begin with a letter
+# Must be refused: a name that is valid for a StatefulSet but not for a Service.
+# refused: fullnameOverride: "gate.way" is not a valid Service name. Use lower-case letters, digits and '-', and start with a letter
 insecure: true
 fullnameOverride: gate.way

@@ -1,4 +1,4 @@
-# Must be refused: traffic from outside to a ClusterIP
+# Must be refused: an external traffic policy on a ClusterIP Service.
 # refused: at '/api/service/externalTrafficPolicy': value must be ''
 insecure: true
 api: {service: {externalTrafficPolicy: Local}}

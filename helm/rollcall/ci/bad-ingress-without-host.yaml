@@ -1,4 +1,4 @@
-# Must be refused: an Ingress for every host
+# Must be refused: an Ingress that would match every host.
 # refused: at '/api/ingress/hosts': minItems: got 0, want 1
 insecure: true
 api: {ingress: {enabled: true}}

@@ -1,4 +1,4 @@
-# With certificates nothing needs to be open.
+# Must be refused: `insecure` together with cert-manager.
 # refused: at '/tls/certManager/enabled': value must be false
 insecure: true
 tls:

@@ -1,4 +1,4 @@
-# Must be refused: left over from a trial, it would let anybody in
+# Must be refused: `insecure` left over from a trial, which would give every TLS client full access.
 # refused: at '/tls/secretName': value must be ''
 insecure: true
 tls: {secretName: nodes}

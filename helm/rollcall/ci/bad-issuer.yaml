@@ -1,4 +1,4 @@
-# Nobody vouches for the nodes.
+# Must be refused: cert-manager without an issuer.
 # refused: at '/tls/certManager/issuerRef': missing property 'name'
 insecure: false
 access: {open: true}

@@ -1,5 +1,5 @@
-# Must be refused: the alert would ring before each renewal
-# refused: tls.certManager.renewBefore: 240h is too late: the alert RollcallCertExpires fires 14 days before certificates expire
+# Must be refused: a renewal so late that the expiry alert would fire first.
+# refused: tls.certManager.renewBefore: 240h is too short, because the RollcallCertExpires alert fires 14 days before expiry. Increase it, or lower alerts.RollcallCertExpires.days
 access: {open: true}
 tls:
   certManager:

@@ -1,5 +1,5 @@
-# Must be refused: a learner and a voter under one name
-# refused: device.perPod.hostname: with learners it must contain {pod}, because learners and voters have the same numbers
+# Must be refused: a learner and a voter that would share a host name.
+# refused: device.perPod.hostname: must contain {pod} when there are learners, because learners and voters share the same {index} values
 insecure: true
 device: {external: perPod, perPod: {hostname: "{index}.example.com"}}
 learners: {replicas: 1}

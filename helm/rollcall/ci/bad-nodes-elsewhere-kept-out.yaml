@@ -1,4 +1,4 @@
-# Must be refused: nodes that cannot come in
+# Must be refused: a NetworkPolicy that would block the nodes in `extraJoin`.
 # refused: at '/networkPolicy/peersFrom': minItems: got 0, want 1
 insecure: true
 bootstrap: false

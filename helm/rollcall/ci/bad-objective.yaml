@@ -1,4 +1,4 @@
-# Must be refused: an objective that cannot be met
+# Must be refused: an objective with no error budget.
 # refused: at '/alerts/RollcallClusterFaultBurnRate/objectivePercent': exclusiveMaximum: got 100, want 100
 insecure: true
 alerts: {RollcallClusterFaultBurnRate: {objectivePercent: 100}}

@@ -1,4 +1,4 @@
-# Must be refused: anybody may do anything, and yet there are rules
-# refused: access.open: remove it, or remove the access rules (access.secretName)
+# Must be refused: open access together with access rules.
+# refused: access.open: cannot be combined with access rules. Remove either access.open or access.secretName
 access: {secretName: rules, open: true}
 insecure: true

@@ -1,4 +1,4 @@
-# Must be refused: certificates, and no word of who may do what
-# refused: access.secretName: without access rules the nodes only start with access.open=true or insecure=true
+# Must be refused: TLS with neither access rules nor `access.open`.
+# refused: access.secretName: access rules are required. Name a Secret that contains access.toml, or set access.open=true to give every client full access
 insecure: false
 tls: {secretName: nodes}

@@ -1,4 +1,4 @@
-# Must be refused: nobody would find these pods
-# refused: podLabels: the chart selects its pods by app.kubernetes.io/name; use another label
+# Must be refused: a pod label that overrides the selector.
+# refused: podLabels: the label app.kubernetes.io/name is reserved for the chart's selectors. Use a different label
 insecure: true
 podLabels: {app.kubernetes.io/name: gate}

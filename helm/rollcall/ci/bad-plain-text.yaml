@@ -1,3 +1,3 @@
-# Nothing is open by accident: the default values say neither how nodes are protected nor that they are not.
-# refused: the nodes have no protection: set certificates (tls.secretName or tls.certManager) and access rules (access.secretName), or, for a trial on a network that you trust, insecure=true
+# Must be refused: the default values, because running without TLS must be an explicit choice.
+# refused: TLS is not configured: set tls.secretName or tls.certManager, and access rules in access.secretName. For a trial on a trusted network, set insecure=true instead
 replicas: 3

@@ -1,4 +1,4 @@
-# Must be refused: another probe than the node has
+# Must be refused: a probe with a custom handler.
 # refused: at '/livenessProbe': 'not' failed
 insecure: true
 livenessProbe: {exec: {command: ["true"]}}

@@ -1,5 +1,5 @@
-# Must be refused: a Gateway would leave one of the two out
-# refused: api.httpRoute.hostnames: a Gateway takes one kind of route for a name; give it other names than the GRPCRoute
+# Must be refused: two kinds of route for one host name, of which a Gateway would ignore one.
+# refused: api.httpRoute.hostnames: a Gateway accepts only one kind of route per host name. Give the HTTPRoute and the GRPCRoute different host names
 insecure: true
 api:
   grpcRoute: {enabled: true, parentRefs: [{name: edge}], hostnames: [api.example.com]}

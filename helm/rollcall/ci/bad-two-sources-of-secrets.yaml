@@ -1,4 +1,4 @@
-# Either cert-manager makes the Secrets, or they exist.
+# Must be refused: both cert-manager and an existing Secret.
 # refused: at '/tls/secretName': value must be ''
 insecure: false
 access: {open: true}

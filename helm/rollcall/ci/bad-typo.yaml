@@ -1,4 +1,4 @@
-# Must be refused: a value that is none
+# Must be refused: an unknown value.
 # refused: at '': additional properties 'replica' not allowed
 insecure: true
 replica: 3

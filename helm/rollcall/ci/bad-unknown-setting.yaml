@@ -1,4 +1,4 @@
-# Must be refused: a setting that the node does not know
+# Must be refused: an unknown node setting.
 # refused: at '/config': additional properties 'log_levle' not allowed
 insecure: true
 config: {log_levle: debug}

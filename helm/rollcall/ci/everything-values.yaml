@@ -1,4 +1,4 @@
-# Nearly every switch at once. Kubernetes: 1.37 (PreferSameZone)
+# Nearly every option enabled. Kubernetes: 1.37 (PreferSameZone)
 nameOverride: gate
 commonLabels: {team: devices}
 commonAnnotations: {owner: devices@example.com}
@@ -131,7 +131,7 @@ extraContainers: [{name: beside, image: registry.example.com/beside, securityCon
 extraVolumes: [{name: scratch, emptyDir: {}}]
 extraVolumeMounts: [{name: scratch, mountPath: /scratch}]
 extraObjects:
-  # Gateways speak TLS to a Service only when one of these says so.
+  # A Gateway uses TLS to a Service only if the Service has a BackendTLSPolicy.
   - apiVersion: gateway.networking.k8s.io/v1
     kind: BackendTLSPolicy
     metadata: {name: gate-api, namespace: '{{ .Release.Namespace }}'}

@@ -1,4 +1,4 @@
-# Nodes that join a cluster elsewhere; IPv6 only; devices by a fixed node port.
+# IPv6-only nodes that join an external cluster, with a fixed node port for devices.
 insecure: true
 bootstrap: false
 extraJoin: ["old-0.example.com:7402"]

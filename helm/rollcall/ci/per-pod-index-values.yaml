@@ -1,4 +1,4 @@
-# Names by number.
+# Per-pod host names based on the pod's ordinal.
 insecure: true
 device:
   external: perPod

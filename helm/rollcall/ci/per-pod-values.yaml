@@ -1,4 +1,4 @@
-# Each node with a name of its own outside, and learners.
+# An external host name for each voter and learner.
 insecure: true
 device:
   external: perPod

@@ -1,3 +1,3 @@
-# Learners that are expected back when they stop.
+# Learners that remain members when they stop.
 insecure: true
 learners: {replicas: 1, leaveOnStop: false}

@@ -1,4 +1,4 @@
-# While the nodes' authority is another one soon: UPGRADING.md.
+# Trusts two CAs while the peer CA is replaced. See docs/kubernetes/operations.md.
 access: {secretName: rules}
 tls: {certManager: {enabled: true, issuerRef: {name: ours, kind: ClusterIssuer}}}
 extraArgs: [--peer-ca=/etc/rollcall-authorities/ca.crt]

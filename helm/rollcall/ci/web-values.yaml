@@ -1,4 +1,4 @@
-# Web pages call and are devices, by an Ingress and by a Gateway, while the nodes speak plain text.
+# Browsers as callers and devices, through an Ingress and a Gateway, with plaintext nodes.
 insecure: true
 sekiro: {enabled: true}
 api:

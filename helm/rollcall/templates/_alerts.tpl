@@ -1,4 +1,4 @@
-{{/* The alerts of alerts/rollcall.yaml that are on, with this release's labels and values. */}}
+{{/* The enabled alerts from alerts/rollcall.yaml, with this release's labels and thresholds. */}}
 {{- define "rollcall.alerts" -}}
 {{- $rules := .Values.monitoring.rules -}}
 {{- $alerts := list -}}
@@ -19,7 +19,8 @@
 {{- $_ := set $texts "description" ($texts.description | replace (printf "%%%s%%" $name) $text) -}}
 {{- end -}}
 {{- with $own.for }}{{ $_ := set $alert "for" . }}{{ end -}}
-{{- /* Of which release it is: most expressions sum that up, and two releases would ring as one. */ -}}
+{{- /* Most expressions aggregate these labels away, which would merge the alerts of two
+releases. */ -}}
 {{- $release := dict "job" (include "rollcall.name" $) "namespace" $.Release.Namespace -}}
 {{- $_ := set $alert "labels" (merge (dict "severity" $own.severity) $rules.alertLabels $release) -}}
 {{- $_ := set $alert "annotations" $texts -}}
@@ -29,7 +30,8 @@
 {{- toYaml $alerts -}}
 {{- end }}
 
-{{/* What stands for the %names% in an alert: (root, own). */}}
+{{/* The replacement for each %name% placeholder in an alert. Arguments: root, own (the alert's
+values). */}}
 {{- define "rollcall.alertTexts" -}}
 {{- $name := include "rollcall.name" .root -}}
 {{- $replicas := int .root.Values.replicas -}}

@@ -1,4 +1,5 @@
-{{/* The nodes' configuration file, the same for all pods. Settings that differ between pods are in their environment. */}}
+{{/* The configuration file, which is identical for all pods. Per-pod settings are environment
+variables. */}}
 {{- define "rollcall.toml" -}}
 # Made by the chart. `rollcall config print` in a pod shows the effective settings and their sources.
 data_dir = "/var/lib/rollcall"
@@ -46,8 +47,9 @@ client_ca = "/etc/rollcall-client-ca/ca.crt"
 {{- end }}
 {{- end }}
 
-{{/* The web pages that may use the nodes. Nodes without TLS take requests by HTTP/1.1 only under names that they know: also those of
-their Services, Ingresses and HTTPRoutes. */}}
+{{/* The value of `allowed_origins`, as JSON. A node without TLS accepts HTTP/1.1 requests only for
+known host names, so the list also includes the names of the Services, Ingresses and
+HTTPRoutes. */}}
 {{- define "rollcall.origins" -}}
 {{- $origins := .Values.allowedOrigins | default list -}}
 {{- $name := include "rollcall.name" . -}}
@@ -71,7 +73,8 @@ their Services, Ingresses and HTTPRoutes. */}}
 {{- $origins | uniq | toJson -}}
 {{- end }}
 
-{{/* Each pod has that file as an annotation, which is mounted as a file. A ConfigMap would change for old pods, too. */}}
+{{/* The configuration file is a pod annotation, mounted through the downward API. A shared
+ConfigMap would also change the settings of pods from the previous revision. */}}
 {{- define "rollcall.configAnnotation" -}}
 rollcall/config: |
   {{- include "rollcall.toml" . | nindent 2 }}
@@ -84,7 +87,7 @@ rollcall/config: |
       - {path: rollcall.toml, fieldRef: {fieldPath: "metadata.annotations['rollcall/config']"}}
 {{- end }}
 
-{{/* The peer addresses of all voting nodes: the same list on each. */}}
+{{/* The peer addresses of all voters, as JSON. Every node gets the same list. */}}
 {{- define "rollcall.join" -}}
 {{- $peers := list -}}
 {{- range until (int .Values.replicas) -}}
@@ -93,7 +96,8 @@ rollcall/config: |
 {{- concat $peers .Values.extraJoin | toJson -}}
 {{- end }}
 
-{{/* A node's environment: (root, component, pod). `pod` is the name to use in a Job that only checks the settings. */}}
+{{/* A node's environment variables. Arguments: root, component, and optionally pod (a fixed pod
+name, for the Job that only validates the settings). */}}
 {{- define "rollcall.env" -}}
 {{- $values := .root.Values -}}
 {{- $own := printf "$(POD_NAME).%s" (include "rollcall.domain" .root) -}}
@@ -114,7 +118,8 @@ rollcall/config: |
 {{- $extra = append $extra .name }}
 {{- end }}
 {{- if not (or .pod (has "POD_ZONE" $extra)) }}
-{{- /* Not by ROLLCALL_ZONE: images of older versions, which an upgrade of the chart may keep, would not start with it. */}}
+{{- /* Not ROLLCALL_ZONE: a chart upgrade may keep an older image, which refuses to start with that
+variable. */}}
 - name: POD_ZONE
   {{- with $values.zone }}
   value: {{ . | quote }}

@@ -1,20 +1,27 @@
-{{/* Helm hooks. Only installs, upgrades and tests have any: if a rollback's hook cannot run, Helm leaves the release locked.
+{{/* Helpers for Helm hooks. Rollbacks have no hooks, because Helm leaves the release locked if a
+rollback hook cannot run.
 
-Order before an upgrade, by weight:
-  -2  remove the previous policy Job (policies.yaml); allow the scale-down check's egress (networkpolicy-jobs.yaml)
-  -1  check the settings and policies (config-check.yaml)
-   0  check a scale-down (scale-down.yaml)
-   1  record the groups that this revision names (policies.yaml); remove StatefulSets without a ready pod (repair.yaml) */}}
+The pre-upgrade hooks run in order of weight:
+  -2  delete the previous policy Job (policies.yaml), and allow egress for the scale-down check
+      (networkpolicy-jobs.yaml)
+  -1  validate the settings and policies (config-check.yaml)
+   0  run the scale-down check (scale-down.yaml)
+   1  record the groups that this revision lists (policies.yaml), and delete StatefulSets without a
+      ready pod (repair.yaml) */}}
 
-{{/* The release's ConfigMap as it is in the cluster, in JSON. Empty in an install, and when rendering without a cluster. */}}
+{{/* The release's live ConfigMap, as JSON. Empty during an install, and when rendering without a
+cluster. */}}
 {{- define "rollcall.liveConfigMap" -}}
 {{- if .Release.IsUpgrade -}}
 {{- with lookup "v1" "ConfigMap" .Release.Namespace (include "rollcall.name" .) }}{{ toJson . }}{{ end -}}
 {{- end -}}
 {{- end }}
 
-{{/* A hook's metadata: (root, name or suffix); optionally events (default: pre-upgrade), weight, and deleteWhen (default: hook-succeeded).
-`helm uninstall` does not delete hooks, so the release's ConfigMap owns them, and Kubernetes deletes them with it. */}}
+{{/* A hook's metadata. Arguments: root, name or suffix, and optionally events (default:
+pre-upgrade), weight and deleteWhen (default: hook-succeeded).
+
+`helm uninstall` does not delete hooks. Making the release's ConfigMap their owner lets Kubernetes
+garbage-collect them. */}}
 {{- define "rollcall.hookMetadata" -}}
 {{- $deleteWhen := hasKey . "deleteWhen" | ternary .deleteWhen "hook-succeeded" -}}
 {{- $annotations := dict "helm.sh/hook" (.events | default "pre-upgrade") "helm.sh/hook-weight" (.weight | default 0 | toString) -}}
@@ -27,8 +34,9 @@ ownerReferences:
 {{- end }}
 {{- end }}
 
-{{/* A pod template for hooks that only delete an object. Helm deletes an object with a hook's kind and name before it creates the hook,
-and deletes the hook when it has succeeded. Such a hook has zero pods, but admission policies still validate its template. */}}
+{{/* A pod template for hooks whose only purpose is to delete a resource. Helm deletes any resource
+with a hook's kind and name before it creates the hook, and deletes the hook once it succeeds. Such
+a hook runs no pods, but admission policies still validate its template. */}}
 {{- define "rollcall.unusedPod" -}}
 metadata:
   {{- include "rollcall.taskMetadata" (dict "root" .root) | nindent 2 }}

@@ -1,22 +1,24 @@
 {{/* Names and labels.
 
-`helm upgrade --reuse-values` brings the defaults of the chart before: a value that is new since then may be missing, and is asked for
-as `(.Values.new).part`. */}}
+`helm upgrade --reuse-values` uses the defaults of the previous chart, so values that were added
+since may be missing. All templates read such values as `(.Values.new).field`. */}}
 
-{{/* The objects' common name. Short enough to append "-learner", a pod's number and a revision's hash. */}}
+{{/* The prefix of all resource names. It is truncated to leave space for "-learner", a pod ordinal
+and a revision hash. */}}
 {{- define "rollcall.name" -}}
 {{- $chart := .Values.nameOverride | default .Chart.Name -}}
 {{- $name := ternary .Release.Name (printf "%s-%s" .Release.Name $chart) (contains $chart .Release.Name) -}}
 {{- .Values.fullnameOverride | default $name | trunc 40 | trimSuffix "-" -}}
 {{- end }}
 
-{{/* The labels that select this release's nodes, voters and learners. They must never change, because StatefulSets cannot change them. */}}
+{{/* The labels that select this release's voters and learners. Never change them: a StatefulSet's
+selector is immutable. */}}
 {{- define "rollcall.selector" -}}
 app.kubernetes.io/name: {{ .Values.selectorName | default "rollcall" | quote }}
 app.kubernetes.io/instance: {{ .Release.Name | quote }}
 {{- end }}
 
-{{/* Labels of every object. */}}
+{{/* The labels of every resource. */}}
 {{- define "rollcall.labels" -}}
 {{ include "rollcall.selector" . }}
 app.kubernetes.io/version: {{ .Chart.AppVersion | quote }}
@@ -28,7 +30,8 @@ helm.sh/chart: {{ printf "%s-%s" .Chart.Name .Chart.Version | replace "+" "_" }}
 {{- end }}
 {{- end }}
 
-{{/* An object's metadata: (root); and, if there are any: name or suffix, component, annotations, labels. */}}
+{{/* A resource's metadata. Arguments: root, and optionally name or suffix, component, annotations
+and labels. */}}
 {{- define "rollcall.metadata" -}}
 name: {{ list (.name | default (include "rollcall.name" .root)) .suffix | compact | join "-" | quote }}
 namespace: {{ .root.Release.Namespace | quote }}
@@ -62,7 +65,8 @@ annotations:
 {{- end -}}
 {{- end }}
 
-{{/* The Secrets for the image's registry, those for all charts of the release first. Their names may stand alone or under `name`. */}}
+{{/* The image pull Secrets, global ones first. Each entry is a string or an object with a
+`name`. */}}
 {{- define "rollcall.pullSecrets" -}}
 {{- $names := list -}}
 {{- range concat (.Values.global.imagePullSecrets | default list) .Values.image.pullSecrets -}}
@@ -76,9 +80,11 @@ imagePullSecrets:
 {{- end }}
 {{- end }}
 
-{{/* The storage class of a volume, as a line of a claim: (root, class, set). `-`: none at all, for volumes that somebody made by hand.
-The chart's own value wins. Without one a StatefulSet that exists keeps what it has, which cannot be changed: the values for all charts
-are for new ones. */}}
+{{/* The `storageClassName` field of a claim. Arguments: root, class, set (the StatefulSet's name).
+The class `-` means no class, for manually provisioned volumes.
+
+An explicit class takes precedence. Otherwise an existing StatefulSet keeps its class, which is
+immutable, so the `global` values apply only to new StatefulSets. */}}
 {{- define "rollcall.storageClass" -}}
 {{- $global := .root.Values.global -}}
 {{- $existing := lookup "apps/v1" "StatefulSet" .root.Release.Namespace .set | default dict -}}
@@ -92,24 +98,25 @@ storageClassName: {{ eq . "-" | ternary "" . | quote }}
 {{- end -}}
 {{- end }}
 
-{{/* The domain of the nodes' own names, `<pod>.<domain>`. */}}
+{{/* The DNS domain of the pods, whose names are `<pod>.<domain>`. */}}
 {{- define "rollcall.domain" -}}
 {{ include "rollcall.name" . }}-peers.{{ .Release.Namespace }}.svc.{{ .Values.clusterDomain }}
 {{- end }}
 
-{{/* Not empty if there may be learners. */}}
+{{/* Non-empty if the release can have learners. */}}
 {{- define "rollcall.hasLearners" -}}
 {{- if or .Values.learners.autoscaled (gt (int .Values.learners.replicas) 0) -}}
 yes
 {{- end -}}
 {{- end }}
 
-{{/* A text with {pod}, {index} and {hostname} replaced: (text, pod, index, hostname). */}}
+{{/* Replaces {pod}, {index} and {hostname} in a string. Arguments: text, pod, index, hostname. */}}
 {{- define "rollcall.perPod" -}}
 {{- .text | replace "{hostname}" (.hostname | default "") | replace "{pod}" .pod | replace "{index}" .index -}}
 {{- end }}
 
-{{/* The Secret with the certificate of the API, device and HTTP listeners; empty: plain text. */}}
+{{/* The name of the TLS Secret for the API, device and HTTP listeners. Empty if TLS is
+disabled. */}}
 {{- define "rollcall.tlsSecret" -}}
 {{- if .Values.tls.certManager.enabled -}}
 {{ include "rollcall.name" . }}-tls
@@ -118,7 +125,7 @@ yes
 {{- end -}}
 {{- end }}
 
-{{/* The Secret with the certificate for the traffic between nodes. */}}
+{{/* The name of the TLS Secret for traffic between nodes. */}}
 {{- define "rollcall.peerTlsSecret" -}}
 {{- if .Values.tls.certManager.enabled -}}
 {{ include "rollcall.name" . }}-peer-tls

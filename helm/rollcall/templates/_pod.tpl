@@ -1,9 +1,10 @@
-{{/* The spec of a node's pod: (root, component, own). */}}
+{{/* A node's pod spec. Arguments: root, component, own (the component's values). */}}
 {{- define "rollcall.pod" -}}
 {{- $values := .root.Values -}}
 {{- $scheme := ternary "HTTPS" "HTTP" (not (empty (include "rollcall.tlsSecret" .root))) -}}
 {{- $grace := add $values.preStopTurnSeconds $values.preStopSleepSeconds $values.drainGraceSeconds 15 -}}
-{{- /* A node that hangs answers no preStop hook either: it may drain, and has no turn to wait for. */ -}}
+{{- /* The preStop hook of a hung node hangs too, so a failed probe leaves only enough time to
+drain. */ -}}
 {{- $hung := dict "terminationGracePeriodSeconds" (add $values.drainGraceSeconds 15) -}}
 serviceAccountName: {{ include "rollcall.serviceAccountName" .root | quote }}
 automountServiceAccountToken: false
@@ -124,7 +125,7 @@ volumes:
   {{- end }}
 {{- end }}
 
-{{/* Affinity and spread over hosts and zones: (root, component). */}}
+{{/* Affinity and topology spread constraints. Arguments: root, component. */}}
 {{- define "rollcall.affinity" }}
 {{- $values := .root.Values }}
 {{- if $values.affinity }}

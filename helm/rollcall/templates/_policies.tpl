@@ -1,19 +1,21 @@
 {{/* Helpers for policies.yaml. */}}
 
-{{/* The value `policies` as a file for `rollcall groups policy apply`; empty if there are none. */}}
+{{/* The `policies` value as a file for `rollcall groups policy apply`. Empty if there are no
+policies. */}}
 {{- define "rollcall.policyFile" -}}
 {{- with .Values.policies }}{{ ternary . (dict "policies" . | toJson) (kindIs "string" .) }}{{ end -}}
 {{- end }}
 
-{{/* This revision's number and the groups that it names, in JSON: {revision, groups: [{namespace, group}]}. A malformed file names no
-groups; `rollcall` reports the error. */}}
+{{/* This revision's number and the groups that it lists, as JSON: {revision, groups: [{namespace,
+group}]}. A malformed file yields no groups, and `rollcall` reports the error later. */}}
 {{- define "rollcall.policyRevision" -}}
 {{- $text := include "rollcall.policyFile" . -}}
 {{- $file := dict -}}
 {{- if hasPrefix "{" (trim $text) -}}
 {{- $file = fromJson $text -}}
 {{- else if semverCompare ">=3.17.0-0" .Capabilities.HelmVersion.Version -}}
-{{- /* Through `tpl`, because older versions of Helm cannot parse a template that mentions `fromToml`. */ -}}
+{{- /* Use `tpl`, because older versions of Helm cannot parse a template that mentions
+`fromToml`. */ -}}
 {{- $file = tpl "{{ fromToml .text | toJson }}" (dict "text" $text "Template" .Template) | fromJson -}}
 {{- end -}}
 {{- $groups := list -}}
@@ -25,13 +27,15 @@ groups; `rollcall` reports the error. */}}
 {{- dict "revision" .Release.Revision "groups" $groups | toJson -}}
 {{- end }}
 
-{{/* The same for the revision that is in the cluster; empty if it has no policies. */}}
+{{/* The `rollcall.policyRevision` of the deployed revision. Empty if that revision has no
+policies. */}}
 {{- define "rollcall.livePolicyRevision" -}}
 {{- include "rollcall.liveConfigMap" . | default "{}" | fromJson | dig "metadata" "annotations" "rollcall/policy-revision" "" -}}
 {{- end }}
 
-{{/* The data of the history ConfigMap. `revisions` has the live revision and the latest ten (Helm's default history), in ascending
-order. `undo-N` is a policy file with an empty policy for each group that revision N does not name and a later revision does. */}}
+{{/* The data of the history ConfigMap. `revisions` holds the deployed revision and the latest ten
+(Helm's default history limit), in ascending order. `undo-N` is a policy file that clears the policy
+of each group that is listed by a later revision but not by revision N. */}}
 {{- define "rollcall.policyHistory" -}}
 {{- $stored := lookup "v1" "ConfigMap" .Release.Namespace (printf "%s-policy-history" (include "rollcall.name" .)) | default dict -}}
 {{- $revisions := dig "data" "revisions" "[]" $stored | fromJsonArray -}}
@@ -56,7 +60,7 @@ order. `undo-N` is a policy file with an empty policy for each group that revisi
 {{- set $data "revisions" (toJson $sorted) | toYaml -}}
 {{- end }}
 
-{{/* A container that applies a file of the volume `policies`: (root, name, file). */}}
+{{/* A container that applies a file from the `policies` volume. Arguments: root, name, file. */}}
 {{- define "rollcall.policyContainer" -}}
 {{- $access := include "rollcall.comingIn" .root | fromYaml -}}
 - name: {{ .name }}
@@ -71,12 +75,13 @@ order. `undo-N` is a policy file with an empty policy for each group that revisi
     {{- append ($access.volumeMounts | default list) (dict "name" "policies" "mountPath" "/etc/rollcall" "readOnly" true) | toYaml | nindent 4 }}
 {{- end }}
 
-{{/* The item of a downward API volume that mounts the pod's annotation with the policy file. */}}
+{{/* The downward API item that mounts the policy file from the pod's annotation. */}}
 {{- define "rollcall.policyItem" -}}
 - {path: policies, fieldRef: {fieldPath: "metadata.annotations['rollcall/policies']"}}
 {{- end }}
 
-{{/* The pod template of the Job that applies this revision's policies, and removes those that only later revisions named. */}}
+{{/* The pod template of the Job that applies this revision's policies, and removes those that only
+later revisions listed. */}}
 {{- define "rollcall.policyRevisionPod" -}}
 {{- $undo := printf "undo-%d" (int .Release.Revision) -}}
 {{- $annotations := dict "rollcall/policies" (include "rollcall.policyFile" .) "rollcall/no-policies" "{}" -}}
@@ -84,7 +89,7 @@ metadata:
   {{- include "rollcall.taskMetadata" (dict "root" . "task" "policies" "annotations" $annotations) | nindent 2 }}
 spec:
   {{- set (include "rollcall.taskPod" . | fromYaml) "restartPolicy" "OnFailure" | toYaml | nindent 2 }}
-  # A pod that keeps failing must not hold room in a quota that a node needs.
+  # A pod that keeps failing must not hold quota that a node needs.
   activeDeadlineSeconds: 120
   containers:
     {{- include "rollcall.policyContainer" (dict "root" . "name" "apply" "file" "policies") | nindent 4 }}
@@ -92,7 +97,8 @@ spec:
   volumes:
     - name: policies
       projected:
-        # A later source replaces the files of an earlier one, so the undo file is empty until the history has it.
+        # A later source replaces the files of an earlier one, so the undo file is empty
+        # until the history ConfigMap provides it.
         sources:
           - downwardAPI:
               items:

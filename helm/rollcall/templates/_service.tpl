@@ -1,6 +1,6 @@
-{{/* Parts of Services, Ingresses and routes. */}}
+{{/* Helpers for Services, Ingresses and routes. */}}
 
-{{/* The fields that depend on the type of a Service: (type, service). */}}
+{{/* The fields that depend on a Service's type. Arguments: type, service. */}}
 {{- define "rollcall.serviceType" -}}
 type: {{ .type }}
 {{- with .service.ipFamilyPolicy }}
@@ -21,7 +21,8 @@ loadBalancerSourceRanges:
 {{- end }}
 {{- end }}
 
-{{/* The application protocol of a port: (root, service). h2c is HTTP/2 in plain text, so it is left out for ports with TLS. */}}
+{{/* A port's `appProtocol` field. Arguments: root, service. h2c means plaintext HTTP/2, so it is
+omitted when the nodes use TLS. */}}
 {{- define "rollcall.appProtocol" -}}
 {{- $protocol := .service.appProtocol -}}
 {{- if and $protocol (not (and (eq $protocol "kubernetes.io/h2c") (include "rollcall.tlsSecret" .root))) -}}
@@ -29,13 +30,15 @@ appProtocol: {{ $protocol }}
 {{- end -}}
 {{- end }}
 
-{{/* The annotations of an Ingress: (root, own, protocol). Those by which ingress-nginx speaks to the nodes, streams what devices and
-callers send without end, and leaves connections open; the user's own win. */}}
+{{/* An Ingress's annotations. Arguments: root, own (the user's annotations, which take precedence),
+protocol. The defaults set the backend protocol for ingress-nginx, allow unbuffered streams of any
+size, and keep idle connections open. */}}
 {{- define "rollcall.ingressAnnotations" -}}
 {{- $suffix := empty (include "rollcall.tlsSecret" .root) | ternary "" "S" -}}
 {{- $usual := dict "backend-protocol" (print .protocol $suffix) "proxy-read-timeout" "3600" "proxy-send-timeout" "3600" "proxy-body-size" "0" "proxy-buffering" "off" -}}
 {{- $annotations := .own | default dict | deepCopy -}}
-{{- /* A reply's metadata takes up to 16 KiB of headers. nginx rejects buffer sizes that do not fit together, so any of the user's own replaces both. */ -}}
+{{- /* Reply metadata needs up to 16 KiB of headers. nginx rejects inconsistent buffer sizes, so
+both defaults are omitted if the user sets any buffer size. */ -}}
 {{- if not (regexMatch "/proxy-(buffer-size|buffers-number|busy-buffers-size)" (keys $annotations | join " ")) -}}
 {{- $usual = merge $usual (dict "proxy-buffer-size" "16k" "proxy-busy-buffers-size" "16k") -}}
 {{- end -}}
@@ -46,7 +49,7 @@ callers send without end, and leaves connections open; the user's own win. */}}
 {{- toYaml $annotations -}}
 {{- end }}
 
-{{/* An Ingress: (root, suffix, component, ingress, protocol, path, pathType, port). */}}
+{{/* An Ingress. Arguments: root, suffix, component, ingress, protocol, path, pathType, port. */}}
 {{- define "rollcall.ingress" -}}
 ---
 apiVersion: networking.k8s.io/v1
@@ -77,8 +80,11 @@ spec:
     {{- end }}
 {{- end }}
 
-{{/* A GRPCRoute or an HTTPRoute: (root, kind, suffix, component, route, port); and for one path alone: path. Calls and connections take
-as long as the nodes allow: Gateways that are told nothing end a request after 15 s. A GRPCRoute cannot say so. */}}
+{{/* A GRPCRoute or an HTTPRoute. Arguments: root, kind, suffix, component, route, port, and
+optionally path (an exact match).
+
+An HTTPRoute disables the Gateway's request timeout, often 15 s by default, so that only the nodes'
+timeouts apply. A GRPCRoute has no such field. */}}
 {{- define "rollcall.route" -}}
 ---
 apiVersion: gateway.networking.k8s.io/v1
@@ -105,7 +111,7 @@ spec:
       {{- end }}
 {{- end }}
 
-{{/* Not empty if devices come by WebSocket through an Ingress or a Gateway. */}}
+{{/* Non-empty if WebSocket devices connect through an Ingress or a Gateway. */}}
 {{- define "rollcall.hasWebsocket" -}}
 {{- $websocket := .Values.device.websocket | default dict -}}
 {{- if or ($websocket.ingress).enabled ($websocket.httpRoute).enabled -}}
@@ -113,7 +119,8 @@ yes
 {{- end -}}
 {{- end }}
 
-{{/* Ways from outside to the Service for callers or devices: (root, audience, ways). */}}
+{{/* The Ingress and routes in front of the API or device Service. Arguments: root, audience (`api`
+or `device`), ways (that audience's values). */}}
 {{- define "rollcall.waysIn" -}}
 {{- $common := dict "root" .root "suffix" .audience "component" .audience "port" .ways.service.port -}}
 {{- if .ways.ingress.enabled }}

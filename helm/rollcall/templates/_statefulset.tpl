@@ -1,4 +1,5 @@
-{{/* The nodes of one component, `node` (they vote) or `learner`: (root, component). */}}
+{{/* The StatefulSet of one component. Arguments: root, component (`node` for voters, or
+`learner`). */}}
 {{- define "rollcall.statefulset" -}}
 {{- $root := .root -}}
 {{- $values := $root.Values -}}
@@ -17,16 +18,17 @@ spec:
   {{- if not $own.autoscaled }}
   replicas: {{ $own.replicas }}
   {{- end }}
-  # Nodes found a cluster, and come back, only when they see each other: no pod may wait for the one before it.
+  # A node cannot become ready without a quorum, so all pods must start concurrently.
   podManagementPolicy: Parallel
-  {{- /* Such a StatefulSet replaces pods without a look at those that are down for another reason, unless Kubernetes has the feature
-  gate MaxUnavailableStatefulSet. So the pods' preStop hook keeps the quorum: `kubectl delete pod` asks nobody either, and a
-  PodDisruptionBudget counts for evictions only. */}}
+  {{- /* Without the MaxUnavailableStatefulSet feature gate, a Parallel StatefulSet replaces a pod
+  even while another is down. `kubectl delete pod` makes no check either, and a PodDisruptionBudget
+  applies only to evictions. The pods' preStop hook therefore protects the quorum. */}}
   updateStrategy:
     type: {{ $own.updateStrategy }}
     {{- range include "rollcall.stalledSets" $root | fromJsonArray }}
     {{- if and (eq .component $.component) (not .replace) (eq $own.updateStrategy "RollingUpdate") }}
-    # The notes ask for the pods to be deleted. Without this field they could return with the previous revision.
+    # NOTES.txt tells the user to delete the pods. Without this field, Kubernetes could recreate
+    # them at the previous revision.
     rollingUpdate: {partition: 0}
     {{- end }}
     {{- end }}
@@ -48,7 +50,7 @@ spec:
         {{- toYaml . | nindent 8 }}
         {{- end }}
       annotations:
-        # Pods of an old revision keep their settings.
+        # The settings are part of the template, so pods of an earlier revision keep theirs.
         {{- include "rollcall.configAnnotation" $root | nindent 8 }}
         {{- with merge (dict) ($own.podAnnotations | default dict) $values.podAnnotations }}
         {{- toYaml . | nindent 8 }}
@@ -61,7 +63,7 @@ spec:
       kind: PersistentVolumeClaim
       metadata:
         name: data
-        # Only labels that never change: the claims of a StatefulSet cannot be changed.
+        # Claim templates are immutable, so use only labels that never change.
         labels:
           {{- include "rollcall.selector" $root | nindent 10 }}
           app.kubernetes.io/component: {{ .component }}

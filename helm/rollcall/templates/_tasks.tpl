@@ -1,14 +1,18 @@
-{{/* The chart's short-lived pods: those of its Jobs, and of `helm test`. */}}
+{{/* Helpers for task pods: the short-lived pods of the chart's Jobs and of `helm test`. */}}
 
-{{/* Their labels. These differ from the nodes' labels, so that no Service selects such a pod. */}}
+{{/* The labels of task pods. They differ from the nodes' labels, so that no Service selects a task
+pod. */}}
 {{- define "rollcall.testSelector" -}}
 app.kubernetes.io/name: {{ .Values.selectorName | default "rollcall" }}-test
 app.kubernetes.io/instance: {{ .Release.Name | quote }}
 app.kubernetes.io/component: test
 {{- end }}
 
-{{/* The labels and annotations that control a service mesh's sidecar, in YAML: (root, offline). An ordinary sidecar never exits, so its Job
-would never finish. Pods opt out, or with `jobs.meshSidecar` request a native sidecar, unless they are `offline` and call no node. */}}
+{{/* The labels and annotations that control sidecar injection by a service mesh, as YAML.
+Arguments: root, offline (true if the pod does not connect to the nodes).
+
+An ordinary sidecar never exits, so its Job would never finish. Pods therefore opt out of injection.
+With `jobs.meshSidecar`, pods that are not offline request a native sidecar instead. */}}
 {{- define "rollcall.meshMarks" -}}
 {{- if and (.root.Values.jobs).meshSidecar (not .offline) -}}
 labels: {}
@@ -26,13 +30,15 @@ annotations:
 {{- end -}}
 {{- end }}
 
-{{/* The metadata of such a pod: (root); optionally task (a label that tells the pods apart), offline, labels and annotations. */}}
+{{/* A task pod's metadata. Arguments: root, and optionally task (a label that identifies the Job),
+offline, labels and annotations. */}}
 {{- define "rollcall.taskMetadata" -}}
 {{- $jobs := .root.Values.jobs | default dict -}}
 {{- $labels := merge (dict) (.labels | default dict) ($jobs.labels | default dict) .root.Values.commonLabels -}}
 {{- $annotations := merge (dict) (.annotations | default dict) ($jobs.annotations | default dict) -}}
 {{- with .task }}{{ $_ := set $labels "rollcall/task" . }}{{ end -}}
-{{- /* The user's own marks win. Meshes read some keys as both a label and an annotation, so either replaces the chart's. */ -}}
+{{- /* The user's keys take precedence. Meshes read some keys as both a label and an annotation, so
+either form replaces the chart's key. */ -}}
 {{- $mesh := include "rollcall.meshMarks" . | fromYaml -}}
 {{- range concat (keys $labels) (keys $annotations) }}{{ $_ := unset $mesh.labels . }}{{ $_ := unset $mesh.annotations . }}{{ end -}}
 labels:
@@ -44,7 +50,8 @@ annotations:
   {{- merge $annotations $mesh.annotations | toYaml | nindent 2 }}
 {{- end }}
 
-{{/* Their affinity. They share the nodes' node affinity, but not the anti-affinity, which could leave no machine for them. */}}
+{{/* Task pods inherit the nodes' node affinity, but not their anti-affinity, which could exclude
+every machine. */}}
 {{- define "rollcall.taskAffinity" -}}
 {{- if (.Values.jobs).affinity -}}
 {{- tpl (toYaml .Values.jobs.affinity) . -}}
@@ -54,8 +61,8 @@ annotations:
 {{- end -}}
 {{- end }}
 
-{{/* A pod's spec without its containers and volumes. It names no ServiceAccount but one that is there
-already: hooks run before the release's own exists. */}}
+{{/* A task pod's spec, without containers and volumes. It uses a ServiceAccount only if the chart
+does not create it, because hooks run before the release's resources exist. */}}
 {{- define "rollcall.taskPod" -}}
 restartPolicy: Never
 {{- if and .Values.serviceAccount.name (not .Values.serviceAccount.create) }}
@@ -83,13 +90,14 @@ tolerations:
 {{- end }}
 {{- end }}
 
-{{/* The resources of their containers. `--reuse-values` from a chart without them brings no defaults: these are those of values.yaml. */}}
+{{/* The resources of a task container. The defaults repeat values.yaml, because `--reuse-values`
+from an older chart omits them. */}}
 {{- define "rollcall.taskResources" -}}
 {{- $defaults := dict "requests" (dict "cpu" "50m" "memory" "64Mi") "limits" (dict "cpu" "1" "memory" "256Mi") -}}
 {{- dig "resources" $defaults (.Values.jobs | default dict) | toYaml -}}
 {{- end }}
 
-{{/* The common part of their containers. */}}
+{{/* The fields that all task containers share. */}}
 {{- define "rollcall.taskContainer" -}}
 image: {{ include "rollcall.image" . }}
 imagePullPolicy: {{ .Values.image.pullPolicy }}
@@ -101,13 +109,14 @@ securityContext:
   {{- toYaml .Values.containerSecurityContext | nindent 2 }}
 {{- end }}
 
-{{/* The address of the API for them. */}}
+{{/* The API URL for task pods. */}}
 {{- define "rollcall.apiUrl" -}}
 {{- $scheme := ternary "https" "http" (not (empty (include "rollcall.tlsSecret" .))) -}}
 {{ $scheme }}://{{ include "rollcall.name" . }}-api.{{ .Release.Namespace }}.svc.{{ .Values.clusterDomain }}:{{ .Values.api.service.port }}
 {{- end }}
 
-{{/* Their credentials, and the authority that they trust. */}}
+{{/* The environment variables and mounts that give a task container its token and CA
+certificate. */}}
 {{- define "rollcall.comingIn" -}}
 {{- include "rollcall.comingInBy" (dict "root" . "prefix" "ROLLCALL_") }}
 {{- end }}
@@ -139,7 +148,8 @@ volumeMounts:
 {{- end }}
 {{- end }}
 
-{{/* The Secrets for these: (root, optional). A pod whose Secret is missing waits for it; if they are optional, its command says so. */}}
+{{/* The Secret volumes for `rollcall.comingIn`. Arguments: root, optional. A pod waits for a
+missing Secret, unless `optional` is set, in which case its command reports the missing file. */}}
 {{- define "rollcall.comingInVolumes" -}}
 {{- $optional := .optional | default false -}}
 {{- with include "rollcall.tlsSecret" .root -}}

@@ -15,7 +15,7 @@
 {{- $names = append $names (include "rollcall.perPod" (dict "text" $.Values.device.perPod.hostname "pod" (printf "%s-learner-%d" $name $at) "index" (toString $at))) }}
 {{- end }}
 {{- end }}
-# The certificate for callers and devices.
+# The server certificate that callers and devices see.
 apiVersion: cert-manager.io/v1
 kind: Certificate
 metadata:
@@ -29,7 +29,7 @@ spec:
   dnsNames:
     {{- concat $names $manager.dnsNames | uniq | toYaml | nindent 4 }}
 ---
-# The nodes' own authority: it issues certificates only for this release's nodes.
+# A dedicated CA that issues certificates only to this release's nodes.
 apiVersion: cert-manager.io/v1
 kind: Issuer
 metadata:
@@ -45,7 +45,8 @@ spec:
   secretName: {{ $name }}-peer-ca
   isCA: true
   commonName: {{ printf "%s peers" $name | trunc 64 }}
-  # Before you change it, the nodes need both authorities, see "Certificates" in docs/operating/access.md.
+  # Nodes must trust both CAs while this one is replaced. See "Replace the peer CA" in
+  # docs/kubernetes/operations.md.
   duration: 87600h
   privateKey: {algorithm: ECDSA, size: 256, rotationPolicy: Never}
   issuerRef: {name: {{ $name }}-self-signed, kind: Issuer}
@@ -65,13 +66,13 @@ spec:
   secretName: {{ include "rollcall.peerTlsSecret" . }}
   issuerRef: {name: {{ $name }}-peers, kind: Issuer}
   {{- include "rollcall.certificate" . | nindent 2 }}
-  # Both usages: nodes refuse peers whose certificate has only one.
+  # Nodes reject a peer certificate unless it allows both server and client authentication.
   usages: [digital signature, server auth, client auth]
   dnsNames:
     - {{ printf "*.%s" (include "rollcall.domain" .) | quote }}
 {{- end }}
 
-{{- /* The common part of the nodes' certificates. */}}
+{{- /* The fields that both node certificates share. */}}
 {{- define "rollcall.certificate" -}}
 {{- $manager := .Values.tls.certManager -}}
 duration: {{ $manager.duration }}

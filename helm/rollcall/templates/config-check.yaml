@@ -1,5 +1,5 @@
 {{- if ne (toString .Values.configCheck) "false" }}
-{{- /* Checks the settings and policies before any pod is replaced. */}}
+{{- /* Validates the settings and policies before any pod is replaced. */}}
 {{- $name := include "rollcall.name" . }}
 {{- $annotations := include "rollcall.configAnnotation" . | fromYaml }}
 {{- $policies := include "rollcall.policyFile" . }}
@@ -19,13 +19,13 @@ spec:
       containers:
         - name: check
           command: [rollcall]
-          # Only the settings: the files that they name are in Secrets, which nodes read again while they run.
+          # Skip the files that the settings refer to. They are in Secrets, which nodes reload.
           args: {{ concat (list "config" "check" "--without-files" "--config" "/etc/rollcall/rollcall.toml") .Values.extraArgs | toJson }}
           {{- include "rollcall.taskContainer" . | nindent 10 }}
           env:
             {{- include "rollcall.env" (dict "root" . "component" "node" "pod" (printf "%s-0" $name)) | nindent 12 }}
             {{- if $policies }}
-            # A variable, not a flag, because older images ignore it.
+            # Older images ignore an unknown variable, but would reject an unknown flag.
             - {name: POLICIES_FILE, value: /etc/rollcall-policies/policies}
             {{- end }}
           {{- with .Values.extraEnvFrom }}
@@ -47,7 +47,8 @@ spec:
         {{- end }}
 {{- end }}
 
-{{- /* Makes the sources of variables optional: an upgrade makes its ConfigMaps after this Job. */}}
+{{- /* Marks the sources of environment variables as optional, because an upgrade creates its
+ConfigMaps only after this Job has run. */}}
 {{- define "rollcall.optionalSources" -}}
 {{- $sources := deepCopy . -}}
 {{- range $sources -}}

@@ -1,5 +1,6 @@
 {{- include "rollcall.check" . -}}
-{{- /* For people to read. Pods of older charts mount it; while there are any, it keeps the settings with which they started. */ -}}
+{{- /* A copy of the settings, for reference. Pods from older charts mount this ConfigMap, so it
+keeps its previous data for as long as any of them may exist. */ -}}
 {{- $name := include "rollcall.name" . -}}
 {{- $data := dict "rollcall.toml" (include "rollcall.toml" .) -}}
 {{- $old := lookup "v1" "ConfigMap" .Release.Namespace $name | default dict -}}
@@ -16,8 +17,9 @@ metadata:
 data:
   {{- toYaml $data | nindent 2 }}
 
-{{- /* Not empty if a StatefulSet of the release has pods that mount it, or may have: some are still of another revision.
-With `OnDelete` `currentRevision` never becomes the new one, so the pods are counted. */}}
+{{- /* Non-empty if any pod may still mount the ConfigMap: a StatefulSet's template mounts it, or
+some pods belong to an earlier revision. This compares pod counts, because `currentRevision` never
+advances with `OnDelete`. */}}
 {{- define "rollcall.mountsConfigMap" -}}
 {{- $root := . -}}
 {{- range list "" "-learner" -}}

@@ -33,11 +33,12 @@ spec:
       {{- include "rollcall.scraping" (dict "root" . "monitor" $monitoring.podMonitor) | nindent 6 }}
 {{- end }}
 
-{{- /* The endpoint for both kinds of monitors. Alerts and dashboard need these values of `job` and `instance`. */}}
+{{- /* The endpoint fields that both monitors share. The alerts and the dashboard rely on these
+`job` and `instance` labels. */}}
 {{- define "rollcall.scraping" -}}
 {{- if include "rollcall.tlsSecret" .root -}}
 scheme: https
-# Pods are scraped by their address, which no certificate contains.
+# Prometheus connects to the pod's IP address, which is not in the certificate.
 tlsConfig: {insecureSkipVerify: true}
 {{ end -}}
 {{- with .monitor.interval -}}
@@ -49,7 +50,7 @@ scrapeTimeout: {{ . }}
 relabelings:
   - targetLabel: job
     replacement: {{ include "rollcall.name" .root | quote }}
-  # The pod's name is the node's name, and stays when its address changes.
+  # The pod's name is also the node's name, and is stable when the IP address changes.
   - sourceLabels: [__meta_kubernetes_pod_name]
     targetLabel: instance
 {{- with .monitor.metricRelabelings }}

@@ -1,4 +1,5 @@
-{{- /* Egress for the pods of Jobs and `helm test`, which a namespace that denies by default would block. */}}
+{{- /* Allows egress from the pods of Jobs and `helm test` in a namespace that denies it by
+default. */}}
 {{- $egress := .Values.networkPolicy.egress | default dict }}
 {{- if and .Values.networkPolicy.enabled $egress.enabled }}
 ---
@@ -10,7 +11,7 @@ spec:
   {{- include "rollcall.jobsEgress" (dict "root" .) | nindent 2 }}
 {{- if include "rollcall.asks" . }}
 ---
-{{- /* The scale-down check runs before the upgrade that may first create the policy above. */}}
+{{- /* The scale-down check runs before the upgrade, when the policy above may not exist yet. */}}
 apiVersion: networking.k8s.io/v1
 kind: NetworkPolicy
 metadata:
@@ -35,7 +36,8 @@ spec:
 {{- end }}
 {{- end }}
 
-{{- /* The spec of a policy that lets Jobs reach the nodes, DNS and the nodes' other destinations: (root); task, to select only one Job. */}}
+{{- /* The spec of a policy that lets Jobs reach the nodes, DNS and `networkPolicy.egress.rules`.
+Arguments: root, and optionally task (selects a single Job). */}}
 {{- define "rollcall.jobsEgress" -}}
 podSelector:
   matchLabels:

@@ -10,7 +10,7 @@ spec:
       {{- include "rollcall.selector" . | nindent 6 }}
   policyTypes: {{ not (empty ($policy.egress).enabled) | ternary (list "Ingress" "Egress") (list "Ingress") | toJson }}
   ingress:
-    # Between nodes: Raft, calls, and requests for the readiness.
+    # Traffic between nodes: Raft, forwarded calls and readiness checks.
     - from:
         - podSelector:
             matchLabels:

@@ -1,10 +1,11 @@
-{{- /* Applies the value `policies`. Two Jobs apply the same file, which is idempotent:
+{{- /* Applies the `policies` value. Applying is idempotent, and two Jobs apply the same file:
 
 - A hook, so that an install or upgrade fails if the policies cannot be applied.
-- An ordinary Job for each revision. A rollback creates it again and does not wait for it.
+- An ordinary Job for each revision. A rollback recreates this Job and does not wait for it.
 
-A rollback replays the stored manifest, which knows nothing of later revisions. So each upgrade records its groups in a ConfigMap that
-rollbacks leave alone because it is a hook, and the ordinary Job reads from it which policies to remove. */}}
+A rollback replays a stored manifest, which has no information about later revisions. Each upgrade
+therefore records its groups in a history ConfigMap, from which the ordinary Job reads the policies
+to remove. That ConfigMap is a hook, so rollbacks do not change it. */}}
 {{- $name := include "rollcall.name" . }}
 {{- $file := include "rollcall.policyFile" . }}
 {{- $live := include "rollcall.liveConfigMap" . }}
@@ -14,11 +15,13 @@ rollbacks leave alone because it is a hook, and the ordinary Job reads from it w
 apiVersion: batch/v1
 kind: Job
 metadata:
-  {{- /* Without an owner a failed hook would outlive the release. The other Job's log has the same error. */}}
+  {{- /* During an install the hook has no owner, so a failed one would outlive the release. It is
+  safe to delete, because the other Job logs the same error. */}}
   {{- $deleteWhen := empty $live | ternary "hook-succeeded,hook-failed" "hook-succeeded" }}
   {{- include "rollcall.hookMetadata" (dict "root" . "suffix" "policies" "events" "post-install,post-upgrade" "deleteWhen" $deleteWhen) | nindent 2 }}
 spec:
-  # Retries until nodes serve and all of them support the rules. Exit code 2 is a malformed file.
+  # Retry until the nodes are serving and all of them support the rules in the file.
+  # Exit code 2 means that the file is malformed, so a retry cannot help.
   backoffLimit: 8
   activeDeadlineSeconds: 900
   podFailurePolicy:
@@ -45,11 +48,12 @@ spec:
 apiVersion: batch/v1
 kind: Job
 metadata:
-  {{- /* A Job's template is immutable, and Argo CD renders every sync as revision 1: the name needs the hash. */}}
+  {{- /* The name includes a hash, because a Job's template is immutable and Argo CD renders every
+  sync as revision 1. */}}
   {{- $suffix := printf "policies-%d-%s" (int .Release.Revision) (sha256sum $pod | trunc 6) }}
   {{- include "rollcall.metadata" (dict "root" . "suffix" $suffix "component" "policies") | nindent 2 }}
 spec:
-  # About two hours of retries, and no limit on waiting for room in a quota.
+  # Retry for about two hours. There is no deadline, so the Job can wait for quota indefinitely.
   backoffLimit: 20
   template:
     {{- $pod | nindent 4 }}
@@ -62,8 +66,9 @@ metadata:
   {{- include "rollcall.hookMetadata" (dict "root" . "suffix" "policy-history" "weight" 1 "deleteWhen" "") | nindent 2 }}
 data:
   {{- include "rollcall.policyHistory" . | nindent 2 }}
-{{- /* Deletes the Jobs of other revisions first. If the upgrade is then refused, Helm 3 could not roll back to a Job that exists and is
-not in the failed revision; and Helm never deletes the Job of a failed revision. */}}
+{{- /* Delete the Jobs of other revisions first. If the upgrade then fails, Helm 3 cannot roll back
+to a Job that exists but is missing from the failed revision. Helm also never deletes the Job of a
+failed revision. */}}
 {{- $own := set (include "rollcall.selector" . | fromYaml) "app.kubernetes.io/component" "policies" }}
 {{- range (lookup "batch/v1" "Job" .Release.Namespace "").items }}
 {{- $labels := pick (.metadata.labels | default dict) "app.kubernetes.io/name" "app.kubernetes.io/instance" "app.kubernetes.io/component" }}

@@ -1,7 +1,9 @@
-{{- /* Lets an upgrade repair a release in which no pod is ready, such as a first install with a wrong image or cluster domain.
+{{- /* Lets an upgrade repair a release in which no pod is ready, such as a first install with a
+wrong image or cluster domain.
 
-A rolling update replaces one pod and waits until it is ready, but a node is not ready without the others. So this hook deletes the
-StatefulSet with its pods, and the upgrade creates it again. The volumes stay, and the pods' preStop hooks still run. */}}
+A rolling update replaces one pod and waits for it to become ready, but a node cannot become ready
+without a quorum. This hook deletes the StatefulSet and its pods, and the upgrade then recreates it.
+The volumes are kept, and the pods' preStop hooks still run. */}}
 {{- range include "rollcall.stalledSets" . | fromJsonArray }}
 {{- if .replace }}
 ---
@@ -21,8 +23,9 @@ spec:
 {{- end }}
 {{- end }}
 
-{{- /* The release's StatefulSets that have pods and no ready one, if that includes the voters', in JSON: [{name, component, replace}].
-`replace` is false if deleting the StatefulSet would delete its data, or if the user restarts pods (`OnDelete`). */}}
+{{- /* The release's StatefulSets that have pods but no ready pod, as JSON: [{name, component,
+replace}]. The list is empty unless it includes the voters' StatefulSet. `replace` is false if
+deleting the StatefulSet would delete its data, or if the user restarts the pods (`OnDelete`). */}}
 {{- define "rollcall.stalledSets" -}}
 {{- $name := include "rollcall.name" . -}}
 {{- $sets := list -}}

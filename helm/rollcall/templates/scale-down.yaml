@@ -1,5 +1,5 @@
-{{- /* Refuses an upgrade that would remove pods which still vote. Rollbacks have no such hook: Helm leaves a release in
-`pending-rollback` when the pod of a hook cannot run. */}}
+{{- /* Fails an upgrade that would remove pods that are still voters. Rollbacks skip this check,
+because Helm leaves a release in `pending-rollback` when a hook's pod cannot run. */}}
 {{- if include "rollcall.asks" . }}
 apiVersion: batch/v1
 kind: Job

@@ -14,7 +14,7 @@ spec:
       protocol: TCP
       {{- include "rollcall.appProtocol" (dict "root" . "service" $service) | nindent 6 }}
 ---
-{{- /* For clients that balance their calls themselves; it only has ready nodes. */}}
+{{- /* For client-side load balancing. It resolves only to ready nodes. */}}
 apiVersion: v1
 kind: Service
 metadata:

@@ -48,7 +48,7 @@ spec:
 {{- end }}
 {{- include "rollcall.waysIn" (dict "root" . "audience" "device" "ways" .Values.device) }}
 
-{{- /* The names of all pods of this release. */}}
+{{- /* The names of all voter and learner pods, as JSON. */}}
 {{- define "rollcall.pods" -}}
 {{- $pods := list -}}
 {{- range until (int .Values.replicas) }}{{ $pods = append $pods (printf "%s-%d" (include "rollcall.name" $) .) }}{{ end -}}

@@ -1,4 +1,4 @@
-{{- /* For Prometheus: has every node, also those that are not ready. */ -}}
+{{- /* Includes nodes that are not ready, so that Prometheus still scrapes them. */ -}}
 apiVersion: v1
 kind: Service
 metadata:

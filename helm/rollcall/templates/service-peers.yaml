@@ -1,4 +1,5 @@
-{{- /* Gives each node a name. It also has nodes that are not ready, because a new cluster needs their names. */ -}}
+{{- /* Gives each pod a DNS name. It includes nodes that are not ready, because they must resolve
+each other to form a cluster. */ -}}
 apiVersion: v1
 kind: Service
 metadata:

@@ -1,4 +1,4 @@
-{{- /* Devices and callers that speak the protocols of Sekiro. */}}
+{{- /* For devices and callers that use Sekiro's protocols. */}}
 {{- if (.Values.sekiro).enabled -}}
 {{- $service := .Values.sekiro.service -}}
 apiVersion: v1

@@ -1,4 +1,5 @@
-{{- /* Devices by WebSocket from outside. Proxies open WebSockets by HTTP/1.1, so the device port has a second Service for them. */}}
+{{- /* A second Service for the device port, because proxies must use HTTP/1.1 for WebSockets and
+HTTP/2 for gRPC. */}}
 {{- if include "rollcall.hasWebsocket" . -}}
 {{- $websocket := .Values.device.websocket -}}
 {{- $way := dict "root" . "suffix" "websocket" "component" "device" "path" "/v1/attach" -}}

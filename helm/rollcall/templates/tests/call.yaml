@@ -7,7 +7,8 @@ kind: Pod
 metadata:
   name: {{ $name }}-test
   namespace: {{ .Release.Namespace | quote }}
-  {{- /* Helm 3 deletes a hook before `helm test --logs` reads its log, so there the pod has to stay. */}}
+  {{- /* Helm 3 deletes a hook before `helm test --logs` reads its log, so the pod must be
+  kept. */}}
   {{- $isHelm3 := hasPrefix "v3." .Capabilities.HelmVersion.Version }}
   {{- $deleteWhen := ternary "before-hook-creation" "before-hook-creation,hook-succeeded" $isHelm3 }}
   {{- $hook := dict "helm.sh/hook" "test" "helm.sh/hook-delete-policy" $deleteWhen "helm.sh/hook-output-log-policy" "hook-failed" }}
@@ -18,7 +19,7 @@ spec:
   terminationGracePeriodSeconds: 5
   activeDeadlineSeconds: 120
   initContainers:
-    # A device, beside the call for as long as it lasts.
+    # The test device is a native sidecar, so it runs until the call has finished.
     - name: device
       restartPolicy: Always
       command: [rollcall-agent]
