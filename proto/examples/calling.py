@@ -1,6 +1,8 @@
-"""A service in Python: calls a device, and sends a call again only where that is safe.
+"""Calls a device with plain grpcio, and retries only where that is safe.
 
-calling.py TARGET [CA TOKEN_FILE]     TARGET is a name of all nodes, such as dns:///rollcall.example.com:7400
+Usage: calling.py TARGET [CA TOKEN_FILE]
+
+TARGET is a DNS name that resolves to all nodes, such as dns:///rollcall.example.com:7400.
 """
 
 import random
@@ -13,13 +15,13 @@ from google.rpc import error_details_pb2
 from grpc_status import rpc_status
 from rollcall.v1 import invoke_pb2, invoke_pb2_grpc
 
-# For all calls.
+# The service config for calls that must run at most once.
 ONCE = """{
   "loadBalancingConfig": [{"round_robin": {}}],
   "methodConfig": [{"name": [{"service": "rollcall.v1.InvokeService"}], "waitForReady": true}]
 }"""
-# For idempotent calls that have a request_id, and for no others: when a connection breaks gRPC says UNAVAILABLE too, and then the
-# call may have run.
+# Only for idempotent calls with a request_id: gRPC also reports UNAVAILABLE when a connection breaks
+# after the call was sent, so this policy can repeat a call that has run.
 IDEMPOTENT = """{
   "loadBalancingConfig": [{"round_robin": {}}],
   "methodConfig": [{
@@ -46,20 +48,20 @@ def service(config, target, ca=None, token_file=None):
     if ca is None:
         return invoke_pb2_grpc.InvokeServiceStub(grpc.insecure_channel(target, options=options))
 
-    def authorization(_context, tell):
+    def authorization(_context, callback):
         """Reads the token for each call, because tokens are renewed."""
         with open(token_file) as token:
-            tell([("authorization", f"Bearer {token.read().strip()}")], None)
+            callback([("authorization", f"Bearer {token.read().strip()}")], None)
 
-    with open(ca, "rb") as authority:
-        # With a client certificate: ssl_channel_credentials(ca, key, certificate), and nothing else.
-        nodes = grpc.ssl_channel_credentials(authority.read())
+    with open(ca, "rb") as ca_file:
+        # With a client certificate: ssl_channel_credentials(ca, key, certificate), and no token.
+        nodes = grpc.ssl_channel_credentials(ca_file.read())
     credentials = grpc.composite_channel_credentials(nodes, grpc.metadata_call_credentials(authorization))
     return invoke_pb2_grpc.InvokeServiceStub(grpc.secure_channel(target, credentials, options=options))
 
 
 def outcome(error):
-    """The outcome that a node gave. Without a node's word the call may have run."""
+    """Returns the outcome that a node reported. Without one, the call may have run."""
     info, status = error_details_pb2.ErrorInfo(), rpc_status.from_call(error)
     for detail in status.details if status else []:
         if detail.Unpack(info) and info.domain == "rollcall":
@@ -68,7 +70,7 @@ def outcome(error):
 
 
 def invoke(calls, request, attempts=4):
-    """For calls that may run once only: sent again if a node says that it did not run."""
+    """Calls a device at most once: retries only if a node reports that the call did not run."""
     for attempt in range(1, attempts + 1):
         try:
             return calls.Invoke(request, timeout=5)
@@ -80,8 +82,8 @@ def invoke(calls, request, attempts=4):
 
 
 once, idempotent = service(ONCE, *sys.argv[1:]), service(IDEMPOTENT, *sys.argv[1:])
-answer = invoke(once, invoke_pb2.InvokeRequest(group="sign", action="echo", payload=b"hello"))
-print(answer.device_id, answer.node, answer.payload)
+reply = invoke(once, invoke_pb2.InvokeRequest(group="sign", action="echo", payload=b"hello"))
+print(reply.device_id, reply.node, reply.payload)
 
 call = invoke_pb2.InvokeRequest(group="sign", action="echo", idempotent=True, request_id=uuid.uuid4().hex)
 print(idempotent.Invoke(call, timeout=5).device_id)

@@ -1,4 +1,6 @@
-//! What a service does: `cargo run -p rollcall-proto --features client --example calling -- http://127.0.0.1:7400`.
+//! Calls devices with the Rust client: a single call, a stream of calls, and a broadcast.
+//!
+//! `cargo run -p rollcall-proto --features client --example calling -- http://127.0.0.1:7400`
 
 use rollcall_proto::{
     api::{BroadcastRequest, InvokeRequest, Outcome},
@@ -7,7 +9,7 @@ use rollcall_proto::{
 
 #[tokio::main]
 async fn main() -> Result<(), Box<dyn std::error::Error>> {
-    // The API addresses of some nodes, such as http://n1:7400 http://n2:7400 http://n3:7400.
+    // The API addresses of one or more nodes, such as http://n1:7400 http://n2:7400 http://n3:7400.
     let client = Client::builder(std::env::args().skip(1)).build()?;
 
     // One call.
@@ -18,29 +20,29 @@ async fn main() -> Result<(), Box<dyn std::error::Error>> {
         ..Default::default()
     };
     match client.invoke(call.clone()).await {
-        Ok(answer) => println!("{} on {}: {:?}", answer.device_id, answer.node, answer.payload),
-        Err(error) if error.outcome == Outcome::NotExecuted => println!("nothing happened: {error}"),
-        Err(error) => println!("perhaps it ran: {error}"),
+        Ok(reply) => println!("{} on {}: {:?}", reply.device_id, reply.node, reply.payload),
+        Err(error) if error.outcome == Outcome::NotExecuted => println!("the call did not run: {error}"),
+        Err(error) => println!("the call may have run: {error}"),
     }
 
-    // Many calls in flight on one stream: each waits for a credit, and fails by itself.
+    // Up to 1,000 calls in flight on one stream. Each call succeeds or fails independently.
     let stream = client.stream(1_000).await?;
     let calls = (0..100).map(|_| {
         let (stream, call) = (stream.clone(), call.clone());
         tokio::spawn(async move { stream.call(call).await })
     });
-    for answered in calls.collect::<Vec<_>>() {
-        println!("{:?}", answered.await?.map(|answer| answer.device_id));
+    for task in calls.collect::<Vec<_>>() {
+        println!("{:?}", task.await?.map(|reply| reply.device_id));
     }
 
     // Every device of the group.
     let all = BroadcastRequest { group: "sign".into(), action: "echo".into(), ..Default::default() };
-    let mut answers = client.broadcast(all).await?;
-    println!("{} devices", answers.start().targets);
-    while let Some(item) = answers.next().await? {
+    let mut results = client.broadcast(all).await?;
+    println!("{} devices", results.start().targets);
+    while let Some(item) = results.next().await? {
         match item {
-            BroadcastItem::Result { device_id, result: Ok(answer) } => {
-                println!("{device_id}: {:?}", answer.payload)
+            BroadcastItem::Result { device_id, result: Ok(reply) } => {
+                println!("{device_id}: {:?}", reply.payload)
             }
             BroadcastItem::Result { device_id, result: Err(error) } => println!("{device_id}: {error}"),
             BroadcastItem::Summary(summary) => println!("{} answered", summary.answered),

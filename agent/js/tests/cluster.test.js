@@ -176,9 +176,10 @@ test('metadata has the same names in a call and in a command', { skip }, async (
   }
 });
 
-test("the README's examples work as they stand", { skip }, async (t) => {
-  const readme = readFileSync(new URL('../README.md', import.meta.url), 'utf8');
-  const [device, caller, command, subscriber] = [...readme.matchAll(/^```js\n(.*?)^```/gms)].map(([, code]) =>
+test("the manual's examples work", { skip }, async (t) => {
+  const page = (section) => readFileSync(new URL(`../../../docs/${section}/javascript.md`, import.meta.url), 'utf8');
+  const manual = page('devices') + page('calling');
+  const [device, caller, command, subscriber] = [...manual.matchAll(/^```js\n(.*?)^```/gms)].map(([, code]) =>
     code.replaceAll('wss://rollcall.example.com:7401', ports[0]).replaceAll('https://rollcall.example.com:7400', apis.at(-1)),
   );
   assert.ok(device.trimEnd().split('\n').length <= 12 && caller.trimEnd().split('\n').length <= 5, 'a dozen lines, and five');

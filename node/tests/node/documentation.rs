@@ -16,7 +16,7 @@ use rollcall_server::{api::error::status, config::table};
 use super::support::node::TestNode;
 
 const METRICS: &str = include_str!("../../../docs/reference/metrics.md");
-const CALLING: &str = include_str!("../../../docs/calling/calls.md");
+const CALLING: &str = include_str!("../../../docs/reference/errors.md");
 const DECLARED: [&str; 4] = [
     include_str!("../../../proto/transport/src/metrics.rs"),
     include_str!("../../server/src/telemetry/metric_names.rs"),
@@ -118,7 +118,7 @@ fn the_reasons_table_is_the_programs() {
     }
     assert!(
         written == expected,
-        "docs/calling/calls.md should have between its markers, with an explanation in a fourth column:\n{expected}"
+        "docs/reference/errors.md should have between its markers, with an explanation in a fourth column:\n{expected}"
     );
 }
 

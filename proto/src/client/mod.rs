@@ -29,5 +29,5 @@ pub use stream::CallStream;
 
 /// The guide's examples compile.
 #[cfg(doctest)]
-#[doc = include_str!("../../../docs/calling/grpc.md")]
+#[doc = include_str!("../../../docs/calling/rust.md")]
 struct Guide;

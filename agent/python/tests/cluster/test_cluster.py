@@ -306,8 +306,8 @@ def test_events_of_a_device_reach_subscribers_on_other_nodes() -> None:
 
 
 def test_the_examples_of_commands_and_events_run() -> None:
-    readme = (Path(__file__).parents[2] / "README.md").read_text()
-    blocks = re.findall(r"^```python\n(.*?)^```", readme, re.MULTILINE | re.DOTALL)
+    page = (Path(__file__).parents[4] / "docs/calling/python.md").read_text()
+    blocks = re.findall(r"^```python\n(.*?)^```", page, re.MULTILINE | re.DOTALL)
     command, subscriber = (next(block for block in blocks if name in block) for name in ("commands.send", ".events("))
 
     def said(block: str) -> str:

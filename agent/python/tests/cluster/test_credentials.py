@@ -1,4 +1,4 @@
-"""Nodes that speak TLS and ask who comes: the README's example with its tokens, and certificates."""
+"""Tests against nodes with TLS and access rules: the manual's examples with tokens, and client certificates."""
 
 import asyncio
 import os
@@ -21,9 +21,14 @@ ADDRESSES = {
 }
 
 
+def examples(section: str) -> list[str]:
+    page = (PACKAGE.parents[1] / "docs" / section / "python.md").read_text()
+    return re.findall(r"^```python\n(.*?)^```", page, re.MULTILINE | re.DOTALL)
+
+
 def test_the_example_runs(tmp_path: Path) -> None:
-    blocks = re.findall(r"^```python\n(.*?)^```", (PACKAGE / "README.md").read_text(), re.MULTILINE | re.DOTALL)
-    for name, block in zip(("device.py", "caller.py"), blocks, strict=False):
+    for name, section in (("device.py", "devices"), ("caller.py", "calling")):
+        block = examples(section)[0]
         for documented, address in ADDRESSES.items():
             block = block.replace(documented, address)
         assert "rollcall.example.com" not in block
@@ -51,10 +56,10 @@ def test_the_example_runs(tmp_path: Path) -> None:
 
 
 def test_all_examples_are_python() -> None:
-    blocks = re.findall(r"^```python\n(.*?)^```", (PACKAGE / "README.md").read_text(), re.MULTILINE | re.DOTALL)
+    blocks = examples("devices") + examples("calling")
     assert len(blocks) > 2
     for block in blocks:
-        compile(block, "README.md", "exec")
+        compile(block, "python.md", "exec")
 
 
 def test_a_client_certificate_is_enough() -> None:
