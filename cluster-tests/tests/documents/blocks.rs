@@ -1,25 +1,25 @@
-//! What documents have between fences, and what is to become of it: the line before a fence may be a comment that readers do
-//! not see, `<!-- run: HOW -->` or `<!-- not run: WHY -->`.
+//! Parses the code blocks of a document. The line before a block may be a marker that tells the
+//! tests what to do with it: `<!-- run: HOW -->` or `<!-- not run: WHY -->`.
 
-/// A block of a document.
+/// A code block.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub(crate) struct Block {
     /// Document and line.
     pub(crate) place: String,
-    /// What its fence says.
+    /// The info string of the opening fence.
     pub(crate) language: String,
     pub(crate) fate: Fate,
     pub(crate) text: String,
 }
 
-/// What is to become of a block.
+/// The marker of a block.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub(crate) enum Fate {
-    /// It is run, in this way.
+    /// `run: HOW`.
     Run(String),
-    /// It is not, for this reason.
+    /// `not run: WHY`.
     Left(String),
-    /// Nobody has said.
+    /// The block has no marker.
     Unsaid,
 }
 
@@ -36,7 +36,8 @@ impl Fate {
     }
 }
 
-/// The blocks of a document. What is set off by four spaces alone counts as a command of which nobody has said what becomes of it.
+/// Returns the code blocks in `text`. A block that is only indented, without a fence, counts as a
+/// shell command without a marker.
 pub(crate) fn blocks(document: &str, text: &str) -> Vec<Block> {
     let mut found = Vec::new();
     let (mut before, mut lines) = ("", (1..).zip(text.lines()));
@@ -67,7 +68,7 @@ pub(crate) fn blocks(document: &str, text: &str) -> Vec<Block> {
 }
 
 #[test]
-fn a_comment_says_what_becomes_of_the_next_block() {
+fn a_marker_applies_to_the_next_block() {
     let text = "a\n```sh\none\n```\n\n    set off\n  <!-- run: sh -->\n  ```sh\n  two\n    three\n  ```\n\
                 <!-- not run: it takes days -->\n```sh\nfour\n```\n";
     let found = blocks("d", text);

@@ -1,4 +1,4 @@
-//! What documents link to is there: the file, and the heading in it.
+//! Checks that each relative link points to an existing file and heading.
 
 use std::{
     fs,
@@ -9,7 +9,7 @@ use anyhow::{Context, ensure};
 
 use crate::ROOT;
 
-/// Folders without documents of ours.
+/// Directories that contain no documents of this project.
 const PASSED_OVER: [&str; 3] = ["target", "node_modules", ".git"];
 
 fn documents(folder: &Path, found: &mut Vec<PathBuf>) -> anyhow::Result<()> {
@@ -37,7 +37,7 @@ fn prose(text: &str) -> impl Iterator<Item = &str> {
     })
 }
 
-/// What a heading is called in a link, as GitHub makes it.
+/// Returns the anchor that GitHub generates for a heading.
 fn anchor(heading: &str) -> String {
     let kept = heading.trim().chars().filter(|one| one.is_alphanumeric() || matches!(one, ' ' | '-' | '_'));
     kept.map(|one| if one == ' ' { '-' } else { one.to_ascii_lowercase() }).collect()
@@ -53,21 +53,25 @@ fn every_link_within_the_project_leads_somewhere() -> anyhow::Result<()> {
     let mut all = Vec::new();
     documents(Path::new(ROOT), &mut all)?;
     let mut followed = 0;
+    let mut broken = Vec::new();
     for document in &all {
         for link in links(&fs::read_to_string(document)?) {
             let (path, heading) = link.split_once('#').unwrap_or((link, ""));
             let folder = document.parent().context("a file without a folder")?;
             let target = if path.is_empty() { document.clone() } else { folder.join(path) };
-            ensure!(target.exists(), "{}: {link}: there is no such file", document.display());
-            if !heading.is_empty() {
+            if !target.exists() {
+                broken.push(format!("{}: {link}: no such file", document.display()));
+            } else if !heading.is_empty() {
                 let text = fs::read_to_string(&target)?;
                 let mut headings = prose(&text).filter_map(|line| line.strip_prefix('#'));
-                let is_there = headings.any(|line| anchor(line.trim_start_matches('#')) == heading);
-                ensure!(is_there, "{}: {link}: there is no such heading", document.display());
+                if !headings.any(|line| anchor(line.trim_start_matches('#')) == heading) {
+                    broken.push(format!("{}: {link}: no such heading", document.display()));
+                }
             }
             followed += 1;
         }
     }
+    ensure!(broken.is_empty(), "broken links:\n{}", broken.join("\n"));
     ensure!(followed > 30, "only {followed} links were found in {} documents", all.len());
     Ok(())
 }

@@ -1,11 +1,13 @@
-//! The commands in the documents are run, against real clusters. What they print is compared with nothing; they must succeed.
-//! Addresses and folders of the documents stand for those of the test.
+//! Runs the commands in the documents against real clusters, and checks that they succeed. The
+//! addresses and directories in a command are replaced with those of the test.
 
 mod attacks;
 mod blocks;
+mod callers;
 mod links;
 mod operating;
 mod play;
+mod tutorial;
 
 use std::{
     fs,
@@ -23,14 +25,14 @@ use tokio::process::Command;
 
 const ROOT: &str = concat!(env!("CARGO_MANIFEST_DIR"), "/..");
 const README: &str = "README.md";
-/// Folders of pages.
+/// Directories of pages.
 const CALLING: &str = "docs/calling";
 const DEVICES: &str = "docs/devices";
 const REFERENCE: &str = "docs/reference";
 
-/// With a cluster that runs, and the documents' devices.
+/// The `<!-- run: … -->` markers of blocks that need a running cluster with [`devices`].
 const WITH_A_CLUSTER: [&str; 4] = ["sh", "python", "grpcurl", "node"];
-/// With a node that speaks TLS and asks who comes, in a folder with credentials.
+/// The markers of blocks that need a node with TLS and access rules, and files with credentials.
 const BY_TLS: [&str; 3] = ["sh by TLS", "python by TLS", "grpcurl by TLS"];
 
 /// The blocks of a document, or of all documents in a folder.
@@ -46,7 +48,7 @@ fn read(document: &str) -> anyhow::Result<Vec<Block>> {
     Ok(found)
 }
 
-/// The blocks of a document that are run in one of these ways, with the way.
+/// Returns the blocks of `document` that have one of the markers in `ways`, each with its marker.
 fn to_run(document: &str, ways: &[&str]) -> anyhow::Result<Vec<(Block, String)>> {
     let found: Vec<_> = read(document)?
         .into_iter()
@@ -60,7 +62,7 @@ fn to_run(document: &str, ways: &[&str]) -> anyhow::Result<Vec<(Block, String)>>
 }
 
 #[test]
-fn services_in_go_are_configured_as_those_in_python_that_are_run() -> anyhow::Result<()> {
+fn the_go_and_python_examples_have_the_same_service_config() -> anyhow::Result<()> {
     let config = |example: &str, begin: &str, end: &str| {
         let text = fs::read_to_string(format!("{ROOT}/proto/examples/{example}"))?;
         let found = text.split_once(begin).and_then(|(_, rest)| Some(rest.split_once(end)?.0));
@@ -93,7 +95,7 @@ fn addresses_of(cluster: &Cluster) -> Meaning {
     meaning
 }
 
-/// The devices that the documents speak of.
+/// Attaches the devices that the documents use in their examples.
 async fn devices(cluster: &Cluster) -> anyhow::Result<Vec<TestDevice>> {
     let mut devices = Vec::new();
     for (number, node) in (1..).zip(&cluster.nodes) {
@@ -163,7 +165,7 @@ async fn the_service_in_rust_works() -> anyhow::Result<()> {
     cluster.finish().await
 }
 
-/// All documents of the project, by their paths in it.
+/// Returns the paths of all Markdown files below `folder`.
 fn documents(folder: &Path) -> anyhow::Result<Vec<PathBuf>> {
     let mut found = Vec::new();
     for entry in fs::read_dir(folder)? {
@@ -181,8 +183,14 @@ fn documents(folder: &Path) -> anyhow::Result<Vec<PathBuf>> {
 #[test]
 fn every_command_is_run_or_says_why_not() -> anyhow::Result<()> {
     let for_clients = [&WITH_A_CLUSTER[..], &BY_TLS].concat();
-    let played: [(&str, &[&str]); 4] =
-        [(README, &["node"]), (CALLING, &for_clients), (DEVICES, &for_clients), (REFERENCE, &["sh"])];
+    let for_callers = [&for_clients[..], &callers::MARKERS].concat();
+    let played: [(&str, &[&str]); 5] = [
+        (README, &["node"]),
+        (tutorial::PAGE, &[tutorial::MARKER]),
+        (CALLING, &for_callers),
+        (DEVICES, &for_clients),
+        (REFERENCE, &["sh"]),
+    ];
     for path in documents(Path::new(ROOT))? {
         let document = path.strip_prefix(ROOT)?.display().to_string();
         let ways = played
@@ -198,7 +206,7 @@ fn every_command_is_run_or_says_why_not() -> anyhow::Result<()> {
                 }
                 Fate::Unsaid => {
                     bail!(
-                        "{}: before it should stand <!-- run: HOW --> or <!-- not run: WHY -->",
+                        "{}: the block must be preceded by <!-- run: HOW --> or <!-- not run: WHY -->",
                         block.place
                     )
                 }

@@ -1,4 +1,4 @@
-//! Runs a block of a document as its reader would, in a folder of its own.
+//! Runs a block of a document as its reader would, in a scratch directory.
 
 use std::{
     collections::BTreeMap,
@@ -18,35 +18,33 @@ use crate::{ROOT, blocks::Block};
 const TIMEOUT: Duration = Duration::from_secs(120);
 /// Where `.ci/run` installs Python and grpcurl.
 const INSTALLED: &str = "target/ci/python/bin";
-/// The folder, beside a block's own files, of programs that are played.
+/// The subdirectory for scripts that stand in for tools, or wrap them.
 const PLAYED: &str = "played";
-/// Commands in a pod run on this machine. All else that Kubernetes and Helm are told is done at once, because it does nothing.
+/// Stands in for `kubectl` and `helm`: runs the command after `--` locally, and ignores all others.
 const KUBERNETES: &str = "#!/bin/sh
 while [ $# -gt 0 ] && [ \"$1\" != -- ]; do shift; done
 [ $# -eq 0 ] || { shift; exec \"$@\"; }
 ";
 
-/// What stands for what in a block.
+/// Where Debian installs the sources of Go libraries.
+const GO_LIBRARIES: &str = "/usr/share/gocode";
+
+/// Maps strings in a block, such as addresses, to their replacements.
 pub(crate) type Meaning = BTreeMap<String, String>;
 
 fn meant(text: &str, meaning: &Meaning) -> String {
-    // Longer names first, or one would be taken for the beginning of another.
+    // Replace longer strings first, because a shorter one may be a part of them.
     let mut names: Vec<_> = meaning.iter().collect();
     names.sort_by_key(|(name, _)| std::cmp::Reverse(name.len()));
     names.iter().fold(text.to_owned(), |text, (name, value)| text.replace(name.as_str(), value))
 }
 
-/// Runs a block with the programs under test on the path; ends what it leaves running. Whoever asks is told yes.
+/// Runs a block with the binaries under test on `PATH`, then kills any processes that it left behind.
+/// Prompts receive "yes". The block's output is written to `folder/output`.
 pub(crate) async fn run(block: &Block, how: &str, meaning: &Meaning, folder: &Path) -> anyhow::Result<()> {
     let (place, text) = (&block.place, meant(&block.text, meaning));
     let path = path(folder).await?;
-    let missing = match how.split(' ').next().unwrap_or_default() {
-        "python" if !with_python(folder).await? => Some("python with grpcio, grpcio-status and grpcio-tools"),
-        "grpcurl" if !has("grpcurl", &path).await => Some("grpcurl"),
-        "node" if !with_packages(folder, &path).await? => Some("Node.js 20"),
-        _ => None,
-    };
-    if let Some(missing) = missing {
+    if let Some(missing) = set_up_tools(how, folder).await? {
         not_run(format!("{place}: no {missing}"));
         return Ok(());
     }
@@ -61,14 +59,14 @@ pub(crate) async fn run(block: &Block, how: &str, meaning: &Meaning, folder: &Pa
     let (log, answers) = (folder.join("output"), folder.join("answers"));
     fs::write(&answers, "yes\n")?;
     let output = File::create(&log)?;
-    // A file and not a pipe: what a block leaves in the background would keep a pipe open.
+    // Use a file, because a background process would keep a pipe open.
     command.current_dir(folder).env("PATH", path).process_group(0).kill_on_drop(true);
     command.stdin(File::open(answers)?).stdout(output.try_clone()?).stderr(output);
     let mut child = command.spawn().with_context(|| place.clone())?;
     let group = child.id().and_then(|id| Pid::from_raw(i32::try_from(id).ok()?));
     let ended = tokio::time::timeout(TIMEOUT, child.wait()).await;
     if let Some(group) = group {
-        // Nobody may be left in it.
+        // The process group may already be empty.
         kill_process_group(group, Signal::KILL).ok();
     }
     let said = fs::read_to_string(&log)?;
@@ -78,17 +76,45 @@ pub(crate) async fn run(block: &Block, how: &str, meaning: &Meaning, folder: &Pa
     Ok(())
 }
 
-/// The programs under test, those that play Kubernetes, this machine's, and at last those that `.ci/run` installs.
+/// Makes the tools for the marker `how` available in `folder`. Returns the name of a missing tool.
+pub(crate) async fn set_up_tools(how: &str, folder: &Path) -> anyhow::Result<Option<&'static str>> {
+    let path = path(folder).await?;
+    Ok(match how.split(' ').next().unwrap_or_default() {
+        "python" if !with_python(folder).await? => Some("python with grpcio, grpcio-status and grpcio-tools"),
+        "grpcurl" if !has("grpcurl", &path).await => Some("grpcurl"),
+        "node" if !with_packages(folder, &path).await? => Some("Node.js 20"),
+        "go" if !with_go(folder).await? => Some("Go with protoc and Debian's gRPC packages (see .ci/run)"),
+        "java" if !with_java(folder).await? => Some("JDK 17"),
+        _ => None,
+    })
+}
+
+/// Returns a `PATH` with the binaries under test, the stand-ins, the system's directories, and the
+/// tools that `.ci/run` installs, in that order.
 async fn path(folder: &Path) -> anyhow::Result<String> {
     let played = folder.join(PLAYED);
     fs::create_dir_all(&played)?;
-    for program in ["kubectl", "helm"].map(|name| played.join(name)) {
-        fs::write(&program, KUBERNETES)?;
-        fs::set_permissions(&program, fs::Permissions::from_mode(0o755))?;
+    for name in ["kubectl", "helm"] {
+        write_script(folder, name, KUBERNETES)?;
     }
     let programs = binaries().await?.rollcall.parent().context("a folder")?;
     let of_machine = std::env::var("PATH").unwrap_or_default();
     Ok(format!("{}:{}:{of_machine}:{ROOT}/{INSTALLED}", programs.display(), played.display()))
+}
+
+fn write_script(folder: &Path, name: &str, script: &str) -> anyhow::Result<()> {
+    let program = folder.join(PLAYED).join(name);
+    fs::write(&program, script)?;
+    Ok(fs::set_permissions(&program, fs::Permissions::from_mode(0o755))?)
+}
+
+/// Links a top-level directory of the repository into `folder`.
+fn link_source(folder: &Path, name: &str) -> anyhow::Result<()> {
+    let link = folder.join(name);
+    if !link.exists() {
+        symlink(format!("{ROOT}/{name}"), link)?;
+    }
+    Ok(())
 }
 
 async fn has(program: &str, path: &str) -> bool {
@@ -96,20 +122,16 @@ async fn has(program: &str, path: &str) -> bool {
     ran.is_ok_and(|ran| ran.status.success())
 }
 
-/// Puts the packages for devices and callers beside the commands, as in the project's folder. False if there is no Node.js that can
-/// run them.
+/// Links the JavaScript package into `folder`. Returns false without Node.js 20 or later.
 async fn with_packages(folder: &Path, path: &str) -> anyhow::Result<bool> {
     const IS_NEW: &str = "process.exit(Number(process.versions.node.split('.')[0] < 20))";
     let ran = Command::new("node").args(["-e", IS_NEW]).env("PATH", path).output().await;
-    let packages = folder.join("agent");
-    if !packages.exists() {
-        symlink(format!("{ROOT}/agent"), packages)?;
-    }
+    link_source(folder, "agent")?;
     Ok(ran.is_ok_and(|ran| ran.status.success()))
 }
 
-/// Puts a Python that can make stubs on the path of the commands, and the project's protos and examples beside them. False if
-/// there is none.
+/// Puts a Python with grpcio on `PATH`, and links the protos and examples into `folder`. Returns
+/// false if there is no such Python.
 async fn with_python(folder: &Path) -> anyhow::Result<bool> {
     let named = std::env::var_os("ROLLCALL_PYTHON").map(PathBuf::from);
     let installed = PathBuf::from(format!("{ROOT}/{INSTALLED}/python"));
@@ -118,14 +140,43 @@ async fn with_python(folder: &Path) -> anyhow::Result<bool> {
         if !Command::new(&python).args(["-c", needed]).output().await.is_ok_and(|ran| ran.status.success()) {
             continue;
         }
-        let program = folder.join(PLAYED).join("python");
-        fs::write(&program, format!("#!/bin/sh\nexec '{}' \"$@\"\n", python.display()))?;
-        fs::set_permissions(&program, fs::Permissions::from_mode(0o755))?;
-        let protos = folder.join("proto");
-        if !protos.exists() {
-            symlink(format!("{ROOT}/proto"), protos)?;
-        }
+        write_script(folder, "python", &format!("#!/bin/sh\nexec '{}' \"$@\"\n", python.display()))?;
+        link_source(folder, "proto")?;
         return Ok(true);
     }
     Ok(false)
+}
+
+/// Wraps `go` so that it builds without the network: `go mod` does nothing, and imports resolve
+/// through `GOPATH` to `folder` and to Debian's packages. Returns false if a tool is missing.
+async fn with_go(folder: &Path) -> anyhow::Result<bool> {
+    const FIND: &str = "hash protoc protoc-gen-go protoc-gen-go-grpc && command -v go";
+    let found = Command::new("bash").args(["-c", FIND]).output().await?;
+    if !found.status.success() || !Path::new(GO_LIBRARIES).join("src/google.golang.org/grpc").exists() {
+        return Ok(false);
+    }
+    let go = String::from_utf8(found.stdout)?;
+    let gopath = folder.join("gopath");
+    if !gopath.exists() {
+        fs::create_dir_all(gopath.join("src"))?;
+        symlink(folder.join("shop"), gopath.join("src/shop"))?;
+    }
+    let script = format!(
+        "#!/bin/sh\n\
+         [ \"$1\" != mod ] || exit 0\n\
+         export GO111MODULE=off GOPATH='{}:{GO_LIBRARIES}' GOCACHE='{ROOT}/target/ci/go/cache'\n\
+         exec '{}' \"$@\"\n",
+        gopath.display(),
+        go.trim(),
+    );
+    write_script(folder, "go", &script)?;
+    link_source(folder, "proto")?;
+    Ok(true)
+}
+
+/// Links the examples into `folder`. Returns false without JDK 17 or later.
+async fn with_java(folder: &Path) -> anyhow::Result<bool> {
+    link_source(folder, "proto")?;
+    let ran = Command::new("javac").args(["--release", "17", "--version"]).output().await;
+    Ok(ran.is_ok_and(|ran| ran.status.success()))
 }

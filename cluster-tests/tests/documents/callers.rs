@@ -1,0 +1,152 @@
+//! Builds the Go and Java callers as their pages describe, and tests their outcomes and retries.
+
+use std::{
+    fs,
+    net::SocketAddr,
+    path::{Path, PathBuf},
+};
+
+use anyhow::ensure;
+use rollcall_cluster_tests::{
+    Cluster, DeviceBuilder, HEAL_TIMEOUT, Process, Proxy, ProxyMode, Scratch, TestDevice,
+    cluster::secured_cluster::{SHOP, SecuredCluster},
+    not_run, wait_until,
+};
+
+use crate::{
+    CALLING, addresses_of,
+    play::{Meaning, run, set_up_tools},
+    to_run,
+};
+
+/// The markers that these tests handle. All blocks of a language run in order in one directory.
+pub(crate) const MARKERS: [&str; 4] = ["go", "go by TLS", "java", "java by TLS"];
+
+/// An action and payload that keep a handler running until it is cancelled.
+const HANG: [&str; 3] = ["sign", "sleep", "3600000"];
+
+#[tokio::test(flavor = "multi_thread")]
+async fn the_go_caller_works() -> anyhow::Result<()> {
+    check("go", |folder| Example {
+        program: folder.join("shop/shop"),
+        arguments: Vec::new(),
+        scheme: "dns:///",
+        idempotent_flag: "-idempotent",
+        log: folder.join("caller.log"),
+    })
+    .await
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn the_java_caller_works() -> anyhow::Result<()> {
+    check("java", |folder| Example {
+        program: "java".into(),
+        arguments: vec!["-cp".into(), folder.join("classes").display().to_string(), "Calling".into()],
+        scheme: "http://",
+        idempotent_flag: "-Didempotent=true",
+        log: folder.join("caller.log"),
+    })
+    .await
+}
+
+/// The command line of a compiled example.
+struct Example {
+    program: PathBuf,
+    arguments: Vec<String>,
+    scheme: &'static str,
+    idempotent_flag: &'static str,
+    log: PathBuf,
+}
+
+impl Example {
+    /// Starts a call, given as group, action and payload.
+    fn start(&self, flags: &[&str], node: SocketAddr, call: [&str; 3]) -> anyhow::Result<Process> {
+        let target = format!("{}{node}", self.scheme);
+        let fixed: Vec<_> = self.arguments.iter().map(String::as_str).collect();
+        Process::spawn("caller", &self.program, &[flags, &fixed, &[&target], &call].concat(), &self.log)
+    }
+}
+
+async fn check(language: &str, example_in: impl FnOnce(&Path) -> Example) -> anyhow::Result<()> {
+    let scratch = Scratch::new(language)?;
+    let folder = scratch.path();
+    if let Some(missing) = set_up_tools(language, folder).await? {
+        not_run(format!("the {language} caller: no {missing}"));
+        return scratch.discard();
+    }
+
+    let cluster = Cluster::start(1).await?;
+    let device = DeviceBuilder::new("phone-1", "sign").capacity(8).attach(&cluster.device_urls()).await?;
+    for (block, how) in to_run(CALLING, &[language])? {
+        run(&block, &how, &addresses_of(&cluster), folder).await?;
+    }
+    let example = example_in(folder);
+    check_outcomes(&example, api_address(&cluster)).await?;
+    check_retries(&example, api_address(&cluster), &device).await?;
+    drop(device);
+    // The harness limits concurrent clusters, so holding one while starting another can deadlock.
+    cluster.finish().await?;
+
+    run_tls_blocks(language, folder).await?;
+    scratch.discard()
+}
+
+async fn run_tls_blocks(language: &str, folder: &Path) -> anyhow::Result<()> {
+    let secured = SecuredCluster::open().await?;
+    fs::copy(secured.cluster.certificates()?.file("ca.pem"), folder.join("ca.pem"))?;
+    fs::write(folder.join("shop.token"), SHOP)?;
+    let device = secured.device_builder("phone-2", "sign", "phone-2")?.attach(&secured.devices()).await?;
+    let node = api_address(&secured.cluster).to_string();
+    let meaning = Meaning::from([("rollcall.example.com:7400".to_owned(), node)]);
+    for (block, how) in to_run(CALLING, &[&format!("{language} by TLS")])? {
+        run(&block, &how, &meaning, folder).await?;
+    }
+    drop(device);
+    secured.cluster.finish().await
+}
+
+fn api_address(cluster: &Cluster) -> SocketAddr {
+    let addresses = cluster.nodes[0].addresses;
+    (addresses.host, addresses.api).into()
+}
+
+async fn check_outcomes(example: &Example, node: SocketAddr) -> anyhow::Result<()> {
+    for (call, exit_code, expected) in [
+        (["sign", "echo", "hello"], 0, "phone-1: hello"),
+        (["nobody", "echo", ""], 1, "outcome=NOT_EXECUTED reason=NO_DEVICE"),
+        (["sign", "fail", "no paper"], 1, "outcome=EXECUTED reason=DEVICE_ERROR"),
+    ] {
+        expect_without_retry(example.start(&[], node, call)?, exit_code, expected).await?;
+    }
+    Ok(())
+}
+
+/// Breaks the caller's connection while the handler runs. Only an idempotent call may be retried.
+async fn check_retries(example: &Example, node: SocketAddr, device: &TestDevice) -> anyhow::Result<()> {
+    let interrupted_call = async |flags: &[&str]| {
+        let proxy = Proxy::to(node).await?;
+        let started = device.started();
+        let caller = example.start(flags, proxy.address(), HANG)?;
+        device.starts(started + 1).await?;
+        proxy.set(ProxyMode::Reset);
+        anyhow::Ok((caller, proxy))
+    };
+
+    let (caller, _proxy) = interrupted_call(&[]).await?;
+    expect_without_retry(caller, 1, "outcome=UNKNOWN").await?;
+
+    let (caller, _proxy) = interrupted_call(&[example.idempotent_flag]).await?;
+    wait_until("the idempotent call is retried", HEAL_TIMEOUT, async || {
+        ensure!(caller.output().contains("retrying"), "the caller printed:\n{}", caller.output());
+        Ok(())
+    })
+    .await
+}
+
+async fn expect_without_retry(mut caller: Process, exit_code: i32, expected: &str) -> anyhow::Result<()> {
+    let status = caller.wait(HEAL_TIMEOUT).await?;
+    let output = caller.output();
+    ensure!(status.code() == Some(exit_code), "the caller ended with {status}:\n{output}");
+    ensure!(output.contains(expected) && !output.contains("retrying"), "expected {expected}:\n{output}");
+    Ok(())
+}
