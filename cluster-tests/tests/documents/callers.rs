@@ -127,7 +127,11 @@ async fn check_retries(example: &Example, node: SocketAddr, device: &TestDevice)
         let proxy = Proxy::to(node).await?;
         let started = device.started();
         let caller = example.start(flags, proxy.address(), HANG)?;
-        device.starts(started + 1).await?;
+        wait_until("the handler has started", HEAL_TIMEOUT, async || {
+            ensure!(device.started() > started, "the caller printed:\n{}", caller.output());
+            Ok(())
+        })
+        .await?;
         proxy.set(ProxyMode::Reset);
         anyhow::Ok((caller, proxy))
     };

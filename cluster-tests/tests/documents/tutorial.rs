@@ -3,7 +3,7 @@
 use std::fs;
 
 use anyhow::{Context, ensure};
-use rollcall_cluster_tests::{Cli, FORM_TIMEOUT, STOP_TIMEOUT, Scratch, wait_until};
+use rollcall_cluster_tests::{Cli, ClusterPlan, FORM_TIMEOUT, STOP_TIMEOUT, Scratch, wait_until};
 use rustix::process::Signal;
 
 use crate::{
@@ -18,9 +18,12 @@ pub(crate) const MARKER: &str = "tutorial";
 #[tokio::test(flavor = "multi_thread")]
 async fn the_tutorial_works_in_order() -> anyhow::Result<()> {
     let scratch = Scratch::new("tutorial")?;
-    let mut dev = Cli::new().await?.start("dev", &["dev"], &scratch)?;
+    // These nodes are never started. They reserve a block of ports for `rollcall dev`.
+    let reservation = ClusterPlan::of(3).prepare().await?;
+    let base = reservation.nodes[0].addresses.api;
+    let mut dev = Cli::new().await?.start("dev", &["dev", "--port", &base.to_string()], &scratch)?;
     let meaning =
-        wait_until("the cluster is ready", FORM_TIMEOUT, async || substitutions(&dev.output())).await?;
+        wait_until("the cluster is ready", FORM_TIMEOUT, async || substitutions(&dev.output(), base)).await?;
 
     let steps = to_run(PAGE, &[MARKER])?;
     let text = steps.iter().map(|(block, _)| block.text.as_str()).collect();
@@ -28,6 +31,7 @@ async fn the_tutorial_works_in_order() -> anyhow::Result<()> {
     let ran = run(&Block { text, ..steps[0].0.clone() }, MARKER, &meaning, &folder).await;
     dev.signal(Signal::INT)?;
     dev.wait(STOP_TIMEOUT).await?;
+    reservation.finish().await?;
     ran?;
 
     // The `text` blocks show excerpts of the output, with "…" in place of the omitted parts.
@@ -44,12 +48,10 @@ async fn the_tutorial_works_in_order() -> anyhow::Result<()> {
     scratch.discard()
 }
 
-/// Maps the tutorial's ports and process ID to those in the output of `rollcall dev`.
-fn substitutions(output: &str) -> anyhow::Result<Meaning> {
+/// Maps the tutorial's ports and process ID to those of the running `rollcall dev`.
+fn substitutions(output: &str, base: u16) -> anyhow::Result<Meaning> {
     let kill = output.split_inclusive('\n').find(|line| line.contains("kill -9 ") && line.ends_with('\n'));
     let kill = kill.with_context(|| format!("no commands to try in:\n{output}"))?;
-    let (console, _) = output.split_once("/console/").context("no console URL")?;
-    let base: u16 = console.rsplit(':').next().context("no port")?.parse()?;
     let mut meaning = Meaning::from([
         ("kill -9 N2_PID".to_owned(), kill.trim().to_owned()),
         // This entry also sets `ROLLCALL_ADDR`.
