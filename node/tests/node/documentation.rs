@@ -14,7 +14,7 @@ use rollcall_transport::metric_catalog::{Kind, Metric};
 
 use super::support::node::TestNode;
 
-const CALLING: &str = include_str!("../../../docs/calling/calls.md");
+const CALLING: &str = include_str!("../../../docs/reference/errors.md");
 const CATALOGS: [(&str, &[Metric]); 4] = [
     ("Calls, sessions and links", rollcall_router::metrics::CATALOG),
     ("Server", rollcall_server::telemetry::metric_names::CATALOG),
@@ -117,7 +117,7 @@ fn the_reasons_table_is_the_programs() {
     }
     assert!(
         written == expected,
-        "docs/calling/calls.md should have between its markers, with an explanation in a fourth column:\n{expected}"
+        "docs/reference/errors.md should have between its markers, with an explanation in a fourth column:\n{expected}"
     );
 }
 

@@ -36,5 +36,5 @@ pub use stream::CallStream;
 
 /// Compiles the examples in the guide as doctests.
 #[cfg(doctest)]
-#[doc = include_str!("../../../docs/calling/grpc.md")]
+#[doc = include_str!("../../../docs/calling/rust.md")]
 struct Guide;
