@@ -171,7 +171,7 @@ test('a reply above the limit fails with its size', async (t) => {
   line.call(1, 'large');
   const { payload, payloadBytes, error } = await line.next('result');
   assert.deepEqual([payload.length, payloadBytes], [0, 101]);
-  assert.match(error.message, /101 bytes; the node takes 100/);
+  assert.match(error.message, /101 bytes; the node's limit is 100/);
 });
 
 test('a large result goes out piece by piece, and small frames overtake it', async (t) => {
@@ -337,7 +337,7 @@ test('a refused token is tried again, slowly', async (t) => {
 withDevice('a silent node is left, and its session is resumed', { actions: {}, attached: { welcome: { heartbeatInterval: { seconds: 0n, nanos: 50_000_000 } } } }, async ({ node, line, states }) => {
   assert.equal(await line.closed.next('the end'), 4_000);
   await (await node.accept()).attach();
-  assert.match(states[1].why, /nothing was heard for two heartbeat intervals/);
+  assert.match(states[1].why, /heartbeat timeout: no frame received for two heartbeat intervals/);
 });
 
 test('a token that cannot be fetched is asked for again', async (t) => {

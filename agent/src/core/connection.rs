@@ -53,7 +53,7 @@ pub(crate) enum Slot {
 }
 
 /// The reason reported when a connection is dropped after a heartbeat timeout.
-pub(super) const SILENT: &str = "nothing was heard for two heartbeat intervals";
+pub(super) const SILENT: &str = "heartbeat timeout: no frame received for two heartbeat intervals";
 
 /// The state of one connection to a node.
 #[derive(Debug)]
@@ -149,9 +149,9 @@ impl Connection {
         match self.phase {
             // The worker applies `DIAL_TIMEOUT` in any case.
             Phase::Dialling { until } => {
-                until.map(|until| (until, "the node fell silent, and does not answer"))
+                until.map(|until| (until, "the node is still unresponsive after a heartbeat timeout"))
             }
-            Phase::Greeting { until } => Some((until, "the node did not answer Hello")),
+            Phase::Greeting { until } => Some((until, "timed out waiting for the node's Welcome frame")),
             Phase::Retiring { until } => {
                 [(until, "its devices have moved"), (silent, SILENT)].into_iter().min()
             }

@@ -49,7 +49,7 @@ impl Core {
                     out.push(Effect::Drop(id));
                     self.lost(
                         id,
-                        &Fault::transient("a payload's parts do not add up to its length"),
+                        &Fault::transient("a payload's chunks do not add up to its announced length"),
                         at,
                         out,
                     );

@@ -79,7 +79,8 @@ impl HandlerOutcome {
             Self::Stopped => None,
             Self::Failed(message) => Some(results.failure(message, 0)),
             Self::Reply(Reply { payload, .. }) if payload.len() as u64 > max_payload => {
-                let message = format!("the reply has {} bytes; the node takes {max_payload}", payload.len());
+                let message =
+                    format!("the reply has {} bytes; the node's limit is {max_payload}", payload.len());
                 // The size lets the node report `PAYLOAD_TOO_LARGE` to the caller.
                 Some(results.failure(message, payload.len() as u64))
             }

@@ -25,7 +25,7 @@ export class Assembly {
   push(part, last) {
     const length = this.#buffer.length + part.length;
     if (last ? length !== this.#expected : length >= this.#expected) {
-      throw new Error("a payload's parts do not add up to its length");
+      throw new Error("a payload's chunks do not add up to its announced length");
     }
     this.#buffer.append(part);
     return last ? this.#buffer.view() : undefined;

@@ -393,6 +393,6 @@ export class Calls {
 /** @type {Record<'Conflict' | 'Crowded' | 'Lost', [reason: number, message: string]>} */
 const IDEMPOTENCY_REFUSALS = {
   Conflict: [RefusedReason.REQUEST_ID_CONFLICT, 'the request id was already used with a different action or payload'],
-  Crowded: [RefusedReason.BUSY, 'too many calls wait for the same execution'],
+  Crowded: [RefusedReason.BUSY, 'too many calls with this request ID are waiting for the same execution'],
   Lost: [RefusedReason.REPLY_LOST, 'the call already ran, and its result has been evicted'],
 };

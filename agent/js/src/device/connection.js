@@ -100,7 +100,7 @@ export class Connection {
     socket.binaryType = 'arraybuffer';
     socket.onopen = () => {
       isOpen = true;
-      this.expect(WELCOME_TIMEOUT, 'the node did not answer Hello');
+      this.expect(WELCOME_TIMEOUT, "timed out waiting for the node's Welcome frame");
       this.send({ hello: { protocolMin: 1, protocolMax: 1, agent: `rollcall-js/${VERSION}`, credit: true } });
     };
     socket.onmessage = ({ data }) => this.#receive(data);
@@ -294,7 +294,7 @@ export class Connection {
   #watch() {
     clearTimeout(this.#timer);
     const left = this.#heard + SILENT_INTERVALS * this.heartbeat - performance.now();
-    if (left <= 0 && this.#isDoubted) return this.drop({ message: 'nothing was heard for two heartbeat intervals', isSilent: true });
+    if (left <= 0 && this.#isDoubted) return this.drop({ message: 'heartbeat timeout: no frame received for two heartbeat intervals', isSilent: true });
     // If the event loop was suspended, frames may be waiting to be read. Check once more before
     // dropping the connection.
     this.#isDoubted = left <= 0;

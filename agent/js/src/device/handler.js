@@ -37,7 +37,7 @@ export async function answerOf(handler, call, { signal, maxPayload, onError = lo
     const payloadBytes = made.payload.length;
     if (payloadBytes <= maxPayload) return { ...made, payloadBytes };
     // The node checks `payloadBytes` and reports `PAYLOAD_TOO_LARGE` to the caller.
-    return { ...failure('', `the reply has ${payloadBytes} bytes; the node takes ${maxPayload}`), payloadBytes };
+    return { ...failure('', `the reply has ${payloadBytes} bytes; the node's limit is ${maxPayload}`), payloadBytes };
   } catch (error) {
     // A cancelled handler is expected to reject.
     if (!signal.aborted) void callGuarded('onError', () => onError(error, context));

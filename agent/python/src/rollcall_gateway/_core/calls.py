@@ -271,7 +271,8 @@ class Calls:
         elif known is Refusal.LOST:
             yield refused(route, RefusedReason.REPLY_LOST, "the call already ran, and its result has been evicted")
         else:
-            yield refused(route, RefusedReason.BUSY, "too many calls wait for the same execution")
+            message = "too many calls with this request ID are waiting for the same execution"
+            yield refused(route, RefusedReason.BUSY, message)
 
     def _start(self, route: Route, call_id: int, entry: Entry) -> Iterator[Effect]:
         call = entry.request

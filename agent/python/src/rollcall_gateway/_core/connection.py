@@ -42,11 +42,11 @@ class Slot(Enum):
 
 
 #: The reason for dropping a silent connection.
-SILENT = "nothing was heard for two heartbeat intervals"
+SILENT = "heartbeat timeout: no frame received for two heartbeat intervals"
 
 _LATE = {
-    Phase.DIALLING: "the node fell silent, and does not answer",
-    Phase.GREETING: "the node did not answer Hello",
+    Phase.DIALLING: "the node is still unresponsive after a heartbeat timeout",
+    Phase.GREETING: "timed out waiting for the node's Welcome frame",
     Phase.RETIRING: "the device has moved",
     Phase.ENDING: "timed out closing the connection",
 }

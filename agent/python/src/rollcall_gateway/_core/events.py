@@ -239,7 +239,7 @@ def result_of(outcome: Reply | Failed, max_payload: int, error_bytes: int) -> Re
             message = f"the reply's metadata and media type have {result.headers_bytes} bytes; the limit is {most}"
             return Result(error=HandlerError(message))
         # The node checks `payload_bytes` and reports `PAYLOAD_TOO_LARGE` to the caller.
-        message = f"the reply has {size} bytes; the node takes {max_payload}"
+        message = f"the reply has {size} bytes; the node's limit is {max_payload}"
         return Result(payload_bytes=size, error=HandlerError(message))
     # Keep the end of a long message, because programs print the cause last.
     message = outcome.message.encode()[-error_bytes:].decode(errors="ignore")

@@ -86,6 +86,6 @@ class Assembly:
         """
         self._missing -= len(part)
         if self._missing < 0 or (self._missing == 0) != last:
-            raise ValueError("a payload's parts do not add up to its length")
+            raise ValueError("a payload's chunks do not add up to its announced length")
         self._payload += part
         return bytes(self._payload) if last else None
