@@ -78,3 +78,8 @@ pub use rollcall_transport::{Access, AccessFiles, DeviceKey, IdentityFiles, TlsE
 pub use site::{Site, SiteBuilder, SiteHandle};
 pub use state::{AgentState, StopReason};
 pub use stats::ConnectionStats;
+
+/// Compiles the examples in the guide as doctests.
+#[cfg(doctest)]
+#[doc = include_str!("../../docs/devices/rust.md")]
+struct Guide;
