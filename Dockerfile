@@ -21,7 +21,7 @@ FROM ${BASE_IMAGE}
 ARG VERSION=unknown
 ARG REVISION=unknown
 LABEL org.opencontainers.image.title="Rollcall" \
-      org.opencontainers.image.description="A gateway for calls to devices behind long connections" \
+      org.opencontainers.image.description="A replicated gateway that lets services call devices over long-lived connections" \
       org.opencontainers.image.licenses="Apache-2.0" \
       org.opencontainers.image.version="${VERSION}" \
       org.opencontainers.image.revision="${REVISION}"

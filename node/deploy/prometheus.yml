@@ -1,11 +1,11 @@
-# Scrapes three nodes and evaluates their alerts. Say where your nodes are, and where alerts go.
+# Scrapes three nodes and evaluates their alerts. Replace the targets, and add your Alertmanager.
 global: {scrape_interval: 15s}
 rule_files: [alerts.yaml]
 scrape_configs:
-  # The alerts and the dashboard count on the job's name, and on `instance` being the node's name.
+  # The alerts and the dashboard depend on this job name, and on `instance` being the node's name.
   - job_name: rollcall
     scheme: https                                  # http with `insecure = true`
-    # tls_config: {ca_file: ca.pem}                # unless the system trusts the authority of `tls_cert`
+    # tls_config: {ca_file: ca.pem}                # if the system does not trust the CA of `tls_cert`
     static_configs:
       - {targets: ["n1.example.com:7403"], labels: {instance: n1}}
       - {targets: ["n2.example.com:7403"], labels: {instance: n2}}
