@@ -15,15 +15,15 @@ use tokio::net::TcpListener;
 use tokio_stream::{Stream, wrappers::TcpListenerStream};
 use tonic::{Request, Response, Status, Streaming, transport::Server};
 
-/// Answers calls as itself.
+/// ReplyStream calls as itself.
 struct Node;
 
-type Answers<T> = Pin<Box<dyn Stream<Item = Result<T, Status>> + Send>>;
+type ReplyStream<T> = Pin<Box<dyn Stream<Item = Result<T, Status>> + Send>>;
 
 #[tonic::async_trait]
 impl InvokeService for Node {
-    type InvokeStreamStream = Answers<InvokeStreamResponse>;
-    type BroadcastStream = Answers<BroadcastResponse>;
+    type InvokeStreamStream = ReplyStream<InvokeStreamResponse>;
+    type BroadcastStream = ReplyStream<BroadcastResponse>;
 
     async fn invoke(&self, _: Request<InvokeRequest>) -> Result<Response<InvokeResponse>, Status> {
         Ok(Response::new(InvokeResponse { node: "living".into(), ..Default::default() }))

@@ -109,7 +109,7 @@ impl Callers {
         drop(machines[machine].spawn(move |node| async move {
             if call(node, name_of(machine), request, journal, trace)
                 .await
-                .is_some_and(|ending| ending.is_answer())
+                .is_some_and(|ending| ending.is_reply())
             {
                 reached.lock().insert((machine, device));
             }
@@ -160,7 +160,7 @@ impl Caller {
     fn hears(mut self, answer: Result<Reply, Failure>) -> Ending {
         self.has_heard = true;
         let ending = match answer {
-            Ok(Reply { device_id, node, epoch, payload, .. }) => Ending::Answered {
+            Ok(Reply { device_id, node, epoch, payload, .. }) => Ending::Replied {
                 device_id: device_id.into(),
                 node: node.into(),
                 epoch: epoch.0,

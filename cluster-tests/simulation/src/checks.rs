@@ -124,7 +124,7 @@ pub(crate) fn coverage(cluster: &Cluster) -> Coverage {
     let late = &cluster.devices.stats.late;
     let late = calls.iter().filter(|call| late.contains(&call.request_id));
     let mut answers: BTreeMap<&str, u64> = BTreeMap::new();
-    for call in calls.iter().filter(|call| call.ending().is_some_and(Ending::is_answer)) {
+    for call in calls.iter().filter(|call| call.ending().is_some_and(Ending::is_reply)) {
         *answers.entry(&call.request_id).or_default() += 1;
     }
     for execution in &cluster.journal.executions() {
@@ -133,11 +133,11 @@ pub(crate) fn coverage(cluster: &Cluster) -> Coverage {
         }
     }
     Coverage {
-        answered: ended(&Ending::is_answer),
+        answered: ended(&Ending::is_reply),
         uncertain: ended(&|ending| matches!(ending, Ending::Refused { known: CallOutcome::Unknown, .. })),
         fenced: ended(&|ending| ending.reason() == Some("HOLDER_FENCED")),
         resumed: cluster.devices.stats.resumed,
-        replayed: late.filter(|call| call.ending().is_some_and(Ending::is_answer)).count() as u64,
+        replayed: late.filter(|call| call.ending().is_some_and(Ending::is_reply)).count() as u64,
         joined: answers.values().sum(),
         opens: count(|observation| matches!(observation, Observation::Opened(_))),
         unknown: count(|observation| matches!(observation, Observation::MaybeOpened)),

@@ -22,7 +22,7 @@ pub enum CallOutcome {
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub enum Ending {
     /// With the device's answer.
-    Answered {
+    Replied {
         /// The device that answered.
         device_id: String,
         /// The node that held it.
@@ -69,22 +69,22 @@ impl Ending {
     /// Whether the device ran the call, as far as is known.
     pub fn known(&self) -> CallOutcome {
         match self {
-            Self::Answered { .. } => CallOutcome::Executed,
+            Self::Replied { .. } => CallOutcome::Executed,
             Self::Refused { known, .. } => *known,
             Self::Lost { .. } => CallOutcome::Unknown,
         }
     }
 
     /// True if the device's reply arrived.
-    pub fn is_answer(&self) -> bool {
-        matches!(self, Self::Answered { .. })
+    pub fn is_reply(&self) -> bool {
+        matches!(self, Self::Replied { .. })
     }
 
     /// The reason of a refusal.
     pub fn reason(&self) -> Option<&str> {
         match self {
             Self::Refused { reason, .. } => Some(reason),
-            Self::Answered { .. } | Self::Lost { .. } => None,
+            Self::Replied { .. } | Self::Lost { .. } => None,
         }
     }
 }

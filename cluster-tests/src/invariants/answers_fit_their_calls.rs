@@ -15,7 +15,7 @@ pub fn answers_fit_their_calls(calls: &[CallRecord], executions: &[Execution]) -
         .map(|execution| (execution.request_id.as_str(), execution.device_id.as_str()))
         .collect();
     let wrong = |call: &&CallRecord| {
-        let Some(Ending::Answered { device_id, content, .. }) = call.ending() else { return false };
+        let Some(Ending::Replied { device_id, content, .. }) = call.ending() else { return false };
         let is_called = match call.device_id.as_str() {
             "" => ran.contains(&(call.request_id.as_str(), device_id.as_str())),
             called => called == device_id,

@@ -35,12 +35,12 @@ pub fn fenced_delivers_nothing(
     fenced: &[FencedNode],
 ) -> Vec<Violation> {
     let answered = |call: &&CallRecord| {
-        let Some((ended_at, Ending::Answered { node, .. })) = &call.ended else { return false };
+        let Some((ended_at, Ending::Replied { node, .. })) = &call.ended else { return false };
         fenced.iter().any(|time| time.node == *node && time.forbids(call) && *ended_at <= time.to)
     };
     let mut answered_by: HashMap<u64, Vec<(Duration, &str)>> = HashMap::new();
     for call in calls {
-        if let Some((at, Ending::Answered { node, epoch, .. })) = &call.ended {
+        if let Some((at, Ending::Replied { node, epoch, .. })) = &call.ended {
             answered_by.entry(*epoch).or_default().push((*at, node));
         }
     }

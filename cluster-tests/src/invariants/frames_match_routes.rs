@@ -24,7 +24,7 @@ pub fn frames_match_routes(calls: &[CallRecord], observations: &[ReplicaRead]) -
 }
 
 fn wrong(call: &CallRecord, routes: &[&ReplicaRead]) -> Option<String> {
-    let (ended_at, Ending::Answered { epoch, .. }) = call.ended.as_ref()? else { return None };
+    let (ended_at, Ending::Replied { epoch, .. }) = call.ended.as_ref()? else { return None };
     let before = routes.iter().rfind(|observation| observation.to <= call.sent_at)?.epoch?;
     let after = routes.iter().find(|observation| observation.from >= *ended_at)?.epoch?;
     (before == after && before != *epoch).then(|| format!("{call:?} was routed by {before}"))

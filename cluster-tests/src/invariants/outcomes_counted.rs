@@ -41,7 +41,7 @@ fn counts(page: &str) -> BTreeMap<(&str, &str), i64> {
 /// Outcome and reason, as the metric has them.
 fn end(ending: &Ending) -> (&str, &str) {
     match ending {
-        Ending::Answered { .. } => ("EXECUTED", ""),
+        Ending::Replied { .. } => ("EXECUTED", ""),
         Ending::Refused { reason, known, .. } => {
             let outcome = match known {
                 CallOutcome::NotExecuted => "NOT_EXECUTED",

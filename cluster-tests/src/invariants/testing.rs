@@ -26,7 +26,7 @@ pub(super) fn call(request_id: &str, ending: Option<Ending>) -> CallRecord {
 }
 
 pub(super) fn answered() -> Ending {
-    Ending::Answered { device_id: "d".into(), node: "n1".into(), epoch: 1, content: Content::of(b"hello") }
+    Ending::Replied { device_id: "d".into(), node: "n1".into(), epoch: 1, content: Content::of(b"hello") }
 }
 
 pub(super) fn refused(known: CallOutcome) -> Ending {

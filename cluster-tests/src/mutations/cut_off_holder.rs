@@ -56,7 +56,7 @@ async fn run_once(testbed: &BugTestBed) -> anyhow::Result<RunReport> {
     let calls = testbed.journal.calls();
     violations.extend(fenced_delivers_nothing(&calls, &testbed.journal.executions(), &[fenced]));
     let late = calls.iter().filter(|call| call.sent_at >= from).filter_map(|call| call.ended.as_ref());
-    let came = |ending: &Ending| ending.is_answer() || ending.reason() == Some("HOLDER_FENCED");
+    let came = |ending: &Ending| ending.is_reply() || ending.reason() == Some("HOLDER_FENCED");
     let met = late.filter(|(at, ending)| *at <= until && came(ending)).count();
     let validity = Validity::when(met > 0, || "no call came to the holder just after its lease".into());
     Ok(RunReport::new(validity, violations))

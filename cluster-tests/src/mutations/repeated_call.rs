@@ -31,7 +31,7 @@ async fn run_once(testbed: &BugTestBed) -> anyhow::Result<RunReport> {
 
     let violations = testbed.check().await?;
     let calls = testbed.journal.calls();
-    let answered = calls.iter().filter(|call| call.ending().is_some_and(|ending| ending.is_answer()));
+    let answered = calls.iter().filter(|call| call.ending().is_some_and(|ending| ending.is_reply()));
     let answered = answered.count();
     Ok(RunReport::new(Validity::when(answered == 2, || format!("{answered} of 2 were answered")), violations))
 }

@@ -31,7 +31,7 @@ async fn run_once(testbed: &BugTestBed) -> anyhow::Result<RunReport> {
     let violations = testbed.check().await?;
     let calls = testbed.journal.calls();
     let ending = calls.first().and_then(|call| call.ending());
-    let met = ending.is_some_and(|ending| ending.is_answer() || ending.reason() == Some("STALE_ROUTE"));
+    let met = ending.is_some_and(|ending| ending.is_reply() || ending.reason() == Some("STALE_ROUTE"));
     let validity = Validity::when(route == Some(former.epoch) && met, || {
         format!("the route was {route:?}, the sessions {} and {}: {ending:?}", former.epoch, newer.epoch)
     });

@@ -64,7 +64,7 @@ impl RunReport {
 /// A reply by another node is from the device's next session; one by the lost holder was on its way already.
 fn shows_loss(ending: &Ending, holder: &str) -> bool {
     match ending {
-        Ending::Answered { node, .. } => node != holder,
+        Ending::Replied { node, .. } => node != holder,
         Ending::Refused { reason, .. } => OF_THE_LOSS.contains(&reason.as_str()),
         Ending::Lost { .. } => false,
     }
@@ -79,7 +79,7 @@ mod tests {
 
     #[test]
     fn the_holders_own_answer_and_a_busy_device_do_not_show_that_it_is_lost() {
-        let answered = |node: &str| Ending::Answered {
+        let answered = |node: &str| Ending::Replied {
             device_id: "d".into(),
             node: node.into(),
             epoch: 1,

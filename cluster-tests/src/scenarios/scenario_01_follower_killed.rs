@@ -63,7 +63,7 @@ pub(super) fn ended_after(calls: &[CallRecord], then: Duration) -> Vec<&CallReco
 
 /// Violations: calls that should have gone on, and failed.
 pub(super) fn failures(calls: &[&CallRecord]) -> Vec<Violation> {
-    let failed = calls.iter().filter(|call| !call.ending().is_some_and(Ending::is_answer));
+    let failed = calls.iter().filter(|call| !call.ending().is_some_and(Ending::is_reply));
     failed.map(|call| Violation::of("no_call_fails", format!("{call:?}"))).collect()
 }
 

@@ -101,7 +101,7 @@ pub(super) fn without_replay(calls: &[CallRecord], devices: &[String], since: Du
     let ran =
         calls.iter().filter(|call| call.request_id.starts_with("nap-") && devices.contains(&call.device_id));
     let ran = ran.filter(|call| call.ended.as_ref().is_none_or(|(at, _)| *at > since));
-    ran.filter(|call| !matches!(call.ending(), Some(Ending::Answered { .. })))
+    ran.filter(|call| !matches!(call.ending(), Some(Ending::Replied { .. })))
         .map(|call| Violation::of("answers_outlive_their_holder", format!("{call:?}")))
         .collect()
 }

@@ -57,7 +57,7 @@ async fn routed_by_an_old_row(testbed: &mut TestBed) -> anyhow::Result<RunReport
     caller.switch(&[]).await?;
 
     let mut violations = testbed.check(load).await;
-    let answered = stale.iter().filter(|ending| ending.is_answer());
+    let answered = stale.iter().filter(|ending| ending.is_reply());
     violations
         .extend(answered.map(|ending| Violation::of("stale_forwards_are_refused", format!("{ending:?}"))));
     let refused = stale.iter().filter(|ending| ending.reason() == Some("STALE_ROUTE")).count();
@@ -93,7 +93,7 @@ async fn cut_off(testbed: &mut TestBed) -> anyhow::Result<RunReport> {
     let met = |call: &&CallRecord| call.sent_at > moved_at && moving.contains(&call.device_id);
     let by_minority = calls.iter().filter(met).filter(|call| call.through == minority.name).count();
     let answered =
-        calls.iter().filter(met).filter(|call| call.ending().is_some_and(Ending::is_answer)).count();
+        calls.iter().filter(met).filter(|call| call.ending().is_some_and(Ending::is_reply)).count();
     let background = testbed.background.journal.calls();
     let by_home = background.iter().filter(|call| call.through == minority.name);
     let refused =

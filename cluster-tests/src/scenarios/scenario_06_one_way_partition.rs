@@ -96,7 +96,7 @@ async fn run_once(testbed: &mut TestBed) -> anyhow::Result<RunReport> {
     let to_moving = |call: &&CallRecord| call.sent_at > silent_at && moving.contains(&call.device_id);
     let (later, met): (Vec<_>, Vec<_>) =
         calls.iter().filter(to_moving).partition(|call| call.sent_at > moved_at);
-    let answered = later.iter().filter(|call| call.ending().is_some_and(Ending::is_answer)).count();
+    let answered = later.iter().filter(|call| call.ending().is_some_and(Ending::is_reply)).count();
     let validity =
         Validity::when(!met.is_empty() && answered > 0 && (refused > 0 || !has_to_fence(testbed)), || {
             let met = format!("{} calls met it, {answered} were answered after the move", met.len());

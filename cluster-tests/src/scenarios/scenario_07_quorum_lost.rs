@@ -121,7 +121,7 @@ fn is_fenced(call: &CallRecord) -> bool {
 fn wrongly_refused(forwarded: &[&CallRecord], held_until: Duration) -> Vec<Violation> {
     let is_right = |call: &CallRecord| {
         let ended_at = call.ended.as_ref().map(|(at, _)| *at);
-        call.ending().is_some_and(Ending::is_answer) || is_fenced(call) && ended_at > Some(held_until)
+        call.ending().is_some_and(Ending::is_reply) || is_fenced(call) && ended_at > Some(held_until)
     };
     let wrong = forwarded.iter().filter(|call| !is_right(call));
     wrong.map(|call| Violation::of("forwards_go_on_until_the_lease_ends", format!("{call:?}"))).collect()

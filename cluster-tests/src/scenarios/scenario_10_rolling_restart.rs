@@ -95,6 +95,6 @@ pub(super) fn report(
 /// Idempotent calls that failed although their callers had all nodes.
 fn repeatable_failures(calls: &[CallRecord], since: Duration) -> Vec<Violation> {
     let failed = ended_after(calls, since).into_iter().filter(|call| call.idempotent);
-    let failed = failed.filter(|call| !call.ending().is_some_and(Ending::is_answer));
+    let failed = failed.filter(|call| !call.ending().is_some_and(Ending::is_reply));
     failed.map(|call| Violation::of("no_idempotent_call_fails", format!("{call:?}"))).collect()
 }

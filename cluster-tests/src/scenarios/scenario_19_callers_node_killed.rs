@@ -66,7 +66,7 @@ async fn run_once(testbed: &mut TestBed) -> anyhow::Result<RunReport> {
     let calls = testbed.journal.calls();
     let ours = || calls.iter().filter(|call| call.request_id.starts_with("again-"));
     let (first, again): (Vec<_>, Vec<_>) = ours().partition(|call| call.through == killed.name);
-    let unanswered = again.iter().filter(|call| !call.ending().is_some_and(Ending::is_answer));
+    let unanswered = again.iter().filter(|call| !call.ending().is_some_and(Ending::is_reply));
     violations.extend(unanswered.map(|call| Violation::of("the_repeat_is_answered", format!("{call:?}"))));
     let lost = first.iter().filter(|call| matches!(call.ending(), Some(Ending::Lost { .. }))).count();
     let validity = Validity::when(lost == sleep_calls.len() && lost > 0, || {

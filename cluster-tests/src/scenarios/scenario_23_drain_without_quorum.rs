@@ -60,8 +60,7 @@ async fn run_once(testbed: &mut TestBed) -> anyhow::Result<RunReport> {
     violations.extend(testbed.check(load).await);
     let calls = testbed.journal.calls();
     let sleep_calls = calls.iter().filter(|call| call.request_id.starts_with("nap-"));
-    let cut_short: Vec<_> =
-        sleep_calls.filter(|call| !call.ending().is_some_and(Ending::is_answer)).collect();
+    let cut_short: Vec<_> = sleep_calls.filter(|call| !call.ending().is_some_and(Ending::is_reply)).collect();
     violations
         .extend(cut_short.iter().map(|call| Violation::of("calls_in_flight_finish", format!("{call:?}"))));
     let validity = Validity::when(!own.is_empty(), || "nothing was in flight".into());

@@ -73,7 +73,7 @@ async fn run_once(testbed: &mut TestBed) -> anyhow::Result<RunReport> {
     slowed.retain(|call| call.sent_at < until);
     violations.extend(failures(&calm));
     violations.extend(moved(testbed, &elsewhere, from));
-    let failed = slowed.iter().filter(|call| !call.ending().is_some_and(Ending::is_answer)).count();
+    let failed = slowed.iter().filter(|call| !call.ending().is_some_and(Ending::is_reply)).count();
     let validity = Validity::when(dropped >= ENOUGH && !slowed.is_empty(), || {
         format!("{dropped} packets were lost, {} calls went there", slowed.len())
     });

@@ -114,7 +114,7 @@ impl Load {
             };
             for entry_point in entry_points {
                 let answered = calls.iter().filter(|call| {
-                    call.through == entry_point && call.ending().is_some_and(Ending::is_answer)
+                    call.through == entry_point && call.ending().is_some_and(Ending::is_reply)
                 });
                 ensure!(answered.count() >= 3, "few are through {entry_point}");
             }
@@ -147,7 +147,7 @@ impl Caller {
             let open = self.journal.sent(&request, self.entry_point.name());
             let ending = timeout(CALLER_TIMEOUT, self.entry_point.call(request)).await.ok();
             // A node that is gone is not asked a thousand times a second.
-            let pace = if ending.as_ref().is_some_and(Ending::is_answer) { PACE } else { 5 * PACE };
+            let pace = if ending.as_ref().is_some_and(Ending::is_reply) { PACE } else { 5 * PACE };
             // A call without an end stays open, and breaks `calls_accounted`.
             if let Some(ending) = ending {
                 self.journal.ended(open, ending);
@@ -174,7 +174,7 @@ impl Caller {
 /// How a call ended, as its caller saw it.
 pub(crate) fn ending(answer: Result<InvokeResponse, Status>) -> Ending {
     match answer {
-        Ok(answer) => Ending::Answered {
+        Ok(answer) => Ending::Replied {
             device_id: answer.device_id,
             node: answer.node,
             epoch: answer.epoch,

@@ -7,7 +7,7 @@ use rollcall_proto::{
         self, CancelCall, FallbackRule, FramePacket, GroupPolicy, InvokeRequest, InvokeResponse,
         InvokeStreamRequest, InvokeStreamResponse, PolicyRule, Reason as Why, SetGroupPolicyRequest,
         fallback_rule, invoke_service_client::InvokeServiceClient, invoke_stream_request::Kind,
-        invoke_stream_response::Result as Answer, policy_rule,
+        invoke_stream_response::Result as StreamResult, policy_rule,
         registry_service_client::RegistryServiceClient,
     },
     largest_message::{self, MESSAGE_BYTES},
@@ -75,7 +75,7 @@ impl Conversation {
     async fn response(&mut self) -> InvokeResponse {
         let answer = self.answer().await;
         match answer.result {
-            Some(Answer::Response(response)) => {
+            Some(StreamResult::Response(response)) => {
                 assert_eq!(response.payload, answer.tag.to_string());
                 *response
             }
@@ -87,7 +87,7 @@ impl Conversation {
         let answer = self.answer().await;
         assert_eq!(answer.tag, tag);
         match answer.result {
-            Some(Answer::Failure(failure)) => *failure,
+            Some(StreamResult::Failure(failure)) => *failure,
             other => panic!("tag {tag} did not fail but got {other:?}"),
         }
     }
@@ -176,8 +176,12 @@ async fn a_caller_gets_no_longer_message_than_it_reads() {
         requests.send(InvokeStreamRequest { tag, kind: Some(Kind::Call(call.into())) }).await.expect("room");
         let answer = timeout(PATIENCE, answers.message()).await.expect("an answer in time");
         match answer.expect("the stream goes on").expect("an answer").result {
-            Some(Answer::Failure(failure)) => assert_eq!((tag, failure.reason()), (1, Why::PayloadTooLarge)),
-            answered => assert!(tag == 2 && matches!(answered, Some(Answer::Response(_))), "{answered:?}"),
+            Some(StreamResult::Failure(failure)) => {
+                assert_eq!((tag, failure.reason()), (1, Why::PayloadTooLarge))
+            }
+            answered => {
+                assert!(tag == 2 && matches!(answered, Some(StreamResult::Response(_))), "{answered:?}")
+            }
         }
     }
 }
@@ -293,7 +297,7 @@ async fn a_node_that_drains_lets_calls_end_and_sends_further_ones_elsewhere() {
     let refused = loop {
         stream.call(tag, "echo").await;
         match stream.answer().await.result {
-            Some(Answer::Failure(failure)) => break failure,
+            Some(StreamResult::Failure(failure)) => break failure,
             _ => tag += 1,
         }
     };
@@ -339,7 +343,7 @@ async fn a_group_is_called_no_faster_than_its_rate() {
     for tag in 2.. {
         stream.call(tag, "echo").await;
         match stream.answer().await.result {
-            Some(Answer::Failure(failure)) => {
+            Some(StreamResult::Failure(failure)) => {
                 assert_eq!(failure.reason(), Why::RateLimited);
                 assert!(failure.message.contains("`group_rate`"), "{failure:?}");
                 return;
@@ -364,7 +368,7 @@ async fn a_connection_that_holds_too_much_begins_no_more_calls() {
     assert_eq!((refused.reason(), refused.outcome()), (Why::RateLimited, api::Outcome::NotExecuted));
     stream.device.release(5);
     for _ in 1..=5 {
-        assert!(matches!(stream.answer().await.result, Some(Answer::Response(_))));
+        assert!(matches!(stream.answer().await.result, Some(StreamResult::Response(_))));
     }
     stream.call(7, "echo").await;
     assert_eq!(stream.response().await.payload, "7", "there is room again");
@@ -386,11 +390,11 @@ async fn answers_that_are_not_read_are_given_up_and_say_that_they_were_executed(
     let mut answered = 0;
     for _ in 0..CALLS {
         match stream.answer().await.result {
-            Some(Answer::Response(response)) => {
+            Some(StreamResult::Response(response)) => {
                 assert_eq!(response.payload.len(), BLOB_BYTES);
                 answered += 1;
             }
-            Some(Answer::Failure(failure)) => {
+            Some(StreamResult::Failure(failure)) => {
                 assert_eq!((failure.reason(), failure.outcome()), (Why::ReplyLost, api::Outcome::Executed));
             }
             None => panic!("an answer without a result"),

@@ -2,7 +2,7 @@
 
 use anyhow::{bail, ensure};
 use rollcall_cluster_tests::{metric, wait_until};
-use rollcall_proto::api::invoke_stream_response::Result as Answer;
+use rollcall_proto::api::invoke_stream_response::Result as StreamResult;
 use tokio::task::JoinSet;
 
 use super::{
@@ -59,7 +59,7 @@ async fn all_answered(mut calls: Calls, count: usize) -> anyhow::Result<()> {
     let mut answered = 0;
     while answered < count {
         for answer in calls.recv().await? {
-            ensure!(matches!(answer.result, Some(Answer::Response(_))), "{answer:?}");
+            ensure!(matches!(answer.result, Some(StreamResult::Response(_))), "{answer:?}");
             answered += 1;
         }
     }

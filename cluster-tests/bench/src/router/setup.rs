@@ -130,7 +130,7 @@ impl Setup {
         for connections in [limits::CONNECTIONS; limits::TUNING_PASSES].concat() {
             ours.add(connections, unary_rate(&self.entry, &self.remote(), connections).await?);
             raw.add(connections, unary_rate(&self.raw, "", connections).await?);
-            let (request, expected) = (unary::echo(&self.remote()), Expected::Answered);
+            let (request, expected) = (unary::echo(&self.remote()), Expected::Replied);
             let (in_flight, window) = (limits::PIPELINED, limits::TUNING);
             let rate = stream::rate(&self.entry, &request, expected, connections, in_flight, window).await?;
             streams.add(connections, rate);

@@ -15,7 +15,7 @@ use rollcall_proto::{
     api::{
         FramePacket, InvokeRequest, InvokeStreamRequest, InvokeStreamResponse, Reason,
         invoke_service_client::InvokeServiceClient, invoke_stream_request::Kind,
-        invoke_stream_response::Result as Answer,
+        invoke_stream_response::Result as StreamResult,
     },
     packed_frames::PACKED_FRAMES,
 };
@@ -29,7 +29,7 @@ use crate::{limits, load::rate_of};
 /// What every call on a stream must come to.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(crate) enum Expected {
-    Answered,
+    Replied,
     NobodyThere,
 }
 
@@ -111,11 +111,11 @@ impl CallStream {
 
     fn check(&self, answer: InvokeStreamResponse) -> anyhow::Result<()> {
         match (answer.result, self.expected) {
-            (Some(Answer::Response(answer)), Expected::Answered) => {
+            (Some(StreamResult::Response(answer)), Expected::Replied) => {
                 let expected = self.calls.request.payload.len();
                 ensure!(answer.payload.len() == expected, "an answer of another length");
             }
-            (Some(Answer::Failure(failure)), Expected::NobodyThere) => {
+            (Some(StreamResult::Failure(failure)), Expected::NobodyThere) => {
                 ensure!(failure.reason() == Reason::NoDevice, "{failure:?}");
             }
             (other, _) => bail!("unexpected: {other:?}"),

@@ -15,10 +15,10 @@ use crate::{
 /// One round.
 pub(super) async fn measure(setup: &Setup, report: &mut Report) -> anyhow::Result<()> {
     nats(setup, report, NATS, CALLERS).await?;
-    ours(setup, report, STREAM, &setup.remote(), Expected::Answered, CALLERS).await?;
+    ours(setup, report, STREAM, &setup.remote(), Expected::Replied, CALLERS).await?;
     nats(setup, report, NATS_DEEP, PIPELINED).await?;
-    ours(setup, report, STREAM_DEEP, &setup.remote(), Expected::Answered, PIPELINED).await?;
-    ours(setup, report, STREAM_LOCAL, &setup.local(), Expected::Answered, PIPELINED).await?;
+    ours(setup, report, STREAM_DEEP, &setup.remote(), Expected::Replied, PIPELINED).await?;
+    ours(setup, report, STREAM_LOCAL, &setup.local(), Expected::Replied, PIPELINED).await?;
     ours(setup, report, STREAM_NOBODY, "nobody", Expected::NobodyThere, PIPELINED).await?;
     if let Some(dispatcher) = setup.redis_lock.as_ref().filter(|_| setup.wants(REDIS_LOCK)) {
         report.add(REDIS_LOCK, load::rate(dispatcher.workers().await?, SAMPLE).await?);

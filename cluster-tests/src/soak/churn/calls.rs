@@ -114,7 +114,7 @@ async fn one(targets: Arc<Targets>, way: Way, number: u64, devices: u32) {
     };
     match answer {
         Ok(_) => {
-            targets.tally.add(ChurnEvent::Answered);
+            targets.tally.add(ChurnEvent::Replied);
             if kind == Kind::Large {
                 targets.tally.add(ChurnEvent::Large);
             }

@@ -20,7 +20,7 @@ pub enum ChurnEvent {
     /// A device was asked to move to a node that had fewer.
     Moved,
     /// A call was answered.
-    Answered,
+    Replied,
     /// A call with half a megabyte each way was answered.
     Large,
     /// A call that takes twenty seconds was begun.
@@ -58,7 +58,7 @@ impl ChurnEvent {
         Self::PassedBy,
         Self::Cut,
         Self::Moved,
-        Self::Answered,
+        Self::Replied,
         Self::Large,
         Self::Long,
         Self::Late,
@@ -84,7 +84,7 @@ impl fmt::Display for ChurnEvent {
             Self::PassedBy => "devices that came once and never returned",
             Self::Cut => "cuts of all connections through one proxy",
             Self::Moved => "devices asked to move to another node",
-            Self::Answered => "answered calls",
+            Self::Replied => "answered calls",
             Self::Large => "answered calls of half a megabyte each way",
             Self::Long => "calls of 20 s",
             Self::Late => "calls past their deadline",

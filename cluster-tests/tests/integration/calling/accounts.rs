@@ -156,7 +156,7 @@ async fn nodes_count_calls_as_their_callers_do_while_a_holder_is_killed() -> any
     violations.extend(counted.check(&testbed).await?);
     ensure!(violations.is_empty(), "{violations:#?}");
     let calls = [testbed.journal.calls(), testbed.background.journal.calls()].concat();
-    let failed = calls.iter().filter(|call| !call.ending().is_some_and(Ending::is_answer)).count();
+    let failed = calls.iter().filter(|call| !call.ending().is_some_and(Ending::is_reply)).count();
     ensure!(failed > 0, "all {} calls were answered: nothing was lost", calls.len());
     testbed.finish().await
 }

@@ -9,7 +9,7 @@ use rollcall_cluster_tests::{
 };
 use rollcall_proto::api::{
     CancelCall, InvokeRequest, InvokeStreamRequest, InvokeStreamResponse, Outcome, Reason,
-    invoke_stream_request::Kind, invoke_stream_response::Result as Answer,
+    invoke_stream_request::Kind, invoke_stream_response::Result as StreamResult,
 };
 use tokio::{sync::mpsc, time::timeout};
 use tokio_stream::wrappers::ReceiverStream;
@@ -34,7 +34,7 @@ impl Calls {
         Ok(self.send.send(InvokeStreamRequest { tag, kind: Some(Kind::Call(request.into())) }).await?)
     }
 
-    async fn next(&mut self) -> anyhow::Result<(u64, Answer)> {
+    async fn next(&mut self) -> anyhow::Result<(u64, StreamResult)> {
         let answer = timeout(SPREAD_TIMEOUT, self.answers.message()).await.context("no answer comes")??;
         let answer = answer.context("the stream ended")?;
         Ok((answer.tag, answer.result.context("an answer with nothing in it")?))
@@ -63,11 +63,11 @@ async fn many_calls_share_a_stream_and_each_gets_its_own_answer() -> anyhow::Res
     let mut seen = BTreeMap::new();
     while seen.len() < 2_000 {
         match calls.next().await? {
-            (tag, Answer::Response(answer)) => {
+            (tag, StreamResult::Response(answer)) => {
                 ensure!(answer.payload == tag.to_string(), "tag {tag} got {:?}", answer.payload);
                 ensure!(seen.insert(tag, ()).is_none(), "tag {tag} was answered twice");
             }
-            (tag, Answer::Failure(failure)) => anyhow::bail!("tag {tag} failed: {failure:?}"),
+            (tag, StreamResult::Failure(failure)) => anyhow::bail!("tag {tag} failed: {failure:?}"),
         }
     }
     sender.await??;
@@ -103,7 +103,7 @@ async fn a_failed_call_does_not_end_the_stream() -> anyhow::Result<()> {
     for (tag, (request, reason)) in (1..).zip(broken) {
         calls.call(tag, request).await?;
         match calls.next().await? {
-            (answered, Answer::Failure(failure)) if answered == tag => {
+            (answered, StreamResult::Failure(failure)) if answered == tag => {
                 ensure!(failure.reason() == reason, "{failure:?} instead of {reason:?}");
                 ensure!(failure.outcome() == Outcome::NotExecuted, "{failure:?}");
             }
@@ -112,7 +112,7 @@ async fn a_failed_call_does_not_end_the_stream() -> anyhow::Result<()> {
     }
     calls.call(99, echo("sturdy", "still here")).await?;
     match calls.next().await? {
-        (99, Answer::Response(answer)) => ensure!(answer.payload == "still here", "{answer:?}"),
+        (99, StreamResult::Response(answer)) => ensure!(answer.payload == "still here", "{answer:?}"),
         other => anyhow::bail!("{other:?}"),
     }
     cluster.finish().await
@@ -129,7 +129,7 @@ async fn a_call_on_a_stream_can_be_cancelled_by_its_tag() -> anyhow::Result<()> 
     device.runs(1).await?;
     calls.send.send(InvokeStreamRequest { tag: 7, kind: Some(Kind::Cancel(CancelCall {})) }).await?;
     match calls.next().await? {
-        (7, Answer::Failure(failure)) => {
+        (7, StreamResult::Failure(failure)) => {
             ensure!(failure.reason() == Reason::Cancelled, "{failure:?}");
             ensure!(failure.outcome() != Outcome::NotExecuted, "the handler had started: {failure:?}");
         }
@@ -153,7 +153,7 @@ async fn closing_the_sending_side_lets_calls_in_flight_finish() -> anyhow::Resul
     drop(send);
     let mut done = 0;
     while let Some(answer) = timeout(SPREAD_TIMEOUT, answers.message()).await?? {
-        ensure!(matches!(answer.result, Some(Answer::Response(_))), "{answer:?}");
+        ensure!(matches!(answer.result, Some(StreamResult::Response(_))), "{answer:?}");
         done += 1;
     }
     ensure!(done == 5, "{done} answers");
@@ -177,7 +177,7 @@ async fn calls_beyond_the_bound_are_refused_under_their_tags_and_the_stream_goes
     for tag in BOUND..BOUND + 20 {
         calls.call(tag, echo("crowded", "one more")).await?;
         match calls.next().await? {
-            (answered, Answer::Failure(failure)) if answered == tag => {
+            (answered, StreamResult::Failure(failure)) if answered == tag => {
                 ensure!(failure.reason() == Reason::Overloaded, "{failure:?}");
                 ensure!(failure.outcome() == Outcome::NotExecuted, "{failure:?}");
             }
@@ -189,7 +189,7 @@ async fn calls_beyond_the_bound_are_refused_under_their_tags_and_the_stream_goes
     ensure!(calls.next().await?.0 == 5, "the cancelled call is answered");
     calls.call(BOUND, echo("crowded", "still here")).await?;
     match calls.next().await? {
-        (BOUND, Answer::Response(answer)) => ensure!(answer.payload == "still here", "{answer:?}"),
+        (BOUND, StreamResult::Response(answer)) => ensure!(answer.payload == "still here", "{answer:?}"),
         other => anyhow::bail!("{other:?}"),
     }
     ensure!(device.started() as u64 == BOUND + 1, "{} handlers started", device.started());

@@ -9,7 +9,7 @@ use rollcall_cluster_tests::{
 };
 use rollcall_proto::{
     api::InvokeRequest,
-    device::{CloseCode, Result as Answer, attach_request::Frame as Up, attach_response::Frame as Down},
+    device::{CloseCode, Result as CallResult, attach_request::Frame as Up, attach_response::Frame as Down},
 };
 use tokio::time::Instant;
 use tonic::Code;
@@ -310,8 +310,13 @@ async fn a_stolen_token_resumes_nothing() -> anyhow::Result<()> {
     ensure!(!stolen.resumed && stolen.epoch > session.epoch, "{stolen:?}");
     // What the caller waits for.
     let payload = taken.payload.clone();
-    let forged =
-        Answer { tag: 0, token: taken.token.clone(), epoch: taken.epoch, payload, ..Answer::default() };
+    let forged = CallResult {
+        tag: 0,
+        token: taken.token.clone(),
+        epoch: taken.epoch,
+        payload,
+        ..CallResult::default()
+    };
     claimed.send(1, Up::Result(forged.clone().into())).await?;
     // Another device shows the victim's token as its own.
     let other = RawProfile::new("thief", "thieves").returning(&session).finished(&taken.token);

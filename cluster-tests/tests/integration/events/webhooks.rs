@@ -62,12 +62,12 @@ impl Posted {
 }
 
 /// What the server does with the next requests; with further ones nothing is wrong.
-type Answers = Mutex<VecDeque<StatusCode>>;
+type ReplyStatuses = Mutex<VecDeque<StatusCode>>;
 
 /// A server that webhooks may reach.
 struct Receiver {
     url: String,
-    answers: Arc<Answers>,
+    answers: Arc<ReplyStatuses>,
     posted: mpsc::UnboundedReceiver<Posted>,
     serving: JoinHandle<std::io::Result<()>>,
 }
@@ -77,7 +77,7 @@ impl Receiver {
         let listener = TcpListener::bind((Ipv4Addr::LOCALHOST, 0)).await?;
         let url = format!("http://{}/in", listener.local_addr()?);
         let (sender, posted) = mpsc::unbounded_channel();
-        let answers = Arc::new(Answers::default());
+        let answers = Arc::new(ReplyStatuses::default());
         let routes = Router::new().fallback(take).with_state((sender, Arc::clone(&answers)));
         let serving = tokio::spawn(async { axum::serve(listener, routes).await });
         Ok(Self { url, answers, posted, serving })
@@ -117,7 +117,7 @@ impl Drop for Receiver {
 }
 
 async fn take(
-    State((sender, answers)): State<(mpsc::UnboundedSender<Posted>, Arc<Answers>)>,
+    State((sender, answers)): State<(mpsc::UnboundedSender<Posted>, Arc<ReplyStatuses>)>,
     uri: Uri,
     headers: HeaderMap,
     body: Bytes,

@@ -11,7 +11,7 @@ use rollcall_cluster_tests::{
 };
 use rollcall_proto::api::{
     InvokeStreamRequest, WatchDevicesRequest, invoke_stream_request::Kind,
-    invoke_stream_response::Result as Answer,
+    invoke_stream_response::Result as StreamResult,
 };
 use tokio::{
     sync::mpsc,
@@ -157,7 +157,7 @@ async fn the_next_call_of_an_open_stream_is_judged_by_the_new_rules() -> anyhow:
     };
     call_it(1).await?;
     let first = answers.message().await?.and_then(|answer| answer.result);
-    ensure!(matches!(first, Some(Answer::Response(_))), "{first:?}");
+    ensure!(matches!(first, Some(StreamResult::Response(_))), "{first:?}");
     secured.replace_rules(&rules("kiosk"))?;
     wait_until("the rules have changed", HEAL_TIMEOUT, async || {
         let answer = secured.answer(SHOP, call("sign", "echo")).await?;
@@ -169,7 +169,7 @@ async fn the_next_call_of_an_open_stream_is_judged_by_the_new_rules() -> anyhow:
     match answers.message().await {
         Ok(Some(answer)) => {
             let denied =
-                matches!(&answer.result, Some(Answer::Failure(it)) if it.message.contains("permitted"));
+                matches!(&answer.result, Some(StreamResult::Failure(it)) if it.message.contains("permitted"));
             ensure!(denied, "{answer:?}");
         }
         Ok(None) => anyhow::bail!("it ended without a word"),

@@ -113,9 +113,9 @@ pub async fn attach(
     let ((cancels, cancelled), (endings, ended)) = (watch::channel(0), watch::channel(None));
     let (holding, held) = watch::channel(0);
     let released = Arc::new(Semaphore::new(0));
-    let answering =
-        Answering { up, cancels, endings, holding, released: Arc::clone(&released), held: VecDeque::new() };
-    tokio::spawn(answering.run(down));
+    let responder =
+        Responder { up, cancels, endings, holding, released: Arc::clone(&released), held: VecDeque::new() };
+    tokio::spawn(responder.run(down));
     WireDevice { epoch, cancelled, ended, held, pieces, released }
 }
 
@@ -124,7 +124,7 @@ async fn next(down: &mut Streaming<AttachResponse>) -> Option<AttachResponse> {
     frame.expect("a frame in time").expect("a frame")
 }
 
-struct Answering {
+struct Responder {
     up: mpsc::Sender<AttachRequest>,
     cancels: watch::Sender<u32>,
     endings: watch::Sender<Option<Ending>>,
@@ -134,7 +134,7 @@ struct Answering {
     held: VecDeque<(u32, Call)>,
 }
 
-impl Answering {
+impl Responder {
     async fn run(mut self, mut down: Streaming<AttachResponse>) {
         let released = Arc::clone(&self.released);
         loop {
