@@ -10,6 +10,6 @@ mod trend;
 pub(crate) use figures::current_section;
 pub use figures::write_section;
 pub use provenance::{Provenance, check_origin};
-pub use run_stats::{RowStats, RunStats, TortureResult};
+pub use run_stats::{RunStats, ScenarioStats, TortureResult};
 pub use torture::{HEADING, check_section, section, table, verdict};
 pub use trend::Trend;

@@ -30,13 +30,13 @@ pub struct Provenance {
     pub profile: String,
     /// The SHA-256 of the `rollcall` binary.
     pub binary: String,
-    /// That of the one whose faults can be switched. Absent: no row needed it.
+    /// That of the one whose faults can be switched. Absent: no scenario needed it.
     pub binary_with_faults: Option<String>,
     /// Processors, memory and kernel.
     pub machine: String,
     /// The command line.
     pub command: String,
-    /// The first seed; run after run of a row takes the next one.
+    /// The first seed; run after run of a scenario takes the next one.
     pub seed: u64,
 }
 

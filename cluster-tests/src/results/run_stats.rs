@@ -1,4 +1,4 @@
-//! Statistics of runs, row by row.
+//! Statistics of runs, scenario by scenario.
 
 use std::{collections::BTreeMap, time::Duration};
 
@@ -9,23 +9,23 @@ use crate::{
 
 /// Samples from which on a p99 means something; below it the maximum is told.
 const ENOUGH_FOR_P99: usize = 100;
-/// Reasons and violations that a row keeps in words; the others are counted.
+/// Reasons and violations that a scenario keeps in words; the others are counted.
 const WORDS: usize = 5;
 
 /// The result of all runs.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub enum TortureResult {
-    /// All rows have their valid runs, no invariant broke, all targets were met.
+    /// All scenarios have their valid runs, no invariant broke, all targets were met.
     Passed,
-    /// Nothing broke, but a row has too few valid runs.
+    /// Nothing broke, but a scenario has too few valid runs.
     Incomplete,
     /// Something broke, a target was missed, or a run could not be played.
     Failed,
 }
 
-/// What happened to one row.
+/// What happened to one scenario.
 #[derive(Debug, Clone, Default)]
-pub struct RowStats {
+pub struct ScenarioStats {
     /// Runs that came to a verdict or did not.
     pub runs: u32,
     /// Valid runs.
@@ -36,7 +36,7 @@ pub struct RowStats {
     pub failed: u32,
     /// Runs that the harness could not play.
     pub broken: u32,
-    /// Why the row is not run here.
+    /// Why the scenario is not run here.
     pub not_run: Option<String>,
     /// The first violations, with their seeds.
     pub wrongs: Vec<String>,
@@ -47,29 +47,29 @@ pub struct RowStats {
     counts: BTreeMap<&'static str, (u64, u64)>,
 }
 
-/// All rows of a run.
+/// All scenarios of a run.
 #[derive(Debug, Clone, Default)]
 pub struct RunStats {
-    rows: BTreeMap<u8, RowStats>,
+    scenarios: BTreeMap<u8, ScenarioStats>,
 }
 
 impl RunStats {
     /// A run came to its end.
-    pub fn add(&mut self, row: &Scenario, seed: u64, outcome: &RunReport) {
-        let row_stats = self.rows.entry(row.number).or_default();
-        row_stats.runs += 1;
+    pub fn add(&mut self, scenario: &Scenario, seed: u64, outcome: &RunReport) {
+        let scenario_stats = self.scenarios.entry(scenario.number).or_default();
+        scenario_stats.runs += 1;
         match &outcome.validity {
-            Validity::Valid => row_stats.valid += 1,
+            Validity::Valid => scenario_stats.valid += 1,
             Validity::Inconclusive(why) => {
-                row_stats.inconclusive += 1;
-                push_limited(&mut row_stats.doubts, format!("seed {seed}: inconclusive: {why}"));
+                scenario_stats.inconclusive += 1;
+                push_limited(&mut scenario_stats.doubts, format!("seed {seed}: inconclusive: {why}"));
             }
         }
         if let Some(first) = outcome.violations.first() {
-            row_stats.failed += 1;
+            scenario_stats.failed += 1;
             let (count, first) = (outcome.violations.len(), short(first));
             push_limited(
-                &mut row_stats.wrongs,
+                &mut scenario_stats.wrongs,
                 format!("seed {seed}: {count} violations, the first: {first}"),
             );
         }
@@ -78,39 +78,40 @@ impl RunStats {
             return;
         }
         for sample in &outcome.samples {
-            row_stats.samples.entry(sample.name).or_default().push(sample.took);
+            scenario_stats.samples.entry(sample.name).or_default().push(sample.took);
         }
         for count in &outcome.counts {
-            let (counted, of) = row_stats.counts.entry(count.name).or_default();
+            let (counted, of) = scenario_stats.counts.entry(count.name).or_default();
             (*counted, *of) = (*counted + count.counted, *of + count.of);
         }
     }
 
     /// The harness could not play a run.
-    pub fn broke(&mut self, row: &Scenario, seed: u64, why: &str) {
-        let row_stats = self.rows.entry(row.number).or_default();
-        row_stats.runs += 1;
-        row_stats.broken += 1;
-        push_limited(&mut row_stats.wrongs, format!("seed {seed}: the harness: {why}"));
+    pub fn broke(&mut self, scenario: &Scenario, seed: u64, why: &str) {
+        let scenario_stats = self.scenarios.entry(scenario.number).or_default();
+        scenario_stats.runs += 1;
+        scenario_stats.broken += 1;
+        push_limited(&mut scenario_stats.wrongs, format!("seed {seed}: the harness: {why}"));
     }
 
-    /// This machine does not permit the row's environment.
-    pub fn not_run(&mut self, row: &Scenario, why: &str) {
-        self.rows.entry(row.number).or_default().not_run = Some(why.to_owned());
+    /// This machine does not permit the scenario's environment.
+    pub fn not_run(&mut self, scenario: &Scenario, why: &str) {
+        self.scenarios.entry(scenario.number).or_default().not_run = Some(why.to_owned());
     }
 
-    /// What happened to a row.
-    pub fn row_stats(&self, row: u8) -> RowStats {
-        self.rows.get(&row).cloned().unwrap_or_default()
+    /// What happened to a scenario.
+    pub fn scenario_stats(&self, scenario: u8) -> ScenarioStats {
+        self.scenarios.get(&scenario).cloned().unwrap_or_default()
     }
 
-    /// The result of all runs of these rows. A row that was not run has too few.
-    pub fn result(&self, rows: &[&Scenario]) -> TortureResult {
-        let tallies = || rows.iter().map(|row| (row, self.row_stats(row.number)));
-        let wrong = tallies().any(|(row, row_stats)| {
-            row_stats.failed + row_stats.broken > 0 || !row_stats.missed(row).is_empty()
+    /// The result of all runs of these scenarios. A scenario that was not run has too few.
+    pub fn result(&self, scenarios: &[&Scenario]) -> TortureResult {
+        let tallies = || scenarios.iter().map(|scenario| (scenario, self.scenario_stats(scenario.number)));
+        let wrong = tallies().any(|(scenario, scenario_stats)| {
+            scenario_stats.failed + scenario_stats.broken > 0 || !scenario_stats.missed(scenario).is_empty()
         });
-        let lacking = tallies().any(|(row, row_stats)| row_stats.valid < row.valid_runs_wanted);
+        let lacking =
+            tallies().any(|(scenario, scenario_stats)| scenario_stats.valid < scenario.valid_runs_wanted);
         match (wrong, lacking) {
             (true, _) => TortureResult::Failed,
             (false, true) => TortureResult::Incomplete,
@@ -119,7 +120,7 @@ impl RunStats {
     }
 }
 
-impl RowStats {
+impl ScenarioStats {
     /// The samples of each name: how many, p50, p99 or nothing below 100 samples, and the maximum.
     pub fn spreads(&self) -> Vec<(&'static str, usize, Duration, Option<Duration>, Duration)> {
         let spread = |(name, samples): (&&'static str, &Vec<Duration>)| {
@@ -137,8 +138,8 @@ impl RowStats {
         self.counts.iter().map(|(name, (counted, of))| (*name, *counted, *of))
     }
 
-    /// Targets that the samples miss. A target without samples is missed too, once the row has a valid run.
-    pub fn missed(&self, row: &Scenario) -> Vec<String> {
+    /// Targets that the samples miss. A target without samples is missed too, once the scenario has a valid run.
+    pub fn missed(&self, scenario: &Scenario) -> Vec<String> {
         if self.valid == 0 {
             return Vec::new();
         }
@@ -160,7 +161,7 @@ impl RowStats {
             let Some(reached) = worst(target.sample) else { return Some(never(target.sample)) };
             (reached > most).then(|| format!("{}: {reached:.1?} of {most:.1?}", target.sample))
         };
-        row.targets.iter().filter_map(miss).collect()
+        scenario.targets.iter().filter_map(miss).collect()
     }
 }
 
@@ -185,44 +186,47 @@ mod tests {
 
     #[test]
     fn a_p99_needs_a_hundred_samples() -> anyhow::Result<()> {
-        let (mut run_stats, row) = (RunStats::default(), scenario(2)?);
+        let (mut run_stats, scenario) = (RunStats::default(), scenario(2)?);
         for took in 1..=99 {
-            run_stats.add(row, took, &outcome(Validity::Valid, took));
+            run_stats.add(scenario, took, &outcome(Validity::Valid, took));
         }
         let ms = Duration::from_millis;
-        assert_eq!(run_stats.row_stats(2).spreads(), [("connect pause", 99, ms(50), None, ms(99))]);
-        run_stats.add(row, 100, &outcome(Validity::Valid, 100));
-        assert_eq!(run_stats.row_stats(2).spreads(), [("connect pause", 100, ms(50), Some(ms(99)), ms(100))]);
+        assert_eq!(run_stats.scenario_stats(2).spreads(), [("connect pause", 99, ms(50), None, ms(99))]);
+        run_stats.add(scenario, 100, &outcome(Validity::Valid, 100));
+        assert_eq!(
+            run_stats.scenario_stats(2).spreads(),
+            [("connect pause", 100, ms(50), Some(ms(99)), ms(100))]
+        );
         Ok(())
     }
 
     #[test]
     fn inconclusive_runs_are_not_enough() -> anyhow::Result<()> {
-        let (mut run_stats, row) = (RunStats::default(), scenario(2)?);
-        assert_eq!(run_stats.result(&[row]), TortureResult::Incomplete);
-        run_stats.add(row, 1, &outcome(Validity::Inconclusive("no election".into()), 10));
-        let row_stats = run_stats.row_stats(2);
-        assert_eq!((row_stats.runs, row_stats.valid, row_stats.inconclusive), (1, 0, 1));
-        assert_eq!(run_stats.result(&[row]), TortureResult::Incomplete);
-        for seed in 1..=row.valid_runs_wanted {
-            assert_eq!(run_stats.result(&[row]), TortureResult::Incomplete);
-            run_stats.add(row, seed.into(), &outcome(Validity::Valid, 10));
+        let (mut run_stats, scenario) = (RunStats::default(), scenario(2)?);
+        assert_eq!(run_stats.result(&[scenario]), TortureResult::Incomplete);
+        run_stats.add(scenario, 1, &outcome(Validity::Inconclusive("no election".into()), 10));
+        let scenario_stats = run_stats.scenario_stats(2);
+        assert_eq!((scenario_stats.runs, scenario_stats.valid, scenario_stats.inconclusive), (1, 0, 1));
+        assert_eq!(run_stats.result(&[scenario]), TortureResult::Incomplete);
+        for seed in 1..=scenario.valid_runs_wanted {
+            assert_eq!(run_stats.result(&[scenario]), TortureResult::Incomplete);
+            run_stats.add(scenario, seed.into(), &outcome(Validity::Valid, 10));
         }
-        assert_eq!(run_stats.result(&[row]), TortureResult::Passed);
+        assert_eq!(run_stats.result(&[scenario]), TortureResult::Passed);
         Ok(())
     }
 
     #[test]
     fn a_target_that_is_missed_or_was_never_measured_is_wrong() -> anyhow::Result<()> {
-        let row = scenario(2)?;
+        let scenario = scenario(2)?;
         for (wrong, missed) in [
             (outcome(Validity::Valid, 9_000), "connect pause: 9.0s of 1.5s"),
             (RunReport::new(Validity::Valid, Vec::new()), "connect pause: never measured"),
         ] {
             let mut run_stats = RunStats::default();
-            run_stats.add(row, 1, &wrong);
-            assert_eq!(run_stats.row_stats(2).missed(row), [missed]);
-            assert_eq!(run_stats.result(&[row]), TortureResult::Failed);
+            run_stats.add(scenario, 1, &wrong);
+            assert_eq!(run_stats.scenario_stats(2).missed(scenario), [missed]);
+            assert_eq!(run_stats.result(&[scenario]), TortureResult::Failed);
         }
         Ok(())
     }

@@ -45,43 +45,43 @@ pub use runner::{TestBeds, replay_command, run_once};
 pub use scenario::{Limit, Scenario, Target};
 pub use schedule::{NextRun, Schedule};
 
-/// All rows that can be played, in the order of the matrix.
+/// All scenarios that can be played, in the order of the matrix.
 pub const SCENARIOS: &[Scenario] = &[
-    scenario_01_follower_killed::ROW,
-    scenario_02_leader_killed::ROW,
-    scenario_03_holder_killed::ROW,
-    scenario_04_leading_holder_killed::ROW,
-    scenario_05_holder_in_a_minority::ROW,
-    scenario_06_one_way_partition::ROW,
-    scenario_07_quorum_lost::ROW,
-    scenario_08_holder_paused::ROW,
-    scenario_09_two_connects_at_once::ROW,
-    scenario_10_rolling_restart::ROW,
-    scenario_11_all_killed_at_once::ROW,
-    scenario_12_disk_lost::ROW,
-    scenario_13_disk_set_back::ROW,
-    scenario_14_slow_fsyncs::ROW,
-    scenario_15_reconnect_storm::ROW,
-    scenario_16_device_that_never_answers::ROW,
-    scenario_17_large_beside_small::ROW,
-    scenario_18_disk_fails::ROW,
-    scenario_19_callers_node_killed::ROW,
-    scenario_20_host_lost::ROW,
-    scenario_21_link_down::ROW,
-    scenario_22_return_after_node_down::ROW,
-    scenario_23_drain_without_quorum::ROW,
-    scenario_24_versions_mixed::ROW,
-    scenario_25_restore_beside_the_old::ROW,
-    scenario_26_stuck_fsync::ROW,
-    scenario_27_members_change::ROW,
-    scenario_28_packets_lost::ROW,
-    scenario_29_commands_outlive_their_holder::ROW,
-    scenario_30_subscribers_node_killed::ROW,
-    scenario_31_zone_lost::ROW,
+    scenario_01_follower_killed::SCENARIO,
+    scenario_02_leader_killed::SCENARIO,
+    scenario_03_holder_killed::SCENARIO,
+    scenario_04_leading_holder_killed::SCENARIO,
+    scenario_05_holder_in_a_minority::SCENARIO,
+    scenario_06_one_way_partition::SCENARIO,
+    scenario_07_quorum_lost::SCENARIO,
+    scenario_08_holder_paused::SCENARIO,
+    scenario_09_two_connects_at_once::SCENARIO,
+    scenario_10_rolling_restart::SCENARIO,
+    scenario_11_all_killed_at_once::SCENARIO,
+    scenario_12_disk_lost::SCENARIO,
+    scenario_13_disk_set_back::SCENARIO,
+    scenario_14_slow_fsyncs::SCENARIO,
+    scenario_15_reconnect_storm::SCENARIO,
+    scenario_16_device_that_never_answers::SCENARIO,
+    scenario_17_large_beside_small::SCENARIO,
+    scenario_18_disk_fails::SCENARIO,
+    scenario_19_callers_node_killed::SCENARIO,
+    scenario_20_host_lost::SCENARIO,
+    scenario_21_link_down::SCENARIO,
+    scenario_22_return_after_node_down::SCENARIO,
+    scenario_23_drain_without_quorum::SCENARIO,
+    scenario_24_versions_mixed::SCENARIO,
+    scenario_25_restore_beside_the_old::SCENARIO,
+    scenario_26_stuck_fsync::SCENARIO,
+    scenario_27_members_change::SCENARIO,
+    scenario_28_packets_lost::SCENARIO,
+    scenario_29_commands_outlive_their_holder::SCENARIO,
+    scenario_30_subscribers_node_killed::SCENARIO,
+    scenario_31_zone_lost::SCENARIO,
 ];
 
-/// The row of a number.
+/// The scenario of a number.
 pub fn scenario(number: u8) -> anyhow::Result<&'static Scenario> {
-    let found = SCENARIOS.iter().find(|row| row.number == number);
-    found.ok_or_else(|| anyhow::anyhow!("row {number} cannot be played"))
+    let found = SCENARIOS.iter().find(|scenario| scenario.number == number);
+    found.ok_or_else(|| anyhow::anyhow!("scenario {number} cannot be played"))
 }

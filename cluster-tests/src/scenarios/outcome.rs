@@ -1,11 +1,11 @@
-//! How one run of a row went.
+//! How one run of a scenario went.
 
 use std::time::Duration;
 
 use super::{Limit, Target};
 use crate::invariants::Violation;
 
-/// Tells whether a run shows anything about its row.
+/// Tells whether a run shows anything about its scenario.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub enum Validity {
     /// The fault met what it was to meet.
@@ -30,7 +30,7 @@ pub struct Sample {
     pub took: Duration,
 }
 
-/// How one run of a row went.
+/// How one run of a scenario went.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct RunReport {
     /// Tells whether the run shows anything.

@@ -1,4 +1,4 @@
-//! Runs a row on a test bed. The next run uses the same test bed, unless its environment is another one or something went wrong.
+//! Runs a scenario on a test bed. The next run uses the same test bed, unless its environment is another one or something went wrong.
 
 use std::time::Duration;
 
@@ -12,7 +12,7 @@ use crate::{
 };
 
 /// The longest that a run may last: several times what a debug build needs on a busy machine. A run that hangs would
-/// otherwise take the time of all other rows.
+/// otherwise take the time of all other scenarios.
 const LONGEST: Duration = Duration::from_secs(300);
 
 /// The current test bed, if there is one. There is never a second one: it would take time from the first.
@@ -43,11 +43,11 @@ impl TestBeds {
     }
 }
 
-/// Runs a row once in one of its environments. Returns nothing if this machine does not permit that.
+/// Runs a scenario once in one of its environments. Returns nothing if this machine does not permit that.
 ///
 /// After a violation, an error, or a time above its target, the logs and data of the run stay, and the next run gets a new test bed.
 pub async fn run_once(
-    row: &Scenario,
+    scenario: &Scenario,
     environment: Environment,
     seed: u64,
     testbeds: &mut TestBeds,
@@ -58,13 +58,13 @@ pub async fn run_once(
         return Ok(None);
     };
     testbed.is_unhurried = testbeds.is_unhurried;
-    testbed.begin(seed).await.with_context(|| kept(&testbed, row, seed))?;
-    let outcome = match timeout(LONGEST, (row.run_once)(&mut testbed)).await {
+    testbed.begin(seed).await.with_context(|| kept(&testbed, scenario, seed))?;
+    let outcome = match timeout(LONGEST, (scenario.run_once)(&mut testbed)).await {
         Ok(Ok(outcome)) => outcome,
         Ok(Err(error)) => unended(format!("{error:#}")),
         Err(_) => unended(format!("it lasts longer than {LONGEST:?}")),
     };
-    let slow = outcome.above(row.targets);
+    let slow = outcome.above(scenario.targets);
     if outcome.violations.is_empty() && slow.is_none() {
         testbeds.set = Some((environment, testbed));
     } else {
@@ -72,7 +72,7 @@ pub async fn run_once(
         if let Some(Sample { name, took }) = slow {
             eprintln!("above its target: {name} {took:.1?}");
         }
-        eprintln!("{}", kept(&testbed, row, seed));
+        eprintln!("{}", kept(&testbed, scenario, seed));
     }
     Ok(Some(outcome))
 }
@@ -80,24 +80,29 @@ pub async fn run_once(
 /// The violation of a run that failed before its end.
 fn unended(what: String) -> RunReport {
     let validity = Validity::Inconclusive("it did not come to its end".into());
-    RunReport::new(validity, vec![Violation::of("the_row_ends", what)])
+    RunReport::new(validity, vec![Violation::of("the_scenario_ends", what)])
 }
 
 /// Says where logs and data are, and how to repeat the run.
-fn kept(testbed: &TestBed, row: &Scenario, seed: u64) -> String {
+fn kept(testbed: &TestBed, scenario: &Scenario, seed: u64) -> String {
     format!(
-        "row {} with seed {seed}: logs, data, journal and metrics are kept in {}; again: {}",
-        row.number,
+        "scenario {} with seed {seed}: logs, data, journal and metrics are kept in {}; again: {}",
+        scenario.number,
         testbed.cluster.scratch().path().display(),
-        replay_command(row, testbed.environment(), seed, testbed.is_unhurried)
+        replay_command(scenario, testbed.environment(), seed, testbed.is_unhurried)
     )
 }
 
 /// The command that repeats a run.
-pub fn replay_command(row: &Scenario, environment: Environment, seed: u64, is_unhurried: bool) -> String {
+pub fn replay_command(
+    scenario: &Scenario,
+    environment: Environment,
+    seed: u64,
+    is_unhurried: bool,
+) -> String {
     format!(
-        "cargo run --release -p rollcall-cluster-tests --bin torture -- --row {} --environment {environment:?} --seed {seed} --runs 1{}",
-        row.number,
+        "cargo run --release -p rollcall-cluster-tests --bin torture -- --scenario {} --environment {environment:?} --seed {seed} --runs 1{}",
+        scenario.number,
         if is_unhurried { " --unhurried" } else { "" }
     )
 }

@@ -1,4 +1,4 @@
-//! A row of the failure matrix.
+//! A scenario of the failure matrix.
 
 use std::{fmt, time::Duration};
 
@@ -7,7 +7,7 @@ use futures::future::LocalBoxFuture;
 use super::RunReport;
 use crate::testbed::{Environment, TestBed};
 
-/// A row of the failure matrix.
+/// A scenario of the failure matrix.
 #[derive(Debug, Clone, Copy)]
 pub struct Scenario {
     /// Its number in the matrix.
@@ -39,7 +39,7 @@ pub struct Target {
 pub enum Limit {
     /// So long.
     Of(Duration),
-    /// So many times as long as other samples of the row.
+    /// So many times as long as other samples of the scenario.
     Times(u32, &'static str),
 }
 

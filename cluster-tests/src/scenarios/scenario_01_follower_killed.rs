@@ -1,4 +1,4 @@
-//! Row 1: a follower is killed that holds none of the called devices. Nobody notices.
+//! Scenario 1: a follower is killed that holds none of the called devices. Nobody notices.
 
 use std::time::{Duration, Instant};
 
@@ -14,8 +14,8 @@ use crate::{
 /// How long calls go on without the node: through a link's silence and the node's lease.
 const WITHOUT_IT: Duration = Duration::from_secs(2);
 
-/// The row.
-pub(super) const ROW: Scenario = Scenario {
+/// This scenario's entry in the failure matrix.
+pub(super) const SCENARIO: Scenario = Scenario {
     number: 1,
     event: "a follower killed, holds none of the called devices",
     environments: &[Environment::Loopback],

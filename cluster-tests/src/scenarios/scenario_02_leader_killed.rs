@@ -1,4 +1,4 @@
-//! Row 2: the leader is killed and holds none of the called devices. Connects pause for an election; calls go on.
+//! Scenario 2: the leader is killed and holds none of the called devices. Connects pause for an election; calls go on.
 
 use std::time::{Duration, Instant};
 
@@ -16,8 +16,8 @@ use crate::{
     wait_until,
 };
 
-/// The row.
-pub(super) const ROW: Scenario = Scenario {
+/// This scenario's entry in the failure matrix.
+pub(super) const SCENARIO: Scenario = Scenario {
     number: 2,
     event: "the leader killed, holds none of the called devices",
     environments: &[Environment::Loopback],

@@ -1,4 +1,4 @@
-//! Row 3: the holder of called devices is killed. New calls to them fail fast and typed; the devices come back elsewhere,
+//! Scenario 3: the holder of called devices is killed. New calls to them fail fast and typed; the devices come back elsewhere,
 //! with the answers of the calls that they ran.
 
 use std::{
@@ -26,11 +26,11 @@ use crate::{
 /// How long the calls take that are in flight when the holder is killed.
 pub(super) const LONG_CALL: Duration = Duration::from_millis(1_500);
 
-/// The agent's first back-off, and what the row grants on top of it.
+/// The agent's first back-off, and what the scenario grants on top of it.
 pub(super) const BACK: Duration = Duration::from_millis(2_200);
 
-/// The row.
-pub(super) const ROW: Scenario = Scenario {
+/// This scenario's entry in the failure matrix.
+pub(super) const SCENARIO: Scenario = Scenario {
     number: 3,
     event: "the holder killed (kill -9)",
     environments: &[Environment::Loopback],

@@ -1,4 +1,4 @@
-//! Row 4: the leader is killed and holds called devices: the sum of rows 2 and 3. Calls to the devices of others go on.
+//! Scenario 4: the leader is killed and holds called devices: the sum of scenarios 2 and 3. Calls to the devices of others go on.
 
 use std::time::Duration;
 
@@ -17,8 +17,8 @@ use crate::{
 /// An election, before which no device can come back.
 const ELECTION: Duration = Duration::from_millis(1_500);
 
-/// The row.
-pub(super) const ROW: Scenario = Scenario {
+/// This scenario's entry in the failure matrix.
+pub(super) const SCENARIO: Scenario = Scenario {
     number: 4,
     event: "the leader killed, which is the holder",
     environments: &[Environment::Loopback],

@@ -1,4 +1,4 @@
-//! Row 5: the holder is cut off from the other nodes and from its devices. The majority accepts the devices again under
+//! Scenario 5: the holder is cut off from the other nodes and from its devices. The majority accepts the devices again under
 //! higher epochs; whatever was routed to the old ones is refused.
 //!
 //! Nothing stale reaches a holder that is cut off: links are given up before devices have moved. So a second fault cuts the caller's
@@ -26,8 +26,8 @@ use crate::{
 /// How long both sides go on after the devices have moved.
 const APART: Duration = Duration::from_secs(3);
 
-/// The row.
-pub(super) const ROW: Scenario = Scenario {
+/// This scenario's entry in the failure matrix.
+pub(super) const SCENARIO: Scenario = Scenario {
     number: 5,
     event: "the holder in a minority partition",
     environments: &[Environment::OwnNetwork, Environment::OwnNetworkFenced, Environment::Faults],

@@ -1,7 +1,7 @@
-//! Row 6: packets of one node reach nobody, neither the others nor its devices, and it still hears all of them. The others
+//! Scenario 6: packets of one node reach nobody, neither the others nor its devices, and it still hears all of them. The others
 //! accept its devices again, and there is at most one election more than needed.
 //!
-//! No forward gets stale on the way, as in row 5: what the others send arrives at once, while that node rightly has its lease and its
+//! No forward gets stale on the way, as in scenario 5: what the others send arrives at once, while that node rightly has its lease and its
 //! devices; and once its links are silent they send it nothing. What is asked of its fence, its own callers ask.
 
 use std::time::Duration;
@@ -30,8 +30,8 @@ use crate::{
 /// How long the half connection lasts after the others have given the node up and its devices are with them.
 const APART: Duration = Duration::from_secs(2);
 
-/// The row.
-pub(super) const ROW: Scenario = Scenario {
+/// This scenario's entry in the failure matrix.
+pub(super) const SCENARIO: Scenario = Scenario {
     number: 6,
     event: "one-way partition",
     environments: &[Environment::OwnNetwork, Environment::OwnNetworkFenced],

@@ -1,4 +1,4 @@
-//! Row 7: the quorum is lost. New devices are refused and told when to retry. Each node goes on serving its connected
+//! Scenario 7: the quorum is lost. New devices are refused and told when to retry. Each node goes on serving its connected
 //! devices to its own callers, also after its lease has ended, and to callers of other nodes until then.
 
 use std::{
@@ -33,8 +33,8 @@ const ALONE: Duration = Duration::from_secs(6);
 /// For this long after the loss every lease still holds, whenever its last renewal was.
 const SURELY_HELD: Duration = LEASE_HEARTBEAT;
 
-/// The row.
-pub(super) const ROW: Scenario = Scenario {
+/// This scenario's entry in the failure matrix.
+pub(super) const SCENARIO: Scenario = Scenario {
     number: 7,
     event: "quorum lost",
     environments: &[Environment::Loopback, Environment::Faults],

@@ -1,4 +1,4 @@
-//! Row 8: the holder is paused for longer than its lease, with calls in flight, and resumed. The devices have moved by then,
+//! Scenario 8: the holder is paused for longer than its lease, with calls in flight, and resumed. The devices have moved by then,
 //! and what it still sends for them is refused.
 
 use std::{slice, time::Duration};
@@ -27,8 +27,8 @@ const LONG: Duration = Duration::from_secs(60);
 /// How long the sleeper is watched after it woke: it registers again and re-announces.
 const AWAKE: Duration = Duration::from_secs(2);
 
-/// The row.
-pub(super) const ROW: Scenario = Scenario {
+/// This scenario's entry in the failure matrix.
+pub(super) const SCENARIO: Scenario = Scenario {
     number: 8,
     event: "the holder paused beyond its lease, then resumed",
     environments: &[Environment::Loopback, Environment::Fenced],

@@ -1,4 +1,4 @@
-//! Row 9: one device connects on two nodes at once. One wins; the loser is told so, and gets no call.
+//! Scenario 9: one device connects on two nodes at once. One wins; the loser is told so, and gets no call.
 
 use std::time::Duration;
 
@@ -21,8 +21,8 @@ use crate::{
 /// first and some never, on fast and on busy machines.
 const MAX_APART: f64 = 2.0;
 
-/// The row.
-pub(super) const ROW: Scenario = Scenario {
+/// This scenario's entry in the failure matrix.
+pub(super) const SCENARIO: Scenario = Scenario {
     number: 9,
     event: "the same device connects on two nodes at once",
     environments: &[Environment::Loopback],

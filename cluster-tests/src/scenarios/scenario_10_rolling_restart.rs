@@ -1,4 +1,4 @@
-//! Row 10: all nodes are restarted, one after the other, under load. Devices move before their node stops; clients
+//! Scenario 10: all nodes are restarted, one after the other, under load. Devices move before their node stops; clients
 //! that know all nodes lose no idempotent call.
 
 use std::{
@@ -27,8 +27,8 @@ pub(super) const MAKE_BEFORE_BREAK: Target =
 /// Calls that a restart must have met.
 const MET: usize = 100;
 
-/// The row.
-pub(super) const ROW: Scenario = Scenario {
+/// This scenario's entry in the failure matrix.
+pub(super) const SCENARIO: Scenario = Scenario {
     number: 10,
     event: "rolling restart of all nodes under load",
     environments: &[Environment::Loopback],

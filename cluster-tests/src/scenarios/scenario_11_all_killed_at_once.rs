@@ -1,4 +1,4 @@
-//! Row 11: all nodes are killed at once and started again. They recover without an operator.
+//! Scenario 11: all nodes are killed at once and started again. They recover without an operator.
 
 use std::time::{Duration, Instant};
 
@@ -15,8 +15,8 @@ const LONG_CALL: Duration = Duration::from_millis(1_000);
 /// Records without a session, which only the disks keep.
 const RECORDS: usize = 5;
 
-/// The row.
-pub(super) const ROW: Scenario = Scenario {
+/// This scenario's entry in the failure matrix.
+pub(super) const SCENARIO: Scenario = Scenario {
     number: 11,
     event: "all nodes killed at once and started again",
     environments: &[Environment::Loopback],

@@ -1,4 +1,4 @@
-//! Row 12: a voter's disk is lost, or its log or its snapshot is not what was written. It is refused under its old id and says
+//! Scenario 12: a voter's disk is lost, or its log or its snapshot is not what was written. It is refused under its old id and says
 //! what to do; one command, and it is replaced.
 
 use std::time::Instant;
@@ -13,8 +13,8 @@ use crate::{
     testbed::{Environment, LoadPlan, TestBed},
 };
 
-/// The row.
-pub(super) const ROW: Scenario = Scenario {
+/// This scenario's entry in the failure matrix.
+pub(super) const SCENARIO: Scenario = Scenario {
     number: 12,
     event: "a voter's disk lost or damaged",
     environments: &[Environment::Loopback],

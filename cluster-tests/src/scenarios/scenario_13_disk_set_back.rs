@@ -1,4 +1,4 @@
-//! Row 13: a voter is restarted from an old copy of its disk. The cluster notices, and no acknowledged change is lost.
+//! Scenario 13: a voter is restarted from an old copy of its disk. The cluster notices, and no acknowledged change is lost.
 
 use std::time::Instant;
 
@@ -18,8 +18,8 @@ use crate::{
 /// Changes that the copy lacks.
 const CHANGES: usize = 10;
 
-/// The row.
-pub(super) const ROW: Scenario = Scenario {
+/// This scenario's entry in the failure matrix.
+pub(super) const SCENARIO: Scenario = Scenario {
     number: 13,
     event: "a voter restarted from an old copy of its disk",
     environments: &[Environment::Loopback],

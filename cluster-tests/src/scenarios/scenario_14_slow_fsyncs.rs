@@ -1,4 +1,4 @@
-//! Row 14: the leader's disk takes 500 ms for each fsync. Connects take longer or leadership moves; no lease is lost, and
+//! Scenario 14: the leader's disk takes 500 ms for each fsync. Connects take longer or leadership moves; no lease is lost, and
 //! calls do not notice.
 
 use std::{
@@ -27,8 +27,8 @@ const SLOW: Duration = Duration::from_secs(6);
 /// four fsyncs, and a little more.
 const CONNECT: Duration = Duration::from_millis(2_250);
 
-/// The row.
-pub(super) const ROW: Scenario = Scenario {
+/// This scenario's entry in the failure matrix.
+pub(super) const SCENARIO: Scenario = Scenario {
     number: 14,
     event: "500 ms fsyncs on the leader",
     environments: &[Environment::Faults],

@@ -1,4 +1,4 @@
-//! Row 15: all devices of one node lose their connections at once and come back together. Calls on sessions that stay
+//! Scenario 15: all devices of one node lose their connections at once and come back together. Calls on sessions that stay
 //! open go on; there is no election, and no node loses its lease.
 
 use std::time::Duration;
@@ -28,8 +28,8 @@ const CALM: Duration = Duration::from_secs(2);
 const CALLS_WANTED: usize = 20;
 const MAX_WAVES: usize = 10;
 
-/// The row.
-pub(super) const ROW: Scenario = Scenario {
+/// This scenario's entry in the failure matrix.
+pub(super) const SCENARIO: Scenario = Scenario {
     number: 15,
     event: "reconnect storm: all devices of one node at once",
     environments: &[Environment::Admitting],

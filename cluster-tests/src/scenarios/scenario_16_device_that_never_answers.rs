@@ -1,4 +1,4 @@
-//! Row 16: one device reads slowly, another stops reading, and neither ever answers. Only calls to them fail.
+//! Scenario 16: one device reads slowly, another stops reading, and neither ever answers. Only calls to them fail.
 
 use std::{
     sync::{
@@ -46,9 +46,9 @@ const SLOWLY: Duration = Duration::from_millis(50);
 /// How often the other one says that it is alive: more often than its node asks.
 const TALKS_EVERY: Duration = Duration::from_millis(250);
 
-/// The row. Other calls should not become slower. The target is a factor of two, because on two shared cores the p99 of two
+/// The scenario. Other calls should not become slower. The target is a factor of two, because on two shared cores the p99 of two
 /// halves of one calm phase differs as much. Both halves are measured, so that results show the noise of their run.
-pub(super) const ROW: Scenario = Scenario {
+pub(super) const SCENARIO: Scenario = Scenario {
     number: 16,
     event: "a device that reads slowly or never answers",
     environments: &[Environment::Loopback],

@@ -1,4 +1,4 @@
-//! Row 17: replies of 500 KB and calls of 20 s beside small ones. The small ones do not become slower.
+//! Scenario 17: replies of 500 KB and calls of 20 s beside small ones. The small ones do not become slower.
 
 use std::{
     sync::{
@@ -33,8 +33,8 @@ const PACE: Duration = Duration::from_millis(40);
 const CALM: Duration = Duration::from_secs(2);
 const BESIDE: Duration = Duration::from_secs(4);
 
-/// The row.
-pub(super) const ROW: Scenario = Scenario {
+/// This scenario's entry in the failure matrix.
+pub(super) const SCENARIO: Scenario = Scenario {
     number: 17,
     event: "500 KB replies and 20 s calls beside small ones",
     environments: &[Environment::Loopback],

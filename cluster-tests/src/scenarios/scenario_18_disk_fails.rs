@@ -1,4 +1,4 @@
-//! Row 18: a node's disk is full, then another's fails. Each says so and stops; nothing that was acknowledged is lost, and
+//! Scenario 18: a node's disk is full, then another's fails. Each says so and stops; nothing that was acknowledged is lost, and
 //! calls go on elsewhere.
 
 use std::time::{Duration, Instant};
@@ -20,8 +20,8 @@ use crate::{
     wait_until,
 };
 
-/// The row.
-pub(super) const ROW: Scenario = Scenario {
+/// This scenario's entry in the failure matrix.
+pub(super) const SCENARIO: Scenario = Scenario {
     number: 18,
     event: "disk full, EIO",
     environments: &[Environment::SmallDisk],

@@ -1,4 +1,4 @@
-//! Row 19: the caller's node is killed with calls in flight. The same request ids through another node join what runs.
+//! Scenario 19: the caller's node is killed with calls in flight. The same request ids through another node join what runs.
 
 use std::time::Duration;
 
@@ -15,8 +15,8 @@ use crate::{
 
 const LONG_CALL: Duration = Duration::from_millis(3_000);
 
-/// The row.
-pub(super) const ROW: Scenario = Scenario {
+/// This scenario's entry in the failure matrix.
+pub(super) const SCENARIO: Scenario = Scenario {
     number: 19,
     event: "the caller's node killed with calls in flight",
     environments: &[Environment::Loopback],

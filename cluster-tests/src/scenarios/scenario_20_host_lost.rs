@@ -1,4 +1,4 @@
-//! Row 20: the holder's host is lost silently: no packet arrives, not even a reset. Devices notice by their heartbeats.
+//! Scenario 20: the holder's host is lost silently: no packet arrives, not even a reset. Devices notice by their heartbeats.
 
 use std::time::Duration;
 
@@ -17,8 +17,8 @@ const NOTICED: Duration = Duration::from_secs(2);
 /// How long the host stays away after its devices have moved.
 const AWAY_FOR: Duration = Duration::from_secs(1);
 
-/// The row.
-pub(super) const ROW: Scenario = Scenario {
+/// This scenario's entry in the failure matrix.
+pub(super) const SCENARIO: Scenario = Scenario {
     number: 20,
     event: "the holder's host lost without RST (packets dropped)",
     environments: &[Environment::OwnNetwork],

@@ -1,4 +1,4 @@
-//! Row 21: the link between the caller's node and the holder is down, and both have a leader. Calls by name fail typed
+//! Scenario 21: the link between the caller's node and the holder is down, and both have a leader. Calls by name fail typed
 //! at once, calls to the group go elsewhere, and no session is touched.
 
 use std::time::Duration;
@@ -23,8 +23,8 @@ const DOWN: Duration = Duration::from_secs(4);
 /// Calls that were sent before a link's silence is noticed may still be on it, and wait for their answers.
 const NOTICED: Duration = Duration::from_secs(2);
 
-/// The row.
-pub(super) const ROW: Scenario = Scenario {
+/// This scenario's entry in the failure matrix.
+pub(super) const SCENARIO: Scenario = Scenario {
     number: 21,
     event: "the link between the caller's node and the holder down, both with a leader",
     environments: &[Environment::OwnNetwork],

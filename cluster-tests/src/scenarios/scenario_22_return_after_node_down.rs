@@ -1,4 +1,4 @@
-//! Row 22: a node returns after its NodeDown. It announces its living streams again, each on condition that no other
+//! Scenario 22: a node returns after its NodeDown. It announces its living streams again, each on condition that no other
 //! node holds the device by now, and not those that have ended.
 
 use std::time::{Duration, Instant};
@@ -19,8 +19,8 @@ use crate::{
 /// How long it is watched after it is up again.
 const WATCHED: Duration = Duration::from_secs(2);
 
-/// The row.
-pub(super) const ROW: Scenario = Scenario {
+/// This scenario's entry in the failure matrix.
+pub(super) const SCENARIO: Scenario = Scenario {
     number: 22,
     event: "a node returns after its NodeDown",
     environments: &[Environment::PatientDevices],

@@ -1,4 +1,4 @@
-//! Row 23: a node is told to stop while there is no quorum. Calls in flight finish, and it exits within its supervisor's grace.
+//! Scenario 23: a node is told to stop while there is no quorum. Calls in flight finish, and it exits within its supervisor's grace.
 
 use std::time::{Duration, Instant};
 
@@ -21,8 +21,8 @@ const LONG_CALL: Duration = Duration::from_millis(3_000);
 /// cluster. Supervisors are told to leave 15 s for it (docs/operating/membership.md).
 const GRACE: Duration = Duration::from_millis(14_000);
 
-/// The row.
-pub(super) const ROW: Scenario = Scenario {
+/// This scenario's entry in the failure matrix.
+pub(super) const SCENARIO: Scenario = Scenario {
     number: 23,
     event: "drain without quorum",
     environments: &[Environment::Loopback],

@@ -1,4 +1,4 @@
-//! Row 24: nodes are upgraded and downgraded under load, while others still run the former version. Calls are not disturbed, and
+//! Scenario 24: nodes are upgraded and downgraded under load, while others still run the former version. Calls are not disturbed, and
 //! the feature level, which cannot be lowered, does not rise. A node with a limited feature level stands for the former version.
 
 use std::{sync::Arc, time::Instant};
@@ -19,8 +19,8 @@ use crate::{
     wait_until,
 };
 
-/// The row.
-pub(super) const ROW: Scenario = Scenario {
+/// This scenario's entry in the failure matrix.
+pub(super) const SCENARIO: Scenario = Scenario {
     number: 24,
     event: "N and N-1 mixed, upgrade and rollback before the switch",
     environments: &[Environment::VersionBefore],

@@ -1,4 +1,4 @@
-//! Row 25: a backup is restored into a new cluster while the old one lives. Neither affects the other.
+//! Scenario 25: a backup is restored into a new cluster while the old one lives. Neither affects the other.
 
 use std::time::Instant;
 
@@ -12,8 +12,8 @@ use crate::{
     testbed::{Environment, LoadPlan, TestBed},
 };
 
-/// The row.
-pub(super) const ROW: Scenario = Scenario {
+/// This scenario's entry in the failure matrix.
+pub(super) const SCENARIO: Scenario = Scenario {
     number: 25,
     event: "restore into a new cluster while the old one lives",
     environments: &[Environment::Loopback],

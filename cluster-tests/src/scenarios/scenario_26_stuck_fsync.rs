@@ -1,4 +1,4 @@
-//! Row 26: a node's disk takes writes and never makes them durable. If it led, another node is elected. Nothing
+//! Scenario 26: a node's disk takes writes and never makes them durable. If it led, another node is elected. Nothing
 //! acknowledged is lost, and calls to devices elsewhere are not disturbed. The node is not ready until its disk works again, and
 //! then goes on.
 
@@ -26,8 +26,8 @@ const STUCK: Duration = Duration::from_secs(5);
 /// Connects in the meantime, each an entry of the log.
 const PAUSE: Duration = Duration::from_millis(250);
 
-/// The row.
-pub(super) const ROW: Scenario = Scenario {
+/// This scenario's entry in the failure matrix.
+pub(super) const SCENARIO: Scenario = Scenario {
     number: 26,
     event: "a stuck fsync, of the leader or a follower",
     environments: &[Environment::Faults],

@@ -1,4 +1,4 @@
-//! Row 27: the members change under load, by one step of an operator's in each run. Other nodes are not
+//! Scenario 27: the members change under load, by one step of an operator's in each run. Other nodes are not
 //! disturbed: their callers reach their devices throughout.
 
 use std::{
@@ -28,8 +28,8 @@ const WITHOUT_VOTE: Duration = Duration::from_secs(1);
 /// How long a drain is watched while it must not begin.
 const WAITING: Duration = Duration::from_secs(1);
 
-/// The row.
-pub(super) const ROW: Scenario = Scenario {
+/// This scenario's entry in the failure matrix.
+pub(super) const SCENARIO: Scenario = Scenario {
     number: 27,
     event: "the members change under load",
     environments: &[Environment::Faults],

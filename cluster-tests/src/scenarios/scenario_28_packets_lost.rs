@@ -1,4 +1,4 @@
-//! Row 28: one packet in twenty is lost on its way into one node, the leader or a follower. Everything takes longer there;
+//! Scenario 28: one packet in twenty is lost on its way into one node, the leader or a follower. Everything takes longer there;
 //! its lease holds, and the others do not notice.
 
 use std::time::Duration;
@@ -27,8 +27,8 @@ const LOOK_EVERY: Duration = Duration::from_millis(250);
 /// Packets that must have been lost: some stood in the way of calls and of Raft alike.
 const ENOUGH: u64 = 20;
 
-/// The row.
-pub(super) const ROW: Scenario = Scenario {
+/// This scenario's entry in the failure matrix.
+pub(super) const SCENARIO: Scenario = Scenario {
     number: 28,
     event: "packets lost at random on one node's wire",
     environments: &[Environment::OwnNetwork],

@@ -1,4 +1,4 @@
-//! Row 29: the holder of devices is killed while device commands wait and run. None that was acknowledged is lost, none runs
+//! Scenario 29: the holder of devices is killed while device commands wait and run. None that was acknowledged is lost, none runs
 //! twice in an agent that lives on, and those of a device start in the order in which they were stored.
 
 use std::{collections::HashMap, time::Duration};
@@ -22,8 +22,8 @@ const LONG: Duration = Duration::from_millis(3_000);
 /// Commands that wait behind them, for each device, and as many that come just after.
 const WAITING: usize = 5;
 
-/// The row.
-pub(super) const ROW: Scenario = Scenario {
+/// This scenario's entry in the failure matrix.
+pub(super) const SCENARIO: Scenario = Scenario {
     number: 29,
     event: "the holder killed while device commands wait and run",
     environments: &[Environment::Loopback],

@@ -1,4 +1,4 @@
-//! Row 30: a node with subscribers of events is killed while devices emit. Subscribers elsewhere lose nothing, and no device is
+//! Scenario 30: a node with subscribers of events is killed while devices emit. Subscribers elsewhere lose nothing, and no device is
 //! held up.
 
 use std::time::Duration;
@@ -14,7 +14,7 @@ use crate::{
     testbed::{Environment, GROUP, LoadPlan, TestBed},
 };
 
-const TOPIC: &str = "row-30";
+const TOPIC: &str = "scenario-30";
 /// Events of each device: enough to go on until the others know that the node is lost.
 const EVENTS: usize = 200;
 /// So many of them come before the node is killed.
@@ -22,8 +22,8 @@ const BEFORE: usize = 20;
 /// Half of what a device may say.
 const PAUSE: Duration = Duration::from_millis(20);
 
-/// The row.
-pub(super) const ROW: Scenario = Scenario {
+/// This scenario's entry in the failure matrix.
+pub(super) const SCENARIO: Scenario = Scenario {
     number: 30,
     event: "a node with subscribers of events killed while devices emit",
     environments: &[Environment::Loopback],

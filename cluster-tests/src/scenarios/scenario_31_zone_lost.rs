@@ -1,4 +1,4 @@
-//! Row 31: a zone is lost, and half of the nodes with it. Only one voter was there, so the others go on: the devices come back
+//! Scenario 31: a zone is lost, and half of the nodes with it. Only one voter was there, so the others go on: the devices come back
 //! to them with the answers of the calls that they ran, and new devices attach.
 
 use std::time::Instant;
@@ -21,8 +21,8 @@ use crate::{
 /// The zone of two of the four nodes.
 const LOST: &str = "a";
 
-/// The row.
-pub(super) const ROW: Scenario = Scenario {
+/// This scenario's entry in the failure matrix.
+pub(super) const SCENARIO: Scenario = Scenario {
     number: 31,
     event: "a whole zone lost",
     environments: &[Environment::Zones],

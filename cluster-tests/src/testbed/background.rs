@@ -1,7 +1,7 @@
-//! Background traffic of every row, in a journal of its own: calls to naive devices, and one device that is attached, read and
+//! Background traffic of every scenario, in a journal of its own: calls to naive devices, and one device that is attached, read and
 //! disconnected again and again.
 //!
-//! The devices of a row are agents. They refuse old epochs, recognise repeated calls and keep to their capacity, and so hide
+//! The devices of a scenario are agents. They refuse old epochs, recognise repeated calls and keep to their capacity, and so hide
 //! mistakes of the gateway.
 
 use std::{
@@ -85,7 +85,7 @@ impl BackgroundTraffic {
         Ok(Self { journal, devices, register: format!("register{run}"), ..Self::default() })
     }
 
-    /// Calls, attaches, disconnects and reads through these nodes until the row's callers stop.
+    /// Calls, attaches, disconnects and reads through these nodes until the scenario's callers stop.
     pub(super) fn join(&self, load: &mut Load, nodes: &[Arc<Node>]) -> anyhow::Result<()> {
         let nodes: Vec<_> =
             nodes.iter().map(|node| Ok((node.clone(), node.api()?))).collect::<anyhow::Result<_>>()?;

@@ -1,4 +1,4 @@
-//! The environment of a row: which cluster it needs.
+//! The environment of a scenario: which cluster it needs.
 
 use rollcall_registry::model::feature_level::FeatureLevel;
 
@@ -10,7 +10,7 @@ pub(crate) const LEVEL_BEFORE: u32 = FeatureLevel::NEWEST.0 - 1;
 const LEVEL_BEFORE_FLAG: &str = "6";
 const _: () = assert!(LEVEL_BEFORE == 6, "the flag says another level");
 
-/// The cluster that a row runs on.
+/// The cluster that a scenario runs on.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Hash)]
 pub enum Environment {
     /// Three nodes on 127.0.0.1.
@@ -47,7 +47,7 @@ impl Environment {
         matches!(self, Self::OwnNetwork | Self::OwnNetworkFenced)
     }
 
-    /// Flags that a row may leave out when it starts a node again.
+    /// Flags that a scenario may leave out when it starts a node again.
     pub(crate) fn flags_at_start(self) -> &'static [&'static str] {
         match self {
             Self::VersionBefore => &["--max-feature-level", LEVEL_BEFORE_FLAG],

@@ -1,4 +1,4 @@
-//! The load of a row: callers, and readers of sessions.
+//! The load of a scenario: callers, and readers of sessions.
 
 use std::{
     sync::{

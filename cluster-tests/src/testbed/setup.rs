@@ -35,9 +35,9 @@ pub struct TestBed {
     pub devices: Vec<TestDevice>,
     /// What is recorded of this run.
     pub journal: Arc<Journal>,
-    /// Traffic that goes on beside the row.
+    /// Traffic that goes on beside the scenario.
     pub background: BackgroundTraffic,
-    /// For what a row leaves to chance. It follows from the seed.
+    /// For what a scenario leaves to chance. It follows from the seed.
     pub rng: StdRng,
     /// True if there is time for a run that takes longer than others.
     pub is_unhurried: bool,

@@ -25,11 +25,11 @@ const DISTURBANCES: [&str; 9] = [
     "no_session_is_lost",
 ];
 
-/// Runs a row in each of its environments until a run is valid, and fails on any violation.
+/// Runs a scenario in each of its environments until a run is valid, and fails on any violation.
 async fn once(number: u8) -> anyhow::Result<()> {
-    let row = scenario(number)?;
-    for environment in row.environments {
-        once_on(row, *environment).await?;
+    let scenario = scenario(number)?;
+    for environment in scenario.environments {
+        once_on(scenario, *environment).await?;
     }
     Ok(())
 }
@@ -38,16 +38,16 @@ fn is_disturbed(run: &RunReport) -> bool {
     !run.violations.is_empty() && run.violations.iter().all(|broken| DISTURBANCES.contains(&broken.invariant))
 }
 
-async fn once_on(row: &Scenario, environment: Environment) -> anyhow::Result<()> {
-    let (number, mut testbeds) = (row.number, TestBeds::default());
+async fn once_on(scenario: &Scenario, environment: Environment) -> anyhow::Result<()> {
+    let (number, mut testbeds) = (scenario.number, TestBeds::default());
     let first: u64 = rand::random::<u32>().into();
     let mut last = String::new();
     for seed in first..first + MAX_ATTEMPTS {
-        eprintln!("row {number} ({}) on {environment:?} with seed {seed}", row.event);
-        let run = Box::pin(run_once(row, environment, seed, &mut testbeds));
+        eprintln!("scenario {number} ({}) on {environment:?} with seed {seed}", scenario.event);
+        let run = Box::pin(run_once(scenario, environment, seed, &mut testbeds));
         let (outcome, verdict) = measure(run, |run| matches!(run, Ok(Some(run)) if is_disturbed(run))).await;
         let Some(outcome) = outcome? else {
-            not_run(format!("row {number} needs {environment:?}, and it is not permitted here"));
+            not_run(format!("scenario {number} needs {environment:?}, and it is not permitted here"));
             return Ok(());
         };
         let mut found: Vec<_> = outcome.violations.iter().map(ToString::to_string).collect();
@@ -60,10 +60,14 @@ async fn once_on(row: &Scenario, environment: Environment) -> anyhow::Result<()>
             Some(Verdict::Genuine(reason)) => found.push(format!("not retried: {reason}")),
             None => {}
         }
-        ensure!(found.is_empty(), "row {number} on {environment:?} with seed {seed}:\n{}", found.join("\n"));
+        ensure!(
+            found.is_empty(),
+            "scenario {number} on {environment:?} with seed {seed}:\n{}",
+            found.join("\n")
+        );
         for Count { name, counted, of } in outcome.counts {
             // Written past libtest's capture, so that the log of a green run has it.
-            writeln!(std::io::stderr(), "row {number}: {name}: {counted} of {of}")?;
+            writeln!(std::io::stderr(), "scenario {number}: {name}: {counted} of {of}")?;
         }
         match outcome.validity {
             Validity::Valid => return testbeds.finish().await,
@@ -73,7 +77,7 @@ async fn once_on(row: &Scenario, environment: Environment) -> anyhow::Result<()>
             }
         }
     }
-    bail!("none of {MAX_ATTEMPTS} runs of row {number} was valid and undisturbed; the last one: {last}")
+    bail!("none of {MAX_ATTEMPTS} runs of scenario {number} was valid and undisturbed; the last one: {last}")
 }
 
 #[tokio::test(flavor = "multi_thread")]

@@ -1,4 +1,4 @@
-//! `torture`: runs the rows of the failure matrix again and again, and reports what broke.
+//! `torture`: runs the scenarios of the failure matrix again and again, and reports what broke.
 
 use std::{
     path::PathBuf,
@@ -22,29 +22,29 @@ use rollcall_cluster_tests::{
 };
 use tokio::time::timeout;
 
-/// Runs the rows of the failure matrix again and again, and checks all invariants after each run.
+/// Runs the scenarios of the failure matrix again and again, and checks all invariants after each run.
 ///
-/// The row that lacks most valid runs comes next. No run begins that would not end in time; one that takes longer is cut off
+/// The scenario that lacks most valid runs comes next. No run begins that would not end in time; one that takes longer is cut off
 /// within a minute.
 ///
-/// Exit code 0: all rows have their valid runs, no invariant broke, all targets were met. 1: an invariant broke, a target was missed,
-/// or a run could not be played. 3: nothing broke, but a row has too few valid runs, as after a single run.
+/// Exit code 0: all scenarios have their valid runs, no invariant broke, all targets were met. 1: an invariant broke, a target was missed,
+/// or a run could not be played. 3: nothing broke, but a scenario has too few valid runs, as after a single run.
 #[derive(Debug, Parser)]
 #[command(name = "torture")]
 struct Cli {
     /// How long to run.
     #[arg(long, default_value_t = 60.0)]
     minutes: f64,
-    /// The seed of each row's first run; its next run takes the next one.
+    /// The seed of each scenario's first run; its next run takes the next one.
     #[arg(long)]
     seed: Option<u64>,
-    /// Only this row; may be given several times.
-    #[arg(long)]
-    row: Vec<u8>,
-    /// Use this environment instead of the row's own ones in turn. A failed run prints its name.
+    /// Only this scenario; may be given several times.
+    #[arg(long, alias = "row")]
+    scenario: Vec<u8>,
+    /// Use this environment instead of the scenario's own ones in turn. A failed run prints its name.
     #[arg(long, alias = "ground", value_parser = environment)]
     environment: Option<Environment>,
-    /// Let runs take longer: row 8 pauses a node for a minute.
+    /// Let runs take longer: scenario 8 pauses a node for a minute.
     #[arg(long)]
     unhurried: bool,
     /// At most so many runs.
@@ -56,9 +56,9 @@ struct Cli {
 }
 
 fn environment(name: &str) -> Result<Environment, String> {
-    let mut all = SCENARIOS.iter().flat_map(|row| row.environments.iter().copied());
+    let mut all = SCENARIOS.iter().flat_map(|scenario| scenario.environments.iter().copied());
     all.find(|environment| format!("{environment:?}") == name)
-        .ok_or_else(|| format!("no row has the environment {name:?}"))
+        .ok_or_else(|| format!("no scenario has the environment {name:?}"))
 }
 
 fn main() -> ExitCode {
@@ -72,14 +72,15 @@ fn main() -> ExitCode {
 }
 
 async fn torture(cli: Cli) -> anyhow::Result<ExitCode> {
-    let rows: Vec<&Scenario> = match cli.row.as_slice() {
+    let scenarios: Vec<&Scenario> = match cli.scenario.as_slice() {
         [] => SCENARIOS.iter().collect(),
         chosen => chosen.iter().map(|number| scenario(*number)).collect::<Result<_, _>>()?,
     };
     let first = cli.seed.unwrap_or_else(|| rand::random::<u32>().into());
     let built = binaries().await?.clone();
-    let needs_faults =
-        rows.iter().any(|row| row.environments.iter().any(|environment| environment.has_faults()));
+    let needs_faults = scenarios
+        .iter()
+        .any(|scenario| scenario.environments.iter().any(|environment| environment.has_faults()));
     let with_faults = if needs_faults { Some(binaries_with_faults().await?) } else { None };
     // As it was when the programs were built: the tree may go on meanwhile.
     let from = match cli.results {
@@ -89,49 +90,52 @@ async fn torture(cli: Cli) -> anyhow::Result<ExitCode> {
     let begun = Instant::now();
     let end = begun + Duration::try_from_secs_f64(cli.minutes * 60.0).context("--minutes")?;
     let (mut run_stats, mut testbeds, mut schedule) =
-        (RunStats::default(), TestBeds::default(), Schedule::new(&rows));
+        (RunStats::default(), TestBeds::default(), Schedule::new(&scenarios));
     for _ in 0..cli.runs.unwrap_or(u64::MAX) {
         let left = end.saturating_duration_since(Instant::now());
         let Some(mut next_run) = schedule.next(&run_stats, left).filter(|_| !left.is_zero()) else { break };
         next_run.environment = cli.environment.unwrap_or(next_run.environment);
-        let seed = first + u64::from(run_stats.row_stats(next_run.row.number).runs);
+        let seed = first + u64::from(run_stats.scenario_stats(next_run.scenario.number).runs);
         let at = Instant::now();
         testbeds.is_unhurried = next_run.is_unhurried || cli.unhurried;
-        let line =
-            match timeout(left + OVERTIME, run_once(next_run.row, next_run.environment, seed, &mut testbeds))
-                .await
-            {
-                Ok(played) => account(next_run, seed, played, &mut run_stats),
-                Err(_) => {
-                    eprintln!(
-                        "cut off; again: {}",
-                        replay_command(next_run.row, next_run.environment, seed, testbeds.is_unhurried)
-                    );
-                    cut_off(next_run, seed, at.elapsed(), schedule.typical(next_run.row), &mut run_stats)
-                }
-            };
-        schedule.took(next_run.row, at.elapsed());
-        let (row, row_stats) = (next_run.row, run_stats.row_stats(next_run.row.number));
+        let line = match timeout(
+            left + OVERTIME,
+            run_once(next_run.scenario, next_run.environment, seed, &mut testbeds),
+        )
+        .await
+        {
+            Ok(played) => account(next_run, seed, played, &mut run_stats),
+            Err(_) => {
+                eprintln!(
+                    "cut off; again: {}",
+                    replay_command(next_run.scenario, next_run.environment, seed, testbeds.is_unhurried)
+                );
+                cut_off(next_run, seed, at.elapsed(), schedule.typical(next_run.scenario), &mut run_stats)
+            }
+        };
+        schedule.took(next_run.scenario, at.elapsed());
+        let (scenario, scenario_stats) =
+            (next_run.scenario, run_stats.scenario_stats(next_run.scenario.number));
         eprintln!(
-            "[{:5.0} s, {:.0} min to do] row {:2} seed {seed} ({}/{} valid, {:.1} s): {line}",
+            "[{:5.0} s, {:.0} min to do] scenario {:2} seed {seed} ({}/{} valid, {:.1} s): {line}",
             (at - begun).as_secs_f64(),
             schedule.to_do(&run_stats).as_secs_f64() / 60.0,
-            row.number,
-            row_stats.valid,
-            row.valid_runs_wanted,
+            scenario.number,
+            scenario_stats.valid,
+            scenario.valid_runs_wanted,
             at.elapsed().as_secs_f64()
         );
     }
     // What was found is told in any case.
     let ended = testbeds.finish().await;
-    println!("{}\n{}", table(&run_stats, &rows), verdict(&run_stats, &rows));
+    println!("{}\n{}", table(&run_stats, &scenarios), verdict(&run_stats, &scenarios));
     if let (Some(file), Some(from)) = (&cli.results, &from) {
-        let section = section(&run_stats, &rows, from, begun.elapsed());
+        let section = section(&run_stats, &scenarios, from, begun.elapsed());
         check_section(&section).context("these results are not written")?;
         write_section(file, HEADING, &section)?;
     }
     ended?;
-    Ok(match run_stats.result(&rows) {
+    Ok(match run_stats.result(&scenarios) {
         TortureResult::Passed => ExitCode::SUCCESS,
         TortureResult::Incomplete => ExitCode::from(TOO_LITTLE),
         TortureResult::Failed => ExitCode::FAILURE,
@@ -144,19 +148,19 @@ const TOO_LITTLE: u8 = 3;
 /// What a run that lasts beyond the end is given, so that its nodes are gone and all is told within a minute of the end.
 const OVERTIME: Duration = Duration::from_secs(40);
 
-/// A run that lasts so many times as long as others of its row hangs.
+/// A run that lasts so many times as long as others of its scenario hangs.
 const HANGS: u32 = 4;
 
 /// Writes down how a run went; in words.
 fn account(
-    NextRun { row, .. }: NextRun<'_>,
+    NextRun { scenario, .. }: NextRun<'_>,
     seed: u64,
     played: anyhow::Result<Option<RunReport>>,
     run_stats: &mut RunStats,
 ) -> String {
     match played {
         Ok(Some(outcome)) => {
-            run_stats.add(row, seed, &outcome);
+            run_stats.add(scenario, seed, &outcome);
             let validity = match &outcome.validity {
                 Validity::Valid => "valid".to_owned(),
                 Validity::Inconclusive(why) => format!("inconclusive: {why}"),
@@ -166,11 +170,11 @@ fn account(
             format!("{validity}{broken}")
         }
         Ok(None) => {
-            run_stats.not_run(row, "its environment is not permitted here");
+            run_stats.not_run(scenario, "its environment is not permitted here");
             "NOT RUN".to_owned()
         }
         Err(error) => {
-            run_stats.broke(row, seed, &format!("{error:#}"));
+            run_stats.broke(scenario, seed, &format!("{error:#}"));
             format!("the harness could not play it: {error:#}")
         }
     }
@@ -186,7 +190,7 @@ fn cut_off(
 ) -> String {
     let hangs = took > HANGS * typical;
     let what = format!("it was cut off after {took:.0?}, and takes {typical:.0?} else");
-    let violations = hangs.then(|| Violation::of("the_row_ends", what));
+    let violations = hangs.then(|| Violation::of("the_scenario_ends", what));
     let validity = Validity::Inconclusive("cut off, as the time was over".to_owned());
     account(next_run, seed, Ok(Some(RunReport::new(validity, violations.into_iter().collect()))), run_stats)
 }
@@ -198,8 +202,16 @@ mod tests {
     #[test]
     fn the_former_name_of_the_environment_works() -> anyhow::Result<()> {
         for flag in ["--environment", "--ground"] {
-            let cli = Cli::try_parse_from(["torture", "--row", "5", flag, "OwnNetworkFenced"])?;
+            let cli = Cli::try_parse_from(["torture", "--scenario", "5", flag, "OwnNetworkFenced"])?;
             assert_eq!(cli.environment, Some(Environment::OwnNetworkFenced));
+        }
+        Ok(())
+    }
+
+    #[test]
+    fn row_is_an_alias_of_scenario() -> anyhow::Result<()> {
+        for flag in ["--scenario", "--row"] {
+            assert_eq!(Cli::try_parse_from(["torture", flag, "5"])?.scenario, [5]);
         }
         Ok(())
     }
