@@ -1,4 +1,4 @@
-//! Tells stories of `router/tests/hostile/device_stream.rs`.
+//! Runs the scripts of `router/tests/hostile/device_stream.rs`.
 #![no_main]
 
 #[path = "../../../router/tests/hostile/mod.rs"]

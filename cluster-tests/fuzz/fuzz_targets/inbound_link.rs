@@ -1,4 +1,4 @@
-//! Tells stories of `router/tests/hostile/inbound_link.rs`.
+//! Runs the scripts of `router/tests/hostile/inbound_link.rs`.
 #![no_main]
 
 #[path = "../../../router/tests/hostile/mod.rs"]

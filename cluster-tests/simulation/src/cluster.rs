@@ -65,7 +65,7 @@ impl Cluster {
         let network = Network::new(SeededRng::of(seed, 1), trace.clone());
         let applied_log = AppliedLog::new(network.clone(), trace.clone());
         let policy =
-            if scenario.planted == Mutation::DisksClaim { SyncPolicy::Lying } else { SyncPolicy::Manual };
+            if scenario.mutation == Mutation::DisksClaim { SyncPolicy::Lying } else { SyncPolicy::Manual };
         let mut clocks = SeededRng::of(seed, 2);
         let machine = |number: usize| {
             let setup = NodeSetup {
@@ -74,12 +74,12 @@ impl Cluster {
                 dir: dir.path().join(format!("m{number}")),
                 network: network.clone(),
                 applied_log: applied_log.clone(),
-                planted: scenario.planted,
+                mutation: scenario.mutation,
             };
             let mut machine = Machine::new(setup, policy, SeededRng::of(seed, 10 + number as u64));
             machine.rate = clocks.between(0.99, 1.01);
             if number == LongIsolation::of(seed).machine {
-                machine.rate = scenario.planted.isolated_clock_rate().unwrap_or(machine.rate);
+                machine.rate = scenario.mutation.isolated_clock_rate().unwrap_or(machine.rate);
             }
             machine
         };

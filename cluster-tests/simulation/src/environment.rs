@@ -22,7 +22,7 @@ pub(crate) struct NodeEnvironment {
     pub(crate) network: Network,
     pub(crate) disk: MemoryDisk,
     pub(crate) rng: RefCell<SeededRng>,
-    pub(crate) planted: Mutation,
+    pub(crate) mutation: Mutation,
     /// The machine's clock at the start of the process.
     pub(crate) booted: Duration,
     /// The same time on the runtime's clock.
@@ -55,7 +55,7 @@ impl SimulatedMachine for NodeEnvironment {
     }
 
     fn is_failpoint_on(&self, protection: Failpoint) -> bool {
-        self.planted.failpoint() == Some(protection)
+        self.mutation.failpoint() == Some(protection)
     }
 
     fn call(&self, address: &str, request: http::Request<Body>) -> ResponseFuture {

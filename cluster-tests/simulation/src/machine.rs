@@ -111,7 +111,7 @@ impl Machine {
             network: self.setup.network.clone(),
             disk: self.disk.clone(),
             rng: RefCell::new(SeededRng::of(self.rng.next_u64(), 0)),
-            planted: self.setup.planted,
+            mutation: self.setup.mutation,
             booted: Duration::from_secs(1_000) + now.mul_f64(self.rate),
             begun: Default::default(),
         });

@@ -31,14 +31,14 @@ struct Arguments {
     /// Shows the trace of this seed instead.
     #[arg(long)]
     replay: Option<u64>,
-    /// Plants a bug, which must be found.
-    #[arg(long, value_enum, default_value = "nothing")]
-    planted: Mutation,
+    /// Enables a mutation, which the simulation must find.
+    #[arg(long, alias = "planted", value_enum, default_value = "nothing")]
+    mutation: Mutation,
 }
 
 fn main() -> Result<ExitCode> {
     let arguments = Arguments::parse();
-    let scenario = |seed, trace| Scenario { seed, planted: arguments.planted, trace };
+    let scenario = |seed, trace| Scenario { seed, mutation: arguments.mutation, trace };
     if let Some(seed) = arguments.replay {
         let outcome = run(&scenario(seed, TraceMode::Lines))?;
         outcome.trace.iter().for_each(|line| println!("{line}"));
@@ -92,4 +92,18 @@ fn report(seed: u64, outcome: &Outcome) -> bool {
         println!("  VIOLATED {violation}");
     }
     outcome.violations.is_empty()
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn planted_is_an_alias_of_mutation() -> Result<()> {
+        for flag in ["--mutation", "--planted"] {
+            let arguments = Arguments::try_parse_from(["simulate", flag, "serves-all"])?;
+            assert_eq!(arguments.mutation, Mutation::ServesAll);
+        }
+        Ok(())
+    }
 }

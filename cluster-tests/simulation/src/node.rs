@@ -33,7 +33,7 @@ pub(crate) struct NodeSetup {
     pub(crate) dir: PathBuf,
     pub(crate) network: Network,
     pub(crate) applied_log: AppliedLog,
-    pub(crate) planted: Mutation,
+    pub(crate) mutation: Mutation,
 }
 
 /// The reason for which a node has stopped by itself.
@@ -91,7 +91,7 @@ impl NodeSetup {
             node_name: name_of(self.machine),
             heartbeat_interval: HEARTBEAT,
             resume_window: RouterConfig::min_resume_window(HEARTBEAT),
-            isolation: if self.planted == Mutation::ServesAll {
+            isolation: if self.mutation == Mutation::ServesAll {
                 Isolation::ServeAll
             } else {
                 Isolation::default()

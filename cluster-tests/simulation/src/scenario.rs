@@ -1,8 +1,8 @@
-//! The input of a run: a seed, and perhaps a planted bug.
+//! The input of a run: a seed, and perhaps a mutation.
 
 use rollcall_registry::faults::Failpoint;
 
-/// A bug that is planted to see that the simulation finds it.
+/// A deliberate bug, which shows that the simulation can find it.
 #[derive(Debug, Clone, Copy, Default, PartialEq, Eq, clap::ValueEnum)]
 pub enum Mutation {
     /// Nothing.
@@ -52,7 +52,7 @@ impl Mutation {
         }
     }
 
-    /// The speed of the isolated machine's clock, if the bug is about it.
+    /// The speed of the isolated machine's clock, if the mutation is about it.
     pub(crate) fn isolated_clock_rate(self) -> Option<f64> {
         match self {
             Self::ClockCrawls => Some(0.6),
@@ -75,8 +75,8 @@ impl Mutation {
 pub struct Scenario {
     /// Decides everything that happens.
     pub seed: u64,
-    /// The planted bug.
-    pub planted: Mutation,
+    /// The mutation.
+    pub mutation: Mutation,
     /// The form in which the trace is kept.
     pub trace: TraceMode,
 }
@@ -91,8 +91,8 @@ pub enum TraceMode {
 }
 
 impl Scenario {
-    /// A run without a planted bug.
+    /// A run without a mutation.
     pub fn of(seed: u64) -> Self {
-        Self { seed, planted: Mutation::Nothing, trace: TraceMode::Hash }
+        Self { seed, mutation: Mutation::Nothing, trace: TraceMode::Hash }
     }
 }

@@ -1,4 +1,4 @@
-//! Runs a fixed set of seeds; checks that a run depends only on its seed, and that planted bugs are
+//! Runs a fixed set of seeds; checks that a run depends only on its seed, and that mutations are
 //! found.
 
 use std::{thread, time::Duration};
@@ -50,9 +50,9 @@ fn a_seed_always_gives_the_same_run() -> anyhow::Result<()> {
     Ok(())
 }
 
-/// Each bug with the invariant that finds it, and the first seed to try. If a change alters the
+/// Each mutation with the invariant that finds it, and the first seed to try. If a change alters the
 /// runs and this test becomes slow, look for a better seed.
-const PLANTED: &[(Mutation, &str, u64)] = &[
+const MUTATIONS: &[(Mutation, &str, u64)] = &[
     (Mutation::ServesAll, "fenced_delivers_nothing", 0),
     (Mutation::LeaseUnwatched, "fenced_delivers_nothing", 0),
     (Mutation::Repeats, "at_most_once", 0),
@@ -67,30 +67,30 @@ const PLANTED: &[(Mutation, &str, u64)] = &[
 #[test]
 fn a_clock_within_the_margin_of_leases_violates_nothing() -> anyhow::Result<()> {
     for seed in 0..2 {
-        let outcome = run(&Scenario { planted: Mutation::ClockDawdles, ..Scenario::of(seed) })?;
+        let outcome = run(&Scenario { mutation: Mutation::ClockDawdles, ..Scenario::of(seed) })?;
         assert_eq!(outcome.violations, [], "seed {seed}");
     }
     Ok(())
 }
 
-/// Fails if the bug is not found.
-fn is_found((planted, by, from): &(Mutation, &str, u64)) -> anyhow::Result<()> {
+/// Fails if the mutation is not found.
+fn is_found((mutation, by, from): &(Mutation, &str, u64)) -> anyhow::Result<()> {
     let mut others = Vec::new();
     for seed in *from..from + 16 {
-        let violations = run(&Scenario { planted: *planted, ..Scenario::of(seed) })?.violations;
+        let violations = run(&Scenario { mutation: *mutation, ..Scenario::of(seed) })?.violations;
         if violations.iter().any(|violation| violation.invariant == *by) {
             return Ok(());
         }
         others.extend(violations);
     }
-    anyhow::bail!("{by} does not find {planted:?}; other violations: {others:#?}")
+    anyhow::bail!("{by} does not find {mutation:?}; other violations: {others:#?}")
 }
 
 #[test]
-fn planted_bugs_are_found() -> anyhow::Result<()> {
+fn mutations_are_found() -> anyhow::Result<()> {
     thread::scope(|scope| {
         // Each run uses only its own thread.
-        let looking: Vec<_> = PLANTED.iter().map(|planted| scope.spawn(|| is_found(planted))).collect();
+        let looking: Vec<_> = MUTATIONS.iter().map(|mutation| scope.spawn(|| is_found(mutation))).collect();
         looking.into_iter().try_for_each(|one| one.join().map_err(|_| anyhow!("a run panicked"))?)
     })
 }
@@ -100,7 +100,7 @@ fn a_disk_that_loses_acknowledged_writes_is_found() -> anyhow::Result<()> {
     // The first two seeds do not find it.
     for seed in 2..18 {
         // The invariant that fails depends on the writes that were lost.
-        if !run(&Scenario { planted: Mutation::DisksClaim, ..Scenario::of(seed) })?.violations.is_empty() {
+        if !run(&Scenario { mutation: Mutation::DisksClaim, ..Scenario::of(seed) })?.violations.is_empty() {
             return Ok(());
         }
     }

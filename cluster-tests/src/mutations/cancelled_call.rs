@@ -3,22 +3,22 @@
 use futures::FutureExt;
 use rollcall_registry::faults::Failpoint;
 
-use super::{BugTestBed, Mutation};
+use super::{Mutation, MutationTestBed};
 use crate::{
     SPREAD_TIMEOUT,
     scenarios::{RunReport, Validity},
 };
 
-/// The bug.
-pub(super) const BUG: Mutation = Mutation {
-    bug: "pending entries leaked",
+/// This test's mutation.
+pub(super) const MUTATION: Mutation = Mutation {
+    description: "pending entries leaked",
     switch: Failpoint::PendingLeaked,
-    story: "a caller leaves while its call runs",
+    test: "a caller leaves while its call runs",
     caught_by: "tables_empty",
     run_once: |testbed| run_once(testbed).boxed_local(),
 };
 
-async fn run_once(testbed: &BugTestBed) -> anyhow::Result<RunReport> {
+async fn run_once(testbed: &MutationTestBed) -> anyhow::Result<RunReport> {
     let (_, caller, holder) = testbed.cluster.leader_and_two_others().await?;
     let _device = testbed.attach(&holder).await?;
     testbed.cluster.caught_up(SPREAD_TIMEOUT).await?;

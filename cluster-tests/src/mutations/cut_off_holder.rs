@@ -8,7 +8,7 @@ use futures::FutureExt;
 use rollcall_proto::api::ExamineNodeRequest;
 use rollcall_registry::{faults::Failpoint, limits::LEASE_TTL};
 
-use super::{BugTestBed, Mutation};
+use super::{Mutation, MutationTestBed};
 use crate::{
     Node, SPREAD_TIMEOUT,
     history::Ending,
@@ -17,27 +17,30 @@ use crate::{
     wait_until,
 };
 
-const STORY: &str = "the holder, whose clock is slow, and the caller's node hear no Raft from just after a beat on, and each other all the time";
+const TEST: &str = "the holder, whose clock is slow, and the caller's node hear no Raft from just after a beat on, and each other all the time";
 
 /// The holder relies on its own clock until the lease is over by it.
 pub(super) const WITHOUT_MARGIN: Mutation = Mutation {
-    bug: "lease margin off",
+    description: "lease margin off",
     switch: Failpoint::MarginOff,
-    story: STORY,
+    test: TEST,
     caught_by: "fenced_delivers_nothing",
     run_once: |testbed| run_once(testbed).boxed_local(),
 };
 
 /// The holder relies on nothing but that it had a lease once.
-pub(super) const WITHOUT_END: Mutation =
-    Mutation { bug: "a lease once granted never ends", switch: Failpoint::LeaseUnwatched, ..WITHOUT_MARGIN };
+pub(super) const WITHOUT_END: Mutation = Mutation {
+    description: "a lease once granted never ends",
+    switch: Failpoint::LeaseUnwatched,
+    ..WITHOUT_MARGIN
+};
 
 /// For so long after its lease a clock that has lost a ninth since still says that it holds, if there is no margin; and a little
 /// less.
 const BEYOND: Duration = Duration::from_millis(400);
 const PACE: Duration = Duration::from_millis(25);
 
-async fn run_once(testbed: &BugTestBed) -> anyhow::Result<RunReport> {
+async fn run_once(testbed: &MutationTestBed) -> anyhow::Result<RunReport> {
     let (_, caller, holder) = testbed.cluster.leader_and_two_others().await?;
     let _device = testbed.attach(&holder).await?;
     testbed.cluster.caught_up(SPREAD_TIMEOUT).await?;
@@ -63,7 +66,7 @@ async fn run_once(testbed: &BugTestBed) -> anyhow::Result<RunReport> {
 }
 
 /// Waits until a node's lease is renewed; a moment just before that.
-async fn renewal(testbed: &BugTestBed, node: &Node) -> anyhow::Result<Duration> {
+async fn renewal(testbed: &MutationTestBed, node: &Node) -> anyhow::Result<Duration> {
     let mut api = node.api()?.cluster;
     let mut last = None;
     wait_until(&format!("the lease of {} is renewed", node.name), SPREAD_TIMEOUT, async || {

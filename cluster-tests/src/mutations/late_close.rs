@@ -4,23 +4,23 @@ use anyhow::ensure;
 use futures::FutureExt;
 use rollcall_registry::faults::Failpoint;
 
-use super::{BugTestBed, Mutation};
+use super::{Mutation, MutationTestBed};
 use crate::{
     NaiveDevice, Node, RawProfile, SPREAD_TIMEOUT, invariants, metric,
     scenarios::{RunReport, Validity},
     wait_until,
 };
 
-/// The bug.
-pub(super) const BUG: Mutation = Mutation {
-    bug: "late close unconditional",
+/// This test's mutation.
+pub(super) const MUTATION: Mutation = Mutation {
+    description: "late close unconditional",
     switch: Failpoint::ClosesUnconditional,
-    story: "a holder's closes are held back until the device that left is on another node",
+    test: "a holder's closes are held back until the device that left is on another node",
     caught_by: "acknowledged_opens_kept",
     run_once: |testbed| run_once(testbed).boxed_local(),
 };
 
-async fn run_once(testbed: &BugTestBed) -> anyhow::Result<RunReport> {
+async fn run_once(testbed: &MutationTestBed) -> anyhow::Result<RunReport> {
     let (_, former, next) = testbed.cluster.leader_and_two_others().await?;
     let before = sessions(&former).await?;
     let device = testbed.attach(&former).await?;

@@ -4,22 +4,22 @@ use futures::{FutureExt, future::join_all};
 use rollcall_proto::api::InvokeRequest;
 use rollcall_registry::faults::Failpoint;
 
-use super::{BugTestBed, Mutation};
+use super::{Mutation, MutationTestBed};
 use crate::{
     SPREAD_TIMEOUT,
     scenarios::{RunReport, Validity},
 };
 
-/// The bug.
-pub(super) const BUG: Mutation = Mutation {
-    bug: "de-duplication off",
+/// This test's mutation.
+pub(super) const MUTATION: Mutation = Mutation {
+    description: "de-duplication off",
     switch: Failpoint::Repeats,
-    story: "an idempotent call comes by two nodes to a device that does not know it again",
+    test: "an idempotent call comes by two nodes to a device that does not know it again",
     caught_by: "at_most_once",
     run_once: |testbed| run_once(testbed).boxed_local(),
 };
 
-async fn run_once(testbed: &BugTestBed) -> anyhow::Result<RunReport> {
+async fn run_once(testbed: &MutationTestBed) -> anyhow::Result<RunReport> {
     let (leader, caller, holder) = testbed.cluster.leader_and_two_others().await?;
     let _device = testbed.attach(&holder).await?;
     testbed.cluster.caught_up(SPREAD_TIMEOUT).await?;

@@ -3,22 +3,22 @@
 use futures::FutureExt;
 use rollcall_registry::faults::Failpoint;
 
-use super::{BugTestBed, Mutation};
+use super::{Mutation, MutationTestBed};
 use crate::{
     SPREAD_TIMEOUT,
     scenarios::{RunReport, Validity},
 };
 
-/// The bug.
-pub(super) const BUG: Mutation = Mutation {
-    bug: "epoch check off",
+/// This test's mutation.
+pub(super) const MUTATION: Mutation = Mutation {
+    description: "epoch check off",
     switch: Failpoint::EpochUnchecked,
-    story: "the caller's node hears no Raft while the device opens anew on its holder",
+    test: "the caller's node hears no Raft while the device opens anew on its holder",
     caught_by: "frames_match_routes",
     run_once: |testbed| run_once(testbed).boxed_local(),
 };
 
-async fn run_once(testbed: &BugTestBed) -> anyhow::Result<RunReport> {
+async fn run_once(testbed: &MutationTestBed) -> anyhow::Result<RunReport> {
     let (_, caller, holder) = testbed.cluster.leader_and_two_others().await?;
     let former = testbed.attach(&holder).await?;
     testbed.cluster.caught_up(SPREAD_TIMEOUT).await?;

@@ -3,23 +3,23 @@
 use futures::FutureExt;
 use rollcall_registry::faults::Failpoint;
 
-use super::{BugTestBed, Mutation};
+use super::{Mutation, MutationTestBed};
 use crate::{
     SPREAD_TIMEOUT,
     history::CallOutcome,
     scenarios::{RunReport, Validity},
 };
 
-/// The bug.
-pub(super) const BUG: Mutation = Mutation {
-    bug: "retry on UNKNOWN",
+/// This test's mutation.
+pub(super) const MUTATION: Mutation = Mutation {
+    description: "retry on UNKNOWN",
     switch: Failpoint::UnknownRetried,
-    story: "another process of the device takes over while a call runs that is not idempotent",
+    test: "another process of the device takes over while a call runs that is not idempotent",
     caught_by: "at_most_once",
     run_once: |testbed| run_once(testbed).boxed_local(),
 };
 
-async fn run_once(testbed: &BugTestBed) -> anyhow::Result<RunReport> {
+async fn run_once(testbed: &MutationTestBed) -> anyhow::Result<RunReport> {
     let (leader, caller, holder) = testbed.cluster.leader_and_two_others().await?;
     let _former = testbed.attach(&holder).await?;
     testbed.cluster.caught_up(SPREAD_TIMEOUT).await?;

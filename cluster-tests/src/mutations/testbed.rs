@@ -22,52 +22,56 @@ use crate::{
 };
 
 /// The group of all devices.
-const GROUP: &str = "planted";
+const GROUP: &str = "mutated";
 /// What devices of [`RawProfile`] take at once.
 const CAPACITY: usize = 1;
-/// How often a story is repeated until its fault has an effect.
+/// How often a test is repeated until its fault has an effect.
 const TRIES: u32 = 3;
 
-/// Runs the stories of planted bugs.
+/// Runs the tests of mutations.
 #[derive(Debug)]
-pub struct BugTestBed {
+pub struct MutationTestBed {
     /// The nodes.
     pub cluster: Cluster,
     /// The journal of the current run.
     pub journal: Arc<Journal>,
-    planted: Vec<Failpoint>,
+    disabled: Vec<Failpoint>,
     runs_started: u32,
     calls: AtomicU32,
 }
 
-impl BugTestBed {
+impl MutationTestBed {
     /// Starts a cluster in which nothing is switched.
     pub async fn set() -> anyhow::Result<Self> {
         let plan = ClusterPlan::of(3).with_faults().flag("heartbeat-interval", "1s");
         let (cluster, journal) = (plan.start().await?, Arc::default());
-        Ok(Self { cluster, journal, planted: Vec::new(), runs_started: 0, calls: AtomicU32::new(0) })
+        Ok(Self { cluster, journal, disabled: Vec::new(), runs_started: 0, calls: AtomicU32::new(0) })
     }
 
-    /// Runs a story, with its bug or without, until its fault has an effect. Returns what it broke.
-    pub async fn run(&mut self, bug: &Mutation, planted: &[Failpoint]) -> anyhow::Result<Vec<Violation>> {
+    /// Runs a test, with its mutation or without, until its fault has an effect. Returns what it broke.
+    pub async fn run(
+        &mut self,
+        mutation: &Mutation,
+        disabled: &[Failpoint],
+    ) -> anyhow::Result<Vec<Violation>> {
         let mut last = String::new();
         for _ in 0..TRIES {
             self.runs_started += 1;
-            (self.journal, self.planted) = (Arc::default(), planted.to_vec());
-            self.cluster.switch(planted).await?;
+            (self.journal, self.disabled) = (Arc::default(), disabled.to_vec());
+            self.cluster.switch(disabled).await?;
             self.cluster.settled(HEAL_TIMEOUT).await?;
-            let outcome = (bug.run_once)(self).await?;
+            let outcome = (mutation.run_once)(self).await?;
             match outcome.validity {
                 Validity::Inconclusive(why) if outcome.violations.is_empty() => last = why,
                 Validity::Valid | Validity::Inconclusive(_) => return Ok(outcome.violations),
             }
         }
-        bail!("{}: the fault never had an effect; the last time: {last}", bug.bug)
+        bail!("{}: the fault never had an effect; the last time: {last}", mutation.description)
     }
 
-    /// Switches these faults on at one node, beside the bug.
+    /// Switches these faults on at one node, beside the mutation.
     pub async fn fault(&self, node: &Node, faults: &[Failpoint]) -> anyhow::Result<()> {
-        node.switch(&[&self.planted, faults].concat()).await
+        node.switch(&[&self.disabled, faults].concat()).await
     }
 
     /// The profile of a new process of this run's device.
@@ -120,9 +124,9 @@ impl BugTestBed {
         .await
     }
 
-    /// Ends all faults but the bug, waits until the cluster has healed, and checks the invariants.
+    /// Ends all faults but the mutation, waits until the cluster has healed, and checks the invariants.
     pub async fn check(&self) -> anyhow::Result<Vec<Violation>> {
-        self.cluster.switch(&self.planted).await?;
+        self.cluster.switch(&self.disabled).await?;
         self.cluster.settled(HEAL_TIMEOUT).await?;
         self.cluster.caught_up(HEAL_TIMEOUT).await?;
         let mut found = invariants::of_history(&self.journal, CAPACITY);

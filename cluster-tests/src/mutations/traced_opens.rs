@@ -7,7 +7,7 @@ use futures::FutureExt;
 use rollcall_registry::faults::Failpoint;
 use rustix::process::Signal;
 
-use super::{BugTestBed, Mutation};
+use super::{Mutation, MutationTestBed};
 use crate::{
     NaiveDevice, Node, Process, RawProfile, SPREAD_TIMEOUT, STOP_TIMEOUT,
     history::SyncRecord,
@@ -16,18 +16,18 @@ use crate::{
     wait_until,
 };
 
-/// The bug.
-pub(super) const BUG: Mutation = Mutation {
-    bug: "fsync off",
+/// This test's mutation.
+pub(super) const MUTATION: Mutation = Mutation {
+    description: "fsync off",
     switch: Failpoint::SyncsSkipped,
-    story: "devices attach under a trace of the system calls of all nodes",
+    test: "devices attach under a trace of the system calls of all nodes",
     caught_by: "acknowledged_opens_synced",
     run_once: |testbed| run_once(testbed).boxed_local(),
 };
 
 const OPENS: u32 = 8;
 
-async fn run_once(testbed: &BugTestBed) -> anyhow::Result<RunReport> {
+async fn run_once(testbed: &MutationTestBed) -> anyhow::Result<RunReport> {
     let nodes = testbed.cluster.running();
     let folder = testbed.cluster.scratch().folder(&format!("traces-{}", testbed.device_id()))?;
     let mut traces = Vec::new();

@@ -83,7 +83,7 @@ async fn subscribers_on_other_nodes_get_each_event_once_and_in_order() -> anyhow
 #[tokio::test(flavor = "multi_thread")]
 async fn a_queue_shares_the_events_among_its_subscribers_wherever_they_are() -> anyhow::Result<()> {
     const EVENTS: usize = 300;
-    /// Nearly a third: the turns begin anew whenever any subscription ends, as those of the story before do.
+    /// Nearly a third: the turns begin anew whenever any subscription ends, as those of the previous test do.
     const SHARE: usize = 90;
     let cluster = CLUSTER.acquire().await?;
     let [n1, n2, n3] = three(&cluster)?;

@@ -1,35 +1,38 @@
-//! Planted bugs: without each protection of the gateway, its invariant breaks.
+//! Mutations: without each protection of the gateway, its invariant breaks.
 
 use anyhow::ensure;
 use rollcall_cluster_tests::{
-    mutations::{BUGS, BugTestBed, Mutation, is_permitted, table},
+    mutations::{MUTATIONS, Mutation, MutationTestBed, is_permitted, table},
     not_run,
 };
 use rollcall_registry::faults::Failpoint;
 
-/// With all protections the story breaks nothing; without this one, it breaks the invariant that the table names.
+/// With all protections the test breaks nothing; without this one, it breaks the invariant that the table names.
 async fn caught(switch: Failpoint) -> anyhow::Result<()> {
     all_caught(&[switch]).await
 }
 
-/// The same for several bugs that share a story.
+/// The same for several mutations that share a test.
 async fn all_caught(switches: &[Failpoint]) -> anyhow::Result<()> {
-    let bugs: Vec<_> = BUGS.iter().filter(|bug| switches.contains(&bug.switch)).collect();
-    ensure!(bugs.len() == switches.len(), "not all of {switches:?} are planted:\n{}", table());
-    ensure!(bugs.iter().all(|bug| bug.story == bugs[0].story), "{switches:?} have several stories");
-    if let Some(bug) = bugs.iter().find(|bug| !is_permitted(bug)) {
-        not_run(format!("{} needs strace, and it is not permitted here", bug.bug));
+    let mutations: Vec<_> = MUTATIONS.iter().filter(|mutation| switches.contains(&mutation.switch)).collect();
+    ensure!(mutations.len() == switches.len(), "not all of {switches:?} are mutations:\n{}", table());
+    ensure!(
+        mutations.iter().all(|mutation| mutation.test == mutations[0].test),
+        "{switches:?} have several tests"
+    );
+    if let Some(mutation) = mutations.iter().find(|mutation| !is_permitted(mutation)) {
+        not_run(format!("{} needs strace, and it is not permitted here", mutation.description));
         return Ok(());
     }
-    let mut testbed = BugTestBed::set().await?;
-    let found = testbed.run(bugs[0], &[]).await?;
+    let mut testbed = MutationTestBed::set().await?;
+    let found = testbed.run(mutations[0], &[]).await?;
     ensure!(found.is_empty(), "with all protections: {found:#?}");
-    for bug in bugs {
-        let found = testbed.run(bug, &[bug.switch]).await?;
-        let Mutation { bug, caught_by, .. } = bug;
+    for mutation in mutations {
+        let found = testbed.run(mutation, &[mutation.switch]).await?;
+        let Mutation { description, caught_by, .. } = mutation;
         let is_caught = found.iter().any(|broken| broken.invariant == *caught_by);
-        ensure!(is_caught, "{bug}: {caught_by} is not among {found:#?}");
-        eprintln!("{bug}: {}", found[0]);
+        ensure!(is_caught, "{description}: {caught_by} is not among {found:#?}");
+        eprintln!("{description}: {}", found[0]);
     }
     testbed.cluster.finish().await
 }

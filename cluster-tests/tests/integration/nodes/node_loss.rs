@@ -40,7 +40,7 @@ async fn all_callable(cluster: &Cluster, devices: &[TestDevice]) -> anyhow::Resu
     Ok(())
 }
 
-/// Kills a node and tells the story to its end.
+/// Kills a node and checks every step of the recovery.
 async fn lose_and_regain(cluster: &Cluster, devices: &[TestDevice], lost: &Arc<Node>) -> anyhow::Result<()> {
     let others: Vec<_> = cluster.nodes.iter().filter(|node| node.name != lost.name).cloned().collect();
     lost.kill9()?;

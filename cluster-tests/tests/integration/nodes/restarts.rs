@@ -96,7 +96,7 @@ async fn ten_thousand_acknowledged_opens_outlive_the_death_of_all_nodes() -> any
         }
     });
     let opened = try_join_all(opening).await?;
-    // What the kernel has is not lost with them: whether it is on disk, the planted missing fsync shows.
+    // What the kernel has is not lost with them: whether it is on disk, the mutation that skips fsync shows.
     cluster.nodes.iter().try_for_each(|node| node.kill9())?;
     let opened = opened.into_iter().flat_map(|(_, profiles)| profiles);
     let acknowledged: BTreeSet<_> = opened.map(|profile| profile.device_id).collect();

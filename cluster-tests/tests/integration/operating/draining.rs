@@ -53,7 +53,7 @@ async fn drain_under_calls() -> anyhow::Result<()> {
     busy.runs(3).await?;
     let mut calling = keep_calling(client, stream);
 
-    let story = async {
+    let checks = async {
         wait_until("the others see it drain", SPREAD_TIMEOUT, async || {
             for node in [&third, &other] {
                 let nodes = node.api()?.nodes().await?;
@@ -79,7 +79,7 @@ async fn drain_under_calls() -> anyhow::Result<()> {
         }
         anyhow::Ok(())
     };
-    let (status, told) = tokio::join!(leaving.stop(), story);
+    let (status, told) = tokio::join!(leaving.stop(), checks);
     told?;
     let status = status?;
     ensure!(status.success(), "it ended with {status}");

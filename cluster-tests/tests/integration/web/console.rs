@@ -1,6 +1,6 @@
 //! The console in a browser: what an operator finds and does there.
 //!
-//! With `UPDATE=1` the story writes the pictures of `docs/operating/console.md`.
+//! With `UPDATE=1` the test writes the pictures of `docs/operating/console.md`.
 
 use std::{fs, path::Path};
 
