@@ -22,12 +22,12 @@ pub mod load_file;
 pub mod machines;
 pub mod measured;
 mod moments;
-pub mod pace;
 pub mod page;
 pub mod replay;
 pub mod report;
 pub mod run;
-pub mod schedule;
 pub mod summary;
 pub mod target_cluster;
 mod team;
+
+pub use rollcall_pacing::{pace, schedule};

@@ -28,10 +28,6 @@ pub const OTHER_FILES: u64 = 100;
 pub const CATCH_UP: Duration = Duration::from_secs(1);
 /// How long a due call may be on its way to be sent, at an interrupt: a busy machine needs that. Older ones found no room.
 pub const SENDING: Duration = Duration::from_millis(100);
-/// Due calls that wait for a task: those of a few milliseconds at the highest rate.
-pub const DUE_CALLS: usize = 4_096;
-/// The longest sleep of the thread that knows when calls are due: it ends so soon after an interrupt.
-pub const PACE_SLEEP: Duration = Duration::from_millis(100);
 /// Ended calls that wait to be counted.
 pub const ENDED_CALLS: usize = 16_384;
 /// Ended calls that are counted in one step.
