@@ -1,0 +1,21 @@
+//! Test tools that several crates share.
+//!
+//! - [`proxy`]: a TCP proxy that delays, throttles, stalls or resets connections.
+//! - [`device`]: a device that sends exactly the frames a test gives it, over gRPC or WebSocket.
+//! - [`load`]: closed and open loops of calls.
+//! - [`websocket`] and [`grpc_message`]: the framing, for tests that use a socket directly.
+//!
+//! This crate must not depend on the server or the CLI, or every change in them would recompile
+//! all tests.
+
+pub mod device;
+pub mod load;
+pub mod proxy;
+pub mod websocket;
+
+use rollcall_proto::grpc_messages;
+
+/// Encodes `message` with gRPC's length prefix.
+pub fn grpc_message(message: &impl prost::Message) -> Vec<u8> {
+    [&grpc_messages::prefix(message.encoded_len())[..], &message.encode_to_vec()].concat()
+}
