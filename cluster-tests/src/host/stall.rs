@@ -11,7 +11,7 @@
 use std::{
     collections::{BTreeSet, HashMap},
     fmt, fs,
-    io::Write,
+    io::{self, Write},
     path::PathBuf,
     sync::{Arc, Weak},
     thread,
@@ -61,9 +61,11 @@ pub(crate) struct StallMeter {
 impl StallMeter {
     pub(crate) fn start() -> Self {
         let longest = Arc::default();
-        let (for_sleeps, for_probes) = (Arc::downgrade(&longest), Arc::downgrade(&longest));
-        thread::spawn(move || measure_sleeps(&for_sleeps));
-        thread::spawn(move || measure_disk_and_cpu(&for_probes));
+        let probes: [fn(&Weak<Mutex<Delay>>); 3] = [measure_sleeps, measure_disk, measure_cpu_waits];
+        for probe in probes {
+            let longest = Arc::downgrade(&longest);
+            thread::spawn(move || probe(&longest));
+        }
         Self { longest }
     }
 
@@ -114,9 +116,24 @@ fn measure_sleeps(longest: &Weak<Mutex<Delay>>) {
     }
 }
 
-fn measure_disk_and_cpu(longest: &Weak<Mutex<Delay>>) {
+fn measure_disk(longest: &Weak<Mutex<Delay>>) {
     // In the directory of the nodes' data. Without the file there is no evidence, and so no retry.
-    let mut file = tempfile::tempfile().ok();
+    let Ok(mut file) = tempfile::tempfile() else { return };
+    measure_fsyncs(longest, || file.write_all(b".").and_then(|()| file.sync_data()));
+}
+
+fn measure_fsyncs(longest: &Weak<Mutex<Delay>>, mut fsync: impl FnMut() -> io::Result<()>) {
+    loop {
+        thread::sleep(PERIOD);
+        let began = Instant::now();
+        let duration = fsync().map_or(Duration::ZERO, |()| began.elapsed());
+        if !record(longest, duration, "an fsync") {
+            return;
+        }
+    }
+}
+
+fn measure_cpu_waits(longest: &Weak<Mutex<Delay>>) {
     let mut waited = run_queue_waits();
     loop {
         thread::sleep(PERIOD);
@@ -124,10 +141,6 @@ fn measure_disk_and_cpu(longest: &Weak<Mutex<Delay>>) {
         let waits = waited.iter().filter_map(|(thread, now)| now.checked_sub(*before.get(thread)?));
         if !record(longest, waits.max().unwrap_or_default(), "a thread waited for a CPU") {
             return;
-        }
-        let began = Instant::now();
-        if file.as_mut().is_some_and(|file| file.write_all(b".").and_then(|()| file.sync_data()).is_ok()) {
-            record(longest, began.elapsed(), "an fsync");
         }
     }
 }
@@ -142,4 +155,91 @@ fn run_queue_waits() -> HashMap<PathBuf, Duration> {
         Some((thread.path(), Duration::from_nanos(statistics.split(' ').nth(1)?.parse().ok()?)))
     };
     threads.flatten().flatten().filter_map(wait).collect()
+}
+
+#[cfg(test)]
+mod tests {
+    use std::{env, path::Path, process::Command};
+
+    use super::*;
+    use crate::not_run;
+
+    /// Runs a single probe, so that the others cannot report a delay in its place.
+    fn meter_with(probe: impl FnOnce(&Weak<Mutex<Delay>>) + Send + 'static) -> StallMeter {
+        let meter = StallMeter::idle();
+        let longest = Arc::downgrade(&meter.longest);
+        thread::spawn(move || probe(&longest));
+        meter
+    }
+
+    /// Repeats `work` until the meter has measured a delay of at least `duration`.
+    fn expect_delay(meter: &StallMeter, duration: Duration, work: impl Fn()) {
+        let deadline = Instant::now() + Duration::from_secs(30);
+        while meter.longest().duration < duration {
+            assert!(Instant::now() < deadline, "the longest delay is only {}", meter.longest());
+            work();
+        }
+    }
+
+    #[test]
+    fn a_paused_process_is_a_stall() -> io::Result<()> {
+        const IS_CHILD: &str = "ROLLCALL_TESTS_PAUSE_SELF";
+        // The pause would disturb the other tests, so this one reruns itself in a child process.
+        if env::var_os(IS_CHILD).is_none() {
+            let test = ["--exact", "host::stall::tests::a_paused_process_is_a_stall"];
+            let child = Command::new(env::current_exe()?).args(test).env(IS_CHILD, "1").output()?;
+            let output = String::from_utf8_lossy(&child.stdout);
+            assert!(output.contains("ok. 1 passed"), "{output}");
+            return Ok(());
+        }
+        let meter = meter_with(measure_sleeps);
+        // Every sleep ends slightly late, which shows that the probe is running.
+        expect_delay(&meter, Duration::from_nanos(1), || thread::sleep(SLEEP));
+        let pause = format!("kill -STOP {0}; sleep 1; kill -CONT {0}", std::process::id());
+        assert!(Command::new("sh").args(["-c", &pause]).status()?.success());
+        expect_delay(&meter, STALL, || thread::sleep(SLEEP));
+        Ok(())
+    }
+
+    #[test]
+    fn a_slow_fsync_is_a_stall() {
+        let slow_fsync = || {
+            thread::sleep(STALL);
+            Ok(())
+        };
+        let meter = meter_with(move |longest| measure_fsyncs(longest, slow_fsync));
+        expect_delay(&meter, STALL, || thread::sleep(SLEEP));
+    }
+
+    #[test]
+    fn waiting_for_a_cpu_is_measured_in_this_process_and_tracked_children() -> io::Result<()> {
+        if !Path::new("/proc/self/schedstat").exists() {
+            not_run("the kernel has no scheduler statistics");
+            return Ok(());
+        }
+        // With more busy threads than CPUs, some must wait.
+        let threads = 2 * thread::available_parallelism()?.get();
+        let spin = || {
+            let began = Instant::now();
+            while began.elapsed() < SLEEP {}
+        };
+        let meter = meter_with(measure_cpu_waits);
+        thread::scope(|scope| {
+            for _ in 0..threads {
+                scope.spawn(|| expect_delay(&meter, SLEEP, spin));
+            }
+        });
+
+        let mut child = Command::new("sleep").arg("30").spawn()?;
+        let directory = format!("/proc/{}", child.id());
+        let is_measured = || run_queue_waits().keys().any(|thread| thread.starts_with(&directory));
+        track(child.id());
+        let while_tracked = is_measured();
+        untrack(child.id());
+        let afterwards = is_measured();
+        child.kill()?;
+        child.wait()?;
+        assert!(while_tracked && !afterwards);
+        Ok(())
+    }
 }
