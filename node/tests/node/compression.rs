@@ -8,7 +8,10 @@ use http::{HeaderMap, Request, StatusCode};
 use http_body_util::{BodyExt, Full};
 use hyper_util::{client::legacy::Client, rt::TokioExecutor};
 use prost::Message;
-use rollcall_proto::api::{InvokeRequest, InvokeResponse, ListDevicesRequest, ListDevicesResponse};
+use rollcall_proto::{
+    api::{InvokeRequest, InvokeResponse, ListDevicesRequest, ListDevicesResponse},
+    grpc_messages::{self, PREFIX_BYTES},
+};
 use rollcall_server::config::table;
 use serde_json::Value;
 use tonic::{Code, Status};
@@ -62,7 +65,9 @@ fn gzip(data: &[u8]) -> Vec<u8> {
 }
 
 fn frame(flags: u8, message: &[u8]) -> Vec<u8> {
-    [&[flags], &(message.len() as u32).to_be_bytes()[..], message].concat()
+    let mut prefix = grpc_messages::prefix(message.len());
+    prefix[0] = flags;
+    [&prefix[..], message].concat()
 }
 
 fn echo(payload_bytes: usize) -> Vec<u8> {
@@ -82,12 +87,12 @@ async fn gzip_requests_are_accepted_up_to_their_decompressed_size() {
 
     // A gRPC client may leave single messages uncompressed.
     for body in [frame(1, &gzip(&echo(60_000))), frame(0, &echo(60_000))] {
-        assert_eq!(echoed(&post(&node, INVOKE, &GRPC_GZIP, body).await.body[5..]), 60_000);
+        assert_eq!(echoed(&post(&node, INVOKE, &GRPC_GZIP, body).await.body[PREFIX_BYTES..]), 60_000);
     }
     assert_eq!(echoed(&post(&node, INVOKE, &PROTO_GZIP, gzip(&echo(60_000))).await.body), 60_000);
     let list = frame(1, &gzip(&ListDevicesRequest::default().encode_to_vec()));
     let listed = post(&node, "/rollcall.v1.RegistryService/ListDevices", &GRPC_GZIP, list).await;
-    assert_eq!(ListDevicesResponse::decode(&listed.body[5..]).expect("a list").devices.len(), 1);
+    assert_eq!(ListDevicesResponse::decode(&listed.body[PREFIX_BYTES..]).expect("a list").devices.len(), 1);
     let stream = [("content-type", "application/connect+json"), ("connect-content-encoding", "gzip")];
     let broadcast = frame(1, &gzip(br#"{"group":"g","action":"echo","payload":"aGk="}"#));
     let replies = post(&node, "/rollcall.v1.InvokeService/Broadcast", &stream, broadcast).await;

@@ -2,11 +2,14 @@
 
 use std::time::Duration;
 
-use prost::Message;
 use rollcall_cluster_tests::clients::raw_http2::{
     END_HEADERS, END_STREAM, Kind as FrameKind, frame, header, headers,
 };
-use rollcall_proto::device::{Attach, AttachRequest, Hello, attach_request::Frame};
+use rollcall_proto::{
+    device::{Attach, AttachRequest, Hello, attach_request::Frame},
+    grpc_messages::prefix,
+};
+use rollcall_testkit::grpc_message;
 
 use super::kinds::Kind;
 use crate::{
@@ -75,15 +78,14 @@ impl AttackPattern {
                 Self::slow(whole[..20].to_vec(), vec![0])
             }
             Kind::SlowBodies => {
-                // 64 KiB, it says.
-                let head = frame(FrameKind::Data, 0, 1, &[0, 0, 1, 0, 0]);
+                let head = frame(FrameKind::Data, 0, 1, &prefix(64 * 1024));
                 Self::slow([opened(1), head].concat(), frame(FrameKind::Data, 0, 1, &[0]))
             }
             Kind::Oversized => Self::of_streams(1, move |stream| {
-                [opened(stream), frame(FrameKind::Data, 0, stream, &[0, 0xff, 0xff, 0xff, 0xff])].concat()
+                [opened(stream), frame(FrameKind::Data, 0, stream, &prefix(u32::MAX as usize))].concat()
             }),
             Kind::SlowReaders => {
-                let message = message(&unary::large(&devices::group(1)));
+                let message = grpc_message(&unary::large(&devices::group(1)));
                 // It says never that it has room for more than the first 64 KiB.
                 let asked = move |stream| {
                     [opened(stream), frame(FrameKind::Data, END_STREAM, stream, &message)].concat()
@@ -105,7 +107,7 @@ impl AttackPattern {
                 ..Self::slow(Vec::new(), Vec::new())
             },
             Kind::DeviceFrames => {
-                let said = |frame| message(&AttachRequest { slot: 1, frame: Some(frame) });
+                let said = |frame| grpc_message(&AttachRequest { slot: 1, frame: Some(frame) });
                 let hello =
                     said(Frame::Hello(Hello { protocol_min: 1, protocol_max: 1, ..Default::default() }));
                 let opened = frame(FrameKind::Headers, END_HEADERS, 1, &headers(ATTACH));
@@ -144,11 +146,4 @@ impl AttackPattern {
         let more = Box::new(move |_time| more.clone());
         Self { connections: SLOW_CONNECTIONS, begin, every: SLOW, more, counts: 1, is_refused: false }
     }
-}
-
-/// A message as gRPC frames it.
-fn message(of: &impl Message) -> Vec<u8> {
-    let body = of.encode_to_vec();
-    let length = u32::try_from(body.len()).unwrap_or(u32::MAX).to_be_bytes();
-    [&[0][..], &length, &body].concat()
 }

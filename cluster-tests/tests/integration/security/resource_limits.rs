@@ -4,7 +4,6 @@ use std::{net::IpAddr, time::Duration};
 
 use anyhow::{Context, ensure};
 use bytes::Bytes;
-use prost::Message;
 use rollcall_agent::AgentState;
 use rollcall_cluster_tests::{
     Api, BackgroundCaller, Cluster, ClusterPlan, DeviceBuilder, ForgedCertificate, HEAL_TIMEOUT, Node,
@@ -16,6 +15,7 @@ use rollcall_proto::{
     api::{InvokeRequest, InvokeStreamRequest, invoke_stream_request},
     device::attach_response::Frame as Down,
 };
+use rollcall_testkit::grpc_message;
 use tokio::{net::TcpStream, task::JoinSet, time::Instant};
 use tonic::Code;
 
@@ -244,12 +244,6 @@ async fn a_device_connection_that_attaches_nothing_is_cut() -> anyhow::Result<()
     cluster.finish().await
 }
 
-/// A message as gRPC frames it.
-fn message(of: &impl Message) -> Vec<u8> {
-    let body = of.encode_to_vec();
-    [&[0][..], &(body.len() as u32).to_be_bytes(), &body].concat()
-}
-
 /// A call for a megabyte.
 fn for_a_megabyte() -> InvokeRequest {
     InvokeRequest { payload: Bytes::from(MEGABYTE.to_string()), ..call("large", "blob") }
@@ -259,7 +253,7 @@ fn for_a_megabyte() -> InvokeRequest {
 fn asked_by_itself(number: u32) -> Vec<u8> {
     let stream = 2 * number + 1;
     let begin = frame(Kind::Headers, END_HEADERS, stream, &headers(INVOKE));
-    [begin, frame(Kind::Data, END_STREAM, stream, &message(&for_a_megabyte()))].concat()
+    [begin, frame(Kind::Data, END_STREAM, stream, &grpc_message(&for_a_megabyte()))].concat()
 }
 
 /// A device that answers at length.
@@ -285,7 +279,7 @@ async fn a_caller_that_reads_no_answers_is_given_no_more() -> anyhow::Result<()>
     for number in 0..50 {
         ensure!(unary.flood(&asked_by_itself(number), 1).await, "the connection is gone");
         let kind = Some(invoke_stream_request::Kind::Call(for_a_megabyte().into()));
-        let asked = message(&InvokeStreamRequest { tag: number.into(), kind });
+        let asked = grpc_message(&InvokeStreamRequest { tag: number.into(), kind });
         ensure!(stream.flood(&frame(Kind::Data, 0, 1, &asked), 1).await, "the stream's connection is gone");
     }
     exceeded(node, "answer").await?;
