@@ -17,6 +17,26 @@ use crate::{
 /// A static token. Its owner may call `echo` in groups `sign*`.
 pub const SHOP: &str = "a-token-that-nobody-guesses";
 
+/// An access rule that grants every permission to the harness's certificate.
+pub const OPERATOR_ROLE: &str = r#"
+    [[roles]]
+    name = "operators"
+    members = ["certificate:harness"]
+    allow = [{ may = ["invoke", "read", "watch", "administer", "attach"], namespaces = ["*"], groups = ["*"], actions = ["*"], devices = ["*"] }]
+"#;
+
+/// Access rules with [`OPERATOR_ROLE`], and a certificate `warden` that administers the group `bank`.
+pub fn rules_with_warden() -> String {
+    format!(
+        r#"{OPERATOR_ROLE}
+        [[roles]]
+        name = "wardens"
+        members = ["certificate:warden"]
+        allow = [{{ may = ["administer"], namespaces = ["default"], groups = ["bank"] }}]
+        "#
+    )
+}
+
 /// A cluster of one node with rules, and an issuer that it trusts.
 pub struct SecuredCluster {
     /// The cluster.
@@ -95,10 +115,7 @@ pub fn rules(token: &str) -> String {
         name = "{token}"
         sha256 = "{}"
 
-        [[roles]]
-        name = "operators"
-        members = ["certificate:harness"]
-        allow = [{{ may = ["invoke", "read", "watch", "administer", "attach"], namespaces = ["*"], groups = ["*"], actions = ["*"], devices = ["*"] }}]
+        {OPERATOR_ROLE}
 
         [[roles]]
         name = "callers"

@@ -3,7 +3,7 @@
 mod javascript;
 mod python;
 
-use rollcall_cluster_tests::tokens::sha256;
+use rollcall_cluster_tests::{cluster::secured_cluster::OPERATOR_ROLE, tokens::sha256};
 
 /// Rules for the examples of the packages' READMEs: the board may attach, and the shop may call it. `NAME` has the token
 /// `the-token-of-NAME`.
@@ -15,10 +15,7 @@ fn rules() -> String {
         r#"
         {}
         {}
-        [[roles]]
-        name = "operators"
-        members = ["certificate:harness"]
-        allow = [{{ may = ["invoke", "read", "watch", "administer", "attach"], namespaces = ["*"], groups = ["*"], actions = ["*"], devices = ["*"] }}]
+        {OPERATOR_ROLE}
 
         [[roles]]
         name = "boards"

@@ -4,8 +4,8 @@ use std::{sync::Arc, time::Duration};
 
 use anyhow::{Context, ensure};
 use rollcall_cluster_tests::{
-    Api, Cluster, ClusterPlan, CommandClient, DeviceBuilder, ForgedCertificate, Node, command_to,
-    retry_if_stalled,
+    Api, Cluster, ClusterPlan, CommandClient, DeviceBuilder, ForgedCertificate, Node,
+    cluster::secured_cluster::rules_with_warden, command_to, retry_if_stalled,
 };
 use rollcall_proto::api::{
     CommandState, CreateDeviceRequest, DeleteDeviceRequest, DisconnectDeviceRequest, GroupPolicy,
@@ -14,19 +14,6 @@ use rollcall_proto::api::{
 };
 use rollcall_registry::faults::Failpoint;
 use tonic::Code;
-
-/// Operators may do anything. The role `wardens` administers one group.
-const RULES: &str = r#"
-    [[roles]]
-    name = "operators"
-    members = ["certificate:harness"]
-    allow = [{ may = ["invoke", "read", "watch", "administer", "attach"], namespaces = ["*"], groups = ["*"], actions = ["*"], devices = ["*"] }]
-
-    [[roles]]
-    name = "wardens"
-    members = ["certificate:warden"]
-    allow = [{ may = ["administer"], namespaces = ["default"], groups = ["bank"] }]
-"#;
 
 /// The cluster, its leader, and a follower that applies late.
 async fn start(plan: ClusterPlan) -> anyhow::Result<(Cluster, Arc<Node>, Arc<Node>)> {
@@ -67,7 +54,8 @@ async fn it_disconnects_new_sessions_and_sends_and_cancels_new_commands() -> any
 
 #[tokio::test(flavor = "multi_thread")]
 async fn it_revokes_new_tokens_replaces_new_rules_and_knows_whose_a_device_is() -> anyhow::Result<()> {
-    let (cluster, leader, late) = start(ClusterPlan::of(3).secured().access(RULES, &[])).await?;
+    let (cluster, leader, late) =
+        start(ClusterPlan::of(3).secured().access(&rules_with_warden(), &[])).await?;
     let (mut first, mut second) = (leader.api()?, late.api()?);
 
     let invite =
@@ -98,7 +86,7 @@ async fn it_revokes_new_tokens_replaces_new_rules_and_knows_whose_a_device_is() 
     let is_denied = deleted.as_ref().is_err_and(|status| status.code() == Code::PermissionDenied);
     ensure!(is_denied, "a device that has just left the warden's group: {deleted:?}");
 
-    let rules = || SetAccessRulesRequest { text: RULES.into(), ..Default::default() };
+    let rules = || SetAccessRulesRequest { text: rules_with_warden(), ..Default::default() };
     first.cluster.set_access_rules(rules()).await?;
     second.cluster.set_access_rules(rules()).await.context("new rules")?;
     cluster.finish().await

@@ -10,23 +10,12 @@ use anyhow::{Context, ensure};
 use rollcall_agent::{Access, AgentState, CloseCode, DeviceKey, EnrolError, Enrolment, enrol};
 use rollcall_cluster_tests::{
     Api, Cluster, ClusterPlan, DeviceBuilder, ForgedCertificate, HEAL_TIMEOUT, Process, SPREAD_TIMEOUT,
-    STOP_TIMEOUT, TestDevice, binaries, call, cluster::secured_cluster::refused as denied, wait_until,
+    STOP_TIMEOUT, TestDevice, binaries, call,
+    cluster::secured_cluster::{refused as denied, rules_with_warden},
+    wait_until,
 };
 use rollcall_proto::api::{CreateDeviceRequest, InviteDeviceRequest};
 use tonic::Code;
-
-/// Operators may do anything, and attach as any device. The role `warden` administers one group.
-const RULES: &str = r#"
-    [[roles]]
-    name = "operators"
-    members = ["certificate:harness"]
-    allow = [{ may = ["invoke", "read", "watch", "administer", "attach"], namespaces = ["*"], groups = ["*"], actions = ["*"], devices = ["*"] }]
-
-    [[roles]]
-    name = "wardens"
-    members = ["certificate:warden"]
-    allow = [{ may = ["administer"], namespaces = ["default"], groups = ["bank"] }]
-"#;
 
 /// A cluster whose devices enrol with enrolment tokens.
 struct EnrolmentCluster {
@@ -35,7 +24,7 @@ struct EnrolmentCluster {
 
 impl EnrolmentCluster {
     async fn open(nodes: u16) -> anyhow::Result<Self> {
-        let cluster = ClusterPlan::of(nodes).secured().access(RULES, &[]).start().await?;
+        let cluster = ClusterPlan::of(nodes).secured().access(&rules_with_warden(), &[]).start().await?;
         Ok(Self { cluster })
     }
 

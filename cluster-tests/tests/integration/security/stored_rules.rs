@@ -6,7 +6,11 @@ use anyhow::{Context, ensure};
 use rollcall_agent::{Access, AccessFiles};
 use rollcall_cluster_tests::{
     Api, Cluster, ClusterPlan, DeviceBuilder, FORM_TIMEOUT, HEAL_TIMEOUT, RawDevice, RawProfile,
-    SPREAD_TIMEOUT, Scratch, call, retry_if_stalled, tokens::sha256, wait_until,
+    SPREAD_TIMEOUT, Scratch, call,
+    cluster::secured_cluster::{OPERATOR_ROLE, SHOP},
+    retry_if_stalled,
+    tokens::sha256,
+    wait_until,
 };
 use rollcall_proto::{
     api::SetAccessRulesRequest,
@@ -14,8 +18,6 @@ use rollcall_proto::{
 };
 use tokio::time::Instant;
 use tonic::Code;
-
-const SHOP: &str = "a-token-that-nobody-guesses";
 
 /// Operators may do anything; a caller with the token may call these groups.
 fn rules(callable: &str) -> String {
@@ -25,10 +27,7 @@ fn rules(callable: &str) -> String {
         name = "shop"
         sha256 = "{}"
 
-        [[roles]]
-        name = "operators"
-        members = ["certificate:harness"]
-        allow = [{{ may = ["invoke", "read", "watch", "administer", "attach"], namespaces = ["*"], groups = ["*"], actions = ["*"], devices = ["*"] }}]
+        {OPERATOR_ROLE}
 
         [[roles]]
         name = "callers"
