@@ -22,26 +22,28 @@ impl Spread {
     }
 }
 
-/// How long each of many calls took.
-#[derive(Debug, Default, Clone)]
+/// The latencies of a run, in the histogram that `rollcall bench` uses: whole microseconds, to three
+/// significant digits.
+#[derive(Debug)]
 pub(crate) struct Latencies {
-    sorted: Vec<Duration>,
+    histogram: rollcall_load::latencies::Latencies,
+    count: usize,
 }
 
 impl Latencies {
-    pub(crate) fn of(mut samples: Vec<Duration>) -> Self {
-        samples.sort_unstable();
-        Self { sorted: samples }
+    pub(crate) fn of(samples: Vec<Duration>) -> Self {
+        let mut histogram = rollcall_load::latencies::Latencies::of_whole();
+        samples.iter().for_each(|sample| histogram.add(*sample));
+        Self { histogram, count: samples.len() }
     }
 
-    /// The latency that so large a part of the calls did not exceed, in microseconds; 0 without calls.
+    /// The latency in microseconds that the fraction `part` of the calls did not exceed; 0 without calls.
     pub(crate) fn percentile_us(&self, part: f64) -> f64 {
-        let at = ((self.sorted.len() as f64 * part).ceil() as usize).clamp(1, self.sorted.len().max(1)) - 1;
-        self.sorted.get(at).map_or(0.0, |latency| latency.as_secs_f64() * 1e6)
+        self.histogram.percentile(part).map_or(0.0, |latency| latency.as_micros() as f64)
     }
 
     pub(crate) fn len(&self) -> usize {
-        self.sorted.len()
+        self.count
     }
 }
 
@@ -62,6 +64,6 @@ mod tests {
         assert_eq!(latencies.percentile_us(0.5), 50.0);
         assert_eq!(latencies.percentile_us(0.99), 99.0);
         assert_eq!(latencies.percentile_us(1.0), 100.0);
-        assert_eq!(Latencies::default().percentile_us(0.5), 0.0);
+        assert_eq!(Latencies::of(Vec::new()).percentile_us(0.5), 0.0);
     }
 }

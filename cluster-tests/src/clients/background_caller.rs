@@ -1,15 +1,10 @@
 //! A caller that goes on in the background while a test does something else to the cluster.
 
-use std::{
-    sync::{
-        Arc,
-        atomic::{AtomicBool, AtomicU64, Ordering::SeqCst},
-    },
-    time::Duration,
-};
+use std::time::Duration;
 
 use anyhow::{Context, ensure};
 use rollcall_agent::Access;
+use rollcall_testkit::load::ClosedLoop;
 
 use crate::{Cluster, DeviceBuilder, SPREAD_TIMEOUT, TestDevice, wait_until};
 
@@ -20,9 +15,7 @@ const PAUSE: Duration = Duration::from_millis(5);
 #[derive(Debug)]
 pub struct BackgroundCaller {
     device: TestDevice,
-    stop: Arc<AtomicBool>,
-    calls: Arc<AtomicU64>,
-    caller: tokio::task::JoinHandle<anyhow::Result<()>>,
+    caller: ClosedLoop,
 }
 
 impl BackgroundCaller {
@@ -33,25 +26,20 @@ impl BackgroundCaller {
             Err(_none) => Access::default(),
         };
         let device = DeviceBuilder::new(name, name).access(access).attach(&cluster.device_urls()).await?;
-        let (stop, calls) = (Arc::new(AtomicBool::new(false)), Arc::new(AtomicU64::new(0)));
         let (api, name) = (cluster.nodes[0].api()?, name.to_owned());
-        let (stopped, counted) = (Arc::clone(&stop), Arc::clone(&calls));
-        let caller = tokio::spawn(async move {
-            while !stopped.load(SeqCst) {
-                api.echo(&name, &name).await.context("a background call failed")?;
-                counted.fetch_add(1, SeqCst);
-                tokio::time::sleep(PAUSE).await;
-            }
-            Ok(())
+        let mut caller = ClosedLoop::default();
+        caller.spawn_fn(PAUSE, move |_| {
+            let (api, name) = (api.clone(), name.clone());
+            async move { api.echo(&name, &name).await.map(drop).context("a background call failed") }
         });
-        Ok(Self { device, stop, calls, caller })
+        Ok(Self { device, caller })
     }
 
     /// Waits until some more calls were made.
     pub async fn makes_progress(&self) -> anyhow::Result<()> {
-        let since = self.calls.load(SeqCst);
+        let since = self.caller.operations();
         wait_until("background calls go on", SPREAD_TIMEOUT, async || {
-            ensure!(self.calls.load(SeqCst) > since + 3, "there are no new ones");
+            ensure!(self.caller.operations() > since + 3, "there are no new ones");
             Ok(())
         })
         .await
@@ -59,8 +47,7 @@ impl BackgroundCaller {
 
     /// Stops calling.
     pub async fn end(self) -> anyhow::Result<()> {
-        self.stop.store(true, SeqCst);
-        self.caller.await??;
+        self.caller.stop().await?;
         self.device.shutdown().await;
         Ok(())
     }

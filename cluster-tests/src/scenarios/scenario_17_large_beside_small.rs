@@ -3,14 +3,16 @@
 use std::{
     sync::{
         Arc,
-        atomic::{AtomicBool, AtomicUsize, Ordering::Relaxed},
+        atomic::{AtomicUsize, Ordering::Relaxed},
     },
     time::Duration,
 };
 
+use anyhow::Context;
 use bytes::Bytes;
 use futures::FutureExt;
 use rollcall_proto::api::InvokeRequest;
+use rollcall_testkit::load::ClosedLoop;
 use tokio::{task::JoinSet, time::timeout};
 
 use super::{
@@ -54,8 +56,8 @@ async fn run_once(testbed: &mut TestBed) -> anyhow::Result<RunReport> {
     tokio::time::sleep(CALM).await;
 
     let from = testbed.journal.now();
-    let (stop, carried) = (Arc::new(AtomicBool::new(false)), Arc::new(AtomicUsize::new(0)));
-    let (mut long_calls, mut large_callers) = (JoinSet::new(), JoinSet::new());
+    let carried = Arc::new(AtomicUsize::new(0));
+    let (mut long_calls, mut large_callers) = (JoinSet::new(), ClosedLoop::default());
     let api = caller.api()?;
     let request = |action: &str, payload: usize| InvokeRequest {
         device_id: name.clone(),
@@ -68,28 +70,22 @@ async fn run_once(testbed: &mut TestBed) -> anyhow::Result<RunReport> {
     }
     for _ in 0..LARGE {
         let (api, large) = (caller.api()?, request("blob", REPLY_BYTES));
-        let (stop, carried) = (stop.clone(), carried.clone());
-        large_callers.spawn(async move {
-            while !stop.load(Relaxed) {
-                let answer = api.call(large.clone()).await.map_err(|status| status.to_string())?;
-                carried.fetch_add(answer.payload.len(), Relaxed);
-                tokio::time::sleep(PACE).await;
+        let carried = carried.clone();
+        large_callers.spawn_fn(PACE, move |_| {
+            let (api, large, carried) = (api.clone(), large.clone(), carried.clone());
+            async move {
+                carried.fetch_add(api.call(large).await?.payload.len(), Relaxed);
+                Ok(())
             }
-            Ok::<_, String>(())
         });
     }
     tokio::time::sleep(BESIDE).await;
     let until = testbed.journal.now();
-    stop.store(true, Relaxed);
     let long_ones = device.running();
     let mut violations = Vec::new();
-    for number in 0..LARGE {
-        let why = match timeout(HEAL_TIMEOUT, large_callers.join_next()).await {
-            Ok(Some(Ok(Ok(())))) => continue,
-            Ok(ended) => format!("{ended:?}"),
-            Err(_) => format!("{} large replies never came", LARGE - number),
-        };
-        violations.push(Violation::of("no_call_fails", why));
+    let stopped = timeout(HEAL_TIMEOUT, large_callers.stop()).await.context("a large reply never came");
+    if let Err(error) = stopped.and_then(|calls| calls) {
+        violations.push(Violation::of("no_call_fails", format!("{error:#}")));
     }
     // Dropping them cancels them.
     drop(long_calls);

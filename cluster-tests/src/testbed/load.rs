@@ -11,7 +11,8 @@ use std::{
 use anyhow::ensure;
 use bytes::Bytes;
 use rollcall_proto::api::{Consistency, GetDeviceRequest, InvokeRequest, InvokeResponse};
-use tokio::{task::JoinSet, time::timeout};
+use rollcall_testkit::load::{self, ClosedLoop};
+use tokio::time::timeout;
 use tonic::Status;
 
 use super::{
@@ -71,13 +72,12 @@ impl LoadPlan {
 pub struct Load {
     plan: LoadPlan,
     journal: Arc<Journal>,
-    stop: Arc<AtomicBool>,
-    tasks: JoinSet<()>,
+    tasks: ClosedLoop,
 }
 
 impl Load {
     pub(super) fn start(plan: LoadPlan, journal: Arc<Journal>, run: u32) -> anyhow::Result<Self> {
-        let (stop, mut tasks) = (Arc::new(AtomicBool::new(false)), JoinSet::new());
+        let mut tasks = ClosedLoop::default();
         let numbers = Arc::new(AtomicU64::new(0));
         for entry_point in EntryPoint::of(plan.entry_points, &plan.through)? {
             for _ in 0..plan.callers {
@@ -88,13 +88,14 @@ impl Load {
                     run,
                     numbers: numbers.clone(),
                 };
-                tasks.spawn(caller.call_until(stop.clone()));
+                tasks.spawn(caller);
             }
         }
         for node in &plan.through {
-            tasks.spawn(read_until(stop.clone(), node.api()?, plan.devices.clone(), journal.clone()));
+            let api = node.api()?;
+            tasks.spawn_task(|stop| read_until(stop, api, plan.devices.clone(), journal.clone()));
         }
-        Ok(Self { plan, journal, stop, tasks })
+        Ok(Self { plan, journal, tasks })
     }
 
     /// Runs another task until the callers stop.
@@ -102,7 +103,7 @@ impl Load {
     where
         W: Future<Output = ()> + Send + 'static,
     {
-        self.tasks.spawn(work(self.stop.clone()));
+        self.tasks.spawn_task(work);
     }
 
     pub(super) async fn warmed_up(self) -> anyhow::Result<Self> {
@@ -125,9 +126,8 @@ impl Load {
     }
 
     /// Stops all callers after their current calls. A caller that does not return leaves a call without an end.
-    pub async fn stop(mut self) {
-        self.stop.store(true, Relaxed);
-        let _ = timeout(2 * CALLER_TIMEOUT, async { while self.tasks.join_next().await.is_some() {} }).await;
+    pub async fn stop(self) {
+        let _ = timeout(2 * CALLER_TIMEOUT, self.tasks.stop()).await;
     }
 }
 
@@ -139,23 +139,25 @@ struct Caller {
     numbers: Arc<AtomicU64>,
 }
 
-impl Caller {
-    async fn call_until(self, stop: Arc<AtomicBool>) {
-        while !stop.load(Relaxed) {
-            let number = self.numbers.fetch_add(1, Relaxed);
-            let request = self.request(number);
-            let open = self.journal.sent(&request, self.entry_point.name());
-            let ending = timeout(CALLER_TIMEOUT, self.entry_point.call(request)).await.ok();
-            // A node that is gone is not asked a thousand times a second.
-            let pace = if ending.as_ref().is_some_and(Ending::is_reply) { PACE } else { 5 * PACE };
-            // A call without an end stays open, and breaks `calls_accounted`.
-            if let Some(ending) = ending {
-                self.journal.ended(open, ending);
-            }
-            tokio::time::sleep(pace).await;
+impl load::Caller for Caller {
+    /// Never returns an error: a failed call is recorded in the journal, for the invariants.
+    async fn call(&mut self) -> anyhow::Result<u64> {
+        let number = self.numbers.fetch_add(1, Relaxed);
+        let request = self.request(number);
+        let open = self.journal.sent(&request, self.entry_point.name());
+        let ending = timeout(CALLER_TIMEOUT, self.entry_point.call(request)).await.ok();
+        // A node that is gone is not asked a thousand times a second.
+        let pace = if ending.as_ref().is_some_and(Ending::is_reply) { PACE } else { 5 * PACE };
+        // A call without an end stays open, and breaks `calls_accounted`.
+        if let Some(ending) = ending {
+            self.journal.ended(open, ending);
         }
+        tokio::time::sleep(pace).await;
+        Ok(1)
     }
+}
 
+impl Caller {
     fn request(&self, number: u64) -> InvokeRequest {
         let turn = if number.is_multiple_of(HOT_ONE_IN) { 0 } else { number };
         let device = usize::try_from(turn).unwrap_or_default() % self.devices.len().max(1);

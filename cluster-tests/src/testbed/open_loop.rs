@@ -3,16 +3,14 @@
 use std::{sync::Arc, time::Duration};
 
 use rollcall_proto::api::InvokeRequest;
-use tokio::{
-    task::{JoinHandle, JoinSet},
-    time::{Instant, MissedTickBehavior, interval},
-};
+use rollcall_testkit::load::{Schedule, open_loop};
+use tokio::task::JoinHandle;
 
 use super::{TestBed, load::ending, setup::sleep_call};
 use crate::Node;
 
-/// Between two of them through one node.
-const EVERY: Duration = Duration::from_millis(50);
+/// The rate through each node.
+const CALLS_PER_SECOND: f64 = 20.0;
 const TIMEOUT: prost_types::Duration = prost_types::Duration { seconds: 5, nanos: 0 };
 
 /// Calls that are sent at a fixed rate.
@@ -36,27 +34,25 @@ impl TestBed {
         devices: &[String],
         length: Duration,
     ) -> anyhow::Result<OpenLoopCalls> {
-        let callers = through.iter().map(|node| {
+        let callers = through.iter().filter(|_| !devices.is_empty()).map(|node| {
             let (api, journal, devices) = (node.api()?, self.journal.clone(), devices.to_vec());
             let begun_at = self.journal.now();
+            let calls = open_loop(Schedule::constant(CALLS_PER_SECOND, length), move |number, _| {
+                let device = &devices[number % devices.len()];
+                let request_id = format!("fresh-{begun_at:?}-{}-{number}", api.node);
+                let call = InvokeRequest {
+                    timeout: Some(TIMEOUT),
+                    ..sleep_call(device, request_id, Duration::ZERO)
+                };
+                let open = journal.sent(&call, &api.node);
+                let (api, journal) = (api.clone(), journal.clone());
+                async move { journal.ended(open, ending(api.call(call).await)) }
+            });
             anyhow::Ok(tokio::spawn(async move {
-                let (begun, mut calls, mut pace) = (Instant::now(), JoinSet::new(), interval(EVERY));
-                pace.set_missed_tick_behavior(MissedTickBehavior::Delay);
-                for (number, device) in devices.iter().cycle().enumerate() {
-                    pace.tick().await;
-                    if begun.elapsed() > length {
-                        break;
-                    }
-                    let request_id = format!("fresh-{begun_at:?}-{}-{number}", api.node);
-                    let call = InvokeRequest {
-                        timeout: Some(TIMEOUT),
-                        ..sleep_call(device, request_id, Duration::ZERO)
-                    };
-                    let open = journal.sent(&call, &api.node);
-                    let (api, journal) = (api.clone(), journal.clone());
-                    calls.spawn(async move { journal.ended(open, ending(api.call(call).await)) });
+                match calls.await {
+                    Ok(calls) => drop(calls.join_all().await),
+                    Err(error) => eprintln!("cannot start an open loop: {error}"),
                 }
-                while calls.join_next().await.is_some() {}
             }))
         });
         callers.collect::<anyhow::Result<_>>().map(OpenLoopCalls)

@@ -16,7 +16,7 @@ pub mod devices;
 pub mod distribution;
 pub mod expectation;
 pub mod interrupt;
-mod latencies;
+pub mod latencies;
 pub mod limits;
 pub mod load_file;
 pub mod machines;

@@ -1,12 +1,14 @@
 //! The callers: open loop, whatever happens to earlier calls.
 
-use std::{sync::Arc, time::Duration};
+use std::{io, sync::Arc, time::Duration};
 
 use rollcall_cluster_tests::{Cluster, refusal};
 use rollcall_proto::api::{InvokeRequest, invoke_service_client::InvokeServiceClient};
+use rollcall_testkit::load::{Schedule, pace};
 use tokio::{
+    sync::mpsc,
     task::{JoinHandle, JoinSet},
-    time::{Instant, sleep_until},
+    time::Instant,
 };
 use tonic::transport::Channel;
 
@@ -42,9 +44,16 @@ impl Load {
         let stop = tokio_util::sync::CancellationToken::new();
         let sources = [(Kind::Signature, SIGNATURE_RATE), (Kind::Business, BUSINESS_RATE)];
         let start = |(kind, rate)| {
-            tokio::spawn(call_at(rate, kind, channels.clone(), Arc::clone(&tally), stop.clone()))
+            let due_calls = pace::start(Schedule::constant(rate, Duration::MAX), Instant::now().into_std())?;
+            Ok(tokio::spawn(call_when_due(
+                due_calls,
+                kind,
+                channels.clone(),
+                Arc::clone(&tally),
+                stop.clone(),
+            )))
         };
-        Ok(Self { sources: sources.map(start).into(), stop })
+        Ok(Self { sources: sources.into_iter().map(start).collect::<io::Result<_>>()?, stop })
     }
 
     /// Stops making calls, and waits for the calls in flight.
@@ -59,17 +68,17 @@ impl Load {
     }
 }
 
-async fn call_at(
-    per_second: f64,
+async fn call_when_due(
+    mut due_calls: mpsc::Receiver<Duration>,
     kind: Kind,
     channels: Vec<Channel>,
     tally: Arc<Tally>,
     stop: tokio_util::sync::CancellationToken,
 ) -> JoinSet<()> {
-    let (begun, mut calls) = (Instant::now(), JoinSet::new());
+    let mut calls = JoinSet::new();
     for number in 0.. {
         tokio::select! {
-            () = sleep_until(begun + Duration::from_secs_f64(number as f64 / per_second)) => {}
+            Some(_) = due_calls.recv() => {}
             () = stop.cancelled() => break,
         }
         while calls.try_join_next().is_some() {}

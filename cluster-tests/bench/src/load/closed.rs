@@ -1,14 +1,12 @@
 //! Closed loop: each caller calls again as soon as it has its answer.
 
 use std::{
-    sync::{
-        Arc,
-        atomic::{AtomicBool, AtomicU64, Ordering::Relaxed},
-    },
+    sync::atomic::{AtomicU64, Ordering::Relaxed},
     time::{Duration, Instant},
 };
 
 use anyhow::{Context, bail};
+use rollcall_testkit::load::ClosedLoop;
 use tokio::{task::JoinSet, time::timeout};
 
 use super::Caller;
@@ -19,29 +17,13 @@ use crate::{
 
 /// Operations per second of all callers together, after a warm-up.
 pub(crate) async fn rate<C: Caller>(callers: Vec<C>, window: Duration) -> anyhow::Result<f64> {
-    let (done, stop) = (Arc::new(AtomicU64::new(0)), Arc::new(AtomicBool::new(false)));
-    let mut running = JoinSet::new();
-    for mut caller in callers {
-        let (done, stop) = (done.clone(), stop.clone());
-        running.spawn(async move {
-            while !stop.load(Relaxed) {
-                done.fetch_add(caller.call().await?, Relaxed);
-            }
-            anyhow::Ok(())
-        });
-    }
+    let mut running = ClosedLoop::default();
+    callers.into_iter().for_each(|caller| running.spawn(caller));
     tokio::time::sleep(WARM_UP).await;
-    let (from, begun) = (done.load(Relaxed), Instant::now());
+    let (from, begun) = (running.operations(), Instant::now());
     tokio::time::sleep(window).await;
-    let (to, took) = (done.load(Relaxed), begun.elapsed());
-    stop.store(true, Relaxed);
-    let ended = timeout(END_TIMEOUT, async {
-        while let Some(ended) = running.join_next().await {
-            ended??;
-        }
-        anyhow::Ok(())
-    });
-    ended.await.context("calls do not end")??;
+    let (to, took) = (running.operations(), begun.elapsed());
+    timeout(END_TIMEOUT, running.stop()).await.context("calls do not end")??;
     if to == from {
         bail!("not one call was answered within {took:?}");
     }

@@ -10,9 +10,10 @@ use rollcall_proto::{
     api::{BroadcastRequest, InvokeRequest, InvokeResponse, Reason},
     client::{CallError, CallStream, Client},
 };
+use rollcall_testkit::load::{Schedule, pace};
 use tokio::{
     task::JoinSet,
-    time::{MissedTickBehavior, interval, sleep, timeout},
+    time::{sleep, timeout},
 };
 
 use super::{
@@ -32,6 +33,8 @@ const TIMEOUT: prost_types::Duration = prost_types::Duration { seconds: 30, nano
 const SHORT: Duration = Duration::from_millis(100);
 /// How long a caller stays before another comes, with connections of its own.
 const CALLER_STAYS: Duration = Duration::from_secs(20);
+/// The delay before the next caller connects.
+const RECONNECT_DELAY: Duration = Duration::from_millis(10);
 /// Calls that one stream has in flight at most.
 const STREAM_CREDITS: usize = 1_000;
 /// One call in so many may be repeated.
@@ -80,21 +83,21 @@ impl Way {
 
 /// Callers, one after the other, each with a client and a stream of its own.
 pub(super) async fn call(targets: Arc<Targets>, soak: Soak) {
-    let mut pace = interval(Duration::from_secs(1) / soak.calls_per_second.max(1));
-    pace.set_missed_tick_behavior(MissedTickBehavior::Delay);
-    let (mut numbers, mut calls) = (0u64.., JoinSet::new());
+    let schedule = Schedule::constant(soak.calls_per_second.max(1).into(), CALLER_STAYS);
+    let mut numbers = 0u64..;
+    let mut calls = JoinSet::new();
     loop {
-        pace.tick().await;
+        sleep(RECONNECT_DELAY).await;
         let Ok(client) = targets.client() else { continue };
         let Ok(stream) = client.stream(STREAM_CREDITS).await else { continue };
-        let (ways, begun) = ([Way::OneByOne(client), Way::OnStream(stream)], Instant::now());
+        let Ok(mut due_calls) = pace::start(schedule.clone(), Instant::now()) else { continue };
+        let ways = [Way::OneByOne(client), Way::OnStream(stream)];
         for (number, way) in numbers.by_ref().zip(ways.iter().cycle()) {
-            pace.tick().await;
-            calls.spawn(one(Arc::clone(&targets), way.clone(), number, soak.devices));
-            while calls.try_join_next().is_some() {}
-            if begun.elapsed() > CALLER_STAYS {
+            if due_calls.recv().await.is_none() {
                 break;
             }
+            calls.spawn(one(Arc::clone(&targets), way.clone(), number, soak.devices));
+            while calls.try_join_next().is_some() {}
         }
     }
 }

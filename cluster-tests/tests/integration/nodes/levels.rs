@@ -1,12 +1,6 @@
 //! Mixed versions: a node that holds the feature level back stands for an older one.
 
-use std::{
-    sync::{
-        Arc,
-        atomic::{AtomicBool, Ordering::SeqCst},
-    },
-    time::Duration,
-};
+use std::time::Duration;
 
 use anyhow::{Context, bail, ensure};
 use prost::Message;
@@ -20,7 +14,7 @@ use rollcall_proto::{
     storage::{Command, PackedBatch, command::Kind},
 };
 use rollcall_registry::model::feature_level::FeatureLevel;
-use tokio::task::JoinHandle;
+use rollcall_testkit::load::ClosedLoop;
 use tonic::{Code, Status};
 
 /// The level that this version supports.
@@ -29,41 +23,20 @@ const NEWEST: u32 = FeatureLevel::NEWEST.0;
 /// The level of versions that did not know levels.
 const HELD: [&str; 2] = ["--max-feature-level", "0"];
 
-/// Idempotent calls through one node, without a pause, that must all be answered.
-struct Calls {
-    stop: Arc<AtomicBool>,
-    task: JoinHandle<anyhow::Result<u64>>,
-}
-
-impl Calls {
-    fn through(api: Api, device: &str) -> Self {
-        let (stop, device_id) = (Arc::new(AtomicBool::new(false)), device.to_owned());
-        let told = stop.clone();
-        let task = tokio::spawn(async move {
-            let mut answered = 0;
-            while !told.load(SeqCst) {
-                let request_id = format!("{device_id}-{answered}");
-                let request = InvokeRequest {
-                    device_id: device_id.clone(),
-                    request_id,
-                    idempotent: true,
-                    ..call("levels", "echo")
-                };
-                api.call(request).await.with_context(|| format!("after {answered} calls"))?;
-                answered += 1;
-                tokio::time::sleep(Duration::from_millis(2)).await;
-            }
-            Ok(answered)
-        });
-        Self { stop, task }
-    }
-
-    async fn were_all_answered(self) -> anyhow::Result<()> {
-        self.stop.store(true, SeqCst);
-        let answered = self.task.await??;
-        ensure!(answered > 100, "only {answered} calls were made");
-        Ok(())
-    }
+/// Keeps making idempotent calls to a device through one node.
+fn keep_calling(api: Api, device_id: &'static str) -> ClosedLoop {
+    let mut calls = ClosedLoop::default();
+    calls.spawn_fn(Duration::from_millis(2), move |number| {
+        let request = InvokeRequest {
+            device_id: device_id.to_owned(),
+            request_id: format!("{device_id}-{number}"),
+            idempotent: true,
+            ..call("levels", "echo")
+        };
+        let api = api.clone();
+        async move { Ok(api.call(request).await.map(drop)?) }
+    });
+    calls
 }
 
 /// The level of the cluster, and those of its nodes in the order of their names, as a node sees them.
@@ -154,7 +127,7 @@ async fn the_level_rises_once_every_node_allows_it_and_there_is_no_way_back() ->
     cluster.settled(FORM_TIMEOUT).await?;
     levels_are(&cluster, 0, &[NEWEST, NEWEST, 0]).await?;
     let called = DeviceBuilder::new("called", "levels").attach(&[one.device_url()]).await?;
-    let calls = Calls::through(one.api()?, "called");
+    let calls = keep_calling(one.api()?, "called");
     works(&cluster, "mixed").await?;
     match packed_batch(&cluster).await {
         Err(error) => {
@@ -178,7 +151,8 @@ async fn the_level_rises_once_every_node_allows_it_and_there_is_no_way_back() ->
     works(&cluster, "raised").await?;
     let written = packed_batch(&cluster).await?;
     ensure!(matches!(written, propose_response::Result::Rejected(_)), "{written:?}");
-    calls.were_all_answered().await?;
+    let calls: u64 = calls.stop().await?.iter().sum();
+    ensure!(calls > 100, "only {calls} calls were made");
     called.shutdown().await;
     wait_until("the metric shows it", SPREAD_TIMEOUT, async || {
         let level = metric(&two, "rollcall_feature_level").await?;

@@ -1,12 +1,6 @@
 //! Connections of callers are renewed at a certain age, and no call is lost by it.
 
-use std::{
-    process::Stdio,
-    sync::{
-        Arc,
-        atomic::{AtomicBool, Ordering::SeqCst},
-    },
-};
+use std::{process::Stdio, time::Duration};
 
 use anyhow::{Context, ensure};
 use bytes::Bytes;
@@ -19,7 +13,8 @@ use rollcall_proto::{
     api::{InvokeRequest, WatchDevicesRequest, registry_service_client::RegistryServiceClient},
     client::Client,
 };
-use tokio::{process::Command, task::JoinHandle};
+use rollcall_testkit::load::ClosedLoop;
+use tokio::process::Command;
 use tonic::Code;
 
 const CALLER: &str = concat!(env!("CARGO_MANIFEST_DIR"), "/python/caller.py");
@@ -59,39 +54,6 @@ async fn renewed(cluster: &Cluster, more: u64) -> anyhow::Result<()> {
     try_join_all(all).await.map(drop)
 }
 
-/// Many callers at once, so that calls always wait for a connection that ends.
-struct Callers {
-    stop: Arc<AtomicBool>,
-    tasks: Vec<JoinHandle<anyhow::Result<usize>>>,
-}
-
-impl Callers {
-    fn begin<F>(count: usize, one: impl Fn() -> F + Clone + Send + 'static) -> Self
-    where
-        F: Future<Output = anyhow::Result<()>> + Send,
-    {
-        let stop = Arc::new(AtomicBool::new(false));
-        let tasks = (0..count).map(|_| {
-            let (stop, one) = (Arc::clone(&stop), one.clone());
-            tokio::spawn(async move {
-                let mut calls = 0;
-                while !stop.load(SeqCst) {
-                    one().await.with_context(|| format!("after {calls} calls"))?;
-                    calls += 1;
-                }
-                Ok(calls)
-            })
-        });
-        Self { tasks: tasks.collect(), stop }
-    }
-
-    async fn end(self) -> anyhow::Result<usize> {
-        self.stop.store(true, SeqCst);
-        let calls = try_join_all(self.tasks).await?;
-        calls.into_iter().sum()
-    }
-}
-
 #[tokio::test(flavor = "multi_thread")]
 async fn connections_are_renewed_under_callers_in_rust_without_a_failed_call() -> anyhow::Result<()> {
     retry_if_stalled(renew_under_callers_in_rust).await
@@ -101,25 +63,23 @@ async fn renew_under_callers_in_rust() -> anyhow::Result<()> {
     let (cluster, device) = young().await?;
     let client = Client::builder(cluster.nodes.iter().map(|node| node.api_url())).build()?;
     let streams = try_join_all((0..6).map(|_| client.stream(20))).await?;
-    let single = client.clone();
-    let single = Callers::begin(30, move || {
-        let client = single.clone();
-        async move { client.invoke(short()).await.map(drop).context("a call failed") }
-    });
-    let pipelined: Vec<_> = streams
-        .into_iter()
-        .map(|stream| {
-            Callers::begin(10, move || {
-                let stream = stream.clone();
-                async move { stream.call(short()).await.map(drop).context("a call of a stream failed") }
-            })
-        })
-        .collect();
-    let renewed = renewed(&cluster, RENEWALS).await;
-    let mut calls = single.end().await?;
-    for callers in pipelined {
-        calls += callers.end().await?;
+    // Many concurrent callers, so that some call always waits on a connection that is being closed.
+    let mut callers = ClosedLoop::default();
+    for _ in 0..30 {
+        let client = client.clone();
+        callers.spawn_fn(Duration::ZERO, move |_| {
+            let client = client.clone();
+            async move { client.invoke(short()).await.map(drop).context("a call failed") }
+        });
     }
+    for stream in streams.iter().flat_map(|stream| vec![stream.clone(); 10]) {
+        callers.spawn_fn(Duration::ZERO, move |_| {
+            let stream = stream.clone();
+            async move { stream.call(short()).await.map(drop).context("a call of a stream failed") }
+        });
+    }
+    let renewed = renewed(&cluster, RENEWALS).await;
+    let calls = usize::try_from(callers.stop().await?.iter().sum::<u64>())?;
     renewed?;
     ensure!(device.started() == calls, "{} handlers for {calls} calls", device.started());
     cluster.finish().await

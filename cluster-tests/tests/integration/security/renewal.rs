@@ -1,63 +1,38 @@
 //! Certificates and authorities are replaced while calls go on; bad files change nothing.
 
-use std::{
-    ffi::OsString,
-    fs,
-    sync::{
-        Arc,
-        atomic::{AtomicBool, Ordering::SeqCst},
-    },
-};
+use std::{ffi::OsString, fs, time::Duration};
 
 use anyhow::{Context, ensure};
-use futures::future::{try_join, try_join_all};
+use futures::future::try_join;
 use rollcall_agent::Access;
 use rollcall_cluster_tests::{
     AgentProcess, Api, Certificates, Cli, Cluster, ClusterPlan, ForgedCertificate, HEAL_TIMEOUT,
     SPREAD_TIMEOUT, SharedCluster, call, metric, retry_if_stalled, wait_until,
 };
 use rollcall_proto::{api::InvokeRequest, client::Client};
-use tokio::task::JoinHandle;
+use rollcall_testkit::load::ClosedLoop;
 
 /// Two tests break certificates here, each that of another node.
 static CLUSTER: SharedCluster = SharedCluster::new(|| ClusterPlan::of(3).secured());
 
 const AUTHORITIES: [&str; 2] = ["ca.pem", "client-ca.pem"];
 
-/// Callers through each node, each of whose calls has to succeed; half of the calls may be made twice.
-struct Load {
-    stop: Arc<AtomicBool>,
-    callers: Vec<JoinHandle<anyhow::Result<u64>>>,
-}
-
-impl Load {
-    fn begin(cluster: &Cluster, access: &Access) -> anyhow::Result<Self> {
-        let (stop, mut callers) = (Arc::new(AtomicBool::new(false)), Vec::new());
-        for node in &cluster.nodes {
-            let client = Client::builder([node.api_url()]).access(access.clone()).build()?;
-            for idempotent in [false, true] {
-                let (client, stop, through) = (client.clone(), Arc::clone(&stop), node.name.clone());
-                callers.push(tokio::spawn(async move {
-                    let mut calls = 0;
-                    while !stop.load(SeqCst) {
-                        let request = InvokeRequest { idempotent, ..call("phones", "echo") };
-                        let answer = client.invoke(request).await;
-                        answer.with_context(|| format!("call {calls} through {through}, {idempotent}"))?;
-                        calls += 1;
-                    }
-                    Ok(calls)
-                }));
-            }
+/// Starts two callers for each node, one of which makes idempotent calls.
+fn keep_calling(cluster: &Cluster, access: &Access) -> anyhow::Result<ClosedLoop> {
+    let mut callers = ClosedLoop::default();
+    for node in &cluster.nodes {
+        let client = Client::builder([node.api_url()]).access(access.clone()).build()?;
+        for idempotent in [false, true] {
+            let client = client.clone();
+            let context = format!("through {}, idempotent: {idempotent}", node.name);
+            callers.spawn_fn(Duration::ZERO, move |_| {
+                let (client, context) = (client.clone(), context.clone());
+                let request = InvokeRequest { idempotent, ..call("phones", "echo") };
+                async move { client.invoke(request).await.map(drop).context(context) }
+            });
         }
-        Ok(Self { stop, callers })
     }
-
-    /// The smallest number of calls of one caller.
-    async fn end(self) -> anyhow::Result<u64> {
-        self.stop.store(true, SeqCst);
-        let calls: Vec<u64> = try_join_all(self.callers).await?.into_iter().collect::<Result<_, _>>()?;
-        Ok(calls.into_iter().min().unwrap_or_default())
-    }
+    Ok(callers)
 }
 
 /// Waits until all nodes have taken changed files over for the so many'th time. The first is told to look, the others only if
@@ -153,7 +128,7 @@ async fn renew_under_load() -> anyhow::Result<()> {
     let names = ["n1", "n2", "n3", "harness", "phone"];
     let new = Certificates::make(&scratch.folder("new")?, &names[..3], &names[3..]).await?;
 
-    let load = Load::begin(&cluster, &ours.access(Some("harness"))?)?;
+    let load = keep_calling(&cluster, &ours.access(Some("harness"))?)?;
     let replaced = async {
         replace_authorities(&cluster, &new, &names).await?;
         // Its certificate's authority is not trusted any more: the device is asked to reconnect.
@@ -166,7 +141,7 @@ async fn renew_under_load() -> anyhow::Result<()> {
     };
     let replaced = replaced.await;
     // The error of a failed call says more than a time-out of the test.
-    let calls = load.end().await?;
+    let calls = load.stop().await?.into_iter().min().unwrap_or_default();
     replaced?;
     ensure!(calls > 10, "somebody made {calls} calls: that is no load");
 
