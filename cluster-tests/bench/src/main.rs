@@ -5,7 +5,6 @@
 mod attacks;
 mod children;
 mod commands;
-mod device_connection;
 mod events;
 mod growth;
 mod hermes;

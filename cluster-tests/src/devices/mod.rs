@@ -1,6 +1,4 @@
-//! Test devices: real agents, and devices that send frames by script.
+//! Test devices: real agents, and a scripted device that records the calls it runs.
 
 pub(crate) mod agents;
 pub(crate) mod naive;
-pub(crate) mod raw;
-mod websocket;

@@ -8,6 +8,7 @@ use futures::{StreamExt, stream::FuturesUnordered};
 use rollcall_proto::device::{
     Attached, Call, Result as CallResult, attach_request::Frame as Up, attach_response::Frame as Down,
 };
+use rollcall_testkit::device::echo;
 use tokio::{sync::mpsc, task::JoinHandle};
 
 use crate::{
@@ -17,8 +18,6 @@ use crate::{
 
 /// The slot of its only session.
 const SLOT: u32 = 1;
-/// Longer than any test.
-const TIMEOUT: Duration = Duration::from_secs(3_600);
 /// The action of the nodes' own health calls, which no caller has sent.
 const HEALTH_ACTION: &str = "rollcall.health";
 
@@ -84,7 +83,7 @@ impl Runner {
             let result = tokio::select! {
                 Some(()) = goodbye.recv() => return self.connection.leave().await,
                 Some(result) = running.next() => result,
-                heard = self.connection.recv_within(TIMEOUT) => match heard {
+                received = self.connection.next() => match received {
                     Ok(Some((_, Down::Call(call)))) => {
                         running.push(execute(self.journal.clone(), self.device_id.clone(), self.process, *call));
                         continue;
@@ -98,7 +97,7 @@ impl Runner {
                     Ok(None) | Err(_) => return,
                 },
             };
-            if self.connection.send(SLOT, Up::Result(Box::new(result))).await.is_err() {
+            if self.connection.send(SLOT, Up::Result(Box::new(result))).is_err() {
                 return;
             }
         }
@@ -113,22 +112,11 @@ impl Runner {
 
 async fn execute(journal: Arc<Journal>, device_id: String, process: u64, call: Call) -> CallResult {
     if call.action == HEALTH_ACTION {
-        return answer(call);
+        return echo(call);
     }
     let execution = journal.started(&device_id, process, &call.request_id, call.epoch);
     let length = String::from_utf8_lossy(&call.payload).parse().unwrap_or_default();
     tokio::time::sleep(Duration::from_millis(length)).await;
     journal.finished(execution);
-    answer(call)
-}
-
-fn answer(call: Call) -> CallResult {
-    CallResult {
-        tag: call.tag,
-        token: call.token,
-        epoch: call.epoch,
-        payload_bytes: call.payload.len() as u64,
-        payload: call.payload,
-        ..Default::default()
-    }
+    echo(call)
 }

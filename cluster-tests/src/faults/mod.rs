@@ -3,5 +3,4 @@
 pub(crate) mod damage;
 pub(crate) mod disk;
 pub(crate) mod network;
-pub(crate) mod proxy;
 pub(crate) mod switches;

@@ -43,7 +43,7 @@ pub(super) const SCENARIO: Scenario = Scenario {
 
 async fn run_once(testbed: &mut TestBed) -> anyhow::Result<RunReport> {
     let target = testbed.follower().await?;
-    let proxy = Proxy::to_devices_of(&target).await?;
+    let proxy = Proxy::to(target.device_socket())?;
     let run = testbed.journal.now();
     let attaching = (0..STORM).map(|number| {
         let builder = DeviceBuilder::new(&format!("storm-{run:?}-{number}"), "storm");

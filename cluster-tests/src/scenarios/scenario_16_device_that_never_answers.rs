@@ -146,7 +146,7 @@ async fn read_slowly(mut device: RawDevice, taken: Arc<AtomicUsize>) {
 async fn only_talk(device: RawDevice) {
     loop {
         // Its node may have ended the stream; a device that does not read never learns that.
-        let _ = device.send(0, attach_request::Frame::Pong(Pong::default())).await;
+        let _ = device.send(0, attach_request::Frame::Pong(Pong::default()));
         sleep(TALKS_EVERY).await;
     }
 }

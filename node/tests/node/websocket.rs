@@ -1,31 +1,50 @@
 //! Devices by WebSocket, from the outside, on the port of those by gRPC.
 
-use std::fs;
+use std::{fs, time::Duration};
 
 use base64::{Engine, engine::general_purpose::URL_SAFE_NO_PAD};
-use futures::SinkExt;
+use futures::StreamExt;
 use prost::Message as _;
 use rollcall_proto::{
     api::{InvokeRequest, InvokeResponse, invoke_service_client::InvokeServiceClient},
     device::{
-        Attach, AttachResponse, Attached, Call, CloseCode, GoAway, Result as CallResult,
-        attach_request::Frame as Up, attach_response::Frame as Down,
+        AttachResponse, Attached, Call, CloseCode, GoAway, Result as CallResult, attach_request::Frame as Up,
+        attach_response::Frame as Down,
     },
 };
 use rollcall_server::config::table;
+use rollcall_testkit::{
+    device::{self, ATTACH_PATH, RawDevice, RawProfile, SUBPROTOCOL},
+    websocket::{self, WebSocket},
+};
 use sha2::{Digest, Sha256};
-use tokio::task::JoinHandle;
+use tokio::{task::JoinHandle, time::timeout};
 use tokio_tungstenite::tungstenite::{
     Message,
     protocol::{CloseFrame, frame::coding::CloseCode as WebSocketCode},
 };
 use tonic::{Status, transport::Channel};
 
-use super::support::{
-    device::attach,
-    node::TestNode,
-    websocket::{SUBPROTOCOL, WebSocketDevice, device, handshake, next, websocket},
-};
+use super::support::{device::attach, node::TestNode};
+
+fn url(node: &TestNode) -> String {
+    format!("ws://{}", node.device_addr())
+}
+
+fn profile(device_id: &str) -> RawProfile {
+    RawProfile::new(device_id, "sign").capacity(100)
+}
+
+/// Attaches a device over WebSocket.
+async fn connect(node: &TestNode, profile: &RawProfile) -> (RawDevice, Attached) {
+    RawDevice::attached(&url(node), profile).await.expect("a session")
+}
+
+/// Opens a WebSocket with these subprotocols and header lines. Also returns the response's head.
+async fn upgrade(node: &TestNode, subprotocols: &str, headers: &str) -> (WebSocket, String) {
+    let headers = format!("sec-websocket-protocol: {subprotocols}\r\n{headers}");
+    websocket::connect(&node.device_addr(), ATTACH_PATH, &headers).await.expect("an upgrade")
+}
 
 /// Makes a call of `echo`, while its device is the test.
 fn call(api: &Channel, device_id: &str) -> JoinHandle<Result<InvokeResponse, Status>> {
@@ -41,8 +60,8 @@ fn call(api: &Channel, device_id: &str) -> JoinHandle<Result<InvokeResponse, Sta
 }
 
 /// The next call that a device gets.
-async fn received(device: &mut WebSocketDevice) -> Call {
-    match device.recv().await {
+async fn received(device: &mut RawDevice) -> Call {
+    match device.recv().await.expect("a frame") {
         Some((1, Down::Call(call))) => *call,
         other => panic!("no call, but {other:?}"),
     }
@@ -50,21 +69,7 @@ async fn received(device: &mut WebSocketDevice) -> Call {
 
 /// The answer to a call, under this tag.
 fn echo(call: Call, tag: u64) -> Up {
-    let payload_bytes = call.payload.len() as u64;
-    let Call { token, epoch, payload, .. } = call;
-    Up::Result(CallResult { tag, token, epoch, payload, payload_bytes, ..CallResult::default() }.into())
-}
-
-/// The attach by which a device comes back.
-fn returning(former: Attach, attached: Attached) -> Attach {
-    Attach {
-        attach_number: former.attach_number + 1,
-        cluster_id: attached.cluster_id,
-        newest_epoch: attached.epoch,
-        resume_token: attached.resume_token,
-        lists_all: true,
-        ..former
-    }
+    Up::Result(CallResult { tag, ..device::echo(call) }.into())
 }
 
 /// The frame that a message carries.
@@ -74,11 +79,13 @@ fn frame(message: Message) -> Down {
 }
 
 /// The node's last frame and the code with which it closes the WebSocket, after this message.
-async fn dismissed_after(address: &str, message: Message) -> (GoAway, WebSocketCode) {
-    let mut device = WebSocketDevice::connect(address).await;
-    device.socket.send(message).await.expect("the connection is open");
-    let Down::GoAway(go_away) = frame(next(&mut device.socket).await) else { panic!("another frame") };
-    match next(&mut device.socket).await {
+async fn dismissed_after(node: &TestNode, message: Message) -> (GoAway, WebSocketCode) {
+    let mut device = RawDevice::handshake(&url(node)).await.expect("a connection");
+    device.send_message(message).expect("the connection is open");
+    let Some((0, Down::GoAway(go_away))) = device.recv().await.expect("a frame") else {
+        panic!("another frame")
+    };
+    match device.recv_message().await.expect("a message") {
         Message::Close(Some(close)) => (go_away, close.code),
         other => panic!("not closed, but {other:?}"),
     }
@@ -88,14 +95,13 @@ async fn dismissed_after(address: &str, message: Message) -> (GoAway, WebSocketC
 async fn a_device_by_websocket_is_called_beside_one_by_grpc() {
     let node = TestNode::ready(&[]).await;
     let _other = attach(node.devices().await, "by-grpc", &["sign"], &[]).await;
-    let (mut ours, attached) =
-        WebSocketDevice::attached(&node.device_addr(), device("by-websocket", "sign")).await;
+    let (mut ours, attached) = connect(&node, &profile("by-websocket")).await;
     let api = node.api().await;
     let answer = call(&api, "by-websocket");
     let received = received(&mut ours).await;
     assert_eq!((received.epoch, &received.payload[..]), (attached.epoch, &b"hello"[..]));
     let tag = received.tag;
-    ours.send(1, echo(received, tag)).await;
+    ours.send(1, echo(received, tag)).expect("the connection is open");
     let answer = answer.await.expect("it ends").expect("an answer");
     assert_eq!((&answer.payload[..], &answer.device_id[..]), (&b"hello"[..], "by-websocket"));
     assert_eq!(call(&api, "by-grpc").await.expect("it ends").expect("an answer").device_id, "by-grpc");
@@ -104,15 +110,15 @@ async fn a_device_by_websocket_is_called_beside_one_by_grpc() {
 #[tokio::test(flavor = "multi_thread")]
 async fn a_device_that_is_cut_off_comes_back_to_its_call() {
     let node = TestNode::ready(&[]).await;
-    let first = device("phone-1", "sign");
-    let (mut cut, attached) = WebSocketDevice::attached(&node.device_addr(), first.clone()).await;
+    let first = profile("phone-1");
+    let (mut cut, attached) = connect(&node, &first).await;
     let answer = call(&node.api().await, "phone-1");
     let call = received(&mut cut).await;
     drop(cut);
-    let back = Attach { finished: vec![call.token.clone()], ..returning(first, attached) };
-    let (mut back, attached) = WebSocketDevice::attached(&node.device_addr(), back).await;
+    let back = first.returning(&attached).finished(&call.token);
+    let (back, attached) = connect(&node, &back).await;
     assert!(attached.resumed, "{attached:?}");
-    back.send(1, echo(call, 0)).await;
+    back.send(1, echo(call, 0)).expect("the connection is open");
     assert_eq!(answer.await.expect("it ends").expect("an answer").payload, "hello");
 }
 
@@ -120,12 +126,12 @@ async fn a_device_that_is_cut_off_comes_back_to_its_call() {
 async fn the_code_of_a_close_says_if_a_device_comes_back() {
     let node = TestNode::ready(&[]).await;
     for (code, comes_back) in [(4000, true), (1000, false), (1001, false)] {
-        let first = device(&format!("phone-{code}"), "sign");
-        let (mut ours, attached) = WebSocketDevice::attached(&node.device_addr(), first.clone()).await;
+        let first = profile(&format!("phone-{code}"));
+        let (mut ours, attached) = connect(&node, &first).await;
         let close = CloseFrame { code: WebSocketCode::from(code), reason: "".into() };
-        ours.socket.send(Message::Close(Some(close))).await.expect("the connection is open");
-        assert!(matches!(next(&mut ours.socket).await, Message::Close(_)), "{code} has no answer");
-        let (_, attached) = WebSocketDevice::attached(&node.device_addr(), returning(first, attached)).await;
+        ours.send_message(Message::Close(Some(close))).expect("the connection is open");
+        assert!(matches!(ours.recv_message().await, Ok(Message::Close(_))), "{code} has no answer");
+        let (_, attached) = connect(&node, &first.returning(&attached)).await;
         assert_eq!(attached.resumed, comes_back, "{code}");
     }
 }
@@ -133,7 +139,8 @@ async fn the_code_of_a_close_says_if_a_device_comes_back() {
 #[tokio::test(flavor = "multi_thread")]
 async fn a_device_by_websocket_has_more_time_for_everything() {
     let node = TestNode::ready(&[]).await;
-    let welcome = WebSocketDevice::connect(&node.device_addr()).await.welcome;
+    let device = RawDevice::handshake(&url(&node)).await.expect("a connection");
+    let welcome = device.welcome();
     let seconds = |duration: Option<prost_types::Duration>| duration.expect("it is set").seconds;
     let heartbeat = seconds(welcome.heartbeat_interval);
     assert!((15..=25).contains(&heartbeat), "{heartbeat} s");
@@ -162,13 +169,13 @@ async fn a_token_may_come_as_a_header_or_as_a_subprotocol() {
     for (device_id, subprotocols, headers) in
         [("phone-1", offered.as_str(), ""), ("phone-2", SUBPROTOCOL, "authorization: Bearer secret\r\n")]
     {
-        let (stream, head) = handshake(&node.device_addr(), subprotocols, headers).await;
-        assert!(head.starts_with("HTTP/1.1 101 ") && !head.contains("bearer"), "{head}");
-        let mut ours = WebSocketDevice::greet(websocket(stream).await).await;
-        ours.attach(device(device_id, "sign")).await;
+        let (socket, head) = upgrade(&node, subprotocols, headers).await;
+        assert!(!head.contains("bearer"), "{head}");
+        let mut ours = RawDevice::handshake_over_websocket(socket).await.expect("a connection");
+        ours.attach(1, &profile(device_id)).await.expect("a session");
         // The token permits no other device.
-        ours.send(2, Up::Attach(device("board-1", "sign"))).await;
-        let Some((2, Down::AttachRefused(refused))) = ours.recv().await else { panic!("not refused") };
+        let refused = ours.refused(2, &profile("board-1")).await.expect("a refusal");
+        let Down::AttachRefused(refused) = refused else { panic!("another frame: {refused:?}") };
         assert_eq!(refused.code(), CloseCode::Forbidden);
     }
 }
@@ -182,12 +189,15 @@ async fn a_refused_device_hears_why_in_its_first_frame() {
         ("authorization: Bearer wrong\r\n", CloseCode::Unauthenticated),
         ("authorization: Bearer idle\r\n", CloseCode::Forbidden),
     ] {
-        let (stream, head) = handshake(&node.device_addr(), SUBPROTOCOL, headers).await;
-        assert!(head.starts_with("HTTP/1.1 101 "), "a page could not see another status: {head}");
-        let mut socket = websocket(stream).await;
-        let Down::GoAway(go_away) = frame(next(&mut socket).await) else { panic!("another frame") };
+        // The upgrade succeeds, because a web page could not see another status.
+        let (mut socket, _) = upgrade(&node, SUBPROTOCOL, headers).await;
+        let mut next = async || {
+            let message = timeout(Duration::from_secs(20), socket.next()).await.expect("a message in time");
+            message.expect("the WebSocket is open").expect("a message")
+        };
+        let Down::GoAway(go_away) = frame(next().await) else { panic!("another frame") };
         assert_eq!(go_away.code(), code, "{headers}");
-        assert!(matches!(next(&mut socket).await, Message::Close(Some(_))));
+        assert!(matches!(next().await, Message::Close(Some(_))));
     }
 }
 
@@ -200,7 +210,7 @@ async fn messages_that_are_no_frames_end_the_connection_with_the_reason() {
         (Message::Binary(vec![7; 9].into()), CloseCode::ProtocolError, WebSocketCode::Invalid),
         (Message::Binary(large.into()), CloseCode::TooLarge, WebSocketCode::Size),
     ] {
-        let (go_away, closed) = dismissed_after(&node.device_addr(), message).await;
+        let (go_away, closed) = dismissed_after(&node, message).await;
         assert_eq!((go_away.code(), closed), (code, websocket), "{}", go_away.message);
     }
 }
@@ -214,7 +224,7 @@ async fn a_device_that_reads_nothing_is_cut_and_holds_nobody_up() {
     ])
     .await;
     let _other = attach(node.devices().await, "other", &["sign"], &[]).await;
-    let (mut deaf, _) = WebSocketDevice::attached(&node.device_addr(), device("deaf", "sign")).await;
+    let (mut deaf, _) = connect(&node, &profile("deaf")).await;
     let api = node.api().await;
     let large = InvokeRequest {
         group: "sign".into(),
@@ -235,7 +245,7 @@ async fn a_device_that_reads_nothing_is_cut_and_holds_nobody_up() {
     }
     // What was written before is still there, and then the reason.
     let mut last = None;
-    while let Message::Binary(message) = next(&mut deaf.socket).await {
+    while let Message::Binary(message) = deaf.recv_message().await.expect("a message") {
         last = Some(frame(Message::Binary(message)));
     }
     let Some(Down::GoAway(go_away)) = last else { panic!("another frame") };
@@ -245,11 +255,13 @@ async fn a_device_that_reads_nothing_is_cut_and_holds_nobody_up() {
 #[tokio::test(flavor = "multi_thread")]
 async fn a_node_that_stops_sends_its_devices_away_first() {
     let node = TestNode::ready(&[(&table::DRAIN_GRACE, "2s")]).await;
-    let (mut ours, _) = WebSocketDevice::attached(&node.device_addr(), device("phone-1", "sign")).await;
+    let (mut ours, _) = connect(&node, &profile("phone-1")).await;
     node.stop();
-    let Some((0, Down::GoAway(go_away))) = ours.recv().await else { panic!("another frame") };
+    let Some((0, Down::GoAway(go_away))) = ours.recv().await.expect("a frame") else {
+        panic!("another frame")
+    };
     assert_eq!(go_away.code(), CloseCode::GoingAway);
     // The device has nowhere else to go: the node ends its session, and says so.
-    while ours.recv().await.is_some() {}
+    while ours.recv().await.expect("a frame").is_some() {}
     node.ended().await.expect("it ends well");
 }

@@ -5,7 +5,6 @@
 
 pub(crate) mod agent;
 pub(crate) mod pending_call;
-pub(crate) mod proxy;
 pub(crate) mod registrar;
 
 use std::{net::SocketAddr, sync::Arc, time::Duration};
@@ -25,10 +24,10 @@ use rollcall_registry::{
     view::Route,
 };
 use rollcall_router::{Call, Router, RouterConfig};
+use rollcall_testkit::proxy::{Proxy, ProxyMode};
 use tokio::{net::TcpListener, time::Instant};
 use tokio_stream::wrappers::TcpListenerStream;
 
-use proxy::Proxy;
 use registrar::{FakeRegistrar, Log, Replica};
 
 /// One node of the cluster.
@@ -38,7 +37,7 @@ pub(crate) struct TestNode {
     pub(crate) registrar: Arc<FakeRegistrar>,
     /// Where its peers dial it: a proxy that the test can cut and stall.
     address: SocketAddr,
-    proxy: Arc<Proxy>,
+    proxy: Proxy,
 }
 
 /// Some nodes with one log.
@@ -64,10 +63,10 @@ impl Cluster {
         let mut proxies = Vec::new();
         for _ in 0..count {
             let listener = TcpListener::bind("127.0.0.1:0").await.expect("a free port");
-            proxies.push(Proxy::start(listener.local_addr().expect("an address")).await);
+            proxies.push(Proxy::to(listener.local_addr().expect("an address")).expect("a proxy"));
             listeners.push(listener);
         }
-        let addresses: Vec<SocketAddr> = proxies.iter().map(|proxy| proxy.address).collect();
+        let addresses: Vec<SocketAddr> = proxies.iter().map(Proxy::address).collect();
         let log = Arc::new(Log::new((1..=count).map(|_| Replica::new(State::new())).collect()));
         log.append(Command::FoundCluster(FoundCluster {
             cluster_id: ClusterId(7),
@@ -86,7 +85,7 @@ impl Cluster {
             if count > 1 {
                 serve(&router, listener);
             }
-            nodes.push(TestNode { id: NodeId(id), router, registrar, address: proxy.address, proxy });
+            nodes.push(TestNode { id: NodeId(id), router, registrar, address: proxy.address(), proxy });
         }
         let cluster = Self { log, nodes };
         (1..=count).for_each(|id| cluster.up(id, 1));
@@ -155,17 +154,17 @@ impl Cluster {
 
     /// Cuts all links to a node and lets no new ones through.
     pub(crate) fn cut(&self, id: u64) {
-        self.nodes[id as usize - 1].proxy.cut();
+        self.nodes[id as usize - 1].proxy.set(ProxyMode::Reset);
     }
 
     /// Lets links through again.
     pub(crate) fn mend(&self, id: u64) {
-        self.nodes[id as usize - 1].proxy.mend();
+        self.nodes[id as usize - 1].proxy.set(ProxyMode::Forward);
     }
 
     /// While stalled, links to a node stay open and carry nothing.
     pub(crate) fn stall(&self, id: u64, stalled: bool) {
-        self.nodes[id as usize - 1].proxy.stall(stalled);
+        self.nodes[id as usize - 1].proxy.set(if stalled { ProxyMode::Stall } else { ProxyMode::Forward });
     }
 
     async fn await_links(&self) {

@@ -18,11 +18,11 @@ use futures::StreamExt;
 use rollcall_proto::device::{
     Attach, Detach, Profile, attach_request::Frame as Up, attach_response::Frame as Down,
 };
+use rollcall_testkit::device::RawDevice;
 use tokio::task::JoinSet;
 
 use crate::{
     children::{Helper, commands, send},
-    device_connection::DeviceConnection,
     limits::{ATTACH_AGAIN, ATTACHING_CONNECTIONS, RECORDS_AT_ONCE, SLOTS},
 };
 
@@ -120,10 +120,10 @@ impl Agent {
         for url in self.options.nodes.iter().cycle().take(self.connections()) {
             let (agent, url, next) = (self.clone(), url.clone(), next.clone());
             running.spawn(async move {
-                let mut connection = DeviceConnection::open(&url).await?;
+                let mut connection = RawDevice::open(&url).await?;
                 let next = || Some(next.fetch_add(1, Relaxed)).filter(|number| *number < end);
                 agent.attach(&mut connection, next, AfterAttach::Detach).await?;
-                connection.finish().await;
+                connection.leave().await;
                 anyhow::Ok(())
             });
         }
@@ -138,7 +138,7 @@ impl Agent {
         let connections = firsts.zip(self.options.nodes.iter().cycle()).map(|(first, url)| {
             let (agent, url) = (self.clone(), url.clone());
             tokio::spawn(async move {
-                let mut connection = DeviceConnection::open(&url).await?;
+                let mut connection = RawDevice::open(&url).await?;
                 let mut numbers = first..devices.min(first + u64::from(SLOTS));
                 agent.attach(&mut connection, || numbers.next(), AfterAttach::Stay).await?;
                 tokio::spawn(stay(connection));
@@ -155,7 +155,7 @@ impl Agent {
     /// Attaches the next devices, one on each slot at a time, until there are no more.
     async fn attach(
         &self,
-        connection: &mut DeviceConnection,
+        connection: &mut RawDevice,
         mut next: impl FnMut() -> Option<u64>,
         then: AfterAttach,
     ) -> anyhow::Result<()> {
@@ -202,7 +202,7 @@ impl Agent {
         }
     }
 
-    fn send_attach(&self, connection: &DeviceConnection, slot: u32, number: u64) -> anyhow::Result<()> {
+    fn send_attach(&self, connection: &RawDevice, slot: u32, number: u64) -> anyhow::Result<()> {
         let group = number % self.options.groups;
         let profile = Profile {
             groups: vec![format!("group-{group:05}")],
@@ -222,6 +222,6 @@ impl Agent {
 }
 
 /// Answers pings until the node ends the connection: its devices are lost then, and do not come back.
-async fn stay(mut connection: DeviceConnection) {
+async fn stay(mut connection: RawDevice) {
     while let Ok(Some(_)) = connection.next().await {}
 }

@@ -12,10 +12,11 @@ use anyhow::bail;
 use rollcall_proto::device::{
     Attach, Detach, Profile, attach_request::Frame as Up, attach_response::Frame as Down,
 };
+use rollcall_testkit::device::RawDevice;
 use tokio::task::JoinSet;
 
 use super::subject;
-use crate::{device_connection::DeviceConnection, load::rate_of};
+use crate::load::rate_of;
 
 /// Attaches per second, each answered by `Attached`, with this many devices on each of these connections.
 pub(crate) async fn rate(urls: &[String], slots: u32, window: Duration) -> anyhow::Result<f64> {
@@ -32,13 +33,13 @@ pub(crate) async fn rate(urls: &[String], slots: u32, window: Duration) -> anyho
 struct Site {
     number: u64,
     instance: u64,
-    connection: DeviceConnection,
+    connection: RawDevice,
     attaches: u64,
 }
 
 impl Site {
     async fn connect(url: &str, number: u64) -> anyhow::Result<Self> {
-        let connection = DeviceConnection::open(url).await?;
+        let connection = RawDevice::open(url).await?;
         // The same process in each round, as its attach numbers say: one that took its own devices over would be held back.
         let attaches = u64::try_from(SystemTime::now().duration_since(UNIX_EPOCH)?.as_micros())?;
         Ok(Self { number, instance: number + 1, connection, attaches })

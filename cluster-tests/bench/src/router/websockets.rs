@@ -3,9 +3,8 @@
 use anyhow::Context;
 use clap::Args;
 use rollcall_cluster_tests::{Node, RawDevice, RawProfile};
-use rollcall_proto::device::{
-    Result as CallResult, attach_request::Frame as Up, attach_response::Frame as Down,
-};
+use rollcall_proto::device::{attach_request::Frame as Up, attach_response::Frame as Down};
+use rollcall_testkit::device::echo;
 
 use super::{
     figures::{BY_GRPC, BY_WEBSOCKET},
@@ -53,14 +52,9 @@ pub(crate) async fn serve(options: Options) -> anyhow::Result<()> {
     let profile = RawProfile::new(&options.group, &options.group).capacity(DEVICE_CAPACITY);
     let (mut device, _) = RawDevice::attached(&options.server, &profile).await?;
     send("attached");
-    while let Some((slot, frame)) = device.recv_within(FOR_EVER).await? {
+    while let Some((slot, frame)) = device.next().await? {
         let Down::Call(call) = frame else { continue };
-        let payload_bytes = call.payload.len() as u64;
-        let (tag, token, epoch, payload) = (call.tag, call.token, call.epoch, call.payload);
-        let result = CallResult { tag, token, epoch, payload, payload_bytes, ..CallResult::default() };
-        device.send(slot, Up::Result(result.into())).await.context("the node is gone")?;
+        device.send(slot, Up::Result(echo(*call).into())).context("the node is gone")?;
     }
     Ok(())
 }
-
-const FOR_EVER: std::time::Duration = std::time::Duration::from_secs(24 * 60 * 60);

@@ -29,7 +29,7 @@ impl Targets {
     pub(in crate::soak) async fn of(cluster: &Cluster) -> anyhow::Result<Self> {
         let mut proxies = Vec::new();
         for node in &cluster.nodes {
-            proxies.push(Proxy::to_devices_of(node).await?);
+            proxies.push(Proxy::to(node.device_socket())?);
         }
         let access = cluster.certificates()?.access(Some("harness"))?;
         Ok(Self { nodes: cluster.nodes.clone(), access, proxies, tally: Tally::default() })

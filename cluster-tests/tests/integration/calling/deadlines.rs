@@ -113,7 +113,7 @@ async fn time_given(node: &Node, device: &mut RawDevice, request: InvokeRequest)
         tokio::select! {
             given = called(device) => {
                 let given = given?;
-                device.send(1, result_of(&given)).await?;
+                device.send(1, result_of(&given))?;
                 let _ = asked.await?;
                 return Ok(Duration::try_from(given.remaining.unwrap_or_default())?);
             }
@@ -149,10 +149,10 @@ async fn tell_how_much_time_is_left() -> anyhow::Result<()> {
     let begun = Instant::now();
     let second = caller.start_call(InvokeRequest { timeout: millis(1_900), ..call("told", "echo") })?;
     ensure!(device.recv_within(Duration::from_millis(800)).await.is_err(), "one call at a time");
-    device.send(1, result_of(&given)).await?;
+    device.send(1, result_of(&given))?;
     let later = next_call(&mut device).await?;
     let waited = begun.elapsed();
-    device.send(1, result_of(&later)).await?;
+    device.send(1, result_of(&later))?;
     first.await??;
     second.await??;
     let left = |call: &device::Call| Duration::try_from(call.remaining.unwrap_or_default());
@@ -183,7 +183,7 @@ async fn a_call_whose_time_ran_out_in_the_queue_is_never_given() -> anyhow::Resu
         // On other nodes than the holder, the call's stage may become known too late on a busy machine.
         let said = late.outcome == "NOT_EXECUTED" && late.metadata["stage"] == "queue";
         ensure!(said || through.name != holder.name, "{late:?}");
-        device.send(1, result_of(&given)).await?;
+        device.send(1, result_of(&given))?;
         first.await??;
         ensure!(device.recv_within(Duration::from_millis(300)).await.is_err(), "it was given all the same");
     }
@@ -229,9 +229,9 @@ async fn an_answer_that_comes_too_late_is_counted_and_frees_the_device() -> anyh
         device.recv_within(Duration::from_millis(300)).await.is_err(),
         "its handler may still be running"
     );
-    device.send(1, result_of(&given)).await?;
+    device.send(1, result_of(&given))?;
     let second = next_call(&mut device).await?;
-    device.send(1, result_of(&second)).await?;
+    device.send(1, result_of(&second))?;
     next.await??;
     wait_until("the late answer is counted", SPREAD_TIMEOUT, async || {
         let late = metric(holder, "rollcall_late_replies_total").await?;

@@ -125,7 +125,7 @@ async fn answer(mut device: RawDevice) -> anyhow::Result<(String, RawDevice)> {
         if let Down::Call(call) = frame {
             let result =
                 CallResult { tag: call.tag, token: call.token, epoch: call.epoch, ..Default::default() };
-            device.send(slot, Up::Result(Box::new(result))).await?;
+            device.send(slot, Up::Result(Box::new(result)))?;
             return Ok((call.metadata.get("traceparent").cloned().unwrap_or_default(), device));
         }
     }

@@ -48,7 +48,7 @@ async fn commands_outlive_the_node_that_took_them_and_a_restart_of_all() -> anyh
 async fn a_device_that_comes_back_elsewhere_has_run_its_command_once() -> anyhow::Result<()> {
     let plan = ClusterPlan::of(3).flag("heartbeat-interval", "500ms").flag("resume-window", "5s");
     let cluster = plan.start().await?;
-    let line = Proxy::to_devices_of(&cluster.nodes[0]).await?;
+    let line = Proxy::to(cluster.nodes[0].device_socket())?;
     let device =
         DeviceBuilder::new("mover", GROUP).attach(&[line.url(), cluster.nodes[1].device_url()]).await?;
     cluster.caught_up(SPREAD_TIMEOUT).await?;

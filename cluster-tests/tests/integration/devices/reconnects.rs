@@ -43,7 +43,7 @@ async fn device(cluster: &Cluster, id: &str, servers: &[String]) -> anyhow::Resu
 #[tokio::test(flavor = "multi_thread")]
 async fn a_device_that_flaps_keeps_its_session_and_its_calls() -> anyhow::Result<()> {
     let cluster = CLUSTER.acquire().await?;
-    let proxy = Proxy::to_devices_of(&cluster.nodes[1]).await?;
+    let proxy = Proxy::to(cluster.nodes[1].device_socket())?;
     let device = device(&cluster, "flapping", &[proxy.url()]).await?;
     let (_, before) = device.attached(SPREAD_TIMEOUT).await?;
     let resumed = metric(&cluster.nodes[1], "rollcall_device_sessions_resumed_total").await?;
@@ -85,7 +85,7 @@ async fn a_device_that_flaps_keeps_its_session_and_its_calls() -> anyhow::Result
 #[tokio::test(flavor = "multi_thread")]
 async fn calls_outlive_their_devices_move_to_another_node() -> anyhow::Result<()> {
     let cluster = CLUSTER.acquire().await?;
-    let proxy = Proxy::to_devices_of(&cluster.nodes[1]).await?;
+    let proxy = Proxy::to(cluster.nodes[1].device_socket())?;
     let device = device(&cluster, "moving", &[proxy.url(), cluster.nodes[2].device_url()]).await?;
     let (node, before) = device.attached(SPREAD_TIMEOUT).await?;
     ensure!(node == "n2", "it began on {node}");
@@ -111,7 +111,7 @@ async fn calls_outlive_their_devices_move_to_another_node() -> anyhow::Result<()
 async fn a_half_open_connection_is_noticed_and_left() -> anyhow::Result<()> {
     // The agent first tries its last good node, which takes most of the usual window.
     let cluster = with_window("60s").start().await?;
-    let proxy = Proxy::to_devices_of(&cluster.nodes[1]).await?;
+    let proxy = Proxy::to(cluster.nodes[1].device_socket())?;
     let device = device(&cluster, "stalled", &[proxy.url(), cluster.nodes[2].device_url()]).await?;
     let waiting = sleep_call(&cluster.nodes[0], "stalled", 200)?;
     let long = sleep_call(&cluster.nodes[1], "stalled", 2_500)?;
@@ -163,7 +163,7 @@ async fn calls_outlive_the_holder_that_is_killed() -> anyhow::Result<()> {
 #[tokio::test(flavor = "multi_thread")]
 async fn after_the_window_the_outcome_is_unknown() -> anyhow::Result<()> {
     let cluster = CLUSTER.acquire().await?;
-    let proxy = Proxy::to_devices_of(&cluster.nodes[1]).await?;
+    let proxy = Proxy::to(cluster.nodes[1].device_socket())?;
     let device = device(&cluster, "gone", &[proxy.url()]).await?;
     let calls =
         [sleep_call(&cluster.nodes[0], "gone", 20_000)?, sleep_call(&cluster.nodes[1], "gone", 20_000)?];
@@ -189,7 +189,7 @@ async fn after_the_window_the_outcome_is_unknown() -> anyhow::Result<()> {
 async fn a_device_that_comes_to_another_node_after_the_window_begins_anew() -> anyhow::Result<()> {
     let cluster = CLUSTER.acquire().await?;
     let (proxy, late) =
-        (Proxy::to_devices_of(&cluster.nodes[1]).await?, Proxy::to_devices_of(&cluster.nodes[2]).await?);
+        (Proxy::to(cluster.nodes[1].device_socket())?, Proxy::to(cluster.nodes[2].device_socket())?);
     let device = device(&cluster, "late", &[proxy.url(), late.url()]).await?;
     let (node, former) = device.attached(SPREAD_TIMEOUT).await?;
     ensure!(node == "n2", "it began on {node}");
@@ -222,7 +222,7 @@ async fn a_device_that_comes_to_another_node_after_the_window_begins_anew() -> a
 #[tokio::test(flavor = "multi_thread")]
 async fn another_process_of_the_device_makes_the_outcome_unknown_at_once() -> anyhow::Result<()> {
     let cluster = CLUSTER.acquire().await?;
-    let proxy = Proxy::to_devices_of(&cluster.nodes[1]).await?;
+    let proxy = Proxy::to(cluster.nodes[1].device_socket())?;
     let former = device(&cluster, "reborn", &[proxy.url()]).await?;
     let calls =
         [sleep_call(&cluster.nodes[0], "reborn", 20_000)?, sleep_call(&cluster.nodes[1], "reborn", 20_000)?];
@@ -242,7 +242,7 @@ async fn another_process_of_the_device_makes_the_outcome_unknown_at_once() -> an
 async fn a_token_is_worth_nothing_after_its_window_and_a_replayed_attach_nothing_ever() -> anyhow::Result<()>
 {
     let cluster = CLUSTER.acquire().await?;
-    let proxy = Proxy::to_devices_of(&cluster.nodes[1]).await?;
+    let proxy = Proxy::to(cluster.nodes[1].device_socket())?;
     let first = RawProfile::new("watched", "watched");
     let (mut connection, session) = RawDevice::attached(&proxy.url(), &first).await?;
     // An attacker repeats the messages of the device.
@@ -317,12 +317,12 @@ async fn a_stolen_token_resumes_nothing() -> anyhow::Result<()> {
         payload,
         ..CallResult::default()
     };
-    claimed.send(1, Up::Result(forged.clone().into())).await?;
+    claimed.send(1, Up::Result(forged.clone().into()))?;
     // Another device shows the victim's token as its own.
     let other = RawProfile::new("thief", "thieves").returning(&session).finished(&taken.token);
     let (other, refused) = RawDevice::attached(&url, &other).await?;
     ensure!(!refused.resumed && !refused.replay, "{refused:?}");
-    other.send(1, Up::Result(forged.into())).await?;
+    other.send(1, Up::Result(forged.into()))?;
     let answer = waiting.await?;
     ensure!(answer.is_err(), "a forged answer was taken: {answer:?}");
     cluster.finish().await

@@ -71,7 +71,7 @@ async fn a_late_close_changes_nothing() -> anyhow::Result<()> {
         DeviceBuilder::new("late-close", "late-close").attach(&[cluster.nodes[2].device_url()]).await?;
     let (_, epoch) = newer.attached(SPREAD_TIMEOUT).await?;
     // The older session says goodbye long after the newer one has begun; then its connection ends too.
-    older.send(1, Up::Detach(Detach { reason: "late".into() })).await.ok();
+    older.send(1, Up::Detach(Detach { reason: "late".into() })).ok();
     drop(older);
     // Another device's attach and close through the same node come after it in the log.
     DeviceBuilder::new("marker", "marker").attach(&[cluster.nodes[0].device_url()]).await?.shutdown().await;
@@ -220,7 +220,7 @@ async fn a_device_that_restarts_again_and_again_is_let_in_each_time() -> anyhow:
     let cluster = CLUSTER.acquire().await?;
     let mut proxies = Vec::new();
     for node in &cluster.nodes[..2] {
-        proxies.push(Proxy::to_devices_of(node).await?);
+        proxies.push(Proxy::to(node.device_socket())?);
     }
     // The eighth takeover in a row would keep the other device out for more than half a minute.
     let mut dead = Vec::new();

@@ -15,7 +15,7 @@ const FILLING: Duration = Duration::from_millis(500);
 async fn a_small_call_waits_for_a_few_chunks_of_a_large_one() -> anyhow::Result<()> {
     let cluster = Cluster::start(1).await?;
     let node = &cluster.nodes[0];
-    let proxy = Proxy::to_devices_of(node).await?;
+    let proxy = Proxy::to(node.device_socket())?;
     let (mut device, _) =
         RawDevice::attached(&proxy.url(), &RawProfile::new("far", "far").capacity(2)).await?;
     proxy.set(ProxyMode::Stall);

@@ -63,7 +63,7 @@ async fn events_above_the_rate_are_counted_for_the_subscribers_of_their_topic() 
 async fn a_device_on_a_slow_link_loses_nothing_when_its_node_stops() -> anyhow::Result<()> {
     let cluster = Cluster::start(3).await?;
     let (stays, stops, other) = cluster.leader_and_two_others().await?;
-    let links = [Proxy::to_devices_of(&stops).await?, Proxy::to_devices_of(&other).await?];
+    let links = [Proxy::to(stops.device_socket())?, Proxy::to(other.device_socket())?];
     let device = DeviceBuilder::new("mobile", GROUP).attach(&links.each_ref().map(Proxy::url)).await?;
     links.iter().for_each(|link| link.set(ProxyMode::Delay(Duration::from_millis(150))));
     let mut subscriber = Subscriber::to_topic(&stays, GROUP, "door").await?;

@@ -71,7 +71,7 @@ async fn subscribers_on_other_nodes_get_each_event_once_and_in_order() -> anyhow
     let (page, attached) = RawDevice::attached(&url, &RawProfile::new("page", "order")).await?;
     let event =
         device::Event { name: "door".into(), payload: Bytes::from_static(b"7"), ..Default::default() };
-    page.send(1, Up::Event(event)).await?;
+    page.send(1, Up::Event(event))?;
     let heard = subscribers[1].next().await?;
     ensure!(heard.device_id == "page" && heard.epoch == attached.epoch, "{heard:?}");
     page.leave().await;

@@ -79,7 +79,7 @@ async fn a_slow_wire_costs_time_and_nothing_else() -> anyhow::Result<()> {
 async fn on_a_slow_wire() -> anyhow::Result<()> {
     let cluster = ClusterPlan::of(3).prepare().await?;
     let (near, far) = (cluster.node("n1")?, cluster.node("n2")?);
-    let wire = Proxy::to((far.addresses.host, far.addresses.peer).into()).await?;
+    let wire = Proxy::to((far.addresses.host, far.addresses.peer).into())?;
     for node in &cluster.nodes {
         let advertised = ["--advertise-peer-addr", &wire.address().to_string()];
         node.start_with(if node.name == far.name { &advertised } else { &[] })?;

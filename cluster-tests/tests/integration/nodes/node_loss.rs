@@ -224,7 +224,7 @@ async fn the_late_close_of_a_node_that_slept_changes_nothing() -> anyhow::Result
         let (_, epoch) = new.attached(SPREAD_TIMEOUT).await?;
         ensure!(epoch > first.epoch, "{epoch} after {}", first.epoch);
         // The first thing the node sees when it wakes: its old session has ended. It does not know of the new one.
-        old.send(1, Up::Detach(Detach { reason: "over".into() })).await?;
+        old.send(1, Up::Detach(Detach { reason: "over".into() }))?;
         sleeper.resume()?;
         cluster.caught_up(SPREAD_TIMEOUT).await?;
         // An entry by the node itself, after any close that it proposed.

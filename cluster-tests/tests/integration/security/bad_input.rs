@@ -5,8 +5,8 @@ use std::time::Duration;
 use anyhow::{Context, ensure};
 use bytes::Bytes;
 use rollcall_cluster_tests::{
-    Cli, Cluster, ClusterPlan, DeviceBuilder, HEAL_TIMEOUT, Node, RawDevice, SPREAD_TIMEOUT, Scratch,
-    SharedCluster, TestDevice, call, refusal, wait_until,
+    Cli, Cluster, ClusterPlan, DeviceBuilder, Node, RawDevice, SPREAD_TIMEOUT, Scratch, SharedCluster,
+    TestDevice, call, refusal, retry_if_stalled,
 };
 use rollcall_proto::{
     api::InvokeRequest,
@@ -23,32 +23,37 @@ use tonic::Code;
 
 static CLUSTER: SharedCluster = SharedCluster::new(|| ClusterPlan::of(3));
 
-/// A device on n1 whose session must go on, whatever else is thrown at the cluster.
-struct Bystander(TestDevice);
+/// A device on n1 that must stay callable, under the same epoch, whatever input the cluster gets.
+struct Bystander {
+    device: TestDevice,
+    epoch: u64,
+}
 
 impl Bystander {
     async fn attach(cluster: &Cluster, name: &str) -> anyhow::Result<Self> {
         let device =
             DeviceBuilder::new(name, name).capacity(10).attach(&[cluster.nodes[0].device_url()]).await?;
+        let (_, epoch) = device.attached(SPREAD_TIMEOUT).await?;
         cluster.caught_up(SPREAD_TIMEOUT).await?;
-        Ok(Self(device))
+        Ok(Self { device, epoch })
     }
 
     async fn is_untouched(&self, cluster: &Cluster) -> anyhow::Result<()> {
-        let name = self.0.device_id.as_str();
+        let name = &self.device.device_id;
         for node in &cluster.nodes {
-            // A node that stands still refuses calls for a moment, and may go on with its sessions under other epochs.
-            wait_until("the device answers", HEAL_TIMEOUT, async || node.api()?.echo(name, name).await)
-                .await?;
+            let reply = node.api()?.echo(name, name).await?;
+            ensure!(reply.epoch == self.epoch, "the bystander lost its session: {reply:?}");
         }
-        let stats = self.0.stats();
-        ensure!(stats.attached == 1, "its session was lost: {stats:?}");
         Ok(())
     }
 }
 
 #[tokio::test(flavor = "multi_thread")]
 async fn a_payload_too_large_is_refused_by_its_name() -> anyhow::Result<()> {
+    retry_if_stalled(send_oversized_payloads).await
+}
+
+async fn send_oversized_payloads() -> anyhow::Result<()> {
     let cluster = CLUSTER.acquire().await?;
     let bystander = Bystander::attach(&cluster, "too-large").await?;
     for bytes in [16 * 1024 * 1024 + 1, 40 * 1024 * 1024] {
@@ -66,6 +71,10 @@ async fn a_payload_too_large_is_refused_by_its_name() -> anyhow::Result<()> {
 
 #[tokio::test(flavor = "multi_thread")]
 async fn a_reply_too_large_fails_its_call_alone() -> anyhow::Result<()> {
+    retry_if_stalled(request_an_oversized_reply).await
+}
+
+async fn request_an_oversized_reply() -> anyhow::Result<()> {
     let cluster = CLUSTER.acquire().await?;
     let bystander = Bystander::attach(&cluster, "blob").await?;
     let payload = Bytes::from((16 * 1024 * 1024 + 1).to_string());
@@ -78,11 +87,15 @@ async fn a_reply_too_large_fails_its_call_alone() -> anyhow::Result<()> {
 
 #[tokio::test(flavor = "multi_thread")]
 async fn a_device_frame_too_large_ends_that_connection_alone() -> anyhow::Result<()> {
+    retry_if_stalled(send_an_oversized_frame).await
+}
+
+async fn send_an_oversized_frame() -> anyhow::Result<()> {
     let cluster = CLUSTER.acquire().await?;
     let bystander = Bystander::attach(&cluster, "frame").await?;
     let mut device = RawDevice::handshake(&cluster.nodes[0].device_url()).await?;
     let huge = Event { name: "huge".into(), payload: vec![0; 64 * 1024 * 1024].into(), ..Event::default() };
-    device.send(1, Up::Event(huge)).await?;
+    device.send(1, Up::Event(huge))?;
     device.recv_all().await.context("the connection with the huge frame")?;
     bystander.is_untouched(&cluster).await?;
     cluster.finish().await
@@ -90,6 +103,10 @@ async fn a_device_frame_too_large_ends_that_connection_alone() -> anyhow::Result
 
 #[tokio::test(flavor = "multi_thread")]
 async fn a_device_that_breaks_the_protocol_is_told_so() -> anyhow::Result<()> {
+    retry_if_stalled(break_the_protocol).await
+}
+
+async fn break_the_protocol() -> anyhow::Result<()> {
     let cluster = CLUSTER.acquire().await?;
     let bystander = Bystander::attach(&cluster, "protocol").await?;
     let url = cluster.nodes[0].device_url();
@@ -102,7 +119,7 @@ async fn a_device_that_breaks_the_protocol_is_told_so() -> anyhow::Result<()> {
     for (after_hello, frame) in broken {
         let mut device =
             if after_hello { RawDevice::handshake(&url).await? } else { RawDevice::connect(&url).await? };
-        device.send(0, frame.clone()).await?;
+        device.send(0, frame.clone())?;
         let (frames, status) = device.recv_all().await.with_context(|| format!("after {frame:?}"))?;
         let told = frames.iter().any(|frame| matches!(frame, Down::GoAway(_) | Down::Closed(_)));
         ensure!(told || status.is_some(), "after {frame:?} it was told nothing: {frames:?}");
@@ -113,6 +130,10 @@ async fn a_device_that_breaks_the_protocol_is_told_so() -> anyhow::Result<()> {
 
 #[tokio::test(flavor = "multi_thread")]
 async fn garbage_on_every_port_harms_nobody() -> anyhow::Result<()> {
+    retry_if_stalled(send_garbage).await
+}
+
+async fn send_garbage() -> anyhow::Result<()> {
     let cluster = CLUSTER.acquire().await?;
     let bystander = Bystander::attach(&cluster, "garbage").await?;
     for port in ports(&cluster.nodes[0]) {
@@ -168,6 +189,10 @@ async fn an_unknown_flag_or_setting_is_named() -> anyhow::Result<()> {
 
 #[tokio::test(flavor = "multi_thread")]
 async fn a_data_folder_in_use_is_refused() -> anyhow::Result<()> {
+    retry_if_stalled(reuse_a_data_directory).await
+}
+
+async fn reuse_a_data_directory() -> anyhow::Result<()> {
     let cluster = CLUSTER.acquire().await?;
     let bystander = Bystander::attach(&cluster, "folder").await?;
     let (first, scratch) = (&cluster.nodes[0], Scratch::new("second")?);
@@ -188,6 +213,10 @@ async fn a_data_folder_in_use_is_refused() -> anyhow::Result<()> {
 
 #[tokio::test(flavor = "multi_thread")]
 async fn a_taken_port_is_named() -> anyhow::Result<()> {
+    retry_if_stalled(reuse_the_ports).await
+}
+
+async fn reuse_the_ports() -> anyhow::Result<()> {
     let cluster = CLUSTER.acquire().await?;
     let bystander = Bystander::attach(&cluster, "port").await?;
     let (first, scratch) = (&cluster.nodes[0], Scratch::new("second")?);

@@ -90,7 +90,7 @@ async fn a_device_that_says_too_much_of_itself_is_refused() -> anyhow::Result<()
     let mut attaches: Vec<_> = profiles.map(|profile| attach("large", profile)).into();
     attaches.push(attach(&long, right()));
     for (attach, slot) in attaches.into_iter().zip(1..) {
-        device.send(slot, Up::Attach(attach)).await?;
+        device.send(slot, Up::Attach(attach))?;
         match device.recv().await?.with_context(|| format!("attach {slot}"))? {
             (_, Down::AttachRefused(refused)) if refused.code() == CloseCode::Invalid => {}
             (_, answer) => anyhow::bail!("attach {slot}: {answer:?}"),
@@ -111,7 +111,7 @@ async fn a_token_without_an_end_renews_nothing_and_costs_nothing() -> anyhow::Re
     let background = BackgroundCaller::begin(&cluster, "renewal").await?;
     let mut device = RawDevice::handshake(&cluster.nodes[0].device_url()).await?;
     device.attach(1, &RawProfile::new("first", "large")).await?;
-    device.send(0, Up::Credentials(Credentials { token: "x".repeat(8 * KILOBYTE * KILOBYTE) })).await?;
+    device.send(0, Up::Credentials(Credentials { token: "x".repeat(8 * KILOBYTE * KILOBYTE) }))?;
     device.attach(2, &RawProfile::new("second", "large")).await.context("it is who it was")?;
     background.end().await?;
     scratch.discard()?;

@@ -4,7 +4,7 @@ use std::net::{Ipv4Addr, SocketAddr};
 
 use anyhow::{Context, ensure};
 use rollcall_cluster_tests::{
-    Cluster, ClusterPlan, DeviceBuilder, HEAL_TIMEOUT, Node, Proxy, SPREAD_TIMEOUT,
+    Cluster, ClusterPlan, DeviceBuilder, HEAL_TIMEOUT, Node, Proxy, ProxyOptions, SPREAD_TIMEOUT,
     clients::raw_http2::{Kind, PREFACE, frame},
     counted, wait_until,
 };
@@ -73,7 +73,9 @@ async fn a_device_behind_a_balancer_is_recorded_by_its_own_address() -> anyhow::
     let plan = ClusterPlan::of(1).flag("device-trusted-proxies", "127.0.0.2/32").secured();
     let cluster = plan.access(RULES, &[]).start().await?;
     let node = cluster.node("n1")?;
-    let balancer = Proxy::balancer(&node, BALANCER, header([203, 0, 113, 7])).await?;
+    let options =
+        ProxyOptions { source: Some(BALANCER), header: header([203, 0, 113, 7]), ..Default::default() };
+    let balancer = Proxy::with_options(node.device_socket(), options)?;
     let certificates = cluster.certificates()?;
     // It has a certificate, so that the handshake succeeds after the header; and no rule allows it to attach.
     let stranger = DeviceBuilder::new("phone", "phones").access(certificates.access(Some("harness"))?);

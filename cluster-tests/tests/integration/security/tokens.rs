@@ -156,7 +156,7 @@ async fn what_lasts_ends_with_its_credentials_unless_they_are_renewed() -> anyho
 async fn an_agent_reads_its_token_again_before_it_ends_and_when_it_comes_again() -> anyhow::Result<()> {
     let secured = SecuredCluster::open().await?;
     let (node, scratch) = (&secured.cluster.nodes[0], secured.cluster.scratch());
-    let way = Proxy::to_devices_of(node).await?;
+    let way = Proxy::to(node.device_socket())?;
     let token = |name: &str, end: i64| secured.issuer.sign(&claims_with(json!({"sub": name, "exp": end})));
     // The node allows clocks 30 s: these have ten seconds left.
     let end = seconds_from_now(-20);

@@ -1,21 +1,15 @@
 //! A device by WebSocket, as web pages are.
 
-use anyhow::{Context, bail, ensure};
+use anyhow::{Context, bail};
 use futures::{SinkExt, StreamExt};
 use rollcall_cluster_tests::SPREAD_TIMEOUT;
+use rollcall_testkit::websocket::{self, WebSocket};
 use serde_json::Value;
-use tokio::{
-    io::{AsyncReadExt, AsyncWriteExt},
-    net::TcpStream,
-    time::timeout,
-};
-use tokio_tungstenite::{
-    WebSocketStream,
-    tungstenite::{Message, protocol::Role},
-};
+use tokio::{io::AsyncWriteExt, time::timeout};
+use tokio_tungstenite::tungstenite::Message;
 
 /// A page's WebSocket.
-pub(super) struct Page(WebSocketStream<TcpStream>);
+pub(super) struct Page(WebSocket);
 
 impl Page {
     /// Registers at this path, with a query.
@@ -23,19 +17,8 @@ impl Page {
     /// # Errors
     /// It is refused; the error has the response.
     pub(super) async fn register(address: &str, path: &str) -> anyhow::Result<Self> {
-        let mut stream = TcpStream::connect(address).await?;
-        stream.set_nodelay(true)?;
-        let request = format!(
-            "GET {path} HTTP/1.1\r\nhost: {address}\r\nconnection: upgrade\r\nupgrade: websocket\r\n\
-             sec-websocket-version: 13\r\nsec-websocket-key: dGhlIHNhbXBsZSBub25jZQ==\r\n\r\n"
-        );
-        stream.write_all(request.as_bytes()).await?;
-        let mut head = Vec::new();
-        while !head.ends_with(b"\r\n\r\n") {
-            head.push(stream.read_u8().await.context("no answer")?);
-        }
-        ensure!(head.starts_with(b"HTTP/1.1 101 "), "{}", String::from_utf8_lossy(&head));
-        Ok(Self(WebSocketStream::from_raw_socket(stream, Role::Client, None).await))
+        let (socket, _) = websocket::connect(address, path, "").await?;
+        Ok(Self(socket))
     }
 
     pub(super) async fn send(&mut self, text: impl Into<String>) -> anyhow::Result<()> {

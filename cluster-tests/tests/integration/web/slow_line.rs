@@ -3,7 +3,7 @@
 use std::time::Duration;
 
 use anyhow::ensure;
-use rollcall_cluster_tests::{Proxy, ProxyMode};
+use rollcall_cluster_tests::{Proxy, ProxyMode, retry_if_stalled};
 
 use super::{Web, curl, was_never_lost};
 
@@ -13,9 +13,13 @@ const DELAY: Duration = Duration::from_millis(80);
 
 #[tokio::test(flavor = "multi_thread")]
 async fn a_page_on_a_slow_line_sends_16_mb_and_keeps_its_connection() -> anyhow::Result<()> {
+    retry_if_stalled(reply_over_a_slow_line).await
+}
+
+async fn reply_over_a_slow_line() -> anyhow::Result<()> {
     let Some(web) = Web::open().await? else { return Ok(()) };
     let [holder, other, ..] = web.cluster.nodes.as_slice() else { anyhow::bail!("three nodes") };
-    let line = Proxy::to_devices_of(holder).await?;
+    let line = Proxy::to(holder.device_socket())?;
     let page = web.device("slow-tab", &line.url()).await?;
     line.set(ProxyMode::Delay(DELAY));
     let json = ["--header", "content-type: application/json", "--data", &LENGTH.to_string()];

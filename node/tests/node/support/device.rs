@@ -1,5 +1,9 @@
-//! A device at the wire: it speaks frames, answers `echo` at once, `slow` later, `wait` and `blob`
-//! when a test releases them, fails `fail`, and leaves `hang` unanswered.
+//! A scripted device that replies according to the action of each call:
+//!
+//! - `echo` returns the payload immediately, and `slow` after [`SLOW`];
+//! - `wait` and `blob` reply when the test releases them;
+//! - `fail` returns an error;
+//! - `hang` never replies.
 
 use std::{
     collections::VecDeque,
@@ -12,15 +16,15 @@ use std::{
 
 use http_body_util::BodyExt;
 use rollcall_proto::device::{
-    Attach, AttachRequest, AttachResponse, Call, Cancelled, Closed, GoAway, HandlerError, Hello, Pong,
-    Profile, Result as CallResult, attach_request::Frame as Up, attach_response::Frame as Down,
-    device_service_client::DeviceServiceClient,
+    Attach, Call, Cancelled, Closed, GoAway, HandlerError, Profile, Result as CallResult,
+    attach_request::Frame as Up, attach_response::Frame as Down,
 };
-use tokio::sync::{Semaphore, mpsc, watch};
-use tokio_stream::wrappers::ReceiverStream;
-use tonic::{Streaming, body::Body, transport::Channel};
+use rollcall_testkit::device::{RawDevice, echo};
+use tokio::sync::{Semaphore, watch};
+use tonic::{body::Body, transport::Channel};
 use tower::ServiceExt;
 
+const SLOT: u32 = 1;
 /// How long `slow` takes.
 pub const SLOW: Duration = Duration::from_millis(50);
 /// The size of an answer to `blob`.
@@ -76,9 +80,6 @@ pub async fn attach(
     groups: &[&str],
     labels: &[(&str, &str)],
 ) -> WireDevice {
-    let (up, frames) = mpsc::channel(1_024);
-    let hello = Hello { protocol_min: 1, protocol_max: 1, agent: "test".into(), ..Default::default() };
-    up.send(AttachRequest { slot: 0, frame: Some(Up::Hello(hello)) }).await.expect("room");
     let pieces = Arc::<AtomicUsize>::default();
     let counted = Arc::clone(&pieces);
     let count = move |piece| {
@@ -87,8 +88,7 @@ pub async fn attach(
     };
     let channel =
         channel.map_response(|response: http::Response<Body>| response.map(|body| body.map_frame(count)));
-    let mut client = DeviceServiceClient::new(channel).max_decoding_message_size(64 << 20);
-    let mut down = client.attach(ReceiverStream::new(frames)).await.expect("a stream").into_inner();
+    let mut device = RawDevice::handshake_over_grpc(channel).await.expect("a connection");
     let profile = Profile {
         groups: groups.iter().map(ToString::to_string).collect(),
         labels: labels.iter().map(|(key, value)| (key.to_string(), value.to_string())).collect(),
@@ -102,60 +102,44 @@ pub async fn attach(
         profile: Some(profile),
         ..Attach::default()
     };
-    up.send(AttachRequest { slot: 1, frame: Some(Up::Attach(attach)) }).await.expect("room");
-    let epoch = loop {
-        match next(&mut down).await.and_then(|frame| frame.frame) {
-            Some(Down::Attached(attached)) => break attached.epoch,
-            Some(Down::Welcome(_)) => {}
-            other => panic!("{device_id} was not attached but got {other:?}"),
-        }
-    };
+    let epoch = device.attach_with(SLOT, attach).await.expect("a session").epoch;
     let ((cancels, cancelled), (endings, ended)) = (watch::channel(0), watch::channel(None));
     let (holding, held) = watch::channel(0);
     let released = Arc::new(Semaphore::new(0));
     let responder =
-        Responder { up, cancels, endings, holding, released: Arc::clone(&released), held: VecDeque::new() };
-    tokio::spawn(responder.run(down));
+        Responder { cancels, endings, holding, released: Arc::clone(&released), held: VecDeque::new() };
+    tokio::spawn(responder.run(device));
     WireDevice { epoch, cancelled, ended, held, pieces, released }
 }
 
-async fn next(down: &mut Streaming<AttachResponse>) -> Option<AttachResponse> {
-    let frame = tokio::time::timeout(Duration::from_secs(10), down.message()).await;
-    frame.expect("a frame in time").expect("a frame")
-}
-
 struct Responder {
-    up: mpsc::Sender<AttachRequest>,
     cancels: watch::Sender<u32>,
     endings: watch::Sender<Option<Ending>>,
     holding: watch::Sender<usize>,
     released: Arc<Semaphore>,
-    /// With the slot of each.
-    held: VecDeque<(u32, Call)>,
+    held: VecDeque<Call>,
 }
 
 impl Responder {
-    async fn run(mut self, mut down: Streaming<AttachResponse>) {
+    async fn run(mut self, mut device: RawDevice) {
         let released = Arc::clone(&self.released);
         loop {
-            let answer = tokio::select! {
-                frame = down.message() => match frame {
-                    Ok(Some(frame)) => self.answer(frame).await,
+            let reply = tokio::select! {
+                frame = device.next() => match frame {
+                    Ok(Some((_, frame))) => self.reply_to(frame).await,
                     _ => break,
                 },
                 Ok(permit) = released.acquire(), if !self.held.is_empty() => {
                     permit.forget();
-                    self.held.pop_front().map(|(slot, mut call)| {
+                    self.held.pop_front().map(|mut call| {
                         if call.action == "blob" {
                             call.payload = vec![0; BLOB_BYTES].into();
                         }
-                        AttachRequest { slot, frame: Some(Up::Result(echoed(call).into())) }
+                        Up::Result(echoed(call).into())
                     })
                 }
             };
-            if let Some(answer) = answer
-                && self.up.send(answer).await.is_err()
-            {
+            if reply.is_some_and(|reply| device.send(SLOT, reply).is_err()) {
                 break;
             }
             self.holding.send_if_modified(|held| std::mem::replace(held, self.held.len()) != self.held.len());
@@ -163,13 +147,8 @@ impl Responder {
         self.end(Ending::Stream);
     }
 
-    async fn answer(&mut self, response: AttachResponse) -> Option<AttachRequest> {
-        let slot = response.slot;
-        let frame = match response.frame? {
-            Down::Ping(ping) => {
-                let pong = Up::Pong(Pong { number: ping.number });
-                return Some(AttachRequest { slot: 0, frame: Some(pong) });
-            }
+    async fn reply_to(&mut self, frame: Down) -> Option<Up> {
+        let reply = match frame {
             Down::Call(call) => match call.action.as_str() {
                 "echo" => Up::Result(echoed(*call).into()),
                 "slow" => {
@@ -182,13 +161,13 @@ impl Responder {
                     Up::Result(CallResult { error, ..echoed(failed) }.into())
                 }
                 "wait" | "blob" => {
-                    self.held.push_back((slot, *call));
+                    self.held.push_back(*call);
                     return None;
                 }
                 _ => return None,
             },
             Down::Cancel(cancel) => {
-                self.held.retain(|(_, call)| call.tag != cancel.tag);
+                self.held.retain(|call| call.tag != cancel.tag);
                 self.cancels.send_modify(|count| *count += 1);
                 Up::Cancelled(Cancelled { tag: cancel.tag, executed: true, ..Default::default() })
             }
@@ -202,7 +181,7 @@ impl Responder {
             }
             _ => return None,
         };
-        Some(AttachRequest { slot, frame: Some(frame) })
+        Some(reply)
     }
 
     /// The first ending stays.
@@ -215,15 +194,7 @@ impl Responder {
     }
 }
 
+/// Returns the call's content type and metadata along with its payload.
 fn echoed(call: Call) -> CallResult {
-    CallResult {
-        tag: call.tag,
-        token: call.token,
-        epoch: call.epoch,
-        content_type: call.content_type,
-        metadata: call.metadata,
-        payload_bytes: call.payload.len() as u64,
-        payload: call.payload,
-        ..CallResult::default()
-    }
+    CallResult { content_type: call.content_type.clone(), metadata: call.metadata.clone(), ..echo(call) }
 }

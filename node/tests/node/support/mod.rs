@@ -4,4 +4,3 @@
 
 pub mod device;
 pub mod node;
-pub mod websocket;
