@@ -19,7 +19,7 @@ const UNHURRIED: Duration = Duration::from_secs(150);
 /// The next run.
 #[derive(Debug, Clone, Copy)]
 pub struct NextRun<'a> {
-    /// This scenario's entry in the failure matrix.
+    /// The scenario to run.
     pub scenario: &'a Scenario,
     /// Its environment.
     pub environment: Environment,
