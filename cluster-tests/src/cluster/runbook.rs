@@ -1,24 +1,41 @@
 //! Membership changes as the operators' guide describes them.
 
-use anyhow::ensure;
+use std::fmt;
+
+use anyhow::{anyhow, ensure};
 use rollcall_proto::api::NodeRole;
 
 use crate::{HEAL_TIMEOUT, Node, wait_until};
 
-/// What a leader says that makes a change a moment later: its outcome is unknown, another one is under way, or a voter was slow to answer.
-const NOT_NOW: [&str; 5] =
-    ["OUTCOME_UNKNOWN", "CHANGE_IN_PROGRESS", "NOT_CAUGHT_UP", "NOT_REACHABLE", "QUORUM_AT_RISK"];
+/// The reasons for which a leader refuses a change while it or another voter is stalled.
+const TRANSIENT_REASONS: [&str; 4] =
+    ["CHANGE_IN_PROGRESS", "NOT_CAUGHT_UP", "NOT_REACHABLE", "QUORUM_AT_RISK"];
 
-/// Runs a command through a node until it succeeds. It is repeated while the leader cannot make the change, or its outcome is unknown.
+/// Marks an error of [`run_cli`] that a stall of the machine could explain.
+#[derive(Debug)]
+pub struct TransientRefusal;
+
+impl fmt::Display for TransientRefusal {
+    fn fmt(&self, out: &mut fmt::Formatter<'_>) -> fmt::Result {
+        out.write_str("the leader refused the change")
+    }
+}
+
+/// Runs a CLI command through the node `at`, and fails unless the command succeeds. As an operator
+/// would, it repeats the command only while its outcome is unknown.
 pub async fn run_cli(at: &Node, arguments: &[&str]) -> anyhow::Result<()> {
     let ran = wait_until(&format!("the outcome of {arguments:?} is known"), HEAL_TIMEOUT, async || {
         let ran = at.cli(arguments).await?;
-        ensure!(!NOT_NOW.iter().any(|reason| ran.stderr.contains(reason)), "{ran:?}");
+        ensure!(!ran.stderr.contains("OUTCOME_UNKNOWN"), "{ran:?}");
         Ok(ran)
     })
     .await?;
-    ensure!(ran.code == Some(0), "{arguments:?}: {ran:?}");
-    Ok(())
+    if ran.code == Some(0) {
+        return Ok(());
+    }
+    let error = anyhow!("{arguments:?}: {ran:?}");
+    let is_transient = TRANSIENT_REASONS.iter().any(|reason| ran.stderr.contains(reason));
+    Err(if is_transient { error.context(TransientRefusal) } else { error })
 }
 
 /// Waits until a node is a voter, as another one sees it.

@@ -5,6 +5,7 @@ use std::io::Write;
 
 use anyhow::{bail, ensure};
 use rollcall_cluster_tests::{
+    cluster::runbook::TransientRefusal,
     not_run,
     retry::{MAX_ATTEMPTS, Verdict, measure, report_retry},
     scenarios::{Count, RunReport, Scenario, TestBeds, Validity, run_once, scenario},
@@ -45,7 +46,16 @@ async fn once_on(scenario: &Scenario, environment: Environment) -> anyhow::Resul
     for seed in first..first + MAX_ATTEMPTS {
         eprintln!("scenario {number} ({}) on {environment:?} with seed {seed}", scenario.event);
         let run = Box::pin(run_once(scenario, environment, seed, &mut testbeds));
-        let (outcome, verdict) = measure(run, |run| matches!(run, Ok(Some(run)) if is_disturbed(run))).await;
+        let may_be_stall = |run: &anyhow::Result<Option<RunReport>>| match run {
+            Ok(run) => run.as_ref().is_some_and(is_disturbed),
+            Err(error) => error.is::<TransientRefusal>(),
+        };
+        let (outcome, verdict) = measure(run, may_be_stall).await;
+        if let (Err(error), Some(Verdict::Stalled(stall))) = (&outcome, &verdict) {
+            last = format!("{error:#}");
+            report_retry(format_args!("after a stall of {stall}: {last}"));
+            continue;
+        }
         let Some(outcome) = outcome? else {
             not_run(format!("scenario {number} needs {environment:?}, and it is not permitted here"));
             return Ok(());

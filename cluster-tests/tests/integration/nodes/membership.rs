@@ -5,13 +5,20 @@ use std::{sync::Arc, time::Duration};
 use anyhow::{Context, bail, ensure};
 use rollcall_cluster_tests::{
     Cluster, ClusterPlan, DeviceBuilder, FORM_TIMEOUT, HEAL_TIMEOUT, Node, SPREAD_TIMEOUT,
-    cluster::runbook::run_cli, invariants::one_voter_change_at_a_time, metric, retry_if_stalled, wait_until,
+    invariants::one_voter_change_at_a_time, metric, retry_if_stalled, wait_until,
 };
 use rollcall_proto::api::{self, NodeRole};
 use tokio::time::Instant;
 
 /// How long a learner that must not be promoted is watched: longer than the leader takes to promote one.
 const WATCHED: Duration = Duration::from_secs(6);
+
+/// Runs a CLI command that must succeed at the first attempt.
+async fn succeeds(node: &Node, arguments: &[&str]) -> anyhow::Result<()> {
+    let ran = node.cli(arguments).await?;
+    ensure!(ran.code == Some(0), "{arguments:?}: {ran:?}");
+    Ok(())
+}
 
 /// A command that must be refused, with this reason.
 async fn refused(node: &Node, arguments: &[&str], reason: &str) -> anyhow::Result<()> {
@@ -114,9 +121,13 @@ async fn a_removed_follower_stops_and_comes_back_as_a_new_node() -> anyhow::Resu
 
 #[tokio::test(flavor = "multi_thread")]
 async fn a_removed_leader_hands_over_first() -> anyhow::Result<()> {
+    retry_if_stalled(remove_the_leader).await
+}
+
+async fn remove_the_leader() -> anyhow::Result<()> {
     let cluster = Cluster::start(3).await?;
     let (leader, one, two) = cluster.leader_and_two_others().await?;
-    run_cli(&leader, &["nodes", "remove", &leader.name]).await?;
+    succeeds(&leader, &["nodes", "remove", &leader.name]).await?;
     stops_as_removed(&leader).await?;
     cluster.settled(HEAL_TIMEOUT).await?;
     let successor = cluster.leader(HEAL_TIMEOUT).await?;
@@ -126,6 +137,10 @@ async fn a_removed_leader_hands_over_first() -> anyhow::Result<()> {
 
 #[tokio::test(flavor = "multi_thread")]
 async fn a_removal_that_would_cost_the_quorum_is_refused() -> anyhow::Result<()> {
+    retry_if_stalled(remove_nodes_while_one_is_down).await
+}
+
+async fn remove_nodes_while_one_is_down() -> anyhow::Result<()> {
     let cluster = Cluster::start(3).await?;
     let (leader, one, two) = cluster.leader_and_two_others().await?;
     one.kill9()?;
@@ -134,7 +149,7 @@ async fn a_removal_that_would_cost_the_quorum_is_refused() -> anyhow::Result<()>
     refused(&two, &["nodes", "remove", &two.name], "QUORUM_AT_RISK").await?;
     refused(&two, &["nodes", "remove", &leader.name], "QUORUM_AT_RISK").await?;
     // The node that is down may be removed.
-    run_cli(&two, &["nodes", "remove", &one.name]).await?;
+    succeeds(&two, &["nodes", "remove", &one.name]).await?;
 
     // When it comes back, any of the others tells it that it was removed.
     one.start()?;
@@ -147,6 +162,10 @@ async fn a_removal_that_would_cost_the_quorum_is_refused() -> anyhow::Result<()>
 
 #[tokio::test(flavor = "multi_thread")]
 async fn a_demoted_node_stays_a_learner_until_it_is_promoted() -> anyhow::Result<()> {
+    retry_if_stalled(demote_and_promote).await
+}
+
+async fn demote_and_promote() -> anyhow::Result<()> {
     let cluster = Cluster::start(3).await?;
     let (leader, demoted, other) = cluster.leader_and_two_others().await?;
     let device = DeviceBuilder::new("kept", "members").attach(&[demoted.device_url()]).await?;
@@ -160,7 +179,7 @@ async fn a_demoted_node_stays_a_learner_until_it_is_promoted() -> anyhow::Result
         tokio::time::sleep(Duration::from_millis(200)).await;
     }
     refused(&other, &["cluster", "transfer-leadership", "--to", &demoted.name], "NOT_A_VOTER").await?;
-    run_cli(&other, &["nodes", "promote", &demoted.name]).await?;
+    succeeds(&other, &["nodes", "promote", &demoted.name]).await?;
     becomes_voter(&other, &demoted.name).await?;
     device.shutdown().await;
     cluster.finish().await
@@ -206,6 +225,10 @@ async fn pause_and_return() -> anyhow::Result<()> {
 
 #[tokio::test(flavor = "multi_thread")]
 async fn a_spare_node_takes_the_place_of_a_removed_voter() -> anyhow::Result<()> {
+    retry_if_stalled(replace_a_voter_with_a_spare).await
+}
+
+async fn replace_a_voter_with_a_spare() -> anyhow::Result<()> {
     let mut cluster = Cluster::start(3).await?;
     // It joins first, and must stay a learner.
     let guest = cluster.add_node()?;
@@ -218,7 +241,7 @@ async fn a_spare_node_takes_the_place_of_a_removed_voter() -> anyhow::Result<()>
     ensure!(seen(&leader, &spare.name).await?.role() == NodeRole::Learner, "there are four voters");
     refused(&spare, &["nodes", "promote", &spare.name], "VOTERS_COMPLETE").await?;
     lost.kill9()?;
-    run_cli(&spare, &["nodes", "remove", &lost.name]).await?;
+    succeeds(&spare, &["nodes", "remove", &lost.name]).await?;
     becomes_voter(&leader, &spare.name).await?;
     ensure!(leader.api()?.cluster().await?.voters == 3, "not three voters");
     ensure!(seen(&leader, &guest.name).await?.role() == NodeRole::Learner, "it votes all the same");
@@ -229,6 +252,10 @@ async fn a_spare_node_takes_the_place_of_a_removed_voter() -> anyhow::Result<()>
 #[tokio::test(flavor = "multi_thread")]
 async fn a_lost_disk_is_refused_until_the_node_is_removed_and_a_learner_replaces_itself() -> anyhow::Result<()>
 {
+    retry_if_stalled(lose_disks).await
+}
+
+async fn lose_disks() -> anyhow::Result<()> {
     let mut cluster = Cluster::start(3).await?;
     let learner = cluster.add_node()?;
     learner.start()?;
@@ -252,7 +279,7 @@ async fn a_lost_disk_is_refused_until_the_node_is_removed_and_a_learner_replaces
     })
     .await?;
 
-    run_cli(&leader, &["nodes", "remove", &lost.name]).await?;
+    succeeds(&leader, &["nodes", "remove", &lost.name]).await?;
     lost.start()?;
     cluster.settled(FORM_TIMEOUT).await?;
     ensure!(seen(&leader, &lost.name).await?.node_id > 5, "an id was given again");
@@ -301,6 +328,10 @@ async fn a_node_without_a_quorum_reports_no_leader_and_no_failure_tolerance() ->
 
 #[tokio::test(flavor = "multi_thread")]
 async fn a_disk_that_was_set_back_is_refused() -> anyhow::Result<()> {
+    retry_if_stalled(restore_old_disks).await
+}
+
+async fn restore_old_disks() -> anyhow::Result<()> {
     let cluster = Cluster::start(3).await?;
     let (leader, set_back, other) = cluster.leader_and_two_others().await?;
     let copies = cluster.scratch().folder("copies")?;
@@ -318,7 +349,7 @@ async fn a_disk_that_was_set_back_is_refused() -> anyhow::Result<()> {
 
     // The same after a change of leader: the check relies on the log, not on the leader's memory.
     down(&leader, &set_back.name).await?;
-    run_cli(&other, &["cluster", "transfer-leadership", "--to", &other.name]).await?;
+    succeeds(&other, &["cluster", "transfer-leadership", "--to", &other.name]).await?;
     is_refused(&set_back, &copies.join("within")).await?;
 
     // A copy from before an earlier start: its number of starts is too low.
@@ -329,7 +360,7 @@ async fn a_disk_that_was_set_back_is_refused() -> anyhow::Result<()> {
     is_refused(&set_back, &newest).await?;
 
     // The runbook: remove, then start with an empty folder.
-    run_cli(&other, &["nodes", "remove", &set_back.name]).await?;
+    succeeds(&other, &["nodes", "remove", &set_back.name]).await?;
     set_back.wipe()?;
     set_back.start()?;
     cluster.settled(FORM_TIMEOUT).await?;
@@ -339,6 +370,10 @@ async fn a_disk_that_was_set_back_is_refused() -> anyhow::Result<()> {
 
 #[tokio::test(flavor = "multi_thread")]
 async fn a_node_is_found_at_its_new_addresses() -> anyhow::Result<()> {
+    retry_if_stalled(change_addresses).await
+}
+
+async fn change_addresses() -> anyhow::Result<()> {
     let mut cluster = Cluster::start(3).await?;
     let (leader, one, two) = cluster.leader_and_two_others().await?;
     for moving in [one.name.clone(), leader.name.clone()] {
@@ -360,7 +395,7 @@ async fn a_node_is_found_at_its_new_addresses() -> anyhow::Result<()> {
         device.shutdown().await;
     }
     // Raft finds it there too: it can lead.
-    run_cli(&two, &["cluster", "transfer-leadership", "--to", &one.name]).await?;
+    succeeds(&two, &["cluster", "transfer-leadership", "--to", &one.name]).await?;
     cluster.finish().await
 }
 

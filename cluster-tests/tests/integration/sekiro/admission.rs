@@ -1,7 +1,10 @@
 //! Sekiro's clients come in by the same rules as all others, and without TLS only where the operator says so.
 
 use anyhow::ensure;
-use rollcall_cluster_tests::{ClusterPlan, SPREAD_TIMEOUT, tokens::sha256, version_for, wait_until};
+use rollcall_cluster_tests::{
+    ClusterPlan, SPREAD_TIMEOUT, cluster::secured_cluster::OPERATOR_ROLE, retry_if_stalled, tokens::sha256,
+    version_for, wait_until,
+};
 
 use super::{
     address, get, http,
@@ -13,11 +16,6 @@ const RULES: &str = r#"
 [[tokens]]
 name = "shop"
 sha256 = "TOKEN"
-
-[[roles]]
-name = "operators"
-members = ["certificate:harness"]
-allow = [{ may = ["invoke", "read", "watch", "administer", "attach"], namespaces = ["*"], groups = ["*"], actions = ["*"], devices = ["*"] }]
 
 [[roles]]
 name = "old fleet"
@@ -32,7 +30,11 @@ allow = [{ may = ["invoke", "read"], groups = ["open"], actions = ["*"] }]
 
 #[tokio::test(flavor = "multi_thread")]
 async fn unchanged_scripts_come_in_only_where_the_rules_let_anyone() -> anyhow::Result<()> {
-    let rules = RULES.replace("TOKEN", &sha256("the-token-of-shop"));
+    retry_if_stalled(connect_under_access_rules).await
+}
+
+async fn connect_under_access_rules() -> anyhow::Result<()> {
+    let rules = RULES.replace("TOKEN", &sha256("the-token-of-shop")) + OPERATOR_ROLE;
     let plan = ClusterPlan::of(1).secured().access(&rules, &[]);
     let plan = plan.flag("sekiro-addr", "127.0.0.1:0").variable("ROLLCALL_SEKIRO_PLAIN_TEXT", "true");
     let cluster = plan.start().await?;

@@ -1,6 +1,7 @@
 //! The exchanges of Sekiro's clients with its server, byte for byte.
 
 use anyhow::ensure;
+use rollcall_cluster_tests::retry_if_stalled;
 
 use super::{
     CLUSTER, address, clients_are, get, http,
@@ -37,6 +38,10 @@ fn is(what: &str, seen: &str, expected: &str) -> anyhow::Result<()> {
 
 #[tokio::test(flavor = "multi_thread")]
 async fn every_exchange_is_as_with_sekiro() -> anyhow::Result<()> {
+    retry_if_stalled(run_every_exchange).await
+}
+
+async fn run_every_exchange() -> anyhow::Result<()> {
     let cluster = CLUSTER.acquire().await?;
     // The devices are at one node, and the callers at another.
     let (there, here) = (address(&cluster.nodes[0])?, address(&cluster.nodes[1])?);
@@ -91,8 +96,8 @@ async fn every_exchange_is_as_with_sekiro() -> anyhow::Result<()> {
         r#"{"clientId":"phone-1","message":"it failed","status":-1,"data":null}"#,
     )?;
 
-    // By its name: a busy node may say too late whom it has picked.
-    let path = "/business/invoke?group=demo&action=a&bind_client=phone-1&invoke_timeout=500";
+    // Long enough that only a stall keeps the holder from reporting which device it chose.
+    let path = "/business/invoke?group=demo&action=a&invoke_timeout=1500";
     let late = get(here, path).await?;
     is("silence", &late, r#"{"clientId":"phone-1","message":"timeout","ok":false,"seq":4,"status":-1}"#)?;
     ensure!(phone.called().await?.number == 4, "another number");

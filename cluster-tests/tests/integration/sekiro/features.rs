@@ -5,7 +5,7 @@ use std::{process::Stdio, time::Duration};
 use anyhow::ensure;
 use bytes::Bytes;
 use rollcall_cluster_tests::{
-    DeviceBuilder, SPREAD_TIMEOUT, SharedClusterGuard, call, not_run, refusal, tool,
+    DeviceBuilder, SPREAD_TIMEOUT, SharedClusterGuard, call, not_run, refusal, retry_if_stalled, tool,
 };
 use rollcall_proto::api::InvokeRequest;
 use serde_json::json;
@@ -22,6 +22,10 @@ use super::{
 
 #[tokio::test(flavor = "multi_thread")]
 async fn old_and_new_callers_and_devices_reach_each_other() -> anyhow::Result<()> {
+    retry_if_stalled(mix_old_and_new_clients).await
+}
+
+async fn mix_old_and_new_clients() -> anyhow::Result<()> {
     let cluster = CLUSTER.acquire().await?;
     let addresses = cluster.nodes.iter().map(|node| address(node)).collect::<Result<Vec<_>, _>>()?;
     new_devices(&cluster, &addresses).await?;
@@ -54,10 +58,8 @@ async fn new_callers(cluster: &SharedClusterGuard, addresses: &[String]) -> anyh
     let mut phone = Phone::register(&addresses[0], "old", "phone-1").await?;
     clients_are(&addresses[2], "old", &["phone-1"]).await?;
     let (api, payload) = (cluster.nodes[2].api()?, Bytes::from_static(br#"{"n":1.0}"#));
-    // A node that stood still is not reached for a moment.
-    let connect_wait = SPREAD_TIMEOUT.try_into().ok();
     let device_id = "old/phone-1".to_owned();
-    let request = InvokeRequest { payload, device_id, connect_wait, ..call("old", "any action") };
+    let request = InvokeRequest { payload, device_id, ..call("old", "any action") };
     let (called, answered) = tokio::join!(
         async {
             let call = phone.called().await?;

@@ -2,7 +2,7 @@
 
 use anyhow::ensure;
 use futures::future::join_all;
-use rollcall_cluster_tests::{ClusterPlan, Node, SPREAD_TIMEOUT, wait_until};
+use rollcall_cluster_tests::{ClusterPlan, Node, SPREAD_TIMEOUT, retry_if_stalled, wait_until};
 use serde_json::json;
 
 use super::{
@@ -16,6 +16,10 @@ const TOO_LARGE: usize = 2 << 20;
 
 #[tokio::test(flavor = "multi_thread")]
 async fn bad_input_is_refused_with_its_cause() -> anyhow::Result<()> {
+    retry_if_stalled(send_bad_input).await
+}
+
+async fn send_bad_input() -> anyhow::Result<()> {
     let plan = ClusterPlan::of(1).flag("sekiro-addr", "127.0.0.1:0").flag("max-payload", "1MiB");
     let cluster = plan.flag("request-timeout", "2s").start().await?;
     let node = &cluster.nodes[0];

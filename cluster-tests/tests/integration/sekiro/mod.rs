@@ -8,15 +8,13 @@ mod load;
 mod page;
 mod phone;
 
-use std::time::Duration;
-
 use anyhow::{Context, ensure};
 use rollcall_cluster_tests::{ClusterPlan, Node, SPREAD_TIMEOUT, SharedCluster, wait_until};
 use serde_json::Value;
 use tokio::{
     io::{AsyncReadExt, AsyncWriteExt},
     net::TcpStream,
-    time::{Instant, sleep, timeout},
+    time::timeout,
 };
 
 /// The nodes choose the port, as the harness has no room for a fifth.
@@ -55,23 +53,8 @@ impl Response {
     }
 }
 
-/// Sends a request, and reads until the connection ends. `request` has the method, the path, and headers if there are any. What is refused
-/// because a node stood still for a moment is asked again.
+/// Sends a request, and reads until the connection ends. `request` has the method, the path, and headers if there are any.
 async fn http(address: &str, request: &str, body: &str) -> anyhow::Result<Response> {
-    const AWAY: [&str; 3] = ["HOLDER_UNREACHABLE", "HOLDER_FENCED", "STALE_ROUTE"];
-    let end = Instant::now() + SPREAD_TIMEOUT;
-    loop {
-        let response = http_once(address, request, body).await?;
-        let is_away = response.header("rollcall-outcome") == "NOT_EXECUTED"
-            && AWAY.contains(&response.header("rollcall-reason"));
-        if !is_away || Instant::now() >= end {
-            return Ok(response);
-        }
-        sleep(Duration::from_millis(50)).await;
-    }
-}
-
-async fn http_once(address: &str, request: &str, body: &str) -> anyhow::Result<Response> {
     let (line, headers) = request.split_once("\r\n").unwrap_or((request, ""));
     let headers = if headers.is_empty() { String::new() } else { format!("{headers}\r\n") };
     let request = format!(

@@ -11,8 +11,8 @@ use std::{
 use anyhow::{Context, ensure};
 use rollcall_agent::{Access, AccessFiles, Agent, handlers::Echo};
 use rollcall_cluster_tests::{
-    Api, Certificates, DeviceBuilder, HEAL_TIMEOUT, Process, SPREAD_TIMEOUT, Scratch, not_run, tool,
-    wait_until,
+    Api, Certificates, DeviceBuilder, HEAL_TIMEOUT, Process, SPREAD_TIMEOUT, Scratch, not_run,
+    retry_if_stalled, tool, wait_until,
 };
 use tokio::{
     io::{AsyncBufReadExt, BufReader},
@@ -28,6 +28,10 @@ const LENGTH: usize = 3_000_000;
 
 #[tokio::test(flavor = "multi_thread")]
 async fn calls_and_devices_come_through_nginx_as_documented() -> anyhow::Result<()> {
+    retry_if_stalled(call_through_nginx).await
+}
+
+async fn call_through_nginx() -> anyhow::Result<()> {
     let (Some(nginx), Some(node_js), Some(_)) = (tool("nginx"), tool("node"), tool("curl")) else {
         not_run("nginx, Node.js and curl are not all there");
         return Ok(());

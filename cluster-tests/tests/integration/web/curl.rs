@@ -1,16 +1,9 @@
 //! Calls by `curl`, as the documents show them.
 
-use std::{
-    process::{Output, Stdio},
-    time::Duration,
-};
+use std::process::{Output, Stdio};
 
 use anyhow::{Context, ensure};
-use rollcall_cluster_tests::SPREAD_TIMEOUT;
-use tokio::{
-    process::Command,
-    time::{Instant, sleep},
-};
+use tokio::process::Command;
 
 /// A response, as `curl --include` prints it.
 #[derive(Debug)]
@@ -45,15 +38,7 @@ pub(super) fn command(node: &str, action: &str, more: &[&str]) -> Command {
 
 /// Calls, and waits for the response.
 pub(super) async fn call(node: &str, action: &str, more: &[&str]) -> anyhow::Result<CurlResponse> {
-    let end = Instant::now() + SPREAD_TIMEOUT;
-    loop {
-        let called = answer(command(node, action, more).output().await?)?;
-        // A node that stood still is not reached for a moment: nothing was executed.
-        if called.status != 503 || Instant::now() >= end {
-            return Ok(called);
-        }
-        sleep(Duration::from_millis(50)).await;
-    }
+    answer(command(node, action, more).output().await?)
 }
 
 /// The response in what `curl` has printed.

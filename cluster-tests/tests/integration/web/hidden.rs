@@ -3,6 +3,7 @@
 use std::time::Duration;
 
 use anyhow::ensure;
+use rollcall_cluster_tests::retry_if_stalled;
 use tokio::time::sleep;
 
 use super::{Web, curl, was_never_lost};
@@ -12,14 +13,14 @@ const PAUSE: Duration = Duration::from_secs(15);
 
 #[tokio::test(flavor = "multi_thread")]
 async fn a_hidden_tab_stays_callable() -> anyhow::Result<()> {
-    stays_callable("hidden-tab", 1).await
+    retry_if_stalled(async || stays_callable("hidden-tab", 1).await).await
 }
 
 /// After five minutes Chromium runs the timers of a hidden page once a minute.
 #[tokio::test(flavor = "multi_thread")]
 #[ignore = "it takes ten minutes"]
 async fn a_hidden_tab_stays_callable_for_ten_minutes() -> anyhow::Result<()> {
-    stays_callable("long-hidden-tab", 40).await
+    retry_if_stalled(async || stays_callable("long-hidden-tab", 40).await).await
 }
 
 async fn stays_callable(device_id: &str, pauses: u32) -> anyhow::Result<()> {

@@ -2,7 +2,7 @@
 
 use anyhow::{Context, ensure};
 use base64::{Engine, engine::general_purpose::STANDARD};
-use rollcall_cluster_tests::{HEAL_TIMEOUT, SPREAD_TIMEOUT, not_run, tool, wait_until};
+use rollcall_cluster_tests::{HEAL_TIMEOUT, SPREAD_TIMEOUT, not_run, retry_if_stalled, tool, wait_until};
 use serde_json::{Value, json};
 use tokio::process::Command;
 
@@ -10,6 +10,10 @@ use super::{Web, curl};
 
 #[tokio::test(flavor = "multi_thread")]
 async fn a_page_answers_through_every_node_and_a_reload_ends_its_call() -> anyhow::Result<()> {
+    retry_if_stalled(call_and_reload_a_page).await
+}
+
+async fn call_and_reload_a_page() -> anyhow::Result<()> {
     let Some(web) = Web::open().await? else { return Ok(()) };
     let [holder, other, third] = web.cluster.nodes.as_slice() else { anyhow::bail!("three nodes") };
     let page = web.device("tab-1", &holder.device_url()).await?;
