@@ -1,7 +1,7 @@
-//! Row 6: packets of one node reach nobody, neither the others nor its devices, and it still hears all of them. The others
+//! Scenario 6: packets of one node reach nobody, neither the others nor its devices, and it still hears all of them. The others
 //! accept its devices again, and there is at most one election more than needed.
 //!
-//! No forward gets stale on the way, as in row 5: what the others send arrives at once, while that node rightly has its lease and its
+//! No forward gets stale on the way, as in scenario 5: what the others send arrives at once, while that node rightly has its lease and its
 //! devices; and once its links are silent they send it nothing. What is asked of its fence, its own callers ask.
 
 use std::time::Duration;
@@ -30,8 +30,8 @@ use crate::{
 /// How long the half connection lasts after the others have given the node up and its devices are with them.
 const APART: Duration = Duration::from_secs(2);
 
-/// The row.
-pub(super) const ROW: Scenario = Scenario {
+/// This scenario's entry in the failure matrix.
+pub(super) const SCENARIO: Scenario = Scenario {
     number: 6,
     event: "one-way partition",
     environments: &[Environment::OwnNetwork, Environment::OwnNetworkFenced],
@@ -96,7 +96,7 @@ async fn run_once(testbed: &mut TestBed) -> anyhow::Result<RunReport> {
     let to_moving = |call: &&CallRecord| call.sent_at > silent_at && moving.contains(&call.device_id);
     let (later, met): (Vec<_>, Vec<_>) =
         calls.iter().filter(to_moving).partition(|call| call.sent_at > moved_at);
-    let answered = later.iter().filter(|call| call.ending().is_some_and(Ending::is_answer)).count();
+    let answered = later.iter().filter(|call| call.ending().is_some_and(Ending::is_reply)).count();
     let validity =
         Validity::when(!met.is_empty() && answered > 0 && (refused > 0 || !has_to_fence(testbed)), || {
             let met = format!("{} calls met it, {answered} were answered after the move", met.len());

@@ -35,10 +35,6 @@ pub const CATCH_UP: Duration = Duration::from_secs(1);
 /// because a busy machine can take this long to send them. Older ones were blocked by the in-flight
 /// limit.
 pub const SENDING: Duration = Duration::from_millis(100);
-/// The capacity of the channel of due calls: a few milliseconds' worth at the maximum rate.
-pub const DUE_CALLS: usize = 4_096;
-/// The longest sleep of the pacing thread, which bounds how long it outlives an interrupt.
-pub const PACE_SLEEP: Duration = Duration::from_millis(100);
 /// The capacity of the channel of completed calls.
 pub const ENDED_CALLS: usize = 16_384;
 /// The maximum number of completed calls recorded in one batch.

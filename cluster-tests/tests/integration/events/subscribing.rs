@@ -71,7 +71,7 @@ async fn subscribers_on_other_nodes_get_each_event_once_and_in_order() -> anyhow
     let (page, attached) = RawDevice::attached(&url, &RawProfile::new("page", "order")).await?;
     let event =
         device::Event { name: "door".into(), payload: Bytes::from_static(b"7"), ..Default::default() };
-    page.send(1, Up::Event(event)).await?;
+    page.send(1, Up::Event(event))?;
     let heard = subscribers[1].next().await?;
     ensure!(heard.device_id == "page" && heard.epoch == attached.epoch, "{heard:?}");
     page.leave().await;
@@ -83,7 +83,7 @@ async fn subscribers_on_other_nodes_get_each_event_once_and_in_order() -> anyhow
 #[tokio::test(flavor = "multi_thread")]
 async fn a_queue_shares_the_events_among_its_subscribers_wherever_they_are() -> anyhow::Result<()> {
     const EVENTS: usize = 300;
-    /// Nearly a third: the turns begin anew whenever any subscription ends, as those of the story before do.
+    /// Nearly a third: the turns begin anew whenever any subscription ends, as those of the previous test do.
     const SHARE: usize = 90;
     let cluster = CLUSTER.acquire().await?;
     let [n1, n2, n3] = three(&cluster)?;

@@ -40,7 +40,7 @@ async fn all_callable(cluster: &Cluster, devices: &[TestDevice]) -> anyhow::Resu
     Ok(())
 }
 
-/// Kills a node and tells the story to its end.
+/// Kills a node and checks every step of the recovery.
 async fn lose_and_regain(cluster: &Cluster, devices: &[TestDevice], lost: &Arc<Node>) -> anyhow::Result<()> {
     let others: Vec<_> = cluster.nodes.iter().filter(|node| node.name != lost.name).cloned().collect();
     lost.kill9()?;
@@ -224,7 +224,7 @@ async fn the_late_close_of_a_node_that_slept_changes_nothing() -> anyhow::Result
         let (_, epoch) = new.attached(SPREAD_TIMEOUT).await?;
         ensure!(epoch > first.epoch, "{epoch} after {}", first.epoch);
         // The first thing the node sees when it wakes: its old session has ended. It does not know of the new one.
-        old.send(1, Up::Detach(Detach { reason: "over".into() })).await?;
+        old.send(1, Up::Detach(Detach { reason: "over".into() }))?;
         sleeper.resume()?;
         cluster.caught_up(SPREAD_TIMEOUT).await?;
         // An entry by the node itself, after any close that it proposed.
