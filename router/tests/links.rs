@@ -1,6 +1,10 @@
 //! Calls that are forwarded between nodes over loopback links.
 
-use std::{sync::atomic::Ordering, time::Duration};
+use std::{
+    io::Write,
+    sync::atomic::Ordering,
+    time::{Duration, Instant},
+};
 
 use bytes::Bytes;
 use rollcall_proto::{
@@ -240,14 +244,31 @@ async fn a_replica_that_is_behind_waits_for_the_index_that_a_caller_names() {
 
 #[tokio::test]
 async fn a_groups_call_prefers_its_own_node_and_overflows_to_others() {
-    // On a loaded machine, delayed heartbeats can mark the link as down so that no call is
-    // forwarded. Start over in that case.
-    for _ in 0..6 {
-        if timeout(Duration::from_secs(10), overflows_to_others()).await.is_ok() {
+    // A stall of the test's thread silences the link, which then gets no calls. Only that starts
+    // the test again.
+    for _ in 0..3 {
+        tokio::select! {
+            biased;
+            () = stall(limits::LINK_SILENT - limits::LINK_HEARTBEAT) => {}
+            done = timeout(Duration::from_secs(30), overflows_to_others()) => {
+                return done.expect("a call overflows to the other node");
+            }
+        }
+        let _ =
+            writeln!(std::io::stderr(), "RETRY: the overflow test stalled for longer than a link tolerates");
+    }
+    panic!("the machine stalled in every attempt");
+}
+
+/// Completes once the current thread has been unresponsive for about `duration`.
+async fn stall(duration: Duration) {
+    loop {
+        let before = Instant::now();
+        tokio::time::sleep(Duration::from_millis(10)).await;
+        if before.elapsed() >= duration {
             return;
         }
     }
-    panic!("no call overflows to the other node");
 }
 
 async fn overflows_to_others() {
