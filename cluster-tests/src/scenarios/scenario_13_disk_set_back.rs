@@ -54,7 +54,7 @@ async fn run_once(testbed: &mut TestBed) -> anyhow::Result<RunReport> {
     set_back.kill9()?;
     set_back.set_disk_back(&copy)?;
     set_back.start()?;
-    let refused = refused(&set_back, "set back").await;
+    let refused = refused(&set_back, "rolled back").await;
     let since = Instant::now();
     runbook::replace(&set_back, &others[0]).await?;
     let replaced = since.elapsed();

@@ -63,7 +63,7 @@ async fn run_once(testbed: &mut TestBed) -> anyhow::Result<RunReport> {
     .await?;
     let readiness = wait_until("the node says that its disk hangs", HEAL_TIMEOUT, async || {
         let (status, said) = stuck.get("/readyz").await?;
-        ensure!(status == 503 && said.contains("the disk has not finished a write"), "{status}: {said}");
+        ensure!(status == 503 && said.contains("a disk write has been stalled"), "{status}: {said}");
         Ok(())
     })
     .await;

@@ -165,7 +165,7 @@ async fn drain_while_cut_off(
     let name = format!("drain-{:?}", testbed.journal.now());
     let mut drain = by.start_cli(&name, &["drain", &drained.name], testbed.cluster.scratch()).await?;
     wait_until("the drain waits", SPREAD_TIMEOUT, async || {
-        ensure!(drain.output().contains(&format!("waits: {}", cut_off.name)), "{}", drain.output());
+        ensure!(drain.output().contains(&format!("is waiting: {}", cut_off.name)), "{}", drain.output());
         Ok(())
     })
     .await?;

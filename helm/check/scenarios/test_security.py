@@ -55,7 +55,7 @@ def test_secured_release_admits_its_jobs_and_survives_renewal(namespace, release
     release.upgrade({"tls": {"certManager": {"duration": "4000h"}}})
     # The preStop hook reads the new certificate while its node may still serve the old one.
     namespace.kubectl("delete", "pod", "rollcall-0")
-    assert "this node may be stopped now" in namespace.logs("rollcall-0", "rollcall")
+    assert "this node can now be stopped safely" in namespace.logs("rollcall-0", "rollcall")
     assert [entry.code for entry in namespace.journal("prestop", "exited", pod="rollcall-0")] == [0, 0]
 
     release.wait_settled()

@@ -103,7 +103,7 @@ async fn every_command_shows_examples_in_its_help() {
 #[tokio::test]
 async fn help_says_more_than_the_list_of_commands() {
     let help = out(&run(&["drain", "--help"]).await);
-    for said in ["Ctrl-C undoes the drain", "Exit codes:\n  0    done"] {
+    for said in ["To preserve the quorum", "Exit codes:\n  0    success"] {
         assert!(help.contains(said), "{said:?} is missing in {help}");
     }
     let (own, rest) = help.split_once("\nAccess:\n").expect("a part about access");
@@ -370,7 +370,7 @@ async fn lists_are_tables_for_people_and_json_for_programs() {
     assert!(explained.starts_with(&format!("reachable from {name}\n")), "{explained}");
     let output = ask(&node, &["route", "explain", "phone-1", "--from", "n9"]).await;
     assert_eq!(code(&output), 2);
-    assert!(err(&output).contains(&format!("no node is named n9; there are: {name}")), "{}", err(&output));
+    assert!(err(&output).contains(&format!("node n9 not found; known nodes: {name}")), "{}", err(&output));
 }
 
 #[tokio::test(flavor = "multi_thread")]

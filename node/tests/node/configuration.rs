@@ -209,11 +209,11 @@ fn errors_name_the_setting_its_source_the_problem_and_what_is_allowed() {
         ),
         (
             Case::new().flag("--max-payload=1GiB"),
-            "max_payload = `1GiB` from --max-payload: out of bounds (allowed: 1KiB to 256MiB)",
+            "max_payload = `1GiB` from --max-payload: out of range (allowed: 1KiB to 256MiB)",
         ),
         (
             Case::new().variable("ROLLCALL_API_ADDR", "localhost:7400"),
-            "api_addr = `localhost:7400` from $ROLLCALL_API_ADDR: not an IP and a port \
+            "api_addr = `localhost:7400` from $ROLLCALL_API_ADDR: not an IP address and port \
              (allowed: ip:port, such as 0.0.0.0:7400 or [::]:7400)",
         ),
         (
@@ -223,33 +223,33 @@ fn errors_name_the_setting_its_source_the_problem_and_what_is_allowed() {
         ),
         (
             Case::new().flag("--join=http://a:7402"),
-            "join = `http://a:7402` from --join: `http://a:7402`: a host is a name or an IP, not a URL \
+            "join = `http://a:7402` from --join: `http://a:7402`: expected a host name or IP address, not a URL \
              (allowed: host:port, IPv6 in brackets)",
         ),
         (
             Case::new().flag("--join=a:1,a:1"),
-            "join = `a:1,a:1` from --join: `a:1` is there twice (allowed: each address once)",
+            "join = `a:1,a:1` from --join: `a:1` is listed twice (allowed: each address once)",
         ),
         (
             Case::new().flag("--isolation=none"),
-            "isolation = `none` from --isolation: no such mode (allowed: fence, serve_local, serve_all)",
+            "isolation = `none` from --isolation: unknown mode (allowed: fence, serve_local, serve_all)",
         ),
         (
             Case::new().flag("--leave-on-stop=voters"),
-            "leave_on_stop = `voters` from --leave-on-stop: no such mode (allowed: never, learners, always)",
+            "leave_on_stop = `voters` from --leave-on-stop: unknown mode (allowed: never, learners, always)",
         ),
         (
             Case::new().flag("--max-connection-age=10ms"),
-            "max_connection_age = `10ms` from --max-connection-age: out of bounds (allowed: 0s, or 1s to 30 days)",
+            "max_connection_age = `10ms` from --max-connection-age: out of range (allowed: 0s, or 1s to 30 days)",
         ),
         (
             Case::new().file("device_trusted_proxies = [\"10.0.0.0/8\", \"10.0.0.1\"]"),
-            "device_trusted_proxies = `10.0.0.0/8,10.0.0.1` from FOLDER/rollcall.toml: `10.0.0.1` is not a network \
+            "device_trusted_proxies = `10.0.0.0/8,10.0.0.1` from FOLDER/rollcall.toml: `10.0.0.1` is not a network in CIDR notation \
              (allowed: up to 64 networks, separated by commas, such as 10.0.0.0/8,192.0.2.1/32,2001:db8::/32)",
         ),
         (
             Case::new().flag("--api-trusted-proxies=10.0.0.1/8"),
-            "api_trusted_proxies = `10.0.0.1/8` from --api-trusted-proxies: `10.0.0.1/8` has bits beyond its prefix \
+            "api_trusted_proxies = `10.0.0.1/8` from --api-trusted-proxies: `10.0.0.1/8` has host bits set beyond its prefix length \
              (allowed: up to 64 networks, separated by commas, such as 10.0.0.0/8,192.0.2.1/32,2001:db8::/32)",
         ),
         (
@@ -264,8 +264,8 @@ fn errors_name_the_setting_its_source_the_problem_and_what_is_allowed() {
         ),
         (
             Case::new().file("data_dir = \"~/rollcall\""),
-            "data_dir = `~/rollcall` from FOLDER/rollcall.toml: `~` is a home folder to shells alone \
-             (allowed: the whole path; ./~ if it is called so)",
+            "data_dir = `~/rollcall` from FOLDER/rollcall.toml: `~` is only expanded by shells \
+             (allowed: a full path, or ./~ for a directory with that name)",
         ),
         (
             Case::new().flag("--log-format=xml"),
@@ -273,40 +273,40 @@ fn errors_name_the_setting_its_source_the_problem_and_what_is_allowed() {
         ),
         (
             Case::new().flag("--name=n 1"),
-            "name = `n 1` from --name: not a node name (allowed: 1 to 128 letters, digits, `-`, `_` and `.`)",
+            "name = `n 1` from --name: not a valid node name (allowed: 1 to 128 letters, digits, `-`, `_` and `.`)",
         ),
         (
             Case::new().flag("--zone=eu 1"),
-            "zone = `eu 1` from --zone: not the name of a zone (allowed: up to 64 letters, digits, `-`, `_` and `.`)",
+            "zone = `eu 1` from --zone: not a valid zone name (allowed: up to 64 letters, digits, `-`, `_` and `.`)",
         ),
         (
             Case::new().flag("--default-timeout=10m"),
-            "default_timeout = `10m` from --default-timeout does not go with max_timeout = `5m` from the default: \
-             the default must not be longer than the maximum",
+            "default_timeout = `10m` from --default-timeout conflicts with max_timeout = `5m` from the default: \
+             `default_timeout` must not exceed `max_timeout`",
         ),
         (
             Case::new().flag("--connection-bytes=20MiB"),
-            "connection_bytes = `20MiB` from --connection-bytes does not go with max_payload = `16MiB` from the default: \
-             a call with the largest payload and its reply must fit",
+            "connection_bytes = `20MiB` from --connection-bytes conflicts with max_payload = `16MiB` from the default: \
+             `connection_bytes` must hold a call and a reply of `max_payload` each",
         ),
         (
             Case::new().flag("--max-headers=4KiB"),
-            "max_headers = `4KiB` from --max-headers: out of bounds (allowed: 8KiB to 1MiB)",
+            "max_headers = `4KiB` from --max-headers: out of range (allowed: 8KiB to 1MiB)",
         ),
         (
             Case::new().flag("--never-votes=true").flag("--bootstrap-expect=1"),
-            "never_votes = `true` from --never-votes does not go with bootstrap_expect = `1` from --bootstrap-expect: \
-             a node that founds a cluster votes in it",
+            "never_votes = `true` from --never-votes conflicts with bootstrap_expect = `1` from --bootstrap-expect: \
+             a node that bootstraps a cluster must be a voter",
         ),
         (
             Case::new().flag("--join=a:1,b:1").flag("--bootstrap-expect=3"),
-            "bootstrap_expect = `3` from --bootstrap-expect does not go with join = `a:1,b:1` from --join: \
-             `join` must list exactly the founders, this node included; nodes that join later have bootstrap_expect = 0",
+            "bootstrap_expect = `3` from --bootstrap-expect conflicts with join = `a:1,b:1` from --join: \
+             `join` must list exactly the nodes that bootstrap the cluster, including this one; set bootstrap_expect = 0 on nodes that join later",
         ),
         (
             Case::new().flag("--device-addr=0.0.0.0:7400"),
-            "device_addr = `0.0.0.0:7400` from --device-addr does not go with api_addr = `0.0.0.0:7400` from the \
-             default: each listener needs an address of its own",
+            "device_addr = `0.0.0.0:7400` from --device-addr conflicts with api_addr = `0.0.0.0:7400` from the \
+             default: each listener needs a distinct address",
         ),
     ];
     for (case, expected) in cases {

@@ -207,7 +207,7 @@ async fn a_tag_in_flight_is_not_taken_twice() {
     stream.call(1, "wait").await;
     stream.call(1, "echo").await;
     let failure = stream.failure(1).await;
-    assert_eq!(failure.message, "tag: a call with this tag is in flight");
+    assert_eq!(failure.message, "tag: a call with this tag is already in flight");
     stream.device.release(1);
     assert_eq!(stream.response().await.payload, "1", "the first call goes on");
 }
@@ -227,7 +227,7 @@ async fn a_failed_call_keeps_its_tag_while_another_group_answers_it() {
     let call = InvokeRequest { group, action, payload, ..InvokeRequest::default() };
     let frame = InvokeStreamRequest { tag: 1, kind: Some(Kind::Call(call.into())) };
     stream.send(0, Kind::Packet(FramePacket { frames: vec![frame; 2] })).await;
-    assert_eq!(stream.failure(1).await.message, "tag: a call with this tag is in flight");
+    assert_eq!(stream.failure(1).await.message, "tag: a call with this tag is already in flight");
     assert_eq!(stream.response().await.payload, "1");
 }
 

@@ -78,7 +78,7 @@ impl Logging {
     /// Waits until it serves. Its API, device and HTTP addresses.
     async fn serving(&mut self) -> [String; 3] {
         let bound = self.line("ports are bound").await;
-        self.line("the node is a member of its cluster and serves").await;
+        self.line("joined the cluster; serving callers and devices").await;
         ["api", "device", "http"].map(|listener| bound[listener].as_str().expect("an address").to_owned())
     }
 }
@@ -147,11 +147,11 @@ async fn a_log_that_nobody_reads_drops_lines_and_holds_up_no_call() {
 #[tokio::test(flavor = "multi_thread")]
 async fn a_start_warns_of_what_will_hurt() {
     let mut node = Logging::start(&["--join=nowhere.invalid:7402"]);
-    let files = "few open files are allowed, and each device connection is one; raise the limit \
-                 (ulimit -n, LimitNOFILE= in systemd)";
+    let files = "the limit on open files is low, and each device connection needs one; raise it with \
+                 ulimit -n, or LimitNOFILE= in systemd";
     let line = node.line(files).await;
     assert_eq!((&line["level"], &line["limit"]), (&"WARN".into(), &256.into()), "{line}");
-    let line = node.line("a name of the join list cannot be resolved").await;
+    let line = node.line("failed to resolve an address in `join`").await;
     assert!(line["name"].as_str().is_some_and(|name| name.starts_with("nowhere.invalid")), "{line}");
 }
 
@@ -185,7 +185,7 @@ async fn a_node_whose_disk_fails_stops_and_says_why() {
         }
     });
     let writing = tokio::spawn(join_all(writing));
-    let failed = node.line("the log failed").await;
+    let failed = node.line("the Raft log failed").await;
     assert_eq!(failed["level"], "ERROR", "{failed}");
     let ended = timeout(PATIENCE, node.child.wait()).await.expect("it ends").expect("a status");
     assert_eq!(ended.code(), Some(70));
@@ -196,7 +196,8 @@ async fn a_node_whose_disk_fails_stops_and_says_why() {
     }
     // Raft and the log find it out together, and one of them says it.
     assert!(
-        last.starts_with("rollcall: the node had to stop: ") && last.contains("File too large"),
+        last.starts_with("rollcall: the node stopped after a fatal error: ")
+            && last.contains("File too large"),
         "{last}"
     );
 }

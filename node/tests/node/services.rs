@@ -267,7 +267,7 @@ async fn a_route_is_explained_step_by_step() {
 
     let route = client.explain_route(ask("nobody", "")).await.expect("a route").into_inner();
     assert!(!route.reachable);
-    assert_eq!(route.steps.last().expect("a step").detail, "no device default/nobody is known");
+    assert_eq!(route.steps.last().expect("a step").detail, "device default/nobody is not in the registry");
 
     let to_group = |action: &str| ExplainRouteRequest {
         group: "sign".into(),

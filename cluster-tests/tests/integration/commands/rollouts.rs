@@ -180,10 +180,7 @@ async fn a_wave_whose_commands_expire_on_busy_devices_stops_the_rollout() -> any
     let send =
         ["commands", "send", GROUP, "update", "--command-key", "v2", "--waves", "50,100", "--ttl", "1s"];
     let sent = node.cli(&send).await?;
-    ensure!(
-        sent.code == Some(5) && sent.stderr.contains("wave of 50%: no command has succeeded"),
-        "{sent:?}"
-    );
+    ensure!(sent.code == Some(5) && sent.stderr.contains("wave of 50%: no command succeeded"), "{sent:?}");
     ensure!(!sent.stdout.contains(" 0 without a reply"), "{sent:?}");
     fleet.may_finish.send_replace(true);
     fleet.site.shutdown().await;

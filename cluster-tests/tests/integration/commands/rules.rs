@@ -41,7 +41,7 @@ async fn a_denied_command_names_its_rule_blocks_no_other_and_runs_when_the_rule_
     let permitted = commands.store(command_to("denied", GROUP, "echo")).await?;
     commands.until(&permitted, CommandState::Succeeded).await?;
     let shown = node.cli(&["commands", "get", &denied]).await?.stdout;
-    ensure!(shown.contains("queued") && shown.contains("held back by the rule `stop`"), "{shown}");
+    ensure!(shown.contains("queued") && shown.contains("held back by rule `stop`"), "{shown}");
 
     set_policy(node, policy(GROUP, "stop", of_action("fail"), Kind::Deny(DenyRule::default()))).await?;
     let done = commands.until_within(&denied, CommandState::Succeeded, SPREAD_TIMEOUT).await?;

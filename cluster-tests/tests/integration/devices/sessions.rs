@@ -200,7 +200,10 @@ async fn two_devices_with_one_id_take_turns_that_grow_and_calls_go_on() -> anyho
         (total(&cluster, "rollcall_device_flaps_total").await?, begun.elapsed().as_secs_f64());
     ensure!(flaps >= 1.0 && flaps <= 4.0 + seconds / 2.0, "{flaps} times in {seconds} s");
     let told = |log: &str| {
-        log.lines().any(|line| line.contains("take a device from each other") && line.contains("former_from"))
+        log.lines().any(|line| {
+            line.contains("repeatedly taken over by different agent processes")
+                && line.contains("former_from")
+        })
     };
     wait_until("a node logs it", SPREAD_TIMEOUT, async || {
         let logs = cluster.nodes.iter().map(|node| node.output()).collect::<anyhow::Result<Vec<_>>>()?;

@@ -243,7 +243,7 @@ async fn a_node_that_stops_says_how_many_events_a_webhook_has_not_got() -> anyho
     device.shutdown().await;
     ensure!(node.stop().await?.success(), "it did not stop cleanly:\n{}", node.output()?);
     let log = node.output()?;
-    let lost = log.lines().find(|line| line.contains("before its server took the last events"));
+    let lost = log.lines().find(|line| line.contains("webhook stopped with undelivered events"));
     let lost = lost.with_context(|| format!("the log says nothing:\n{log}"))?;
     ensure!(lost.contains(&format!("server=\"{server}\"")) && lost.contains("lost="), "{lost}");
     ensure!(!lost.contains("secret"), "{lost}");

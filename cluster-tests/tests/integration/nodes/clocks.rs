@@ -72,7 +72,7 @@ async fn with_a_clock_that_jumps() -> anyhow::Result<()> {
     other.start()?;
     wait_until("a node that starts meanwhile warns of it", HEAL_TIMEOUT, async || {
         let log = other.output()?;
-        ensure!(log.contains("far apart") && log.contains(&jumping.name), "{log}");
+        ensure!(log.contains("large clock skew") && log.contains(&jumping.name), "{log}");
         Ok(())
     })
     .await?;

@@ -57,14 +57,14 @@ async fn drain_the_leader() -> anyhow::Result<()> {
 
     let drained = other.cli(&["drain", &leader.name]).await?;
     ensure!(drained.code == Some(0), "{drained:?}");
-    ensure!(drained.stdout.contains("drains: "), "it shows how far it is: {drained:?}");
+    ensure!(drained.stdout.contains("is draining: "), "it shows how far it is: {drained:?}");
     ensure!(
-        drained.stdout.contains("has drained and stops (0 devices, 0 calls in flight left)"),
+        drained.stdout.contains("has drained and is stopping (0 devices, 0 calls in flight left)"),
         "{drained:?}"
     );
     let status = leader.ended(HEAL_TIMEOUT).await?;
     ensure!(status.success(), "it ended with {status}");
-    ensure!(leader.output()?.contains("handed leadership over"), "it led until its end");
+    ensure!(leader.output()?.contains("transferred leadership"), "it led until its end");
     running.await?.context("a call in flight is let finish")?;
     let answer = other.api()?.call(call("movers", "echo")).await?;
     ensure!(answer.node == other.name, "the device is at {}", answer.node);
@@ -100,12 +100,12 @@ async fn a_drain_that_would_cost_the_quorum_waits_and_can_be_undone() -> anyhow:
     .await?;
     let drain = ["drain", asked.name.as_str()];
     let mut waiting = leader.start_cli("drain", &drain, cluster.scratch()).await?;
-    says(&waiting, &format!("{} waits: {} is down", asked.name, down.name)).await?;
+    says(&waiting, &format!("{} is waiting: {} is down", asked.name, down.name)).await?;
     ensure!(state_of(&leader, &asked).await? == NodeState::Up, "nothing has happened yet");
     ensure!(health(&asked, "--ready").await?.code == Some(0));
     // The operator cancels the drain: the node serves again.
     waiting.kill();
-    asked.logged("an operator gave up waiting").await?;
+    asked.logged("drain cancelled by the operator").await?;
 
     let mut waiting = leader.start_cli("drain-again", &drain, cluster.scratch()).await?;
     says(&waiting, "waits").await?;
@@ -204,7 +204,7 @@ async fn the_doctor_finds_the_node_that_is_down() -> anyhow::Result<()> {
     })
     .await?;
     let table = leader.cli(&["doctor"]).await?;
-    ensure!(table.stdout.contains("cannot be asked") && table.stdout.contains("WHAT TO DO"), "{table:?}");
+    ensure!(table.stdout.contains("cannot be queried") && table.stdout.contains("WHAT TO DO"), "{table:?}");
     cluster.finish().await
 }
 
@@ -221,7 +221,7 @@ async fn what_is_logged_changes_while_nodes_run() -> anyhow::Result<()> {
     };
     ensure!(level(&[]).await? == "warn");
     ensure!(level(&["info,rollcall_router=debug", "--node", "n1"]).await? == "info,rollcall_router=debug");
-    node.logged("an operator changed the log filter").await?;
+    node.logged("changed the log filter").await?;
     let wrong = node.cli(&["log", "level", "rollcall=loud"]).await?;
     ensure!(wrong.code == Some(1) && wrong.stderr.contains("INVALID_ARGUMENT"), "{wrong:?}");
 
@@ -232,7 +232,7 @@ async fn what_is_logged_changes_while_nodes_run() -> anyhow::Result<()> {
     ensure!(level(&[]).await? == "info");
     std::fs::write(&file, "log_level = \"info\"\nno_such_setting = 1\n")?;
     rustix::process::kill_process(pid, rustix::process::Signal::HUP)?;
-    node.logged("the settings were not read again").await?;
+    node.logged("failed to reload the settings").await?;
     cluster.finish().await?;
     scratch.discard()
 }

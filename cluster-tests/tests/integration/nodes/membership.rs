@@ -437,7 +437,7 @@ async fn is_refused(node: &Node, copy: &std::path::Path) -> anyhow::Result<()> {
     let said = node.output()?;
     let runbook = format!("rollcall nodes remove {}", node.name);
     ensure!(
-        status.code() == Some(1) && said.contains("set back") && said.contains(&runbook),
+        status.code() == Some(1) && said.contains("rolled back") && said.contains(&runbook),
         "{status}:\n{said}"
     );
     Ok(())

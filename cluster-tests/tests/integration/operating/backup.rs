@@ -333,7 +333,7 @@ async fn a_survivor_that_waits_for_its_quorum_is_told_to_go_on_alone() -> anyhow
     let unsure = ask(&cli, &order, "no\n").await?;
     ensure!(unsure.code == Some(1) && unsure.stderr.contains("nothing was changed"), "{unsure:?}");
     let sure = ask(&cli, &order, "yes\n").await?;
-    ensure!(sure.code == Some(0) && sure.stdout.contains("Start the node again"), "{sure:?}");
+    ensure!(sure.code == Some(0) && sure.stdout.contains("Restart the node to recover"), "{sure:?}");
     survivor.kill9()?;
 
     survivor.start()?;
@@ -344,7 +344,7 @@ async fn a_survivor_that_waits_for_its_quorum_is_told_to_go_on_alone() -> anyhow
         Ok(())
     })
     .await?;
-    survivor.logged("an operator ordered a new cluster").await?;
+    survivor.logged("ran the scheduled recovery").await?;
     for name in ["n1", "n3"] {
         let node = cluster.node(name)?;
         node.wipe()?;

@@ -36,7 +36,7 @@ async fn dev_stays_up_tells_of_a_killed_node_and_stops_cleanly() -> anyhow::Resu
     rustix::process::kill_process(pid, Signal::KILL)?;
     wait_until("dev tells that n2 ended and where its device is now", FORM_TIMEOUT, async || {
         let said = dev.output();
-        let told = said.split_once("has ended").context("it does not say that a node ended")?.1.to_owned();
+        let told = said.split_once("has exited").context("it does not say that a node ended")?.1.to_owned();
         ensure!(told.contains("demo-2 is attached to"), "since then it said:\n{told}");
         Ok(())
     })

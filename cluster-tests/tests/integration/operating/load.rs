@@ -79,7 +79,7 @@ async fn simulated_devices_answer_and_come_back() -> anyhow::Result<()> {
         simulated["devices"] == 40 && simulated["calls"].as_u64() >= summary["answered"].as_u64(),
         "{json}"
     );
-    ensure!(report.stderr.contains(": a cluster for trials"), "{}", report.stderr);
+    ensure!(report.stderr.contains(": a local development cluster"), "{}", report.stderr);
     ensure!(std::fs::read_to_string(&page)?.contains("<svg"), "no curves");
 
     let alone = ["bench", "sleepy", "show", "--rate", "0", "--duration", "2s", "--output", "json"];
@@ -124,17 +124,14 @@ async fn measure_together() -> anyhow::Result<()> {
 
     let silent = ["bench", "joined", "echo", "--join", "2", "--rate", "0", "--devices", "1"];
     let refused = cluster.nodes[0].cli(&silent).await?;
-    ensure!(
-        refused.code == Some(2) && refused.stderr.contains("works beside them without it"),
-        "{refused:?}"
-    );
+    ensure!(refused.code == Some(2) && refused.stderr.contains("omit it with --rate 0"), "{refused:?}");
 
     // One that is alone waits until somebody ends it.
     let scratch = Scratch::new("alone")?;
     let alone = ["bench", "joined", "echo", "--join", "2", "--device-addr", &servers];
     let mut alone = cluster.nodes[0].start_cli("alone", &alone, &scratch).await?;
     wait_until("it is there", SPREAD_TIMEOUT, async || {
-        ensure!(alone.output().contains("1 of 2 machines are there"), "{}", alone.output());
+        ensure!(alone.output().contains("1 of 2 machines have joined"), "{}", alone.output());
         Ok(())
     })
     .await?;
@@ -200,7 +197,10 @@ async fn much_load_wants_a_word_where_others_may_suffer() -> anyhow::Result<()> 
     let node = secured.cluster.nodes.first().context("a node")?;
     let refused = node.cli(&["bench", "sign", "echo", "--rate", "1001"]).await?;
     ensure!(refused.code == Some(2) && refused.stderr.contains("add --yes"), "{refused:?}");
-    ensure!(refused.stderr.contains("not a cluster for trials") && refused.stdout.is_empty(), "{refused:?}");
+    ensure!(
+        refused.stderr.contains("not a local development cluster") && refused.stdout.is_empty(),
+        "{refused:?}"
+    );
     let together = node.cli(&["bench", "sign", "echo", "--rate", "600", "--join", "2"]).await?;
     ensure!(together.code == Some(2) && together.stderr.contains("more than 1000 calls"), "{together:?}");
     // Its id begins as those of simulated devices do, and it is none of them.
@@ -216,7 +216,10 @@ async fn much_load_wants_a_word_where_others_may_suffer() -> anyhow::Result<()> 
     let (url, many) = (node.api_url(), ["--devices", "1001", "--rate", "1"]);
     let as_shop = ["bench", "sign2", "echo", "--addr", &url, "--ca", &ca, "--token-file", &token];
     let unknown = Cli::new().await?.run(&[&as_shop[..], &many].concat()).await?;
-    ensure!(unknown.code == Some(2) && unknown.stderr.contains("it is not known whether"), "{unknown:?}");
+    ensure!(
+        unknown.code == Some(2) && unknown.stderr.contains("cannot check for other connected devices"),
+        "{unknown:?}"
+    );
     // Nobody is asked for a file that is none.
     let nobody = TcpListener::bind("127.0.0.1:0")?;
     nobody.set_nonblocking(true)?;

@@ -82,6 +82,6 @@ async fn every_node_tells_what_all_of_them_did_lately_and_who_asks() -> anyhow::
     let (_, me) = cluster.nodes[0].post_json("ClusterService/WhoAmI", &json!({})).await?;
     ensure!(me["name"] == "anyone" && me["open"] == true && me["node"] == "n1", "{me}");
     let me = cluster.nodes[0].cli(&["whoami"]).await?;
-    ensure!(me.stdout.contains("anybody may do anything"), "{me:?}");
+    ensure!(me.stdout.contains("all requests are allowed"), "{me:?}");
     cluster.finish().await
 }

@@ -20,10 +20,10 @@ async fn a_start_warns_of_what_will_hurt_and_goes_on() -> anyhow::Result<()> {
     let log = node.logs().join("careless.log");
     let mut careless = Process::spawn("careless", Path::new("sh"), &started, &log)?;
     for warning in [
-        "few open files are allowed",
-        "a name of the join list cannot be resolved name=\"nowhere.invalid",
-        "everybody on this machine may read this key",
-        "the node is a member of its cluster and serves",
+        "the limit on open files is low",
+        "failed to resolve an address in `join` name=\"nowhere.invalid",
+        "all local users can read this secret",
+        "joined the cluster; serving callers and devices",
     ] {
         wait_until(&format!("it says: {warning}"), HEAL_TIMEOUT, async || {
             ensure!(careless.output().contains(warning), "{}", careless.log_tail());
@@ -44,7 +44,7 @@ async fn a_start_warns_of_a_disk_whose_flushes_take_long() -> anyhow::Result<()>
     node.start()?;
     wait_until("it says so", HEAL_TIMEOUT, async || {
         let log = node.output()?;
-        ensure!(log.contains("flushing a small write takes long"), "{log}");
+        ensure!(log.contains("fsync is slow"), "{log}");
         Ok(())
     })
     .await?;

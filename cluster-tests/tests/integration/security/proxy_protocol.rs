@@ -109,7 +109,7 @@ async fn a_balancer_must_speak_the_protocol_and_nobody_else_may() -> anyhow::Res
     let stranger = TcpStream::connect(listener).await?;
     ensure!(!is_taken(stranger, &greeting).await?, "a stranger who claims another address");
     let device = DeviceBuilder::new("direct", "phones").attach(&[node.device_url()]).await?;
-    node.logged("does not speak the PROXY protocol").await?;
+    node.logged("sent no PROXY protocol header").await?;
     device.shutdown().await;
     cluster.finish().await
 }

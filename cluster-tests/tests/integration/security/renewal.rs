@@ -168,7 +168,7 @@ async fn a_bad_certificate_leaves_the_old_one() -> anyhow::Result<()> {
         Ok(())
     })
     .await?;
-    node.logged("n1.pem does not hold a certificate").await?;
+    node.logged("n1.pem does not contain a certificate").await?;
     // Each of these is a new connection.
     node.api()?.cluster().await?;
     cluster.settled(HEAL_TIMEOUT).await?;
@@ -196,15 +196,15 @@ async fn a_node_whose_certificate_file_is_broken_leaves_in_its_turn() -> anyhow:
     let mut leaving = cli.start("broken", &prestop, cluster.scratch())?;
     let status = leaving.wait(HEAL_TIMEOUT).await?;
     ensure!(
-        status.success() && !leaving.output().contains("does not answer"),
+        status.success() && !leaving.output().contains("cannot connect to the node"),
         "{status}: {}",
         leaving.output()
     );
-    node.logged("this node may be stopped now").await?;
+    node.logged("this node can now be stopped safely").await?;
     fs::write(&shown, &good)?;
     ensure!(node.stop().await?.success());
     let gone = cli.run(&["prestop", "--config", &settings]).await?;
-    ensure!(gone.code == Some(0) && gone.stdout.contains("does not answer"), "{gone:?}");
+    ensure!(gone.code == Some(0) && gone.stdout.contains("cannot connect to the node"), "{gone:?}");
     node.start()?;
     cluster.settled(HEAL_TIMEOUT).await?;
     cluster.finish().await

@@ -231,7 +231,7 @@ async fn a_node_tells_nothing_to_another_host_that_answers_at_a_peers_address() 
     let entry = ListenerOptions { tls: Some(std::sync::Arc::clone(&tls)), ..ListenerOptions::default() };
     let mut impostor = incoming(listener, "impostor", entry)?;
     joining.start()?;
-    noted(&joining, &["the certificate of a node is refused", &absent.peer_addr(), "not valid for name"])
+    noted(&joining, &["rejected the TLS certificate of a node", &absent.peer_addr(), "not valid for name"])
         .await?;
     // The same with the name of the host is spoken to, and was not before.
     let untrusted = timeout(Duration::ZERO, impostor.next_connection()).await;
@@ -263,7 +263,7 @@ async fn nothing_is_plain_by_accident() -> anyhow::Result<()> {
     let scratch = Scratch::new("accident")?;
     let (cli, folder) = (Cli::new().await?, scratch.folder("data")?.display().to_string());
     let bare = cli.run(&["serve", "--data-dir", &folder, "--bootstrap-expect", "1"]).await?;
-    ensure!(bare.code == Some(1) && bare.stderr.contains("plain text"), "it started: {bare:?}");
+    ensure!(bare.code == Some(1) && bare.stderr.contains("TLS is not configured"), "it started: {bare:?}");
     let certificates = Certificates::make(&scratch.folder("certificates")?, &["n1"], &[]).await?;
     let flags = certificates.flags("n1");
     let flags: Vec<&str> = flags.iter().map(String::as_str).collect();
@@ -271,7 +271,7 @@ async fn nothing_is_plain_by_accident() -> anyhow::Result<()> {
     let local = ["--advertise-peer-addr", "localhost:7402"];
     let open = cli.run(&[&serve[..], &flags, &local].concat()).await?;
     ensure!(
-        open.code == Some(1) && open.stderr.contains("anybody could do anything"),
+        open.code == Some(1) && open.stderr.contains("no access rules are configured"),
         "it started: {open:?}"
     );
     // The other nodes would dial a name that is not in its certificate.
@@ -290,7 +290,8 @@ async fn nothing_is_plain_by_accident() -> anyhow::Result<()> {
     let trial = cli.start("trial", &trial, &scratch)?;
     wait_until("it says how open it is", SPREAD_TIMEOUT, async || {
         let log = trial.output();
-        for what in ["the API, device and HTTP listeners", "the traffic between the nodes", "may do anything"]
+        for what in
+            ["the API, device and HTTP listeners", "traffic between nodes", "access control is disabled"]
         {
             let is_said = |line: &str| ["WARN", "INSECURE", what].iter().all(|part| line.contains(part));
             ensure!(log.lines().any(is_said), "not that {what}: {log}");

@@ -292,7 +292,7 @@ async fn the_web_client(addresses: &[String]) -> anyhow::Result<()> {
         ("give&value='123'", r#"{"clientId":"tab-1","data":"123","status":0}"#),
         ("give&value='%5Cn%5Cud83d'", r#"{"clientId":"tab-1","data":"\n\ud83d","status":0}"#),
         ("give&value=new+Date(0)", r#"{"clientId":"tab-1","data":"1970-01-01T00:00:00.000Z","status":0}"#),
-        ("circle", r#"{"clientId":"tab-1","message":"the handler has failed","status":-1}"#),
+        ("circle", r#"{"clientId":"tab-1","message":"the handler failed","status":-1}"#),
         ("fail", r#"{"clientId":"tab-1","message":"Error: it failed","status":-1}"#),
         ("none", r#"{"clientId":"tab-1","message":"no action handler: none defined","status":-1}"#),
     ] {

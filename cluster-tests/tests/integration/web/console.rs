@@ -56,7 +56,7 @@ async fn an_operator_finds_devices_calls_them_and_steers_a_group() -> anyhow::Re
     let console = Console { page: browser.open(&format!("{}/console/", cluster.nodes[0].api_url())).await? };
 
     // A reader finds no button that changes or calls anything.
-    console.says("1 of 3 voters may fail").await?;
+    console.says("Healthy: tolerates the loss of 1 of 3 voters").await?;
     console.go("#/devices/kiosk-1").await?;
     console.says("Connected to").await?;
     let buttons =
@@ -87,19 +87,19 @@ async fn an_operator_finds_devices_calls_them_and_steers_a_group() -> anyhow::Re
     console.soon("document.querySelectorAll('a.row').length === 2").await?;
     console.page.press("ArrowDown").await?;
     console.page.press("Enter").await?;
-    console.says("Last failures").await?;
+    console.says("Recent failures").await?;
     console.click("Call").await?;
 
     console.fill("action", "echo").await?;
     console.fill("payload", PAYLOAD).await?;
     console.click("Call").await?;
-    console.says("kiosk-1 answered").await?;
-    console.says("at the device").await?;
+    console.says("kiosk-1 replied").await?;
+    console.says("on the device").await?;
     console.picture("call").await?;
     console.curl_works(&scratch).await?;
     console.fill("action", "fail").await?;
     console.click("Call").await?;
-    console.says("The device ran it.").await?;
+    console.says("The device ran the call.").await?;
     console.go("#/devices/kiosk-1").await?;
     console.says("DEVICE_ERROR").await?;
     console.picture("device").await?;
@@ -114,7 +114,7 @@ async fn an_operator_finds_devices_calls_them_and_steers_a_group() -> anyhow::Re
     console.fill("policy", r#"{"max_timeout": "0.2s"}"#).await?;
     console.picture("group").await?;
     console.click("Save").await?;
-    console.says("kiosks has a new policy").await?;
+    console.says("Saved the policy of kiosks").await?;
     console.click("Call").await?;
     console.fill("action", "sleep").await?;
     console.fill("payload", "5000").await?;
@@ -123,7 +123,7 @@ async fn an_operator_finds_devices_calls_them_and_steers_a_group() -> anyhow::Re
 
     console.go("#/devices/kiosk-1").await?;
     console.click("Disable").await?;
-    console.click("Refuse it from now on?").await?;
+    console.click("Disable this device?").await?;
     console.says("kiosk-1 is disabled").await?;
 
     let complaints = console.page.complaints();

@@ -40,7 +40,7 @@ async fn a_pattern_is_refused_unless_a_group_has_that_name() {
     assert!(succeeded(&ask(&node, &["devices", "list", "--group", "odd*"]).await).contains("phone-1"));
     succeeded(&ask(&node, &["groups", "policy", r"\*", "--max-timeout", "1s"]).await);
     let file = succeeded(&ask(&node, &["groups", "policies", "--as-file"]).await);
-    assert_eq!(succeeded(&apply(&node, &file, &[]).await).trim(), "all policies are as in the file");
+    assert_eq!(succeeded(&apply(&node, &file, &[]).await).trim(), "no changes: all policies match the file");
     succeeded(&ask(&node, &["groups", "policy", "*", "--none"]).await);
     assert_eq!(succeeded(&ask(&node, &["groups", "policies", "--as-file"]).await).trim(), "policies = []");
 }
@@ -53,7 +53,7 @@ async fn a_file_larger_than_one_request_is_checked_whole_and_round_trips() {
         (0..300).map(|number| format!("[[policies]]\ngroup = 'g{number}'\n{rules}\n")).collect();
     for (last, expected) in [
         ("group = 'last'\nrules = [{ name = 'few', limit = {} }]", "policies[300].rules[0].limit.per_second"),
-        ("group = 'g0'", "policies[300].group: `g0` is there twice"),
+        ("group = 'g0'", "policies[300].group: `g0` appears more than once"),
     ] {
         assert_refused(&apply(&node, &format!("{file}[[policies]]\n{last}"), &[]).await, expected);
     }
@@ -64,6 +64,6 @@ async fn a_file_larger_than_one_request_is_checked_whole_and_round_trips() {
     assert_eq!(printed.matches("[[policies]]").count(), 300);
     assert_eq!(
         succeeded(&apply(&node, &printed, &["--dry-run"]).await).trim(),
-        "all policies are as in the file"
+        "no changes: all policies match the file"
     );
 }
