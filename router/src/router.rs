@@ -16,7 +16,7 @@ use tokio::{
 };
 
 use crate::{
-    calls::{broadcast::Sender, engine::Engine, pipeline::Pipeline},
+    calls::{broadcast::BroadcastDriver, engine::Engine, pipeline::Pipeline},
     config::RouterConfig,
     context::RouterContext,
     history::{

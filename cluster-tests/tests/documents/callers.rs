@@ -124,7 +124,7 @@ async fn check_outcomes(example: &Example, node: SocketAddr) -> anyhow::Result<(
 /// Breaks the caller's connection while the handler runs. Only an idempotent call may be retried.
 async fn check_retries(example: &Example, node: SocketAddr, device: &TestDevice) -> anyhow::Result<()> {
     let interrupted_call = async |flags: &[&str]| {
-        let proxy = Proxy::to(node).await?;
+        let proxy = Proxy::to(node)?;
         let started = device.started();
         let caller = example.start(flags, proxy.address(), HANG)?;
         wait_until("the handler has started", HEAL_TIMEOUT, async || {

@@ -15,7 +15,7 @@ use super::{
     CallContext, CallError, CallReply, CallRequest, CallService, InvalidField,
     admitted_call::{AdmittedCall, EarlyEnd},
     limiter::CallsInFlight,
-    policy::{DenyWatch, Entry, InFlightCall, Next, RuledCall},
+    policy::{CallPath, DenyWatch, InFlightCall, Next, RuledCall},
 };
 use crate::{access::Identity, telemetry::traces::CallTrace};
 
@@ -145,8 +145,8 @@ impl CallPipeline {
         let policies = self.service.policies();
         let denied = self.calls.in_flight().filter_map(|(tag, [namespace, group, action])| {
             let entry = match self.ruled.get(&tag).and_then(RuledCall::redirected_to) {
-                Some(_) => Entry::Redirected,
-                None => Entry::Direct,
+                Some(_) => CallPath::Redirected,
+                None => CallPath::Direct,
             };
             let call =
                 InFlightCall { caller: &caller.name, address: self.address, namespace, group, action, entry };

@@ -7,8 +7,8 @@ use rollcall_router::{Isolation, RouterConfig};
 
 use super::{
     Addresses, BadValue, CallLimits, ConfigError, ConnectionLimits, HostPort, Layers, Listeners, LogSettings,
-    RateLimits, SecuritySettings, SekiroSettings, WebhookSettings, Written, calls, table, table::settings,
-    value,
+    RateLimits, SecuritySettings, SekiroSettings, SettingValue, WebhookSettings, calls, table,
+    table::settings, value,
 };
 use crate::{
     limits::WEBSOCKET_HEARTBEAT,
@@ -403,7 +403,7 @@ pub(super) fn conflict(
 ) -> ConfigError {
     let written = |setting: &table::Setting| {
         let value = layers.get(setting);
-        Box::new(Written { key: setting.key, value: value.shown(), origin: value.source })
+        Box::new(SettingValue { key: setting.key, value: value.shown(), origin: value.source })
     };
     ConfigError::Conflict { left: written(left), right: written(right), rule }
 }

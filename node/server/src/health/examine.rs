@@ -38,7 +38,7 @@ pub struct OpenFiles {
 
 /// The result of a DNS lookup.
 #[derive(Debug, Clone, PartialEq, Eq)]
-pub struct LookupResult {
+pub struct NameFound {
     /// The `host:port` that was looked up.
     pub name: String,
     /// `None` if the lookup succeeded.
@@ -81,18 +81,18 @@ pub fn open_files() -> OpenFiles {
 }
 
 /// Resolves the given `host:port` addresses concurrently.
-pub async fn names(names: impl IntoIterator<Item = String>) -> Vec<LookupResult> {
+pub async fn names(names: impl IntoIterator<Item = String>) -> Vec<NameFound> {
     join_all(names.into_iter().map(find)).await
 }
 
-async fn find(name: String) -> LookupResult {
+async fn find(name: String) -> NameFound {
     let began = Instant::now();
     let error = match timeout(NAME_TIMEOUT, lookup_host(&name)).await {
         Err(_) => Some(format!("DNS lookup timed out after {} s", NAME_TIMEOUT.as_secs())),
         Ok(Err(error)) => Some(error.to_string()),
         Ok(Ok(mut found)) => found.next().is_none().then(|| "the name has no addresses".to_owned()),
     };
-    LookupResult { name, error, took: began.elapsed() }
+    NameFound { name, error, took: began.elapsed() }
 }
 
 #[cfg(test)]

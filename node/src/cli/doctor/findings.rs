@@ -4,7 +4,7 @@ use std::{collections::BTreeMap, time::SystemTime};
 
 use rollcall_proto::api::{ExamineNodeResponse, GetClusterResponse, Node, NodeRole};
 use rollcall_server::{
-    health::{Ends, ends_soon},
+    health::{Expiry, ends_soon},
     limits::{FSYNC_SLOW, MAX_APPLY_LAG, MAX_CLOCK_SKEW, MIN_OPEN_FILES, NAME_SLOW},
 };
 
@@ -178,8 +178,8 @@ fn about_node(report: &NodeReport<'_>) -> Vec<Finding> {
 pub(super) fn about_caller(ends: Vec<(String, SystemTime)>, now: SystemTime) -> Vec<Finding> {
     let finding = |(what, end): (String, SystemTime)| {
         let (severity, what) = match ends_soon(end, now)? {
-            Ends::Ended => (Severity::Bad, format!("{what} has expired")),
-            Ends::In(days) => (Severity::Warning, format!("{what} expires in {days} days")),
+            Expiry::Ended => (Severity::Bad, format!("{what} has expired")),
+            Expiry::In(days) => (Severity::Warning, format!("{what} expires in {days} days")),
         };
         Some(Finding { severity, about: "you".into(), what, todo: "renew it" })
     };

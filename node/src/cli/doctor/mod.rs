@@ -188,7 +188,7 @@ fn node_json(report: &NodeReport<'_>) -> Value {
 }
 
 fn names(answer: &ExamineNodeResponse) -> Vec<Value> {
-    let name = |found: &rollcall_proto::api::LookupResult| json!({ "name": found.name, "error": found.error, "took_s": seconds(found.took) });
+    let name = |found: &rollcall_proto::api::NameFound| json!({ "name": found.name, "error": found.error, "took_s": seconds(found.took) });
     answer.names.iter().map(name).collect()
 }
 

@@ -2,7 +2,7 @@
 
 use std::collections::BTreeSet;
 
-use rollcall_proto::api::{ExamineNodeResponse, LookupResult};
+use rollcall_proto::api::{ExamineNodeResponse, NameFound};
 use rollcall_registry::{Registrar, Registry, clock::wall_clock};
 use rollcall_router::Router;
 use tokio::task::spawn_blocking;
@@ -89,10 +89,6 @@ fn names(cluster: &Registry, settings: &Settings) -> BTreeSet<String> {
     joined.chain(advertised.filter(|name| !name.is_empty()).cloned()).collect()
 }
 
-fn name(found: examine::LookupResult) -> LookupResult {
-    LookupResult {
-        name: found.name,
-        error: found.error.unwrap_or_default(),
-        took: found.took.try_into().ok(),
-    }
+fn name(found: examine::NameFound) -> NameFound {
+    NameFound { name: found.name, error: found.error.unwrap_or_default(), took: found.took.try_into().ok() }
 }
