@@ -1,4 +1,5 @@
-//! Calls over a real connection: answers, chunks, cancels, bounds, panics.
+//! Tests call handling over a real connection: replies, chunking, cancellation, limits and handler
+//! panics.
 
 use std::sync::{
     Arc,

@@ -1,4 +1,4 @@
-//! What a device says without being asked, over a real connection.
+//! Tests the events that a device emits, over a real connection.
 
 use std::process::Stdio;
 
@@ -75,7 +75,7 @@ async fn the_program_emits_the_lines_of_its_standard_input() {
     let mut command = tokio::process::Command::new(env!("CARGO_BIN_EXE_rollcall-agent"));
     command.args(["--server", &node.url, "--device-id", "d", "--group", "g", "--emit-lines", "log"]);
     let mut child = command.stdin(Stdio::piped()).kill_on_drop(true).spawn().expect("the binary");
-    // Before there is a connection.
+    // Write the lines before the agent has connected.
     let mut input = child.stdin.take().expect("an input");
     input.write_all(b"one\ntwo\n").await.expect("it reads");
     let mut connection = welcome_with_events(&mut node).await;
@@ -103,7 +103,8 @@ async fn events_emitted_between_two_sessions_of_a_move_are_sent_on_the_new_one()
     assert!(old.try_next().await.is_none(), "the old session is over");
     for number in 0..3 {
         agent.emit("door", number.to_string()).expect("the device is moving, not disconnected");
-        // The agent takes up events before frames, so by the pong it has found no session for this one.
+        // The agent processes events before frames, so the pong proves that it has processed this
+        // event while it had no session.
         new.send(0, Down::Ping(wire::Ping { number })).await;
         assert!(matches!(new.next().await, (0, Frame::Pong(_))));
     }

@@ -1,4 +1,4 @@
-//! The binary's handlers, over a real connection, and the binary itself.
+//! Tests the `rollcall-agent` binary and its built-in handlers over a real connection.
 
 use std::{path::Path, process::Stdio, time::Duration};
 
@@ -90,7 +90,8 @@ async fn what_a_program_has_started_delays_no_answer_and_runs_on() {
     let folder = tempfile::tempdir().expect("a folder");
     let file = |name: &str| folder.path().join(name).display().to_string();
     let (go, done) = (file("go"), file("done"));
-    // What it says later would end it if nobody read that any more.
+    // The background process writes after the reply is sent. It would get SIGPIPE if the agent had
+    // closed its pipes by then.
     let started = format!("until [ -e {go} ]; do sleep 0.01; done; echo late; echo late >&2; : >{done}");
     let (mut connection, _child, _node) =
         with_action(&format!("exec:sh -c '({started}) & echo started'")).await;
@@ -116,13 +117,14 @@ async fn a_cancel_kills_the_program_and_what_it_started() {
     }
 }
 
-/// True if a process runs. A zombie, which only waits to be reaped, does not run.
+/// Returns whether the process is running. A zombie does not count as running.
 fn is_alive(pid: &str) -> bool {
     let status = std::fs::read_to_string(Path::new("/proc").join(pid).join("stat")).unwrap_or_default();
     !status.is_empty() && !status.contains(") Z ")
 }
 
-/// A server that answers one request with fixed bytes and returns what it was sent.
+/// Starts an HTTP server that responds to one request with `answer`. Returns its URL and a task
+/// that yields the request.
 async fn answer_once(answer: &'static str) -> (String, tokio::task::JoinHandle<String>) {
     let listener = TcpListener::bind("127.0.0.1:0").await.expect("a port");
     let url = format!("http://{}/sign", listener.local_addr().expect("an address"));
@@ -160,7 +162,8 @@ async fn http_posts_the_payload_and_answers_with_the_body() {
     );
 }
 
-/// Answers each request with its head, and breaks a connection on which another one comes.
+/// Starts an HTTP server that echoes the head of the first request on each connection, and closes
+/// the connection when a second request arrives. Returns its URL.
 async fn answer_once_a_connection() -> String {
     let listener = TcpListener::bind("127.0.0.1:0").await.expect("a port");
     let url = format!("http://{}/", listener.local_addr().expect("an address"));
@@ -173,7 +176,7 @@ async fn answer_once_a_connection() -> String {
                 {}
                 let answer = format!("HTTP/1.1 200 OK\r\ncontent-length: {}\r\n\r\n", head.len());
                 let _ = socket.write_all(&[answer.as_bytes(), &head].concat()).await;
-                // The next request finds the connection just closed.
+                // Close the connection as soon as the client reuses it.
                 let _ = socket.read_u8().await;
             });
         }
@@ -277,7 +280,7 @@ async fn a_log_that_cannot_be_written_costs_no_call_and_no_end() {
             drop(child.stderr.take());
         }
         let (mut connection, _) = node.attach(1).await;
-        // More lines than a pipe holds.
+        // Produce more log output than fits in a pipe buffer.
         for tag in 1..=200 {
             connection.call(tag, "do", Bytes::from_static(b"hello")).await;
             assert_eq!(&connection.result().await.payload[..], b"hello", "{what}");
@@ -285,16 +288,16 @@ async fn a_log_that_cannot_be_written_costs_no_call_and_no_end() {
         terminate(&child);
         assert!(matches!(connection.next().await, (1, attach_request::Frame::Detach(_))), "{what}");
         drop(connection);
-        // Waiting for the end would close its standard input and output, too: only the log is not read.
+        // The agent must exit even though its stderr is never read.
         assert_eq!(within("the exit", child.wait()).await.expect("a status").code(), Some(0), "{what}");
     }
 }
 
-/// The names of a process' children, zombies included, by their ids.
+/// Returns the PID and name of each child of `parent`, including zombies.
 fn children_of(parent: u32) -> Vec<(u32, String)> {
     let stats = std::fs::read_dir("/proc").expect("processes").flatten();
     let child = |text: String| {
-        // `ID (NAME) STATE PARENT ...`
+        // The format is `PID (NAME) STATE PPID ...`.
         let (id, rest) = text.split_once(" (")?;
         let (name, rest) = rest.rsplit_once(") ")?;
         let is_child = rest.split(' ').nth(1) == Some(&parent.to_string());

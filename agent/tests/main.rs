@@ -1,4 +1,4 @@
-//! The agent against a node that is played, and its program.
+//! Integration tests of the agent library and the `rollcall-agent` binary against a mock node.
 
 #![allow(clippy::expect_used, clippy::panic, reason = "a test fails by panicking")]
 

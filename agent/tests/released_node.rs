@@ -1,8 +1,10 @@
-//! A conversation with a node of a released version, frame by frame as it was recorded: the agent still says the same bytes.
+//! Tests wire compatibility: replays a recorded exchange with a released node and checks that the
+//! agent still sends the same bytes.
 //!
-//! `proto/session/released/conversation.txt` has a line for each frame: its sender, its slot and its bytes in hexadecimal digits. The
-//! agent's side is played to a node in `router/tests/released_agent.rs`. `UPDATE_GOLDEN=1` records the conversation if the file is
-//! missing; it is not to change afterwards.
+//! `proto/session/released/conversation.txt` has one line per frame: its sender, its slot and its
+//! bytes in hexadecimal. `router/tests/released_agent.rs` replays the agent's side against a node.
+//! `UPDATE_GOLDEN=1` records the exchange if the file is missing. An existing recording must not be
+//! changed.
 
 use std::{fmt::Write as _, fs, path::Path};
 
@@ -15,11 +17,11 @@ use rollcall_proto::device::{
 
 use crate::node::{Connection, Node};
 
-/// What the recorded agent was called, and the random number of its process.
+/// The agent name and instance ID in the recording.
 const AGENT: &str = "rollcall-agent/released";
 const INSTANCE: u64 = 7;
 
-/// The frames of both sides so far.
+/// The frames sent by both sides, in the format of the recording.
 #[derive(Default)]
 struct Record(String);
 
@@ -34,7 +36,8 @@ impl Record {
         connection.send(slot, frame).await;
     }
 
-    /// The next frames of the agent, without the parts that are random or for people.
+    /// Records the agent's next `frames` frames, normalising the random instance ID and the
+    /// human-readable refusal message.
     async fn agent_says(&mut self, connection: &mut Connection, frames: usize) {
         for _ in 0..frames {
             let (slot, mut frame) = connection.next().await;
@@ -74,7 +77,7 @@ fn attached(resumed: bool) -> Frame {
     })
 }
 
-/// A call for the first 16 bytes of this payload.
+/// Builds a call frame that carries the first 16 bytes of `payload`.
 fn call(tag: u64, action: &str, payload: &'static str) -> Frame {
     let call = wire::Call {
         tag,
@@ -124,7 +127,8 @@ async fn the_agent_says_to_a_released_node_what_released_agents_said() {
     record.node_says(&first, 1, attached(false)).await;
     record.node_says(&first, 0, Frame::Ping(wire::Ping { number: 1 })).await;
     record.agent_says(&mut first, 1).await;
-    // A short call, a long one on credit both ways, and one that is refused.
+    // Send a small call, a large call that needs credit in both directions, and a call that is
+    // refused.
     record.node_says(&first, 1, call(1, "echo", "short")).await;
     record.agent_says(&mut first, 1).await;
     record.node_says(&first, 1, call(2, "echo", "a payload of thirty characters")).await;
@@ -136,7 +140,7 @@ async fn the_agent_says_to_a_released_node_what_released_agents_said() {
     record.node_says(&first, 1, call(3, "play", "")).await;
     record.agent_says(&mut first, 1).await;
 
-    // The connection breaks. The agent comes back, and sends the results again.
+    // Drop the connection. The agent reconnects and replays its results.
     drop(first);
     let mut second = node.connection().await;
     record.agent_says(&mut second, 1).await;

@@ -1,4 +1,5 @@
-//! Connections and sessions: loss, supersession, moves, refusals, ends.
+//! Tests the lifecycle of connections and sessions: connection loss, supersession, moves between
+//! nodes, refusals and shutdown.
 
 use std::{sync::Arc, time::Duration};
 
@@ -20,7 +21,8 @@ fn agent(nodes: &[&Node]) -> AgentBuilder {
         .action("echo", |call: Call| async move { Ok(Reply::from(call.payload)) })
 }
 
-/// An agent whose action `wait` ends when it is told to, and says when it has begun.
+/// Starts an agent with a blocking `wait` action. The handler signals the first `Notify` when it
+/// starts, and replies once the test signals the second.
 fn waiting(nodes: &[&Node]) -> (AgentHandle, Arc<Notify>, Arc<Notify>) {
     let (begun, go) = (Arc::new(Notify::new()), Arc::new(Notify::new()));
     let (begin, gate) = (Arc::clone(&begun), Arc::clone(&go));
@@ -107,7 +109,7 @@ async fn agents_with_the_same_list_begin_anywhere_on_it() {
             Agent::builder(servers).device(format!("phone-{number}")).group("sign").start()
         })
         .collect();
-    // Forty agents that all begin at one of two servers: less than one run in five hundred thousand million.
+    // The chance that all 40 agents pick the same one of two servers is 2^-39.
     let both = async { (n1.welcome().await, n2.welcome().await) };
     within("a device on each node", both).await;
     drop(agents);
@@ -125,7 +127,7 @@ async fn a_call_survives_the_move_to_another_node() {
     drop(n1);
     let (mut connection, attach) = n2.attach(8).await;
     assert_eq!(attach.running, [Bytes::from_static(b"token 2")]);
-    // It was written, but nobody can say that it had arrived.
+    // The first result was sent, but the agent cannot be sure that it was delivered.
     assert_eq!(attach.finished, [Bytes::from_static(b"token 1")]);
     let replayed = connection.result().await;
     assert_eq!(
@@ -175,7 +177,7 @@ async fn an_idempotent_call_that_comes_again_by_another_node_is_not_run_again() 
     go.notify_one();
     let result = second.result().await;
     assert_eq!((result.tag, &result.payload[..]), (5, &b"done"[..]));
-    // The first call's own result comes too, under tag 0.
+    // The result of the original call is also replayed, with tag 0.
     assert_eq!(&second.result().await.token[..], b"token-1");
     second.send(1, call(7, 2, "x")).await;
     let result = second.result().await;
@@ -194,7 +196,8 @@ async fn a_draining_node_is_left_before_it_breaks() {
     let (mut new, attach) = n2.attach(8).await;
     assert_eq!(attach.newest_epoch, 7);
     echoes(&mut new, 1).await;
-    // The old connection still delivers what runs there, then the agent ends it.
+    // The old connection still delivers the result of its running call, and then the agent closes
+    // it.
     old.send(1, Frame::Superseded(wire::Superseded { winner_epoch: 8, same_instance: true })).await;
     go.notify_one();
     assert_eq!(&old.result().await.payload[..], b"done");
@@ -211,7 +214,7 @@ async fn a_call_that_crosses_the_move_has_an_answer() {
     let (mut new, _) = n2.attach(8).await;
     attached_to(&agent, "n2").await;
     echoes(&mut new, 1).await;
-    // The old node has not heard of the new session yet.
+    // The old node is not aware of the new session yet.
     let call = wire::Call { epoch: 7, action: "echo".into(), ..wire::Call::default() };
     old.call_with(1, 1, Bytes::new(), call).await;
     assert_eq!(old.refused().await.reason(), RefusedReason::StaleEpoch);
@@ -307,7 +310,7 @@ async fn a_shutdown_lets_running_calls_finish_and_says_goodbye() {
     within("the handler's start", begun.notified()).await;
     let shutdown = tokio::spawn(agent.shutdown());
     let mut tag = 1;
-    // The order to stop and a call may cross.
+    // Calls race with the shutdown request, so keep calling until one is refused.
     loop {
         tag += 1;
         connection.call(tag, "echo", Bytes::new()).await;

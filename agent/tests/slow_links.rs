@@ -1,4 +1,4 @@
-//! What waits behind a large reply where the uplink is slow.
+//! Tests that a large reply causes only bounded head-of-line blocking on a slow uplink.
 
 use std::{sync::Arc, time::Duration};
 
@@ -10,7 +10,8 @@ use tokio::{sync::Notify, time::sleep};
 
 use crate::node::{Node, within};
 
-/// Enough for the agent to fill all buffers. Where it is not, fewer chunks are ahead.
+/// Time for the agent to fill all buffers. If it is too short, fewer chunks are queued ahead of the
+/// small reply, so the test still passes.
 const FILLING: Duration = Duration::from_millis(300);
 
 #[tokio::test]

@@ -1,4 +1,5 @@
-//! The client over nodes that do not answer: what was never sent goes to another one, and never "may have run".
+//! Tests the client against unresponsive nodes. A call that was never sent fails over to another
+//! node, and its outcome is never reported as unknown.
 #![allow(clippy::expect_used, reason = "that is how a test fails")]
 
 use std::{pin::Pin, time::Duration};
@@ -15,7 +16,7 @@ use tokio::net::TcpListener;
 use tokio_stream::{Stream, wrappers::TcpListenerStream};
 use tonic::{Request, Response, Status, Streaming, transport::Server};
 
-/// ReplyStream calls as itself.
+/// A mock node that replies to every unary call with the node name `living`.
 struct Node;
 
 type ReplyStream<T> = Pin<Box<dyn Stream<Item = Result<T, Status>> + Send>>;
@@ -50,7 +51,7 @@ async fn listener() -> (TcpListener, String) {
     (listener, url)
 }
 
-/// Lets connections in, and never speaks: a node that hangs.
+/// Simulates a hung node with a listener that accepts TCP connections but never responds.
 async fn hung() -> (TcpListener, String) {
     listener().await
 }
@@ -69,7 +70,7 @@ fn call() -> InvokeRequest {
 #[tokio::test]
 async fn a_call_goes_on_to_the_next_node_within_its_deadline() {
     let ((_hung, first), second) = (hung().await, living().await);
-    // Sent once at most, and with less time than a connection may take.
+    // Allow a single attempt, with a call timeout shorter than the connect timeout.
     let client = Client::builder([first, second]).attempts(1).timeout(Duration::from_secs(2));
     let client = client.build().expect("a client");
     for _ in 0..6 {

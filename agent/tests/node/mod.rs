@@ -1,4 +1,4 @@
-//! A node whose frames are chosen by the test: a `DeviceService` on loopback.
+//! A mock node: a `DeviceService` on loopback that lets the test send and inspect every frame.
 
 use std::{
     net::SocketAddr,
@@ -16,12 +16,12 @@ use tokio::{net::TcpListener, sync::mpsc, task::AbortHandle};
 use tokio_stream::wrappers::{ReceiverStream, TcpListenerStream};
 use tonic::{Request, Response, Status, Streaming, transport::Server};
 
-/// How long anything may take before a test says that it did not happen.
+/// The timeout for anything that a test waits for.
 pub(crate) const PATIENCE: Duration = Duration::from_secs(10);
-/// The chunk size that the node asks for.
+/// The chunk size that the node announces in `Welcome`.
 pub(crate) const CHUNK_BYTES: u32 = 64 * 1024;
 
-/// A listening node.
+/// A mock node that accepts connections from agents.
 pub(crate) struct Node {
     pub(crate) url: String,
     connections: mpsc::Receiver<Connection>,
@@ -29,10 +29,10 @@ pub(crate) struct Node {
     server: AbortHandle,
 }
 
-/// How the next connection is refused.
+/// The status with which to refuse the next connection, if any.
 type Refusal = Arc<Mutex<Option<Status>>>;
 
-/// One connection of an agent.
+/// The node's end of a connection from an agent.
 pub(crate) struct Connection {
     frames: Streaming<AttachRequest>,
     sender: mpsc::Sender<Result<AttachResponse, Status>>,
@@ -91,22 +91,23 @@ impl Node {
         Self { url, connections, refusal, server }
     }
 
-    /// Refuses the next connection.
+    /// Refuses the next connection with `status`.
     pub(crate) fn refuse(&self, status: Status) {
         *self.refusal.lock().unwrap_or_else(PoisonError::into_inner) = Some(status);
     }
 
-    /// The next connection, of which nothing was read.
+    /// Accepts the next connection without reading from it.
     pub(crate) async fn connection(&mut self) -> Connection {
         within("a connection", self.connections.recv()).await.expect("a connection")
     }
 
-    /// The next connection, up to its Welcome.
+    /// Accepts the next connection and completes the handshake with a default `Welcome`.
     pub(crate) async fn welcome(&mut self) -> Connection {
         self.welcome_with(wire::Welcome::default()).await
     }
 
-    /// The next connection, up to a Welcome with settings of the test's own.
+    /// Accepts the next connection and completes the handshake with `welcome`, overriding its
+    /// protocol version, node name, cluster ID and chunk size.
     pub(crate) async fn welcome_with(&mut self, welcome: wire::Welcome) -> Connection {
         let mut connection = self.connection().await;
         let (_, frame) = connection.next().await;
@@ -123,7 +124,8 @@ impl Node {
         connection
     }
 
-    /// The next connection, with its one device attached under an epoch.
+    /// Accepts the next connection, completes the handshake, and attaches the device on slot 1 with
+    /// `epoch`.
     pub(crate) async fn attach(&mut self, epoch: u64) -> (Connection, wire::Attach) {
         let mut connection = self.welcome().await;
         let attach = connection.attach(1, epoch).await;
@@ -137,18 +139,18 @@ impl Connection {
         within("room for a frame", self.sender.send(Ok(frame))).await.expect("the agent listens");
     }
 
-    /// The next frame, and its slot.
+    /// Returns the slot and body of the next frame. Panics if the stream has ended.
     pub(crate) async fn next(&mut self) -> (u32, attach_request::Frame) {
         self.try_next().await.expect("a frame, not the end")
     }
 
-    /// The next frame, or nothing if the agent has ended the stream.
+    /// Returns the slot and body of the next frame, or `None` if the stream has ended.
     pub(crate) async fn try_next(&mut self) -> Option<(u32, attach_request::Frame)> {
         let frame = within("a frame", self.frames.message()).await.ok().flatten()?;
         Some((frame.slot, frame.frame.expect("a body")))
     }
 
-    /// Expects an Attach on a slot and grants it.
+    /// Expects an `Attach` on `slot` and accepts it with `epoch`.
     pub(crate) async fn attach(&mut self, slot: u32, epoch: u64) -> wire::Attach {
         let attach = self.expect_attach(slot).await;
         let attached = wire::Attached {
@@ -169,7 +171,7 @@ impl Connection {
         }
     }
 
-    /// Sends a call on slot 1, its payload in chunks where it is long.
+    /// Sends a call on slot 1, splitting a large payload into chunks.
     pub(crate) async fn call(&self, tag: u64, action: &str, payload: Bytes) {
         let call = wire::Call { epoch: u64::MAX, action: action.into(), ..wire::Call::default() };
         self.call_with(1, tag, payload, call).await;
@@ -190,7 +192,7 @@ impl Connection {
         }
     }
 
-    /// The next result, its chunks put together.
+    /// Returns the next result, with its chunks reassembled.
     pub(crate) async fn result(&mut self) -> wire::Result {
         let (slot, mut result) = match self.next().await {
             (slot, attach_request::Frame::Result(result)) => (slot, *result),
@@ -227,12 +229,12 @@ impl Connection {
     }
 }
 
-/// Waits for something, but not for ever.
+/// Awaits `future`, panicking after `PATIENCE`.
 pub(crate) async fn within<T>(what: &str, future: impl Future<Output = T>) -> T {
     tokio::time::timeout(PATIENCE, future).await.unwrap_or_else(|_| panic!("{what}: not within {PATIENCE:?}"))
 }
 
-/// Waits until something holds.
+/// Polls until `holds` returns true, panicking after `PATIENCE`.
 pub(crate) async fn until(what: &str, mut holds: impl FnMut() -> bool) {
     within(what, async {
         while !holds() {

@@ -1,4 +1,4 @@
-//! Backups over the API and by the commands, from a node over a cluster of one.
+//! Tests backups of a single-node cluster through the API and the CLI.
 
 use std::{
     io::Write,
@@ -17,7 +17,7 @@ async fn rollcall(arguments: &[&str]) -> Output {
     command.output().await.expect("the binary runs")
 }
 
-/// The same, with a pipe as the standard input.
+/// Runs the `rollcall` binary with `input` piped to its stdin.
 async fn rollcall_reading(input: &[u8], arguments: &[&str]) -> Output {
     let (reader, mut writer) = std::io::pipe().expect("a pipe");
     let mut command = Command::new(env!("CARGO_BIN_EXE_rollcall"));
@@ -78,7 +78,7 @@ async fn a_saved_file_is_inspected_restored_and_refused_when_damaged() {
     assert_ne!(restored["cluster_id"], saved["cluster_id"]);
     assert_eq!(rollcall(&restore).await.status.code(), Some(1), "restored twice");
 
-    // The same through pipes, as into and out of a pod.
+    // Repeat through stdout and stdin, as when copying a backup out of and into a pod.
     let sent = rollcall(&["snapshot", "save", "-", "--addr", &addr]).await;
     assert!(String::from_utf8_lossy(&sent.stderr).starts_with("saved 1 devices at index"), "{sent:?}");
     let arrived = rollcall_reading(&sent.stdout, &["snapshot", "inspect", "-", "--output", "json"]).await;

@@ -1,4 +1,5 @@
-//! The commands: arguments, output, exit codes; the real binary against a node in this process.
+//! Tests the arguments, output and exit codes of the CLI by running the real binary against an
+//! in-process node.
 
 use std::{
     process::{Output, Stdio},
@@ -61,12 +62,12 @@ fn former_flags_are_accepted() {
 #[test]
 fn what_the_documents_promise_is_accepted() {
     for line in EXAMPLES.iter() {
-        // No quoted part has a space.
+        // Splitting on whitespace works because no quoted argument contains a space.
         Cli::try_parse_from(line.replace('\'', "").split_whitespace()).expect(line);
     }
 }
 
-/// The commands below one that do something themselves, by their whole names.
+/// Returns the full names of the leaf subcommands of `command`.
 fn leaves(command: &clap::Command, path: &str) -> Vec<String> {
     let below: Vec<_> = command.get_subcommands().filter(|below| below.get_name() != "help").collect();
     if below.is_empty() {
@@ -331,7 +332,7 @@ async fn an_answer_is_an_answer_though_nobody_reads_it_to_its_end() {
         .stderr(full())
         .spawn()
         .expect("the binary runs");
-    // As `| head -0` does.
+    // Close the pipe, as `| head -0` would.
     drop(child.stdout.take());
     assert!(child.wait().await.expect("it ends").success());
     let refused = rollcall()

@@ -1,4 +1,5 @@
-//! Compressed requests by gRPC and Connect, and the refusals of requests that a node cannot read.
+//! Tests compressed gRPC and Connect requests, and the errors for requests that a node cannot
+//! decode.
 
 use std::io::Write;
 
@@ -33,7 +34,7 @@ struct Response {
 }
 
 impl Response {
-    /// The code, reason and outcome of a gRPC failure.
+    /// Returns the code, reason and outcome of a gRPC failure.
     fn grpc_failure(&self) -> (Code, String, String) {
         let status = Status::from_header_map(&self.headers).expect("a gRPC status");
         let info = status.get_details_error_info().unwrap_or_else(|| panic!("no details: {status:?}"));

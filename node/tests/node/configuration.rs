@@ -1,4 +1,4 @@
-//! Settings: layers, sources, unknown names, and what each value may be.
+//! Tests node settings: sources and their precedence, unknown names, and value validation.
 
 use std::{fs, time::Duration};
 
@@ -344,7 +344,7 @@ fn a_file_that_is_missing_or_no_toml_is_named() {
     );
 }
 
-/// A line of a file: a setting's name, or something like one, and something like a value.
+/// Generates a configuration file line from a valid or near-valid setting name and value.
 fn line() -> impl Strategy<Value = String> {
     let names: Vec<_> = table::ALL.iter().map(|setting| setting.key).collect();
     let value = prop_oneof![

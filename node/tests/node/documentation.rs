@@ -1,4 +1,4 @@
-//! What the documents say is what the program does.
+//! Checks that the documentation and the chart's schema match the code.
 
 use std::{
     collections::{BTreeMap, BTreeSet},
@@ -22,14 +22,15 @@ const CATALOGS: [(&str, &[Metric]); 4] = [
     ("Connections", rollcall_transport::metrics::CATALOG),
 ];
 
-/// The part of a document between these markers.
+/// Returns the text of `document` between the begin and end markers called `name`.
 fn part<'a>(document: &'a str, name: &str) -> &'a str {
     let (begin, end) = (format!("<!-- {name}: begin -->\n"), format!("<!-- {name}: end -->"));
     let after = document.split_once(&begin).expect("the begin marker").1;
     after.split_once(&end).expect("the end marker").0
 }
 
-/// Compares a generated part of a file with what is there. With `UPDATE_GOLDEN=1` in the environment it writes the part instead.
+/// Asserts that the text between `begin` and `end` in the file at `path` equals `expected`. With
+/// `UPDATE_GOLDEN=1`, rewrites that text instead.
 pub(super) fn assert_generated(path: &str, begin: &str, end: &str, expected: &str) {
     let path = Path::new(env!("CARGO_MANIFEST_DIR")).join("..").join(path);
     let text = fs::read_to_string(&path).expect("the file");
@@ -75,7 +76,8 @@ fn the_settings_table_is_the_programs() {
     );
 }
 
-/// The chart takes every setting in `config`, by present and former names, except those that its own configuration sets.
+/// The chart accepts every setting in `config`, by its current and former names, except those that
+/// the chart sets itself.
 #[test]
 fn the_charts_schema_has_the_nodes_settings() {
     let template = include_str!("../../../helm/rollcall/templates/_config.tpl");
@@ -164,7 +166,7 @@ async fn a_fresh_node_shows_every_counter() {
     node.wait_for_page("/metrics", "200 OK", "#").await;
     let (_, page) = node.page("/metrics").await;
     for (name, metric) in declared() {
-        // Who the peers are is not known; there are none here.
+        // Counters with a `peer` label have no series on a node without peers.
         if metric.kind == Kind::Counter && metric.labels.iter().all(|label| label.name != "peer") {
             assert!(page.contains(&format!("# TYPE {name} counter")), "{name} is missing");
         }

@@ -1,4 +1,5 @@
-//! Callers by plain HTTP: calls, failures, the rest of the API in JSON, web pages.
+//! Tests the plain HTTP API: calls, failures, the JSON mapping of the other methods, and requests
+//! from browsers.
 
 use std::time::Duration;
 
@@ -21,10 +22,10 @@ use super::support::{
     node::{TestNode, page_of},
 };
 
-/// Longer than anything here takes, however busy the machine is.
+/// A timeout that is generous enough for a heavily loaded machine.
 const PATIENCE: Duration = Duration::from_secs(20);
 
-/// A node with one device, and a client of it.
+/// The test fixture: a node with one attached device, and an HTTP client.
 struct Place {
     node: TestNode,
     device: WireDevice,
@@ -72,7 +73,7 @@ impl Place {
         HttpResponse { status: head.status, headers: head.headers, body }
     }
 
-    /// Sends these bytes, and reads until the response has this text.
+    /// Sends `bytes` on a new connection and reads until the response contains `until`.
     async fn send(&self, bytes: &[u8], until: &str) -> (TcpStream, String) {
         let mut stream = TcpStream::connect(self.node.api_addr()).await.expect("a connection");
         stream.write_all(bytes).await.expect("sent");
@@ -102,7 +103,7 @@ async fn calls_that_come_together_on_many_connections_reach_their_device_togethe
         callers.push(place.send(request("echo").as_bytes(), "200 OK").await.0);
     }
     let (before, request) = (place.device.pieces(), request("wait"));
-    // On the node's only thread: it reads none of them before all are written.
+    // Write from the node's only thread, so that it cannot read any request until all are written.
     let written = tokio::spawn(async move {
         for caller in &callers {
             assert_eq!(caller.try_write(request.as_bytes()).expect("sent"), request.len());
@@ -159,7 +160,7 @@ async fn calls_are_plain_requests() {
 #[tokio::test(flavor = "multi_thread")]
 async fn metadata_may_be_in_any_alphabet() {
     let place = Place::open().await;
-    // The device sends back what it gets.
+    // The device echoes the metadata in its reply.
     for (letters, status, reason) in [(1_500, 200, Value::Null), (4_000, 424, json!("REPLY_LOST"))] {
         let text = "%C3%BC".repeat(letters);
         let answer = place.post(&format!("{GROUP}/echo"), &[("rollcall-meta-name", &text)], "{}").await;
@@ -182,7 +183,7 @@ async fn a_caller_who_hangs_up_cancels_and_a_large_body_is_refused_unread() {
         .expect("it is cancelled")
         .expect("a device");
 
-    // Nothing of the body is sent, and the answer comes all the same.
+    // The node responds although no part of the body is sent.
     let head = format!("POST {GROUP}/echo HTTP/1.1\r\nhost: localhost\r\ncontent-length: 70000\r\n\r\n");
     let (_stream, answer) = place.send(head.as_bytes(), "PAYLOAD_TOO_LARGE").await;
     assert!(answer.starts_with("HTTP/1.1 413 "), "{answer}");
@@ -201,7 +202,7 @@ async fn the_rest_of_the_api_speaks_json() {
         place.post("/rollcall.v1.RegistryService/GetDevice", &kind, r#"{"device_id":"phone-9"}"#).await;
     assert_eq!((answer.status.as_u16(), &answer.json()["reason"]), (404, &json!("NO_DEVICE")));
 
-    // One object a line, as soon as it happens.
+    // The response streams one JSON object per line, without buffering.
     let watch = "POST /rollcall.v1.RegistryService/WatchDevices HTTP/1.1\r\nhost: localhost\r\ncontent-type: application/json\r\n\
                  content-length: 0\r\n\r\n";
     let (mut stream, _) = place.send(watch.as_bytes(), "cursor").await;
@@ -249,7 +250,7 @@ async fn a_foreign_page_calls_nobody() {
         let is_readable = answer.headers.contains_key("access-control-allow-origin");
         assert_eq!(is_readable, origin == "http://localhost:5173", "{origin}");
     }
-    // A token proves nothing where anybody may do anything.
+    // Without access rules, a token is not verified, so it does not bypass the origin check.
     let token = [("origin", "https://evil.test"), ("authorization", "Bearer any")];
     assert_eq!(place.post(&call, &token, "hello").await.status.as_u16(), 403);
     let rebound = place.post(&call, &[("host", "evil.test:7400")], "hello").await;
@@ -270,7 +271,7 @@ async fn requests_in_one_packet_run_at_once_and_are_answered_in_order() {
     let packet: String = (0..10).map(request).collect();
     let mut stream = TcpStream::connect(place.node.api_addr()).await.expect("a connection");
     stream.write_all(packet.as_bytes()).await.expect("sent");
-    // It answers none of them before it has them all.
+    // The device withholds its replies until it has received all ten calls.
     place.device.holds(10).await;
     place.device.release(10);
     let mut read = Vec::new();
@@ -290,7 +291,7 @@ async fn requests_in_one_packet_run_at_once_and_are_answered_in_order() {
 async fn a_metadata_list_keeps_the_exact_names_in_both_directions() {
     let place = Place::open().await;
     let headers = [("rollcall-metadata", "userId=a%2Cb,gr%C3%B6%C3%9Fe=1"), ("rollcall-meta-userid", "a,b")];
-    // Small calls and large ones are served by different code.
+    // Small and large calls take different code paths.
     for bytes in [0, 20_000] {
         let response = place.post(&format!("{GROUP}/echo"), &headers, vec![0; bytes]).await;
         let mut entries: Vec<_> =

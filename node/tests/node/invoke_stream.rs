@@ -1,4 +1,5 @@
-//! `InvokeStream`: many calls on one stream, to a device that answers when it is told to.
+//! Tests `InvokeStream`, which multiplexes calls on one stream, using a device whose replies are
+//! released by the test.
 
 use std::time::Duration;
 
@@ -41,7 +42,7 @@ impl Conversation {
         Self::with(&[]).await
     }
 
-    /// With a node that has these settings.
+    /// Opens a stream to a new node with the `changed` settings.
     async fn with(changed: &[(&'static Setting, &str)]) -> Self {
         let node = TestNode::ready(changed).await;
         let device = attach(node.devices().await, "phone-1", &["sign"], &[]).await;
@@ -71,7 +72,7 @@ impl Conversation {
         answer.expect("an answer in time").expect("no status").expect("an answer")
     }
 
-    /// The next answer, which is a response under the tag that its payload repeats.
+    /// Returns the next result, asserting that it is a reply whose payload matches its tag.
     async fn response(&mut self) -> InvokeResponse {
         let answer = self.answer().await;
         match answer.result {
@@ -92,7 +93,7 @@ impl Conversation {
         }
     }
 
-    /// How the stream ends; `Ok`: without an error.
+    /// Waits for the stream to end and returns its final status.
     async fn end(&mut self) -> Result<(), Status> {
         let end = timeout(PATIENCE, self.answers.message()).await.expect("an end in time")?;
         assert_eq!(end, None);
@@ -147,7 +148,7 @@ async fn calls_and_answers_share_messages_where_both_ends_say_so() {
     let opened = InvokeServiceClient::new(node.api().await).invoke_stream(opening).await.expect("a stream");
     assert_eq!(opened.metadata().get(PACKED_FRAMES).expect("the node takes them, too"), "true");
     let frame = |tag| {
-        // It is refused at once, so that all answers are there together.
+        // An unknown action is refused immediately, so all three results are ready together.
         let call = InvokeRequest { group: "sign".into(), action: "dance".into(), ..Default::default() };
         InvokeStreamRequest { tag, kind: Some(Kind::Call(call.into())) }
     };
@@ -233,7 +234,7 @@ async fn a_failed_call_keeps_its_tag_while_another_group_answers_it() {
 
 #[tokio::test(flavor = "multi_thread")]
 async fn calls_beyond_the_bound_are_refused_one_by_one() {
-    // The first one is in flight until the last one has come.
+    // Use a long timeout, because the first call stays in flight until the last one arrives.
     let mut stream = Conversation::with(&[(&table::DEFAULT_TIMEOUT, "5m")]).await;
     let most = STREAM_CALLS as u64;
     for tag in 0..most {
@@ -292,7 +293,7 @@ async fn a_node_that_drains_lets_calls_end_and_sends_further_ones_elsewhere() {
     stream.call(1, "wait").await;
     stream.device.holds(1).await;
     stream.node.stop();
-    // Until its client knows, the stream takes calls.
+    // The stream keeps accepting calls until the drain reaches it.
     let mut tag = 2;
     let refused = loop {
         stream.call(tag, "echo").await;
@@ -339,7 +340,8 @@ async fn a_group_is_called_no_faster_than_its_rate() {
     let mut stream = Conversation::with(&[(&table::GROUP_RATE, "1")]).await;
     stream.call(1, "echo").await;
     stream.response().await;
-    // On a machine that stops for a second in between, the next one is let in too.
+    // If the machine stalls for a second, the next call is admitted too, so repeat until one is
+    // refused.
     for tag in 2.. {
         stream.call(tag, "echo").await;
         match stream.answer().await.result {
@@ -353,7 +355,7 @@ async fn a_group_is_called_no_faster_than_its_rate() {
     }
 }
 
-/// Two calls of the largest payload, the least that a connection may hold.
+/// The smallest permitted `connection_bytes`, which fits two calls with the maximum payload.
 const NARROW: [(&Setting, &str); 2] = [(&table::MAX_PAYLOAD, "64KiB"), (&table::CONNECTION_BYTES, "256KiB")];
 
 #[tokio::test(flavor = "multi_thread")]
@@ -384,7 +386,7 @@ async fn answers_that_are_not_read_are_given_up_and_say_that_they_were_executed(
     stream.device.holds(CALLS).await;
     stream.device.release(CALLS);
     stream.device.holds(0).await;
-    // Its answer follows all others: by then the node has them, and none was read.
+    // This reply follows all the others, so once it arrives the node has buffered them all unread.
     let echo = InvokeRequest { group: "sign".into(), action: "echo".into(), ..InvokeRequest::default() };
     InvokeServiceClient::new(stream.node.api().await).invoke(echo).await.expect("an answer");
     let mut answered = 0;

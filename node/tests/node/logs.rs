@@ -1,5 +1,5 @@
-//! What a node logs, and that nobody waits for whoever reads it: the real binary, whose stderr is
-//! read, or not.
+//! Tests a node's log output, and that a stalled log reader does not block calls. The tests run the
+//! real binary and capture its stderr.
 
 use std::{collections::HashMap, process::Stdio, time::Duration};
 
@@ -24,14 +24,15 @@ use super::support::{
     node::{connect, page_of},
 };
 
-/// How long a node may log nothing while a line is waited for, and how long a call may take.
+/// The timeout for each log line and each call.
 const PATIENCE: Duration = Duration::from_secs(30);
-/// Fewer open files than a gateway wants, and enough to start.
+/// A shell wrapper that sets the open file limit below the recommended value, but high enough for
+/// the node to start.
 const FEW_FILES: &str = "ulimit -n 256 && exec \"$0\" \"$@\"";
-/// Files that cannot grow beyond some megabytes, as on a disk that is full.
+/// A shell wrapper that limits files to a few megabytes, to simulate a full disk.
 const SMALL_FILES: &str = "trap '' XFSZ && ulimit -f 4096 && exec \"$0\" \"$@\"";
 
-/// A node of its own whose log is read. Ends with this.
+/// A node process whose log is captured. The process is killed on drop.
 struct Logging {
     lines: Lines<BufReader<ChildStderr>>,
     child: Child,
@@ -39,7 +40,7 @@ struct Logging {
 }
 
 impl Logging {
-    /// Starts a node on free ports, with these flags besides.
+    /// Starts a node on free ports with the additional `flags`.
     fn start(flags: &[&str]) -> Self {
         Self::start_within(FEW_FILES, flags, &[])
     }
@@ -62,7 +63,8 @@ impl Logging {
         Self { lines, child, _folder: folder }
     }
 
-    /// The next line with this message. Every line on the way is a JSON object, too.
+    /// Returns the next log line with `message`, asserting that every line before it is also a JSON
+    /// object.
     async fn line(&mut self, message: &str) -> Value {
         loop {
             let line = timeout(PATIENCE, self.lines.next_line()).await;
@@ -75,7 +77,7 @@ impl Logging {
         }
     }
 
-    /// Waits until it serves. Its API, device and HTTP addresses.
+    /// Waits until the node is serving, and returns its API, device and HTTP addresses.
     async fn serving(&mut self) -> [String; 3] {
         let bound = self.line("ports are bound").await;
         self.line("joined the cluster; serving callers and devices").await;
@@ -112,7 +114,8 @@ async fn the_filter_rollcall_node_matches_the_lines_of_the_server() {
     assert_eq!(node.line("ports are bound").await["target"], "rollcall_node::lifecycle::serve");
 }
 
-/// True if the node says that it has dropped lines. It counts them every few seconds.
+/// Returns whether the node's metrics report dropped log lines. The counter is updated every few
+/// seconds.
 async fn has_dropped_lines(http: &str) -> bool {
     let (_, page) = page_of(http, "/metrics").await.expect("a page");
     let dropped = page.lines().find_map(|line| line.strip_prefix("rollcall_log_lines_dropped_total "));
@@ -125,10 +128,11 @@ async fn a_log_that_nobody_reads_drops_lines_and_holds_up_no_call() {
     let [api, device, http] = node.serving().await;
     let api = connect(&api).await;
     let _held = attach(connect(&device).await, "phone-1", &["sign"], &[]).await;
-    // Only now: nobody could read so many lines as fast as a node writes them when it starts.
+    // Enable trace logging only after startup, when the node would log faster than the test can
+    // read.
     let all = SetLogFilterRequest { filter: "trace".into(), ..Default::default() };
     ClusterServiceClient::new(api.clone()).set_log_filter(all).await.expect("an answer");
-    // Each call is a line at least, and no more lines are kept than this, with those in the pipe.
+    // Each call logs at least one line, so this many calls overflow the log queue and the pipe.
     for _ in 0..2 * LOG_LINES / 100 {
         for _ in 0..100 {
             call(&api, "echo").await.expect("an answer");
@@ -171,7 +175,8 @@ async fn a_node_whose_disk_fails_stops_and_says_why() {
     let [api, ..] = node.serving().await;
     let client = RegistryServiceClient::new(connect(&api).await);
     let labels: HashMap<_, _> = (0..32).map(|label| (format!("label-{label}"), "x".repeat(120))).collect();
-    // Far more than the files may have, by many writers at once, who share flushes.
+    // Write far more than the file size limit. The writers run concurrently so that they share
+    // flushes.
     let writing = (0..32).map(|writer| {
         let (mut client, labels) = (client.clone(), labels.clone());
         async move {
@@ -194,7 +199,7 @@ async fn a_node_whose_disk_fails_stops_and_says_why() {
     while let Ok(Some(line)) = node.lines.next_line().await {
         last = line;
     }
-    // Raft and the log find it out together, and one of them says it.
+    // Raft and the log storage detect the error concurrently, and either may report it.
     assert!(
         last.starts_with("rollcall: the node stopped after a fatal error: ")
             && last.contains("File too large"),
@@ -215,7 +220,7 @@ async fn refused_broadcasts_are_lines_as_refused_calls_are() {
     broadcast("").await;
     let line = node.line("a call failed").await;
     assert_eq!(line["reason"], "INVALID_ARGUMENT", "{line}");
-    // There is no device, but the group's rate counts.
+    // The group has no devices, but its rate limit still applies.
     let codes = join_all((0..100).map(|_| broadcast("sign"))).await;
     assert!(codes.contains(&Code::ResourceExhausted), "the group has no limit: {codes:?}");
     let line = node.line("a call failed").await;

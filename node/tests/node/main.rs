@@ -1,4 +1,5 @@
-//! The node from the outside, in one binary because linking it costs more than running it.
+//! Integration tests of a whole node. They share one binary because linking takes longer than
+//! running them.
 #![allow(clippy::expect_used, clippy::panic, reason = "that is how a test fails")]
 
 mod backup;

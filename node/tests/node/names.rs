@@ -1,5 +1,5 @@
-//! Names from outside, as commands print them: none of them commands a terminal, and old ones stay
-//! readable and removable.
+//! Tests untrusted names in CLI output: control characters are escaped, and devices stored under
+//! names that are now invalid can still be read and removed.
 
 use std::time::Duration;
 
@@ -27,7 +27,8 @@ use super::{
 
 const HOSTILE: &str = "phone\u{1b}[2K\n\u{9b}1A\u{202e}";
 
-/// A folder with a device that a node of a former version took; no API takes its names any more.
+/// Creates a data directory with a device record as an older version could have stored it. Writes
+/// directly to the registry because the API rejects such names.
 async fn with_stored(id: &str, group: &str) -> Place {
     let place = Place::new();
     let registry = Registry::start(RegistryConfig {
@@ -63,7 +64,7 @@ async fn with_stored(id: &str, group: &str) -> Place {
     registry.shutdown().await;
     drop(registry);
     server.abort();
-    // Its tasks keep the folder a moment longer.
+    // The registry's tasks hold the data directory lock briefly after shutdown.
     let give_up = Instant::now() + Duration::from_secs(20);
     while DataDir::open(&place.data_dir(), &place.name).is_err() {
         assert!(Instant::now() < give_up, "the folder stays in use");
@@ -101,7 +102,7 @@ async fn stored_names_are_escaped_for_people_and_whole_for_programs() {
     let listed: Value = serde_json::from_str(&listed).expect("JSON");
     assert_eq!(listed["devices"][0]["device_id"], HOSTILE);
 
-    // What is there can be changed, called and removed.
+    // The existing device can still be updated, called and removed.
     let disabled = out(&ask(&node, &["devices", "disable", HOSTILE]).await);
     assert!(
         disabled.starts_with(&format!("{shown}: disabled")) && disabled.lines().count() == 1,

@@ -1,5 +1,5 @@
-//! What a caller makes of each failure: one table over all reasons, from the node's status to the
-//! client's decision.
+//! Tests the client's retry decision for every failure reason and outcome, starting from the status
+//! that the node returns.
 
 use std::time::Duration;
 
@@ -10,20 +10,20 @@ use rollcall_proto::{
 use rollcall_router::{Failure, Outcome, Reason};
 use rollcall_server::api::error::status;
 
-/// When the client sends a call again by itself.
+/// The condition under which the client retries a call automatically.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 enum Again {
-    /// If nothing ran; if perhaps it ran, as an idempotent call.
+    /// The call was not executed, or its outcome is unknown and it is idempotent.
     Safely,
-    /// If nothing ran, and the node says when.
+    /// The call was not executed, and the node provided a retry delay.
     WhenTold,
-    /// If perhaps it ran, as an idempotent call. If nothing ran it would be refused again.
+    /// The outcome is unknown and the call is idempotent. A call that was not executed would only
+    /// be refused again.
     OnlyUncertain,
-    /// Never.
     Never,
 }
 
-/// The table, by hand.
+/// Returns the expected retry condition, written out independently of the implementation.
 fn expected(reason: Reason) -> Again {
     match reason {
         Reason::StaleRoute

@@ -1,4 +1,4 @@
-//! Policies of groups through the API and the CLI.
+//! Tests group policies through the API and the CLI.
 
 mod files;
 mod quotas;
@@ -18,14 +18,14 @@ use super::{
     support::node::TestNode,
 };
 
-/// Runs `groups policy apply` on a file with this text.
+/// Runs `groups policy apply` on a file that contains `text`.
 async fn apply(node: &TestNode, text: &str, flags: &[&str]) -> Output {
     let file = tempfile::NamedTempFile::new().expect("a file");
     std::fs::write(&file, text).expect("written");
     ask(node, &[&["groups", "policy", "apply", file.path().to_str().expect("a path")], flags].concat()).await
 }
 
-/// The stdout of a command that must have succeeded.
+/// Asserts that the command succeeded and returns its stdout.
 #[track_caller]
 fn succeeded(output: &Output) -> String {
     assert_eq!(code(output), 0, "{}", err(output));
@@ -56,7 +56,8 @@ fn mask(paths: &[&str]) -> Option<FieldMask> {
     (!paths.is_empty()).then_some(FieldMask { paths })
 }
 
-/// Stores a policy. Returns the maximum in seconds and the names of the rules that are stored then.
+/// Sets `policy` with the update mask `paths`. Returns the stored policy's `max_timeout` in seconds
+/// and its rule names.
 async fn set(
     client: &RegistryServiceClient<Channel>,
     policy: GroupPolicy,
@@ -76,7 +77,7 @@ async fn a_program_that_knows_no_rules_removes_none() {
     let closed = || vec!["closed".to_owned()];
     let stored = set(&client, policy(Some(5), &["closed"]), &[]).await;
     assert_eq!(stored.expect("a policy"), (Some(5), closed()));
-    // The first version knew time-outs alone, and no mask: these are its requests.
+    // Send requests as the oldest clients do: with only timeouts and no update mask.
     let stored = set(&client, policy(Some(60), &[]), &[]).await;
     assert_eq!(stored.expect("a policy"), (Some(60), closed()));
     let stored = set(&client, policy(None, &[]), &[]).await;

@@ -1,4 +1,4 @@
-//! The API port and the device port speak HTTP/1.1 beside gRPC.
+//! Tests that the API port and the device port serve HTTP/1.1 as well as gRPC.
 
 use rollcall_server::config::table;
 use tokio::{

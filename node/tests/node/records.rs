@@ -1,4 +1,4 @@
-//! Records of devices through the API: what is judged, what is answered, what watchers see.
+//! Tests device records through the API: validation, responses and watch events.
 
 use std::time::Duration;
 
@@ -110,7 +110,7 @@ async fn a_record_that_its_device_made_becomes_the_administrators() {
     let device = device.expect("a device");
     assert!(!device.registered && device.assigned.is_none() && device.expire_time.is_none(), "{device:?}");
 
-    // By the etag that it shows, an administrator makes it his; then it stays.
+    // An update with the record's etag marks it as registered, so that it does not expire.
     let known = RegistryPolicy { registration: RegistrationMode::Known.into(), record_ttl: None };
     let set = UpdateRegistryPolicyRequest { policy: Some(known) };
     let set = client.update_registry_policy(set).await.expect("a policy").into_inner().policy;

@@ -8,7 +8,7 @@ use rollcall_server::{api::openapi, config::table};
 
 use super::documentation::assert_generated;
 
-/// An option that at least this many commands share is listed once.
+/// An option shared by at least this many commands is listed only once.
 const COMMON: usize = 25;
 const TABLE_HEAD: &str = "\n| argument | description |\n|---|---|\n";
 

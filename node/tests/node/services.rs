@@ -1,4 +1,5 @@
-//! The services of a whole node, from the outside: calls, devices, cluster, health, pages, drain.
+//! Tests a node's services through its public interfaces: calls, devices, cluster status, health
+//! checks, HTTP endpoints and draining.
 
 use std::time::Duration;
 
@@ -110,9 +111,9 @@ async fn an_expired_call_says_where_its_time_went() {
     assert_eq!(fact(&status, "stage").as_deref(), Some("device"));
     assert_eq!(fact(&status, "outcome").as_deref(), Some("UNKNOWN"));
 
-    // The header by hand: tonic's own client would end the call itself and hide the node's answer.
-    // On a busy machine tonic's own timer may be served before the router's, which is due a little
-    // earlier.
+    // Set the header manually, because tonic's client would otherwise time out the call itself and
+    // hide the node's response. Repeat the call because, on a loaded machine, tonic's timer may
+    // fire before the router's, which is due only slightly earlier.
     let mut status = Status::ok("");
     for _ in 0..20 {
         let mut by_header = Request::new(call("hang"));

@@ -1,4 +1,4 @@
-//! The table from failures to gRPC statuses.
+//! Tests the mapping from failures to gRPC statuses.
 
 use std::time::Duration;
 
@@ -12,7 +12,8 @@ use rollcall_server::{
 use tonic::{Code, Status};
 use tonic_types::{StatusExt, pb};
 
-/// The design's table, by hand: the code with NOT_EXECUTED, then with UNKNOWN and EXECUTED.
+/// Returns the expected codes, written out independently of the implementation: the first for
+/// `NOT_EXECUTED`, the second for `UNKNOWN` and `EXECUTED`.
 fn expected(reason: Reason) -> (Code, Code) {
     let same = |code| (code, code);
     match reason {
@@ -87,7 +88,7 @@ fn failures() -> impl Strategy<Value = Failure> {
     )
 }
 
-/// How many details of this type a status carries.
+/// Counts the details of type `name` in `status`.
 fn details(status: &Status, name: &str) -> usize {
     let decoded = pb::Status::decode(status.details()).expect("google.rpc.Status");
     decoded.details.iter().filter(|detail| detail.type_url.ends_with(name)).count()
@@ -142,7 +143,8 @@ fn the_end_of_a_long_text_arrives_at_every_client() {
             assert!((6_000..7_500).contains(&bytes), "{bytes} bytes of trailers");
             assert!(status.message().ends_with(": the reason"), "{}", status.message());
             assert!(!status.message().contains(char::REPLACEMENT_CHARACTER));
-            // grpcio-status refuses a message that is not the same twice.
+            // Python's grpcio-status rejects a status whose message differs from the copy in its
+            // details.
             let said = pb::Status::decode(status.details()).expect("google.rpc.Status").message;
             assert_eq!(said, status.message());
         }

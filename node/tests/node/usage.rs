@@ -1,4 +1,4 @@
-//! The usage of shared resources, in the CLI and in the metrics.
+//! Tests how the CLI and the metrics report the usage of shared resources.
 
 use std::time::Duration;
 

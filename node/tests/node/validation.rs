@@ -1,4 +1,4 @@
-//! What a call may look like.
+//! Tests the validation of call requests.
 
 use std::{collections::HashMap, time::Duration};
 

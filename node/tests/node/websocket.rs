@@ -1,4 +1,4 @@
-//! Devices by WebSocket, from the outside, on the port of those by gRPC.
+//! Tests devices that connect over WebSocket, on the same port as gRPC devices.
 
 use std::{fs, time::Duration};
 
@@ -40,13 +40,14 @@ async fn connect(node: &TestNode, profile: &RawProfile) -> (RawDevice, Attached)
     RawDevice::attached(&url(node), profile).await.expect("a session")
 }
 
-/// Opens a WebSocket with these subprotocols and header lines. Also returns the response's head.
+/// Opens a WebSocket with `subprotocols` and the extra `headers`. Also returns the head of the HTTP
+/// response.
 async fn upgrade(node: &TestNode, subprotocols: &str, headers: &str) -> (WebSocket, String) {
     let headers = format!("sec-websocket-protocol: {subprotocols}\r\n{headers}");
     websocket::connect(&node.device_addr(), ATTACH_PATH, &headers).await.expect("an upgrade")
 }
 
-/// Makes a call of `echo`, while its device is the test.
+/// Calls `echo` in a background task, so that the test can act as the device.
 fn call(api: &Channel, device_id: &str) -> JoinHandle<Result<InvokeResponse, Status>> {
     let mut client = InvokeServiceClient::new(api.clone());
     let request = InvokeRequest {
@@ -59,7 +60,7 @@ fn call(api: &Channel, device_id: &str) -> JoinHandle<Result<InvokeResponse, Sta
     tokio::spawn(async move { client.invoke(request).await.map(|response| response.into_inner()) })
 }
 
-/// The next call that a device gets.
+/// Returns the next call that `device` receives.
 async fn received(device: &mut RawDevice) -> Call {
     match device.recv().await.expect("a frame") {
         Some((1, Down::Call(call))) => *call,
@@ -67,18 +68,18 @@ async fn received(device: &mut RawDevice) -> Call {
     }
 }
 
-/// The answer to a call, under this tag.
+/// Builds a result frame with `tag` that echoes the payload of `call`.
 fn echo(call: Call, tag: u64) -> Up {
     Up::Result(CallResult { tag, ..device::echo(call) }.into())
 }
 
-/// The frame that a message carries.
+/// Decodes the frame in a WebSocket message.
 fn frame(message: Message) -> Down {
     let Message::Binary(frame) = message else { panic!("no frame, but {message:?}") };
     AttachResponse::decode(frame).expect("a frame").frame.expect("a known frame")
 }
 
-/// The node's last frame and the code with which it closes the WebSocket, after this message.
+/// Sends `message` and returns the node's `GoAway` frame and WebSocket close code.
 async fn dismissed_after(node: &TestNode, message: Message) -> (GoAway, WebSocketCode) {
     let mut device = RawDevice::handshake(&url(node)).await.expect("a connection");
     device.send_message(message).expect("the connection is open");
@@ -144,11 +145,12 @@ async fn a_device_by_websocket_has_more_time_for_everything() {
     let seconds = |duration: Option<prost_types::Duration>| duration.expect("it is set").seconds;
     let heartbeat = seconds(welcome.heartbeat_interval);
     assert!((15..=25).contains(&heartbeat), "{heartbeat} s");
-    // It may notice its loss after two heartbeats.
+    // A device may need two heartbeat intervals to detect a lost connection.
     assert!(seconds(welcome.resume_window) > 2 * heartbeat, "{welcome:?}");
 }
 
-/// A node with access rules: `secret` may be the devices `phone-…`, and `idle` nothing.
+/// Starts a node with two tokens: `secret` may attach devices that match `phone-*`, and `idle` has
+/// no permissions.
 async fn with_rules(folder: &tempfile::TempDir) -> TestNode {
     let token = |name: &str| {
         let digest: String = Sha256::digest(name).iter().map(|byte| format!("{byte:02x}")).collect();
@@ -173,7 +175,7 @@ async fn a_token_may_come_as_a_header_or_as_a_subprotocol() {
         assert!(!head.contains("bearer"), "{head}");
         let mut ours = RawDevice::handshake_over_websocket(socket).await.expect("a connection");
         ours.attach(1, &profile(device_id)).await.expect("a session");
-        // The token permits no other device.
+        // The token does not permit other device IDs.
         let refused = ours.refused(2, &profile("board-1")).await.expect("a refusal");
         let Down::AttachRefused(refused) = refused else { panic!("another frame: {refused:?}") };
         assert_eq!(refused.code(), CloseCode::Forbidden);
@@ -189,7 +191,7 @@ async fn a_refused_device_hears_why_in_its_first_frame() {
         ("authorization: Bearer wrong\r\n", CloseCode::Unauthenticated),
         ("authorization: Bearer idle\r\n", CloseCode::Forbidden),
     ] {
-        // The upgrade succeeds, because a web page could not see another status.
+        // The upgrade succeeds because browsers do not expose the status of a failed upgrade.
         let (mut socket, _) = upgrade(&node, SUBPROTOCOL, headers).await;
         let mut next = async || {
             let message = timeout(Duration::from_secs(20), socket.next()).await.expect("a message in time");
@@ -243,7 +245,7 @@ async fn a_device_that_reads_nothing_is_cut_and_holds_nobody_up() {
     for call in calls {
         assert!(call.await.expect("it ends").is_err(), "nobody has answered");
     }
-    // What was written before is still there, and then the reason.
+    // The frames that were already written arrive first, followed by the `GoAway`.
     let mut last = None;
     while let Message::Binary(message) = deaf.recv_message().await.expect("a message") {
         last = Some(frame(Message::Binary(message)));
@@ -261,7 +263,8 @@ async fn a_node_that_stops_sends_its_devices_away_first() {
         panic!("another frame")
     };
     assert_eq!(go_away.code(), CloseCode::GoingAway);
-    // The device has nowhere else to go: the node ends its session, and says so.
+    // The device has no other node to move to, so the node ends its session and closes the
+    // connection.
     while ours.recv().await.expect("a frame").is_some() {}
     node.ended().await.expect("it ends well");
 }

@@ -1,4 +1,4 @@
-//! A device's agent, driven by hand: the test decides about every frame.
+//! A mock agent that lets the test send and inspect every frame.
 
 use std::{collections::HashMap, ops::ControlFlow, sync::Arc, time::Duration};
 
@@ -13,25 +13,25 @@ use rollcall_router::{DeviceConnection, IncomingFrame, OutgoingFrame, OutgoingFr
 
 use super::registrar::FakeRegistrar;
 
-/// A connection as an agent sees it.
+/// The agent's end of a connection to a router.
 pub(crate) struct Agent {
     connection: DeviceConnection,
     outgoing: OutgoingFrames,
-    /// Whether Pings are answered.
+    /// Whether to reply to each `Ping` automatically.
     pub(crate) answers_pings: bool,
 }
 
-/// A frame as the node gets it from a transport: read from its bytes.
+/// Encodes `request` and decodes it again, as a transport would deliver it to the router.
 pub(crate) fn incoming(request: &AttachRequest) -> IncomingFrame {
     IncomingFrame::decode(request.encode_to_vec().into()).expect("it is well-formed")
 }
 
-/// Group `g`, action `echo`, this capacity.
+/// Returns a profile with group `g`, action `echo` and the given `capacity`.
 pub(crate) fn profile(capacity: u32) -> device::Profile {
     device::Profile { groups: vec!["g".into()], actions: vec!["echo".into()], capacity, ..Default::default() }
 }
 
-/// An attach of this device by this instance.
+/// Builds an `Attach` for `device` from the agent process `instance`.
 pub(crate) fn attach(device: &str, instance: u64, number: u64, profile: device::Profile) -> device::Attach {
     device::Attach {
         device_id: device.to_owned(),
@@ -43,18 +43,18 @@ pub(crate) fn attach(device: &str, instance: u64, number: u64, profile: device::
 }
 
 impl Agent {
-    /// A connection that has said nothing yet.
+    /// Opens a connection without sending `Hello`.
     pub(crate) fn silent(router: &Router<FakeRegistrar>) -> Self {
         let (connection, outgoing) = router.connect("192.0.2.1:5000".to_owned());
         Self { connection, outgoing, answers_pings: true }
     }
 
-    /// A connection after Hello and Welcome, of an agent that knows nothing of credit.
+    /// Connects and completes the handshake without credit-based flow control.
     pub(crate) async fn connect(router: &Router<FakeRegistrar>) -> Self {
         Self::greet(router, device::Hello::default()).await
     }
 
-    /// A connection after Hello and Welcome, on which both sides wait for credit.
+    /// Connects and completes the handshake with credit-based flow control.
     pub(crate) async fn connect_on_credit(router: &Router<FakeRegistrar>) -> Self {
         Self::greet(router, device::Hello { credit: true, ..device::Hello::default() }).await
     }
@@ -70,7 +70,7 @@ impl Agent {
         agent
     }
 
-    /// A connection with this device attached on slot 1.
+    /// Connects and attaches `device` on slot 1.
     pub(crate) async fn attached(router: &Router<FakeRegistrar>, device: &str, capacity: u32) -> Self {
         let mut agent = Self::connect(router).await;
         let instance = u64::from(device.bytes().map(u32::from).sum::<u32>()) + 1;
@@ -78,12 +78,12 @@ impl Agent {
         agent
     }
 
-    /// Ends the stream in good order.
+    /// Closes the stream gracefully.
     pub(crate) fn finish(mut self) {
         self.connection.closed_by_agent();
     }
 
-    /// Attaches and expects success.
+    /// Sends `attach` on `slot` and expects it to be accepted.
     pub(crate) async fn attach(&mut self, slot: u32, attach: device::Attach) -> Attached {
         let _ = self.say(slot, Up::Attach(attach)).await;
         match self.next().await {
@@ -98,7 +98,8 @@ impl Agent {
         self.connection.received(&mut vec![incoming(&request)]).await
     }
 
-    /// The next frame, or `None` at the end; Pings are answered meanwhile.
+    /// Returns the next frame, or `None` if the stream has ended. Replies to pings and skips them
+    /// if `answers_pings` is set.
     pub(crate) async fn next_frame(&mut self) -> Option<AttachResponse> {
         loop {
             let waited = tokio::time::timeout(Duration::from_secs(60), self.outgoing.recv());
@@ -113,13 +114,13 @@ impl Agent {
         }
     }
 
-    /// The next frame.
+    /// Returns the body of the next frame. Panics if the stream has ended.
     pub(crate) async fn next(&mut self) -> Down {
         let frame = self.next_frame().await.expect("the connection goes on");
         frame.frame.expect("a frame has a kind")
     }
 
-    /// The next frame, which must be a call; its whole payload is in it.
+    /// Returns the next call, with its chunks reassembled. Panics on any other frame.
     pub(crate) async fn next_call(&mut self) -> device::Call {
         let mut call = match self.next().await {
             Down::Call(call) => *call,
@@ -141,12 +142,12 @@ impl Agent {
         self.outgoing.expects_more_calls()
     }
 
-    /// Whether nothing comes for a while.
+    /// Returns whether no frame arrives within 50 ms.
     pub(crate) async fn hears_nothing(&mut self) -> bool {
         tokio::time::timeout(Duration::from_millis(50), self.next_frame()).await.is_err()
     }
 
-    /// Answers a call, in chunks where the protocol asks for it.
+    /// Replies to `call` with `payload`, splitting a large payload into chunks.
     pub(crate) async fn answer(&mut self, slot: u32, call: &device::Call, payload: Bytes) {
         const CHUNK: usize = 64 * 1024;
         let mut rest = payload.clone();
@@ -166,8 +167,8 @@ impl Agent {
         }
     }
 
-    /// Takes calls for as long as the connection lasts, and answers none but health calls. Returns
-    /// the payloads of those that are cancelled.
+    /// Spawns a task that accepts calls until the connection closes, but replies only to health
+    /// checks. Returns a shared list that collects the payloads of cancelled calls.
     pub(crate) fn hang(mut self) -> Arc<Mutex<Vec<Bytes>>> {
         let cancelled = Arc::<Mutex<Vec<Bytes>>>::default();
         let told = Arc::clone(&cancelled);
@@ -191,7 +192,7 @@ impl Agent {
         cancelled
     }
 
-    /// Echoes calls for as long as the connection lasts.
+    /// Spawns a task that echoes calls until the connection closes.
     pub(crate) fn echo(mut self) -> tokio::task::JoinHandle<()> {
         tokio::spawn(async move {
             let mut arriving: HashMap<u64, (device::Call, Vec<u8>)> = HashMap::new();

@@ -1,5 +1,8 @@
-//! A cluster of routers over replicas of the bare model, in one process, with agents that are
-//! driven by hand.
+//! An in-process cluster for the router's tests.
+//!
+//! Each node has a real router and a replica of the registry's state machine. A shared in-memory
+//! log takes the place of Raft. Links between nodes pass through TCP proxies, so that tests can cut
+//! or stall them, and devices are mock agents.
 
 #![allow(dead_code, reason = "each test binary uses a part of it")]
 
@@ -30,34 +33,33 @@ use tokio_stream::wrappers::TcpListenerStream;
 
 use registrar::{FakeRegistrar, Log, Replica};
 
-/// One node of the cluster.
 pub(crate) struct TestNode {
     pub(crate) id: NodeId,
     pub(crate) router: Router<FakeRegistrar>,
     pub(crate) registrar: Arc<FakeRegistrar>,
-    /// Where its peers dial it: a proxy that the test can cut and stall.
+    /// The address that peers connect to. It belongs to `proxy`.
     address: SocketAddr,
     proxy: Proxy,
 }
 
-/// Some nodes with one log.
+/// A set of nodes that share one log.
 pub(crate) struct Cluster {
     pub(crate) log: Arc<Log>,
     pub(crate) nodes: Vec<TestNode>,
 }
 
-/// Settings for tests: everything by default but the name.
+/// Returns the default router configuration for a node called `name`.
 pub(crate) fn config(name: &str) -> RouterConfig {
     RouterConfig { node_name: name.to_owned(), ..RouterConfig::default() }
 }
 
 impl Cluster {
-    /// `count` nodes that are up; with links between them if there are several.
+    /// Starts `count` nodes, with IDs from 1, and waits until all links between them are up.
     pub(crate) async fn start(count: u64) -> Self {
         Self::with(count, |_| {}).await
     }
 
-    /// The same, with changed settings.
+    /// Like `start`, but applies `change` to each node's configuration.
     pub(crate) async fn with(count: u64, change: impl Fn(&mut RouterConfig)) -> Self {
         let mut listeners = Vec::new();
         let mut proxies = Vec::new();
@@ -93,7 +95,7 @@ impl Cluster {
         cluster
     }
 
-    /// Registers a node, with this registration number.
+    /// Marks node `id` as up, with the given `registration` counter.
     pub(crate) fn up(&self, id: u64, registration: u64) {
         self.log.append(Command::NodeUp(NodeUp {
             node: NodeId(id),
@@ -107,7 +109,7 @@ impl Cluster {
         }));
     }
 
-    /// A node's lease lapses.
+    /// Marks node `id` as down, as if its lease had expired.
     pub(crate) fn down(&self, id: u64) {
         let incarnation = self.log.incarnation(NodeId(id));
         self.log.append(Command::NodeDown(NodeDown {
@@ -119,7 +121,7 @@ impl Cluster {
         }));
     }
 
-    /// An administrator disables a device.
+    /// Disables `device`, as an administrator would.
     pub(crate) fn disable(&self, device: &str) {
         self.log.append(Command::PutDevice(PutDevice {
             device: DeviceKey::new("", device),
@@ -131,38 +133,36 @@ impl Cluster {
         }));
     }
 
-    /// Waits until the registry has no session of a device.
+    /// Waits until the registry has no session for `device`.
     pub(crate) async fn await_away(&self, device: &str) {
         let view = self.nodes[0].registrar.view();
         wait_until("the session is closed", || matches!(view.route("", device), Route::NotConnected)).await;
     }
 
-    /// A node's router.
     pub(crate) fn router(&self, id: u64) -> &Router<FakeRegistrar> {
         &self.nodes[id as usize - 1].router
     }
 
-    /// A node's registrar.
     pub(crate) fn registrar(&self, id: u64) -> &FakeRegistrar {
         &self.nodes[id as usize - 1].registrar
     }
 
-    /// Where a node is dialled by its peers.
+    /// Returns the address at which peers connect to node `id`.
     pub(crate) fn address(&self, id: u64) -> SocketAddr {
         self.nodes[id as usize - 1].address
     }
 
-    /// Cuts all links to a node and lets no new ones through.
+    /// Resets all links to node `id` and rejects new ones.
     pub(crate) fn cut(&self, id: u64) {
         self.nodes[id as usize - 1].proxy.set(ProxyMode::Reset);
     }
 
-    /// Lets links through again.
+    /// Allows links to node `id` again after `cut`.
     pub(crate) fn mend(&self, id: u64) {
         self.nodes[id as usize - 1].proxy.set(ProxyMode::Forward);
     }
 
-    /// While stalled, links to a node stay open and carry nothing.
+    /// Stalls or resumes the links to node `id`. A stalled link stays open but carries no data.
     pub(crate) fn stall(&self, id: u64, stalled: bool) {
         self.nodes[id as usize - 1].proxy.set(if stalled { ProxyMode::Stall } else { ProxyMode::Forward });
     }
@@ -199,7 +199,7 @@ fn member(id: u64, address: &SocketAddr) -> FoundingMember {
     }
 }
 
-/// Waits for a condition, at most ten seconds.
+/// Polls until `condition` returns true, panicking after ten seconds.
 pub(crate) async fn wait_until(what: &str, condition: impl Fn() -> bool) {
     let deadline = Instant::now() + Duration::from_secs(10);
     while !condition() {
@@ -208,25 +208,25 @@ pub(crate) async fn wait_until(what: &str, condition: impl Fn() -> bool) {
     }
 }
 
-/// A call of group `g` for action `echo`, due in ten seconds.
+/// Builds a call to action `echo` of group `g`, with a ten-second timeout.
 pub(crate) fn call() -> Call {
     let mut call = Call::new("g", "echo", "r-1");
     call.deadline = call.arrived + Duration::from_secs(10);
     call
 }
 
-/// The same, to a named device.
+/// Like `call`, but addressed to `device`.
 pub(crate) fn call_to(device: &str) -> Call {
     Call { device_id: Some(device.into()), ..call() }
 }
 
-/// A call that must not take longer than this.
+/// Like `call_to`, but with a timeout of `patience`.
 pub(crate) fn call_within(device: &str, patience: Duration) -> Call {
     let call = call_to(device);
     Call { deadline: call.arrived + patience, ..call }
 }
 
-/// An observer that does nothing.
+/// An observer that ignores all events.
 pub(crate) struct Deaf;
 
 impl ApplyObserver for Deaf {

@@ -1,4 +1,4 @@
-//! Calls that run beside a test.
+//! Helpers for calls that run in background tasks.
 
 use std::time::Duration;
 
@@ -8,30 +8,30 @@ use tokio::task::JoinHandle;
 
 use super::{call_within, registrar::FakeRegistrar};
 
-/// A call on its way.
+/// A handle to a call in flight.
 pub(crate) type PendingCall = JoinHandle<Result<Reply, Failure>>;
 
-/// Makes a call, and does not wait for its end.
+/// Starts `call` in a background task.
 pub(crate) fn invoke(router: &Router<FakeRegistrar>, call: Call) -> PendingCall {
     let router = router.clone();
     tokio::spawn(async move { router.invoke(call).await })
 }
 
-/// The failure of a call that must fail.
+/// Awaits `call` and returns its failure. Panics if it succeeds.
 pub(crate) async fn failure(call: PendingCall) -> Failure {
     call.await.expect("the task ends").expect_err("the call fails")
 }
 
-/// The reply to a call that must succeed.
+/// Awaits `call` and returns its reply. Panics if it fails.
 pub(crate) async fn reply(call: PendingCall) -> Reply {
     call.await.expect("the task ends").expect("the call succeeds")
 }
 
-/// Makes calls to a device until the time of one runs out at this stage. Returns its payload, which
-/// no other one has, and its failure.
+/// Calls `device` until a call times out at `stage`. Returns that call's unique payload and its
+/// failure.
 ///
-/// On a busy machine a call may need its time to get there, or the holder's word of the stage may
-/// come too late. So the next one has more.
+/// On a loaded machine, a call may time out before it reaches `stage`, or the holder's report of
+/// the stage may arrive too late. Each attempt therefore has a longer timeout than the last.
 pub(crate) async fn late_at(
     stage: Stage,
     device: &str,

@@ -1,4 +1,5 @@
-//! A registrar over a log that is applied to all replicas at once, unless one of them is held back.
+//! A fake registrar backed by an in-memory log. Each entry is applied synchronously to every
+//! replica, except those that the test holds back.
 
 use std::{
     collections::HashMap,
@@ -22,7 +23,7 @@ use rollcall_registry::{
     },
 };
 
-/// One node's copy of the state.
+/// One node's copy of the registry state.
 pub(crate) struct Replica {
     state: State,
     observer: Option<Arc<dyn ApplyObserver>>,
@@ -49,10 +50,10 @@ struct Inner {
     numbers: HashMap<NodeId, u64>,
 }
 
-/// The log.
+/// The in-memory substitute for the Raft log, which owns all replicas.
 pub(crate) struct Log {
     inner: Mutex<Inner>,
-    /// Behind a lock of their own: observers ask for them while an entry is applied.
+    /// Locked separately from `inner`, because observers read it while an entry is being applied.
     incarnations: Mutex<HashMap<NodeId, Incarnation>>,
 }
 
@@ -70,12 +71,12 @@ impl Log {
         self.append_to(&mut self.inner.lock(), command)
     }
 
-    /// From now on this replica applies nothing.
+    /// Stops applying entries to `replica` until `catch_up` is called.
     pub(crate) fn hold_back(&self, replica: usize) {
         self.inner.lock().replicas[replica].held_back = Some(Vec::new());
     }
 
-    /// It applies what it has missed.
+    /// Applies the entries that `replica` missed while it was held back, and resumes replication.
     pub(crate) fn catch_up(&self, replica: usize) {
         let inner = &mut *self.inner.lock();
         let replica = &mut inner.replicas[replica];
@@ -96,7 +97,7 @@ impl Log {
         self.inner.lock().replicas[replica].state.view()
     }
 
-    /// One change of a node, as a batch of its own.
+    /// Appends a batch from `node` that contains a single session change.
     pub(crate) fn change(&self, node: NodeId, device: DeviceKey, kind: ChangeKind) -> (LogIndex, Applied) {
         let mut inner = self.inner.lock();
         let incarnation = self.incarnation(node);
@@ -113,7 +114,7 @@ impl Log {
     fn append_to(&self, inner: &mut Inner, command: Command) -> (LogIndex, Applied) {
         inner.index = LogIndex(inner.index.0 + 1);
         let index = inner.index;
-        // Like the registry, which learns its incarnation before the observers do.
+        // As in the real registry, update the incarnation before notifying the observers.
         if let Command::NodeUp(up) = &command {
             self.incarnations.lock().insert(up.node, Incarnation(index.0));
             inner.numbers.insert(up.node, 0);
@@ -129,16 +130,16 @@ impl Log {
     }
 }
 
-/// The registry of one node.
+/// One node's `Registrar`, with hooks for injecting faults.
 pub(crate) struct FakeRegistrar {
     node: NodeId,
     log: Arc<Log>,
     view: RegistryView,
-    /// Whether its lease holds.
+    /// The value that `lease_held` returns.
     pub(crate) leased: AtomicBool,
-    /// What the next opens are answered with instead.
+    /// If set, `open` fails with this error.
     pub(crate) refuse: Mutex<Option<ChangeError>>,
-    /// Opens wait while this is locked.
+    /// A test can hold this lock to block `open`.
     pub(crate) gate: tokio::sync::Mutex<()>,
 }
 

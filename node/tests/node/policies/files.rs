@@ -1,4 +1,4 @@
-//! Policy files, and patterns in place of group names.
+//! Tests policy files and group name patterns.
 
 use super::{TestNode, apply, ask, assert_refused, succeeded};
 use crate::support::device::attach;

@@ -1,4 +1,4 @@
-//! Quotas in the policy of a namespace: who may change them, and what they limit.
+//! Tests namespace quotas: the permission to change them, and their enforcement.
 
 use std::{fs, process::Output};
 
@@ -9,7 +9,8 @@ use tempfile::TempDir;
 
 use super::{TestNode, apply, ask, assert_refused, succeeded};
 
-/// A node with two administrators: `root` of the whole cluster, and `tenant` of the namespace `shop`.
+/// A node with two administrators: `root` for the whole cluster, and `tenant` for the namespace
+/// `shop`.
 struct Tenants {
     node: TestNode,
     directory: TempDir,

@@ -1,4 +1,5 @@
-//! Rules acting on broadcasts, on redirected calls, and beside the node's own limits.
+//! Tests how policy rules apply to broadcasts and redirected calls, and how they combine with the
+//! node's limits.
 
 use rollcall_server::config::table;
 use serde_json::Value;
@@ -6,12 +7,12 @@ use serde_json::Value;
 use super::{TestNode, apply, ask, assert_refused, out, succeeded};
 use crate::support::device::attach;
 
-/// Replaces the policy of `group` with one that has these rules.
+/// Replaces the policy of `group` with one that contains `rules`.
 async fn set_rules(node: &TestNode, group: &str, rules: &str) {
     succeeded(&apply(node, &format!("policies = [{{ group = '{group}', rules = [{rules}] }}]"), &[]).await);
 }
 
-/// The line of a broadcast's output that has the result of a device.
+/// Returns the line of a broadcast's `output` that reports the result of `device`.
 fn result_of<'a>(output: &'a str, device: &str) -> &'a str {
     output.lines().find(|line| line.starts_with(device)).expect(output)
 }

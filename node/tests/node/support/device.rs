@@ -25,37 +25,38 @@ use tonic::{body::Body, transport::Channel};
 use tower::ServiceExt;
 
 const SLOT: u32 = 1;
-/// How long `slow` takes.
+/// The delay before the reply to `slow`.
 pub const SLOW: Duration = Duration::from_millis(50);
-/// The size of an answer to `blob`.
+/// The payload size of the reply to `blob`.
 pub const BLOB_BYTES: usize = 60_000;
 
-/// A device that is attached.
+/// A handle to an attached scripted device.
 pub struct WireDevice {
-    /// The epoch of its session.
+    /// The epoch of the device's session.
     pub epoch: u64,
-    /// How many calls were cancelled.
+    /// The number of cancelled calls.
     pub cancelled: watch::Receiver<u32>,
-    /// How it ended, once it has ended.
+    /// The reason that the session ended, or `None` while it is open.
     pub ended: watch::Receiver<Option<Ending>>,
-    /// Calls of `wait` and `blob` that have no answer yet.
+    /// The number of `wait` and `blob` calls that are awaiting release.
     pub held: watch::Receiver<usize>,
     pieces: Arc<AtomicUsize>,
     released: Arc<Semaphore>,
 }
 
 impl WireDevice {
-    /// Lets so many calls of `wait` and `blob` be answered, in their order.
+    /// Releases the replies to the next `calls` calls of `wait` and `blob`, in order of arrival.
     pub fn release(&self, calls: usize) {
         self.released.add_permits(calls);
     }
 
-    /// In how many frames of HTTP/2 its messages have come.
+    /// Returns the number of HTTP/2 frames in which the device has received its messages.
     pub fn pieces(&self) -> usize {
         self.pieces.load(Ordering::Relaxed)
     }
 
-    /// Waits until it holds so many of them, as long as their number still changes.
+    /// Waits until exactly `calls` calls are awaiting release. Panics if the count does not change
+    /// for 20 seconds.
     pub async fn holds(&self, calls: usize) {
         let mut held = self.held.clone();
         while *held.borrow_and_update() != calls {
@@ -65,7 +66,7 @@ impl WireDevice {
     }
 }
 
-/// How a device's session or stream ended.
+/// The reason that a device's session or stream ended.
 #[derive(Debug, Clone, PartialEq)]
 pub enum Ending {
     Closed(Closed),
@@ -73,7 +74,7 @@ pub enum Ending {
     Stream,
 }
 
-/// Connects and attaches.
+/// Attaches a scripted device and serves its calls in the background.
 pub async fn attach(
     channel: Channel,
     device_id: &str,
@@ -184,7 +185,7 @@ impl Responder {
         Some(reply)
     }
 
-    /// The first ending stays.
+    /// Records `ending`, unless one is already recorded.
     fn end(&self, ending: Ending) {
         self.endings.send_if_modified(|known| {
             let is_first = known.is_none();

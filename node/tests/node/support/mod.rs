@@ -1,5 +1,5 @@
-//! What the tests of a whole node share: a node over a registry in a folder of its own, and a
-//! device at the wire.
+//! Shared test fixtures: an in-process node, and a scripted device that uses the wire protocol
+//! directly.
 #![allow(unreachable_pub, reason = "a test binary has no public API")]
 
 pub mod device;

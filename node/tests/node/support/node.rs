@@ -1,5 +1,5 @@
-//! A whole node in this process, as `rollcall serve` runs it, over a real registry in a folder of
-//! its own.
+//! Runs a complete node in the test process, as `rollcall serve` does, with a real registry in a
+//! temporary directory.
 
 use std::{
     net::Ipv4Addr,
@@ -26,17 +26,17 @@ use tokio::{
 use tokio_util::sync::CancellationToken;
 use tonic::transport::{Channel, Endpoint};
 
-/// How long a condition may take to hold.
+/// The timeout when waiting for a condition.
 const PATIENCE: Duration = Duration::from_secs(20);
 
-/// A node's name, addresses and folder.
+/// A node's name, addresses and temporary directory.
 pub struct Place {
     pub name: String,
     address: Ipv4Addr,
     folder: TempDir,
 }
 
-/// A node that runs.
+/// A running in-process node.
 pub struct TestNode {
     place: Place,
     stop: CancellationToken,
@@ -44,7 +44,8 @@ pub struct TestNode {
 }
 
 impl Place {
-    /// A loopback address of its own for each, so that nobody else can have the ports.
+    /// Allocates a unique loopback address, so that the fixed ports do not conflict with other
+    /// tests.
     pub fn new() -> Self {
         static PLACES: AtomicU8 = AtomicU8::new(1);
         let [.., high, low] = std::process::id().to_be_bytes();
@@ -74,7 +75,8 @@ impl Place {
         format!("{}:7403", self.address)
     }
 
-    /// The settings of a node here that founds a cluster of its own, with these changed.
+    /// Returns the settings for a node that bootstraps a single-node cluster, with `changed`
+    /// applied.
     pub fn settings(&self, changed: &[(&'static Setting, &str)]) -> Settings {
         let mut given: Vec<(&'static Setting, String)> = vec![
             (&table::NAME, self.name.clone()),
@@ -94,12 +96,12 @@ impl Place {
 }
 
 impl TestNode {
-    /// A node that is ready.
+    /// Starts a node with the `changed` settings and waits until it is ready.
     pub async fn ready(changed: &[(&'static Setting, &str)]) -> Self {
         Self::ready_at(Place::new(), changed).await
     }
 
-    /// The same, here.
+    /// Like `ready`, but uses the addresses and directory of `place`.
     pub async fn ready_at(place: Place, changed: &[(&'static Setting, &str)]) -> Self {
         let (stop, metrics) = (CancellationToken::new(), telemetry::install_metrics().expect("a recorder"));
         let task = tokio::spawn(lifecycle::serve(place.settings(changed), metrics, stop.clone()));
@@ -108,7 +110,7 @@ impl TestNode {
         node
     }
 
-    /// A further node of this one's cluster.
+    /// Starts another node that joins this node's cluster.
     pub async fn joined_by_another(&self) -> Self {
         let peer = self.place.peer_addr();
         Self::ready_at(Place::new(), &[(&table::JOIN, &peer), (&table::BOOTSTRAP_EXPECT, "0")]).await
@@ -126,26 +128,26 @@ impl TestNode {
         self.place.device_addr()
     }
 
-    /// A connection to the API listener.
+    /// Connects to the API listener.
     pub async fn api(&self) -> Channel {
         connect(&self.place.api_addr()).await
     }
 
-    /// A connection to the device listener.
+    /// Connects to the device listener.
     pub async fn devices(&self) -> Channel {
         connect(&self.place.device_addr()).await
     }
 
-    /// A page of the HTTP listener: its status line and its body.
+    /// Fetches `path` from the HTTP listener and returns the status line and body.
     pub async fn page(&self, path: &str) -> (String, String) {
         page_of(&self.place.http_addr(), path).await.expect("a page")
     }
 
-    /// Waits until a page has this status and begins so.
+    /// Polls `path` until the response has `status` and its body starts with `beginning`.
     pub async fn wait_for_page(&self, path: &str, status: &str, beginning: &str) {
         let give_up = Instant::now() + PATIENCE;
         loop {
-            // Refused: it does not listen yet.
+            // The connection is refused until the node is listening.
             let (line, body) = page_of(&self.place.http_addr(), path).await.unwrap_or_default();
             if line.ends_with(status) && body.starts_with(beginning) {
                 return;
@@ -156,19 +158,19 @@ impl TestNode {
         }
     }
 
-    /// Asks it to stop, as the first signal does.
+    /// Requests a graceful shutdown, as the first termination signal does.
     pub fn stop(&self) {
         self.stop.cancel();
     }
 
-    /// Waits until it has ended.
+    /// Waits for the node to stop.
     pub async fn ended(self) -> Result<lifecycle::Ended, ServeError> {
         let ended = tokio::time::timeout(PATIENCE, self.task).await;
         ended.expect("the node ends in time").expect("the node does not panic")
     }
 }
 
-/// A page of an HTTP listener: its status line and its body.
+/// Fetches `path` from the HTTP listener at `address` and returns the status line and body.
 pub async fn page_of(address: &str, path: &str) -> std::io::Result<(String, String)> {
     let mut stream = TcpStream::connect(address).await?;
     let request = format!("GET {path} HTTP/1.1\r\nHost: node\r\nConnection: close\r\n\r\n");
@@ -179,7 +181,7 @@ pub async fn page_of(address: &str, path: &str) -> std::io::Result<(String, Stri
     Ok((head.lines().next().unwrap_or_default().to_owned(), body.to_owned()))
 }
 
-/// A connection to a listener that speaks gRPC.
+/// Opens a gRPC channel to `address`.
 pub async fn connect(address: &str) -> Channel {
     Endpoint::from_shared(format!("http://{address}")).expect("a URL").connect().await.expect("a connection")
 }
