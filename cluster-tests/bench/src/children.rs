@@ -1,6 +1,8 @@
-//! Other processes of this very program, spoken to in lines: a command in, an answer out.
+//! Runs helpers as child processes of this binary, controlled by a line-based protocol on stdin and
+//! stdout.
 //!
-//! A child ends when its standard input does, so that none outlives this process, whatever ends it.
+//! A child exits when its stdin is closed, so it cannot outlive the parent, even if the parent is
+//! killed.
 
 use std::{ffi::OsStr, process::Stdio};
 
@@ -13,7 +15,7 @@ use tokio::{
 
 use crate::limits::CHILD_TIMEOUT;
 
-/// A running child.
+/// A running child process.
 #[derive(Debug)]
 pub(crate) struct Helper {
     name: String,
@@ -23,12 +25,13 @@ pub(crate) struct Helper {
 }
 
 impl Helper {
-    /// Starts this program with these arguments.
+    /// Starts the current executable with `arguments`.
     pub(crate) fn start<S: AsRef<OsStr>>(arguments: &[S]) -> anyhow::Result<Self> {
         Self::start_with(Command::new(std::env::current_exe()?), arguments)
     }
 
-    /// The same by a program that runs others, with the arguments that it needs for that.
+    /// Starts the current executable under `launcher`, the command line of a wrapper such as
+    /// valgrind.
     pub(crate) fn start_by<S: AsRef<OsStr>>(launcher: &[String], arguments: &[S]) -> anyhow::Result<Self> {
         let (program, options) = launcher.split_first().context("no program")?;
         let mut command = Command::new(program);
@@ -45,30 +48,29 @@ impl Helper {
         Ok(Self { name: name.into_owned(), child, input, output })
     }
 
-    /// Its process id.
     pub(crate) fn pid(&self) -> Option<u32> {
         self.child.id()
     }
 
-    /// Sends a command.
+    /// Writes `line` to the child's stdin.
     pub(crate) async fn send(&mut self, line: &str) -> anyhow::Result<()> {
         let said = self.input.write_all(format!("{line}\n").as_bytes()).await;
         said.with_context(|| format!("{} has ended", self.name))
     }
 
-    /// Its next line.
+    /// Reads the next line from the child's stdout, waiting at most `CHILD_TIMEOUT`.
     pub(crate) async fn recv(&mut self) -> anyhow::Result<String> {
         let heard = timeout(CHILD_TIMEOUT, self.output.next_line()).await;
         let line = heard.with_context(|| format!("{} says nothing", self.name))??;
         line.with_context(|| format!("{} has ended", self.name))
     }
 
-    /// Ends it, and waits for its end.
+    /// Kills the child and waits for it to exit.
     pub(crate) async fn kill(mut self) -> anyhow::Result<()> {
         Ok(self.child.kill().await?)
     }
 
-    /// Waits for a line.
+    /// Reads the next line and fails unless it equals `line`.
     pub(crate) async fn expect(&mut self, line: &str) -> anyhow::Result<()> {
         let heard = self.recv().await?;
         ensure!(heard == line, "{} says {heard:?} and not {line:?}", self.name);
@@ -76,20 +78,20 @@ impl Helper {
     }
 }
 
-/// A child's side: says a line.
+/// Sends a line to the parent. Called in the child.
 pub(crate) fn send(line: impl std::fmt::Display) {
     use std::io::Write;
-    // Whoever does not listen has ended, and the end of standard input says so too.
+    // A write error means that the parent has exited, which the child also detects as EOF on stdin.
     let _ = writeln!(std::io::stdout().lock(), "{line}");
 }
 
-/// A child's side: returns once the parent has gone.
+/// Waits until the parent exits. Called in the child.
 pub(crate) async fn parent_gone() {
     let mut commands = commands();
     while let Ok(Some(_)) = commands.next_line().await {}
 }
 
-/// A child's side: the commands, until the parent is gone.
+/// Returns the parent's commands, which end when the parent exits. Called in the child.
 pub(crate) fn commands() -> Lines<BufReader<tokio::io::Stdin>> {
     BufReader::new(tokio::io::stdin()).lines()
 }

@@ -1,4 +1,7 @@
-//! `bench commands`: device commands that are stored for devices that are away, beside puts of etcd on the same disk.
+//! `bench commands`: measures how many device commands per second three nodes store for offline
+//! devices.
+//!
+//! The goal is to match single puts on a three-node etcd cluster that uses the same disk.
 
 mod rollout;
 
@@ -23,20 +26,19 @@ const STORED: &str = "device commands stored, 3,072 outstanding";
 const PUTS: &str = "etcd, 3 nodes, single puts, 3,072 outstanding";
 const GROUP: &str = "away";
 
-/// How device commands are measured.
+/// Options of `bench commands`.
 #[derive(Debug, Args)]
 pub(crate) struct Options {
     #[command(flatten)]
     report: ReportOptions,
-    /// Interleaved pairs.
+    /// Number of interleaved measurement rounds.
     #[arg(long, default_value_t = ROUNDS)]
     rounds: usize,
-    /// Instead, deliver one rollout to this many connected devices, and cancel another.
+    /// Measure a rollout instead: deliver one to this many connected devices, and cancel another.
     #[arg(long, value_name = "DEVICES", conflicts_with = "rounds", value_parser = clap::value_parser!(u64).range(1..))]
     rollout: Option<u64>,
 }
 
-/// Measures device commands.
 pub(crate) async fn run(options: Options) -> anyhow::Result<ExitCode> {
     if let Some(devices) = options.rollout {
         return Box::pin(rollout::run(&options.report, devices)).await;
@@ -49,7 +51,7 @@ pub(crate) async fn run(options: Options) -> anyhow::Result<ExitCode> {
     report.note(format!(
         "each command is a request of its own, with a payload of {PAYLOAD_BYTES} bytes, and is on the disks of a majority before it is answered"
     ));
-    // Beside another: a benchmark does not wait for tests, it says how busy the machine is.
+    // Do not wait for the clusters of running tests. The report shows the machine's load instead.
     let cluster = ClusterPlan::of(3).beside_another().flag("connect-rate", "1000000").start().await?;
     make_known(&cluster).await?;
     let etcd = match Etcd::start().await {
@@ -75,7 +77,7 @@ fn device_id(number: usize) -> String {
     format!("away-{number:05}")
 }
 
-/// Each sender has a device of its own: it attaches once, and is away from then on.
+/// Registers one device per sender. Each device attaches once and then stays offline.
 async fn make_known(cluster: &Cluster) -> anyhow::Result<()> {
     let (urls, numbers): (_, Vec<usize>) = (cluster.device_urls(), (0..OUTSTANDING).collect());
     for (site, numbers) in numbers.chunks(SLOTS as usize).enumerate() {
@@ -108,7 +110,7 @@ async fn senders(cluster: &Cluster) -> anyhow::Result<Vec<Sender>> {
     Ok((0..OUTSTANDING).map(sender).collect())
 }
 
-/// Stores one command after the other for its device.
+/// Sends commands to one device sequentially.
 struct Sender {
     client: CommandServiceClient<Channel>,
     request: SendCommandRequest,

@@ -1,6 +1,9 @@
-//! `bench`: what Rollcall does in a second, beside what others do in the same run on the same machine.
+//! `bench`: measures Rollcall and comparable systems in the same run on the same machine.
 //!
-//! Nothing here is a test: it never fails for being slow. It fails when something is wrong or could not be measured.
+//! Each subcommand starts its own servers on loopback, runs devices and baselines in child
+//! processes of this binary, and reports its figures next to their goals. The benchmarks are not
+//! tests: missing a goal does not fail the run. A run fails only on incorrect behaviour or if
+//! something could not be measured.
 
 mod attacks;
 mod children;
@@ -27,7 +30,7 @@ use std::process::ExitCode;
 
 use clap::{Parser, Subcommand};
 
-/// Measures Rollcall and its peers, side by side.
+/// Benchmark Rollcall side by side with comparable systems.
 #[derive(Debug, Parser)]
 #[command(name = "bench")]
 struct Cli {
@@ -37,89 +40,91 @@ struct Cli {
 
 #[derive(Debug, Subcommand)]
 enum What {
-    /// Calls: unary, streamed, refused, large, in flight; beside a raw tonic echo, NATS and a Redis lock.
+    /// Measure unary, streamed, refused, large and long calls against a tonic echo, NATS and a
+    /// Redis lock.
     Router(router::Options),
-    /// Calls by plain HTTP, beside a bare hyper server.
+    /// Measure plain HTTP calls against a bare hyper server.
     Http(http::Options),
-    /// What a call costs in instructions: a change of 5 % is seen, whatever else the machine does.
+    /// Count instructions per call, which detects a 5% change even on a busy machine.
     Instructions(instructions::Options),
-    /// The load under which the ancestor collapsed: outcomes, processor time, memory.
+    /// Measure outcomes, CPU time and memory under the workload that overwhelmed Rollcall's
+    /// predecessor.
     Hermes(hermes::Options),
-    /// Every device of a node that dies reconnects at once.
+    /// Kill a node and measure the reconnect storm of its devices.
     Storm(storm::Options),
-    /// Abuse of the ports, one kind after the other: what calls of others notice.
+    /// Measure the latency of legitimate calls under each kind of abusive traffic.
     Attacks(attacks::Options),
-    /// Durable changes of sessions, beside etcd and Redis; look-ups; snapshots.
+    /// Measure durable session changes against etcd and Redis, as well as lookups and snapshots.
     Registry(registry::Options),
-    /// What devices say to subscribers, beside NATS.
+    /// Measure event throughput from devices to subscribers against NATS.
     Events(events::Options),
-    /// Device commands that are stored for devices that are away, beside etcd.
+    /// Measure storing commands for offline devices against etcd.
     Commands(commands::Options),
-    /// What devices take of the memory and the disks of their nodes.
+    /// Measure the nodes' memory and disk usage per device.
     Sizes(sizes::Options),
-    /// Clusters of one size after the other: what grows faster than the work?
+    /// Measure clusters of increasing size to find costs that grow faster than the workload.
     Growth(growth::Options),
-    /// A model of clusters beyond one Raft group: what would fail first?
+    /// Model clusters with several Raft groups to find their first bottleneck.
     Shards(shards::Options),
-    /// Sessions that open and close for minutes: memory and disk.
+    /// Track memory and disk usage while sessions open and close for several minutes.
     Churn(registry::churn::Options),
-    /// A child: answers calls as a plain tonic server would.
+    /// Child process: a plain tonic echo server.
     #[command(hide = true)]
     EchoServer,
-    /// A child: gives the bodies of HTTP requests back.
+    /// Child process: a plain HTTP echo server.
     #[command(hide = true)]
     HttpEchoServer,
-    /// A child: devices that answer calls.
+    /// Child process: devices that reply to calls.
     #[command(hide = true)]
     Devices(router::devices::Options),
-    /// A child: services that call as often as they are told.
+    /// Child process: callers that send calls on request.
     #[command(hide = true)]
     Caller(instructions::caller::Options),
-    /// A child: nodes, devices and such services, all on one thread.
+    /// Child process: nodes, devices and callers on one thread.
     #[command(hide = true)]
     OneThread(instructions::one_thread::Options),
-    /// A child: phones on one site.
+    /// Child process: the phones of one site.
     #[command(hide = true)]
     Phones(hermes::devices::Options),
-    /// A child: devices that lose their node at the same moment.
+    /// Child process: devices that lose their node simultaneously.
     #[command(hide = true)]
     StormDevices(storm::devices::Options),
-    /// A child process that attacks a node.
+    /// Child process: an attacker of one of the benchmark's nodes.
     #[command(hide = true)]
     Attacker(Box<attacks::attacker::Options>),
-    /// A child: answers requests over NATS.
+    /// Child process: a responder for NATS requests.
     #[command(hide = true)]
     NatsResponder(router::nats::Options),
-    /// A child: devices that say something when they are told to.
+    /// Child process: devices that emit events on request.
     #[command(hide = true)]
     EmittingDevices(events::emitting::Options),
-    /// A child: the same over NATS.
+    /// Child process: NATS publishers that emit events on request.
     #[command(hide = true)]
     Publishers(events::emitting::Options),
-    /// A child: devices that are connected and do nothing.
+    /// Child process: idle connected devices.
     #[command(hide = true)]
     IdleDevices(router::idle::Options),
-    /// A child: a device that sends and takes frames without an agent.
+    /// Child process: a device that exchanges raw frames without an agent.
     #[command(hide = true)]
     PlainDevice(router::websockets::Options),
-    /// A child: devices that are connected by TLS and do nothing.
+    /// Child process: idle devices connected over TLS.
     #[command(hide = true)]
     SizedDevices(sizes::devices::Options),
-    /// A child: devices that come once, and some that stay.
+    /// Child process: devices that register, some of which stay connected.
     #[command(hide = true)]
     GrownDevices(growth::devices::Options),
-    /// A child: a registry and those who open and close its sessions.
+    /// Child process: a registry with callers that open and close sessions.
     #[command(hide = true)]
     RegistryNode(registry::node::Options),
-    /// A child: the registry's tables alone.
+    /// Child process: the registry's tables in isolation.
     #[command(hide = true)]
     Tables {
-        /// How many sessions.
+        /// Number of sessions.
         sessions: u64,
     },
 }
 
-/// As the node has it.
+/// The same allocator as the node's.
 #[cfg(feature = "jemalloc")]
 #[global_allocator]
 static ALLOCATOR: tikv_jemallocator::Jemalloc = tikv_jemallocator::Jemalloc;
@@ -133,12 +138,13 @@ fn main() -> ExitCode {
 
 fn run(cli: Cli) -> anyhow::Result<ExitCode> {
     if matches!(cli.what, What::Attacker(_)) {
-        // An attacker has machines of its own. Before the threads are made: they inherit it.
+        // A real attacker does not share the nodes' CPUs, so run at the lowest priority. Set it
+        // before spawning threads, which inherit it.
         rustix::process::nice(19)?;
     }
     let mut runtime = match cli.what {
         What::OneThread(_) => tokio::runtime::Builder::new_current_thread(),
-        // As the node does, so that everything that is compared has the same threads.
+        // Use the node's runtime configuration, so that all compared servers have the same threads.
         _ => tokio::runtime::Builder::new_multi_thread(),
     };
     let runtime = runtime.enable_all().build()?;
@@ -187,7 +193,7 @@ fn run(cli: Cli) -> anyhow::Result<ExitCode> {
             What::Devices(options) => router::devices::serve(options).await.map(|()| ExitCode::SUCCESS),
         }
     });
-    // A child's thread that still reads standard input would be waited for.
+    // A normal shutdown would block on a child's thread that is still reading stdin.
     runtime.shutdown_background();
     code
 }

@@ -1,4 +1,4 @@
-//! NATS: three servers on loopback that pass messages to each other.
+//! Runs a cluster of three NATS servers on loopback.
 
 use rollcall_cluster_tests::{Process, Scratch};
 
@@ -6,16 +6,17 @@ use crate::registry::peer_process;
 
 const SERVERS: usize = 3;
 
-/// Running servers.
+/// A running NATS cluster.
 pub(crate) struct NatsServers {
-    /// Where clients connect to them.
+    /// Client URLs of the servers.
     pub(crate) urls: Vec<String>,
     processes: Vec<Process>,
     scratch: Scratch,
 }
 
 impl NatsServers {
-    /// Starts them, and waits until each of them listens. Their routes to each other may take longer.
+    /// Starts the servers and waits until each is listening. The routes between them may not be
+    /// ready yet.
     pub(crate) async fn start() -> anyhow::Result<Self> {
         let program = peer_process::find_or_install("nats-server", "nats-server").await?;
         let scratch = Scratch::new("bench-nats")?;
@@ -42,7 +43,7 @@ impl NatsServers {
         Ok(Self { urls: clients.iter().copied().map(url).collect(), processes, scratch })
     }
 
-    /// Stops them and removes what they wrote.
+    /// Stops the servers and removes their files.
     pub(crate) fn finish(self) -> anyhow::Result<()> {
         drop(self.processes);
         self.scratch.discard()

@@ -1,4 +1,4 @@
-//! A child process that attacks a node of the benchmark at a fixed rate.
+//! Child process that sends attack traffic to one of the benchmark's own nodes at a fixed rate.
 
 use std::{
     io::ErrorKind,
@@ -28,34 +28,35 @@ use crate::{
     limits::HALF_OPEN,
 };
 
-/// The attack, and the node that it is tried on.
+/// The attack and its target node.
 #[derive(Debug, Args)]
 pub(crate) struct Options {
-    /// The attack.
+    /// Kind of attack.
     kind: Kind,
-    /// The node's API.
+    /// URL of the node's API listener.
     api: Uri,
-    /// Where the node takes devices.
+    /// URL of the node's device listener.
     device: Uri,
-    /// Where it takes its peers.
+    /// URL of the node's peer listener.
     peer: Uri,
-    /// The folder of the cluster's certificates.
+    /// Directory with the cluster's certificates.
     certificates: PathBuf,
-    /// A token that the node does not accept.
+    /// A token that the node rejects.
     token: String,
 }
 
-/// The pause after a connection that was refused.
+/// Delay before reconnecting after a failed connection attempt.
 const RETRY_DELAY: Duration = Duration::from_millis(50);
 
-/// The child: attacks until its parent has enough, says how much that was, and waits for its end.
+/// Attacks until the parent sends a line, then reports the attack's rate (or the number of
+/// half-open connections) and waits for the parent to exit.
 pub(crate) async fn serve(options: Options) -> anyhow::Result<()> {
     let mut commands = commands();
     let done = if options.kind == Kind::HalfOpen {
         let open = half_open(&options).await?;
         send("begun");
         commands.next_line().await?;
-        // Only those count that are still open when the calls have been measured.
+        // Count only the connections that are still open at the end of the measurement.
         open.iter().filter(|stream| is_open(stream)).count() as f64
     } else {
         let access = Certificates::at(&options.certificates).access(Some("harness"))?;
@@ -70,7 +71,8 @@ pub(crate) async fn serve(options: Options) -> anyhow::Result<()> {
             let (pattern, sent) = (Arc::clone(&pattern), Arc::clone(&sent));
             tokio::spawn(attack(access.clone(), to.clone(), pattern, sent, opening.clone()));
         }
-        // No signal is needed: each attacker closes its end when its first connection is open.
+        // Each task drops its sender after its first connection, so `recv` returns once all have
+        // started.
         drop(opening);
         open.recv().await;
         let (from, begun) = (sent.load(Relaxed), Instant::now());
@@ -83,7 +85,7 @@ pub(crate) async fn serve(options: Options) -> anyhow::Result<()> {
     Ok(())
 }
 
-/// On one connection after the other.
+/// Sends `pattern` on one connection, and reconnects whenever the node closes it.
 async fn attack(
     access: Access,
     to: Uri,
@@ -103,7 +105,7 @@ async fn attack(
         };
         let mut accepted = connection.send(&pattern.begin).await;
         drop(opening.take());
-        // Not all at the same moment.
+        // Add jitter so that the connections do not all send at the same time.
         let first = Instant::now() + pattern.every.mul_f64(rand::random());
         let mut clock = interval_at(first, pattern.every);
         clock.set_missed_tick_behavior(MissedTickBehavior::Delay);
@@ -118,7 +120,8 @@ async fn attack(
     }
 }
 
-/// Connections that never end their handshake, from a few addresses, to both listeners. Some of them begin one.
+/// Opens connections that never complete the TLS handshake, from five loopback addresses to the API
+/// and device listeners. Half of them send the start of a handshake.
 async fn half_open(options: &Options) -> anyhow::Result<Vec<TcpStream>> {
     let ports = [&options.api, &options.device].map(Uri::port_u16);
     let mut open = Vec::with_capacity(HALF_OPEN);

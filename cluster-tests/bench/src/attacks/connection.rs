@@ -1,4 +1,5 @@
-//! An attacker's connection: HTTP/2 frame by frame, with TLS. What the node sends is read and dropped.
+//! A raw HTTP/2 connection over TLS that writes arbitrary frames and discards everything it
+//! receives.
 
 use std::{future::poll_fn, time::Duration};
 
@@ -12,23 +13,23 @@ use tokio::{
 };
 use tonic::{codegen::Service, transport::Uri};
 
-/// How long a node may take nothing before the attacker gives the connection up.
+/// Write timeout, after which the connection is abandoned.
 const TIMEOUT: Duration = Duration::from_secs(1);
 
-/// A connection that has greeted.
+/// A connection that has sent the HTTP/2 preface and initial settings.
 pub(super) struct AttackConnection {
     writer: WriteHalf<ClientConnection>,
     reading: JoinHandle<()>,
 }
 
 impl AttackConnection {
-    /// Connects with these credentials.
+    /// Connects to `to` with the credentials in `access`.
     pub(super) async fn open(access: &Access, to: &Uri) -> anyhow::Result<Self> {
         let mut connector = access.connector();
         poll_fn(|cx| connector.poll_ready(cx)).await?;
         let (mut reader, writer) = split(connector.call(to.clone()).await?.into_inner());
         let reading = tokio::spawn(async move {
-            // However it ends, it is over.
+            // A read error and EOF both mean that the connection is closed.
             let _ = copy(&mut reader, &mut sink()).await;
         });
         let mut connection = Self { writer, reading };
@@ -36,12 +37,12 @@ impl AttackConnection {
         Ok(connection)
     }
 
-    /// True if the node has ended it.
+    /// Returns `true` if the node has closed the connection.
     pub(super) fn is_over(&self) -> bool {
         self.reading.is_finished()
     }
 
-    /// Sends bytes. True if the node has taken them.
+    /// Writes and flushes `bytes`. Returns `false` on an error or timeout.
     pub(super) async fn send(&mut self, bytes: &[u8]) -> bool {
         let send = async {
             self.writer.write_all(bytes).await?;

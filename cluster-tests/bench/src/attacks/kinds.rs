@@ -1,51 +1,51 @@
-//! Which attacks there are, and what their figures are called.
+//! The kinds of attack and the names of their figures in the report.
 
 use clap::ValueEnum;
 
-/// An attack.
+/// A kind of attack.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, ValueEnum)]
 pub(crate) enum Kind {
     /// Streams that are reset as soon as they are opened.
     Resets,
-    /// HTTP/2 pings.
+    /// A flood of HTTP/2 PING frames.
     Pings,
-    /// HTTP/2 settings.
+    /// A flood of HTTP/2 SETTINGS frames.
     Settings,
-    /// Frames of data without data.
+    /// A flood of empty DATA frames.
     EmptyFrames,
-    /// Headers that go on and on.
+    /// An endless sequence of CONTINUATION frames.
     Continuations,
-    /// Headers that are small on the wire and large behind it.
+    /// Small header blocks that decompress to a large size.
     HeaderBombs,
-    /// Headers that come byte by byte.
+    /// Headers sent one byte at a time.
     SlowHeaders,
-    /// Messages that come byte by byte.
+    /// Request bodies sent one byte at a time.
     SlowBodies,
-    /// Connections that never end their handshake.
+    /// Connections that never complete the TLS handshake.
     HalfOpen,
-    /// Messages that say that they have four gigabytes.
+    /// Messages whose length prefix declares 4 GiB.
     Oversized,
-    /// Large answers that the client does not read.
+    /// Requests for large replies that the client never reads.
     SlowReaders,
-    /// Tokens with a wrong signature.
+    /// Tokens with an invalid signature.
     BadTokens,
-    /// Handshakes at the peer port by who is no node.
+    /// TLS handshakes on the peer port without a node certificate.
     Strangers,
-    /// Frames of a device that reads none of the answers.
+    /// Frames from a device that never reads the responses.
     DeviceFrames,
 }
 
-/// An attack's figures.
+/// The names of the figures reported for one attack.
 #[derive(Debug)]
 pub(super) struct Attack {
     pub(super) kind: Kind,
-    /// Honest calls before it.
+    /// Latency of legitimate calls before the attack.
     pub(super) before: &'static str,
-    /// Honest calls meanwhile.
+    /// Latency of legitimate calls during the attack.
     pub(super) during: &'static str,
-    /// How much of it there was.
+    /// Volume of the attack.
     pub(super) sent: &'static str,
-    /// In which unit.
+    /// Unit of `sent`.
     pub(super) unit: &'static str,
 }
 

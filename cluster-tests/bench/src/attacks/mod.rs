@@ -1,4 +1,9 @@
-//! `bench attacks`: latency of ordinary calls while their entry node is attacked, compared with just before.
+//! `bench attacks`: measures how abusive traffic affects the latency of legitimate calls.
+//!
+//! The benchmark starts three nodes with TLS and authentication, and sends calls through one of
+//! them at a fixed rate. For each kind of attack, it measures the p99 latency before and while a
+//! child process attacks that node. The goal is that the latency at most doubles. It also measures
+//! how quickly new access rules take effect on all nodes.
 
 pub(crate) mod attacker;
 mod connection;
@@ -31,20 +36,20 @@ use kinds::{ATTACKS, Attack, Kind};
 
 const RULES_LATENCY: &str = "until every node obeys `access set`";
 
-/// How attacks are measured.
+/// Options of `bench attacks`.
 #[derive(Debug, Args)]
 pub(crate) struct Options {
     #[command(flatten)]
     report: ReportOptions,
-    /// Interleaved pairs per figure.
+    /// Number of interleaved before/during measurements per attack.
     #[arg(long, default_value_t = ATTACK_ROUNDS)]
     rounds: usize,
-    /// Only attacks, and figures, whose names contain this.
+    /// Measure only the attacks and figures whose names contain this string.
     #[arg(long, default_value = "")]
     only: String,
 }
 
-/// Measures all attacks, one after the other, in each round.
+/// Runs the benchmark. Each round measures the selected attacks in sequence.
 pub(crate) async fn run(options: Options) -> anyhow::Result<ExitCode> {
     let wanted: Vec<_> = ATTACKS.iter().filter(|attack| attack.during.contains(&options.only)).collect();
     let is_obeyed_wanted = RULES_LATENCY.contains(&options.only);
@@ -77,11 +82,11 @@ fn figures_of(attack: &Attack) -> [Figure; 3] {
     ]
 }
 
-/// Three nodes with authentication, a device, and its caller.
+/// Three nodes with authentication, their devices, and a legitimate caller.
 struct Setup {
     cluster: Cluster,
     caller: UnaryCaller,
-    /// A token whose signature is another one's.
+    /// A token that carries the signature of a different token.
     forged: String,
     _devices: Helper,
 }
@@ -115,7 +120,7 @@ impl Setup {
         Ok(load::at_rate(self.caller.clone(), SMALL_RATE, SAMPLE).await?.percentile_us(0.99))
     }
 
-    /// Starts an attacker, and waits until it is at it.
+    /// Starts an attacker process and waits until the attack has begun.
     async fn attack(&self, kind: Kind) -> anyhow::Result<Helper> {
         let kind = kind.to_possible_value().map(|kind| kind.get_name().to_owned()).unwrap_or_default();
         let (node, certificates) = (&self.cluster.nodes[0], self.cluster.certificates()?);

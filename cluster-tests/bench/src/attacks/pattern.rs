@@ -19,33 +19,35 @@ use crate::{
 
 const INVOKE: &str = "/rollcall.v1.InvokeService/Invoke";
 const ATTACH: &str = "/rollcall.device.v1.DeviceService/Attach";
-/// Why a stream is reset: its client has cancelled it.
+/// The HTTP/2 error code CANCEL, as the payload of an `RST_STREAM` frame.
 const CANCEL: [u8; 4] = 8_u32.to_be_bytes();
-/// Connections of a quick attacker.
+/// Number of connections used by a fast attack.
 const QUICK_CONNECTIONS: usize = 4;
-/// How often the quick ones say something: little at a time, for which a node does not end a connection.
+/// Send interval of fast attacks. Each burst is small enough that the node keeps the connection
+/// open.
 const QUICK: Duration = Duration::from_millis(10);
-/// How often the slow ones do.
+/// Send interval of slow attacks.
 const SLOW: Duration = Duration::from_secs(1);
 
 /// What an attacker sends on each of its connections, and how often.
 pub(super) struct AttackPattern {
-    /// Connections at once.
+    /// Number of concurrent connections.
     pub(super) connections: usize,
-    /// What each begins with.
+    /// Bytes sent once at the start of each connection.
     pub(super) begin: Vec<u8>,
-    /// How often it goes on.
+    /// Interval between bursts.
     pub(super) every: Duration,
-    /// How: by how often it has gone on before.
+    /// Returns the bytes of a burst, given its zero-based index.
     pub(super) more: Box<dyn Fn(u32) -> Vec<u8> + Send + Sync>,
-    /// As how much of the attack that counts.
+    /// The amount that each burst adds to the reported attack volume.
     pub(super) counts: u32,
-    /// The attack is to be refused: no connection opens, and each attempt counts.
+    /// Whether the node is expected to refuse the connections, in which case each attempt is
+    /// counted.
     pub(super) is_refused: bool,
 }
 
 impl AttackPattern {
-    /// Of this attack. `token`: one that the node does not accept.
+    /// Returns the pattern for `kind`. `token` must be one that the node rejects.
     pub(super) fn of(kind: Kind, token: &str) -> Self {
         let request = headers(INVOKE);
         let opened = move |stream: u32| frame(FrameKind::Headers, END_HEADERS, stream, &request);
@@ -65,7 +67,8 @@ impl AttackPattern {
             }
             Kind::HeaderBombs => {
                 let mut block = request;
-                // Once into the table of compression, then a byte for each further time.
+                // Add one header to the HPACK dynamic table, then repeat it with one-byte
+                // references.
                 block.extend([0x40, 1, b'x', 100]);
                 block.extend([b'y'; 100]);
                 block.extend([0xbe; 8_000]);
@@ -86,7 +89,7 @@ impl AttackPattern {
             }),
             Kind::SlowReaders => {
                 let message = grpc_message(&unary::large(&devices::group(1)));
-                // It says never that it has room for more than the first 64 KiB.
+                // The client never extends the initial flow-control window of 64 KiB.
                 let asked = move |stream| {
                     [opened(stream), frame(FrameKind::Data, END_STREAM, stream, &message)].concat()
                 };
@@ -98,7 +101,8 @@ impl AttackPattern {
                 let flags = END_HEADERS | END_STREAM;
                 Self::of_streams(1, move |stream| frame(FrameKind::Headers, flags, stream, &block))
             }
-            // The node ends each connection once it has seen the certificate, and the next one begins.
+            // The node closes each connection after checking the certificate, and the attacker
+            // reconnects.
             Kind::Strangers => Self {
                 connections: QUICK_CONNECTIONS,
                 every: QUICK,
@@ -111,17 +115,18 @@ impl AttackPattern {
                 let hello =
                     said(Frame::Hello(Hello { protocol_min: 1, protocol_max: 1, ..Default::default() }));
                 let opened = frame(FrameKind::Headers, END_HEADERS, 1, &headers(ATTACH));
-                // Without an id it is refused, each time, and has room for the first 64 KiB of that alone.
+                // An attach without a device ID is always refused. The client's flow-control window
+                // admits only the first 64 KiB of refusals.
                 let attach = said(Frame::Attach(Attach::default()));
                 let begin = [opened, frame(FrameKind::Data, 0, 1, &hello)].concat();
                 Self::of_frames(25, begin, frame(FrameKind::Data, 0, 1, &attach))
             }
-            // They never get so far as to say something.
+            // These connections never get far enough to send a frame.
             Kind::HalfOpen => Self::slow(Vec::new(), Vec::new()),
         }
     }
 
-    /// So many new streams each time.
+    /// Returns a fast pattern that opens `count` new streams per burst.
     fn of_streams(count: u32, stream: impl Fn(u32) -> Vec<u8> + Send + Sync + 'static) -> Self {
         let more = move |time: u32| {
             let numbers = time * count..(time + 1) * count;
@@ -130,7 +135,7 @@ impl AttackPattern {
         Self::quick(count, Vec::new(), more)
     }
 
-    /// So many times the same frame each time.
+    /// Returns a fast pattern that sends `frame` `count` times per burst.
     fn of_frames(count: u32, begin: Vec<u8>, frame: Vec<u8>) -> Self {
         let frames = frame.repeat(count as usize);
         Self::quick(count, begin, move |_time| frames.clone())
@@ -141,7 +146,7 @@ impl AttackPattern {
         Self { connections: QUICK_CONNECTIONS, begin, every: QUICK, more, counts, is_refused: false }
     }
 
-    /// On many connections, little and seldom.
+    /// Returns a pattern that sends a few bytes infrequently on many connections.
     fn slow(begin: Vec<u8>, more: Vec<u8>) -> Self {
         let more = Box::new(move |_time| more.clone());
         Self { connections: SLOW_CONNECTIONS, begin, every: SLOW, more, counts: 1, is_refused: false }

@@ -1,4 +1,4 @@
-//! How long it takes until every node goes by new rules, from the moment at which they are stored.
+//! Measures the time from storing new access rules until every node enforces them.
 
 use std::{fs, time::Duration};
 
@@ -16,10 +16,10 @@ use tonic::Code;
 use super::RULES_LATENCY;
 use crate::{limits::END_TIMEOUT, report::Report};
 
-/// How often a node is asked.
+/// Interval at which each node is polled.
 const SAMPLE_INTERVAL: Duration = Duration::from_millis(2);
 
-/// One round: a permission is taken away, then given back.
+/// Runs one round, which revokes a permission and then restores it.
 pub(super) async fn measure(cluster: &Cluster, report: &mut Report) -> anyhow::Result<()> {
     let token = cluster.scratch().path().join("shop.token");
     fs::write(&token, SHOP)?;
@@ -27,7 +27,7 @@ pub(super) async fn measure(cluster: &Cluster, report: &mut Report) -> anyhow::R
     let access = Access::load(AccessFiles { ca, identity: None, token: Some(token) })?;
     let apis = cluster.nodes.iter().map(|node| Api::at(&node.name, &node.api_url(), &access));
     let apis: Vec<_> = apis.collect::<anyhow::Result<_>>()?;
-    // Their connections are opened.
+    // Open the connections before measuring.
     try_join_all(apis.iter().map(|api| wait_permission(api, true))).await?;
     for (owner, may) in [("kiosk", false), ("shop", true)] {
         let request = SetAccessRulesRequest { text: rules(owner), ..Default::default() };
@@ -39,10 +39,10 @@ pub(super) async fn measure(cluster: &Cluster, report: &mut Report) -> anyhow::R
     Ok(())
 }
 
-/// Resolves once a node lets the token's owner call, or denies it.
+/// Waits until the node allows (`may` is `true`) or denies calls with the token.
 async fn wait_permission(api: &Api, may: bool) -> anyhow::Result<()> {
     let look = async {
-        // No device is there, which only those are told who may call it.
+        // The group has no devices, so an authorized call fails too, but with a different code.
         let is_denied = async || {
             api.call(call("sign", "echo")).await.is_err_and(|status| status.code() == Code::PermissionDenied)
         };

@@ -1,5 +1,5 @@
-//! `bench commands --rollout N`: one command for each of N connected devices, and a second one that
-//! is cancelled while the devices are away.
+//! `bench commands --rollout N`: measures the time to deliver a command to each of N connected
+//! devices, and the time to cancel a second rollout while the devices are offline.
 
 use std::{
     process::ExitCode,
@@ -26,10 +26,11 @@ const DELIVERED: &str = "all its commands have succeeded";
 const RATE: &str = "device commands delivered";
 const CANCELLED: &str = "a rollout to absent devices is cancelled";
 const GROUP: &str = "fleet";
-/// How often the commands are counted: often enough for a rollout of seconds, without slowing it.
+/// Interval for polling progress: short enough to time a rollout of a few seconds without slowing
+/// it.
 const POLL: Duration = Duration::from_millis(250);
 
-/// Measures one rollout to this many devices.
+/// Measures one rollout to `devices` devices.
 pub(crate) async fn run(report: &ReportOptions, devices: u64) -> anyhow::Result<ExitCode> {
     let figures = vec![
         Figure::new(STORED, "s"),
@@ -85,7 +86,7 @@ pub(crate) async fn run(report: &ReportOptions, devices: u64) -> anyhow::Result<
     Ok(code)
 }
 
-/// Attaches the devices, in sites of equal size, and as many to each node.
+/// Attaches the devices in sites of equal size, spread evenly over the nodes.
 async fn attach(cluster: &Cluster, devices: u64) -> anyhow::Result<Vec<SiteHandle>> {
     let urls = cluster.device_urls();
     let count = devices.div_ceil(SLOTS.into()).next_multiple_of(urls.len() as u64).min(devices);

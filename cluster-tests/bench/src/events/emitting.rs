@@ -1,4 +1,5 @@
-//! Children that say as many events as they are told: devices of Rollcall, or publishers of NATS, over as many connections.
+//! Child processes that emit events on request, either as Rollcall devices or as NATS publishers.
+//! Both use the same number of connections.
 
 use anyhow::Context;
 use async_nats::Subject;
@@ -11,15 +12,15 @@ use crate::{
     limits::{EVENT_CONNECTIONS, PAYLOAD_BYTES},
 };
 
-/// What all events are about.
+/// The topic of all events.
 pub(super) const TOPIC: &str = "bench";
 
-/// How many say something, and where.
+/// The number of emitters and their servers.
 #[derive(Debug, Args)]
 pub(crate) struct Options {
-    /// How many.
+    /// Number of devices or publishers.
     devices: usize,
-    /// The servers that they are spread over.
+    /// URLs of the servers that the connections are spread over.
     servers: Vec<String>,
 }
 
@@ -37,7 +38,7 @@ impl Options {
     }
 }
 
-/// The child with devices.
+/// Runs the child process that emits events from Rollcall devices.
 pub(crate) async fn devices(options: Options) -> anyhow::Result<()> {
     let sites: Vec<_> = (0..EVENT_CONNECTIONS).map(|connection| options.site(connection)).collect();
     let mut emitters = Vec::with_capacity(options.devices);
@@ -51,7 +52,8 @@ pub(crate) async fn devices(options: Options) -> anyhow::Result<()> {
     obey(options.devices, async |device: usize| Ok(emitters[device].emit(TOPIC, payload.clone())?)).await
 }
 
-/// The child with publishers of NATS: each has a subject of its own, as each device has a name.
+/// Runs the child process that publishes to NATS. Each publisher has a dedicated subject, which
+/// corresponds to a device's ID.
 pub(crate) async fn publishers(options: Options) -> anyhow::Result<()> {
     let mut clients = Vec::with_capacity(EVENT_CONNECTIONS);
     for connection in 0..EVENT_CONNECTIONS {
@@ -67,7 +69,8 @@ pub(crate) async fn publishers(options: Options) -> anyhow::Result<()> {
     .await
 }
 
-/// Each line of standard input is a number of events: so many say one each, and the next line goes on after them.
+/// Reads event counts from stdin, one per line, and emits that many events, cycling through the
+/// emitters.
 async fn obey(devices: usize, mut emit: impl AsyncFnMut(usize) -> anyhow::Result<()>) -> anyhow::Result<()> {
     let (mut lines, mut next) = (commands(), (0..devices).cycle());
     send("ready");

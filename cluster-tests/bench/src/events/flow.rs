@@ -1,4 +1,5 @@
-//! Events on their way from many to a few subscribers: as many as all of these keep up with, so that none is lost.
+//! Drives events from many emitters to a few subscribers. The number of outstanding events is
+//! bounded, so the slowest subscriber sets the rate and no event is lost.
 
 use std::{
     sync::{
@@ -21,22 +22,22 @@ use crate::{
     limits::{END_TIMEOUT, EVENT_CONNECTIONS, EVENTS_AT_ONCE, EVENTS_OUTSTANDING, SAMPLE, WARM_UP},
 };
 
-/// How often it is looked how many events have been heard.
+/// Interval for polling the number of received events.
 const LOOK_EVERY: Duration = Duration::from_millis(1);
-/// How long an event may take at first to all subscribers, until it is tried again.
+/// Time allowed for the initial probe events to reach all subscribers before they are sent again.
 const FIRST_TIMEOUT: Duration = Duration::from_millis(200);
 
-/// Those who say something, in a process of their own, and their subscribers.
+/// A child process of emitters, and the subscribers to their events.
 pub(super) struct Flow {
     source: Helper,
     emitted: u64,
-    /// How many events each subscriber has heard.
+    /// Number of events received by each subscriber.
     heard: Vec<Arc<AtomicU64>>,
     subscribers: JoinSet<anyhow::Result<()>>,
 }
 
 impl Flow {
-    /// Starts a child, without subscribers.
+    /// Starts the emitters with the subcommand `child`. The flow has no subscribers yet.
     pub(super) async fn start(child: &str, devices: usize, servers: &[String]) -> anyhow::Result<Self> {
         let mut arguments = vec![child.to_owned(), devices.to_string()];
         arguments.extend_from_slice(servers);
@@ -45,7 +46,7 @@ impl Flow {
         Ok(Self { source, emitted: 0, heard: Vec::new(), subscribers: JoinSet::new() })
     }
 
-    /// Adds a subscriber.
+    /// Adds a subscriber that counts the items of `events`.
     pub(super) fn subscribe<S>(&mut self, mut events: S)
     where
         S: Stream<Item = anyhow::Result<()>> + Send + Unpin + 'static,
@@ -61,7 +62,7 @@ impl Flow {
         });
     }
 
-    /// Waits until all subscribers hear what is said over any connection.
+    /// Waits until events from every connection reach every subscriber.
     pub(super) async fn connected(&mut self) -> anyhow::Result<()> {
         let events = EVENT_CONNECTIONS as u64;
         wait_until("all subscribers hear all connections", SPREAD_TIMEOUT, async || {
@@ -76,7 +77,8 @@ impl Flow {
         .await
     }
 
-    /// How many events a second all subscribers hear.
+    /// Measures the events per second received by the slowest subscriber. Fails if any event is
+    /// lost.
     pub(super) async fn rate(&mut self) -> anyhow::Result<f64> {
         self.go_on(WARM_UP).await?;
         let (from, begun) = (self.heard_by_all(), Instant::now());
@@ -112,7 +114,7 @@ impl Flow {
         self.heard.iter().map(|heard| heard.load(Relaxed)).min().unwrap_or_default()
     }
 
-    /// Gives them a moment, and fails if a subscriber has.
+    /// Waits for one polling interval. Fails if a subscriber has failed.
     async fn pause(&mut self) -> anyhow::Result<()> {
         if let Ok(Some(ended)) = timeout(LOOK_EVERY, self.subscribers.join_next()).await {
             ended??;

@@ -1,4 +1,5 @@
-//! `bench events`: what many devices say to three subscribers, beside publishers and subscribers of NATS.
+//! `bench events`: measures lossless event throughput from many devices to three subscribers, one
+//! per node, and compares it with publish/subscribe on three NATS servers.
 
 pub(crate) mod emitting;
 mod flow;
@@ -22,20 +23,19 @@ use crate::{
 const OURS: &str = "events of devices, to three subscribers";
 const NATS: &str = "NATS, publish to three subscribers";
 
-/// How events are measured.
+/// Options of `bench events`.
 #[derive(Debug, Args)]
 pub(crate) struct Options {
     #[command(flatten)]
     report: ReportOptions,
-    /// Devices that say something, one after the other.
+    /// Number of devices, which emit events in turn.
     #[arg(long, default_value_t = EMITTING_DEVICES)]
     devices: usize,
-    /// Interleaved rounds.
+    /// Number of interleaved measurement rounds.
     #[arg(long, default_value_t = ROUNDS)]
     rounds: usize,
 }
 
-/// Measures events.
 pub(crate) async fn run(options: Options) -> anyhow::Result<ExitCode> {
     let figures = vec![Figure::new(OURS, "events/s").beside(NATS), Figure::new(NATS, "events/s")];
     let mut report = options.report.begin("Events", figures).await?;
@@ -43,7 +43,7 @@ pub(crate) async fn run(options: Options) -> anyhow::Result<ExitCode> {
         "{} devices over {EVENT_CONNECTIONS} connections, a subscriber on each of three nodes; payloads of {PAYLOAD_BYTES} bytes; none is lost",
         options.devices
     ));
-    // Beside another: a benchmark does not wait for tests, it says how busy the machine is.
+    // Do not wait for the clusters of running tests. The report shows the machine's load instead.
     let cluster = ClusterPlan::of(3).beside_another().start().await?;
     let mut ours = of_rollcall(&cluster, options.devices).await?;
     let mut nats = match of_nats(options.devices).await {
@@ -75,7 +75,7 @@ async fn of_rollcall(cluster: &Cluster, devices: usize) -> anyhow::Result<Flow> 
         let mut client = EventServiceClient::new(connect(&node.api_url()).await?);
         let request = SubscribeEventsRequest { topic: TOPIC.to_owned(), ..Default::default() };
         let mut events = client.subscribe_events(request).await?.into_inner();
-        // It says that the subscription is in force.
+        // The first message confirms that the subscription is active.
         events.message().await?;
         flow.subscribe(events.map(|message| {
             let message = message?;

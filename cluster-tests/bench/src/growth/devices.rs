@@ -1,6 +1,8 @@
-//! The simulated devices of a size, in a process of their own: many on each connection, as behind site controllers.
+//! Child process that simulates the devices of one cluster size. Many devices share each
+//! connection, as they do behind site controllers.
 //!
-//! Each attaches once and detaches, so that the registry has its record; then some attach to stay.
+//! Every device first attaches and detaches once, which creates its record in the registry. A
+//! subset then attaches again and stays connected.
 
 use std::{
     collections::HashMap,
@@ -26,24 +28,25 @@ use crate::{
     limits::{ATTACH_AGAIN, ATTACHING_CONNECTIONS, RECORDS_AT_ONCE, SLOTS},
 };
 
-/// The id of a device: 20 bytes.
+/// Returns a 20-byte device ID.
 pub(super) fn device_id(number: u64) -> String {
     format!("grown-{number:014}")
 }
 
-/// The process with the devices.
+/// Handle to the child process that runs the devices.
 pub(super) struct Devices {
     process: Helper,
 }
 
 impl Devices {
-    /// Starts the process. Its devices belong to so many groups, each to one.
+    /// Starts the process. Each device belongs to one of `groups` groups.
     pub(super) fn start(nodes: &[String], groups: u64) -> anyhow::Result<Self> {
         let arguments = [["grown-devices".to_owned(), groups.to_string()].as_slice(), nodes].concat();
         Ok(Self { process: Helper::start(&arguments)? })
     }
 
-    /// Has so many devices attach and detach. Returns how many did so in a second.
+    /// Registers `devices` devices by attaching and detaching each. Returns the rate in devices per
+    /// second.
     pub(super) async fn create(&mut self, devices: u64) -> anyhow::Result<f64> {
         let mut seconds = 0.0;
         for first in (0..devices).step_by(RECORDS_AT_ONCE) {
@@ -53,12 +56,13 @@ impl Devices {
         Ok(devices as f64 / seconds)
     }
 
-    /// Has the first so many of them attach to stay. Returns how many did so in a second.
+    /// Attaches the first `devices` devices and keeps them connected. Returns the rate in devices
+    /// per second.
     pub(super) async fn connect(&mut self, devices: u64) -> anyhow::Result<f64> {
         Ok(devices as f64 / self.run(&format!("connect {devices}")).await?)
     }
 
-    /// Has the process run a command. Returns how many seconds that took.
+    /// Runs `command` in the child and returns its duration in seconds.
     async fn run(&mut self, command: &str) -> anyhow::Result<f64> {
         self.process.send(command).await?;
         let took = self.process.recv().await.with_context(|| format!("devices: {command}"))?;
@@ -66,19 +70,20 @@ impl Devices {
     }
 }
 
-/// Which devices, and where.
+/// The devices' groups and nodes.
 #[derive(Debug, Args)]
 pub(crate) struct Options {
-    /// How many groups they belong to.
+    /// Number of groups that the devices are spread over.
     groups: u64,
-    /// Where the nodes take devices.
+    /// URLs of the nodes' device listeners.
     nodes: Vec<String>,
 }
 
-/// The child: runs the commands of its parent until that is gone.
+/// Executes the parent's commands until the parent exits.
 pub(crate) async fn serve(options: Options) -> anyhow::Result<()> {
     ensure!(options.groups > 0 && !options.nodes.is_empty(), "no group or no node");
-    // Attach numbers must rise: the registry refuses an older attach of the same process.
+    // Attach numbers must increase, because the registry refuses an older attach from the same
+    // instance.
     let attaches = u64::try_from(SystemTime::now().duration_since(UNIX_EPOCH)?.as_micros())?;
     let agent = Arc::new(Agent { options, instance: attaches, attaches: AtomicU64::new(attaches) });
     let mut commands = commands();
@@ -103,13 +108,13 @@ struct Agent {
 /// What a device does once it is attached.
 #[derive(Debug, Clone, Copy)]
 enum AfterAttach {
-    /// It detaches, and the next one takes its slot.
+    /// Detach, and free the slot for the next device.
     Detach,
     Stay,
 }
 
 impl Agent {
-    /// Several connections to each node.
+    /// Returns the number of connections that attach devices concurrently, over all nodes.
     fn connections(&self) -> usize {
         self.options.nodes.len() * ATTACHING_CONNECTIONS
     }
@@ -152,14 +157,14 @@ impl Agent {
         Ok(())
     }
 
-    /// Attaches the next devices, one on each slot at a time, until there are no more.
+    /// Attaches devices, one per slot at a time, until `next` returns `None`.
     async fn attach(
         &self,
         connection: &mut RawDevice,
         mut next: impl FnMut() -> Option<u64>,
         then: AfterAttach,
     ) -> anyhow::Result<()> {
-        // By their slots; those that were refused for now are among them.
+        // Device numbers by slot, including devices that were refused and are waiting to retry.
         let mut attaching: HashMap<u32, u64> = HashMap::new();
         let mut refused: Vec<u32> = Vec::new();
         loop {
@@ -221,7 +226,7 @@ impl Agent {
     }
 }
 
-/// Answers pings until the node ends the connection: its devices are lost then, and do not come back.
+/// Responds to pings until the node closes the connection. The devices do not reconnect.
 async fn stay(mut connection: RawDevice) {
     while let Ok(Some(_)) = connection.next().await {}
 }

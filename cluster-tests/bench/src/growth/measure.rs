@@ -1,4 +1,5 @@
-//! What one size is measured by: a cluster of its own, filled by devices that attach, then used and restarted.
+//! Measures one cluster size: starts a new cluster, fills it with devices, runs lookups, calls,
+//! listings and a snapshot, and finally restarts and replaces a node.
 
 use std::time::Duration;
 
@@ -36,7 +37,7 @@ use crate::{
 
 const MIB: f64 = 1024.0 * 1024.0;
 
-/// What is measured, in the order of [`measure`].
+/// The table's columns, in the order of the values returned by [`measure`].
 pub(super) const COLUMNS: &[Column] = &[
     Column { name: "connected", unit: "devices", follows: Follows::Work },
     Column { name: "memory of a node", unit: "MiB", follows: Follows::Work },
@@ -54,11 +55,11 @@ pub(super) const COLUMNS: &[Column] = &[
     Column { name: "catch-up", unit: "s", follows: Follows::Work },
 ];
 
-/// Measures one size: a value for each of [`COLUMNS`].
+/// Measures one size and returns a value for each of [`COLUMNS`].
 pub(super) async fn measure(size: Size, connected_percent: u64) -> anyhow::Result<Vec<f64>> {
     let cluster = start(size.nodes).await?;
     let urls = cluster.device_urls();
-    // The devices that are called are on the first two nodes: the last one is restarted below.
+    // The called devices attach to the first two nodes, because the last node is restarted below.
     let called = called::start(&urls[..2], None).await?;
     let mut devices = Devices::start(&urls, size.groups)?;
     let created = devices.create(size.devices).await?;
@@ -85,7 +86,7 @@ pub(super) async fn measure(size: Size, connected_percent: u64) -> anyhow::Resul
     last.kill9()?;
     let restart = start_and_wait(last, size.devices).await?;
     last.kill9()?;
-    // If the killed node led, the others must elect a leader first.
+    // If the killed node was the leader, the others must first elect a new one.
     cluster.leader(HEAL_TIMEOUT).await?;
     run_cli(&cluster.nodes[0], &["nodes", "remove", &last.name]).await?;
     last.wipe()?;
@@ -111,10 +112,10 @@ pub(super) async fn measure(size: Size, connected_percent: u64) -> anyhow::Resul
     ])
 }
 
-/// Three nodes found the cluster, and the others join it.
+/// Bootstraps a cluster of three nodes, and adds more until it has `nodes`.
 async fn start(nodes: u16) -> anyhow::Result<Cluster> {
     let founders = u16::try_from(FOUNDERS)?;
-    // Beside another: a benchmark does not wait for tests, it says how busy the machine is.
+    // Do not wait for the clusters of running tests. The report shows the machine's load instead.
     let plan = ClusterPlan::of(founders).beside_another().flag("connect-rate", "1000000");
     let mut cluster = plan.start().await?;
     for _ in founders..nodes {
@@ -124,7 +125,7 @@ async fn start(nodes: u16) -> anyhow::Result<Cluster> {
     Ok(cluster)
 }
 
-/// The memory of the node that has the most, in MiB.
+/// Returns the highest memory usage of any node, in MiB.
 fn max_memory_mib(cluster: &Cluster, memory: impl Fn(u32) -> anyhow::Result<u64>) -> anyhow::Result<f64> {
     let mut most = 0;
     for node in &cluster.nodes {
@@ -133,13 +134,14 @@ fn max_memory_mib(cluster: &Cluster, memory: impl Fn(u32) -> anyhow::Result<u64>
     Ok(most as f64 / MIB)
 }
 
-/// How many devices come to stay: a part of all, but no more than the free memory holds on nodes.
+/// Returns the number of devices to keep connected: `percent` of all devices, limited by free
+/// memory.
 fn devices_to_connect(size: Size, percent: u64, free_bytes: u64) -> u64 {
     let fit = free_bytes / FREE_MEMORY_SHARE / SESSION_BYTES;
     (size.devices * percent / 100).clamp(1, fit.max(1))
 }
 
-/// The memory of this machine that processes may still take, in bytes.
+/// Returns the machine's available memory in bytes.
 fn free_memory() -> anyhow::Result<u64> {
     let text = std::fs::read_to_string("/proc/meminfo")?;
     let free = text.lines().find_map(|line| line.strip_prefix("MemAvailable:"));
@@ -158,7 +160,8 @@ async fn wait_for_devices(cluster: &Cluster, devices: u64) -> anyhow::Result<()>
     .await
 }
 
-/// Waits until the nodes have done what a storm of attaches leaves behind, their snapshots above all.
+/// Waits until the nodes finish the background work caused by a burst of attaches, mainly
+/// snapshots.
 async fn wait_until_idle(cluster: &Cluster) -> anyhow::Result<()> {
     wait_until("the nodes are at rest", GROWTH_TIMEOUT, async || {
         let before = processor::seconds(&cluster.nodes)?;
@@ -176,7 +179,7 @@ async fn check_devices(node: &Node, devices: u64) -> anyhow::Result<()> {
     Ok(())
 }
 
-/// Starts a node; how long it takes until it is ready and has all devices.
+/// Starts `node` and returns the time until it is ready and has all device records.
 async fn start_and_wait(node: &Node, devices: u64) -> anyhow::Result<Duration> {
     let begun = Instant::now();
     node.start()?;
@@ -189,11 +192,11 @@ async fn start_and_wait(node: &Node, devices: u64) -> anyhow::Result<Duration> {
     Ok(begun.elapsed())
 }
 
-/// How long a backup takes from the request to its last byte, and its size.
+/// Downloads a backup. Returns the time from the request to the last byte, and the size in bytes.
 async fn save_snapshot(node: &Node) -> anyhow::Result<(Duration, u64)> {
     let begun = Instant::now();
     let mut api = node.api()?;
-    // What the node has is enough: its state does not change.
+    // A stale snapshot is sufficient, because the state is not changing.
     let mut parts = api.cluster.save_snapshot(SaveSnapshotRequest { stale: true }).await?.into_inner();
     let mut bytes = 0;
     while let Some(part) = parts.message().await? {
@@ -202,7 +205,8 @@ async fn save_snapshot(node: &Node) -> anyhow::Result<(Duration, u64)> {
     Ok((begun.elapsed(), bytes))
 }
 
-/// How long the first page of all devices takes, the median of some, and all pages.
+/// Returns the time to list the first page of devices (median of five), and the time to list all
+/// pages.
 async fn list(channel: Channel, devices: u64) -> anyhow::Result<(Duration, Duration)> {
     let mut client = RegistryServiceClient::new(channel).max_decoding_message_size(MESSAGE_BYTES);
     let page = ListDevicesRequest { page_size: GROWTH_PAGE, ..Default::default() };
@@ -226,7 +230,7 @@ async fn list(channel: Channel, devices: u64) -> anyhow::Result<(Duration, Durat
     Ok((Duration::from_secs_f64(first), begun.elapsed()))
 }
 
-/// Asks for one device after the other, in no order.
+/// Looks up random devices sequentially.
 struct LookUp {
     client: RegistryServiceClient<Channel>,
     devices: u64,

@@ -1,4 +1,7 @@
-//! `bench growth`: one size of cluster after the other, to see what grows faster than the work.
+//! `bench growth`: finds costs that grow faster than the workload.
+//!
+//! The benchmark varies the number of devices, groups and nodes, one at a time, and starts a new
+//! cluster for each size. The report has one table per dimension and highlights excessive growth.
 
 pub(crate) mod devices;
 mod measure;
@@ -14,15 +17,15 @@ use crate::{
     size_table::SizeTable,
 };
 
-/// Which sizes are measured.
+/// Options of `bench growth`.
 #[derive(Debug, Args)]
 pub(crate) struct Options {
     #[command(flatten)]
     report: ReportOptions,
-    /// Only the tables whose name contains this: devices, groups, nodes.
+    /// Measure only the tables whose names contain this string: devices, groups or nodes.
     #[arg(long, default_value = "")]
     only: String,
-    /// Numbers of registered devices; 10000000 takes a quarter of an hour more, and 16 GiB of memory.
+    /// Numbers of registered devices. Adding 10000000 takes 15 more minutes and 16 GiB of memory.
     #[arg(long, value_delimiter = ',', default_value = "1000,10000,100000,1000000")]
     records: Vec<u64>,
     /// Numbers of groups that the devices belong to.
@@ -31,15 +34,15 @@ pub(crate) struct Options {
     /// Numbers of nodes.
     #[arg(long, value_delimiter = ',', default_value = "3,5,7", value_parser = clap::value_parser!(u16).range(3..=8))]
     nodes: Vec<u16>,
-    /// How many devices are registered while groups and nodes vary.
+    /// Number of registered devices while the groups or nodes vary.
     #[arg(long, default_value_t = 100_000)]
     at: u64,
-    /// The part of the devices that are connected, in percent, if the memory holds so many.
+    /// Percentage of devices that are connected, limited by available memory.
     #[arg(long, default_value_t = 20, value_parser = clap::value_parser!(u64).range(..=100))]
     connected: u64,
 }
 
-/// A size of cluster.
+/// The dimensions of a cluster.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 struct Size {
     devices: u64,
@@ -47,7 +50,7 @@ struct Size {
     nodes: u16,
 }
 
-/// Measures all sizes. One that fails leaves the figures of the others.
+/// Measures all sizes. If one size fails, the others are still reported.
 pub(crate) async fn run(options: Options) -> anyhow::Result<ExitCode> {
     let counts = options.records.iter().chain(&options.groups).chain([&options.at]);
     ensure!(counts.min() > Some(&0), "--records, --groups and --at must be at least 1");
@@ -81,14 +84,14 @@ pub(crate) async fn run(options: Options) -> anyhow::Result<ExitCode> {
     report.finish()
 }
 
-/// The sizes that were measured: some are in several tables.
+/// Cached measurements, because some sizes appear in several tables.
 struct Measured {
     connected_percent: u64,
     sizes: Vec<(Size, Vec<f64>)>,
 }
 
 impl Measured {
-    /// Measures a size, unless another table has it, and adds its row.
+    /// Adds the row for `size`, measuring it unless the result is cached.
     async fn row(&mut self, report: &mut Report, count: u64, size: Size) {
         if !self.sizes.iter().any(|(known, _)| *known == size) {
             match Box::pin(measure::measure(size, self.connected_percent)).await {
@@ -101,7 +104,7 @@ impl Measured {
             }
         }
         if let Some((_, values)) = self.sizes.iter().find(|(known, _)| *known == size) {
-            // The work is the number of devices, also where groups or nodes vary.
+            // The workload is always the number of devices, even when groups or nodes vary.
             report.row(count, size.devices as f64, values.clone());
         }
     }

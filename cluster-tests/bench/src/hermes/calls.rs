@@ -1,4 +1,4 @@
-//! The callers: open loop, whatever happens to earlier calls.
+//! Open-loop callers, which send calls at a fixed rate regardless of the results of earlier calls.
 
 use std::{io, sync::Arc, time::Duration};
 
@@ -21,21 +21,21 @@ use crate::{
     router::unary::connect,
 };
 
-/// Runs until it is finished.
+/// A load that runs until `finish` is called.
 pub(super) struct Load {
     sources: Vec<JoinHandle<JoinSet<()>>>,
     stop: tokio_util::sync::CancellationToken,
 }
 
-/// How long a signature may take.
+/// Timeout of a signature call.
 const SIGNATURE_TIMEOUT: Duration = Duration::from_secs(2);
-/// How long a business call may take: it works for 20 s.
+/// Timeout of a business call, whose handler runs for 20 s.
 const BUSINESS_TIMEOUT: Duration = Duration::from_secs(30);
-/// How long after its time a call's answer may be on its way.
+/// Grace period after a call's deadline before its result counts as late.
 const SLACK: Duration = Duration::from_millis(500);
 
 impl Load {
-    /// Starts to call, through all nodes by turns.
+    /// Starts sending calls through all nodes, round-robin.
     pub(super) async fn start(cluster: &Cluster, tally: Arc<Tally>) -> anyhow::Result<Self> {
         let mut channels = Vec::new();
         for node in &cluster.nodes {
@@ -82,7 +82,8 @@ async fn call_when_due(
             () = stop.cancelled() => break,
         }
         while calls.try_join_next().is_some() {}
-        // Three of five calls are for the larger site, as are three of five devices.
+        // The larger site has three fifths of the devices, so it receives three fifths of the
+        // calls.
         let site = if number % 5 < 3 { Site::Well } else { Site::Behind };
         let channel = channels[number % channels.len()].clone();
         calls.spawn(call(channel, kind, site, Arc::clone(&tally)));

@@ -1,4 +1,5 @@
-//! 50 phones on two sites, each site a process: one stays well, the other is behind an access point that dies.
+//! Simulates 50 phones at two sites, with one process per site. One site stays healthy, and the
+//! other is behind an access point that fails.
 
 use anyhow::Context;
 use bytes::Bytes;
@@ -17,7 +18,7 @@ use crate::{
 pub(super) const SIGN: &str = "sign";
 pub(super) const BUSINESS: &str = "business";
 
-/// The group of a site's phones.
+/// Returns the group of the phones at `site`.
 pub(super) fn group(site: tally::Site) -> &'static str {
     match site {
         tally::Site::Well => "well",
@@ -25,14 +26,14 @@ pub(super) fn group(site: tally::Site) -> &'static str {
     }
 }
 
-/// Both sites, running.
+/// The processes of both sites.
 pub(super) struct Sites {
     _well: Helper,
     behind: Helper,
 }
 
 impl Sites {
-    /// Starts them, and waits until all phones are attached.
+    /// Starts both sites and waits until all phones are attached.
     pub(super) async fn start(servers: &[String]) -> anyhow::Result<Self> {
         let mut sites = Vec::new();
         for (site, phones) in [("well", "30"), ("behind", "20")] {
@@ -44,12 +45,13 @@ impl Sites {
         Ok(Self { _well: sites.pop().context("no site")?, behind })
     }
 
-    /// From now on nothing goes to or comes from the phones behind it; no connection is closed.
+    /// Simulates a failed access point by suspending the site's process. Traffic stops, but no
+    /// connection is closed.
     pub(super) fn kill_access_point(&self) -> anyhow::Result<()> {
         self.signal(Signal::STOP)
     }
 
-    /// Everything goes on.
+    /// Restores the access point by resuming the site's process.
     pub(super) fn mend_access_point(&self) -> anyhow::Result<()> {
         self.signal(Signal::CONT)
     }
@@ -60,14 +62,14 @@ impl Sites {
     }
 }
 
-/// Which phones.
+/// The phones of one site.
 #[derive(Debug, Args)]
 pub(crate) struct Options {
-    /// Their group.
+    /// Name of the site, which is also the phones' group.
     site: Name,
-    /// How many.
+    /// Number of phones.
     count: usize,
-    /// Where they attach; separated by commas.
+    /// Comma-separated URLs of the nodes' device listeners.
     #[arg(value_delimiter = ',')]
     servers: Vec<String>,
 }
@@ -78,7 +80,7 @@ enum Name {
     Behind,
 }
 
-/// The child: attaches the phones, then restarts one app after the other until the parent is gone.
+/// Attaches the phones, then restarts their apps in turn until the parent exits.
 pub(crate) async fn serve(options: Options) -> anyhow::Result<()> {
     let large = Bytes::from(vec![b'x'; LARGE_BYTES]);
     let mut phones: Vec<AgentHandle> = (0..options.count).map(|at| phone(&options, at, &large)).collect();
@@ -89,7 +91,7 @@ pub(crate) async fn serve(options: Options) -> anyhow::Result<()> {
     let restarts = async {
         for at in (0..options.count).cycle() {
             sleep(APP_RESTART).await;
-            // As an app that is killed: no goodbye, its calls are lost.
+            // Simulate a killed app: it does not detach, and its calls in flight are lost.
             drop(std::mem::replace(&mut phones[at], phone(&options, at, &large)));
         }
     };

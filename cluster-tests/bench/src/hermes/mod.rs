@@ -1,5 +1,11 @@
-//! `bench hermes`: the load under which Rollcall's ancestor collapsed: 50 phones, short signatures and calls of 20 s with
-//! 500 KB replies, apps that restart, and an access point that takes 20 phones away for a minute.
+//! `bench hermes`: reproduces the workload under which Rollcall's predecessor collapsed.
+//!
+//! Fifty phones serve short signature calls, and business calls that take 20 s and return 500 KB.
+//! Their apps restart regularly, and a failed access point cuts off 20 of the phones for a minute.
+//!
+//! The goals are that no result arrives after its deadline, that signature calls to the other 30
+//! phones keep their success rate and at most double their p99 latency, and that the three nodes
+//! use at most 4 GiB of memory.
 
 mod calls;
 pub(crate) mod devices;
@@ -30,12 +36,12 @@ const BUSINESS: &str = "business calls of the 30, meanwhile: answered";
 const CPU: &str = "processor time of three nodes, of one core";
 const RSS: &str = "memory of three nodes at most";
 
-/// How the ancestor's load is measured.
+/// Options of `bench hermes`.
 #[derive(Debug, Args)]
 pub(crate) struct Options {
     #[command(flatten)]
     report: ReportOptions,
-    /// How long 20 of the devices are dead, in seconds.
+    /// Duration of the outage that cuts off 20 devices, in seconds.
     #[arg(long, default_value_t = HERMES_DEAD.as_secs())]
     dead_s: u64,
 }
@@ -54,7 +60,6 @@ fn declared() -> Vec<Figure> {
     ]
 }
 
-/// Measures the ancestor's load.
 pub(crate) async fn run(options: Options) -> anyhow::Result<ExitCode> {
     let mut report = options.report.begin("Fifty phones with long calls", declared()).await?;
     let cluster = ClusterPlan::of(3).beside_another().start().await?;

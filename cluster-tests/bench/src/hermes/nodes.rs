@@ -1,4 +1,4 @@
-//! What three nodes use: processor time from start to end, and the most memory that they held together.
+//! Measures the total CPU time and the peak combined memory of the nodes.
 
 use std::{sync::Arc, time::Duration};
 
@@ -7,11 +7,11 @@ use tokio::{task::JoinHandle, time::Instant};
 
 use crate::{processor, router::memory};
 
-/// Measures the processor time and memory of all nodes until it is finished.
+/// Measures the CPU time and memory of all nodes until `finish` is called.
 pub(super) struct ResourceMeter {
     nodes: Vec<Arc<Node>>,
     begun: Instant,
-    /// Processor time until then, in seconds.
+    /// CPU time used before `begun`, in seconds.
     used: f64,
     most: JoinHandle<()>,
     seen: Arc<parking_lot::Mutex<f64>>,
@@ -21,7 +21,6 @@ pub(super) struct ResourceMeter {
 const SAMPLE_INTERVAL: Duration = Duration::from_millis(500);
 
 impl ResourceMeter {
-    /// Begins.
     pub(super) fn start(cluster: &Cluster) -> anyhow::Result<Self> {
         let (nodes, seen) = (cluster.nodes.clone(), Arc::new(parking_lot::Mutex::new(0.0)));
         let (watched, most) = (nodes.clone(), Arc::clone(&seen));
@@ -38,7 +37,7 @@ impl ResourceMeter {
         Ok(Self { begun: Instant::now(), used: processor::seconds(&nodes)?, nodes, most, seen })
     }
 
-    /// Ends: processor time as a part of one core's, and bytes.
+    /// Returns the average CPU usage as a fraction of one core, and the peak memory in bytes.
     pub(super) async fn finish(self) -> anyhow::Result<(f64, f64)> {
         self.most.abort();
         let used = processor::seconds(&self.nodes)? - self.used;

@@ -1,4 +1,4 @@
-//! What became of the calls: by kind, by the site of the device, by when they began.
+//! Counts call results by kind of call, site of the device, and phase in which the call started.
 
 use std::{
     collections::BTreeMap,
@@ -10,25 +10,25 @@ use parking_lot::Mutex;
 
 use crate::stats::Latencies;
 
-/// What a caller wants.
+/// The kind of a call.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
 pub(super) enum Kind {
-    /// Short, small.
+    /// A short call with a small payload.
     Signature,
-    /// Of 20 s, with a reply of 500 KB.
+    /// A call that takes 20 s and returns 500 KB.
     Business,
 }
 
-/// Where the device is.
+/// The site of a device.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
 pub(super) enum Site {
-    /// 30 devices that nothing happens to.
+    /// The 30 devices that the outage does not affect.
     Well,
-    /// 20 devices behind the access point.
+    /// The 20 devices behind the failing access point.
     Behind,
 }
 
-/// When a call began.
+/// The phase of the run: before, during or after the outage.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
 pub(super) enum Phase {
     Calm,
@@ -38,7 +38,7 @@ pub(super) enum Phase {
 
 type Ends = BTreeMap<(Phase, Kind, Site, String), u64>;
 
-/// The account of all calls.
+/// Results and latencies of all calls.
 #[derive(Default)]
 pub(super) struct Tally {
     phase: AtomicU8,
@@ -50,12 +50,12 @@ pub(super) struct Tally {
 const ANSWERED: &str = "answered";
 
 impl Tally {
-    /// Calls that begin from now on belong to this phase.
+    /// Assigns all subsequent calls to `phase`.
     pub(super) fn enter(&self, phase: Phase) {
         self.phase.store(phase as u8, Relaxed);
     }
 
-    /// When a call that begins now begins.
+    /// Returns the current phase.
     pub(super) fn phase(&self) -> Phase {
         match self.phase.load(Relaxed) {
             0 => Phase::Calm,
@@ -64,7 +64,8 @@ impl Tally {
         }
     }
 
-    /// A call ended.
+    /// Records the result of a call. Latency is recorded only for successful calls to the healthy
+    /// site.
     pub(super) fn ended(
         &self,
         begun: Phase,
@@ -80,17 +81,17 @@ impl Tally {
         *self.ends.lock().entry((begun, kind, site, end)).or_default() += 1;
     }
 
-    /// A call ended after its caller's time.
+    /// Records a call that completed after its deadline.
     pub(super) fn was_late(&self) {
         self.late.fetch_add(1, Relaxed);
     }
 
-    /// Calls that ended after their callers' time.
+    /// Returns the number of calls that completed after their deadline.
     pub(super) fn late(&self) -> u64 {
         self.late.load(Relaxed)
     }
 
-    /// The part of the calls to the devices that nothing happens to that were answered.
+    /// Returns the fraction of calls to the healthy site that succeeded.
     pub(super) fn answered(&self, kind: Kind, phase: Phase) -> f64 {
         let ends = self.ends.lock();
         let of = |(key, count): (&(Phase, Kind, Site, String), &u64)| {
@@ -101,12 +102,12 @@ impl Tally {
         good as f64 / (all as f64).max(1.0)
     }
 
-    /// Of the calls to the devices that nothing happens to.
+    /// Returns the p99 latency of successful calls to the healthy site, in microseconds.
     pub(super) fn p99_us(&self, kind: Kind, phase: Phase) -> f64 {
         Latencies::of(self.took.lock().get(&(phase, kind)).cloned().unwrap_or_default()).percentile_us(0.99)
     }
 
-    /// How many calls ended in which way, in words.
+    /// Returns a line with the call count for each combination of phase, kind, site and result.
     pub(super) fn outcomes(&self) -> Vec<String> {
         let line = |((phase, kind, site, end), count): (&(Phase, Kind, Site, String), &u64)| {
             format!("{phase:?}, {kind:?}, {site:?}: {count} {end}")

@@ -1,4 +1,4 @@
-//! Callers by HTTP/1.1, one request at a time on a connection that is kept.
+//! HTTP/1.1 callers that send one request at a time on a persistent connection.
 
 use anyhow::{Context, ensure};
 use bytes::Bytes;
@@ -13,7 +13,7 @@ use tokio::net::TcpStream;
 
 use crate::{limits::PAYLOAD_BYTES, load::Caller};
 
-/// One who sends a body and waits until it comes back.
+/// Posts a body and waits for it to be echoed.
 pub(super) struct HttpCaller {
     connection: SendRequest<Full<Bytes>>,
     url: Uri,
@@ -21,7 +21,7 @@ pub(super) struct HttpCaller {
 }
 
 impl HttpCaller {
-    /// So many callers, all connected.
+    /// Creates `callers` callers, each with a dedicated connection.
     pub(super) async fn many(url: &str, callers: usize) -> anyhow::Result<Vec<Self>> {
         let url: Uri = url.parse()?;
         let mut connected = Vec::new();
@@ -36,7 +36,7 @@ impl HttpCaller {
         let stream = TcpStream::connect(address).await.with_context(|| format!("cannot reach {address}"))?;
         stream.set_nodelay(true)?;
         let (connection, serving) = http1::handshake(TokioIo::new(stream)).await?;
-        // Its requests fail with it.
+        // Connection errors surface as failed requests.
         tokio::spawn(serving);
         Ok(Self { connection, url: url.clone(), body: Bytes::from(vec![b'x'; PAYLOAD_BYTES]) })
     }

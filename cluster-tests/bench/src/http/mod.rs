@@ -1,7 +1,10 @@
-//! `bench http`: calls by plain HTTP through three nodes, beside a bare hyper server that gives bodies back.
+//! `bench http`: measures the throughput of plain HTTP calls on three nodes. The goal for a device
+//! on the same node is 60% of the rate of a bare hyper echo server.
 //!
-//! Each caller has its own connection, so calls reach a device's stream one by one. The stream therefore yields before it writes a single
-//! call (`node/server/src/api/grpc/device/stream.rs`). Running the stream in a task of its own gained less.
+//! Each caller has a dedicated connection, so calls reach a device's stream one at a time. The
+//! stream therefore yields before it writes a single call
+//! (`node/server/src/api/grpc/device/stream.rs`). Running the stream in a separate task improved
+//! throughput less.
 
 mod caller;
 pub(crate) mod raw_echo;
@@ -23,17 +26,16 @@ const RAW: &str = "bare hyper echo";
 const LOCAL: &str = "call by HTTP, device on the same node";
 const REMOTE: &str = "call by HTTP, device on another node";
 
-/// How calls by HTTP are measured.
+/// Options of `bench http`.
 #[derive(Debug, Args)]
 pub(crate) struct Options {
     #[command(flatten)]
     report: ReportOptions,
-    /// Interleaved rounds.
+    /// Number of interleaved measurement rounds.
     #[arg(long, default_value_t = limits::ROUNDS)]
     rounds: usize,
 }
 
-/// Measures calls by HTTP.
 pub(crate) async fn run(options: Options) -> anyhow::Result<ExitCode> {
     let figures = vec![
         Figure::new(RAW, "requests/s"),
@@ -45,7 +47,7 @@ pub(crate) async fn run(options: Options) -> anyhow::Result<ExitCode> {
         "{CALLERS} callers, each with a connection of its own by HTTP/1.1; payloads of {} bytes",
         limits::PAYLOAD_BYTES
     ));
-    // Beside another: a benchmark does not wait for tests, it says how busy the machine is.
+    // Do not wait for the clusters of running tests. The report shows the machine's load instead.
     let cluster = ClusterPlan::of(3).beside_another().start().await?;
     let _devices = devices::start(&cluster.device_urls(), None).await?;
     let (_raw, raw) = raw_echo::start().await?;

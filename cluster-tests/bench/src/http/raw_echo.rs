@@ -1,4 +1,4 @@
-//! The yardstick: a bare hyper server that gives every body back, with the same threads as a node.
+//! The HTTP baseline: a bare hyper echo server with the same thread configuration as a node.
 
 use std::convert::Infallible;
 
@@ -8,14 +8,14 @@ use tokio::net::TcpListener;
 
 use crate::children::{Helper, parent_gone, send};
 
-/// Starts the server in a process of its own; gives its URL.
+/// Starts the server in a child process, and returns the process and its URL.
 pub(super) async fn start() -> anyhow::Result<(Helper, String)> {
     let mut helper = Helper::start(&["http-echo-server"])?;
     let url = helper.recv().await?;
     Ok((helper, url))
 }
 
-/// The child: serves until the parent is gone.
+/// Serves requests until the parent exits.
 pub(crate) async fn serve() -> anyhow::Result<()> {
     let listener = TcpListener::bind("127.0.0.1:0").await?;
     send(format!("http://{}", listener.local_addr()?));

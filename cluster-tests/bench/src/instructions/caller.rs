@@ -1,4 +1,4 @@
-//! A child: services that call by the client library, as often as they are told.
+//! Child process that sends calls through the client library, as instructed by the parent.
 
 use anyhow::{Context, ensure};
 use clap::Args;
@@ -15,14 +15,14 @@ use crate::{
     router::unary::echo,
 };
 
-/// Whom to call through.
+/// The node to call through.
 #[derive(Debug, Args)]
 pub(crate) struct Options {
-    /// Where the node takes calls.
+    /// URL of the node's API listener.
     server: String,
 }
 
-/// The two ways to call.
+/// Sends calls either as unary requests or on a call stream.
 #[derive(Clone)]
 enum Calls {
     Unary(Client),
@@ -38,25 +38,25 @@ impl Calls {
     }
 }
 
-/// A connection to a node, with a stream on it.
+/// A connection to a node, with an open call stream.
 pub(super) struct Caller {
     client: Client,
     stream: CallStream,
 }
 
-/// The child.
+/// Connects to the node and executes the parent's commands.
 pub(crate) async fn serve(options: Options) -> anyhow::Result<()> {
     Caller::connect(options.server).await?.serve().await
 }
 
 impl Caller {
-    /// Connects.
     pub(super) async fn connect(server: String) -> anyhow::Result<Self> {
         let client = Client::builder([server]).build()?;
         Ok(Self { stream: client.stream(CALLERS).await?, client })
     }
 
-    /// Takes commands: a line such as `unary on-n2 256 1024` names the way, the group, the callers, and all their calls together.
+    /// Executes commands from stdin. A line such as `unary on-n2 256 1024` gives the method, the
+    /// group, the number of concurrent callers and the total number of calls.
     pub(super) async fn serve(self) -> anyhow::Result<()> {
         let mut commands = commands();
         send("ready");
@@ -75,7 +75,7 @@ impl Caller {
     }
 }
 
-/// So many calls, by so many callers who wait for each answer.
+/// Sends `calls` calls in total from `callers` closed-loop callers.
 async fn call(way: &Calls, request: &InvokeRequest, callers: usize, calls: usize) -> anyhow::Result<()> {
     let mut running = JoinSet::new();
     for _ in 0..callers {

@@ -1,4 +1,4 @@
-//! Programs that run under callgrind, and what it has counted.
+//! Runs processes under callgrind and reads their counters.
 
 use std::{
     fs::{self, File},
@@ -10,7 +10,7 @@ use std::{
 
 use anyhow::{Context, ensure};
 
-/// What a process has done.
+/// The instructions and system calls executed by a process.
 #[derive(Debug, Clone, Copy, PartialEq)]
 pub(super) struct Counts {
     pub(super) instructions: f64,
@@ -18,7 +18,7 @@ pub(super) struct Counts {
 }
 
 impl Counts {
-    /// The same for each of so many calls.
+    /// Returns the average per call over `calls` calls.
     pub(super) fn per(self, calls: usize) -> Self {
         let calls = calls as f64;
         Self { instructions: self.instructions / calls, system_calls: self.system_calls / calls }
@@ -36,7 +36,7 @@ impl Sub for Counts {
     }
 }
 
-/// Checks that callgrind is there.
+/// Checks that `valgrind` and `vgdb` are installed.
 pub(super) fn check() -> anyhow::Result<()> {
     for tool in ["valgrind", "vgdb"] {
         let found = Command::new(tool).arg("--version").output();
@@ -45,9 +45,11 @@ pub(super) fn check() -> anyhow::Result<()> {
     Ok(())
 }
 
-/// The command line that a program and its arguments are appended to. Nothing is counted until [`Counter::begin`].
+/// Returns the command-line prefix that runs a binary under callgrind. Counting starts only at
+/// [`Counter::begin`].
 pub(super) fn launcher(profile: &Path) -> Vec<String> {
-    // Without the variable each program has as many workers as the machine has processors: how often they wake each other is chance.
+    // By default tokio starts one worker per CPU, and the number of wakeups between workers varies
+    // from run to run.
     let fixed = ["env", "TOKIO_WORKER_THREADS=1", "valgrind", "--tool=callgrind", "--quiet"];
     let counted = ["--instr-atstart=no", "--collect-systime=yes"];
     let mut line: Vec<String> = fixed.into_iter().chain(counted).map(str::to_owned).collect();
@@ -59,19 +61,19 @@ pub(super) fn launcher(profile: &Path) -> Vec<String> {
 #[derive(Debug)]
 pub(super) struct Counter {
     pid: u32,
-    /// Where callgrind writes. Each dump gets a number at its end.
+    /// Callgrind's output path. Each dump is written with a numeric suffix.
     profile: PathBuf,
 }
 
 impl Counter {
-    /// Begins to count.
+    /// Turns on instrumentation in process `pid`.
     pub(super) fn begin(pid: u32, profile: PathBuf) -> anyhow::Result<Self> {
         let counter = Self { pid, profile };
         counter.command(&["instrumentation", "on"])?;
         Ok(counter)
     }
 
-    /// What was counted since the last time. Its profile goes to `keep`, if that is given.
+    /// Returns the counts since the previous call, and copies the profile to `keep` if it is given.
     pub(super) fn take(&self, keep: Option<&Path>) -> anyhow::Result<Counts> {
         self.command(&["dump"])?;
         let folder = self.profile.parent().context("a profile without a folder")?;
@@ -96,7 +98,7 @@ impl Counter {
     }
 }
 
-/// The sum of a profile.
+/// Parses the totals from a profile.
 fn counts(profile: impl BufRead) -> anyhow::Result<Counts> {
     let (mut events, mut sums) = (Vec::new(), Vec::new());
     for line in profile.lines() {
@@ -111,7 +113,7 @@ fn counts(profile: impl BufRead) -> anyhow::Result<Counts> {
     }
     let sum = |event: &str| {
         let at = events.iter().position(|name| name == event);
-        // Zeros at the end are left out.
+        // Callgrind omits trailing zeros from the summary line.
         let at = at.with_context(|| format!("callgrind has not counted {event}"))?;
         anyhow::Ok(sums.get(at).map_or(Ok(0.0), |sum: &String| sum.parse())?)
     };

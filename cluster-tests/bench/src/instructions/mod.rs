@@ -1,12 +1,14 @@
-//! `bench instructions`: what a call costs, in instructions and system calls.
+//! `bench instructions`: counts the instructions and system calls per call with callgrind.
 //!
-//! Callgrind counts them. Each is the difference between a long run and a short one in the same processes: their start and their
-//! connections do not count.
+//! Each figure is the difference between a long and a short run in the same processes, which
+//! excludes startup and connection setup.
 //!
-//! The whole way of a call is counted [on one thread](one_thread). That count is the one to compare before and after a change.
+//! By default, the whole path of a call runs [on one thread](one_thread). Use this count to compare
+//! the cost before and after a change.
 //!
-//! `--by-process` shows who has which share. Its counts depend on how the machine runs the processes: beside a compiler, those of the
-//! same binary were up to three tenths lower with 256 calls in flight, and up to a fifth higher with one.
+//! `--by-process` breaks the cost down by process, but its counts depend on scheduling. With a
+//! compiler running on the same machine, the counts of one binary were up to 30% lower with 256
+//! calls in flight, and up to 20% higher with one.
 
 pub(crate) mod caller;
 mod callgrind;
@@ -23,26 +25,27 @@ use crate::report::{Figure, ReportOptions};
 use scenario::{Route, Scenario, Station};
 use setup::Setup;
 
-/// How instructions are counted.
+/// Options of `bench instructions`.
 #[derive(Debug, Args)]
 pub(crate) struct Options {
     #[command(flatten)]
     report: ReportOptions,
-    /// How often each figure is counted.
+    /// Number of measurements per figure.
     #[arg(long, default_value_t = 2)]
     rounds: usize,
-    /// Only calls whose names contain this, such as `InvokeStream` or `other node, 256`.
+    /// Measure only the scenarios whose names contain this string, such as `InvokeStream` or
+    /// `other node, 256`.
     #[arg(long, default_value = "")]
     only: String,
-    /// Count the caller, each node and the agent in processes of their own. Needs a quiet machine.
+    /// Count the caller, each node and the agent in separate processes. Requires an idle machine.
     #[arg(long)]
     by_process: bool,
-    /// Keep the profiles of the last round in this folder, for `callgrind_annotate`.
+    /// Keep the profiles of the last round in this directory, for `callgrind_annotate`.
     #[arg(long, value_name = "FOLDER")]
     profile: Option<PathBuf>,
 }
 
-/// What is counted, and under which heading.
+/// The routes and processes to measure, and the title of their report.
 struct Plan {
     title: &'static str,
     method: &'static str,
@@ -64,7 +67,6 @@ const BY_PROCESS: Plan = Plan {
     stations: &[Station::Caller, Station::Entry, Station::Holder, Station::Agent],
 };
 
-/// Counts instructions.
 pub(crate) async fn run(options: Options) -> anyhow::Result<ExitCode> {
     callgrind::check()?;
     let plan = if options.by_process { BY_PROCESS } else { WHOLE };

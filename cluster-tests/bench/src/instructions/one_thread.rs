@@ -1,7 +1,9 @@
-//! A child: three whole nodes, their devices and a caller on one thread, with a clock that stands still.
+//! Child process that runs three complete nodes, their devices and a caller on one thread with a
+//! paused clock.
 //!
-//! They speak by sockets as they always do. On loopback what one writes is there at once for the next, and no timer runs out. So the
-//! same calls are packed in the same way in each run, however slow or busy the machine is, and heartbeats and Raft add nothing.
+//! The components communicate over sockets as usual. Loopback writes are immediately readable and
+//! no timer fires, so calls are batched identically in every run, regardless of the machine's speed
+//! or load. Heartbeats and Raft add nothing to the counts.
 
 use std::sync::mpsc;
 
@@ -23,15 +25,15 @@ use crate::{
     router::{devices, policy, unary::echo},
 };
 
-/// The nodes.
+/// The nodes to run.
 #[derive(Debug, Args)]
 pub(crate) struct Options {
-    /// The command line of each, as a JSON array. The first one takes the calls.
+    /// Command line of each node, as a JSON array. The first node receives the calls.
     #[arg(required = true)]
     nodes: Vec<String>,
 }
 
-/// The child: it takes the commands of a [`Caller`].
+/// Starts the nodes and devices, then executes the commands of a [`Caller`].
 pub(crate) async fn serve(options: Options) -> anyhow::Result<()> {
     let all = options.nodes.iter().map(|line| settings(line)).collect::<anyhow::Result<Vec<_>>>()?;
     let server = format!("http://{}", all[0].listen.api);
@@ -43,7 +45,7 @@ pub(crate) async fn serve(options: Options) -> anyhow::Result<()> {
     let calls = async {
         let _devices = devices::attach(&device_urls, &Access::default()).await?;
         prepare(&Api::at("n1", &server, &Access::default())?).await?;
-        // Connecting needs timers.
+        // Connect before pausing the clock, because connecting needs timers.
         let caller = Caller::connect(server).await?;
         let _until_the_end = stop_the_clock().await?;
         caller.serve().await
@@ -61,7 +63,7 @@ fn settings(line: &str) -> anyhow::Result<Settings> {
     Ok(Settings::from_layers(&layers)?)
 }
 
-/// Gives one group its rules, and waits until calls go each way.
+/// Sets the policy of one group, and waits until calls succeed on every route.
 async fn prepare(api: &Api) -> anyhow::Result<()> {
     wait_until("calls go each way", COUNTED_START, async || {
         policy::set(api, &Route::Ruled.group(), policy::five_rules()).await?;
@@ -74,13 +76,15 @@ async fn prepare(api: &Api) -> anyhow::Result<()> {
     .await
 }
 
-/// No timer runs out until the result is dropped.
+/// Pauses the clock. No timer fires until the returned sender is dropped.
 async fn stop_the_clock() -> anyhow::Result<mpsc::Sender<()>> {
-    // Tokio moves a paused clock on whenever all tasks wait, unless a blocking one runs.
+    // Tokio auto-advances a paused clock when all tasks are idle, unless a blocking task is
+    // running.
     let (hold, held) = mpsc::channel();
     spawn_blocking(move || held.recv());
     tokio::time::pause();
-    // Leases have a clock of their own. They lapse now, not in the middle of a count, and the nodes serve without them.
+    // Leases use a separate clock. Let them expire here rather than during a measurement. The nodes
+    // are configured to serve without them.
     spawn_blocking(|| std::thread::sleep(LEASE_TTL)).await?;
     Ok(hold)
 }

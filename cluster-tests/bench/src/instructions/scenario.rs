@@ -1,56 +1,56 @@
-//! The calls that are counted, and the processes that they pass.
+//! The call scenarios to measure, and the processes that their calls pass through.
 
 use std::fmt;
 
 use crate::{limits::CALLERS, router::devices};
 
-/// The name of calls that are one request each.
+/// The method name of unary calls in commands and figures.
 pub(super) const UNARY: &str = "unary";
 
-/// Calls of one kind.
+/// A combination of call method, route and concurrency.
 #[derive(Debug, Clone, Copy)]
 pub(super) struct Scenario {
     method: Method,
     route: Route,
-    /// How many are in flight at a time.
+    /// Number of concurrent calls.
     pub(super) in_flight: usize,
 }
 
-/// How a call is made.
+/// How a call is sent.
 #[derive(Debug, Clone, Copy)]
 enum Method {
-    /// One request.
+    /// As a unary request.
     Unary,
-    /// A frame of a stream.
+    /// As a frame on a call stream.
     Streamed,
 }
 
-/// Where a call goes.
+/// The destination of a call.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(super) enum Route {
-    /// To a device of the caller's node.
+    /// A device on the origin node.
     Local,
-    /// To a device of another node.
+    /// A device on another node.
     Forwarded,
-    /// The same, in a group whose policy has five rules.
+    /// A device on another node, in a group whose policy has five rules.
     Ruled,
 }
 
-/// A process that calls pass.
+/// A process that calls pass through.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(super) enum Station {
     Caller,
-    /// The node that takes the call.
+    /// The origin node, which receives the call.
     Entry,
-    /// The node that holds the device.
+    /// The node that holds the device's session.
     Holder,
     Agent,
-    /// All of them on [one thread](super::one_thread).
+    /// All components together on [one thread](super::one_thread).
     Whole,
 }
 
 impl Scenario {
-    /// All that take these routes.
+    /// Returns all scenarios for `routes`.
     pub(super) fn all(routes: &[Route]) -> Vec<Self> {
         let mut all = Vec::new();
         for method in [Method::Unary, Method::Streamed] {
@@ -61,22 +61,22 @@ impl Scenario {
         all
     }
 
-    /// The line by which the caller makes so many of them.
+    /// Returns the command that makes the caller process send `calls` calls.
     pub(super) fn order(&self, calls: usize) -> String {
         format!("{} {} {} {calls}", self.method.name(), self.route.group(), self.in_flight)
     }
 
-    /// The name of a profile: without spaces.
+    /// Returns the file name for the profile of `station`, without spaces.
     pub(super) fn file(&self, station: Station) -> String {
         format!("{self}.{}", station.name()).replace(", ", "-").replace(' ', "-")
     }
 
-    /// True if its calls pass this process.
+    /// Returns `true` if this scenario's calls pass through `station`.
     pub(super) fn passes(&self, station: Station) -> bool {
         self.route != Route::Local || station != Station::Holder
     }
 
-    /// The names of the figures of a process: instructions and system calls.
+    /// Returns the names of the instruction and system call figures for `station`.
     pub(super) fn figures(&self, station: Station) -> [String; 2] {
         let instructions = match station {
             Station::Whole => self.to_string(),
@@ -94,10 +94,9 @@ impl fmt::Display for Scenario {
 }
 
 impl Route {
-    /// All of them.
     pub(super) const ALL: [Self; 3] = [Self::Forwarded, Self::Local, Self::Ruled];
 
-    /// The group that is called. Each node holds the devices of one.
+    /// Returns the group to call. Each node holds the devices of one group.
     pub(super) fn group(self) -> String {
         devices::group(match self {
             Self::Local => 0,
@@ -125,7 +124,7 @@ impl Method {
 }
 
 impl Station {
-    /// Its name in figures and files.
+    /// Returns the name used in figures and file names.
     pub(super) fn name(self) -> &'static str {
         match self {
             Self::Caller => "caller",

@@ -1,4 +1,4 @@
-//! The processes under callgrind, and the runs of calls that are counted in them.
+//! Starts the processes under callgrind and measures runs of calls in them.
 
 use std::path::Path;
 
@@ -14,9 +14,9 @@ use crate::{
     limits::{COUNTED_CALLS, COUNTED_START},
 };
 
-/// The processes, all of them running.
+/// The running processes and their counters.
 pub(super) struct Setup {
-    /// In the order in which a call passes them.
+    /// Ordered along the path of a call.
     counters: Vec<(Station, Counter)>,
     caller: Helper,
     _devices: Option<Helper>,
@@ -40,7 +40,7 @@ impl Setup {
         Ok(Self { counters, caller, _devices: None, _nodes: Vec::new(), cluster })
     }
 
-    /// Starts two nodes, an agent and a caller under callgrind, and a third node that leads.
+    /// Starts two nodes, an agent and a caller under callgrind, and a third node as the leader.
     pub(super) async fn apart() -> anyhow::Result<Self> {
         let cluster = prepare().await?;
         let folder = cluster.scratch().folder("profiles")?;
@@ -77,7 +77,8 @@ impl Setup {
         Ok(Self { counters, caller, _devices: Some(devices), _nodes: nodes, cluster })
     }
 
-    /// What one call costs each process that it passes. The profiles of the long run are kept in `keep`.
+    /// Returns the cost of one call in each process on its path. Saves the profiles of the long run
+    /// in `keep`.
     pub(super) async fn measure(
         &mut self,
         scenario: &Scenario,
@@ -85,7 +86,7 @@ impl Setup {
     ) -> anyhow::Result<Vec<(Station, Counts)>> {
         let short = COUNTED_CALLS.max(4 * scenario.in_flight);
         let long = 4 * short;
-        // Tables and buffers have grown after it.
+        // Warm up, so that tables and buffers have grown before the measurement.
         self.run(scenario, short, None).await?;
         let before = self.run(scenario, short, None).await?;
         let after = self.run(scenario, long, keep).await?;
@@ -95,7 +96,7 @@ impl Setup {
             .collect())
     }
 
-    /// Makes so many calls, and counts.
+    /// Sends `calls` calls and returns the counts of each process.
     async fn run(
         &mut self,
         scenario: &Scenario,
@@ -112,7 +113,6 @@ impl Setup {
         counts.collect()
     }
 
-    /// Stops everything.
     pub(super) async fn finish(self) -> anyhow::Result<()> {
         self.cluster.finish().await
     }
@@ -120,7 +120,8 @@ impl Setup {
 
 async fn prepare() -> anyhow::Result<Cluster> {
     let plan = ClusterPlan::of(3).beside_another();
-    // Under callgrind everything takes fifty times as long: a node that misses its lease goes on all the same.
+    // Callgrind slows execution about 50 times, so nodes must keep serving after losing their
+    // lease.
     plan.flag("isolation", "serve_all").flag("heartbeat-interval", "60s").prepare().await
 }
 

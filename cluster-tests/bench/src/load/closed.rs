@@ -1,4 +1,4 @@
-//! Closed loop: each caller calls again as soon as it has its answer.
+//! Closed-loop load: each caller sends its next call as soon as the previous one completes.
 
 use std::{
     sync::atomic::{AtomicU64, Ordering::Relaxed},
@@ -15,7 +15,7 @@ use crate::{
     stats::Latencies,
 };
 
-/// Operations per second of all callers together, after a warm-up.
+/// Returns the combined operations per second of `callers` over `window`, after a warm-up.
 pub(crate) async fn rate<C: Caller>(callers: Vec<C>, window: Duration) -> anyhow::Result<f64> {
     let mut running = ClosedLoop::default();
     callers.into_iter().for_each(|caller| running.spawn(caller));
@@ -30,7 +30,8 @@ pub(crate) async fn rate<C: Caller>(callers: Vec<C>, window: Duration) -> anyhow
     Ok((to - from) as f64 / took.as_secs_f64())
 }
 
-/// How much tasks count per second of a window, after a warm-up, while all of them go on.
+/// Returns the increase of `done` per second over `window`, after a warm-up. Fails if any task in
+/// `running` exits.
 pub(crate) async fn rate_of(
     done: &AtomicU64,
     mut running: JoinSet<anyhow::Result<()>>,
@@ -51,7 +52,7 @@ pub(crate) async fn rate_of(
     }
 }
 
-/// How long the calls of one caller take who makes one after the other.
+/// Measures the latencies of one caller's sequential calls over `window`, after a warm-up.
 pub(crate) async fn round_trips<C: Caller>(mut caller: C, window: Duration) -> anyhow::Result<Latencies> {
     let begun = Instant::now();
     while begun.elapsed() < WARM_UP {

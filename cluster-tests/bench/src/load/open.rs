@@ -1,4 +1,4 @@
-//! Open loop: calls start at a fixed rate, whether earlier ones have been answered or not.
+//! Open-loop load: calls start at a fixed rate, regardless of whether earlier calls have completed.
 
 use std::time::Duration;
 
@@ -9,7 +9,8 @@ use tokio::time::timeout;
 use super::Caller;
 use crate::{limits::END_TIMEOUT, stats::Latencies};
 
-/// How long calls take at so many a second, each from the moment at which it was due.
+/// Measures latencies at `per_second` calls per second. Each latency is measured from the time at
+/// which the call was due, which avoids coordinated omission.
 pub(crate) async fn at_rate<C: Caller + Clone>(
     caller: C,
     per_second: f64,
