@@ -1,4 +1,5 @@
-//! What was measured, beside its goals: as a table for people, as JSON for programs, and as a section of `results.md`.
+//! Collects samples, compares them with their goals, and outputs the results as a table, as JSON,
+//! or as a section of `results.md`.
 
 use std::{borrow::Cow, fmt::Write, path::PathBuf, process::ExitCode, time::Instant};
 
@@ -12,19 +13,19 @@ use serde_json::{Value, json};
 
 use crate::{size_table::SizeTable, stats::Spread};
 
-/// How figures are shown.
+/// Output format of a report.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, ValueEnum)]
 pub(crate) enum Output {
-    /// For people.
+    /// A human-readable table.
     Table,
-    /// For programs, on standard output; progress stays on standard error.
+    /// JSON on standard output. Progress still goes to standard error.
     Json,
 }
 
-/// Where figures go.
+/// Output options shared by the benchmarks.
 #[derive(Debug, Args)]
 pub(crate) struct ReportOptions {
-    /// How figures are shown.
+    /// Output format.
     #[arg(long, value_enum, default_value = "table")]
     output: Output,
     /// Also write the results as a section of this file, normally cluster-tests/bench/results.md.
@@ -33,7 +34,7 @@ pub(crate) struct ReportOptions {
 }
 
 impl ReportOptions {
-    /// Begins a report, with what was built and where it runs.
+    /// Starts a report, noting the build under test and the machine's load.
     pub(crate) async fn begin(&self, title: &'static str, figures: Vec<Figure>) -> anyhow::Result<Report> {
         let mut report = Report::new(title, figures);
         report.output = self.output;
@@ -44,14 +45,15 @@ impl ReportOptions {
             load_average()
         ));
         if let Some(page) = &self.results {
-            // As the tree was when the programs were built: it may change meanwhile.
+            // Record the provenance at build time, because the working tree may change during the
+            // run.
             report.page = Some((page.clone(), Provenance::look(binaries().await?, None, 0)?));
         }
         Ok(report)
     }
 }
 
-/// What a figure must reach.
+/// The limit that a goal sets on a figure.
 #[derive(Debug, Clone, Copy)]
 pub(crate) enum Bound {
     AtLeast(f64),
@@ -76,12 +78,13 @@ impl Bound {
 
 #[derive(Debug)]
 struct Goal {
-    /// The figure that this one is divided by, pair by pair. `None`: the figure itself is meant.
+    /// The figure to divide by, sample by sample, or `None` if the bound applies to the figure
+    /// itself.
     against: Option<&'static str>,
     bound: Option<Bound>,
 }
 
-/// One thing that is measured several times.
+/// A quantity that is measured repeatedly, with its samples and goals.
 #[derive(Debug)]
 pub(crate) struct Figure {
     name: Cow<'static, str>,
@@ -95,19 +98,19 @@ impl Figure {
         Self { name: name.into(), unit, samples: Vec::new(), goals: Vec::new() }
     }
 
-    /// Compares it with another figure.
+    /// Adds a goal for the ratio of this figure to `other`.
     pub(crate) fn against(mut self, other: &'static str, bound: Bound) -> Self {
         self.goals.push(Goal { against: Some(other), bound: Some(bound) });
         self
     }
 
-    /// Shows the ratio to another figure, without a goal.
+    /// Reports the ratio of this figure to `other`, without a goal.
     pub(crate) fn beside(mut self, other: &'static str) -> Self {
         self.goals.push(Goal { against: Some(other), bound: None });
         self
     }
 
-    /// Says what it must reach by itself.
+    /// Adds a goal for the figure's absolute value.
     pub(crate) fn goal(mut self, bound: Bound) -> Self {
         self.goals.push(Goal { against: None, bound: Some(bound) });
         self
@@ -134,21 +137,21 @@ impl Report {
         Self { title, started, notes, figures, tables, missing, output, page: None }
     }
 
-    /// Says something of the run as a whole, now and in the report.
+    /// Adds a note about the whole run, and prints it as progress.
     pub(crate) fn note(&mut self, note: impl Into<String>) {
         let note = note.into();
         self.progress(&note);
         self.notes.push(note);
     }
 
-    /// A peer that could not be measured: the run will fail.
+    /// Records that `what` could not be measured, which makes the run fail.
     pub(crate) fn not_run(&mut self, what: &str, why: &str) {
         let line = format!("{what}: NOT RUN: {why}");
         self.progress(&line);
         self.missing.push(line);
     }
 
-    /// Adds a sample.
+    /// Adds a sample to the figure `name`.
     pub(crate) fn add(&mut self, name: &str, sample: f64) {
         let Some(figure) = self.figures.iter_mut().find(|figure| figure.name == name) else {
             return self.note(format!("{name} is measured and not declared: {sample}"));
@@ -158,12 +161,12 @@ impl Report {
         self.progress(&line);
     }
 
-    /// Begins a table of figures by size.
+    /// Starts a new table of figures by size.
     pub(crate) fn table(&mut self, table: SizeTable) {
         self.tables.push(table);
     }
 
-    /// Adds a row to the last table, and shows it.
+    /// Adds a row to the most recent table, and prints it as progress.
     pub(crate) fn row(&mut self, size: u64, work: f64, values: Vec<f64>) {
         if let Some(table) = self.tables.last_mut() {
             let line = table.add(size, work, values);
@@ -171,12 +174,13 @@ impl Report {
         }
     }
 
-    /// The median of a figure so far.
+    /// Returns the median of the samples of `name` so far.
     pub(crate) fn median(&self, name: &str) -> Option<f64> {
         Spread::of(&self.samples(name)).map(|spread| spread.median)
     }
 
-    /// Shows everything. The exit code is a failure if something could not be measured.
+    /// Prints the report and writes the results file, if one was requested. Returns a failure exit
+    /// code if anything could not be measured.
     pub(crate) fn finish(&mut self) -> anyhow::Result<ExitCode> {
         self.note(format!("load average of the machine at the end: {}", load_average()));
         match self.output {
@@ -227,7 +231,7 @@ impl Report {
         found.map(|figure| figure.samples.clone()).unwrap_or_default()
     }
 
-    /// Sample by sample, so that both sides of each quotient were measured next to each other.
+    /// Computes ratios sample by sample, so that both sides of each ratio come from the same round.
     fn ratio(&self, figure: &Figure, against: &str) -> Option<Spread> {
         let other = self.samples(against);
         let ratios: Vec<f64> = figure.samples.iter().zip(other).map(|(mine, theirs)| mine / theirs).collect();
@@ -315,7 +319,7 @@ impl Report {
     }
 }
 
-/// The load average of the machine: other work on it makes figures worth less.
+/// Returns the machine's load average. Figures from a busy machine are less reliable.
 fn load_average() -> String {
     let text = std::fs::read_to_string("/proc/loadavg").unwrap_or_default();
     text.split_whitespace().take(3).collect::<Vec<_>>().join(" ")
@@ -329,7 +333,7 @@ fn range(spread: Spread) -> String {
     format!("{} .. {}", number(spread.least), number(spread.most))
 }
 
-/// With as many digits as mean something.
+/// Formats `value` with a precision that suits its magnitude.
 pub(crate) fn number(value: f64) -> String {
     let digits = match value.abs() {
         size if size >= 1_000.0 => return grouped(value.round() as i64),
@@ -340,7 +344,7 @@ pub(crate) fn number(value: f64) -> String {
     format!("{value:.digits$}")
 }
 
-/// With commas between thousands.
+/// Formats `value` with thousands separators.
 pub(crate) fn grouped(value: i64) -> String {
     let (rest, last) = (value / 1_000, value % 1_000);
     if rest == 0 { last.to_string() } else { format!("{},{:03}", grouped(rest), last.abs()) }

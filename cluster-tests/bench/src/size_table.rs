@@ -1,4 +1,5 @@
-//! A table with a row for each size: what was measured, and beside it whether that has grown faster than the work.
+//! A table of measurements with one row per size, which highlights figures that grow faster than
+//! the workload.
 
 use std::fmt::Write;
 
@@ -6,23 +7,23 @@ use serde_json::{Value, json};
 
 use crate::report::{grouped, number};
 
-/// From which growth on a reader is to look: what is less comes from other work on the machine.
+/// Growth factor from which a figure is highlighted. Smaller factors can be noise from other load.
 const TOO_FAST: f64 = 1.5;
-/// The steps of a curve.
+/// The characters of a sparkline, from lowest to highest.
 const STEPS: [char; 8] = ['▁', '▂', '▃', '▄', '▅', '▆', '▇', '█'];
 
-/// How a figure may follow the work.
+/// How a figure is expected to scale with the workload.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(crate) enum Follows {
-    /// Twice the work may take twice as much.
+    /// The figure may grow in proportion to the workload.
     Work,
-    /// More work should not change it.
+    /// The figure should stay constant.
     Nothing,
-    /// It is a rate: more work should not lower it.
+    /// The figure is a rate, which should not fall.
     Rate,
 }
 
-/// One figure of each size.
+/// A figure that is measured at every size.
 #[derive(Debug, Clone, Copy)]
 pub(crate) struct Column {
     pub(crate) name: &'static str,
@@ -33,27 +34,26 @@ pub(crate) struct Column {
 #[derive(Debug)]
 struct Row {
     size: u64,
-    /// How much there is to do, against other rows.
+    /// The size of the workload, relative to other rows.
     work: f64,
     values: Vec<f64>,
 }
 
-/// Figures by size.
+/// Measurements at increasing sizes.
 #[derive(Debug)]
 pub(crate) struct SizeTable {
-    /// What the sizes count.
+    /// The dimension that varies, such as "devices".
     counted: &'static str,
     columns: &'static [Column],
     rows: Vec<Row>,
 }
 
 impl SizeTable {
-    /// A table without rows.
     pub(crate) fn new(counted: &'static str, columns: &'static [Column]) -> Self {
         Self { counted, columns, rows: Vec::new() }
     }
 
-    /// Adds a row with a value for each column, and says it in one line.
+    /// Adds a row with one value per column, and returns a one-line summary of it.
     pub(crate) fn add(&mut self, size: u64, work: f64, values: Vec<f64>) -> String {
         let figures = self.columns.iter().zip(&values);
         let figures: Vec<_> = figures
@@ -63,7 +63,7 @@ impl SizeTable {
         format!("{} {}: {}", grouped(size as i64), self.counted, figures.join(", "))
     }
 
-    /// How much faster than it may the figure has grown since the row above.
+    /// Returns the figure's growth since the previous row, divided by its expected growth.
     fn growth(&self, row: usize, column: usize) -> Option<f64> {
         let (before, now) = (self.rows.get(row.checked_sub(1)?)?, self.rows.get(row)?);
         let grown = now.values.get(column)? / before.values.get(column)?;
@@ -74,8 +74,8 @@ impl SizeTable {
         })
     }
 
-    /// The cost from row to row, on a logarithmic scale: the highest step is as much growth as that of the work, or tenfold where the
-    /// work is always the same.
+    /// Renders a column's cost as a logarithmic sparkline. The highest step corresponds to the
+    /// growth of the workload, or to tenfold growth if that is larger.
     fn curve(&self, column: usize) -> String {
         let is_rate = self.columns.get(column).is_some_and(|column| column.follows == Follows::Rate);
         let cost = |row: &Row| {
@@ -92,7 +92,7 @@ impl SizeTable {
         self.rows.iter().filter_map(|row| STEPS.get(step(row).min(STEPS.len() - 1))).collect()
     }
 
-    /// The table as Markdown.
+    /// Renders the table as Markdown.
     pub(crate) fn markdown(&self) -> String {
         let heads = self.columns.iter().map(|column| format!(" {}, {} |", column.name, column.unit));
         let mut text = format!("| {} |{}\n", self.counted, heads.collect::<String>());
@@ -111,7 +111,7 @@ impl SizeTable {
         text
     }
 
-    /// The table for programs.
+    /// Renders the table as JSON.
     pub(crate) fn json(&self) -> Value {
         let value = |at: usize, column: usize, value: f64| {
             let Column { name, unit, .. } = self.columns[column];

@@ -2,7 +2,7 @@
 
 use std::time::Duration;
 
-/// The middle of some samples, and how far they lie apart.
+/// The minimum, median and maximum of a set of samples.
 #[derive(Debug, Clone, Copy, PartialEq)]
 pub(crate) struct Spread {
     pub(crate) least: f64,
@@ -11,7 +11,7 @@ pub(crate) struct Spread {
 }
 
 impl Spread {
-    /// `None` without samples.
+    /// Returns `None` if `samples` is empty.
     pub(crate) fn of(samples: &[f64]) -> Option<Self> {
         let mut sorted = samples.to_vec();
         sorted.sort_by(f64::total_cmp);
@@ -37,7 +37,7 @@ impl Latencies {
         Self { histogram, count: samples.len() }
     }
 
-    /// The latency in microseconds that the fraction `part` of the calls did not exceed; 0 without calls.
+    /// Returns the latency in microseconds at the quantile `part`, or 0 if there are no samples.
     pub(crate) fn percentile_us(&self, part: f64) -> f64 {
         self.histogram.percentile(part).map_or(0.0, |latency| latency.as_micros() as f64)
     }

@@ -1,4 +1,5 @@
-//! The way in from outside: devices that attach and detach, many on each connection, on three real nodes.
+//! Measures the end-to-end attach rate: devices repeatedly attach to and detach from three real
+//! nodes, with many devices per connection.
 
 use std::{
     sync::{
@@ -18,7 +19,8 @@ use tokio::task::JoinSet;
 use super::subject;
 use crate::load::rate_of;
 
-/// Attaches per second, each answered by `Attached`, with this many devices on each of these connections.
+/// Returns the successful attaches per second, with one connection per URL and `slots` devices on
+/// each.
 pub(crate) async fn rate(urls: &[String], slots: u32, window: Duration) -> anyhow::Result<f64> {
     let done = Arc::new(AtomicU64::new(0));
     let mut running = JoinSet::new();
@@ -29,7 +31,7 @@ pub(crate) async fn rate(urls: &[String], slots: u32, window: Duration) -> anyho
     rate_of(&done, running, window).await
 }
 
-/// One connection with its devices.
+/// One connection and its devices.
 struct Site {
     number: u64,
     instance: u64,
@@ -40,12 +42,14 @@ struct Site {
 impl Site {
     async fn connect(url: &str, number: u64) -> anyhow::Result<Self> {
         let connection = RawDevice::open(url).await?;
-        // The same process in each round, as its attach numbers say: one that took its own devices over would be held back.
+        // Use the same instance in every round, with increasing attach numbers. A new instance that
+        // took over the same devices would be throttled.
         let attaches = u64::try_from(SystemTime::now().duration_since(UNIX_EPOCH)?.as_micros())?;
         Ok(Self { number, instance: number + 1, connection, attaches })
     }
 
-    /// Attaches all devices, and each again as soon as it is attached, until the task is dropped.
+    /// Attaches all devices, then detaches and reattaches each as soon as it is attached, until the
+    /// task is dropped.
     async fn run(mut self, slots: u32, done: Arc<AtomicU64>) -> anyhow::Result<()> {
         while let Some((slot, frame)) = self.connection.next().await? {
             match frame {

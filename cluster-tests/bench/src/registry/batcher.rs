@@ -1,4 +1,5 @@
-//! Session changes through the batcher: three registries in processes of their own, driven from inside.
+//! Measures session changes through the batcher. Three registries run in separate processes, each
+//! driven by in-process callers.
 
 use std::{net::TcpListener, path::Path, time::Instant};
 
@@ -12,7 +13,7 @@ use serde_json::Value;
 
 use crate::{children::Helper, limits::FOUNDERS};
 
-/// Three registries.
+/// A cluster of registry processes.
 pub(crate) struct Registries {
     nodes: Vec<Helper>,
     peers: Vec<String>,
@@ -20,10 +21,10 @@ pub(crate) struct Registries {
 }
 
 impl Registries {
-    /// Starts them, and waits until they are one cluster.
+    /// Starts the registries and waits until they have formed a cluster.
     pub(crate) async fn start() -> anyhow::Result<Self> {
         let scratch = Scratch::new("bench-registry")?;
-        // One more, for a newcomer.
+        // Reserve one extra port for the node that joins later.
         let reserved: Vec<TcpListener> =
             (0..=FOUNDERS).map(|_| TcpListener::bind("127.0.0.1:0")).collect::<Result<_, _>>()?;
         let peers: Vec<String> = reserved
@@ -52,21 +53,22 @@ impl Registries {
         self.nodes.last_mut().context("no node")
     }
 
-    /// Opens so many sessions, spread over all nodes; how many a second.
+    /// Opens `sessions` sessions, spread over all nodes. Returns the rate per second.
     pub(crate) async fn fill(&mut self, sessions: u64) -> anyhow::Result<f64> {
         let (each, begun) = (sessions / self.nodes.len() as u64, Instant::now());
         self.tell_all(&format!("fill {each}")).await?;
         Ok(sessions as f64 / begun.elapsed().as_secs_f64())
     }
 
-    /// Has every node make a snapshot; how many seconds that takes, all at the same time.
+    /// Takes a snapshot on all nodes concurrently. Returns the elapsed seconds.
     pub(crate) async fn snapshot(&mut self) -> anyhow::Result<f64> {
         let begun = Instant::now();
         self.tell_all("snapshot").await?;
         Ok(begun.elapsed().as_secs_f64())
     }
 
-    /// How many seconds after its start a node with an empty folder is registered and has at least so many sessions.
+    /// Starts a node with an empty data directory, and returns the seconds until it has joined.
+    /// Fails if it then has fewer than `sessions` sessions.
     pub(crate) async fn newcomer(&mut self, sessions: u64) -> anyhow::Result<f64> {
         let begun = Instant::now();
         let node = self.add()?;
@@ -78,7 +80,7 @@ impl Registries {
         Ok(begun.elapsed().as_secs_f64())
     }
 
-    /// Changes per second of the whole cluster with so many outstanding altogether.
+    /// Returns the cluster's changes per second with `outstanding` changes in flight in total.
     pub(crate) async fn rate(&mut self, outstanding: usize, millis: u128) -> anyhow::Result<f64> {
         let each = outstanding / self.nodes.len();
         let answers = self.tell_all(&format!("closed {each} {millis}")).await?;
@@ -86,7 +88,8 @@ impl Registries {
         Ok(rates.context("no rate")?.iter().sum())
     }
 
-    /// The median over nodes of p50, and the worst node's p99, in microseconds, at so many changes a second altogether.
+    /// Returns the median of the nodes' p50 latencies and the highest p99, in microseconds, at a
+    /// total of `rate` changes per second.
     pub(crate) async fn latency(&mut self, rate: usize, millis: u128) -> anyhow::Result<(f64, f64)> {
         let each = rate.div_ceil(self.nodes.len());
         let answers = self.tell_all(&format!("open {each} {millis}")).await?;
@@ -98,19 +101,19 @@ impl Registries {
         Ok((p50[p50.len() / 2], figure("p99")?.into_iter().fold(0.0, f64::max)))
     }
 
-    /// Resident memory and bytes on disk of all nodes together.
+    /// Returns the total resident memory and disk usage of all nodes, in bytes.
     pub(crate) fn footprint(&self) -> anyhow::Result<(u64, u64)> {
         let resident =
             self.nodes.iter().filter_map(Helper::pid).map(resident_bytes).sum::<anyhow::Result<_>>()?;
         Ok((resident, folder_bytes(self.scratch.path())?))
     }
 
-    /// Where all of them have their data.
+    /// Returns the parent directory of the nodes' data directories.
     pub(crate) fn folder(&self) -> &Path {
         self.scratch.path()
     }
 
-    /// Stops them and removes their data.
+    /// Stops the registries and removes their data.
     pub(crate) async fn finish(self) -> anyhow::Result<()> {
         for node in self.nodes {
             node.kill().await?;

@@ -1,4 +1,5 @@
-//! `bench churn`: sessions open and close for minutes; memory and disk must stay flat.
+//! `bench churn`: opens and closes sessions on three registries for several minutes. The goal is
+//! that memory and disk usage stay flat.
 
 use std::{
     fs::File,
@@ -15,18 +16,18 @@ use rollcall_cluster_tests::results::Trend;
 use super::batcher::Registries;
 use crate::limits::{CHURN_LINE, OUTSTANDING};
 
-/// How long, and where to.
+/// Options of `bench churn`.
 #[derive(Debug, Args)]
 pub(crate) struct Options {
-    /// How long sessions open and close.
+    /// Duration of the run in minutes.
     #[arg(long, default_value_t = 10)]
     minutes: u64,
-    /// Where progress is written, a line each ten seconds.
+    /// File that receives a line of progress every ten seconds.
     #[arg(long, default_value = "bench-churn.tsv")]
     progress: PathBuf,
 }
 
-/// Opens and closes, and writes down what it costs.
+/// Runs the benchmark, recording the change rate, memory and disk usage.
 pub(crate) async fn run(options: Options) -> anyhow::Result<ExitCode> {
     let path = options.progress.display();
     let mut progress = File::create(&options.progress).with_context(|| format!("cannot write {path}"))?;
@@ -55,7 +56,7 @@ pub(crate) async fn run(options: Options) -> anyhow::Result<ExitCode> {
     Ok(ExitCode::SUCCESS)
 }
 
-/// The trend in words.
+/// Describes the trend of `bytes` and whether it is flat.
 fn verdict(bytes: &[u64]) -> String {
     let Some(trend) = Trend::of(bytes) else { return "too short to tell".to_owned() };
     let verdict = if trend.is_flat() { "reached" } else { "MISSED" };

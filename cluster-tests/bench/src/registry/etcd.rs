@@ -1,4 +1,5 @@
-//! etcd, three nodes on loopback with fsync: single puts, and transactions of many puts.
+//! The etcd baseline: three members on loopback with fsync enabled, driven by single puts or by
+//! transactions of many puts.
 
 use anyhow::{Context, ensure};
 use rollcall_cluster_tests::{Process, Scratch, wait_until};
@@ -12,7 +13,7 @@ use tonic_prost::ProstCodec;
 use super::{peer_process, subject};
 use crate::load::Caller;
 
-/// The part of etcd's API that is used: `etcdserverpb.KV`, field for field.
+/// The subset of etcd's `etcdserverpb.KV` messages that the benchmark uses.
 mod wire {
     #[derive(Clone, PartialEq, prost::Message)]
     pub(super) struct PutRequest {
@@ -40,7 +41,7 @@ mod wire {
     }
 }
 
-/// Three running etcds.
+/// A running etcd cluster.
 pub(crate) struct Etcd {
     channels: Vec<Channel>,
     _processes: Vec<Process>,
@@ -48,7 +49,7 @@ pub(crate) struct Etcd {
 }
 
 impl Etcd {
-    /// Starts them, and waits until a put is committed.
+    /// Starts the cluster and waits until a put commits.
     pub(crate) async fn start() -> anyhow::Result<Self> {
         let program = peer_process::find_or_install("etcd", "etcd-server").await?;
         let scratch = Scratch::new("bench-etcd")?;
@@ -78,7 +79,8 @@ impl Etcd {
         for port in clients {
             peer_process::listens(*port).await?;
             let endpoint = Endpoint::from_shared(url(port))?.tcp_nodelay(true);
-            // Two connections each, so that a client's lock is not what is measured.
+            // Use two connections per member, so that client-side lock contention is not the
+            // bottleneck.
             channels.push(endpoint.connect().await?);
             channels.push(endpoint.connect().await?);
         }
@@ -89,12 +91,12 @@ impl Etcd {
         Ok(etcd)
     }
 
-    /// So many callers, spread over all nodes, that put one key at a time.
+    /// Returns `callers` callers, spread over all members, that put one key at a time.
     pub(crate) fn puts(&self, callers: usize) -> Vec<EtcdCaller> {
         self.callers(callers, 1)
     }
 
-    /// So many callers that put so many keys in one transaction.
+    /// Returns `callers` callers that put `keys` keys per transaction.
     pub(crate) fn transactions(&self, callers: usize, keys: usize) -> Vec<EtcdCaller> {
         self.callers(callers, keys)
     }
@@ -108,14 +110,14 @@ impl Etcd {
         (0..callers).map(caller).collect()
     }
 
-    /// Stops them and removes their data.
+    /// Stops the cluster and removes its data.
     pub(crate) fn finish(self) -> anyhow::Result<()> {
         drop(self._processes);
         self.scratch.discard()
     }
 }
 
-/// Puts keys, one or many at a time.
+/// Puts new keys, singly or in transactions.
 pub(crate) struct EtcdCaller {
     client: Grpc<Channel>,
     next: u64,
@@ -123,7 +125,7 @@ pub(crate) struct EtcdCaller {
 }
 
 impl EtcdCaller {
-    /// As large as a session's record.
+    /// Returns a put of a new key, about the size of a session record.
     fn put(&mut self) -> wire::PutRequest {
         self.next += 1;
         wire::PutRequest { key: subject::device_id(self.next).into_bytes(), value: vec![b'x'; 100] }

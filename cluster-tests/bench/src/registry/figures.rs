@@ -1,15 +1,20 @@
-//! The figures of `bench registry`, with their goals and how they are measured.
+//! The figures of `bench registry`, their goals, and the functions that measure them.
 //!
-//! Where a goal is hard to reach, this has been tried:
-//! - Changes a second: one encoding for proposal, log and followers, batches in columns, and 2,000 changes an entry took a fifth
-//!   of the processor time of a change. 200,000/s needs 24,000 outstanding changes.
-//! - The same beside etcd, with 3,072 outstanding: waiting a millisecond for those who were in the last large batch
-//!   (`BATCH_REGROUP`) raised the factor by half, because the first to come back had been a batch of their own. What is left is
-//!   rounds: the flush, wake-ups of sled's seven threads, and one hop there and back. With 24,000 outstanding the two
-//!   processors are the limit, at about 20 times etcd: applying takes a quarter of their time, the log a fifth.
-//! - The p99 of one change: sled's own batches cost a write, a wait and a wake-up for their manifest; the log is written without.
-//! - Look-ups: one by one each waits for its row, which is in no cache; its tags are fetched meanwhile. Huge pages make them
-//!   1.3 to 1.7 times as fast, and cost memory for each idle connection.
+//! Results of past optimization work on the goals that are hard to reach:
+//!
+//! - Changes per second: using one encoding for the proposal, log and followers, columnar batches,
+//!   and 2,000 changes per entry saved a fifth of the CPU time per change. Reaching 200,000/s
+//!   requires 24,000 outstanding changes.
+//! - Ratio to etcd with 3,072 outstanding: waiting a millisecond for the callers of the previous
+//!   large batch (`BATCH_REGROUP`) raised the ratio by half, because the first callers to return
+//!   used to form a separate batch. The remaining cost is per round: the flush, wakeups of sled's
+//!   seven threads, and one network round trip. With 24,000 outstanding, the two CPUs are the
+//!   limit, at about 20 times etcd's rate. Applying takes a quarter of the CPU time and the log a
+//!   fifth.
+//! - p99 of one change: sled's batches cost a write, a wait and a wakeup for their manifest, so the
+//!   log is written without them.
+//! - Lookups: each single lookup stalls on a cache miss for its row, while the tags are prefetched.
+//!   Huge pages make lookups 1.3 to 1.7 times as fast, but increase the memory per idle connection.
 
 use anyhow::Context;
 use rollcall_cluster_tests::ClusterPlan;
@@ -56,7 +61,7 @@ const FILL: &str = "1,000,000 sessions opened, 30,000 outstanding";
 const LIVE_SNAPSHOT: &str = "snapshot of them by three nodes at once";
 const NEWCOMER: &str = "newcomer caught up with them";
 
-/// All figures, with their goals.
+/// Returns all figures with their goals.
 pub(crate) fn declared() -> Vec<Figure> {
     use Bound::{AtLeast, AtMost};
     vec![
@@ -91,7 +96,7 @@ pub(crate) fn declared() -> Vec<Figure> {
     ]
 }
 
-/// The peers that could be started.
+/// The baseline servers that started successfully.
 struct Peers {
     etcd: Option<Etcd>,
     volatile: Option<Redis>,
@@ -144,7 +149,7 @@ fn split<T>(result: anyhow::Result<T>) -> (Option<T>, Option<anyhow::Error>) {
     }
 }
 
-/// Changes of sessions through the batcher, beside the peers.
+/// Measures session changes through the batcher, interleaved with etcd and Redis.
 pub(crate) async fn changes(report: &mut Report, rounds: usize) -> anyhow::Result<()> {
     let peers = Peers::start(report).await;
     let mut registries = Registries::start().await?;
@@ -159,15 +164,15 @@ pub(crate) async fn changes(report: &mut Report, rounds: usize) -> anyhow::Resul
     peers.finish()?;
     report.add(FILL, registries.fill(SESSIONS).await?);
     report.add(LIVE_SNAPSHOT, registries.snapshot().await?);
-    // The log's beginning is purged by now: it gets a snapshot.
+    // The start of the log has been purged at this point, so the new node receives a snapshot.
     report.add(NEWCOMER, registries.newcomer(SESSIONS - SESSIONS % FOUNDERS as u64).await?);
     registries.finish().await
 }
 
-/// Attaches as devices make them, on real nodes.
+/// Measures attaches over device connections to real nodes.
 pub(crate) async fn attaches(report: &mut Report, rounds: usize) -> anyhow::Result<()> {
-    // Beside another: a benchmark does not wait for tests, it says how busy the machine is.
-    // What is measured is how many the nodes can attach, not how many they admit.
+    // Do not wait for the clusters of running tests. Lift the connect rate limit, because the
+    // figure is the nodes' attach capacity rather than their admission rate.
     let plan = ClusterPlan::of(3).beside_another().flag("connect-rate", "1000000");
     let cluster = plan.start().await?;
     let urls: Vec<String> = cluster.device_urls().into_iter().flat_map(|url| [url.clone(), url]).collect();
@@ -177,7 +182,7 @@ pub(crate) async fn attaches(report: &mut Report, rounds: usize) -> anyhow::Resu
     cluster.finish().await
 }
 
-/// The tables, in a process of their own.
+/// Measures the tables in a child process.
 pub(crate) async fn tables(report: &mut Report) -> anyhow::Result<()> {
     let mut helper = Helper::start(&["tables".to_owned(), SESSIONS.to_string()])?;
     let said: Value = serde_json::from_str(&helper.recv().await?)?;

@@ -1,4 +1,7 @@
-//! `bench registry`: durable changes of sessions, beside etcd and Redis on the same disk; and the tables themselves.
+//! `bench registry`: measures durable session changes against etcd and Redis on the same disk, the
+//! attach rate of real nodes, and the lookups and snapshots of the in-memory tables.
+//!
+//! The `figures` module defines the goals.
 
 mod attach;
 pub(crate) mod batcher;
@@ -18,20 +21,19 @@ use clap::Args;
 
 use crate::{limits, report::ReportOptions};
 
-/// How the registry is measured.
+/// Options of `bench registry`.
 #[derive(Debug, Args)]
 pub(crate) struct Options {
     #[command(flatten)]
     report: ReportOptions,
-    /// Interleaved pairs per figure.
+    /// Number of interleaved measurement rounds per figure.
     #[arg(long, default_value_t = limits::ROUNDS)]
     rounds: usize,
-    /// Only what contains this: changes, attaches, tables.
+    /// Measure only the parts whose names contain this string: changes, attaches or tables.
     #[arg(long, default_value = "")]
     only: String,
 }
 
-/// Measures the registry.
 pub(crate) async fn run(options: Options) -> anyhow::Result<ExitCode> {
     let mut report = options.report.begin("Registry", figures::declared()).await?;
     report.note("nodes and peers share one disk");

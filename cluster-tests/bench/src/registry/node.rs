@@ -1,4 +1,5 @@
-//! A child: one registry with its peer listener, and callers in the same process that open and close sessions.
+//! Child process that runs one registry with its peer listener, and in-process callers that open
+//! and close sessions.
 
 use std::{path::PathBuf, sync::Arc, time::Duration};
 
@@ -25,21 +26,21 @@ use crate::{
     load::{self, Caller},
 };
 
-/// Which node of which cluster.
+/// The node and its cluster.
 #[derive(Debug, Args)]
 pub(crate) struct Options {
-    /// The node's number, from 0.
+    /// Zero-based index of the node.
     number: u64,
-    /// Where its log is.
+    /// Data directory of the node.
     data_dir: PathBuf,
-    /// The peer addresses of all nodes, in their order.
+    /// Peer addresses of all nodes, ordered by index.
     peers: Vec<String>,
-    /// How many of them found the cluster; the others join it.
+    /// Number of nodes that bootstrap the cluster. The others join it.
     #[arg(long, default_value_t = FOUNDERS)]
     founders: usize,
 }
 
-/// The child: joins, then does as it is told until the parent is gone.
+/// Joins the cluster, then executes the parent's commands until the parent exits.
 pub(crate) async fn serve(options: Options) -> anyhow::Result<()> {
     let number = usize::try_from(options.number)?;
     let peer = options.peers.get(number).context("no such node")?.clone();
@@ -82,7 +83,8 @@ struct Callers {
 }
 
 impl Callers {
-    /// `closed CALLERS MILLIS`, `open RATE MILLIS`, `fill SESSIONS`, `snapshot` or `sessions`.
+    /// Executes one command: `closed CALLERS MILLIS`, `open RATE MILLIS`, `fill SESSIONS`,
+    /// `snapshot` or `sessions`.
     async fn obey(&self, line: &str) -> anyhow::Result<serde_json::Value> {
         let words: Vec<&str> = line.split(' ').collect();
         match words[..] {
@@ -109,7 +111,7 @@ impl Callers {
         }
     }
 
-    /// Opens sessions that stay, many at a time.
+    /// Opens `sessions` sessions concurrently and leaves them open.
     async fn fill(&self, sessions: u64) -> anyhow::Result<()> {
         let opened = futures::stream::iter(0..sessions).map(|number| async move {
             let mut caller = self.caller(FILL_FIRST + number);
@@ -135,7 +137,7 @@ fn window(millis: &str) -> anyhow::Result<Duration> {
     Ok(Duration::from_millis(millis.parse()?))
 }
 
-/// Opens and closes the session of one device, by turns.
+/// Alternately opens and closes the session of one device.
 struct SessionCaller {
     registry: Registry,
     device: DeviceKey,
@@ -150,7 +152,7 @@ impl Caller for SessionCaller {
         loop {
             match self.change().await {
                 Ok(()) => return Ok(1),
-                // As the node's own sessions do: it was told when to come back.
+                // Back off and retry, as the node's own sessions do.
                 Err(ChangeError::QueueFull { .. }) => tokio::time::sleep(Duration::from_millis(5)).await,
                 Err(error) => return Err(error.into()),
             }
@@ -172,7 +174,8 @@ impl SessionCaller {
     }
 }
 
-/// Callers that take turns: as many as are ever in flight at once.
+/// A pool of callers for open-loop load. It must be at least as large as the number of changes in
+/// flight.
 #[derive(Clone)]
 struct Pool {
     idle: Arc<parking_lot::Mutex<Vec<SessionCaller>>>,

@@ -1,4 +1,4 @@
-//! Other people's servers: found, started with a folder and ports of their own, ended by their process.
+//! Finds, installs and starts the third-party servers that serve as baselines.
 
 use std::{net::TcpListener, path::Path};
 
@@ -6,7 +6,7 @@ use anyhow::{Context, bail};
 use rollcall_cluster_tests::{Process, wait_until};
 use tokio::net::TcpStream;
 
-/// Where a program of this name is, if it is installed.
+/// Searches `PATH` and the `sbin` directories for `program`.
 pub(crate) fn find(program: &str) -> Option<std::path::PathBuf> {
     let paths = std::env::var_os("PATH")?;
     let sbin = ["/usr/sbin", "/usr/local/sbin"].map(std::path::PathBuf::from);
@@ -14,7 +14,8 @@ pub(crate) fn find(program: &str) -> Option<std::path::PathBuf> {
     candidates.into_iter().find(|candidate| candidate.is_file())
 }
 
-/// Finds a program; where this is root on a Debian, installs its package first.
+/// Finds `program`. If it is missing and this process runs as root, installs `package` with
+/// `apt-get`.
 pub(crate) async fn find_or_install(program: &str, package: &str) -> anyhow::Result<std::path::PathBuf> {
     if let Some(path) = find(program) {
         return Ok(path);
@@ -32,7 +33,7 @@ pub(crate) async fn find_or_install(program: &str, package: &str) -> anyhow::Res
     find(program).with_context(|| format!("{package} has no {program}"))
 }
 
-/// Starts a program; its log lies in this folder.
+/// Starts `program`, with its log file in `folder`.
 pub(crate) fn start(
     name: &str,
     program: &Path,
@@ -43,14 +44,14 @@ pub(crate) fn start(
     Process::spawn(name, program, &arguments, &folder.join(format!("{name}.log")))
 }
 
-/// Free ports of 127.0.0.1.
+/// Returns `count` ports that are currently free on 127.0.0.1.
 pub(crate) fn free_ports(count: usize) -> anyhow::Result<Vec<u16>> {
     let reserved: Vec<TcpListener> =
         (0..count).map(|_| TcpListener::bind("127.0.0.1:0")).collect::<Result<_, _>>()?;
     Ok(reserved.iter().map(|one| one.local_addr().map(|addr| addr.port())).collect::<Result<_, _>>()?)
 }
 
-/// Waits until the peer listens.
+/// Waits until `port` accepts connections on 127.0.0.1.
 pub(crate) async fn listens(port: u16) -> anyhow::Result<()> {
     let what = format!("port {port} is served");
     wait_until(&what, rollcall_cluster_tests::SPREAD_TIMEOUT, async || {

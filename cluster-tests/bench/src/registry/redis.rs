@@ -1,4 +1,5 @@
-//! Redis, one server: `SET NX`, one at a time without durability, and pipelined with `appendfsync always`.
+//! The Redis baseline: one server driven by `SET NX`, either one command at a time without
+//! persistence, or pipelined with `appendfsync always`.
 
 use std::sync::atomic::{AtomicU64, Ordering::Relaxed};
 
@@ -12,26 +13,26 @@ use tokio::{
 use super::{peer_process, subject};
 use crate::load::Caller;
 
-/// What an answer says about the disk.
+/// The durability that a reply guarantees.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(crate) enum Durability {
-    /// Nothing is written: as a lock server is often run.
+    /// No persistence, as is common for lock servers.
     None,
-    /// Each answer comes after an fsync.
+    /// Each write is synced before its reply.
     Always,
 }
 
-/// A running Redis.
+/// A running Redis server.
 pub(crate) struct Redis {
     port: u16,
-    /// Ranges of keys that were given to callers.
+    /// Number of key ranges assigned to callers so far.
     ranges: AtomicU64,
     _process: Process,
     scratch: Scratch,
 }
 
 impl Redis {
-    /// Starts it.
+    /// Starts the server and waits until it is listening.
     pub(crate) async fn start(durability: Durability) -> anyhow::Result<Self> {
         let program = peer_process::find_or_install("redis-server", "redis-server").await?;
         let scratch = Scratch::new("bench-redis")?;
@@ -50,12 +51,11 @@ impl Redis {
         Ok(Self { port, ranges: AtomicU64::new(0), _process: process, scratch })
     }
 
-    /// Where it listens.
     pub(crate) fn port(&self) -> u16 {
         self.port
     }
 
-    /// So many connections, each with so many commands outstanding.
+    /// Opens `connections` connections, each of which pipelines `pipelined` commands.
     pub(crate) async fn callers(
         &self,
         connections: usize,
@@ -65,14 +65,15 @@ impl Redis {
         for _ in 0..connections {
             let stream = TcpStream::connect(("127.0.0.1", self.port)).await?;
             stream.set_nodelay(true)?;
-            // A range of its own, in each round too: `NX` refuses a key that is there.
+            // Every caller in every round needs a new key range, because `NX` refuses existing
+            // keys.
             let next = self.ranges.fetch_add(1, Relaxed) << 32;
             callers.push(RedisCaller { stream, next, pipelined, request: Vec::new(), answer: Vec::new() });
         }
         Ok(callers)
     }
 
-    /// Stops it and removes its data.
+    /// Stops the server and removes its data.
     pub(crate) fn finish(self) -> anyhow::Result<()> {
         drop(self._process);
         self.scratch.discard()
@@ -88,7 +89,7 @@ pub(crate) struct RedisCaller {
     answer: Vec<u8>,
 }
 
-/// What Redis says to a `SET NX` of a new key.
+/// The reply to a successful `SET NX`.
 const OK: &[u8] = b"+OK\r\n";
 
 impl Caller for RedisCaller {

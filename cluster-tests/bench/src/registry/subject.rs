@@ -1,4 +1,5 @@
-//! What is registered: a 20-byte id, 2 groups, 3 labels, 3 actions.
+//! The devices that the benchmarks register, each with a 20-byte ID, 2 groups, 3 labels and 3
+//! actions.
 
 use std::sync::Arc;
 
@@ -10,20 +11,18 @@ use rollcall_registry::{
     },
 };
 
-/// Profiles that differ; more devices than profiles, as in life.
+/// Number of profiles. Many devices share each profile, as in a real fleet.
 pub(crate) const PROFILES: usize = 300;
 
-/// A device's id: 20 bytes.
+/// Returns a 20-byte device ID.
 pub(crate) fn device_id(number: u64) -> String {
     format!("device-{number:013}")
 }
 
-/// A device's key.
 pub(crate) fn key(number: u64) -> DeviceKey {
     DeviceKey::new("default", &device_id(number))
 }
 
-/// All profiles.
 pub(crate) fn profiles() -> Vec<Arc<Profile>> {
     (0..PROFILES).map(|number| Arc::new(profile(number))).collect()
 }
@@ -38,7 +37,7 @@ fn profile(number: usize) -> Profile {
     )
 }
 
-/// A session to be opened.
+/// Returns a request to open a session.
 pub(crate) fn open(instance: u64, attach_number: u64, profile: &Arc<Profile>) -> OpenSession {
     OpenSession {
         instance: InstanceId(instance),

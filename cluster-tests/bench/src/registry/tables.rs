@@ -1,6 +1,7 @@
-//! A child: the registry's tables at a million sessions, without log or network.
+//! Child process that measures the registry's tables with a million sessions, without a log or
+//! network.
 //!
-//! A process of its own, so that its resident memory is the tables' alone.
+//! It runs in a separate process so that the growth of resident memory reflects only the tables.
 
 use std::{
     hint::black_box,
@@ -33,14 +34,14 @@ use super::subject;
 use crate::children::send;
 
 const NODES: u64 = 3;
-/// Look-ups of one sample.
+/// Number of lookups per sample.
 const ASKED: usize = 4_000_000;
-/// Devices that are named together.
+/// Number of devices per batched lookup.
 const BURST: usize = 128;
-/// How long look-ups and reopens run beside each other.
+/// Duration of the measurement of lookups during concurrent session opens.
 const TOGETHER: Duration = Duration::from_secs(3);
 
-/// The child: measures everything once, and says it in one line.
+/// Runs all measurements and sends the results to the parent as one line of JSON.
 pub(crate) fn measure(sessions: u64) -> anyhow::Result<()> {
     let ids: Vec<String> = (0..sessions).map(subject::device_id).collect();
     let profiles = subject::profiles();
@@ -71,7 +72,7 @@ pub(crate) fn measure(sessions: u64) -> anyhow::Result<()> {
     Ok(())
 }
 
-/// A state, fed as a leader would.
+/// Applies Raft entries directly to a `State`, in place of a leader.
 struct Log {
     state: State,
     index: u64,
@@ -148,7 +149,7 @@ impl Log {
     }
 }
 
-/// A fixed pseudo-random walk over all ids (a linear congruence).
+/// Returns a deterministic pseudo-random walk over `ids`, using a linear congruential generator.
 fn walk(ids: &[String], seed: usize) -> impl Iterator<Item = &str> {
     let mut at = seed;
     std::iter::repeat_with(move || {
@@ -161,7 +162,8 @@ fn step(at: usize) -> usize {
     at.wrapping_mul(6_364_136_223_846_793_005).wrapping_add(1_442_695_040_888_963_407)
 }
 
-/// The floor of a look-up: reads a second out of so many bytes, in no order, of which each waits for the one before.
+/// Measures the baseline for lookups: random reads per second from a buffer of `bytes` bytes, where
+/// each address depends on the previous read.
 fn read_memory(bytes: usize) -> f64 {
     let words = black_box(vec![1_usize; (bytes / size_of::<usize>()).max(1)]);
     let ran_before = on_core();
@@ -169,10 +171,10 @@ fn read_memory(bytes: usize) -> f64 {
     ASKED as f64 / (on_core() - ran_before).as_secs_f64()
 }
 
-/// Look-ups a second of one core's time, by a walk in no order.
+/// Measures random lookups per second of CPU time.
 fn look_up(log: &Log, ids: &[String], round: usize) -> anyhow::Result<f64> {
     let view = log.state.view();
-    // In the order of the walk in memory, so that fetching the question is not measured.
+    // Lay out the IDs in lookup order, so that cache misses on the IDs are not measured.
     let asked: Vec<compact_str::CompactString> = walk(ids, round).take(ASKED).map(Into::into).collect();
     let ran_before = on_core();
     let held = asked.iter().filter(|id| matches!(view.route("default", id), Route::Held { .. })).count();
@@ -181,7 +183,7 @@ fn look_up(log: &Log, ids: &[String], round: usize) -> anyhow::Result<f64> {
     Ok(asked.len() as f64 / took.as_secs_f64())
 }
 
-/// The same for devices that are named together. Calls do not ask so yet: each is looked up by itself.
+/// Like `look_up`, but in batches. Calls do not use batched lookups yet.
 fn look_up_together(log: &Log, ids: &[String], round: usize) -> anyhow::Result<f64> {
     let view = log.state.view();
     let asked: Vec<compact_str::CompactString> = walk(ids, round).take(ASKED).map(Into::into).collect();
@@ -196,7 +198,8 @@ fn look_up_together(log: &Log, ids: &[String], round: usize) -> anyhow::Result<f
     Ok(asked.len() as f64 / took.as_secs_f64())
 }
 
-/// A snapshot while batches are applied: how long it took, how long it is, and how long it held apply up.
+/// Writes a snapshot while applying batches. Returns its duration, size and restore time, and how
+/// long it delayed applying.
 fn snapshot(log: &mut Log, ids: &[String], profiles: &[Arc<Profile>]) -> anyhow::Result<serde_json::Value> {
     let usual = {
         let begun = Instant::now();
@@ -224,7 +227,7 @@ fn snapshot(log: &mut Log, ids: &[String], profiles: &[Arc<Profile>]) -> anyhow:
     }))
 }
 
-/// Applies batches of opens until `done`; returns how long the slowest one took.
+/// Applies batches of opens until `done` returns `true`. Returns the duration of the slowest batch.
 fn churn(log: &mut Log, ids: &[String], profiles: &[Arc<Profile>], done: impl Fn() -> bool) -> Duration {
     let mut slowest = Duration::ZERO;
     let mut walk = walk(ids, 2);
@@ -239,7 +242,7 @@ fn churn(log: &mut Log, ids: &[String], profiles: &[Arc<Profile>], done: impl Fn
     slowest
 }
 
-/// Look-ups a second on one thread while another applies batches as fast as it can.
+/// Measures lookups per second on one thread while another applies batches as fast as possible.
 fn look_up_while_applying(
     mut log: Log,
     ids: Vec<String>,
@@ -266,13 +269,13 @@ fn look_up_while_applying(
     reader.join().ok().context("the reader panicked")
 }
 
-/// From `/proc/self/statm`, in pages of 4 KiB.
+/// Reads the resident memory from `/proc/self/statm`, assuming 4 KiB pages.
 fn resident_bytes() -> u64 {
     let text = std::fs::read_to_string("/proc/self/statm").unwrap_or_default();
     text.split_whitespace().nth(1).and_then(|pages| pages.parse::<u64>().ok()).unwrap_or(0) * 4096
 }
 
-/// How long this thread has run, so that a machine busy with other things can be measured on.
+/// Returns this thread's CPU time, which is less sensitive to other load than wall-clock time.
 fn on_core() -> Duration {
     let text = std::fs::read_to_string("/proc/thread-self/schedstat").unwrap_or_default();
     Duration::from_nanos(text.split_whitespace().next().and_then(|run| run.parse().ok()).unwrap_or(0))

@@ -1,4 +1,5 @@
-//! How many devices a second connect and attach, beside connections to the yardstick that make one call.
+//! Measures how many devices per second connect and attach, compared with connections to the
+//! baseline server that make one call each.
 
 use rollcall_cluster_tests::{RawDevice, RawProfile};
 
@@ -13,7 +14,6 @@ use crate::{
     report::Report,
 };
 
-/// One round.
 pub(super) async fn measure(setup: &Setup, report: &mut Report) -> anyhow::Result<()> {
     let raw = vec![Echoing { url: setup.raw.clone() }; CONNECTING];
     report.add(RAW_CONNECTS, load::rate(raw, SAMPLE).await?);
@@ -22,7 +22,7 @@ pub(super) async fn measure(setup: &Setup, report: &mut Report) -> anyhow::Resul
     Ok(())
 }
 
-/// Connects, makes one call, leaves.
+/// Connects, makes one call and disconnects.
 #[derive(Clone)]
 struct Echoing {
     url: String,
@@ -34,7 +34,7 @@ impl Caller for Echoing {
     }
 }
 
-/// Connects, attaches a device that was never there before, leaves.
+/// Connects, attaches a new device and disconnects.
 #[derive(Clone)]
 struct Attaching {
     url: String,

@@ -1,4 +1,4 @@
-//! Devices in a process of their own: agents of the library that answer at once.
+//! Child process with the devices that the benchmarks call, built on the agent library.
 
 use std::path::PathBuf;
 
@@ -13,27 +13,28 @@ use crate::{
     limits,
 };
 
-/// What a node's devices are to be.
+/// The nodes that the devices attach to.
 #[derive(Debug, Args)]
 pub(crate) struct Options {
-    /// Where the nodes take devices.
+    /// URLs of the nodes' device listeners.
     servers: Vec<String>,
-    /// The folder of the cluster's certificates, if it has any.
+    /// Directory with the cluster's certificates, if it uses TLS.
     #[arg(long)]
     certificates: Option<PathBuf>,
 }
 
-/// The group of the devices that a node holds, by the node's number from 0.
+/// Returns the group of the devices held by the node with the zero-based index `node`.
 pub(crate) fn group(node: usize) -> String {
     format!("on-n{}", node + 1)
 }
 
-/// The group of the devices that take very many calls at once; another node than the entry holds them.
+/// The group of high-capacity devices. Their holder is not the origin node.
 pub(crate) const WIDE: &str = "wide";
-/// The action that lasts as long as the longest real calls.
+/// The action that replies after `CALL_LASTS`.
 pub(crate) const WAIT: &str = "wait";
 
-/// Starts the devices of all nodes, and waits until they are attached. `None`: the nodes speak plain text.
+/// Starts the devices of all nodes and waits until they are attached. Without `certificates`, they
+/// connect in plaintext.
 pub(crate) async fn start(servers: &[String], certificates: Option<&Certificates>) -> anyhow::Result<Helper> {
     let mut arguments = vec!["devices".to_owned()];
     arguments.extend(servers.iter().cloned());
@@ -45,7 +46,7 @@ pub(crate) async fn start(servers: &[String], certificates: Option<&Certificates
     Ok(helper)
 }
 
-/// The child: serves until the parent is gone.
+/// Serves calls until the parent exits.
 pub(crate) async fn serve(options: Options) -> anyhow::Result<()> {
     let access = match &options.certificates {
         Some(folder) => Certificates::at(folder).access(Some("harness"))?,
@@ -57,7 +58,7 @@ pub(crate) async fn serve(options: Options) -> anyhow::Result<()> {
     Ok(())
 }
 
-/// The devices of all nodes, in this process.
+/// Attaches the devices of all nodes in the current process.
 pub(crate) async fn attach(servers: &[String], access: &Access) -> anyhow::Result<Vec<AgentHandle>> {
     let large = Bytes::from(vec![b'x'; limits::LARGE_BYTES]);
     let mut devices = Vec::new();
@@ -103,10 +104,10 @@ fn wide(server: &str, access: &Access, number: usize) -> AgentHandle {
         .start()
 }
 
-/// A handler that gives the payload back.
+/// A handler that replies with the call's payload.
 pub(crate) async fn echo(call: Call) -> Result<Reply, HandlerError> {
     Ok(Reply::from(call.payload))
 }
 
-/// Together they take all calls that are ever in flight.
+/// Number of high-capacity devices, enough for all `IN_FLIGHT` calls.
 const WIDE_DEVICES: usize = 2;

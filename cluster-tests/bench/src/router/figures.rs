@@ -1,23 +1,32 @@
-//! The figures of `bench router`, with their goals and what measures them.
+//! The figures of `bench router`, their goals, and the functions that measure them.
 //!
-//! Where a goal is hard to reach, this has been tried:
-//! - Streamed calls beside NATS: calls are entries of their stream's table, without a future, timer or channel each. On each
-//!   of the ways several travel in one message, which both ends write and read as bytes. With 1,024 in flight, caller and
-//!   agent take three tenths of the processor time, and the kernel a fifth. Of the nodes' modules none has 4 %, and copying
-//!   memory 6 %. One thread a process, one device a node instead of four, and other sizes of a short packet gave nothing.
-//! - Unary calls beside the raw echo: half of such a call is the echo's own work at caller and server; the rest is two more
-//!   hops. Running calls in their connection's task saves the nodes processor time. A runtime for each core, with
-//!   connections pinned to it, gave nothing: a call still crosses threads between its caller's connection and its device's.
-//! - Large replies: links hand a payload on as it is; the entry node copies it once, to join what came in pieces (2 %).
-//!   Frames of 64 KiB from devices instead of 16 gave an eighth.
-//! - Small calls beside large ones: on two busy processors they wait for the scheduler, not behind bytes. Smaller windows and
-//!   send buffers change nothing here, though much on a slow link (`UNSENT_BYTES`).
-//! - Attaches beside raw connections: an attach is also written to three disks before it is answered, and so is its end. The
-//!   devices' own process takes a third of the time, and of their node's part the kernel half.
-//! - Memory of an idle connection: h2 allocates three buffers whose size cannot be set, and touches a page of each. Its
-//!   tables and hyper's futures are 9 KB more; the session, its tasks and its row 4 KB.
-//! - Memory of a device on a shared connection: its session and its row take about 1 KB. The rest are bounded buffers of
-//!   the log, of watches and of the allocator, which these few devices begin to fill.
+//! Results of past optimization work on the goals that are hard to reach:
+//!
+//! - Streamed calls against NATS: a call is an entry in its stream's table, with no future, timer
+//!   or channel of its own. On every hop, several calls share one message, which both ends encode
+//!   and decode as raw bytes. With 1,024 in flight, the caller and agent use 30% of the CPU time
+//!   and the kernel 20%. No module of the nodes reaches 4%, and memory copies take 6%. One thread
+//!   per process, one device per node instead of four, and other sizes for short packets did not
+//!   help.
+//! - Unary calls against the raw echo: half of a call's cost is the work that the echo also does in
+//!   the caller and server, and the rest is two extra hops. Running calls in their connection's
+//!   task saves CPU time in the nodes. A runtime per core with pinned connections did not help,
+//!   because a call still crosses threads between the caller's connection and the device's.
+//! - Large replies: links forward a payload without copying. The origin node copies it once to
+//!   reassemble the chunks (2%). Raising the devices' frame size from 16 to 64 KiB gained an
+//!   eighth.
+//! - Small calls alongside large ones: on two busy CPUs they wait for the scheduler rather than
+//!   behind queued bytes. Smaller windows and send buffers have no effect here, but a large effect
+//!   on a slow link (`UNSENT_BYTES`).
+//! - Attaches against raw connections: an attach is also written to three disks before it is
+//!   acknowledged, and so is the end of its session. The devices' process uses a third of the CPU
+//!   time, and half of their node's share is spent in the kernel.
+//! - Memory per idle connection: h2 allocates three buffers of unconfigurable size and touches one
+//!   page of each. Its tables and hyper's futures add 9 KB, and the session, its tasks and its row
+//!   4 KB.
+//! - Memory per device on a shared connection: the session and its row take about 1 KB. The rest is
+//!   bounded buffers of the log, watches and allocator, which this small number of devices only
+//!   begins to fill.
 
 use std::pin::Pin;
 
@@ -75,15 +84,15 @@ pub(super) const TLS_ALONE: &str = "one caller, with TLS everywhere, p50";
 
 type Measured<'a> = Pin<Box<dyn Future<Output = anyhow::Result<()>> + 'a>>;
 
-/// Figures that are measured together, in one round.
+/// A set of figures that one function measures in each round.
 pub(crate) struct Together {
     pub(crate) names: &'static [&'static str],
-    /// Once is enough for what has nothing to be compared with, round by round.
+    /// Whether to measure only once, which suffices for figures without an interleaved baseline.
     pub(crate) once: bool,
     pub(crate) measure: for<'a> fn(&'a Setup, &'a mut Report) -> Measured<'a>,
 }
 
-/// All figures, with their goals.
+/// Returns all figures with their goals.
 pub(crate) fn declared() -> Vec<Figure> {
     use Bound::{AtLeast, AtMost};
     vec![
@@ -138,7 +147,7 @@ pub(crate) fn declared() -> Vec<Figure> {
     ]
 }
 
-/// All figures, in the order in which they are measured.
+/// Returns all measurements in the order in which they run.
 pub(crate) fn all() -> Vec<Together> {
     let rounds = |names, measure| Together { names, once: false, measure };
     let once = |names, measure| Together { names, once: true, measure };
@@ -159,7 +168,7 @@ pub(crate) fn all() -> Vec<Together> {
         rounds(&[RAW_CONNECTS, CONNECTS], |s, r| Box::pin(connects::measure(s, r))),
         rounds(&[BY_GRPC, BY_WEBSOCKET], |s, r| Box::pin(websockets::measure(s, r))),
         rounds(&[FREE, RULED], |s, r| Box::pin(policy::measure(s, r))),
-        // Last: it starts three more nodes.
+        // This runs last because it starts three more nodes.
         rounds(&[PLAIN, TLS, PLAIN_CPU, TLS_CPU, PLAIN_ALONE, TLS_ALONE], |s, r| {
             Box::pin(tls::measure(s, r))
         }),

@@ -1,4 +1,4 @@
-//! What devices cost that are connected and not called: the growth of their node's resident set.
+//! Measures the memory per idle device as the growth of its node's resident set.
 
 use anyhow::Context;
 use clap::{Args, ValueEnum};
@@ -17,7 +17,8 @@ use crate::{
     report::Report,
 };
 
-/// The only round: the smallest first, since memory is not given back.
+/// Measures once, starting with the smallest footprint, because a node does not release freed
+/// memory.
 pub(super) async fn measure(setup: &Setup, report: &mut Report) -> anyhow::Result<()> {
     let nodes = &setup.cluster.nodes;
     let (shared, own) = (SHARED_CONNECTIONS * SLOTS as usize, IDLE_CONNECTIONS);
@@ -42,22 +43,22 @@ pub(super) async fn measure(setup: &Setup, report: &mut Report) -> anyhow::Resul
 /// How many devices a connection carries.
 #[derive(Debug, Clone, Copy, ValueEnum)]
 pub(crate) enum Sharing {
-    /// One.
+    /// One device per connection.
     One,
-    /// As many as it may.
+    /// The maximum number of devices per connection.
     Many,
 }
 
-/// Which devices, and where.
+/// The devices to connect.
 #[derive(Debug, Args)]
 pub(crate) struct Options {
-    /// Where the node takes devices.
+    /// URL of the node's device listener.
     server: String,
     /// How many devices a connection carries.
     sharing: Sharing,
 }
 
-/// The child: connects, then answers pings until the parent is gone.
+/// Connects the devices, then responds to pings until the parent exits.
 pub(crate) async fn serve(options: Options) -> anyhow::Result<()> {
     let (connections, slots) = match options.sharing {
         Sharing::One => (IDLE_CONNECTIONS, 1),

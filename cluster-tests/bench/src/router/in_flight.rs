@@ -1,4 +1,5 @@
-//! A hundred thousand calls in flight through one node, for as long as the longest real ones last.
+//! Holds 100,000 long calls in flight through one node, and measures the memory per call and the
+//! latency of an additional caller.
 
 use anyhow::{bail, ensure};
 use rollcall_cluster_tests::{metric, wait_until};
@@ -19,7 +20,6 @@ use crate::{
     report::Report,
 };
 
-/// The only round.
 pub(super) async fn measure(setup: &Setup, report: &mut Report) -> anyhow::Result<()> {
     let (entry, holder) = (&setup.cluster.nodes[0], &setup.cluster.nodes[1]);
     report.add(BEFORE, alone(setup).await?);
@@ -53,7 +53,7 @@ async fn alone(setup: &Setup) -> anyhow::Result<f64> {
     Ok(load::round_trips(caller, SAMPLE).await?.percentile_us(0.5))
 }
 
-/// Makes so many calls at once, and waits until each of them is answered.
+/// Sends `count` calls in one packet and waits for all replies.
 async fn all_answered(mut calls: Calls, count: usize) -> anyhow::Result<()> {
     calls.send(0..count as u64)?;
     let mut answered = 0;

@@ -1,4 +1,5 @@
-//! Large replies, beside an echo of their size.
+//! Measures the throughput of large replies, compared with payloads of the same size from the
+//! baseline server.
 
 use super::{
     figures::{LARGE, RAW_LARGE, RAW_LARGE_REPLY},
@@ -11,7 +12,6 @@ use crate::{
     report::Report,
 };
 
-/// One round.
 pub(super) async fn measure(setup: &Setup, report: &mut Report) -> anyhow::Result<()> {
     let kinds = [
         (RAW_LARGE, &setup.raw, unary::large_echo()),

@@ -1,4 +1,4 @@
-//! How long one caller waits who makes one call after the other.
+//! Measures the median latency of a single caller that makes sequential calls.
 
 use super::{
     figures::{LOCAL_ALONE, RAW_ALONE, REMOTE_ALONE},
@@ -7,7 +7,6 @@ use super::{
 };
 use crate::{limits::SAMPLE, load, report::Report};
 
-/// One round.
 pub(super) async fn measure(setup: &Setup, report: &mut Report) -> anyhow::Result<()> {
     let one = |url: String, group: String| async move {
         let caller = UnaryCaller::new(unary::connect(&url).await?, unary::echo(&group));

@@ -1,4 +1,4 @@
-//! What large replies do to small calls beside them.
+//! Measures how concurrent large replies affect the latency of small calls.
 
 use tokio::task::JoinSet;
 
@@ -13,7 +13,6 @@ use crate::{
     report::Report,
 };
 
-/// One round.
 pub(super) async fn measure(setup: &Setup, report: &mut Report) -> anyhow::Result<()> {
     let (raw_alone, raw_beside) = alone_and_beside(&setup.raw, "").await?;
     let (alone, beside) = alone_and_beside(&setup.entry, &setup.remote()).await?;
@@ -30,7 +29,7 @@ pub(super) async fn measure(setup: &Setup, report: &mut Report) -> anyhow::Resul
     Ok(())
 }
 
-/// The 99th percentile of small calls: alone, and beside large ones.
+/// Returns the p99 latency of small calls without and with concurrent large calls.
 async fn alone_and_beside(url: &str, group: &str) -> anyhow::Result<(f64, f64)> {
     let alone = small(url, group).await?;
     let mut bulk = JoinSet::new();
@@ -49,7 +48,7 @@ async fn alone_and_beside(url: &str, group: &str) -> anyhow::Result<(f64, f64)> 
     }
 }
 
-/// The 99th percentile of small calls, open loop.
+/// Returns the p99 latency of small calls under open-loop load, in microseconds.
 pub(super) async fn small(url: &str, group: &str) -> anyhow::Result<f64> {
     let caller = UnaryCaller::new(unary::connect(url).await?, unary::echo(group));
     Ok(load::at_rate(caller, SMALL_RATE, SAMPLE).await?.percentile_us(0.99))

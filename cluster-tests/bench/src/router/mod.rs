@@ -1,4 +1,8 @@
-//! `bench router`: calls through three nodes, beside a raw tonic echo, NATS and a Redis lock on the same cores.
+//! `bench router`: measures call throughput, latency and memory on a three-node cluster.
+//!
+//! The baselines are a raw tonic echo server, NATS request/reply and a dispatcher with a Redis
+//! lock. They run on the same cores, interleaved with Rollcall, and most goals are ratios to them.
+//! The `figures` module defines the goals.
 
 mod connects;
 pub(crate) mod devices;
@@ -30,20 +34,19 @@ use clap::Args;
 use crate::{limits, report::ReportOptions};
 use setup::Setup;
 
-/// How calls are measured.
+/// Options of `bench router`.
 #[derive(Debug, Args)]
 pub(crate) struct Options {
     #[command(flatten)]
     report: ReportOptions,
-    /// Interleaved pairs per figure.
+    /// Number of interleaved measurement rounds per figure.
     #[arg(long, default_value_t = limits::ROUNDS)]
     rounds: usize,
-    /// Only figures whose names contain this.
+    /// Measure only the figures whose names contain this string.
     #[arg(long, default_value = "")]
     only: String,
 }
 
-/// Measures calls.
 pub(crate) async fn run(options: Options) -> anyhow::Result<ExitCode> {
     let mut report = options.report.begin("Calls", figures::declared()).await?;
     report.note(format!(

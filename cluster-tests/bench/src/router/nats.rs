@@ -1,4 +1,5 @@
-//! NATS, three servers on loopback: requests enter one, the responder is on another. Spoken to by its own Rust client.
+//! The NATS request/reply baseline, using the official Rust client. Requests enter one of three
+//! servers on loopback, and the responder is connected to another.
 
 use anyhow::{Context, ensure};
 use async_nats::Client;
@@ -16,7 +17,7 @@ use crate::{
 
 const SUBJECT: &str = "echo";
 
-/// Three running servers, and who answers.
+/// A running NATS cluster and its responder process.
 pub(crate) struct Nats {
     responder: Helper,
     servers: NatsServers,
@@ -25,12 +26,12 @@ pub(crate) struct Nats {
 /// The server that the responder is connected to.
 #[derive(Debug, Args)]
 pub(crate) struct Options {
-    /// The server's address.
+    /// URL of the NATS server.
     server: String,
 }
 
 impl Nats {
-    /// Starts them, and waits until a request has crossed from one server to the other.
+    /// Starts the cluster and responder, and waits until a request is routed between the servers.
     pub(crate) async fn start() -> anyhow::Result<Self> {
         let servers = NatsServers::start().await?;
         let mut responder = Helper::start(&["nats-responder".to_owned(), servers.urls[1].clone()])?;
@@ -45,7 +46,8 @@ impl Nats {
         Ok(nats)
     }
 
-    /// So many callers over so many connections to the server that the responder is not on.
+    /// Creates `callers` callers that share `connections` connections to a server other than the
+    /// responder's.
     pub(crate) async fn callers(
         &self,
         callers: usize,
@@ -63,14 +65,14 @@ impl Nats {
         Ok((0..callers).map(caller).collect())
     }
 
-    /// Stops them and removes what they wrote.
+    /// Stops the responder and servers, and removes their files.
     pub(crate) fn finish(self) -> anyhow::Result<()> {
         drop(self.responder);
         self.servers.finish()
     }
 }
 
-/// One who asks and waits.
+/// Sends one request at a time.
 pub(crate) struct NatsCaller {
     client: Client,
     payload: Bytes,
@@ -84,7 +86,7 @@ impl Caller for NatsCaller {
     }
 }
 
-/// The child: answers until the parent is gone.
+/// Echoes requests until the parent exits.
 pub(crate) async fn respond(options: Options) -> anyhow::Result<()> {
     let client = async_nats::connect(&options.server).await?;
     let mut requests = client.subscribe(SUBJECT).await?;

@@ -1,4 +1,5 @@
-//! What Rollcall adds to a call's time at half the rate that it can carry, open loop.
+//! Measures the latency that Rollcall adds to a call, under open-loop load at half of its maximum
+//! rate.
 
 use std::{sync::Arc, time::Duration};
 
@@ -17,7 +18,7 @@ use crate::{
     stats::Latencies,
 };
 
-/// An ordinary call that notes what Rollcall added to it.
+/// A caller that records the latency that Rollcall added to each call.
 #[derive(Clone)]
 struct Watched {
     caller: UnaryCaller,
@@ -33,7 +34,6 @@ impl Caller for Watched {
     }
 }
 
-/// One round.
 pub(super) async fn measure(setup: &Setup, report: &mut Report) -> anyhow::Result<()> {
     let half = report.median(REMOTE).unwrap_or(20_000.0) / 2.0;
     let caller = UnaryCaller::new(unary::connect(&setup.entry).await?, unary::echo(&setup.remote()));

@@ -1,4 +1,4 @@
-//! What the rules of a group's policy cost its calls.
+//! Measures the throughput cost of a group policy's rules.
 
 use rollcall_cluster_tests::Api;
 use rollcall_proto::api::{
@@ -17,7 +17,7 @@ use crate::{
     report::Report,
 };
 
-/// One round: calls to the same devices, without rules and with them.
+/// Measures one round of calls to the same devices, without and with rules.
 pub(super) async fn measure(setup: &Setup, report: &mut Report) -> anyhow::Result<()> {
     let group = setup.remote();
     for (name, rules) in [(FREE, Vec::new()), (RULED, five_rules())] {
@@ -29,7 +29,7 @@ pub(super) async fn measure(setup: &Setup, report: &mut Report) -> anyhow::Resul
     Ok(())
 }
 
-/// Gives a group these rules and no others.
+/// Replaces the policy of `group` with one that has only `rules`.
 pub(crate) async fn set(api: &Api, group: &str, rules: Vec<PolicyRule>) -> anyhow::Result<()> {
     let policy = GroupPolicy { group: group.to_owned(), rules, ..Default::default() };
     let update_mask = Some(prost_types::FieldMask { paths: vec!["*".to_owned()] });
@@ -40,7 +40,7 @@ pub(crate) async fn set(api: &Api, group: &str, rules: Vec<PolicyRule>) -> anyho
     Ok(())
 }
 
-/// Rules that all look at each call and let it pass.
+/// Returns five rules that are evaluated for every call but never reject one.
 pub(crate) fn five_rules() -> Vec<PolicyRule> {
     let rule = |name: &str, kind| PolicyRule { name: name.to_owned(), when: None, kind: Some(kind) };
     let limit = |each_caller| LimitRule {

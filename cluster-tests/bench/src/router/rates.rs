@@ -1,4 +1,4 @@
-//! How many unary calls a second many callers get.
+//! Measures the throughput of unary calls from many concurrent callers.
 
 use super::{
     figures::{LOCAL, NOBODY, RAW, REMOTE},
@@ -11,7 +11,6 @@ use crate::{
     report::Report,
 };
 
-/// One round.
 pub(super) async fn measure(setup: &Setup, report: &mut Report) -> anyhow::Result<()> {
     let connections = setup.connections;
     if setup.wants(RAW) {

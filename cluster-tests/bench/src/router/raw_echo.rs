@@ -1,6 +1,7 @@
-//! The yardstick: a tonic server that answers calls itself, with nothing behind it.
+//! The gRPC baseline: a tonic server that replies to calls directly, without routing.
 //!
-//! It speaks the same protocol with the fields that an echo needs, with the same threads and windows as a node.
+//! It implements the same service with only the fields that an echo needs, and uses the same
+//! threads and HTTP/2 windows as a node.
 
 use std::time::Duration;
 
@@ -21,17 +22,17 @@ use crate::{
     limits,
 };
 
-/// The action that asks for a large reply.
+/// The action that requests a large reply.
 pub(crate) const LARGE: &str = "large";
 
-/// Starts a raw echo in a process of its own; gives its URL.
+/// Starts the server in a child process, and returns the process and its URL.
 pub(crate) async fn start() -> anyhow::Result<(Helper, String)> {
     let mut helper = Helper::start(&["echo-server"])?;
     let url = helper.recv().await?;
     Ok((helper, url))
 }
 
-/// The child: serves until the parent is gone.
+/// Serves calls until the parent exits.
 pub(crate) async fn serve() -> anyhow::Result<()> {
     let listener = TcpListener::bind("127.0.0.1:0").await?;
     send(format!("http://{}", listener.local_addr()?));
@@ -44,7 +45,7 @@ pub(crate) async fn serve() -> anyhow::Result<()> {
         .initial_stream_window_size(limits::STREAM_WINDOW_BYTES)
         .initial_connection_window_size(limits::CONNECTION_WINDOW_BYTES)
         .add_service(echo);
-    // Not a graceful stop: streams of a parent that is gone never end.
+    // A graceful shutdown would hang, because the streams of an exited parent never end.
     tokio::select! {
         served = server.serve_with_incoming(incoming) => Ok(served?),
         () = parent_gone() => Ok(()),

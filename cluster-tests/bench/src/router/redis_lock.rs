@@ -1,6 +1,7 @@
-//! What Rollcall takes the place of: a dispatcher that locks in Redis, picks a device, releases, for every call.
+//! A baseline for the design that Rollcall replaces: for every call, a dispatcher takes a lock in
+//! Redis, picks the least loaded device and releases the lock.
 //!
-//! Only the dispatching is measured: the call itself costs it nothing here.
+//! Only dispatching is measured. The call itself is not made.
 
 use std::time::Duration;
 
@@ -18,18 +19,18 @@ use crate::{
 
 const LOCK: &str = "lock";
 const LOADS: &str = "loads";
-/// Redis's own recipe: only its holder releases a lock.
+/// The release script recommended by Redis, which lets only the lock's owner release it.
 const RELEASE: &str =
     "if redis.call('get',KEYS[1])==ARGV[1] then return redis.call('del',KEYS[1]) else return 0 end";
 
-/// A Redis with a table of devices by load, and how long a worker waits before it tries the lock again.
+/// A Redis server with a sorted set of devices by load, and the workers' retry delay for the lock.
 pub(crate) struct RedisLock {
     redis: Redis,
     retry: Duration,
 }
 
 impl RedisLock {
-    /// Starts it, and finds the best of the intervals.
+    /// Starts Redis and selects the retry delay with the highest throughput.
     pub(crate) async fn start() -> anyhow::Result<Self> {
         let mut started = Self { redis: Redis::start(Durability::None).await?, retry: Duration::ZERO };
         let mut connection = started.connect().await?;
@@ -48,7 +49,7 @@ impl RedisLock {
         Ok(started)
     }
 
-    /// The interval that was best.
+    /// Returns the selected retry delay.
     pub(crate) fn retry(&self) -> Duration {
         self.retry
     }
@@ -59,7 +60,7 @@ impl RedisLock {
         Ok(Connection { stream: BufReader::new(stream), request: Vec::new() })
     }
 
-    /// The workers, each with a connection of its own.
+    /// Creates the workers, each with a dedicated connection.
     pub(crate) async fn workers(&self) -> anyhow::Result<Vec<Worker>> {
         let mut workers = Vec::new();
         for number in 0..DISPATCHERS {
@@ -69,13 +70,13 @@ impl RedisLock {
         Ok(workers)
     }
 
-    /// Stops it and removes its data.
+    /// Stops Redis and removes its data.
     pub(crate) fn finish(self) -> anyhow::Result<()> {
         self.redis.finish()
     }
 }
 
-/// One that dispatches a call after the other.
+/// A worker that dispatches calls sequentially.
 pub(crate) struct Worker {
     connection: Connection,
     token: String,
@@ -96,14 +97,15 @@ impl Caller for Worker {
     }
 }
 
-/// A connection, one command at a time.
+/// A Redis connection without pipelining.
 struct Connection {
     stream: BufReader<TcpStream>,
     request: Vec<u8>,
 }
 
 impl Connection {
-    /// A command's answer: its text, that of a list's only entry, or nothing.
+    /// Sends a command and returns its reply. A one-element array yields that element, and nil
+    /// yields `None`.
     async fn ask(&mut self, words: &[&str]) -> anyhow::Result<Option<String>> {
         self.request.clear();
         self.request.extend_from_slice(format!("*{}\r\n", words.len()).as_bytes());

@@ -1,4 +1,5 @@
-//! Three nodes, their devices, the yardstick and the peers, all running.
+//! Starts the cluster, devices and baseline servers of `bench router`, and tunes the connection
+//! counts.
 
 use std::collections::BTreeMap;
 
@@ -17,28 +18,27 @@ use super::{
 };
 use crate::{children::Helper, limits, load, report::Report};
 
-/// What is measured, and against what.
+/// The running cluster and the baselines that it is compared with.
 pub(crate) struct Setup {
-    /// The nodes.
     pub(crate) cluster: Cluster,
-    /// The API of the node that all calls enter through.
+    /// API URL of the origin node of all calls.
     pub(crate) entry: String,
-    /// The yardstick.
+    /// URL of the raw echo server.
     pub(crate) raw: String,
-    /// NATS, if it could be started and is wanted.
+    /// The NATS baseline, if it was selected and started successfully.
     pub(crate) nats: Option<Nats>,
-    /// The ancestor's dispatcher, if it could be started and is wanted.
+    /// The lock-based dispatcher, if it was selected and started successfully.
     pub(crate) redis_lock: Option<RedisLock>,
-    /// How many connections are best for each.
+    /// The best connection count for each target.
     pub(crate) connections: Connections,
-    /// The same by TLS, started when it is first wanted.
+    /// A second cluster with TLS, started on first use.
     encrypted: OnceCell<Encrypted>,
     only: String,
     _devices: Helper,
     _raw: Helper,
 }
 
-/// How many connections callers are spread over.
+/// The number of connections that callers share, per target.
 #[derive(Debug, Clone, Copy)]
 pub(crate) struct Connections {
     pub(crate) ours: usize,
@@ -48,10 +48,11 @@ pub(crate) struct Connections {
 }
 
 impl Setup {
-    /// Builds, starts, and looks whether everything is where it should be.
+    /// Starts all processes, checks that the devices are on the expected nodes, and tunes the
+    /// connection counts.
     pub(crate) async fn start(report: &mut Report, only: &str) -> anyhow::Result<Self> {
-        // Beside another: a benchmark does not wait for tests, it says how busy the machine is.
-        // Devices come as fast as the nodes can take them: how many a second they would is not what is measured.
+        // Do not wait for the clusters of running tests. Lift the connect rate limit, because the
+        // figures measure the nodes' capacity rather than their admission rate.
         let plan = ClusterPlan::of(3).beside_another().flag("connect-rate", "1000000");
         let cluster = plan.start().await?;
         let devices = devices::start(&cluster.device_urls(), None).await?;
@@ -94,22 +95,22 @@ impl Setup {
         }
     }
 
-    /// True if a figure is to be measured.
+    /// Returns `true` if `--only` selects the figure `name`.
     pub(crate) fn wants(&self, name: &str) -> bool {
         name.contains(&self.only)
     }
 
-    /// The nodes that speak TLS.
+    /// Returns the TLS cluster, starting it if necessary.
     pub(super) async fn encrypted(&self) -> anyhow::Result<&Encrypted> {
         self.encrypted.get_or_try_init(Encrypted::start).await
     }
 
-    /// The group whose devices the entry node holds.
+    /// Returns the group whose devices the origin node holds.
     pub(crate) fn local(&self) -> String {
         devices::group(0)
     }
 
-    /// The group whose devices another node holds.
+    /// Returns a group whose devices another node holds.
     pub(crate) fn remote(&self) -> String {
         devices::group(1)
     }
@@ -124,7 +125,7 @@ impl Setup {
         Ok(())
     }
 
-    /// Finds the best number of connections for all sides.
+    /// Finds the connection count with the highest throughput for each target.
     async fn tune(&mut self, report: &mut Report) -> anyhow::Result<()> {
         let [mut ours, mut streams, mut raw, mut nats] = <[Rates; 4]>::default();
         for connections in [limits::CONNECTIONS; limits::TUNING_PASSES].concat() {
@@ -148,7 +149,6 @@ impl Setup {
         Ok(())
     }
 
-    /// Stops everything.
     pub(crate) async fn finish(self) -> anyhow::Result<()> {
         self.nats.map_or(Ok(()), Nats::finish)?;
         self.redis_lock.map_or(Ok(()), RedisLock::finish)?;
@@ -159,7 +159,7 @@ impl Setup {
     }
 }
 
-/// The sum of the rates that each number of connections has reached.
+/// The sum of the measured rates for each connection count.
 #[derive(Default)]
 struct Rates(BTreeMap<usize, f64>);
 

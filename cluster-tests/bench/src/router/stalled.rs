@@ -1,4 +1,5 @@
-//! What a device that stops reading does to the calls of others, beside one that reads and is called as much.
+//! Measures how a device that stops reading affects the latency of calls to other devices. The
+//! baseline is a device that receives the same calls and reads them.
 
 use std::time::Duration;
 
@@ -18,7 +19,6 @@ use crate::{
     report::Report,
 };
 
-/// One round.
 pub(super) async fn measure(setup: &Setup, report: &mut Report) -> anyhow::Result<()> {
     for (name, reading) in [(UNSTALLED, Reading::Always), (STALLED, Reading::Never)] {
         report.add(name, beside_a_device(setup, reading).await?);
@@ -26,7 +26,7 @@ pub(super) async fn measure(setup: &Setup, report: &mut Report) -> anyhow::Resul
     Ok(())
 }
 
-/// What the device does with what it is sent. It never answers.
+/// Whether the device reads its connection. It never replies in either case.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 enum Reading {
     Always,
@@ -47,7 +47,7 @@ async fn beside_a_device(setup: &Setup, reading: Reading) -> anyhow::Result<f64>
     for mut caller in UnaryCaller::many(&setup.entry, &request, LARGE_CALLERS, 2).await? {
         tasks.spawn(async move {
             loop {
-                // Refused or too late: this device never answers.
+                // Every call is refused or times out, because this device never replies.
                 if caller.ask().await.is_err() {
                     tokio::time::sleep(TIMEOUT / 10).await;
                 }
@@ -56,12 +56,12 @@ async fn beside_a_device(setup: &Setup, reading: Reading) -> anyhow::Result<f64>
     }
     tasks.spawn(async move {
         while reading == Reading::Always && device.recv().await.is_ok_and(|heard| heard.is_some()) {}
-        // Kept, but not looked at.
+        // Keep the connection open without reading from it.
         std::future::pending::<()>().await;
         drop(device);
     });
     small(&setup.entry, &setup.remote()).await
 }
 
-/// How long its callers wait.
+/// Timeout of calls to the unresponsive device.
 const TIMEOUT: Duration = Duration::from_millis(200);

@@ -1,4 +1,4 @@
-//! Callers who pipeline: many calls in flight on one `InvokeStream`.
+//! Pipelining callers, which keep many calls in flight on one `InvokeStream`.
 
 use std::{
     iter, mem,
@@ -26,14 +26,15 @@ use tonic::{Request, Streaming, metadata::MetadataValue};
 use super::unary::connect;
 use crate::{limits, load::rate_of};
 
-/// What every call on a stream must come to.
+/// The expected result of every call on a stream.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(crate) enum Expected {
     Replied,
     NobodyThere,
 }
 
-/// Calls per second over so many streams, each on a connection of its own, with so many in flight altogether.
+/// Returns the calls per second over `streams` streams, each on a dedicated connection, with
+/// `in_flight` calls in flight in total.
 pub(crate) async fn rate(
     url: &str,
     request: &InvokeRequest,
@@ -51,7 +52,8 @@ pub(crate) async fn rate(
     rate_of(&done, running, window).await
 }
 
-/// The same call again and again, on a stream of its own; several of them in a message, as the client library does it.
+/// A stream that repeats one request, packing several calls into each message as the client library
+/// does.
 pub(super) struct Calls {
     requests: mpsc::UnboundedSender<InvokeStreamRequest>,
     answers: Streaming<InvokeStreamResponse>,
@@ -59,7 +61,7 @@ pub(super) struct Calls {
 }
 
 impl Calls {
-    /// Opens a stream, on a connection of its own.
+    /// Opens a stream on a dedicated connection.
     pub(super) async fn open(url: &str, request: &InvokeRequest) -> anyhow::Result<Self> {
         let mut client =
             InvokeServiceClient::new(connect(url).await?).max_decoding_message_size(limits::MESSAGE_BYTES);
@@ -70,7 +72,7 @@ impl Calls {
         Ok(Self { requests, answers, request: request.clone() })
     }
 
-    /// Makes calls with these tags.
+    /// Sends one call for each of `tags`, in a single message.
     pub(super) fn send(&self, tags: Range<u64>) -> anyhow::Result<()> {
         let call = |tag| InvokeStreamRequest { tag, kind: Some(Kind::Call(self.request.clone().into())) };
         let packet = Kind::Packet(FramePacket { frames: tags.map(call).collect() });
@@ -78,7 +80,7 @@ impl Calls {
         self.requests.send(message).context("the stream is over")
     }
 
-    /// The answers that come next, in any order.
+    /// Returns the results in the next message, in no particular order.
     pub(super) async fn recv(
         &mut self,
     ) -> anyhow::Result<impl Iterator<Item = InvokeStreamResponse> + use<>> {
@@ -94,7 +96,7 @@ struct CallStream {
 }
 
 impl CallStream {
-    /// A new call for each answer, until the task is dropped.
+    /// Sends a new call for each result, until the task is dropped.
     async fn run(mut self, in_flight: usize, done: Arc<AtomicU64>) -> anyhow::Result<()> {
         let mut next = in_flight as u64;
         self.calls.send(0..next)?;

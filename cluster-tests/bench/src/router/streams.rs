@@ -1,4 +1,5 @@
-//! How many calls a second go over `InvokeStream`s, beside what others carry with as many in flight.
+//! Measures the throughput of `InvokeStream`, compared with NATS at the same concurrency and with
+//! the lock-based dispatcher.
 
 use super::{
     figures::{NATS, NATS_DEEP, REDIS_LOCK, STREAM, STREAM_DEEP, STREAM_LOCAL, STREAM_NOBODY},
@@ -12,7 +13,6 @@ use crate::{
     report::Report,
 };
 
-/// One round.
 pub(super) async fn measure(setup: &Setup, report: &mut Report) -> anyhow::Result<()> {
     nats(setup, report, NATS, CALLERS).await?;
     ours(setup, report, STREAM, &setup.remote(), Expected::Replied, CALLERS).await?;

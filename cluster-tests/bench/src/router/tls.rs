@@ -1,5 +1,5 @@
-//! What TLS costs: the same calls to the same kind of devices, once plain, once with certificates at both ends of every connection, and
-//! nodes that look who asks.
+//! Measures the cost of TLS by sending the same calls to two clusters: one in plaintext, and one
+//! with mutual TLS on every connection and authentication enabled.
 
 use std::{sync::Arc, time::Duration};
 
@@ -20,7 +20,7 @@ use crate::{
     report::Report,
 };
 
-/// Three nodes that speak nothing but TLS, and their devices.
+/// Three nodes that accept only TLS, and their devices.
 pub(crate) struct Encrypted {
     cluster: Cluster,
     access: Access,
@@ -42,7 +42,6 @@ impl Encrypted {
     }
 }
 
-/// One round.
 pub(super) async fn measure(setup: &Setup, report: &mut Report) -> anyhow::Result<()> {
     let encrypted = setup.encrypted().await?;
     let sides = [
@@ -66,7 +65,8 @@ pub(super) async fn measure(setup: &Setup, report: &mut Report) -> anyhow::Resul
     Ok(())
 }
 
-/// Processor time that nodes take in a second, while a load is measured that has just begun.
+/// Returns the nodes' CPU seconds per second over `window`. It skips the warm-up of a load that
+/// starts at the same time.
 async fn used(nodes: &[Arc<Node>], window: Duration) -> anyhow::Result<f64> {
     sleep(WARM_UP).await;
     let (before, begun) = (processor::seconds(nodes)?, Instant::now());

@@ -1,4 +1,4 @@
-//! Callers of one call at a time, over a few connections.
+//! Unary gRPC callers, which send one call at a time and share a few connections.
 
 use std::time::Duration;
 
@@ -16,14 +16,14 @@ use tonic::{
 use super::{devices::WAIT, raw_echo::LARGE};
 use crate::{limits, load::Caller};
 
-/// What a call must come to.
+/// The expected result of a call.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 enum Expected {
     Bytes(usize),
     Refused,
 }
 
-/// One who calls and waits.
+/// Repeats one request and checks each result.
 #[derive(Debug, Clone)]
 pub(crate) struct UnaryCaller {
     client: InvokeServiceClient<Channel>,
@@ -31,12 +31,12 @@ pub(crate) struct UnaryCaller {
     expected: Expected,
 }
 
-/// A connection to a server, with the settings that all callers share.
+/// Connects to `url` with the transport settings that all callers share.
 pub(crate) async fn connect(url: &str) -> anyhow::Result<Channel> {
     endpoint(url)?.connect().await.with_context(|| format!("cannot connect to {url}"))
 }
 
-/// The same with these credentials; the URL says whether by TLS.
+/// Like `connect`, but with the credentials in `access`. The URL's scheme selects TLS.
 pub(crate) async fn connect_as(url: &str, access: &Access) -> anyhow::Result<Channel> {
     let connected = endpoint(url)?.connect_with_connector(access.connector()).await;
     connected.with_context(|| format!("cannot connect to {url}"))
@@ -49,7 +49,7 @@ fn endpoint(url: &str) -> anyhow::Result<Endpoint> {
         .initial_connection_window_size(limits::CONNECTION_WINDOW_BYTES))
 }
 
-/// An echo of an ordinary payload by a device of a group. The yardstick needs no group.
+/// Returns an echo request with an ordinary payload. `group` is empty for the baseline server.
 pub(crate) fn echo(group: &str) -> InvokeRequest {
     let action = if group.is_empty() { "" } else { "echo" };
     InvokeRequest {
@@ -60,23 +60,22 @@ pub(crate) fn echo(group: &str) -> InvokeRequest {
     }
 }
 
-/// A call that lasts as long as the longest real ones.
+/// Returns a request whose handler replies after `CALL_LASTS`.
 pub(crate) fn wait(group: &str) -> InvokeRequest {
     InvokeRequest { action: WAIT.to_owned(), ..echo(group) }
 }
 
-/// A call for a large reply.
+/// Returns a request for a large reply.
 pub(crate) fn large(group: &str) -> InvokeRequest {
     InvokeRequest { action: LARGE.to_owned(), payload: Bytes::new(), ..echo(group) }
 }
 
-/// An echo of a large payload, there and back: for the yardstick.
+/// Returns an echo request with a large payload, for the baseline server.
 pub(crate) fn large_echo() -> InvokeRequest {
     InvokeRequest { payload: Bytes::from(vec![b'x'; limits::LARGE_BYTES]), ..echo("") }
 }
 
 impl UnaryCaller {
-    /// One caller on this connection.
     pub(crate) fn new(channel: Channel, request: InvokeRequest) -> Self {
         let expected = if request.action == LARGE { limits::LARGE_BYTES } else { request.payload.len() };
         let client = InvokeServiceClient::new(channel)
@@ -85,13 +84,13 @@ impl UnaryCaller {
         Self { client, request, expected: Expected::Bytes(expected) }
     }
 
-    /// The same, for calls that are refused because the device is not connected.
+    /// Makes the caller expect refusals because no device is connected.
     pub(crate) fn refused(mut self) -> Self {
         self.expected = Expected::Refused;
         self
     }
 
-    /// So many callers over so many connections to a server.
+    /// Creates `callers` callers that share `connections` new connections to `url`.
     pub(crate) async fn many(
         url: &str,
         request: &InvokeRequest,
@@ -105,13 +104,13 @@ impl UnaryCaller {
         Ok(Self::over(&channels, request, callers))
     }
 
-    /// So many callers over these connections.
+    /// Creates `callers` callers that share `channels`.
     pub(crate) fn over(channels: &[Channel], request: &InvokeRequest, callers: usize) -> Vec<Self> {
         let channels = channels.iter().cycle().take(callers).cloned();
         channels.map(|channel| Self::new(channel, request.clone())).collect()
     }
 
-    /// One call, and its whole answer.
+    /// Makes one call and returns the full response.
     pub(crate) async fn ask(&mut self) -> Result<InvokeResponse, Status> {
         self.client.invoke(self.request.clone()).await.map(tonic::Response::into_inner)
     }
@@ -133,7 +132,7 @@ impl Caller for UnaryCaller {
     }
 }
 
-/// The part of a call's time that Rollcall added: all but the device's.
+/// Returns the latency that Rollcall added to a call: the total time minus the device's time.
 pub(crate) fn added(timings: Option<Timings>) -> Option<Duration> {
     let timings = timings?;
     let part = |part: Option<prost_types::Duration>| part.and_then(|part| Duration::try_from(part).ok());

@@ -1,4 +1,5 @@
-//! Calls to one device by WebSocket, beside one by gRPC. Neither has an agent: what differs is the transport.
+//! Compares the call throughput of one device over WebSocket and over gRPC. Neither uses the agent
+//! library, so only the transport differs.
 
 use anyhow::Context;
 use clap::Args;
@@ -18,12 +19,11 @@ use crate::{
     report::Report,
 };
 
-/// Where a node takes devices by WebSocket.
+/// Returns the WebSocket URL of the node's device listener.
 pub(super) fn url(node: &Node) -> String {
     node.device_url().replacen("http", "ws", 1)
 }
 
-/// One round.
 pub(super) async fn measure(setup: &Setup, report: &mut Report) -> anyhow::Result<()> {
     let node = &setup.cluster.nodes[0];
     for (name, url) in [(BY_GRPC, node.device_url()), (BY_WEBSOCKET, url(node))] {
@@ -38,16 +38,16 @@ pub(super) async fn measure(setup: &Setup, report: &mut Report) -> anyhow::Resul
     Ok(())
 }
 
-/// Which device, and where.
+/// The device to attach.
 #[derive(Debug, Args)]
 pub(crate) struct Options {
-    /// Where the node takes devices.
+    /// URL of the node's device listener.
     server: String,
-    /// Its group, and its id.
+    /// Group of the device, also used as its ID.
     group: String,
 }
 
-/// The child: gives every payload back, until it is killed.
+/// Echoes every call until the process is killed.
 pub(crate) async fn serve(options: Options) -> anyhow::Result<()> {
     let profile = RawProfile::new(&options.group, &options.group).capacity(DEVICE_CAPACITY);
     let (mut device, _) = RawDevice::attached(&options.server, &profile).await?;

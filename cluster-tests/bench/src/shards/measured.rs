@@ -1,20 +1,28 @@
-//! What the model counts with: measured figures, each with its source. Change them when those change.
+//! The measured inputs of the model, each with its source. Update them when the measurements
+//! change.
 
-/// A device's record and session in the memory of each node that has them, with their indexes: `bench registry`, "memory per session row".
+/// Memory per device record and session on each replica, including indexes. Source:
+/// `bench registry`, "memory per session row".
 pub(super) const ROW_BYTES: f64 = 110.0;
-/// A connected device in the memory of its node: results.md, Calls, "memory per idle device by WebSocket".
+/// Memory per connected device on its holder. Source: results.md, Calls, "memory per idle device by
+/// WebSocket".
 pub(super) const CONNECTION_BYTES: f64 = 9_185.0;
-/// A node without devices: results.md, Soak, resident memory.
+/// Memory of a node without devices. Source: results.md, Soak, resident memory.
 pub(super) const NODE_BYTES: f64 = 128.0 * 1024.0 * 1024.0;
-/// Attaches that one log commits in a second: `bench registry`, "attaches over 6 device connections", all on two processors.
+/// Attaches committed per second by one Raft log. Source: `bench registry`, "attaches over 6 device
+/// connections", with all processes on two CPUs.
 pub(super) const ATTACHES_OF_A_LOG: f64 = 69_000.0;
-/// Devices that connect in a second for each processor: results.md, Calls, "devices connected and attached", on two.
+/// Device connections per second per CPU. Source: results.md, Calls, "devices connected and
+/// attached", on two CPUs.
 pub(super) const CONNECTS_OF_A_PROCESSOR: f64 = 2_967.0 / 2.0;
-/// Calls in a second for each processor: results.md, Calls, "unary, device on another node", on two.
+/// Calls per second per CPU. Source: results.md, Calls, "unary, device on another node", on two
+/// CPUs.
 pub(super) const CALLS_OF_A_PROCESSOR: f64 = 23_076.0 / 2.0;
-/// Bytes of an attach in the log, and on the way to each follower: the test of this file counts them.
+/// Bytes per attach in the log and in replication to each follower. The test in this file checks
+/// the value.
 pub(super) const CHANGE_BYTES: f64 = 51.0;
-/// Records that one thread restores from a snapshot in a second: `bench registry`, "newcomer caught up with them", a million in 3.9 s.
+/// Records restored from a snapshot per second by one thread. Source: `bench registry`, "newcomer
+/// caught up with them", a million in 3.9 s.
 pub(super) const RESTORED_PER_SECOND: f64 = 256_000.0;
 
 #[cfg(test)]

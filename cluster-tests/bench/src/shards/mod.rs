@@ -1,5 +1,7 @@
-//! `bench shards`: a model of clusters beyond one Raft group. It measures nothing: it counts with what others have measured.
-//! docs/internals/sharding.md says what follows from it.
+//! `bench shards`: an analytical model of clusters with more than one Raft group.
+//!
+//! It runs no measurements, but extrapolates from the results of other benchmarks. See
+//! docs/internals/sharding.md for the conclusions.
 
 mod measured;
 mod model;
@@ -10,35 +12,36 @@ use clap::Args;
 use self::model::{Design, World};
 use crate::report::number;
 
-/// The cluster that is modelled.
+/// The cluster to model.
 #[derive(Debug, Args)]
 pub(crate) struct Options {
-    /// Registered devices.
+    /// Number of registered devices.
     #[arg(long, default_value_t = 100_000_000)]
     devices: u64,
-    /// The part of them that are connected, in percent.
+    /// Percentage of devices that are connected.
     #[arg(long, default_value_t = 20)]
     connected: u32,
-    /// Nodes, in three zones.
+    /// Number of nodes, spread over three zones.
     #[arg(long, default_value_t = 100, value_parser = clap::value_parser!(u16).range(6..))]
     nodes: u16,
     /// Memory of each node, in GiB.
     #[arg(long, default_value_t = 16)]
     memory: u32,
-    /// Processors of each node.
+    /// Number of CPUs per node.
     #[arg(long, default_value_t = 8, value_parser = clap::value_parser!(u32).range(1..))]
     processors: u32,
-    /// Decides which nodes have which rows.
+    /// Seed for the random placement of shards on nodes.
     #[arg(long, default_value_t = 1)]
     seed: u64,
 }
 
-/// Logs of a cluster whose nodes have all rows.
+/// Number of Raft logs in the design that replicates all rows to all nodes.
 const LOGS: usize = 16;
-/// Logs of a cluster whose nodes have their own rows alone: enough to spread them evenly.
+/// Number of Raft logs in the design where each node stores only its own shards, enough to spread
+/// them evenly.
 const SMALL_LOGS: usize = 1_024;
 
-/// What each design needs, as Markdown.
+/// Returns a Markdown table of each design's resource requirements.
 pub(crate) fn table(options: &Options) -> String {
     let world = World {
         devices: options.devices as f64,

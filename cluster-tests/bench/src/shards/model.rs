@@ -1,4 +1,5 @@
-//! What each design asks of its nodes, and what it cannot give first. Pure: the same world gives the same answer.
+//! Computes each design's resource requirements and its first bottleneck. The results depend only
+//! on the `World`.
 
 use super::{
     measured::{
@@ -8,26 +9,26 @@ use super::{
     placement::Placement,
 };
 
-/// Heartbeats of Raft to each follower in a second.
+/// Raft heartbeats per second to each follower.
 const HEARTBEATS: f64 = 10.0;
-/// How many of a log's members vote, and may lead.
+/// Number of voters per log. Only voters can lead.
 const VOTERS: f64 = 5.0;
-/// Zones of the cluster. Where not every node has a device's row, one node of each zone has it.
+/// Number of zones. In a partially replicated design, each row is stored on one node per zone.
 const ZONES: usize = 3;
-/// How long a restart may take, and the return of a lost node's devices.
+/// Time allowed for a restart, and for a lost node's devices to reconnect.
 const RECOVERY_SECONDS: f64 = 60.0;
-/// Changes of each connected device in an hour of the day when many move: it leaves, and comes back.
+/// Session changes per connected device in the peak hour: one disconnect and one reconnect.
 const CHANGES_AN_HOUR: f64 = 2.0;
-/// What a machine's network carries: 10 Gbit/s.
+/// Network bandwidth of a machine in bytes per second (10 Gbit/s).
 const NETWORK_BYTES: f64 = 1.25e9;
-/// The part of a node's calls whose work heartbeats may take.
+/// Fraction of a node's call capacity that heartbeats may consume.
 const HEARTBEAT_PART: f64 = 0.1;
 
-/// A cluster, and the machines that it has.
+/// The modelled cluster and its hardware.
 #[derive(Debug, Clone, Copy)]
 pub(super) struct World {
     pub(super) devices: f64,
-    /// The part of them that are connected.
+    /// Fraction of devices that are connected.
     pub(super) connected: f64,
     pub(super) nodes: usize,
     pub(super) node_memory: f64,
@@ -35,18 +36,19 @@ pub(super) struct World {
     pub(super) seed: u64,
 }
 
-/// Where the rows of devices are.
+/// How device rows are sharded and replicated.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(super) enum Design {
-    /// One log, so one Raft group; every node has every row.
+    /// A single Raft group. Every node stores every row.
     OneLog,
-    /// So many shards, each with a log of its own; every node has every row.
+    /// The given number of shards, each with a dedicated log. Every node stores every row.
     Logs(usize),
-    /// So many shards, each with a log of its own; one node of each zone has a shard's rows.
+    /// The given number of shards, each with a dedicated log. One node per zone stores a shard's
+    /// rows.
     OwnNodes(usize),
 }
 
-/// Something that a design needs, and how much of it there is.
+/// A design's demand for a resource, and the available amount.
 #[derive(Debug, Clone, Copy)]
 pub(super) struct Need {
     pub(super) what: &'static str,
@@ -56,7 +58,7 @@ pub(super) struct Need {
 }
 
 impl Need {
-    /// More than 1: there is not enough.
+    /// Returns the utilization. A value above 1 means that demand exceeds the limit.
     pub(super) fn used(&self) -> f64 {
         self.needed / self.allowed
     }
@@ -70,10 +72,11 @@ impl Design {
         }
     }
 
-    /// What it needs in this world.
+    /// Returns this design's resource requirements in `world`.
     pub(super) fn needs(self, world: &World) -> [Need; 7] {
         let (logs, nodes) = (self.logs() as f64, world.nodes as f64);
-        // The part of all rows on the fullest node, the followers of a log, and the nodes that lead.
+        // The fraction of all rows on the fullest node, the followers per log, and the number of
+        // leader nodes.
         let (part, followers, leaders) = match self {
             Self::OwnNodes(logs) => {
                 let placement = Placement::draw(logs, world.nodes, ZONES, world.seed);
@@ -83,13 +86,14 @@ impl Design {
         };
         let (rows, connected) = (world.devices * part, world.devices * world.connected);
         let a_zone = nodes / ZONES as f64;
-        // While a node installs a snapshot it has the rows of that log twice.
+        // A node holds two copies of a log's rows while it installs a snapshot.
         let twice = world.devices / logs;
         let memory =
             NODE_BYTES + (rows + twice) * ROW_BYTES + connected / (nodes - a_zone) * CONNECTION_BYTES;
         // Each log is restored by one thread.
         let restart = rows / RESTORED_PER_SECOND / logs.min(world.processors);
-        // Devices come back as fast as the other nodes take connections, and the logs their sessions.
+        // Reconnects are limited by the remaining nodes' connection rate and by the logs' commit
+        // rate.
         let connects = CONNECTS_OF_A_PROCESSOR * world.processors;
         let attaches = |lost: f64| (ATTACHES_OF_A_LOG * logs).min(connects * (nodes - lost));
         let back = |lost: f64| connected * lost / nodes / attaches(lost);
@@ -109,17 +113,18 @@ impl Design {
         ]
     }
 
-    /// How many other nodes are asked where a device is, and which devices a group has.
+    /// Returns how many other nodes must be queried to locate a device, and to list a group's
+    /// devices.
     pub(super) fn asked(self, world: &World) -> [(&'static str, usize); 2] {
         let (look_up, broadcast) = match self {
             Self::OneLog | Self::Logs(_) => (0, 0),
-            // The nodes of a zone have all rows together.
+            // The nodes of one zone together store all rows.
             Self::OwnNodes(_) => (1, world.nodes / ZONES),
         };
         [("nodes that a call asks first", look_up), ("nodes that a broadcast asks first", broadcast)]
     }
 
-    /// The most devices that this design serves, and what there is too little of beyond that.
+    /// Returns the maximum number of devices that this design supports, and the limiting resource.
     pub(super) fn max_devices(self, world: &World) -> (f64, &'static str) {
         let (mut served, mut too_many) = (0.0, 1e12);
         while too_many - served > 1.0 + served / 1e4 {

@@ -1,6 +1,6 @@
-//! Which nodes have the rows of which shards, drawn by a seed.
+//! Seeded random placement of shards on nodes.
 
-/// The nodes of each shard, in zones that have equally many nodes: node `n` is in zone `n % zones`.
+/// An assignment of shards to nodes in equally sized zones. Node `n` is in zone `n % zones`.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub(super) struct Placement {
     nodes: usize,
@@ -9,7 +9,7 @@ pub(super) struct Placement {
 }
 
 impl Placement {
-    /// Gives each shard a node in each zone: of two that are drawn, the one with fewer shards.
+    /// Assigns each shard one node per zone, choosing the less loaded of two random candidates.
     pub(super) fn draw(shards: usize, nodes: usize, zones: usize, seed: u64) -> Self {
         let (mut random, mut held) = (Random(seed), vec![0_usize; nodes]);
         let mut member = |zone: usize| {
@@ -23,14 +23,14 @@ impl Placement {
         Self { nodes, members }
     }
 
-    /// The part of all shards that the fullest node has.
+    /// Returns the fraction of all shards stored on the fullest node.
     pub(super) fn fullest(&self) -> f64 {
         let held = (0..self.nodes).map(|node| self.members.iter().filter(|of| of.contains(&node)).count());
         held.max().unwrap_or(0) as f64 / self.members.len().max(1) as f64
     }
 }
 
-/// SplitMix64: the same numbers for the same seed, everywhere.
+/// A `SplitMix64` generator, which yields the same sequence for a seed on every platform.
 struct Random(u64);
 
 impl Random {

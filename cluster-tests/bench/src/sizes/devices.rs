@@ -1,4 +1,4 @@
-//! A child: devices that are connected by TLS and do nothing, one or many on each connection.
+//! Child process with idle devices connected over TLS, with one or many devices per connection.
 
 use std::path::PathBuf;
 
@@ -13,20 +13,20 @@ use crate::{
     router::devices::echo,
 };
 
-/// Which devices, and where.
+/// The devices to connect.
 #[derive(Debug, Args)]
 pub(crate) struct Options {
-    /// Where the node takes devices.
+    /// URL of the node's device listener.
     server: String,
-    /// The folder of the cluster's certificates.
+    /// Directory with the cluster's certificates.
     certificates: PathBuf,
-    /// How many connections.
+    /// Number of connections.
     connections: usize,
-    /// How many devices each of them has.
+    /// Number of devices per connection.
     each: usize,
 }
 
-/// The child: attaches all of them, and stays until the parent is gone.
+/// Attaches all devices and keeps them connected until the parent exits.
 pub(crate) async fn serve(options: Options) -> anyhow::Result<()> {
     let access = Certificates::at(&options.certificates).access(Some("harness"))?;
     let mut open = Vec::with_capacity(options.connections);
@@ -46,7 +46,7 @@ pub(crate) async fn serve(options: Options) -> anyhow::Result<()> {
 impl Options {
     fn ids(&self, connection: usize) -> impl Iterator<Item = String> {
         let each = self.each;
-        // As long as those of the registry's devices.
+        // The IDs have the same length as those in the registry benchmarks.
         (0..each).map(move |number| format!("sized-{each:04}-{connection:04}-{number:04}"))
     }
 

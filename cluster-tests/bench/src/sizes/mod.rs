@@ -1,4 +1,5 @@
-//! `bench sizes`: how much memory and disk devices need on their nodes, for choosing machines.
+//! `bench sizes`: measures the nodes' memory and disk usage per device, and extrapolates it to a
+//! given fleet size for capacity planning.
 
 pub(crate) mod devices;
 
@@ -23,23 +24,22 @@ const SHARED: &str = "its memory per device on a shared connection";
 const REPLICA: &str = "memory of every node per device";
 const DISK: &str = "disk of every node per device, at most";
 
-/// After which devices that were attached are looked at: they have answered a ping.
+/// Delay between attaching devices and measuring memory, long enough for each to respond to a ping.
 const QUIET: Duration = Duration::from_secs(6);
-/// How often the size of a data folder is sampled while it fills.
+/// Interval for sampling the size of a data directory while it fills.
 const SAMPLE_INTERVAL: Duration = Duration::from_millis(200);
 const MIB: f64 = 1024.0 * 1024.0;
 
-/// How sizes are measured.
+/// Options of `bench sizes`.
 #[derive(Debug, Args)]
 pub(crate) struct Options {
     #[command(flatten)]
     report: ReportOptions,
-    /// Devices of the cluster for which it says what each node needs.
+    /// Number of devices for which to estimate each node's requirements.
     #[arg(long, default_value_t = 100_000)]
     devices: u32,
 }
 
-/// Measures sizes.
 pub(crate) async fn run(options: Options) -> anyhow::Result<ExitCode> {
     let names = [EMPTY, CONNECTION, SHARED, REPLICA, DISK];
     let figures = names.map(|name| Figure::new(name, "bytes")).into();
@@ -51,7 +51,8 @@ pub(crate) async fn run(options: Options) -> anyhow::Result<ExitCode> {
     report.finish()
 }
 
-/// Each on a node of its own: memory that was used once is used again.
+/// Measures the memory per connected device. Each measurement uses a different node, because reuse
+/// of freed memory would hide growth.
 async fn connections(report: &mut Report) -> anyhow::Result<()> {
     let plan = ClusterPlan::of(3).beside_another().secured().flag("connect-rate", "1000000");
     let cluster = plan.start().await?;
@@ -62,7 +63,8 @@ async fn connections(report: &mut Report) -> anyhow::Result<()> {
     cluster.finish().await
 }
 
-/// By how much a node grows for each of so many devices.
+/// Returns the growth of the node's memory per device, for `connections` connections with `each`
+/// devices.
 async fn growth(node: &Node, certificates: &Path, connections: usize, each: usize) -> anyhow::Result<f64> {
     let before = memory::of(node)?;
     let certificates = certificates.display().to_string();
@@ -77,7 +79,8 @@ async fn growth(node: &Node, certificates: &Path, connections: usize, each: usiz
     Ok(grown / (connections * each) as f64)
 }
 
-/// What every node stores of every device, wherever that is connected: record and session, in memory, log and snapshots.
+/// Measures the replicated state per device, which every node stores regardless of the holder: the
+/// record and session in memory, in the log and in snapshots.
 async fn replicas(report: &mut Report) -> anyhow::Result<()> {
     let mut registries = Registries::start().await?;
     let folder = registries.folder().to_owned();
@@ -92,20 +95,21 @@ async fn replicas(report: &mut Report) -> anyhow::Result<()> {
     registries.finish().await
 }
 
-/// The most that a folder takes until something is done.
+/// Returns the peak size of `folder` while `done` runs.
 async fn most_bytes<T>(folder: &Path, done: impl Future<Output = anyhow::Result<T>>) -> anyhow::Result<u64> {
     tokio::pin!(done);
     let mut most = 0;
     loop {
         tokio::select! {
             done = &mut done => return done.map(|_| most),
-            // Files come and go while it is looked at.
+            // Ignore errors, because files may be deleted during the scan.
             () = sleep(SAMPLE_INTERVAL) => most = most.max(folder_bytes(folder).unwrap_or_default()),
         }
     }
 }
 
-/// What each of three nodes needs for so many devices, all on connections of their own.
+/// Estimates the requirements of each of three nodes for `devices` devices with dedicated
+/// connections.
 fn needed(report: &Report, devices: f64) -> Option<String> {
     let of = |name| report.median(name);
     let replica = of(EMPTY)? + devices * of(REPLICA)?;

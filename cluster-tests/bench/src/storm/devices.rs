@@ -1,4 +1,4 @@
-//! A child: many agents that all lose their node at the same moment.
+//! Child process with many agents that all lose their node simultaneously.
 
 use anyhow::Context;
 use clap::Args;
@@ -11,24 +11,25 @@ use crate::{
     router::devices::echo,
 };
 
-/// How many devices, and where.
+/// The devices and their nodes.
 #[derive(Debug, Args)]
 pub(crate) struct Options {
-    /// How many.
+    /// Number of devices.
     count: usize,
-    /// Their node.
+    /// URL of the node that the devices attach to first.
     node: String,
-    /// Where else they may go; separated by commas.
+    /// Comma-separated URLs of the nodes to fail over to.
     #[arg(value_delimiter = ',')]
     others: Vec<String>,
 }
 
-/// The child: attaches all of them, says when half and when all are somewhere else, and stays until the parent is gone.
+/// Attaches all devices, reports when half and when all of them have reattached, and runs until the
+/// parent exits.
 pub(crate) async fn serve(options: Options) -> anyhow::Result<()> {
     let mut agents: Vec<AgentHandle> = Vec::with_capacity(options.count);
     for number in 0..options.count {
         agents.push(agent(&options, number));
-        // At their first attach they come one after the other, as devices do over a day.
+        // Stagger the initial attaches, as real devices connect over the course of a day.
         if number >= STORM_OPENING {
             agents[number - STORM_OPENING].attached().await?;
         }
@@ -39,7 +40,7 @@ pub(crate) async fn serve(options: Options) -> anyhow::Result<()> {
         let mut state = agent.state();
         let epoch = epoch(&state.borrow()).context("not attached")?;
         moves.spawn(async move {
-            // The agent outlives this task.
+            // Waiting cannot fail, because the agent outlives this task.
             let _ = state.wait_for(|state| self::epoch(state).is_some_and(|now| now != epoch)).await;
         });
     }

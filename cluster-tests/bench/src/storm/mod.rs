@@ -1,9 +1,13 @@
-//! `bench storm`: a node dies, and all of its devices come back at once, while others call.
+//! `bench storm`: kills one of three nodes, so that all of its devices reconnect simultaneously.
 //!
-//! Connections are let in at a rate (`--connect-rate` tries others): at 500 a second the p99 of other calls is a fifth of that
-//! without a limit, for twice the time until all devices are back. At 1,000 a second half of the processor is taken by the devices
-//! themselves, which share two cores with the nodes. Leaving those who wait in the kernel's queue spares that, but lets one
-//! address keep out all others.
+//! The benchmark measures the time until the devices are attached again, and the p99 latency of
+//! calls to other devices. The goal is that this latency at most doubles.
+//!
+//! Nodes limit the rate of new connections, and `--connect-rate` overrides the limit. At 500 per
+//! second, the p99 of other calls is a fifth of that without a limit, but reconnecting takes twice
+//! as long. At 1,000 per second, half of the CPU time goes to the devices themselves, which share
+//! two cores with the nodes. Leaving waiting connections in the kernel's accept queue avoids that
+//! cost, but lets a single address starve all others.
 
 pub(crate) mod devices;
 
@@ -30,20 +34,19 @@ const STORMY: &str = "calls to other devices, meanwhile, p99";
 const BACK: &str = "until all devices are attached again";
 const HALF: &str = "until half of them are";
 
-/// How a storm is measured.
+/// Options of `bench storm`.
 #[derive(Debug, Args)]
 pub(crate) struct Options {
     #[command(flatten)]
     report: ReportOptions,
-    /// Devices of the node that dies, each with a connection of its own.
+    /// Number of devices on the killed node, each with a dedicated connection.
     #[arg(long, default_value_t = STORM_DEVICES)]
     devices: usize,
-    /// Connections of devices that each node lets in per second; the nodes' own default if it is not said.
+    /// Device connections that each node admits per second. Defaults to the node's own default.
     #[arg(long)]
     connect_rate: Option<u32>,
 }
 
-/// Measures a storm.
 pub(crate) async fn run(options: Options) -> anyhow::Result<ExitCode> {
     let figures = vec![
         Figure::new(CALM, "µs"),
@@ -62,7 +65,7 @@ pub(crate) async fn run(options: Options) -> anyhow::Result<ExitCode> {
     let cluster = plan.start().await?;
     let urls = cluster.device_urls();
     let called = called::start(&urls[..2], None).await?;
-    // Their own node first; the others take them in.
+    // The devices attach to the third node first, and fail over to the others.
     let mut devices =
         Helper::start(&["storm-devices".to_owned(), count.to_string(), urls[2].clone(), urls.join(",")])?;
     devices.expect("attached").await?;
