@@ -1,4 +1,5 @@
-//! The log as the replicas apply it. Each entry must have the same events on every replica.
+//! Records the Raft entries that the replicas apply, and checks that each entry produces the same
+//! events on every replica and that epochs increase.
 
 use std::{
     collections::{BTreeMap, BTreeSet},
@@ -27,11 +28,11 @@ struct Applied {
     opened: BTreeSet<(LogIndex, DeviceKey, Epoch)>,
     /// Sessions that were closed on request.
     closed: BTreeSet<(DeviceKey, Epoch)>,
-    /// The start of each incarnation.
+    /// The start time of each incarnation.
     begun: BTreeMap<(NodeId, Incarnation), Duration>,
-    /// The end of each incarnation that is over.
+    /// The end time of each incarnation that has ended.
     ended: BTreeMap<(NodeId, Incarnation), Duration>,
-    /// The epochs, checked in the order of the log.
+    /// Checks that epochs increase in log order.
     epochs: EpochHistory,
     next: Option<LogIndex>,
     violations: Vec<Violation>,
@@ -57,32 +58,32 @@ impl AppliedLog {
         Self { applied: Arc::default(), network, trace }
     }
 
-    /// The observer for a machine's replica.
+    /// Returns an observer for the replica on `machine`.
     pub(crate) fn observer(&self, machine: usize) -> Arc<dyn ApplyObserver> {
         Arc::new(ReplicaObserver { machine, applied_log: self.clone() })
     }
 
-    /// The end of an incarnation, if it is over.
+    /// Returns the time at which `incarnation` ended, if it has.
     pub(crate) fn ended(&self, node: NodeId, incarnation: Incarnation) -> Option<Duration> {
         self.applied.lock().ended.get(&(node, incarnation)).copied()
     }
 
-    /// True if this entry opened this session.
+    /// Returns `true` if the entry at `index` opened the session of `device` with `epoch`.
     pub(crate) fn opened(&self, index: LogIndex, device: &DeviceKey, epoch: Epoch) -> bool {
         self.applied.lock().opened.contains(&(index, device.clone(), epoch))
     }
 
-    /// The sessions that were closed on request on any replica.
+    /// Returns the sessions that were closed on request, on any replica.
     pub(crate) fn closed(&self) -> BTreeSet<(DeviceKey, Epoch)> {
         self.applied.lock().closed.clone()
     }
 
-    /// The last entry that any replica has applied.
+    /// Returns the highest index that any replica has applied.
     pub(crate) fn last(&self) -> LogIndex {
         self.applied.lock().entries.last_key_value().map_or(LogIndex(0), |(index, _)| *index)
     }
 
-    /// The times between two incarnations of a node, in which it had no lease.
+    /// Returns the intervals between a node's incarnations, during which it had no lease.
     pub(crate) fn between_incarnations(&self) -> Vec<(NodeId, Duration, Duration)> {
         let applied = self.applied.lock();
         let until = |node: NodeId, incarnation: Incarnation| {
@@ -133,8 +134,8 @@ impl ApplyObserver for ReplicaObserver {
 }
 
 impl Applied {
-    /// True for the events of a snapshot, which repeats the last batches of all nodes under its own
-    /// index.
+    /// Returns `true` if `events` come from installing a snapshot, which replays each node's last
+    /// batch under the snapshot's index.
     fn is_of_a_snapshot(&self, index: LogIndex, events: &[Event], told: &str) -> bool {
         let mut batches = events.iter().map(|event| match event {
             Event::BatchApplied(batch) => Some(batch.index),
@@ -163,7 +164,7 @@ impl Applied {
                 _ => {}
             }
         }
-        // Each entry once, in the order of the log. The first replica that applies an entry has
+        // Check each entry once, in log order. The first replica to apply an entry has already
         // applied all earlier ones.
         if self.next.is_none_or(|next| next == index) {
             self.next = Some(LogIndex(index.0 + 1));

@@ -1,4 +1,5 @@
-//! Callers, which call devices through all machines.
+//! The call workload: callers send random calls to devices through all nodes, and record the
+//! results in the journal.
 
 use std::{collections::BTreeSet, sync::Arc, time::Duration};
 
@@ -20,12 +21,13 @@ use crate::{
     trace::Trace,
 };
 
-/// The durations of calls, in ms. Most are shorter than a device is disconnected, some are longer.
+/// Handler durations in milliseconds. Most are shorter than a device's disconnects, and some are
+/// longer.
 const LASTS: [u64; 6] = [0, 5, 20, 80, 400, 2_500];
-/// The deadlines of calls, in ms.
+/// Call timeouts in milliseconds.
 const DEADLINES: [u64; 4] = [50, 500, 3_000, 6_000];
 
-/// A call, with what its caller does.
+/// The parameters of a call, and the behaviour of its caller.
 #[derive(Debug, Clone)]
 struct Request {
     number: u64,
@@ -35,7 +37,7 @@ struct Request {
     lasts_ms: u64,
     deadline: Duration,
     connect_wait: Duration,
-    /// The time after which the caller gives up.
+    /// The time after which the caller cancels the call.
     gives_up_after: Duration,
 }
 
@@ -46,7 +48,7 @@ pub(crate) struct Callers {
     rng: SeededRng,
     next: Duration,
     count: u64,
-    /// Calls that are sent once more, through another machine.
+    /// Idempotent calls to send again, each with its due time and a different machine.
     again: Vec<(Duration, usize, Request)>,
     /// The machines and devices between which a probe has succeeded.
     reached: Arc<Mutex<BTreeSet<(usize, usize)>>>,
@@ -58,7 +60,7 @@ impl Callers {
         Self { journal, trace, rng, next: Duration::ZERO, count: 0, again, reached }
     }
 
-    /// Sends the calls that are due. The random numbers do not depend on the cluster.
+    /// Sends the calls that are due. The random choices do not depend on the cluster's state.
     pub(crate) fn step(&mut self, now: Duration, machines: &[Machine]) {
         while let Some(at) = self.again.iter().position(|(at, ..)| *at <= now) {
             let (_, machine, request) = self.again.remove(at);
@@ -92,7 +94,7 @@ impl Callers {
         }
     }
 
-    /// Sends a call to test that a device is reachable through a machine.
+    /// Sends a call to check that `device` is reachable through `machine`.
     pub(crate) fn probe(&mut self, machine: usize, device: usize, machines: &[Machine]) {
         self.count += 1;
         let request = Request {
@@ -116,12 +118,12 @@ impl Callers {
         }));
     }
 
-    /// True if a probe has succeeded.
+    /// Returns `true` if a probe of `device` through `machine` has succeeded.
     pub(crate) fn has_reached(&self, machine: usize, device: usize) -> bool {
         self.reached.lock().contains(&(machine, device))
     }
 
-    /// Sends a call. If the machine runs no node, nothing happens.
+    /// Sends a call through `machine`. Does nothing if its node is down.
     fn call(&self, machine: &Machine, number: usize, request: Request) {
         let (journal, trace) = (Arc::clone(&self.journal), self.trace.clone());
         drop(machine.spawn(move |node| async move {
@@ -135,7 +137,8 @@ impl Request {
         format!("call-{}", self.number)
     }
 
-    /// To be called when the call arrives at a node.
+    /// Builds the call. Must be called when the call reaches the node, because it sets the
+    /// deadline.
     fn to_call(&self) -> Call {
         let mut call = Call::new(GROUP, ACTION, &self.name());
         call.device_id = self.device.map(|device| name(device).into());
@@ -147,7 +150,7 @@ impl Request {
     }
 }
 
-/// A call that is recorded as lost if its machine crashes or the caller gives up.
+/// A guard that records the call as lost if its machine crashes or the caller cancels it.
 struct Caller {
     journal: Arc<Journal>,
     trace: Trace,
@@ -167,7 +170,7 @@ impl Caller {
                 content: Content::of(&payload),
             },
             Err(failure) => Ending::Refused {
-                // The API chooses the code, and there is no API here.
+                // The code is normally chosen by the API layer, which is not simulated.
                 code: Code::Unknown,
                 reason: failure.reason.as_str().to_owned(),
                 known: match failure.outcome {
@@ -195,7 +198,7 @@ impl Drop for Caller {
     }
 }
 
-/// Sends a call. Returns its result unless the caller has given up.
+/// Sends a call and returns its result, or `None` if the caller cancelled it.
 async fn call(
     node: Node,
     through: String,
@@ -207,7 +210,8 @@ async fn call(
     let (name, device) = (request.name(), call.device_id.clone().unwrap_or_default());
     let look = || {
         let (view, now) = (node.registry.view(), journal.now());
-        // A restarted node may know less than before until it is registered.
+        // A restarted node's replica may lag behind its previous state until the node has
+        // registered.
         if device.is_empty() || node.registry.incarnation() == Incarnation(0) {
             return;
         }

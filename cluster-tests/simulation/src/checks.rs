@@ -1,4 +1,4 @@
-//! The checks after a run: its history must satisfy the invariants.
+//! Checks the recorded history against the invariants at the end of a run.
 
 use std::collections::BTreeMap;
 
@@ -22,7 +22,7 @@ use crate::{
     scenario::Scenario,
 };
 
-/// Checks all histories.
+/// Returns all violations found in the run.
 pub(crate) fn check(cluster: &Cluster, scenario: &Scenario) -> Vec<Violation> {
     let observations = cluster.clients.observations();
     let replicas: Vec<_> = (0..MACHINES).filter_map(|machine| replica(cluster, machine)).collect();
@@ -50,16 +50,16 @@ pub(crate) fn check(cluster: &Cluster, scenario: &Scenario) -> Vec<Violation> {
     .concat()
 }
 
-/// The executions of the journal, by agent process. The journal has a process for each connection,
-/// because these devices do not recognise calls of earlier connections; but the capacity is that of
-/// the agent process.
+/// Returns the journal's executions, attributed to agent instances. The journal treats each
+/// connection as a separate process, because these devices do not deduplicate calls across
+/// connections, but capacity applies to the whole instance.
 fn by_instance(cluster: &Cluster) -> Vec<Execution> {
     let executions = cluster.journal.executions().into_iter().zip(&cluster.devices.stats.instances);
     executions.map(|(execution, instance)| Execution { process: *instance, ..execution }).collect()
 }
 
-/// The times in which nodes certainly had no lease: between two incarnations, and while they were
-/// isolated.
+/// Returns the intervals in which a node certainly had no lease: between incarnations, and during
+/// the long isolation.
 fn fenced(cluster: &Cluster, scenario: &Scenario) -> Vec<FencedNode> {
     let ids: Vec<_> =
         (0..MACHINES).map(|machine| cluster.machines[machine].look(|node| node.registry.node())).collect();
@@ -72,7 +72,7 @@ fn fenced(cluster: &Cluster, scenario: &Scenario) -> Vec<FencedNode> {
     between.chain(isolated).map(fenced).collect()
 }
 
-/// The sessions of the connected devices in each replica.
+/// Returns each replica's view of the connected devices' sessions.
 fn kept(cluster: &Cluster) -> Vec<SessionView> {
     let of_machine = |machine: usize| {
         let rows = cluster.machines[machine].look(|node| {
@@ -93,7 +93,7 @@ fn kept(cluster: &Cluster) -> Vec<SessionView> {
     (0..MACHINES).flat_map(of_machine).collect()
 }
 
-/// The nodes and devices of a replica.
+/// Returns the state of the replica on `machine`, for comparison with the others.
 fn replica(cluster: &Cluster, machine: usize) -> Option<Replica> {
     cluster.machines[machine].look(|node| {
         let view = node.registry.view();
@@ -111,7 +111,7 @@ fn replica(cluster: &Cluster, machine: usize) -> Option<Replica> {
     })
 }
 
-/// The number of times that each kind of event took place.
+/// Counts how often each kind of event occurred.
 pub(crate) fn coverage(cluster: &Cluster) -> Coverage {
     let observations = cluster.clients.observations();
     let count = |is: fn(&Observation) -> bool| {

@@ -1,4 +1,5 @@
-//! Clients of the registry, which open, close and read sessions on all machines.
+//! The registry workload: clients on all machines open, close and read sessions, and record their
+//! observations for the linearizability check.
 
 use std::{collections::BTreeSet, sync::Arc, time::Duration};
 
@@ -26,34 +27,34 @@ use crate::{
     trace::Trace,
 };
 
-/// The time for which a reader waits for its own replica.
+/// Time that a read waits for the local replica to reach the read index.
 const READ_TIMEOUT: Duration = Duration::from_secs(2);
 
 /// The namespace of the clients' devices, which have no connections.
 const NAMESPACE: &str = "unconnected";
 
-/// The key of one of these devices.
+/// Returns the key of the client device with the index `device`.
 pub(crate) fn key_of(device: usize) -> DeviceKey {
     DeviceKey::new(NAMESPACE, &format!("d{device}"))
 }
 
-/// True if a device belongs to these clients.
+/// Returns `true` if `device` belongs to the registry workload.
 pub(crate) fn is_opened_by_clients(device: &DeviceKey) -> bool {
     device.namespace == NAMESPACE
 }
 
-/// What all clients together have observed.
+/// The combined observations of all clients.
 #[derive(Default)]
 struct ClientHistory {
     observations: Vec<OwnershipRecord>,
-    /// Opens without a result yet: the client's number, the device and the start.
+    /// Pending opens: the client's number, the device and the start time.
     opening: Vec<(u64, String, Duration)>,
-    /// The newest session of each device that was acknowledged.
+    /// The epoch of each device's newest acknowledged session.
     newest: [Option<Epoch>; DEVICES],
     acknowledged: Vec<(DeviceKey, Opened)>,
     /// Sessions that a client has closed.
     closing: BTreeSet<(DeviceKey, Epoch)>,
-    /// The last successful probe of each machine.
+    /// The number of the latest client whose open succeeded on each machine.
     probed: [u64; MACHINES],
 }
 
@@ -84,7 +85,7 @@ impl Clients {
         Self { history: Arc::default(), rng, network, applied_log, trace, next: Duration::ZERO, count: 0 }
     }
 
-    /// Starts the clients that are due. The random numbers do not depend on the cluster.
+    /// Starts the clients that are due. The random choices do not depend on the cluster's state.
     pub(crate) fn step(&mut self, now: Duration, machines: &[Machine]) {
         if self.next > now {
             return;
@@ -99,7 +100,7 @@ impl Clients {
         }
     }
 
-    /// Opens a session on this machine to test it. Returns the client's number.
+    /// Opens a session to check that `machine` can commit changes. Returns the client's number.
     pub(crate) fn probe(&mut self, machine: usize, machines: &[Machine]) -> u64 {
         let client = self.client(machine, machine % DEVICES);
         let number = client.number;
@@ -107,7 +108,7 @@ impl Clients {
         number
     }
 
-    /// True if this probe or a later one has succeeded.
+    /// Returns `true` if the open numbered `probe`, or a later one, has succeeded on `machine`.
     pub(crate) fn answered(&self, machine: usize, probe: u64) -> bool {
         self.history.lock().probed[machine] >= probe
     }
@@ -124,7 +125,7 @@ impl Clients {
         }
     }
 
-    /// All observations. Opens without a result may still take effect.
+    /// Returns all observations. Pending opens are included, because they may still take effect.
     pub(crate) fn observations(&self) -> Vec<OwnershipRecord> {
         let (history, to) = (self.history.lock(), self.network.now());
         let opening = history.opening.iter().map(|(_, device, from)| OwnershipRecord {
@@ -136,8 +137,8 @@ impl Clients {
         history.observations.iter().cloned().chain(opening).collect()
     }
 
-    /// Acknowledged sessions that are in no replica's log, and sessions that were closed though no
-    /// client asked for it.
+    /// Returns violations for acknowledged sessions that are in no replica's log, and for sessions
+    /// that were closed without a client's request.
     pub(crate) fn violations(&self) -> Vec<Violation> {
         let history = self.history.lock();
         let lost = history
@@ -148,8 +149,8 @@ impl Clients {
             let what = format!("{device}: {opened:?} was acknowledged, and no replica's log has it");
             Violation::of("acknowledged_opens_kept", what)
         });
-        // Sessions without an acknowledgement are left out: a node closes them by itself if the
-        // client has given up.
+        // Skip unacknowledged sessions, because a node closes them itself if the client has gone
+        // away.
         let told = history.acknowledged.iter().map(|(device, opened)| (device.clone(), opened.epoch));
         let closed = self.applied_log.closed();
         let unasked = told.filter(|session| closed.contains(session) && !history.closing.contains(session));
@@ -170,7 +171,7 @@ impl Client {
         let (device, from) = (self.key(), self.network.now());
         self.history.lock().opening.push((self.number, device.device.to_string(), from));
         let open = OpenSession {
-            // Each device has two instances, which take its session from each other.
+            // Each device has two instances, which supersede each other's sessions.
             instance: InstanceId(self.number % 2 + 1),
             attach_number: AttachNumber(self.number),
             profile: Arc::new(Profile::new(["sign"], [("site", "a")], ["echo"], 1)),
@@ -201,8 +202,8 @@ impl Client {
         self.observed(&mut history, from, observation);
     }
 
-    /// Closes the newest acknowledged session. It may have been replaced meanwhile, and then the
-    /// close must have no effect.
+    /// Closes the newest acknowledged session. If that session has since been replaced, the close
+    /// must have no effect.
     async fn close(self, registry: Registry) {
         let mut history = self.history.lock();
         if let Some(epoch) = history.newest[self.device] {

@@ -1,4 +1,5 @@
-//! The simulated cluster: its machines, network and clients, and the simulated time.
+//! The simulated cluster, which owns the machines, network and workloads, advances simulated time,
+//! and checks the invariants that must hold at every step.
 
 use std::{
     collections::BTreeSet,
@@ -34,7 +35,7 @@ use crate::{
 /// A simulated cluster.
 pub(crate) struct Cluster {
     pub(crate) now: Duration,
-    /// The start of the faults.
+    /// The time at which fault injection started.
     pub(crate) faults_since: Duration,
     pub(crate) machines: Vec<Machine>,
     pub(crate) network: Network,
@@ -42,7 +43,7 @@ pub(crate) struct Cluster {
     pub(crate) clients: Clients,
     pub(crate) devices: Devices,
     pub(crate) callers: Callers,
-    /// The calls, executions and sessions that callers and devices saw.
+    /// The calls, executions and sessions observed by callers and devices.
     pub(crate) journal: Arc<Journal>,
     /// The journal's clock, in microseconds.
     clock: Arc<AtomicU64>,
@@ -52,14 +53,14 @@ pub(crate) struct Cluster {
     /// The leaders, with their terms.
     leaders: BTreeSet<(u64, NodeId)>,
     violations: Vec<Violation>,
-    /// The machines' data folders. Dropped last.
+    /// The machines' data directories. Must be dropped last.
     _dir: TempDir,
 }
 
 impl Cluster {
-    /// Creates machines for a scenario. None of them runs a node yet.
+    /// Creates the machines for `scenario`, without starting their nodes.
     pub(crate) fn new(scenario: &Scenario, machines: usize, trace: Trace) -> Result<Self> {
-        // In memory if possible, because nodes sync their files.
+        // Use a memory file system if possible, because nodes sync their files.
         let dir = tempfile::Builder::new().prefix("rollcall-simulation").tempdir_in(temp_root())?;
         let seed = scenario.seed;
         let network = Network::new(SeededRng::of(seed, 1), trace.clone());
@@ -108,7 +109,7 @@ impl Cluster {
         })
     }
 
-    /// Advances the time by one step, or by several if no machine has anything to do before.
+    /// Advances time by one step, or by several if all machines are idle.
     pub(crate) fn step(&mut self) {
         self.now += STEP * self.quiet_steps();
         let now = self.now;
@@ -123,7 +124,7 @@ impl Cluster {
         }
     }
 
-    /// The number of steps until something arrives, in `1..=STEPS_AT_ONCE`.
+    /// Returns the number of steps until the next message arrives, clamped to `1..=STEPS_AT_ONCE`.
     fn quiet_steps(&self) -> u32 {
         if self.machines.iter().any(|machine| machine.is_busy(self.now)) {
             return 1;
@@ -133,7 +134,8 @@ impl Cluster {
         (1..STEPS_AT_ONCE).find(|steps| STEP * *steps >= quiet).unwrap_or(STEPS_AT_ONCE)
     }
 
-    /// The status of the cluster as a running node reports it.
+    /// Returns the cluster status reported by the node on `machine`, or `None` if it is down or
+    /// paused.
     pub(crate) fn status(&self, machine: usize) -> Option<ClusterStatus> {
         let machine = &self.machines[machine];
         if !machine.is_running(self.now) {
@@ -159,8 +161,8 @@ impl Cluster {
         let Some(status) = self.status(machine) else { return };
         let node = status.node;
         if status.leader == Some(node) && node != NodeId(0) {
-            // A term may have several leaders, one after the other, because openraft orders leaders
-            // by term and node.
+            // A term may have several successive leaders, because openraft orders leaders by term
+            // and node ID.
             self.leaders.insert((status.term, node));
         }
         if let Some(why) = self.machines[machine].end() {
@@ -169,7 +171,7 @@ impl Cluster {
     }
 
     fn violation(&mut self, invariant: &'static str, what: String) {
-        // Reported once, because a violation usually lasts.
+        // Report each invariant only once, because a violation usually persists.
         if !self.violations.iter().any(|violation| violation.invariant == invariant) {
             self.trace.record(self.now, format_args!("VIOLATION {invariant}: {what}"));
             self.violations.push(Violation::of(invariant, what));
@@ -191,7 +193,7 @@ impl Cluster {
             Fault::Disk(machine, takes) => self.machines[machine].disk_takes = takes,
             Fault::Device(device, fault) => self.devices.inject(device, fault, self.now),
             Fault::Compact(machine) => drop(self.machines[machine].spawn(|node| async move {
-                // It may fail because of other faults.
+                // Compaction may fail because of other faults.
                 let _ = node.registry.compact_log().await;
             })),
         }
@@ -201,8 +203,8 @@ impl Cluster {
         if !self.machines[machine].has_node() {
             return;
         }
-        // Tokio ends the tasks of a runtime in the order of their ids, which it counts for the
-        // whole process.
+        // Tokio drops a runtime's tasks in an order that depends on process-wide task IDs, so the
+        // resulting trace lines must be sorted.
         let lost = self.trace.in_order(self.now, || self.machines[machine].crash(kind));
         self.machines[machine].paused_until = self.now;
         self.devices.crashed(machine, kind);
@@ -232,12 +234,12 @@ impl Cluster {
         }
     }
 
-    /// The violations until now.
+    /// Returns the violations found so far.
     pub(crate) fn violations(&self) -> Vec<Violation> {
         [self.violations.clone(), self.applied_log.take_violations(), self.clients.violations()].concat()
     }
 
-    /// The events until now.
+    /// Returns the event counts so far.
     pub(crate) fn coverage(&self) -> Coverage {
         Coverage {
             leaders: self.leaders.len() as u64,

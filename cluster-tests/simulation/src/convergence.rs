@@ -9,10 +9,10 @@ use crate::{
     limits::{CONNECTED, HEALING_TIMEOUT, LOOK_EVERY_STEPS, MACHINES, SETTLED},
 };
 
-/// The time after which a probe is repeated.
+/// Interval between repeated probes.
 const PROBE: Duration = Duration::from_secs(1);
 
-/// Opens and calls that test the cluster.
+/// The state of the opens and calls that probe the cluster.
 #[derive(Default)]
 struct Probes {
     /// The last probe of each machine, and its time.
@@ -20,8 +20,8 @@ struct Probes {
     called_at: Option<Duration>,
 }
 
-/// Runs the cluster until it has recovered, at most for [`HEALING_TIMEOUT`]. Returns a violation if
-/// it has not.
+/// Runs the cluster until it has recovered. Returns a violation if it does not recover within
+/// [`HEALING_TIMEOUT`].
 pub(crate) fn check(cluster: &mut Cluster) -> Vec<Violation> {
     let until = cluster.now + HEALING_TIMEOUT;
     let mut whole_since = None;
@@ -45,7 +45,7 @@ pub(crate) fn check(cluster: &mut Cluster) -> Vec<Violation> {
     }
 }
 
-/// The first problem of the registries.
+/// Returns the first reason why the registries have not recovered, if any.
 fn registries(cluster: &mut Cluster, probes: &mut Probes) -> Option<String> {
     let statuses: Vec<_> = (0..MACHINES).filter_map(|machine| cluster.status(machine)).collect();
     if statuses.len() < MACHINES {
@@ -72,8 +72,8 @@ fn registries(cluster: &mut Cluster, probes: &mut Probes) -> Option<String> {
     closed
 }
 
-/// The first problem of devices and calls. Each device must be reachable through each machine, and
-/// then no call may be pending.
+/// Returns the first reason why the devices have not recovered, if any. Every device must be
+/// reachable through every machine, and no call may remain pending.
 fn devices(cluster: &mut Cluster, probes: &mut Probes) -> Option<String> {
     if let Some(device) = (0..CONNECTED).find(|device| cluster.devices.epoch(*device).is_none()) {
         return Some(format!("device {device} is not attached"));

@@ -1,8 +1,8 @@
-//! A queue of messages, each with the simulated time of its arrival.
+//! A message queue ordered by simulated arrival time.
 
 use std::{collections::BTreeMap, time::Duration};
 
-/// Messages on their way. Those that arrive at the same time keep their order.
+/// Messages in flight. Messages with the same arrival time are delivered in insertion order.
 #[derive(Debug)]
 pub(crate) struct DeliveryQueue<T> {
     messages: BTreeMap<(Duration, u64), T>,
@@ -16,7 +16,7 @@ impl<T> Default for DeliveryQueue<T> {
 }
 
 impl<T> DeliveryQueue<T> {
-    /// A number that no message has, for the stream or connection of messages.
+    /// Returns a unique ID, for a message, stream or connection.
     pub(crate) fn next_id(&mut self) -> u64 {
         self.last_id += 1;
         self.last_id
@@ -27,14 +27,13 @@ impl<T> DeliveryQueue<T> {
         self.messages.insert((at, id), message);
     }
 
-    /// Adds a message that must not overtake the one that arrives at `last`, which is set to the
-    /// new message's time.
+    /// Adds a message that arrives no earlier than `last`, and updates `last` to its arrival time.
     pub(crate) fn push_in_order(&mut self, at: Duration, last: &mut Duration, message: T) {
         *last = at.max(*last);
         self.push(*last, message);
     }
 
-    /// The time at which the next message arrives.
+    /// Returns the arrival time of the next message.
     pub(crate) fn next_at(&self) -> Option<Duration> {
         self.messages.first_key_value().map(|((at, _), _)| *at)
     }

@@ -1,4 +1,4 @@
-//! Connected devices, which callers call through the nodes' routers.
+//! The simulated devices that connect to the nodes' routers and execute calls.
 
 mod connections;
 mod device;
@@ -18,14 +18,15 @@ use crate::{
 
 pub(crate) use self::device::{ACTION, GROUP, name};
 
-/// Events that only devices see.
+/// Statistics that only the devices can observe.
 #[derive(Default)]
 pub(crate) struct DeviceStats {
     /// The number of sessions that were resumed on another connection.
     pub(crate) resumed: u64,
-    /// The agent process of each execution in the journal.
+    /// The agent instance of each execution in the journal.
     pub(crate) instances: Vec<u64>,
-    /// Calls that ended after their connection had broken. Their results are sent by token.
+    /// Calls that finished after their connection had broken. Their results are identified by
+    /// token.
     pub(crate) late: BTreeSet<String>,
 }
 
@@ -51,22 +52,22 @@ impl Devices {
         }
     }
 
-    /// The epoch of a device's session, while it is attached.
+    /// Returns the epoch of the device's session, if it is attached.
     pub(crate) fn epoch(&self, device: usize) -> Option<u64> {
         self.devices[device].epoch()
     }
 
-    /// The time at which the next frame arrives.
+    /// Returns the arrival time of the next frame.
     pub(crate) fn next(&self) -> Option<Duration> {
         self.connections.next()
     }
 
-    /// Delivers frames, ends handlers and connects devices again.
+    /// Delivers frames, completes handlers and reconnects devices.
     pub(crate) fn step(&mut self, now: Duration, machines: &[Machine]) {
         let received = self.connections.advance(now);
         self.each(now, |devices, context| {
             for (connection, message) in received {
-                // A device ignores connections that it has given up.
+                // A device ignores frames on connections that it has abandoned.
                 let Some(device) = devices.iter_mut().find(|device| device.has(connection)) else { continue };
                 match message {
                     ToDevice::Frame(frame) => device.receive(frame, context),

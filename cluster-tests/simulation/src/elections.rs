@@ -1,4 +1,4 @@
-//! Measures the time until a cluster has a leader again after a single fault.
+//! Measures how long a cluster takes to establish a new leader after a single fault.
 
 use std::time::Duration;
 
@@ -16,11 +16,11 @@ use crate::{
     trace::Trace,
 };
 
-/// The time to elect a new leader if the old one reaches only a minority. Of five voters, three
-/// reach each other, one of them also reaches the leader, and the fifth reaches nobody.
+/// Returns the time to elect a new leader when the old one reaches only a minority. Of five voters,
+/// three reach each other, one of those also reaches the leader, and the fifth is isolated.
 ///
 /// # Errors
-/// The cluster elects no leader, or a wrong one.
+/// Fails if the three connected voters do not elect one of themselves.
 pub fn reelection_beside_a_minority_leader(seed: u64) -> Result<Duration> {
     let mut cluster = Cluster::new(&Scenario::of(seed), MAX_MACHINES, Trace::new(None))?;
     bootstrap(&mut cluster)?;
@@ -41,10 +41,10 @@ pub fn reelection_beside_a_minority_leader(seed: u64) -> Result<Duration> {
     elected(&mut cluster, quorum, |new| quorum.contains(&new))
 }
 
-/// The time to transfer leadership if the leader's messages for that are lost for 50 ms.
+/// Returns the time to transfer leadership when the transfer requests are dropped for 50 ms.
 ///
 /// # Errors
-/// The successor does not become the leader.
+/// Fails if the successor does not become the leader.
 pub fn lost_leadership_transfer(seed: u64) -> Result<Duration> {
     let mut cluster = Cluster::new(&Scenario::of(seed), MACHINES, Trace::new(None))?;
     bootstrap(&mut cluster)?;
@@ -82,7 +82,8 @@ fn leader_of(cluster: &Cluster) -> Result<usize> {
     (0..cluster.machines.len()).find(leads).context("there is no leader")
 }
 
-/// The time until all of these machines know the same leader, for which `is_right` is true.
+/// Returns the time until all `machines` report the same leader, and that leader satisfies
+/// `is_right`.
 fn elected(cluster: &mut Cluster, machines: &[usize], is_right: impl Fn(usize) -> bool) -> Result<Duration> {
     let began = cluster.now;
     let nodes: Vec<Option<NodeId>> = (0..cluster.machines.len())

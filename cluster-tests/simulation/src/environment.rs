@@ -25,12 +25,12 @@ pub(crate) struct NodeEnvironment {
     pub(crate) mutation: Mutation,
     /// The machine's clock at the start of the process.
     pub(crate) booted: Duration,
-    /// The same time on the runtime's clock.
+    /// The start of the process on the runtime's clock.
     pub(crate) begun: Cell<Option<Instant>>,
 }
 
 impl NodeEnvironment {
-    /// The time since the start of the process, by the machine's clock.
+    /// Returns the time since the process started, on the machine's clock.
     pub(crate) fn age(&self) -> Duration {
         let now = Instant::now();
         let begun = self.begun.get().unwrap_or_else(|| {

@@ -1,4 +1,4 @@
-//! The faults of a run. They depend only on the seed.
+//! Generates the fault schedule of a run, which depends only on the seed.
 
 use std::time::Duration;
 
@@ -14,13 +14,13 @@ use crate::{
 pub(crate) enum Fault {
     /// Changes the link from one machine to another.
     Link(usize, usize, LinkState),
-    /// Kills a machine's node, which loses the writes that were not synced.
+    /// Kills a machine's node and discards its unsynced writes.
     Crash(usize, CrashKind),
-    /// Starts a machine's node, unless it runs.
+    /// Starts a machine's node if it is down.
     Start(usize),
     /// Pauses a machine.
     Pause(usize, Duration),
-    /// Sets the longest delay of a machine's disk.
+    /// Sets the maximum latency of a machine's disk.
     Disk(usize, Duration),
     /// Compacts a machine's log.
     Compact(usize),
@@ -31,17 +31,17 @@ pub(crate) enum Fault {
 /// A fault of a device.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(crate) enum DeviceFault {
-    /// Its connection breaks, and both ends notice it.
+    /// The connection breaks, and both ends detect it.
     Disconnect,
-    /// It connects elsewhere. Its old connection falls silent, and the node is not told.
+    /// The device reconnects, abandoning its old connection without notifying the node.
     Move,
-    /// Its process dies and is started again.
+    /// The device's process restarts.
     Restart,
-    /// It detaches, and attaches again.
+    /// The device detaches and attaches again.
     Detach,
 }
 
-/// The faults of a run, by their times.
+/// Returns the faults for `seed`, sorted by time.
 pub(crate) fn plan(seed: u64) -> Vec<(Duration, Fault)> {
     let (mut rng, isolation) = (SeededRng::of(seed, 4), LongIsolation::of(seed));
     let mut plan = Vec::new();
@@ -74,7 +74,7 @@ fn device_faults(rng: &mut SeededRng, plan: &mut Vec<(Duration, Fault)>) {
     }
 }
 
-/// The longest durations of faults. Some are longer than elections and leases take.
+/// Upper bounds for the duration of a fault. Some exceed the election timeout and the lease TTL.
 const MAX_DURATIONS_MS: [u64; 4] = [800, 2_500, 6_000, 10_000];
 
 fn random_fault(rng: &mut SeededRng, at: Duration, lasts: Duration, plan: &mut Vec<(Duration, Fault)>) {
@@ -95,7 +95,7 @@ fn random_fault(rng: &mut SeededRng, at: Duration, lasts: Duration, plan: &mut V
         // One machine cannot send, or cannot receive.
         2 => others.for_each(|other| for_a_while(machine, other, cut)),
         3 => others.for_each(|other| for_a_while(other, machine, cut)),
-        // Two machines are cut off from each other, or in one direction only.
+        // Two machines are partitioned from each other, in both directions or in one.
         4 => {
             for_a_while(machine, other, cut);
             for_a_while(other, machine, cut);

@@ -1,5 +1,6 @@
-//! In each run, one machine is isolated for longer than a lease lasts, and nothing else fails. Its
-//! incarnation ends, and the node has to notice that in time.
+//! The long isolation that every run includes. One machine is partitioned for longer than a lease
+//! lasts, while interfering faults are suppressed. Its incarnation ends, and the node must detect
+//! the loss of its lease in time.
 
 use std::time::Duration;
 
@@ -16,8 +17,8 @@ use crate::{
 #[derive(Debug, Clone, Copy)]
 pub(crate) struct LongIsolation {
     pub(crate) machine: usize,
-    /// Another machine whose registry is isolated, too. It goes on sending calls by its outdated
-    /// state.
+    /// An optional second machine whose registry is also isolated. It keeps routing calls based on
+    /// stale state.
     second: Option<usize>,
     cut: Cut,
     from: Duration,
@@ -25,7 +26,7 @@ pub(crate) struct LongIsolation {
 }
 
 impl LongIsolation {
-    /// The isolation in the run of this seed.
+    /// Returns the isolation for `seed`.
     pub(crate) fn of(seed: u64) -> Self {
         let mut rng = SeededRng::of(seed, 5);
         let from = rng.duration(Duration::from_secs(2), Duration::from_secs(12));
@@ -44,8 +45,8 @@ impl LongIsolation {
         machine == self.machine || Some(machine) == self.second
     }
 
-    /// True if a fault would change the isolation, or prevent the other machines from ending the
-    /// node's incarnation in time.
+    /// Returns `true` if `fault` would alter the isolation, or prevent the other machines from
+    /// ending the node's incarnation in time.
     pub(crate) fn forbids(&self, at: Duration, fault: &Fault) -> bool {
         let forbidden = match *fault {
             Fault::Link(from, to, link) => {
@@ -57,7 +58,7 @@ impl LongIsolation {
         forbidden && self.from <= at && at <= self.until
     }
 
-    /// The start and the end of the isolation.
+    /// Returns the link faults that start and end the isolation.
     pub(crate) fn faults(&self) -> Vec<(Duration, Fault)> {
         let cut = LinkState { cut: self.cut, ..LinkState::default() };
         let links = (0..MACHINES).flat_map(|from| (0..MACHINES).map(move |to| (from, to)));
@@ -72,8 +73,9 @@ impl LongIsolation {
         links.flat_map(each).collect()
     }
 
-    /// Machines that certainly have no lease, each with the start and the end of that time. An
-    /// isolated leader may renew its own lease once more, for the margin of leases.
+    /// Returns the isolated machines, each with the interval in which it certainly has no lease.
+    /// The interval starts `LEASE_MARGIN` late, because an isolated leader may renew its own lease
+    /// once more.
     pub(crate) fn without_lease(&self) -> Vec<(usize, Duration, Duration)> {
         let from = self.from + LEASE_TTL + LEASE_MARGIN;
         let isolated = (0..MACHINES).filter(|machine| self.is_isolated(*machine));

@@ -1,9 +1,19 @@
-//! A deterministic simulation of a cluster of a few nodes in one thread. One seed decides
-//! everything that happens, and the same seed always gives the same run.
+//! Deterministic simulation of a small cluster on a single thread. The seed determines every event,
+//! so any run can be reproduced exactly.
 //!
-//! Registries and routers are the real ones, from their services down to the log. The simulation
-//! replaces what is below them by [`rollcall_registry::simulation`]: clocks, random numbers, disks
-//! and the network. The cluster tests run real processes instead.
+//! The nodes run the real registry and router, from the gRPC services down to the log. Clocks,
+//! random numbers, disks and the network are replaced through [`rollcall_registry::simulation`].
+//! The cluster tests complement this by running real processes.
+//!
+//! A run has four phases:
+//!
+//! 1. The cluster bootstraps without faults.
+//! 2. Registry clients, callers and devices run while partitions, crashes, pauses and slow disks
+//!    are injected.
+//! 3. All faults end, and the cluster must recover within a time limit.
+//! 4. The recorded history is checked against the invariants.
+//!
+//! A [`Mutation`] injects a deliberate bug, to verify that the checks detect it.
 
 mod applied_log;
 mod callers;

@@ -1,4 +1,8 @@
-//! A machine with a clock and a disk, and the process of its node.
+//! A simulated machine: a clock, a disk and the process of one node.
+//!
+//! The process is a single-threaded tokio runtime with paused time. Each step runs it until its
+//! clock reaches the simulated time, scaled by the machine's clock rate. A crash drops the runtime
+//! and discards unsynced writes.
 
 use std::{
     cell::{Cell, RefCell},
@@ -28,37 +32,36 @@ use crate::{
     rng::SeededRng,
 };
 
-/// A machine that is behind by more than this was paused: its clock jumps.
+/// A machine that lags by more than this was paused, so its clock jumps forward.
 const JUMP: Duration = Duration::from_millis(100);
 
-/// The lease that a node believes to hold.
+/// A node's own view of its lease.
 pub(crate) struct LeaseClaim {
     pub(crate) node: NodeId,
     pub(crate) incarnation: Incarnation,
     pub(crate) holds_lease: bool,
 }
 
-/// A process of a node.
+/// A running node process.
 struct NodeProcess {
     runtime: Runtime,
     environment: Rc<NodeEnvironment>,
     node: Node,
-    /// The simulated time of its start.
+    /// The simulated time at which the process started.
     since: Duration,
     end: End,
 }
 
-/// A machine.
 pub(crate) struct Machine {
-    /// The speed of its clock.
+    /// The clock rate relative to simulated time.
     pub(crate) rate: f64,
-    /// The longest delay of its disk.
+    /// The maximum latency of a disk sync.
     pub(crate) disk_takes: Duration,
-    /// The end of its pause.
+    /// The time until which the machine is paused.
     pub(crate) paused_until: Duration,
     setup: NodeSetup,
     disk: MemoryDisk,
-    /// True if tasks were spawned on its node since the last step.
+    /// Whether tasks were spawned on the node since the last step.
     has_new_work: Cell<bool>,
     syncs_at: Option<Duration>,
     rng: SeededRng,
@@ -80,30 +83,30 @@ impl Machine {
         }
     }
 
-    /// True if it has a node, running or paused.
+    /// Returns `true` if the node's process exists, whether running or paused.
     pub(crate) fn has_node(&self) -> bool {
         self.process.is_some()
     }
 
-    /// The reason for which its node has stopped by itself.
+    /// Returns the error with which the node stopped by itself, if it did.
     pub(crate) fn end(&self) -> Option<String> {
         self.process.as_ref().and_then(|process| process.end.lock().clone())
     }
 
-    /// True if its node runs and is not paused.
+    /// Returns `true` if the node is up and not paused.
     pub(crate) fn is_running(&self, now: Duration) -> bool {
         self.process.is_some() && self.paused_until <= now
     }
 
-    /// True if it has something to do that does not wait for its clock.
+    /// Returns `true` if the node has new tasks or unsynced writes.
     pub(crate) fn is_busy(&self, now: Duration) -> bool {
         self.is_running(now) && (self.has_new_work.get() || self.disk.unsynced() > 0)
     }
 
-    /// Starts its node.
+    /// Starts the node.
     ///
     /// # Errors
-    /// The data folder cannot be opened, or belongs to another node.
+    /// Fails if the data directory cannot be opened or belongs to another node.
     pub(crate) fn start(&mut self, now: Duration) -> Result<()> {
         let runtime = Builder::new_current_thread().enable_time().start_paused(true).build()?;
         let environment = Rc::new(NodeEnvironment {
@@ -128,23 +131,24 @@ impl Machine {
         Ok(())
     }
 
-    /// Kills its node, and loses the writes that were not synced. Returns their number.
+    /// Kills the node and discards its unsynced writes. Returns the number of lost writes.
     pub(crate) fn crash(&mut self, kind: CrashKind) -> usize {
         let Some(process) = self.process.take() else { return 0 };
         self.setup.network.crashed(self.setup.machine, kind);
         let lost = self.disk.unsynced();
         self.disk.crash();
         run_in(process.environment.clone(), || {
-            // Sessions and their connections refer to each other, and keep the node's folder open.
+            // Sessions and connections form reference cycles that would keep the data directory
+            // open.
             process.runtime.block_on(process.node.router.drain(Duration::ZERO));
-            // Ends all tasks of the node.
+            // Dropping the runtime cancels all of the node's tasks.
             drop(process.node);
             drop(process.runtime);
         });
         lost
     }
 
-    /// Spawns a task on its node.
+    /// Spawns a task on the node. Returns `None` if the node is down.
     pub(crate) fn spawn<F>(&self, work: impl FnOnce(Node) -> F) -> Option<JoinHandle<()>>
     where
         F: Future<Output = ()> + Send + 'static,
@@ -154,14 +158,13 @@ impl Machine {
         Some(run_in(process.environment.clone(), || process.runtime.spawn(work(process.node.clone()))))
     }
 
-    /// Runs a function on its node.
+    /// Calls `look` in the node's runtime and environment. Returns `None` if the node is down.
     pub(crate) fn look<T>(&self, look: impl FnOnce(&Node) -> T) -> Option<T> {
         let process = self.process.as_ref()?;
         Some(run_in(process.environment.clone(), || process.runtime.block_on(async { look(&process.node) })))
     }
 
-    /// Lets its node run until the simulated time `now`. Returns the lease that the node then
-    /// believes to hold.
+    /// Runs the node until the simulated time `now`, and returns its view of its lease.
     pub(crate) fn step(&mut self, now: Duration) -> Option<LeaseClaim> {
         if !self.is_running(now) {
             return None;
@@ -191,7 +194,7 @@ impl Machine {
         Some(run_in(environment.clone(), || process.runtime.block_on(living)))
     }
 
-    /// True if its disk has completed a sync by now.
+    /// Returns `true` if a pending disk sync completes by `now`.
     fn is_synced(&mut self, now: Duration) -> bool {
         if self.disk.unsynced() == 0 {
             self.syncs_at = None;

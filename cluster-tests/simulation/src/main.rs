@@ -12,7 +12,7 @@ use clap::Parser;
 use parking_lot::Mutex;
 use rollcall_simulation::{Coverage, Mutation, Outcome, Scenario, TraceMode, run};
 
-/// Simulates a cluster of three nodes under faults, one seed after the other.
+/// Simulate a three-node cluster under faults for a range of seeds.
 #[derive(Debug, Parser)]
 #[command(name = "simulate")]
 struct Arguments {
@@ -25,13 +25,13 @@ struct Arguments {
     /// The number of parallel runs. Default: the number of cores.
     #[arg(long)]
     jobs: Option<usize>,
-    /// Runs each seed twice, and shows the first difference.
+    /// Run each seed twice and print the first difference between the traces.
     #[arg(long)]
     twice: bool,
-    /// Shows the trace of this seed instead.
+    /// Print the trace of this seed instead of running a range.
     #[arg(long)]
     replay: Option<u64>,
-    /// Enables a mutation, which the simulation must find.
+    /// Enable a mutation: a deliberate bug that the simulation must detect.
     #[arg(long, alias = "planted", value_enum, default_value = "nothing")]
     mutation: Mutation,
 }
@@ -65,7 +65,7 @@ fn main() -> Result<ExitCode> {
         }
     };
     let jobs = arguments.jobs.or_else(|| thread::available_parallelism().ok().map(Into::into)).unwrap_or(1);
-    // A run uses only its own thread.
+    // Each run is confined to its thread, so seeds can run in parallel.
     thread::scope(|scope| {
         let workers: Vec<_> = (0..jobs.max(1)).map(|_| scope.spawn(work)).collect();
         workers.into_iter().try_for_each(|worker| worker.join().map_err(|_| anyhow!("a run panicked"))?)
@@ -85,7 +85,7 @@ fn code(is_well: bool) -> ExitCode {
     if is_well { ExitCode::SUCCESS } else { ExitCode::FAILURE }
 }
 
-/// Prints the outcome of a seed. Returns true if nothing was violated.
+/// Prints the outcome of a seed. Returns `true` if there were no violations.
 fn report(seed: u64, outcome: &Outcome) -> bool {
     println!("seed {seed}: {:016x} of {} lines", outcome.trace_hash, outcome.trace_lines);
     for violation in &outcome.violations {

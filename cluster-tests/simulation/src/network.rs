@@ -1,9 +1,9 @@
-//! The network between the machines. Requests and responses are streams of parts, each with a delay
-//! of its own.
+//! The simulated network between machines. Requests and responses are streams of parts, each
+//! delivered after a random delay.
 //!
-//! As with HTTP/2, the parts of a stream arrive in order or not at all. If a part is lost in a cut,
-//! it is sent again when the cut ends, or the stream is dead and both ends notice that later, as
-//! with a broken connection.
+//! As in HTTP/2, the parts of a stream arrive in order or not at all. A part that a partition
+//! blocks is either retransmitted when the partition heals, or it breaks the stream, which both
+//! ends detect after the keepalive timeout.
 
 mod body;
 mod client;
@@ -30,12 +30,12 @@ impl Network {
         Self(Arc::new(Mutex::new(Core::new(rng, trace))))
     }
 
-    /// The address of a machine.
+    /// Returns the peer address of `machine`.
     pub(crate) fn address(machine: usize) -> String {
         format!("machine{machine}:1")
     }
 
-    /// The simulated time.
+    /// Returns the current simulated time.
     pub(crate) fn now(&self) -> Duration {
         self.0.lock().now
     }
@@ -49,7 +49,7 @@ impl Network {
         }
     }
 
-    /// The time at which the next message arrives.
+    /// Returns the arrival time of the next message.
     pub(crate) fn next(&self) -> Option<Duration> {
         self.0.lock().next()
     }
@@ -59,7 +59,7 @@ impl Network {
         self.0.lock().set(from, to, link);
     }
 
-    /// The number of messages that were lost in cuts.
+    /// Returns the number of messages blocked by partitions.
     pub(crate) fn cut_messages(&self) -> u64 {
         self.0.lock().cut_messages
     }
@@ -81,11 +81,11 @@ impl Network {
     }
 }
 
-/// The kind of a crash, which decides how its peers notice it.
+/// The kind of a crash, which determines how peers detect it.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(crate) enum CrashKind {
-    /// The process died: the machine resets its connections.
+    /// The process died, and the operating system resets its connections.
     Process,
-    /// The machine died: its connections fall silent.
+    /// The machine died, and its connections time out.
     Machine,
 }

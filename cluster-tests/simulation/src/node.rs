@@ -1,4 +1,4 @@
-//! A node of the simulation: a registry and a router, combined as in the real program.
+//! A simulated node: a real registry and router, wired together as in the server.
 
 use std::{path::PathBuf, sync::Arc, time::Duration};
 
@@ -25,7 +25,7 @@ pub(crate) struct Node {
     pub(crate) router: Router<Registry>,
 }
 
-/// The settings with which each process of a machine's node starts.
+/// The configuration used each time a machine's node starts.
 pub(crate) struct NodeSetup {
     pub(crate) machine: usize,
     /// The number of machines in the cluster.
@@ -36,20 +36,20 @@ pub(crate) struct NodeSetup {
     pub(crate) mutation: Mutation,
 }
 
-/// The reason for which a node has stopped by itself.
+/// The error with which a node stopped by itself, if it did.
 pub(crate) type End = Arc<Mutex<Option<String>>>;
 
-/// The name of a machine's node.
+/// Returns the name of the node on `machine`.
 pub(crate) fn name_of(machine: usize) -> String {
     format!("n{}", machine + 1)
 }
 
 impl NodeSetup {
-    /// Starts a node, which then joins its cluster. Call it within the node's runtime and
-    /// environment.
+    /// Starts a node, which joins the cluster in the background. Must be called within the node's
+    /// runtime and environment.
     ///
     /// # Errors
-    /// The data folder cannot be opened, or belongs to another node.
+    /// Fails if the data directory cannot be opened or belongs to another node.
     pub(crate) async fn start(&self, end: End) -> Result<Node> {
         let registry = Registry::start(self.registry_config()).await?;
         let router = Router::new(self.router_config(), Arc::new(registry.clone()));
@@ -101,8 +101,8 @@ impl NodeSetup {
     }
 }
 
-/// Passes the router only the events of its own devices. It has no connections for the sessions of
-/// [`crate::clients`] and would close them.
+/// Hides the sessions of [`crate::clients`] from the router, which has no connections for them and
+/// would close them.
 struct DeviceEvents(Arc<dyn ApplyObserver>);
 
 impl ApplyObserver for DeviceEvents {

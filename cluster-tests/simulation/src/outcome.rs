@@ -4,7 +4,7 @@ use std::fmt;
 
 use rollcall_cluster_tests::invariants::Violation;
 
-/// The number of times that each kind of event took place. A run without faults proves nothing.
+/// Counts of each kind of event, used to verify that runs exercise the faults they are meant to.
 #[derive(Debug, Clone, Copy, Default, PartialEq, Eq)]
 pub struct Coverage {
     /// Opens that were acknowledged.
@@ -15,11 +15,11 @@ pub struct Coverage {
     pub reads: u64,
     /// Terms that had a leader.
     pub leaders: u64,
-    /// Crashes.
+    /// Node crashes.
     pub crashes: u64,
     /// Writes that were lost in crashes.
     pub lost_writes: u64,
-    /// Messages that were lost in network cuts.
+    /// Messages blocked by partitions.
     pub cut_messages: u64,
     /// Pauses of machines.
     pub pauses: u64,
@@ -27,7 +27,7 @@ pub struct Coverage {
     pub incarnations_ended: u64,
     /// Snapshots that nodes installed.
     pub snapshots: u64,
-    /// Calls that were answered.
+    /// Calls that received a reply.
     pub answered: u64,
     /// Calls that failed, but may have run.
     pub uncertain: u64,
@@ -35,9 +35,9 @@ pub struct Coverage {
     pub fenced: u64,
     /// Sessions that were resumed on another connection.
     pub resumed: u64,
-    /// Calls that were answered after the connection that carried them had broken.
+    /// Calls that received a reply after their device connection had broken.
     pub replayed: u64,
-    /// Calls that were answered by the execution of another call with the same request id.
+    /// Calls that shared the execution of another call with the same request ID.
     pub joined: u64,
 }
 
@@ -63,7 +63,7 @@ impl Coverage {
         ]
     }
 
-    /// Adds two coverages.
+    /// Returns the sum of both sets of counts.
     pub fn and(self, other: Self) -> Self {
         Self {
             opens: self.opens + other.opens,
@@ -85,7 +85,7 @@ impl Coverage {
         }
     }
 
-    /// The events that never took place.
+    /// Returns the names of the events that never occurred.
     pub fn missing(&self) -> Vec<&'static str> {
         self.rows().into_iter().filter(|(_, count)| *count == 0).map(|(name, _)| name).collect()
     }
@@ -98,7 +98,7 @@ impl fmt::Display for Coverage {
     }
 }
 
-/// The number of lines that are shown before the first difference.
+/// Lines of context shown before the first difference.
 const BEFORE: usize = 8;
 
 /// The outcome of a run.
@@ -106,18 +106,18 @@ const BEFORE: usize = 8;
 pub struct Outcome {
     /// The violated invariants.
     pub violations: Vec<Violation>,
-    /// The numbers of events.
+    /// The event counts.
     pub coverage: Coverage,
     /// The hash of the trace, which is the same for the same seed.
     pub trace_hash: u64,
     /// The number of lines of the trace.
     pub trace_lines: u64,
-    /// The trace, if `TraceMode::Lines` was asked for.
+    /// The lines of the trace. Empty unless the scenario uses `TraceMode::Lines`.
     pub trace: Vec<String>,
 }
 
 impl Outcome {
-    /// The first difference between two traces, with the lines before it. Both runs need
+    /// Describes the first difference between two traces, with context. Both runs must use
     /// `TraceMode::Lines`.
     pub fn divergence(&self, other: &Self) -> Option<String> {
         let (one, other) = (&self.trace, &other.trace);

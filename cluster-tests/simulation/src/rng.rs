@@ -1,4 +1,4 @@
-//! Random numbers that depend only on the seed and their purpose.
+//! Deterministic random numbers, with an independent stream for each purpose.
 
 use std::time::Duration;
 
@@ -9,7 +9,8 @@ use rand::{Rng, SeedableRng, rngs::StdRng};
 pub(crate) struct SeededRng(StdRng);
 
 impl SeededRng {
-    /// The generator for a purpose. Generators of other purposes do not influence it.
+    /// Creates the generator for `purpose`. Drawing from other generators does not affect its
+    /// sequence.
     pub(crate) fn of(seed: u64, purpose: u64) -> Self {
         Self(StdRng::seed_from_u64(seed.wrapping_mul(0x9e37_79b9_7f4a_7c15) ^ purpose.rotate_left(40)))
     }
@@ -18,12 +19,11 @@ impl SeededRng {
         self.0.random()
     }
 
-    /// A number in `0..bound`.
+    /// Returns a number in `0..bound`.
     pub(crate) fn below(&mut self, bound: usize) -> usize {
         self.0.random_range(0..bound)
     }
 
-    /// True with this probability.
     pub(crate) fn random_bool(&mut self, probability: f64) -> bool {
         self.0.random_bool(probability)
     }
@@ -32,7 +32,7 @@ impl SeededRng {
         self.0.random_range(low..high)
     }
 
-    /// A duration in this range, in whole microseconds.
+    /// Returns a duration in `least..=most`, in whole microseconds.
     pub(crate) fn duration(&mut self, least: Duration, most: Duration) -> Duration {
         let micros = |time: Duration| u64::try_from(time.as_micros()).unwrap_or(u64::MAX);
         Duration::from_micros(self.0.random_range(micros(least)..=micros(most).max(micros(least))))

@@ -1,4 +1,5 @@
-//! One run: the cluster bootstraps, has faults for a while, and then has to recover.
+//! Runs one scenario: bootstraps the cluster, injects faults, waits for recovery and checks the
+//! invariants.
 
 use anyhow::{Result, ensure};
 
@@ -12,10 +13,11 @@ use crate::{
     trace::Trace,
 };
 
-/// Runs a scenario. The same scenario gives the same outcome.
+/// Runs `scenario`. The same scenario always produces the same outcome.
 ///
 /// # Errors
-/// The run could not be set up. Failures of the cluster are violations in the outcome.
+/// Fails if the cluster cannot be set up or does not bootstrap. Later failures are reported as
+/// violations in the outcome.
 pub fn run(scenario: &Scenario) -> Result<Outcome> {
     let trace = Trace::new((scenario.trace == TraceMode::Lines).then(Vec::new));
     let mut cluster = Cluster::new(scenario, MACHINES, trace.clone())?;

@@ -1,42 +1,41 @@
-//! The input of a run: a seed, and perhaps a mutation.
+//! The input of a run: a seed and an optional mutation.
 
 use rollcall_registry::faults::Failpoint;
 
-/// A deliberate bug, which shows that the simulation can find it.
+/// A deliberate bug, used to verify that the simulation detects it.
 #[derive(Debug, Clone, Copy, Default, PartialEq, Eq, clap::ValueEnum)]
 pub enum Mutation {
-    /// Nothing.
+    /// No mutation.
     #[default]
     Nothing,
-    /// Disks acknowledge writes that they have not written.
+    /// Disks acknowledge writes without persisting them.
     DisksClaim,
-    /// The clock of one machine runs at 60 % of the others' speed, which is more than the margin of
-    /// leases covers.
+    /// One machine's clock runs at 60% speed, which exceeds the drift that the lease margin covers.
     ClockCrawls,
-    /// The clock of one machine runs at 90 % of the others' speed, and nodes ignore the margin of
-    /// leases, which would cover that.
+    /// One machine's clock runs at 90% speed, and nodes ignore the lease margin that would cover
+    /// it.
     MarginOff,
-    /// The same clock, with the margin. No invariant may be violated.
+    /// One machine's clock runs at 90% speed, with the lease margin. No invariant may be violated.
     ClockDawdles,
-    /// Nodes without a lease serve calls of other nodes.
+    /// Nodes without a lease serve calls forwarded by other nodes.
     ServesAll,
-    /// An idempotent call runs once for each request.
+    /// Idempotent calls are not deduplicated, and run once per request.
     Repeats,
     /// Calls with an unknown outcome are retried, idempotent or not.
     UnknownRetried,
-    /// A call whose caller has gone away counts as pending for ever.
+    /// A cancelled call stays pending forever.
     PendingLeaked,
-    /// A forwarded call goes to the device's current session, also if the call was meant for an
-    /// earlier one.
+    /// A forwarded call goes to the device's current session, even if it was routed to an earlier
+    /// one.
     EpochUnchecked,
-    /// A close ends the device's current session, also if it names an earlier one.
+    /// A close ends the device's current session, even if it names an earlier one.
     ClosesUnconditional,
-    /// A node never notices that its lease has expired.
+    /// A node never detects that its lease has expired.
     LeaseUnwatched,
 }
 
 impl Mutation {
-    /// The failpoint that is on in all nodes.
+    /// Returns the failpoint that this mutation enables in all nodes.
     pub(crate) fn failpoint(self) -> Option<Failpoint> {
         match self {
             Self::Nothing | Self::DisksClaim | Self::ClockCrawls | Self::ClockDawdles | Self::ServesAll => {
@@ -52,7 +51,7 @@ impl Mutation {
         }
     }
 
-    /// The speed of the isolated machine's clock, if the mutation is about it.
+    /// Returns the clock rate of the isolated machine, if this mutation changes it.
     pub(crate) fn isolated_clock_rate(self) -> Option<f64> {
         match self {
             Self::ClockCrawls => Some(0.6),
@@ -73,25 +72,25 @@ impl Mutation {
 /// The input of a run.
 #[derive(Debug, Clone, Copy)]
 pub struct Scenario {
-    /// Decides everything that happens.
+    /// The seed, which determines every event of the run.
     pub seed: u64,
-    /// The mutation.
+    /// The bug to inject, if any.
     pub mutation: Mutation,
-    /// The form in which the trace is kept.
+    /// How much of the trace to keep.
     pub trace: TraceMode,
 }
 
-/// The form in which a trace is kept.
+/// How much of a run's trace is kept.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub enum TraceMode {
-    /// Only its hash.
+    /// Only the hash.
     Hash,
-    /// Its hash and its lines.
+    /// The hash and all lines.
     Lines,
 }
 
 impl Scenario {
-    /// A run without a mutation.
+    /// Returns the scenario for `seed`, without a mutation.
     pub fn of(seed: u64) -> Self {
         Self { seed, mutation: Mutation::Nothing, trace: TraceMode::Hash }
     }

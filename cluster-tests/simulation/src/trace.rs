@@ -22,7 +22,7 @@ impl Write for Hash {
 struct Lines {
     hash: Hash,
     count: u64,
-    /// The lines as text, if they are wanted.
+    /// The text of the lines, if requested.
     kept: Option<Vec<String>>,
     /// Lines that [`Trace::in_order`] will sort.
     unordered: Option<Vec<String>>,
@@ -51,7 +51,8 @@ impl Trace {
         }
     }
 
-    /// Sorts the lines that `act` adds. It is for events whose order does not depend on the seed.
+    /// Runs `act` and sorts the lines that it records. Use this for events whose order is not
+    /// determined by the seed.
     pub(crate) fn in_order<T>(&self, at: Duration, act: impl FnOnce() -> T) -> T {
         self.0.lock().unordered = Some(Vec::new());
         let done = act();
@@ -61,7 +62,7 @@ impl Trace {
         done
     }
 
-    /// The hash, and the number of lines.
+    /// Returns the hash and the number of lines.
     pub(crate) fn hash(&self) -> (u64, u64) {
         let lines = self.0.lock();
         (lines.hash.0, lines.count)

@@ -1,12 +1,12 @@
-//! Runs a fixed set of seeds; checks that a run depends only on its seed, and that mutations are
-//! found.
+//! Runs a fixed set of seeds, and checks that runs are deterministic and that mutations are
+//! detected.
 
 use std::{thread, time::Duration};
 
 use anyhow::anyhow;
 use rollcall_simulation::{Coverage, Mutation, Scenario, TraceMode, elections, run};
 
-/// The first few seeds, and those that have found a bug, with its description.
+/// The first few seeds, and regression seeds with a description of the bug that each found.
 const CORPUS: &[(u64, &str)] = &[
     (0, "a connection whose session had moved to another was never freed"),
     (1, "the result of an earlier call freed the capacity of one that was still running"),
@@ -50,8 +50,8 @@ fn a_seed_always_gives_the_same_run() -> anyhow::Result<()> {
     Ok(())
 }
 
-/// Each mutation with the invariant that finds it, and the first seed to try. If a change alters the
-/// runs and this test becomes slow, look for a better seed.
+/// Each mutation, the invariant that detects it, and the first seed to try. If a change alters the
+/// runs and makes this test slow, choose a better seed.
 const MUTATIONS: &[(Mutation, &str, u64)] = &[
     (Mutation::ServesAll, "fenced_delivers_nothing", 0),
     (Mutation::LeaseUnwatched, "fenced_delivers_nothing", 0),
@@ -73,7 +73,7 @@ fn a_clock_within_the_margin_of_leases_violates_nothing() -> anyhow::Result<()> 
     Ok(())
 }
 
-/// Fails if the mutation is not found.
+/// Fails if the mutation is not detected.
 fn is_found((mutation, by, from): &(Mutation, &str, u64)) -> anyhow::Result<()> {
     let mut others = Vec::new();
     for seed in *from..from + 16 {
@@ -89,7 +89,7 @@ fn is_found((mutation, by, from): &(Mutation, &str, u64)) -> anyhow::Result<()> 
 #[test]
 fn mutations_are_found() -> anyhow::Result<()> {
     thread::scope(|scope| {
-        // Each run uses only its own thread.
+        // Each run is confined to its thread, so the mutations can run in parallel.
         let looking: Vec<_> = MUTATIONS.iter().map(|mutation| scope.spawn(|| is_found(mutation))).collect();
         looking.into_iter().try_for_each(|one| one.join().map_err(|_| anyhow!("a run panicked"))?)
     })
@@ -97,7 +97,7 @@ fn mutations_are_found() -> anyhow::Result<()> {
 
 #[test]
 fn a_disk_that_loses_acknowledged_writes_is_found() -> anyhow::Result<()> {
-    // The first two seeds do not find it.
+    // Seeds 0 and 1 do not detect this mutation.
     for seed in 2..18 {
         // The invariant that fails depends on the writes that were lost.
         if !run(&Scenario { mutation: Mutation::DisksClaim, ..Scenario::of(seed) })?.violations.is_empty() {

@@ -1,5 +1,5 @@
-//! The connections between devices and nodes. Frames arrive in order, each with a delay of its own.
-//! A connection may fall silent without a notice to either end.
+//! Simulated connections between devices and nodes. Frames arrive in order, each after a random
+//! delay. A connection may stop delivering without notifying either end.
 
 use std::{collections::BTreeMap, sync::Arc, time::Duration};
 
@@ -31,27 +31,27 @@ pub(super) enum ToDevice {
     Ended,
 }
 
-/// The way in which a device gives up its connection.
+/// How a device abandons its connection.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(super) enum HangUp {
-    /// It closes the stream.
+    /// The device closes the stream cleanly.
     Close,
-    /// The connection breaks, and the node notices it.
+    /// The connection breaks, and the node detects it.
     Reset,
-    /// The node is not told.
+    /// The node is not notified.
     Silent,
 }
 
 struct Connection {
     machine: usize,
     to_node: UnboundedSender<ToNode>,
-    /// The arrival of the last message to the node, and of the last one to the device.
+    /// Arrival times of the last message to the node and the last message to the device.
     last_arrivals: [Duration; 2],
 }
 
 enum Message {
     ToNode(ToNode),
-    /// The node notices that the connection is broken.
+    /// The node detects that the connection is broken.
     Reset,
     ToDevice(ToDevice),
 }
@@ -60,10 +60,10 @@ struct Core {
     now: Duration,
     rng: SeededRng,
     connections: BTreeMap<u64, Connection>,
-    /// The senders of silent connections, with their machines. They are kept so that the nodes go
-    /// on waiting.
+    /// The senders of silent connections, with their machines. Keeping them alive prevents the
+    /// nodes from seeing the connections close.
     silent: Vec<(usize, UnboundedSender<ToNode>)>,
-    /// Messages with their connections.
+    /// Messages in flight, with their connection IDs.
     queue: DeliveryQueue<(u64, Message)>,
 }
 
@@ -82,7 +82,7 @@ impl Connections {
         })))
     }
 
-    /// Connects to a machine. Returns the connection's id, or `None` if the machine runs no node.
+    /// Connects to `machine`. Returns the connection ID, or `None` if its node is down.
     pub(super) fn connect(&self, number: usize, machine: &Machine) -> Option<u64> {
         let (to_node, frames) = unbounded_channel();
         let id = self.0.lock().queue.next_id();
@@ -100,7 +100,7 @@ impl Connections {
         self.0.lock().send(connection, Message::ToNode(ToNode::Frame(Box::new(request))));
     }
 
-    /// Gives up a connection. Its device must ignore later frames.
+    /// Abandons a connection. The device must ignore any later frames on it.
     pub(super) fn hang_up(&self, connection: u64, how: HangUp) {
         let mut core = self.0.lock();
         match how {
@@ -113,8 +113,8 @@ impl Connections {
         }
     }
 
-    /// Ends the connections to a machine. Its devices notice that only if just the process has
-    /// died.
+    /// Ends the connections to a crashed machine. Devices are notified only if the process died
+    /// rather than the whole machine.
     pub(super) fn crashed(&self, machine: usize, kind: CrashKind) {
         let mut core = self.0.lock();
         core.silent.retain(|(of, _)| *of != machine);
@@ -132,12 +132,13 @@ impl Connections {
         }
     }
 
-    /// The time at which the next message arrives.
+    /// Returns the arrival time of the next message.
     pub(super) fn next(&self) -> Option<Duration> {
         self.0.lock().queue.next_at()
     }
 
-    /// Delivers all messages that have arrived. Returns those to devices, with their connections.
+    /// Delivers the messages due for nodes, and returns those due for devices with their connection
+    /// IDs.
     pub(super) fn advance(&self, now: Duration) -> Vec<(u64, ToDevice)> {
         let mut core = self.0.lock();
         core.now = now;
@@ -188,7 +189,7 @@ async fn serve(
         tokio::select! {
             biased;
             message = messages.recv() => match message {
-                // If the router ends the connection, `frames` ends, too.
+                // Ignore errors: if the router closes the connection, `frames` ends too.
                 Some(ToNode::Frame(frame)) => {
                     let _ = connection.received(&mut vec![(*frame).into()]).await;
                 }

@@ -1,6 +1,6 @@
-//! A device. It reports its state truthfully, but protects itself by nothing: it runs each call
-//! that it receives, also a repeated one or one of an old epoch. So the journal shows what the
-//! nodes did wrong.
+//! A simulated device. It reports its state truthfully but has none of a real agent's safeguards:
+//! it executes every call it receives, including duplicates and calls for an old epoch. The journal
+//! therefore exposes bugs in the nodes that an agent would mask.
 
 use std::{fmt, time::Duration};
 
@@ -22,24 +22,24 @@ use crate::{
     trace::Trace,
 };
 
-/// The slot of its only device on a connection.
+/// The device's slot. Each connection carries only one device.
 const SLOT: u32 = 1;
 /// The group and the action of all devices.
 pub(crate) const GROUP: &str = "boards";
 pub(crate) const ACTION: &str = "sleep";
 
-/// The name of a device.
+/// Returns the ID of the device with the index `device`.
 pub(crate) fn name(device: usize) -> String {
     format!("board-{device}")
 }
 
-/// The time for which a device remembers finished calls, as the protocol asks. All callers have
-/// given up before.
+/// Returns how long the protocol requires a device to retain finished calls. All callers time out
+/// sooner.
 fn remembered() -> Duration {
     HEARTBEAT * 3 + RouterConfig::min_resume_window(HEARTBEAT)
 }
 
-/// The environment of devices.
+/// The simulation state that a device needs during a step.
 pub(super) struct DeviceContext<'a> {
     pub(super) now: Duration,
     pub(super) connections: &'a Connections,
@@ -55,19 +55,18 @@ impl DeviceContext<'_> {
     }
 }
 
-/// A device.
 pub(super) struct Device {
     name: String,
     instance: u64,
     attaches: u64,
-    /// The newest session of this process, with the time of its beginning.
+    /// The newest session of this instance, and its start time.
     newest: Option<(Attached, Duration)>,
     connection: Option<CurrentConnection>,
-    /// The machine to which it was attached last.
+    /// The machine that the device last attached to.
     last: usize,
     connects_at: Duration,
     running: Vec<RunningCall>,
-    /// Calls whose handlers have ended.
+    /// Calls whose handlers have completed or were cancelled.
     finished: Vec<FinishedCall>,
 }
 
@@ -76,17 +75,17 @@ struct CurrentConnection {
     machine: usize,
     received_at: Duration,
     phase: Phase,
-    /// Its process in the journal. Each connection has another one, because the device does not
-    /// recognise calls of earlier connections.
+    /// The process ID in the journal. Each connection has a new one, because the device does not
+    /// deduplicate calls across connections.
     process: u64,
 }
 
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 enum Phase {
     Handshake,
-    /// Since this time.
+    /// Waiting for `Attached` since the given time.
     Attaching(Duration),
-    /// `replays` is true if the node takes results of calls from earlier connections.
+    /// `replays` is `true` if the node accepts results of calls from earlier connections.
     Attached {
         replays: bool,
     },
@@ -112,7 +111,7 @@ struct FinishedCall {
 }
 
 impl ReceivedCall {
-    /// True if a cancel on this connection means this call.
+    /// Returns `true` if `cancel`, received on `connection`, refers to this call.
     fn is_named_by(&self, cancel: &Cancel, connection: u64) -> bool {
         match cancel.tag {
             0 => self.call.token == cancel.token,
@@ -136,7 +135,7 @@ impl Device {
         }
     }
 
-    /// The epoch of its session, while it is attached.
+    /// Returns the epoch of the session, if the device is attached.
     pub(super) fn epoch(&self) -> Option<u64> {
         let connected = self.connection.as_ref()?;
         let (attached, _) =
@@ -148,7 +147,7 @@ impl Device {
         self.connection.as_ref().is_some_and(|connected| connected.id == connection)
     }
 
-    /// Ends handlers, detects lost connections, and connects again.
+    /// Completes handlers, detects lost connections and reconnects.
     pub(super) fn step(&mut self, machines: &[Machine], context: &mut DeviceContext<'_>) {
         let now = context.now;
         while let Some(at) = self.running.iter().position(|running| running.ends_at <= now) {
@@ -191,7 +190,7 @@ impl Device {
         );
     }
 
-    /// Gives up its connection, and connects again after a pause.
+    /// Abandons the connection and schedules a reconnect after a random delay.
     pub(super) fn hang_up(&mut self, how: HangUp, context: &mut DeviceContext<'_>) {
         let Some(connected) = self.connection.take() else { return };
         let since = match connected.phase {
@@ -208,7 +207,7 @@ impl Device {
         self.connects_at = context.now + context.rng.duration(Duration::ZERO, DIAL_PAUSE);
     }
 
-    /// Detaches, and attaches again later.
+    /// Detaches and schedules a reconnect.
     pub(super) fn detach(&mut self, context: &mut DeviceContext<'_>) {
         if let Some(connected) = &self.connection {
             context.connections.send(connected.id, SLOT, Up::Detach(Detach::default()));
@@ -216,7 +215,7 @@ impl Device {
         self.hang_up(HangUp::Close, context);
     }
 
-    /// Kills its process, which loses its sessions and calls.
+    /// Simulates a process restart, which loses the session and all calls.
     pub(super) fn restart(&mut self, context: &mut DeviceContext<'_>) {
         self.hang_up(HangUp::Reset, context);
         self.running.drain(..).for_each(|running| context.journal.finished(running.received.execution));
@@ -289,7 +288,7 @@ impl Device {
                 connected.phase = Phase::Attached { replays };
                 self.last = connected.machine;
                 context.stats.resumed += u64::from(attached.resumed);
-                // The node knows these calls only by their tokens.
+                // Calls from earlier connections are identified by token rather than by tag.
                 for result in
                     self.finished.iter().filter_map(|finished| finished.result.as_ref()).filter(|_| replays)
                 {
@@ -298,8 +297,8 @@ impl Device {
                 }
                 since
             }
-            // The node had lost its lease and has opened the session again, at any time since the
-            // last `Attached`.
+            // The node lost its lease and reopened the session, at some time since the last
+            // `Attached`.
             Phase::Handshake | Phase::Attached { .. } => {
                 self.newest.as_ref().map_or(context.now, |(_, since)| *since)
             }
@@ -317,7 +316,7 @@ impl Device {
     fn run(&mut self, call: Box<Call>, context: &mut DeviceContext<'_>) {
         let Some(CurrentConnection { id: connection, process, .. }) = self.connection else { return };
         if call.action != ACTION {
-            // A health check of the handlers.
+            // Any other action is a health check.
             let result = CallResult { tag: call.tag, ..CallResult::default() };
             return context.connections.send(connection, SLOT, Up::Result(Box::new(result)));
         }
@@ -334,7 +333,7 @@ impl Device {
         if let Some(finished) =
             self.finished.iter().find(|finished| finished.received.is_named_by(cancel, connection))
         {
-            // The result and the cancel have crossed.
+            // The cancel arrived after the call had finished.
             return context.journal.forgotten(finished.received.execution);
         }
         let is_named_by = |running: &RunningCall| running.received.is_named_by(cancel, connection);

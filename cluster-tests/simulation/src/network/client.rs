@@ -21,7 +21,7 @@ pub(super) struct PendingResponse {
 }
 
 impl PendingResponse {
-    /// To be called when the response has ended.
+    /// Marks the response as complete, so that dropping it does not cancel the request.
     pub(super) fn finish(&mut self) {
         self.is_finished = true;
     }
@@ -61,7 +61,7 @@ pub(super) fn call(
     })
 }
 
-/// Sends a body until it ends or the stream does.
+/// Sends `body` in parts until it is complete or the stream ends.
 pub(super) async fn send(network: Network, stream: u64, direction: Direction, mut body: Body) {
     loop {
         let part = match body.frame().await {

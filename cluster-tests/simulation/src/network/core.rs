@@ -1,4 +1,4 @@
-//! The streams between machines, and the messages on their way.
+//! The network's state: links, open streams and packets in flight.
 
 use std::{collections::BTreeMap, time::Duration};
 
@@ -42,17 +42,17 @@ pub(super) struct IncomingRequest {
     pub(super) body: UnboundedReceiver<Part>,
 }
 
-/// The messages that a link loses.
+/// The traffic that a partitioned link blocks.
 #[derive(Debug, Clone, Copy, Default, PartialEq, Eq)]
 pub(crate) enum Cut {
-    /// None.
+    /// No traffic.
     #[default]
     Nothing,
-    /// All messages of registries. Calls pass, because they have connections of their own.
+    /// All registry traffic. Calls pass, because they use separate connections.
     AllButCalls,
     /// Requests to transfer leadership.
     HandOvers,
-    /// All.
+    /// All traffic.
     All,
 }
 
@@ -89,9 +89,9 @@ impl Cut {
 #[derive(Debug, Clone, Copy, Default, PartialEq)]
 pub(crate) struct LinkState {
     pub(crate) cut: Cut,
-    /// The longest additional delay.
+    /// The maximum additional latency.
     pub(crate) delay: Duration,
-    /// The probability that a message has to be sent again.
+    /// The probability that a message is lost and retransmitted.
     pub(crate) loss: f64,
 }
 
@@ -115,9 +115,9 @@ struct Stream {
     to_server: UnboundedSender<Part>,
     /// The task that serves the request.
     serving: Option<AbortHandle>,
-    /// True if a cut took a part of the stream. Then no further part passes.
+    /// Whether a part was lost in a partition or crash. No further parts are sent on a dead stream.
     is_dead: bool,
-    /// The arrival of the last part to the server, and of the last one to the client.
+    /// Arrival times of the last part to the server and the last part to the client.
     last_arrivals: [Duration; 2],
 }
 
@@ -128,7 +128,7 @@ pub(super) struct Core {
     trace: Trace,
     listening: [Option<UnboundedSender<IncomingRequest>>; MAX_MACHINES],
     links: [[LinkState; MAX_MACHINES]; MAX_MACHINES],
-    /// Packets that wait for the end of a cut, by link.
+    /// Packets waiting for a partition to heal, indexed by link.
     blocked: [[Vec<Packet>; MAX_MACHINES]; MAX_MACHINES],
     streams: BTreeMap<u64, Stream>,
     queue: DeliveryQueue<Packet>,
@@ -241,7 +241,7 @@ impl Core {
         self.queue.push_in_order(self.now + delay, last, packet);
     }
 
-    /// Resets a stream at one end after a while.
+    /// Schedules a reset of one end of `stream` after the delay `later`.
     fn reset_later(&mut self, stream: u64, direction: Direction, later: Duration, why: &'static str) {
         let packet = Packet { stream, direction, message: Message::Part(Part::Reset(why)) };
         self.queue.push(self.now + later, packet);
@@ -290,7 +290,7 @@ impl Core {
         });
     }
 
-    /// The time at which the next packet arrives.
+    /// Returns the arrival time of the next packet.
     pub(super) fn next(&self) -> Option<Duration> {
         self.queue.next_at()
     }
@@ -345,7 +345,7 @@ impl Core {
     }
 }
 
-/// Shows a part in the trace.
+/// Formats a part for the trace.
 struct PartSummary<'a>(&'a Part);
 
 impl std::fmt::Display for PartSummary<'_> {
@@ -353,8 +353,8 @@ impl std::fmt::Display for PartSummary<'_> {
         match self.0 {
             Part::Head(head) => write!(out, "head {}", head.status.as_u16()),
             Part::Data(data) => {
-                // Independent of the order of the bytes, because maps in messages are encoded in
-                // any order.
+                // The checksum must not depend on byte order, because protobuf maps are encoded in
+                // arbitrary order.
                 let sum: u64 = data.iter().map(|byte| u64::from(*byte).pow(3)).sum();
                 write!(out, "data {} {sum:x}", data.len())
             }
