@@ -1,4 +1,5 @@
-//! `cluster-tests/ATTACKS.md` names the test that tries each attack: the tests exist, and no test of an attack is missing.
+//! Checks that every test named in `cluster-tests/ATTACKS.md` exists, and that the document lists
+//! every attack test.
 
 use std::{collections::BTreeSet, fs};
 
@@ -6,10 +7,10 @@ use anyhow::{Context, ensure};
 
 use super::ROOT;
 
-/// Files whose tests are all attacks.
+/// Files that contain only attack tests.
 const ATTACKS: [&str; 3] = ["attacks", "resource_limits", "oversized"];
 
-/// The tests in a file of one of the folders of stories, as the table names them: `FILE::TEST`.
+/// Returns the tests in an integration test file, in the table's format `FILE::TEST`.
 fn tests_in(file: &str) -> anyhow::Result<Vec<String>> {
     let stories = format!("{ROOT}/cluster-tests/tests/integration");
     let folders = fs::read_dir(&stories)?.filter_map(Result::ok);
@@ -21,7 +22,7 @@ fn tests_in(file: &str) -> anyhow::Result<Vec<String>> {
     Ok(names.map(|(name, _)| format!("{file}::{name}")).collect())
 }
 
-/// What the last cells of the table name.
+/// Returns the test names in the last column of the table.
 fn named() -> anyhow::Result<BTreeSet<String>> {
     let text = fs::read_to_string(format!("{ROOT}/cluster-tests/ATTACKS.md"))?;
     let (_, after) = text.split_once("<!-- attacks: begin -->\n").context("no table of attacks begins")?;

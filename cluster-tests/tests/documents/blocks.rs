@@ -4,7 +4,7 @@
 /// A code block.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub(crate) struct Block {
-    /// Document and line.
+    /// The document and line of the block.
     pub(crate) place: String,
     /// The info string of the opening fence.
     pub(crate) language: String,
@@ -45,7 +45,7 @@ pub(crate) fn blocks(document: &str, text: &str) -> Vec<Block> {
         if let Some((indent, language)) =
             line.split_once("```").filter(|(indent, _)| indent.trim().is_empty())
         {
-            // An indented block is as deep as its fence.
+            // Remove the fence's indentation from the lines of the block.
             let inside =
                 lines.by_ref().map(|(_, line)| line).take_while(|line| !line.trim_start().starts_with("```"));
             found.push(Block {

@@ -35,7 +35,7 @@ const WITH_A_CLUSTER: [&str; 4] = ["sh", "python", "grpcurl", "node"];
 /// The markers of blocks that need a node with TLS and access rules, and files with credentials.
 const BY_TLS: [&str; 3] = ["sh by TLS", "python by TLS", "grpcurl by TLS"];
 
-/// The blocks of a document, or of all documents in a folder.
+/// Returns the code blocks of a document, or of all documents in a directory.
 fn read(document: &str) -> anyhow::Result<Vec<Block>> {
     let path = PathBuf::from(format!("{ROOT}/{document}"));
     let mut pages = if path.is_dir() { documents(&path)? } else { vec![path] };
@@ -75,7 +75,8 @@ fn the_go_and_python_examples_have_the_same_service_config() -> anyhow::Result<(
     Ok(())
 }
 
-/// The documents' nodes listen at 7400 to 7403, 7410 to 7413 and 7420 to 7423.
+/// Maps the ports in the documents (7400 to 7403, 7410 to 7413 and 7420 to 7423) to those of
+/// `cluster`.
 fn addresses_of(cluster: &Cluster) -> Meaning {
     let mut meaning = Meaning::new();
     for (number, node) in (0..).zip(&cluster.nodes) {
@@ -110,7 +111,7 @@ async fn play(documents: &[&str]) -> anyhow::Result<()> {
     let cluster = Cluster::start(3).await?;
     let held = devices(&cluster).await?;
     let mut meaning = addresses_of(&cluster);
-    // It is built already.
+    // The agent is already built.
     meaning.insert("cargo build -p rollcall-agent".into(), "true".into());
     let scratch = Scratch::new("documents")?;
     for document in documents {

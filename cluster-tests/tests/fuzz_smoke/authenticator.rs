@@ -1,4 +1,5 @@
-//! A node's authentication, with rules for each kind of token: of an issuer, static, and of a device with its own key.
+//! Fuzzing harness for a node's authentication. Its rules accept issuer-signed tokens, static
+//! tokens, and tokens that a device signs with its own key.
 
 use std::{
     convert::Infallible,
@@ -26,14 +27,14 @@ use tower::Layer;
 
 use super::records;
 
-/// The keys of the issuer: published example keys.
+/// The issuer's key set, which consists of published example keys.
 pub(crate) const KEYS: &str = r#"{"keys": [
 {"kty": "OKP", "crv": "Ed25519", "kid": "11qYAYKx-EdDSA", "x": "11qYAYKxCrfVS_7TyWQHOg7hcvPapiMlrwIaaPcHURo"},
 {"kty": "EC", "crv": "P-256", "kid": "11qYAYKx-ES256", "x": "f83OJ3D2xF1Bg8vub9tLe1gHMzV76e8Tus9uPHvRVEU", "y": "x_FEzRu9m36HLN_tue659LNpXW6pCyStikYjKIWI5a0"},
 {"kty": "RSA", "kid": "11qYAYKx-RS256", "e": "AQAB", "n": "qduSvTc8uq2RgVdemx-HgFrmphqU1JMo-0SgUADfnYGyfLuVXobzd0rT-JzwBmzGv5JB9mjwta5X7GdgBQ-oYdgaYHE8z-sk7EAuNid0XkdB4adf6jbQ5ieP3t45U45_HHtoBxIEFq33korl1ylSBHA6i5BOA8Mzka7oOK_gYodbbOcjTNC5tF7BEVcgD56yWw07DKSJViLmZFODgUBvhRiO56CMhZD9h4JoQgMaxGbbUwJK76x1KSAulidjpoYufmQXS2E0soXX6mLbuRsO6b48mwEX4Mrl1jo94GD6gF_Ywxq2PbHWD1LPCBmqTK1lyUWKrggOe2jXjlI6z6eXsQ"}
 ]}"#;
 
-/// The hash is of [`TOKEN`].
+/// The access rules. The `sha256` value is the hash of [`TOKEN`].
 const RULES: &str = r#"
 [[issuers]]
 name = "issuer"
@@ -52,12 +53,12 @@ members = ["token:static", "jwt:issuer/phone-*"]
 allow = [{ may = ["attach"], devices = ["*"] }]
 "#;
 
-/// A static token that is known.
+/// A static token that the rules accept.
 pub(crate) const TOKEN: &str = "rollcall_foreign";
 
 static CONTROL: LazyLock<Option<AccessControl>> = LazyLock::new(control);
 
-/// `None`: the rules above are wrong, and every seed is refused.
+/// Returns `None` if [`RULES`] is invalid, in which case every seed is rejected.
 fn control() -> Option<AccessControl> {
     let folder = tempfile::tempdir().ok()?;
     let file = folder.path().join("access.toml");
@@ -68,7 +69,7 @@ fn control() -> Option<AccessControl> {
     Some(control)
 }
 
-/// True if a device with this `authorization` may attach.
+/// Returns true if a device with this `authorization` header may attach.
 pub(crate) fn lets_in(authorization: &[u8]) -> bool {
     let (Some(control), Ok(shown)) = (&*CONTROL, HeaderValue::from_bytes(authorization)) else {
         return false;
@@ -82,7 +83,7 @@ pub(crate) fn lets_in(authorization: &[u8]) -> bool {
     !answer.headers().contains_key("grpc-status")
 }
 
-/// The service behind the authentication, which answers nothing.
+/// A stub for the service behind the authentication layer.
 #[derive(Clone)]
 struct Inside;
 

@@ -1,4 +1,5 @@
-//! The methods of all services, and messages in which every field is set, from the descriptors of the `.proto` files.
+//! Lists the gRPC methods and generates fully populated messages, using the descriptors of the
+//! `.proto` files.
 
 use std::collections::HashMap;
 
@@ -9,27 +10,27 @@ use prost_types::{
     field_descriptor_proto::Type,
 };
 
-/// A method of a service.
+/// A gRPC method.
 #[derive(Debug, Clone)]
 pub(crate) struct Method {
-    /// As in a request, `/rollcall.v1.InvokeService/Invoke`.
+    /// The request path, such as `/rollcall.v1.InvokeService/Invoke`.
     pub(crate) path: String,
-    /// The full name of its request, `.rollcall.v1.InvokeRequest`.
+    /// The full name of the request type, such as `.rollcall.v1.InvokeRequest`.
     pub(crate) takes: String,
-    /// The full name of its response.
+    /// The full name of the response type.
     pub(crate) gives: String,
-    /// True if it takes a stream.
+    /// Whether the method is client-streaming.
     pub(crate) takes_many: bool,
 }
 
-/// All services and messages.
+/// The descriptors of all services and messages.
 pub(crate) struct Contracts {
     pub(crate) methods: Vec<Method>,
     messages: HashMap<String, DescriptorProto>,
 }
 
 impl Contracts {
-    /// Reads the descriptors that the nodes have.
+    /// Parses the descriptors that are compiled into the node.
     pub(crate) fn read() -> anyhow::Result<Self> {
         let files = FileDescriptorSet::decode(rollcall_proto::FILE_DESCRIPTOR_SET)?.file;
         let mut contracts = Self { methods: Vec::new(), messages: HashMap::new() };
@@ -47,12 +48,13 @@ impl Contracts {
         self.messages.insert(name, message);
     }
 
-    /// A message, by its full name.
+    /// Looks up a message by its full name.
     pub(crate) fn message(&self, name: &str) -> anyhow::Result<&DescriptorProto> {
         self.messages.get(name).with_context(|| format!("no message {name}"))
     }
 
-    /// Messages of a type, in which every field is set: as many as there are variants of the largest `oneof` in it.
+    /// Returns encoded messages of type `name` with every field set, one for each variant of the
+    /// type's largest `oneof`.
     pub(crate) fn filled(&self, name: &str) -> anyhow::Result<Vec<Vec<u8>>> {
         let one = |turn| {
             let mut bytes = Vec::new();
@@ -61,7 +63,8 @@ impl Contracts {
         (0..self.variants(name, &[])?).map(one).collect()
     }
 
-    /// A message `within` one of its own type is left out.
+    /// Returns the number of variants of the largest `oneof` in `name`, including nested messages.
+    /// Skips the enclosing types in `within`, so that recursive types terminate.
     fn variants(&self, name: &str, within: &[&str]) -> anyhow::Result<usize> {
         let within = &[within, &[name]].concat();
         let message = self.message(name)?;
@@ -88,7 +91,7 @@ impl Contracts {
         Ok(())
     }
 
-    /// Small values, which most fields take.
+    /// Encodes `field` with a small value, which passes most validation.
     fn value(
         &self,
         field: &FieldDescriptorProto,
@@ -98,9 +101,9 @@ impl Contracts {
     ) -> anyhow::Result<()> {
         let value = match field.r#type() {
             Type::String => b"a".to_vec(),
-            // A message within.
+            // The field contains an encoded message, and an empty one is valid.
             Type::Bytes if field.name().ends_with("fields") => Vec::new(),
-            // As long as hashes and keys, or else as ids.
+            // Use the length of a hash or key for those fields, and the length of an ID otherwise.
             Type::Bytes if ["sha256", "key"].iter().any(|end| field.name().ends_with(end)) => vec![1; 32],
             Type::Bytes => vec![1; 16],
             Type::Message => {
@@ -125,13 +128,13 @@ impl Contracts {
 }
 
 fn key(field: &FieldDescriptorProto, wire: usize, bytes: &mut Vec<u8>, value: &[u8]) -> anyhow::Result<()> {
-    // A key is a number of variable length, as a length is.
+    // A field key is a varint, like a length delimiter.
     encode_length_delimiter(usize::try_from(field.number())? << 3 | wire, bytes)?;
     bytes.extend(value);
     Ok(())
 }
 
-/// Of a field of a `oneof`: which of its variants it is, and how many there are.
+/// If `field` belongs to a `oneof`, returns its position and the number of variants.
 fn choice(message: &DescriptorProto, field: &FieldDescriptorProto) -> Option<(usize, usize)> {
     let of = field.oneof_index.filter(|_| !field.proto3_optional())?;
     let numbers: Vec<_> =

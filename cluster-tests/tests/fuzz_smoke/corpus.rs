@@ -1,28 +1,31 @@
-//! The corpora of `cluster-tests/fuzz`: a folder a target. Seeds have a name; other files were found by fuzzing. All are read
-//! again by each run of this test.
+//! Reads the corpora of `cluster-tests/fuzz`, which has one directory per target.
+//!
+//! Seeds have descriptive file names, and the fuzzer found the other files. Every run of the smoke
+//! test replays all of them.
 
 use std::{collections::BTreeMap, fs, path::PathBuf};
 
 use anyhow::{Context, ensure};
 
-/// Valid inputs, by the names of their files.
+/// Valid inputs, keyed by file name.
 pub(crate) type Seeds = BTreeMap<String, Vec<u8>>;
 
-/// Says that seeds are to be written, after some were added or changed.
+/// Set this environment variable to rewrite the seed files after adding or changing seeds.
 const REWRITE: &str = "UPDATE_GOLDEN";
 
 fn folder(target: &str) -> PathBuf {
     [env!("CARGO_MANIFEST_DIR"), "fuzz/corpus", target].iter().collect()
 }
 
-/// All inputs in a target's corpus.
+/// Returns all inputs in the corpus of `target`.
 pub(crate) fn of(target: &str) -> anyhow::Result<Vec<Vec<u8>>> {
     let folder = folder(target);
     let files = fs::read_dir(&folder).with_context(|| format!("no corpus {}", folder.display()))?;
     files.map(|file| Ok(fs::read(file?.path())?)).collect()
 }
 
-/// Fails if a target's corpus lacks one of the seeds. Their bytes may be from an older version.
+/// Fails if the corpus of `target` lacks a file for one of `seeds`. The contents are not compared,
+/// because an older version may have written them.
 pub(crate) fn holds(target: &str, seeds: &Seeds) -> anyhow::Result<()> {
     let folder = folder(target);
     if std::env::var_os(REWRITE).is_some() {

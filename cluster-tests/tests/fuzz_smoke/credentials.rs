@@ -1,4 +1,4 @@
-//! Valid tokens and certificates: the seeds for mutated credentials.
+//! Valid tokens and certificates, used as seeds for mutation.
 
 use rcgen::{
     CertificateParams, DnType, ExtendedKeyUsagePurpose, KeyPair, SanType, SerialNumber, string::Ia5String,
@@ -8,12 +8,12 @@ use serde_json::json;
 
 use crate::readers::authenticator::TOKEN;
 
-/// In the year 2286.
+/// A Unix timestamp in the year 2286.
 const FAR: u64 = 9_999_999_999;
-/// A key that only tests use.
+/// An RSA key that only tests use.
 const KEY: &str = include_str!("../../src/tokens/rsa.pem");
 
-/// `authorization` headers with tokens of each kind.
+/// Returns `authorization` headers for each kind of token.
 pub(crate) fn authorizations() -> anyhow::Result<Vec<Vec<u8>>> {
     let issuer = TokenIssuer::of_examples()?;
     let claims = json!({
@@ -23,13 +23,14 @@ pub(crate) fn authorizations() -> anyhow::Result<Vec<Vec<u8>>> {
     for algorithm in Algorithm::ALL {
         tokens.push(issuer.sign_by(algorithm, &claims)?);
     }
-    // Tokens that a device signs are valid for an hour at most.
+    // Device-signed tokens may be valid for at most an hour.
     let own = json!({"aud": "rollcall", "exp": seconds_from_now(600)});
     tokens.push(issuer.sign_as("device:default/phone-1", &own));
     Ok(tokens.iter().map(|token| format!("Bearer {token}").into_bytes()).collect())
 }
 
-/// A node's certificate, with names of each kind, and a client's, which has none.
+/// Returns a node certificate with each kind of subject alternative name, and a client certificate
+/// with none.
 pub(crate) fn certificates() -> anyhow::Result<Vec<Vec<u8>>> {
     let key = KeyPair::from_pem(KEY)?;
     let made = |hosts: &[&str], usage| {

@@ -1,5 +1,7 @@
-//! Mutated input is refused and breaks nothing, neither in single decoders nor at the ports of a real node. This is the short
-//! form of `cluster-tests/fuzz`.
+//! A short, deterministic version of `cluster-tests/fuzz`.
+//!
+//! Feeds mutated input to each decoder and to the ports of a real node. Invalid input must be
+//! rejected without a panic, and the node must keep working.
 
 mod contracts;
 mod corpus;
@@ -26,23 +28,23 @@ use readers::messages;
 use rollcall_cluster_tests::{ClusterPlan, DeviceBuilder, SPREAD_TIMEOUT};
 use tonic::transport::Endpoint;
 
-/// The seed is fixed, so that a failure can be repeated.
+/// A fixed random seed, which makes failures reproducible.
 const SEED: u64 = 0x0ddb_17e5;
-/// How often each reader is tried.
+/// The number of inputs per decoder.
 const READS: usize = 4_000;
-/// How many streams go to a method that takes many messages.
+/// The number of streams per client-streaming method.
 const STREAMS: usize = 60;
-/// How many requests go to one that takes one message.
+/// The number of requests per method that takes a single message.
 const REQUESTS: usize = 64;
 const AT_ONCE: usize = 16;
 
-/// `.ci/long` tries five times as often.
+/// Scales a number of attempts. `.ci/long` runs five times as many.
 fn times(tries: usize) -> usize {
     if std::env::var_os("ROLLCALL_LONG").is_some() { 5 * tries } else { tries }
 }
 
-/// Methods that may do harm by design. A cluster is not protected from its own members, which write the log and the access
-/// rules. And an operator may stop a node.
+/// Methods that are destructive by design. A cluster trusts its members, which write the log and
+/// the access rules, and an operator may stop a node.
 const MEANT: [&str; 4] = [
     "/rollcall.peer.v1.RaftService/",
     "/rollcall.peer.v1.MembershipService/Propose",
@@ -50,7 +52,7 @@ const MEANT: [&str; 4] = [
     "/rollcall.v1.ClusterService/DrainNode",
 ];
 
-/// A decoder: its name, which is also its fuzz target's, and valid inputs.
+/// A decoder's name (also the name of its fuzz target), its function and its seeds.
 type Reader = (&'static str, fn(&[u8]) -> bool, Seeds);
 
 fn all_readers() -> anyhow::Result<[Reader; 18]> {
@@ -86,7 +88,7 @@ fn numbered(seeds: Vec<Vec<u8>>) -> Seeds {
     seeds.into_iter().enumerate().map(|(number, seed)| (format!("seed-{number:02}"), seed)).collect()
 }
 
-/// Adds a request of each method of a package, by the name of its message.
+/// Adds a request for each method of `package` to `seeds`, keyed by message name.
 fn with_requests(contracts: &Contracts, package: &str, mut seeds: Seeds) -> anyhow::Result<Seeds> {
     for method in &contracts.methods {
         if let Some(name) = method.takes.strip_prefix(package) {
@@ -123,7 +125,8 @@ fn fuzzing_begins_with_the_bytes_that_are_right() -> anyhow::Result<()> {
     Ok(())
 }
 
-/// Each target is one call, and only `.ci/long` compiles them.
+/// Checks the source text of the targets, because only `.ci/long` compiles them. Each target is a
+/// single function call.
 #[test]
 fn each_reader_has_a_fuzz_target() -> anyhow::Result<()> {
     let fuzz = Path::new(env!("CARGO_MANIFEST_DIR")).join("fuzz");
@@ -165,7 +168,8 @@ fn every_command_and_every_kind_of_record_has_a_seed() -> anyhow::Result<()> {
         }
     }
     for (message, seeds) in [("Command", seeds::commands()?), ("SnapshotRecord", records)] {
-        // Both have one field, which says what they are; its number is in the first key.
+        // Both messages set a single field, so the number in the first field key identifies the
+        // kind.
         let kinds = seeds.iter().map(|seed| Ok((decode_length_delimiter(seed.as_slice())? >> 3) as i32));
         let kinds = kinds.collect::<anyhow::Result<BTreeSet<_>>>()?;
         for field in &contracts.message(&format!(".rollcall.storage.v1.{message}"))?.field {
@@ -175,7 +179,8 @@ fn every_command_and_every_kind_of_record_has_a_seed() -> anyhow::Result<()> {
     Ok(())
 }
 
-/// Valid messages come first, or the node would end the stream before it has read the mutated ones.
+/// Returns the messages of one stream. Valid messages come first, because the node would otherwise
+/// close the stream before reading the mutated ones.
 fn conversation(seeds: &[Vec<u8>], rng: &mut StdRng) -> Vec<Bytes> {
     let right = rng.random_range(0..=seeds.len());
     let right = seeds.iter().take(right).cloned();
@@ -183,7 +188,7 @@ fn conversation(seeds: &[Vec<u8>], rng: &mut StdRng) -> Vec<Bytes> {
     right.chain(wrong).map(Bytes::from).collect()
 }
 
-/// Mutated messages for a method.
+/// Returns request streams with mutated messages for a method.
 fn talks(
     method: &Method,
     contracts: &Contracts,
@@ -197,12 +202,12 @@ fn talks(
     };
     seeds.extend(contracts.filled(&method.takes)?);
     if method.takes_many {
-        // They stay open: the node waits for more.
+        // Keep the streams open, so that the node waits for more messages.
         let talk = |_| stream::iter(conversation(&seeds, rng)).chain(stream::pending()).boxed();
         return Ok((0..times(STREAMS)).map(talk).collect());
     }
     let wrong = (0..REQUESTS).map(|_| mutate::mutated(&seeds, rng)).collect::<Vec<_>>();
-    // The node waits for their end.
+    // End each stream after one message, because the node waits for the end of the request.
     Ok(seeds.into_iter().chain(wrong).map(|request| stream::iter([request.into()]).boxed()).collect())
 }
 

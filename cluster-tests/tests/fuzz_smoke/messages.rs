@@ -1,9 +1,10 @@
-//! A decoder for every message of the API's services. A test fails if a new method's messages are missing.
+//! A decoder for every message of the gRPC services. A test fails if the messages of a new method
+//! are missing.
 
 use prost::Message;
 use rollcall_proto::{api, device, peer};
 
-/// A message's full name, and a function that is true for bytes that decode.
+/// A message's full name, and a function that returns true if the bytes decode as that message.
 pub(crate) type MessageDecoder = (&'static str, fn(&[u8]) -> bool);
 
 fn reads<M: Message + Default>(bytes: &[u8]) -> bool {
@@ -16,12 +17,12 @@ macro_rules! messages {
     };
 }
 
-/// Between devices and nodes.
+/// Messages between devices and nodes.
 pub(crate) const DEVICES: &[MessageDecoder] = messages!("device.v1" device:
     AttachRequest EnrolRequest AttachResponse EnrolResponse
 );
 
-/// Between nodes.
+/// Messages between nodes.
 pub(crate) const PEERS: &[MessageDecoder] = messages!("peer.v1" peer:
     LinkRequest DescribeRequest ConsentRequest JoinRequest ProposeRequest BeatRequest ReadIndexRequest
     ChangeMembershipRequest CompareRequest VoteRequest PreVoteRequest AppendRequest InstallSnapshotRequest
@@ -32,7 +33,7 @@ pub(crate) const PEERS: &[MessageDecoder] = messages!("peer.v1" peer:
     ReportUsageRequest ReportUsageResponse RelayRequest RelayResponse
 );
 
-/// Requests and responses of the services' API.
+/// Requests and responses of the caller API.
 pub(crate) const SERVICES: &[MessageDecoder] = messages!("v1" api:
     GetClusterRequest ListNodesRequest RemoveNodeRequest PromoteNodeRequest DemoteNodeRequest
     TransferLeadershipRequest SaveSnapshotRequest DrainNodeRequest RebalanceNodeRequest ExamineNodeRequest

@@ -1,5 +1,7 @@
-//! Decoders of input from outside, as functions of bytes. Each returns true if it accepts the input; none may panic. The targets
-//! of `cluster-tests/fuzz` call these functions, too.
+//! Wraps each decoder of untrusted input in a function that takes bytes.
+//!
+//! Each function returns true if the input is accepted, and must never panic. The targets of
+//! `cluster-tests/fuzz` call the same functions.
 
 #[path = "authenticator.rs"]
 pub(crate) mod authenticator;
@@ -32,32 +34,32 @@ use rustls_pki_types::CertificateDer;
 
 use messages::MessageDecoder;
 
-/// The state that commands are applied to.
+/// The registry state to which fuzzed commands are applied.
 static SNAPSHOT: LazyLock<Vec<u8>> = LazyLock::new(records::snapshot);
 
-/// The bytes of a line of a fixture.
+/// Decodes one line of a hexadecimal fixture.
 pub(crate) fn from_hex(line: &str) -> Vec<u8> {
     let digits = line.trim().as_bytes();
     let digit = |at: usize| char::from(digits[at]).to_digit(16).unwrap_or_default() as u8;
     (0..digits.len() / 2).map(|at| digit(2 * at) << 4 | digit(2 * at + 1)).collect()
 }
 
-/// An entry of the log, with its framing.
+/// Decodes a Raft log entry, including its framing.
 pub(crate) fn log_entry(bytes: &[u8]) -> bool {
     decode_entry(Bytes::copy_from_slice(bytes)).is_ok()
 }
 
-/// A chunk of the log as it is stored under a key, without its checksum.
+/// Decodes a log chunk as stored under one key, without its checksum.
 pub(crate) fn log_chunk(bytes: &[u8]) -> bool {
     reads_chunk(bytes)
 }
 
-/// The beginning of a snapshot, on disk and from a leader.
+/// Decodes a snapshot header, as read from disk or received from the leader.
 pub(crate) fn snapshot_header(bytes: &[u8]) -> bool {
     reads_header(bytes)
 }
 
-/// A command of the log, and what it does to a state.
+/// Decodes the command of a Raft entry and applies it to a registry state.
 pub(crate) fn command(bytes: &[u8]) -> bool {
     let Ok(command) = storage::Command::decode(bytes) else { return false };
     let Ok(command) = command_from_proto(command) else { return false };
@@ -67,41 +69,41 @@ pub(crate) fn command(bytes: &[u8]) -> bool {
     true
 }
 
-/// A snapshot's body.
+/// Decodes the body of a snapshot.
 pub(crate) fn snapshot(mut bytes: &[u8]) -> bool {
     State::restore(&mut bytes).is_ok()
 }
 
-/// The manifest of a backup, or a node's identity file.
+/// Decodes a backup manifest or a node's identity file.
 pub(crate) fn manifest(bytes: &[u8]) -> bool {
     let identity = storage::NodeIdentity::decode(bytes);
     let is_identity = identity.is_ok_and(|it| it.founding.is_none_or(|it| founding_from_proto(it).is_some()));
     Manifest::decode(bytes).is_ok() || is_identity
 }
 
-/// Frames between a device and its node.
+/// Decodes a frame of the device protocol.
 pub(crate) fn device_frames(bytes: &[u8]) -> bool {
     is_any(messages::DEVICES, bytes)
 }
 
-/// Messages between nodes.
+/// Decodes a message between nodes.
 pub(crate) fn peer_frames(bytes: &[u8]) -> bool {
     let founding = peer::ConsentRequest::decode(bytes).ok().and_then(|request| request.founding);
     let _ = founding.and_then(founding_from_proto);
     is_any(messages::PEERS, bytes)
 }
 
-/// Requests and responses of the services' API.
+/// Decodes a request or response of the caller API.
 pub(crate) fn api_requests(bytes: &[u8]) -> bool {
     is_any(messages::SERVICES, bytes)
 }
 
-/// True if one of the decoders accepts the bytes; all are tried.
+/// Runs every decoder, and returns true if any of them accepts `bytes`.
 fn is_any(messages: &[MessageDecoder], bytes: &[u8]) -> bool {
     messages.iter().filter(|(_, reads)| reads(bytes)).count() > 0
 }
 
-/// A configuration file, and the settings from it.
+/// Parses a configuration file and derives the settings from it.
 pub(crate) fn configuration(bytes: &[u8]) -> bool {
     let Ok(text) = std::str::from_utf8(bytes) else { return false };
     let environment = Environment { hostname: "n1".to_owned(), ..Environment::default() };
@@ -109,48 +111,48 @@ pub(crate) fn configuration(bytes: &[u8]) -> bool {
     Settings::from_layers(&layers).is_ok()
 }
 
-/// Access rules; after a zero byte, the key set of their issuers.
+/// Parses access rules, optionally followed by a zero byte and the key set of their issuers.
 pub(crate) fn access_rules(bytes: &[u8]) -> bool {
     let end = bytes.iter().position(|byte| *byte == 0).unwrap_or(bytes.len());
     access::check(&bytes[..end], bytes.get(end + 1..).unwrap_or_default()).is_ok()
 }
 
-/// The key set of an issuer, as it is fetched.
+/// Parses a key set as fetched from an issuer.
 pub(crate) fn key_set(bytes: &[u8]) -> bool {
     const ISSUER: &[u8] =
         b"[[issuers]]\nname = \"a\"\nissuer = \"b\"\naudience = \"c\"\nkeys = \"keys.json\"";
-    // An empty key set stands for one that was not fetched yet.
+    // An empty key set means that it has not been fetched yet.
     !bytes.is_empty() && access::check(ISSUER, bytes).is_ok()
 }
 
-/// A credential: a token of any kind.
+/// Authenticates a token of any kind.
 pub(crate) fn authorization(bytes: &[u8]) -> bool {
     authenticator::lets_in(bytes)
 }
 
-/// A peer's certificate, and whether it is valid for a name.
+/// Parses a peer certificate and checks its validity for a name.
 pub(crate) fn certificate(bytes: &[u8]) -> bool {
     let Some(read) = PeerCertificate::read(&CertificateDer::from(bytes)) else { return false };
     let _ = ["n1.example", "10.0.0.1"].map(|host| read.covers(host));
     true
 }
 
-/// A header of the PROXY protocol.
+/// Parses a PROXY protocol header.
 pub(crate) fn proxy_header(mut bytes: &[u8]) -> bool {
     block_on(proxy_protocol::origin(&mut bytes)).is_ok()
 }
 
-/// A Sekiro caller's request: content type, query and body, separated by line feeds.
+/// Parses a Sekiro caller's request: content type, query and body, separated by line feeds.
 pub(crate) fn sekiro_request(bytes: &[u8]) -> bool {
     sekiro_fuzz::request(bytes)
 }
 
-/// The packets of a Sekiro device, up to the replies that callers receive.
+/// Parses the packets of a Sekiro device and converts them to the replies that callers receive.
 pub(crate) fn sekiro_packets(bytes: &[u8]) -> bool {
     sekiro_fuzz::packets(bytes)
 }
 
-/// The messages of a web page that is a Sekiro device, one per line.
+/// Parses the messages of a Sekiro web device, one per line.
 pub(crate) fn sekiro_page(bytes: &[u8]) -> bool {
     sekiro_fuzz::page(bytes)
 }

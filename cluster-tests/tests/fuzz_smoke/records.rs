@@ -1,4 +1,4 @@
-//! A state with records of each kind.
+//! Builds a registry state that contains every kind of record.
 
 use std::time::Duration;
 
@@ -12,10 +12,10 @@ use rollcall_registry::{
 
 use super::from_hex;
 
-/// Nodes, profiles, devices, sessions.
+/// A snapshot with nodes, profiles, devices and sessions.
 const SNAPSHOT: &str = include_str!("../../../registry/tests/fixtures/snapshot_with_records.hex");
 
-/// The Ed25519 key of an example, RFC 8037: anybody can sign by it.
+/// The example Ed25519 key of RFC 8037. Its private key is published, so anyone can sign with it.
 const PUBLIC_KEY: &str = "d75a980182b10ab7d54bfed3c964073a0ee172f3daa62325af021a68f707511a";
 
 fn token(number: u8) -> Bytes {
@@ -78,7 +78,7 @@ fn device_commands() -> Kind {
     })
 }
 
-/// Commands that add them.
+/// Returns the commands that add the remaining kinds of record.
 fn commands() -> Vec<Kind> {
     let others = [
         Kind::SetAccessRules(storage::SetAccessRules {
@@ -94,7 +94,8 @@ fn commands() -> Vec<Kind> {
     group_policy().into_iter().chain(others).collect()
 }
 
-/// A snapshot with records of each kind; empty if the fixture cannot be read, which its own tests report.
+/// Returns a snapshot with every kind of record. The result is empty if the fixture is unreadable,
+/// which the fixture's own tests report.
 pub(crate) fn snapshot() -> Vec<u8> {
     let mut written = Vec::new();
     let Ok(mut state) = State::restore(&mut from_hex(SNAPSHOT).as_slice()) else { return written };

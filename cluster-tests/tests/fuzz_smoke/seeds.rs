@@ -1,4 +1,4 @@
-//! Valid inputs, which are then mutated.
+//! Valid inputs, used as seeds for mutation.
 
 use bytes::Bytes;
 use prost::{Message, decode_length_delimiter};
@@ -12,7 +12,7 @@ use crate::{
     readers::{from_hex, records},
 };
 
-/// Logs with a command a line.
+/// Log fixtures with one command per line.
 const LOGS: [&str; 3] = [
     include_str!("../../../registry/tests/fixtures/log_with_records.hex"),
     include_str!("../../../registry/tests/fixtures/log_without_records.hex"),
@@ -23,15 +23,15 @@ const SNAPSHOTS: [&str; 2] = [
     include_str!("../../../registry/tests/fixtures/snapshot_without_records.hex"),
 ];
 
-/// The commands of the logs.
+/// Returns the commands in the log fixtures.
 fn logged_commands() -> Vec<Vec<u8>> {
     LOGS.iter().flat_map(|log| log.lines()).map(from_hex).collect()
 }
 
-/// Those, and one of each kind that they lack.
+/// Returns the logged commands, plus one command of each kind that the fixtures lack.
 pub(crate) fn commands() -> anyhow::Result<Vec<Vec<u8>>> {
     let mut commands = logged_commands();
-    // A command has one field, whose key is its first byte or two.
+    // A command sets a single field, whose key is in the first one or two bytes.
     let kind = |bytes: &[u8]| decode_length_delimiter(bytes).ok();
     let known: Vec<_> = commands.iter().map(|command| kind(command)).collect();
     let others = Contracts::read()?.filled(".rollcall.storage.v1.Command")?;
@@ -43,14 +43,15 @@ fn log_id() -> storage::LogId {
     storage::LogId { term: 3, leader: 1, index: 4 }
 }
 
-/// One member, in both of two sets of voters. More would be written in another order each time.
+/// Returns a joint membership with a single member. With more members, the encoding order would
+/// vary between runs.
 fn membership() -> storage::Membership {
     let voters = || storage::VoterSet { ids: vec![1] };
     let member = storage::Member { name: "n1".into(), ..Default::default() };
     storage::Membership { configs: vec![voters(), voters()], members: [(1, member)].into() }
 }
 
-/// Entries of the log: commands, a membership change, and a leader's blank entry.
+/// Returns Raft entries: commands, a membership change, and a leader's blank entry.
 pub(crate) fn log_entries() -> Vec<Vec<u8>> {
     let commands = logged_commands().into_iter().filter_map(|bytes| storage::Command::decode(&*bytes).ok());
     let payloads = commands.map(|command| Some(Payload::Command(command)));
@@ -58,7 +59,8 @@ pub(crate) fn log_entries() -> Vec<Vec<u8>> {
     payloads.map(|payload| storage::Entry { log_id: Some(log_id()), payload }.encode_to_vec()).collect()
 }
 
-/// Two entries in one chunk, and a part of a third: see registry/src/storage/sled_log/chunk.rs.
+/// Returns chunks with two entries and part of a third. See
+/// `registry/src/storage/sled_log/chunk.rs` for the format.
 pub(crate) fn log_chunks() -> Vec<Vec<u8>> {
     let head = |length: u32| [&3_u64.to_le_bytes()[..], &1_u64.to_le_bytes(), &length.to_le_bytes()].concat();
     let packed = [&[1, 0, 2][..], &head(3), b"one", &head(0)].concat();
@@ -100,7 +102,7 @@ pub(crate) fn manifests() -> Vec<Vec<u8>> {
     vec![manifest.encode_to_vec(), identity.encode_to_vec()]
 }
 
-/// What a node consents to.
+/// Returns the cluster founding proposal that a node consents to.
 fn founding() -> storage::Founding {
     let member = storage::FoundingMember {
         node_id: 1,
@@ -130,7 +132,7 @@ fn profile() -> device::Profile {
     }
 }
 
-/// The first frame of a device, and frames that may follow on slot 1.
+/// Returns a device's first frame, and frames that may follow it on slot 1.
 pub(crate) fn device_frames() -> Vec<Vec<u8>> {
     use device::attach_request::Frame;
     let hello = device::Hello { protocol_min: 1, protocol_max: 1, agent: "stranger".into(), credit: true };
@@ -172,7 +174,7 @@ pub(crate) fn device_frames() -> Vec<Vec<u8>> {
         .collect()
 }
 
-/// Messages between leaders and followers.
+/// Returns Raft messages between leaders and followers.
 fn raft_messages() -> Vec<Vec<u8>> {
     let vote = Some(storage::Vote { term: 3, node: 1, ..Default::default() });
     let entries = log_entries().into_iter().take(3).map(Bytes::from).collect();
@@ -189,12 +191,12 @@ fn raft_messages() -> Vec<Vec<u8>> {
     ]
 }
 
-/// Messages between nodes, on links and for Raft.
+/// Returns link packets and Raft messages.
 pub(crate) fn peer_frames() -> Vec<Vec<u8>> {
     [link_packets(), raft_messages()].concat()
 }
 
-/// Frames of the caller's node to a holder.
+/// Returns packets that an origin sends to a holder.
 pub(crate) fn link_packets() -> Vec<Vec<u8>> {
     use peer::call_frame::Kind;
     let call = peer::ForwardCall {
@@ -229,7 +231,7 @@ pub(crate) fn link_packets() -> Vec<Vec<u8>> {
         .collect()
 }
 
-/// Requests of services.
+/// Returns requests of the caller API.
 pub(crate) fn api_requests() -> Vec<Vec<u8>> {
     let invoke = api::InvokeRequest {
         group: "strangers".into(),
@@ -246,7 +248,6 @@ pub(crate) fn api_requests() -> Vec<Vec<u8>> {
     vec![invoke.encode_to_vec(), get.encode_to_vec()]
 }
 
-/// Configuration files.
 pub(crate) fn configurations() -> Vec<Vec<u8>> {
     const PLAIN: &str = r#"
 name = "n1"
@@ -276,7 +277,7 @@ connect_rate = 200
     [PLAIN, SECURED].map(|text| text.as_bytes().to_vec()).into()
 }
 
-/// Access rules, the second file with a key set of its issuer.
+/// Returns access rule files. The second one includes the key set of its issuer.
 pub(crate) fn access_rules() -> Vec<Vec<u8>> {
     const ROLES: &str = r#"
 [[roles]]
@@ -302,7 +303,7 @@ keys = "keys.json"
     vec![ROLES.as_bytes().to_vec(), [ISSUERS.as_bytes(), b"\0", KEYS.as_bytes()].concat()]
 }
 
-/// PROXY protocol headers: for IPv4 and IPv6, with further fields, and for a proxy's own connection.
+/// Returns PROXY protocol headers: IPv4, IPv6, one with TLV fields, and a `LOCAL` header.
 pub(crate) fn proxy_headers() -> Vec<Vec<u8>> {
     let header = |command, family, rest: &[u8]| {
         let length = (rest.len() as u16).to_be_bytes();
@@ -310,7 +311,7 @@ pub(crate) fn proxy_headers() -> Vec<Vec<u8>> {
     };
     let four = [203, 0, 113, 7, 10, 0, 0, 1, 0x30, 0x39, 0x1c, 0xe9];
     let six = [&[0x20, 1, 0xd, 0xb8][..], &[0; 11], &[9], &[0; 16], &[0, 80, 1, 187]].concat();
-    // Another name, a checksum that is not compared, and a TLS connection of the proxy's.
+    // The TLV fields `AUTHORITY`, `CRC32C` (which the node does not verify) and `SSL`.
     let fields = b"\x02\0\x02n1\x03\0\x04abcd\x20\0\x0d\x01\0\0\0\0\x21\0\x05TLSv1";
     vec![
         header(0x21, 0x11, &four),

@@ -1,10 +1,10 @@
 //! Valid inputs for the parsers of the Sekiro listener. Replies belong to calls 2 and 3.
 
-/// `{"b":1,"a":2}` in gzip.
+/// `{"b":1,"a":2}`, compressed with gzip.
 const GZIP: &[u8] = b"\x1f\x8b\x08\x00\x00\x00\x00\x00\x02\x03\xab\x56\x4a\x52\xb2\x32\xd4\x51\x4a\x54\
     \xb2\x32\xaa\x05\x00\x52\xd2\x03\x11\x0d\x00\x00\x00";
 
-/// Content type, query and body.
+/// Returns caller requests, each with a content type, query and body.
 pub(crate) fn requests() -> Vec<Vec<u8>> {
     let requests: [&[u8]; 4] = [
         br#"application/json
@@ -27,7 +27,7 @@ fn reply(number: i32, headers: &[(&str, &str)], data: &[u8]) -> Vec<u8> {
     [&b"sekiro01"[..], &(body.len() as u32).to_be_bytes(), &body].concat()
 }
 
-/// Envelopes, gzip, a charset, and streams.
+/// Returns device packets that cover envelopes, gzip, a charset and streams.
 pub(crate) fn packets() -> Vec<Vec<u8>> {
     let of_type = |content_type| ("PAYLOAD_CONTENT_TYPE", content_type);
     let envelope = of_type("CONTENT_TYPE_SEKIRO_FAST_JSON");
@@ -45,7 +45,7 @@ pub(crate) fn packets() -> Vec<Vec<u8>> {
     seeds.concat()
 }
 
-/// Whole replies, and replies in fragments.
+/// Returns complete and fragmented replies of a web device.
 pub(crate) fn pages() -> Vec<Vec<u8>> {
     let seeds = [2, 3].map(|number| {
         let fragment = |index: u8, is_base64: bool, content: &str| {

@@ -13,10 +13,10 @@ use tonic::{
     transport::Channel,
 };
 
-/// How long an answer is waited for.
+/// How long to wait for a response.
 const TIMEOUT: Duration = Duration::from_millis(30);
 
-/// Sends messages to a method; the node's answer, if any, is ignored.
+/// Sends messages to a method and ignores any response.
 pub(crate) async fn send(
     channel: Channel,
     method: &str,
@@ -37,12 +37,12 @@ pub(crate) async fn send(
         let mut answers = answers.into_inner();
         while let Ok(Some(_)) = answers.message().await {}
     };
-    // Most streams stay open: the node waits for more.
+    // A timeout is expected: most streams stay open while the node waits for more messages.
     let _ = tokio::time::timeout(TIMEOUT, talk).await;
     Ok(())
 }
 
-/// A codec that passes messages on as bytes.
+/// A codec that passes bytes through unchanged.
 #[derive(Debug, Clone, Copy)]
 struct Raw;
 

@@ -1,6 +1,7 @@
-//! Integration tests of single features, each on a cluster of real processes.
+//! Integration tests of individual features, each on a cluster of real processes.
 //!
-//! They are one program: each of its own would be linked with all there is, and leave the machine idle while its longest test ends.
+//! They form a single binary. Separate binaries would each have to link all dependencies, and would
+//! leave the machine idle while their longest test finishes.
 
 mod calling;
 mod commands;

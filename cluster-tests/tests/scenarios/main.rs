@@ -1,5 +1,9 @@
-//! The failure matrix, each fault scenario once: the fault has an effect, and no invariant breaks. How long things take is not checked here
-//! but by `torture`.
+//! Runs each fault scenario of the failure matrix once per environment.
+//!
+//! A scenario starts a cluster and injects a fault, such as a killed node, a partition or a failing
+//! disk. It passes if the fault had an effect and no invariant was violated. A run is repeated, up
+//! to `MAX_ATTEMPTS` attempts, if the fault had no effect or a measured stall of the machine
+//! explains the failure. Recovery times are checked by `torture`, not here.
 
 use std::io::Write;
 
@@ -12,7 +16,7 @@ use rollcall_cluster_tests::{
     testbed::Environment,
 };
 
-/// The liveness invariants that a stalled machine breaks too. A run that breaks no others is
+/// Liveness invariants that a stalled machine can also violate. A run that violates only these is
 /// repeated if a stall was measured.
 const DISTURBANCES: [&str; 9] = [
     "at_most_one_election",
@@ -76,7 +80,7 @@ async fn once_on(scenario: &Scenario, environment: Environment) -> anyhow::Resul
             found.join("\n")
         );
         for Count { name, counted, of } in outcome.counts {
-            // Written past libtest's capture, so that the log of a green run has it.
+            // Bypass libtest's output capture, so that the counts also appear for a passing run.
             writeln!(std::io::stderr(), "scenario {number}: {name}: {counted} of {of}")?;
         }
         match outcome.validity {

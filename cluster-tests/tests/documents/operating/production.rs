@@ -18,7 +18,7 @@ use crate::{
 };
 
 pub(super) const ON_THREE_MACHINES: &str = "on three machines";
-/// As above, and afterwards the reader has the CSRs signed.
+/// Like the previous marker, but the CA signs the CSRs after the block has run.
 pub(super) const THEN_THE_CA_SIGNS: &str = "on three machines, then the CA signs";
 
 const PAGES: [&str; 2] = ["docs/operating/production.md", "docs/operating/upgrades.md"];
@@ -129,7 +129,7 @@ fn session(home: &Path, machines: &Path) -> anyhow::Result<Block> {
     Ok(Block { text, ..first.clone() })
 }
 
-/// Everything that the test changes in the text of the pages.
+/// Returns all substitutions that the test applies to the pages.
 fn substitutions(ports: Addresses) -> Meaning {
     let Addresses { api, device, peer, http, .. } = ports;
     let ports = [(7400, api), (7401, device), (7402, peer), (7403, http)]

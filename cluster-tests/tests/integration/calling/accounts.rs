@@ -1,4 +1,5 @@
-//! Calls while nodes are killed: no call runs twice, no failure is wrong about it, and none is lost.
+//! Tests calls while nodes are killed: no call executes twice, every failure reports the correct
+//! outcome, and no call is lost.
 
 use std::{
     collections::HashMap,
@@ -21,7 +22,7 @@ use rollcall_proto::{
 };
 use tokio::{sync::watch, task::JoinSet};
 
-/// How often each request id was executed.
+/// The number of executions per request ID.
 #[derive(Debug, Clone, Default)]
 struct Executions(Arc<Mutex<HashMap<String, u32>>>);
 
@@ -37,7 +38,7 @@ impl Executions {
     }
 }
 
-/// A device whose handler notes its executions before it does anything else.
+/// Starts a device whose handler records each execution before doing anything else.
 fn device(name: &str, servers: Vec<String>, executions: &Executions) -> AgentHandle {
     let executions = executions.clone();
     let agent = Agent::builder(servers).in_order().device(name.to_owned()).capacity(32).group("noted");
@@ -53,7 +54,7 @@ fn device(name: &str, servers: Vec<String>, executions: &Executions) -> AgentHan
 
 type Ended = (String, Result<InvokeResponse, CallError>);
 
-/// Makes calls one after the other until `stop`, and returns them with their results.
+/// Makes sequential calls until `stop` is set, and returns them with their results.
 async fn caller(client: Client, name: String, mut stop: watch::Receiver<bool>) -> Vec<Ended> {
     let mut ended = Vec::new();
     while !*stop.borrow_and_update() {

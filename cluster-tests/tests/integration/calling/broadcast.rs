@@ -1,4 +1,4 @@
-//! Broadcasts: every device of a group gets the call once, and the counts are right.
+//! Tests that a broadcast reaches every device of a group once, and that its summary is correct.
 
 use std::{collections::BTreeMap, time::Duration};
 
@@ -22,7 +22,8 @@ fn to_group(group: &str, action: &str, payload: &str) -> BroadcastRequest {
     BroadcastRequest { group: group.into(), action: action.into(), payload, ..Default::default() }
 }
 
-/// `each` devices on each node, `<group>-n1-1` and so on; every node has seen them all.
+/// Attaches `each` devices to every node, named `<group>-n1-1` and so on, and waits for
+/// replication.
 async fn devices_on_each_node(
     cluster: &SharedClusterGuard,
     group: &str,
@@ -41,7 +42,7 @@ async fn devices_on_each_node(
 
 type Results = BTreeMap<String, Result<InvokeResponse, CallError>>;
 
-/// Reads a broadcast to its end, and checks the summary's counts against the results.
+/// Reads all results of a broadcast, and checks the summary's counts against them.
 async fn broadcast(node: &Node, request: BroadcastRequest) -> anyhow::Result<(Results, BroadcastSummary)> {
     let client = Client::builder([node.api_url()]).build()?;
     let mut answers = client.broadcast(request).await?;
@@ -160,7 +161,7 @@ async fn the_rate_is_kept() -> anyhow::Result<()> {
     let request = BroadcastRequest { rate_per_second: 20, ..to_group("paced", "echo", "") };
     let (_, summary) = broadcast(&cluster.nodes[0], request).await?;
     let total = Duration::try_from(summary.total.context("no total")?)?;
-    // Eleven pauses of 50 ms, less 10 ms of tolerance.
+    // Eleven intervals of 50 ms, minus a tolerance of 10 ms.
     ensure!(summary.answered == 12 && total >= Duration::from_millis(540), "{summary:?}");
     cluster.finish().await
 }

@@ -1,4 +1,5 @@
-//! Calls through every node: large, long and many, within each device's capacity.
+//! Tests large, long-running and concurrent calls through every node, and that device capacity is
+//! respected.
 
 use std::{collections::BTreeSet, time::Duration};
 
@@ -14,7 +15,7 @@ use tonic::Code;
 
 static CLUSTER: SharedCluster = SharedCluster::new(|| ClusterPlan::of(3));
 
-/// One device on each node, `<group>-n1` and so on; every node has seen them all.
+/// Attaches one device to each node, named `<group>-n1` and so on, and waits for replication.
 async fn one_device_a_node(cluster: &SharedClusterGuard, group: &str) -> anyhow::Result<Vec<TestDevice>> {
     let mut devices = Vec::new();
     for node in &cluster.nodes {

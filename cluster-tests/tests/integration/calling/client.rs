@@ -1,4 +1,5 @@
-//! The Rust client: what it sends again when a node is lost, what it never repeats, and its streams.
+//! Tests the Rust client: which calls it retries after losing a node, which it never retries, and
+//! its streams.
 
 use std::{sync::Arc, time::Duration};
 
@@ -29,7 +30,8 @@ async fn a_lost_node_costs_no_idempotent_call_and_once_it_is_noticed_no_other() 
     let client = over(&[&one, &leader, &other])?;
     try_join_all((0..9).map(|_| client.invoke(call("kept", "echo")))).await?;
     one.kill9()?;
-    // A call that was sent before the client saw the connection end may have run.
+    // Use idempotent calls at first: a call sent before the client detects the closed connection
+    // may have executed.
     for _ in 0..6 {
         client.invoke(InvokeRequest { idempotent: true, ..call("kept", "echo") }).await?;
     }
@@ -46,7 +48,7 @@ async fn an_idempotent_call_whose_node_is_lost_is_found_again_and_another_is_not
     let (leader, lost, other) = cluster.leader_and_two_others().await?;
     let device = DeviceBuilder::new("once", "once").capacity(4).attach(&[leader.device_url()]).await?;
     cluster.caught_up(SPREAD_TIMEOUT).await?;
-    // Each client's first call goes through the node that will be lost.
+    // Each client sends its first call through the node that will be killed.
     let (idempotent, plain) = (over(&[&lost, &other])?, over(&[&lost, &other])?);
     let twice = InvokeRequest { idempotent: true, ..sleep_for("once", 3_000) };
     let twice = tokio::spawn(async move { idempotent.invoke(twice).await });
@@ -98,7 +100,7 @@ async fn a_call_that_is_too_large_leaves_the_others_on_its_stream() -> anyhow::R
     let cluster = CLUSTER.acquire().await?;
     let device = DeviceBuilder::new("narrow", "narrow").attach(&[cluster.nodes[1].device_url()]).await?;
     cluster.caught_up(SPREAD_TIMEOUT).await?;
-    // The client's limit counts, or that of the node, which takes 16 MiB.
+    // Exceed the client's message limit, then the node's limit of 16 MiB.
     for (message_bytes, payload) in [(100_000, 100_000), (64 << 20, 17 << 20)] {
         let client = Client::builder([cluster.nodes[0].api_url()]).message_bytes(message_bytes).build()?;
         let stream = client.stream(2).await?;

@@ -1,4 +1,5 @@
-//! Deadlines: which one counts, that devices are told the time left, and that nothing stays pending.
+//! Tests deadlines: which timeout applies, that devices receive the remaining time, and that
+//! expired calls do not stay pending.
 
 use std::time::Duration;
 
@@ -14,7 +15,7 @@ use rollcall_proto::{
 use tokio::time::Instant;
 use tonic::Code;
 
-/// The nodes' own limits, shorter than by default so that tests need not wait for them.
+/// The nodes' timeouts, shorter than the defaults to keep the tests fast.
 const DEFAULT: Duration = Duration::from_millis(800);
 const MAXIMUM: Duration = Duration::from_secs(2);
 
@@ -25,14 +26,14 @@ fn millis(millis: u64) -> Option<prost_types::Duration> {
     Duration::from_millis(millis).try_into().ok()
 }
 
-/// The failure of a call that must fail, and how long it took.
+/// Makes a call that must fail, and returns the failure and the elapsed time.
 async fn refused(node: &Node, request: InvokeRequest) -> anyhow::Result<(Refused, Duration)> {
     let begun = Instant::now();
     let refused = refusal(node.start_call(request)?.await?)?;
     Ok((refused, begun.elapsed()))
 }
 
-/// The next call that a device without an agent is given.
+/// Returns the next call that a raw device receives.
 async fn next_call(device: &mut RawDevice) -> anyhow::Result<device::Call> {
     match device.recv().await? {
         Some((_, Down::Call(call))) => Ok(*call),
@@ -92,7 +93,7 @@ async fn a_groups_own_limits_hold_on_every_node_until_they_are_lifted() -> anyho
     cluster.finish().await
 }
 
-/// Says how long calls to a group may take.
+/// Sets the default and maximum timeouts of `group`.
 async fn limit(node: &Node, group: &str, default_ms: Option<u64>, max_ms: Option<u64>) -> anyhow::Result<()> {
     let policy = GroupPolicy {
         group: group.into(),
@@ -105,8 +106,9 @@ async fn limit(node: &Node, group: &str, default_ms: Option<u64>, max_ms: Option
     Ok(())
 }
 
-/// How much time a device is given for a call, which it answers at once. On a busy machine that may be too late, or the
-/// call never reaches it: then it is made again.
+/// Returns the remaining time that `device` receives with `request`. The device replies
+/// immediately, but on a loaded machine the call can expire before delivery or before the reply,
+/// and is then repeated.
 async fn time_given(node: &Node, device: &mut RawDevice, request: InvokeRequest) -> anyhow::Result<Duration> {
     loop {
         let asked = node.start_call(request.clone())?;
@@ -122,7 +124,7 @@ async fn time_given(node: &Node, device: &mut RawDevice, request: InvokeRequest)
     }
 }
 
-/// The next call; frames about earlier calls are ignored.
+/// Returns the next call, skipping frames that belong to earlier calls.
 async fn called(device: &mut RawDevice) -> anyhow::Result<device::Call> {
     loop {
         match device.recv().await? {
@@ -145,7 +147,7 @@ async fn tell_how_much_time_is_left() -> anyhow::Result<()> {
     cluster.caught_up(SPREAD_TIMEOUT).await?;
     let first = caller.start_call(InvokeRequest { timeout: millis(1_900), ..call("told", "echo") })?;
     let given = next_call(&mut device).await?;
-    // The second waits behind the first, and has less time left when it is given.
+    // The second call queues behind the first, so it has less time left on delivery.
     let begun = Instant::now();
     let second = caller.start_call(InvokeRequest { timeout: millis(1_900), ..call("told", "echo") })?;
     ensure!(device.recv_within(Duration::from_millis(800)).await.is_err(), "one call at a time");
@@ -162,7 +164,8 @@ async fn tell_how_much_time_is_left() -> anyhow::Result<()> {
         "{at_first:?}"
     );
     let least = Duration::from_millis(1_900).saturating_sub(waited);
-    // On a busy machine it may have reached its node some time after it was sent; not most of what it waited.
+    // On a loaded machine the call may reach the node late, so the upper bound requires only part
+    // of the wait to be deducted.
     ensure!(later <= Duration::from_millis(1_700) && later >= least, "{later:?} left after {waited:?}");
     cluster.finish().await
 }
@@ -180,7 +183,8 @@ async fn a_call_whose_time_ran_out_in_the_queue_is_never_given() -> anyhow::Resu
         let waiting = InvokeRequest { timeout: millis(300), ..call("queued", "echo") };
         let (late, _) = refused(through, waiting).await?;
         ensure!(late.code == Code::DeadlineExceeded && late.reason == "DEADLINE", "{late:?}");
-        // On other nodes than the holder, the call's stage may become known too late on a busy machine.
+        // On a loaded machine, an origin other than the holder may receive the call's stage too
+        // late.
         let said = late.outcome == "NOT_EXECUTED" && late.metadata["stage"] == "queue";
         ensure!(said || through.name != holder.name, "{late:?}");
         device.send(1, result_of(&given))?;
@@ -223,7 +227,7 @@ async fn an_answer_that_comes_too_late_is_counted_and_frees_the_device() -> anyh
         (_, Down::Cancel(cancel)) => ensure!(cancel.tag == given.tag, "another call is cancelled"),
         other => bail!("no Cancel, but {other:?}"),
     }
-    // The late call takes capacity until its answer comes: another call waits that long.
+    // The expired call occupies capacity until the device replies, so the next call has to wait.
     let next = caller.start_call(InvokeRequest { timeout: millis(1_900), ..call("tardy", "echo") })?;
     ensure!(
         device.recv_within(Duration::from_millis(300)).await.is_err(),

@@ -1,4 +1,5 @@
-//! Failed calls: they end at once, with the right code, exactly one `ErrorInfo` and the true outcome.
+//! Tests that failing calls end promptly, with the right code, exactly one `ErrorInfo` and the
+//! correct outcome.
 
 use std::time::Duration;
 
@@ -12,12 +13,12 @@ use rollcall_proto::api::InvokeRequest;
 use tokio::time::Instant;
 use tonic::{Code, Request};
 
-/// For how long a node waits for a lost device to come back to its calls, by default.
+/// The default time for which a node waits for a disconnected device to resume its calls.
 const RESUME_WINDOW: Duration = Duration::from_millis(12_200);
 
 static CLUSTER: SharedCluster = SharedCluster::new(|| ClusterPlan::of(3));
 
-/// Makes the same call through every node; each must refuse it at once.
+/// Sends `request` through every node, and checks that each rejects it immediately.
 async fn refused_at_once(cluster: &SharedClusterGuard, request: &InvokeRequest) -> anyhow::Result<Refused> {
     let mut last = None;
     for node in &cluster.nodes {
@@ -137,7 +138,8 @@ async fn exceed_a_deadline() -> anyhow::Result<()> {
         let refused = refusal(node.api()?.call(slow).await)?;
         let took = begun.elapsed();
         ensure!(refused.brief() == (Code::DeadlineExceeded, "DEADLINE", "UNKNOWN"), "{refused:?}");
-        // On other nodes than the holder, the call's stage may become known too late on a busy machine.
+        // On a loaded machine, an origin other than the holder may receive the call's stage too
+        // late.
         let stages = if node.name == "n1" { &["device"][..] } else { &["device", "forward"] };
         ensure!(refused.metadata.get("stage").is_some_and(|stage| stages.contains(&&**stage)), "{refused:?}");
         ensure!(took >= Duration::from_millis(300) && took < AT_ONCE, "it took {took:?}");

@@ -1,4 +1,4 @@
-//! Idempotent calls run once, whatever is killed between the caller and the device.
+//! Tests that an idempotent call executes once, whichever node between caller and device is killed.
 
 use std::{sync::Arc, time::Duration};
 
@@ -9,7 +9,7 @@ use rollcall_cluster_tests::{
 use rollcall_proto::api::InvokeRequest;
 use tonic::Code;
 
-/// A call with this request id, which the device handles for `millis` milliseconds.
+/// Returns a call with `request_id` whose handler runs for `millis` milliseconds.
 fn sleep_call(device: &str, request_id: &str, millis: u32) -> InvokeRequest {
     InvokeRequest {
         device_id: device.into(),
@@ -19,7 +19,7 @@ fn sleep_call(device: &str, request_id: &str, millis: u32) -> InvokeRequest {
     }
 }
 
-/// A device on one of these nodes, the node that holds it, and the other node.
+/// Attaches a device to one of two nodes. Returns the device, its holder and the other node.
 async fn device_on_one_of(
     one: &Arc<Node>,
     other: &Arc<Node>,

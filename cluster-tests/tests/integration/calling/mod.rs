@@ -1,4 +1,4 @@
-//! Calls by services.
+//! Tests of calls from services to devices.
 
 mod accounts;
 mod broadcast;

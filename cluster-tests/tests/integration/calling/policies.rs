@@ -1,4 +1,5 @@
-//! Rules of groups' policies: stored from a file, followed by every node, also while the leader is lost.
+//! Tests the rules of group policies: they are applied from a file and enforced by every node, even
+//! while there is no leader.
 
 use std::{fs, time::Duration};
 
@@ -11,7 +12,7 @@ use rollcall_proto::api::InvokeRequest;
 use tokio::time::Instant;
 use tonic::Code;
 
-/// Users with an `a` go to the new app. Nobody is in the group `empty`.
+/// Routes users that match `a*` to the new app. The group `empty` has no devices.
 const RULES: &str = r#"
 [[policies]]
 rules = [{ name = "nobody", fallback = { reasons = ["NO_DEVICE"], answer = { text = "later" } } }]
@@ -29,10 +30,10 @@ name = "rest"
 steer.labels = { "!version" = "2" }
 "#;
 
-/// Calls in a second that a rule allows to the group `limited`.
+/// The rate limit of the group `limited`, in calls per second.
 const PER_SECOND: u32 = 20;
 
-/// Stores the policies of a text, as a file from another system.
+/// Applies `rules` from a file, formatted as if written on another system.
 async fn apply(through: &Node, cluster: &Cluster, rules: &str) -> anyhow::Result<()> {
     let file = cluster.scratch().folder("policies")?.join("policies.toml");
     fs::write(&file, format!("\u{feff}{}", rules.replace('\n', "\r\n")))?;
@@ -56,7 +57,8 @@ async fn is_steered(cluster: &Cluster) -> anyhow::Result<()> {
     Ok(())
 }
 
-/// Calls a group through all nodes at once for some time. Returns how many calls were made in which time.
+/// Calls `group` through all nodes concurrently for a few seconds. Returns the number of successful
+/// calls and the elapsed time.
 async fn pressed(cluster: &Cluster, group: &str) -> anyhow::Result<(u32, Duration)> {
     let begun = Instant::now();
     let callers = cluster.running().into_iter().map(|node| async move {
@@ -101,7 +103,7 @@ async fn apply_rules_and_lose_the_leader() -> anyhow::Result<()> {
         "{fallback:?}"
     );
 
-    // A limit is one for all nodes: three would let through three times as many.
+    // A rate limit is cluster-wide. A per-node limit would admit three times as many calls.
     let few = format!(
         "[[policies]]\ngroup = \"limited\"\nrules = [{{ name = \"few\", limit.per_second = {PER_SECOND} }}]"
     );
@@ -111,7 +113,7 @@ async fn apply_rules_and_lose_the_leader() -> anyhow::Result<()> {
     let most = f64::from(PER_SECOND) * (within.as_secs_f64() + 3.0);
     ensure!(made > PER_SECOND && f64::from(made) < most, "{made} calls in {within:?}");
 
-    // A deny reaches calls that run and wait, whichever node holds their device.
+    // A deny rule also affects running and queued calls, whichever node holds their device.
     let calls =
         [one.start_call(sleep_for("single", 60_000))?, leader.start_call(sleep_for("single", 60_000))?];
     single.runs(1).await?;
@@ -130,7 +132,8 @@ async fn apply_rules_and_lose_the_leader() -> anyhow::Result<()> {
             .await?;
     ensure!(acted == 2.0, "the rule has acted {acted} times");
 
-    // The rules change while nobody leads: those that are left follow, and the third once it is back.
+    // Kill the leader and change the rules. The surviving nodes enforce them, and so does the third
+    // after its restart.
     leader.kill9()?;
     is_steered(&cluster).await?;
     let swapped = RULES.replace("\"a*\"", "\"z*\"");

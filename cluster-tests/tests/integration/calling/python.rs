@@ -1,6 +1,7 @@
-//! A service in another language: plain grpcio with server reflection, as `docs/calling/calls.md` says.
+//! Tests a Python caller that uses plain grpcio with server reflection, as described in
+//! `docs/calling/grpc.md`.
 //!
-//! Without a Python that has grpcio the test says NOT RUN, see [`python_with_grpc`].
+//! The test reports NOT RUN without a Python that has grpcio. See [`python_with_grpc`].
 
 use std::{
     path::Path,
@@ -44,7 +45,8 @@ async fn a_service_in_python_calls_by_reflection_alone() -> anyhow::Result<()> {
     cluster.finish().await
 }
 
-/// As the guide recommends to call: a connection that breaks is `UNAVAILABLE` to gRPC, and what was on it may be running.
+/// Kills a node while callers use the recommended retry settings. gRPC reports a broken connection
+/// as `UNAVAILABLE` although its calls may be running, so only idempotent calls may be retried.
 async fn a_lost_node_makes_no_call_run_twice(
     python: &Path,
     cluster: &Cluster,
@@ -65,7 +67,7 @@ async fn a_lost_node_makes_no_call_run_twice(
     Ok(())
 }
 
-/// Waits until the devices have run a hundred more calls of each kind.
+/// Waits until the devices have executed 100 more calls of each kind.
 async fn hundred_more(journal: &Journal) -> anyhow::Result<()> {
     for kind in ["once", "idempotent"] {
         let wanted = executions(journal, kind).len() + 100;
@@ -79,20 +81,20 @@ async fn hundred_more(journal: &Journal) -> anyhow::Result<()> {
     Ok(())
 }
 
-/// The executions of calls whose names have this prefix.
+/// Returns the executions of calls whose names start with `kind`.
 fn executions(journal: &Journal, kind: &str) -> Vec<Execution> {
     let all = journal.executions().into_iter();
     all.filter(|execution| execution.request_id.starts_with(kind)).collect()
 }
 
-/// Starts the caller through a node, or several.
+/// Starts the Python caller against one or more nodes.
 fn caller(python: &Path, nodes: &str, kind: &[&str]) -> anyhow::Result<Child> {
     let mut caller = Command::new(python);
     caller.args([CALLER, nodes, "snakes"]).args(kind).kill_on_drop(true);
     Ok(caller.stdin(Stdio::piped()).stdout(Stdio::piped()).stderr(Stdio::piped()).spawn()?)
 }
 
-/// Waits until a caller has ended, and returns its output.
+/// Waits for `caller` to exit, and returns its output.
 async fn said(mut caller: Child) -> anyhow::Result<String> {
     drop(caller.stdin.take());
     let ended = tokio::time::timeout(2 * HEAL_TIMEOUT, caller.wait_with_output()).await;

@@ -1,4 +1,4 @@
-//! Requests that are too large for the log are refused with a reason, and stop no node.
+//! Tests that requests too large for the Raft log are rejected with a reason, and stop no node.
 
 use anyhow::{Context, bail, ensure};
 use bytes::Bytes;
@@ -13,10 +13,11 @@ use rollcall_proto::{
 };
 use rollcall_registry::model::feature_level::FeatureLevel;
 
-/// More than the largest entry, less than the largest message between nodes.
+/// Above the maximum size of a Raft entry, but below that of a message between nodes.
 const LARGE: usize = 3 * 1024 * 1024 / 2;
 
-/// A command as a member forwards it: to be encoded by the leader, or encoded already.
+/// Returns both forms in which a member forwards a command: for the leader to encode, and already
+/// encoded.
 fn requests(kind: Kind) -> [ProposeRequest; 2] {
     let command = Command { kind: Some(kind) };
     let encoded = command.encode_to_vec().into();
@@ -30,7 +31,7 @@ fn name(device_id: &str) -> DeviceName {
     DeviceName { namespace: "default".into(), device_id: device_id.into() }
 }
 
-/// Commands that are too large, each in another way.
+/// Returns commands that exceed the size limit in different ways.
 fn large_commands() -> Vec<(&'static str, Kind)> {
     let long = "x".repeat(LARGE);
     let labels = AssignedLabels { labels: vec![Label { key: "k".to_owned(), value: long.clone() }] };

@@ -1,4 +1,5 @@
-//! InvokeStream: many calls in flight on one stream, answered in any order, failing one by one.
+//! Tests `InvokeStream`: many concurrent calls share one stream, complete in any order, and fail
+//! independently.
 
 use std::collections::BTreeMap;
 
@@ -17,7 +18,7 @@ use tonic::Streaming;
 
 static CLUSTER: SharedCluster = SharedCluster::new(|| ClusterPlan::of(3));
 
-/// A stream to a node: where to send, and where answers come.
+/// The request and response halves of a stream to a node.
 struct Calls {
     send: mpsc::Sender<InvokeStreamRequest>,
     answers: Streaming<InvokeStreamResponse>,
@@ -168,7 +169,7 @@ async fn calls_beyond_the_bound_are_refused_under_their_tags_and_the_stream_goes
     let device = device.attach(&[cluster.nodes[0].device_url()]).await?;
     cluster.caught_up(SPREAD_TIMEOUT).await?;
     let mut calls = Calls::open(&cluster.nodes[0]).await?;
-    // None of them ends before the last one has come.
+    // Use a long timeout, so that no call ends before the last one arrives.
     let timeout = Some(prost_types::Duration { seconds: 300, nanos: 0 });
     for tag in 0..BOUND {
         calls.call(tag, InvokeRequest { timeout, ..sleep_for("crowded", 600_000) }).await?;
@@ -184,7 +185,7 @@ async fn calls_beyond_the_bound_are_refused_under_their_tags_and_the_stream_goes
             other => anyhow::bail!("tag {tag} got {other:?}"),
         }
     }
-    // One call ends, and there is room for another.
+    // Cancelling one call frees capacity for another.
     calls.send.send(InvokeStreamRequest { tag: 5, kind: Some(Kind::Cancel(CancelCall {})) }).await?;
     ensure!(calls.next().await?.0 == 5, "the cancelled call is answered");
     calls.call(BOUND, echo("crowded", "still here")).await?;

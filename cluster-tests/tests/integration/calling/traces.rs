@@ -1,4 +1,5 @@
-//! Traces of calls: from the caller over the gateway to the device, and to a collector.
+//! Tests that trace context propagates from the caller to the device, and that nodes export spans
+//! to a collector.
 
 use std::{collections::BTreeMap, net::SocketAddr};
 
@@ -30,7 +31,7 @@ const CALLERS_SPAN: &str = "00f067aa0ba902b7";
 const INVOKE: &str = "rollcall.v1.InvokeService/Invoke";
 const BROADCAST: &str = "rollcall.v1.InvokeService/Broadcast";
 
-/// The spans that a collector received, each with the name of its node.
+/// The spans that a collector has received, each with the name of its node.
 #[derive(Debug, Clone, Default)]
 struct Collector {
     spans: std::sync::Arc<Mutex<Vec<(String, Span)>>>,
@@ -61,13 +62,13 @@ impl Collector {
         Ok((collector, addr, serving.abort_handle()))
     }
 
-    /// The span of this name in a trace, once it is here.
+    /// Waits for the span called `name` in `trace`.
     async fn span(&self, trace: &str, name: &str) -> anyhow::Result<(String, Span)> {
         let found = self.spans(trace, name, 1).await?;
         found.into_iter().next().context("there is one")
     }
 
-    /// The spans of this name in a trace, once there are so many.
+    /// Waits for `count` spans called `name` in `trace`.
     async fn spans(&self, trace: &str, name: &str, count: usize) -> anyhow::Result<Vec<(String, Span)>> {
         wait_until(&format!("the collector has `{name}` of {trace}"), HEAL_TIMEOUT, async || {
             let spans = self.spans.lock();
@@ -80,7 +81,7 @@ impl Collector {
     }
 }
 
-/// Nodes that record the calls whose callers record them, and the collector they report to.
+/// Starts a collector, and a cluster that exports spans for the calls that callers have sampled.
 async fn traced(nodes: u16) -> anyhow::Result<(Collector, Cluster)> {
     let (collector, addr, _) = Collector::start().await?;
     let endpoint = format!("http://{addr}");
@@ -107,7 +108,7 @@ fn traceparent(flags: &str) -> String {
     format!("00-{TRACE}-{CALLERS_SPAN}-{flags}")
 }
 
-/// Waits for a call, and does not answer it.
+/// Receives a call without replying.
 async fn take(device: &mut RawDevice) -> anyhow::Result<()> {
     loop {
         let (_, frame) = device.recv_within(HEAL_TIMEOUT).await?.context("the stream has ended")?;
@@ -117,8 +118,8 @@ async fn take(device: &mut RawDevice) -> anyhow::Result<()> {
     }
 }
 
-/// The device's side: answers one call, and returns the trace context that came with it. The device stays connected, so that
-/// its answer is not lost.
+/// Replies to one call and returns its trace context. Also returns the device, which must stay
+/// connected until the reply is delivered.
 async fn answer(mut device: RawDevice) -> anyhow::Result<(String, RawDevice)> {
     loop {
         let (slot, frame) = device.recv_within(HEAL_TIMEOUT).await?.context("the stream has ended")?;
@@ -195,7 +196,7 @@ async fn a_call_is_one_trace_from_its_caller_to_the_device() -> anyhow::Result<(
     ensure!(hop.parent_span_id == whole.span_id && attributes(&hop)["rollcall.node"] == "n2", "{hop:?}");
     ensure!(told == format!("00-{TRACE}-{}-01", hex(&hop.span_id)), "the device was told {told}");
 
-    // A call that fails says why; one that its caller does not record is not recorded.
+    // The span of a failed call has the reason. A call that its caller did not sample has no span.
     let mut failing = Request::new(call("nobody", "echo"));
     failing.metadata_mut().insert("traceparent", format!("00-{:032x}-{CALLERS_SPAN}-01", 7).parse()?);
     let reason = refusal(entry.api()?.invoke.invoke(failing).await)?.reason;
@@ -205,7 +206,7 @@ async fn a_call_is_one_trace_from_its_caller_to_the_device() -> anyhow::Result<(
     let recorded = collector.spans.lock().len();
     ensure!(recorded == 3, "{recorded} spans, though only two calls were to be recorded");
 
-    // A call of a stream says by itself to which trace it belongs.
+    // Each call on a stream carries its own trace context.
     let answering = tokio::spawn(answer(device));
     let (streamed, mut request) = (format!("{:032x}", 8), call("traced", "echo"));
     request.metadata.insert("traceparent".to_owned(), format!("00-{streamed}-{CALLERS_SPAN}-01"));

@@ -1,4 +1,5 @@
-//! Commands reach their devices soon after these have attached, in order, and end as they are told.
+//! Tests that device commands are delivered in order soon after the device attaches, and end in the
+//! expected state.
 
 use anyhow::{Context, ensure};
 use bytes::Bytes;
@@ -13,7 +14,7 @@ use rollcall_proto::{
 
 const GROUP: &str = "delivery";
 
-/// A device that is gone is missed soon.
+/// Uses a short heartbeat interval and resume window to detect disconnected devices quickly.
 static CLUSTER: SharedCluster =
     SharedCluster::new(|| ClusterPlan::of(3).flag("heartbeat-interval", "500ms").flag("resume-window", "4s"));
 
@@ -47,7 +48,7 @@ async fn a_command_waits_for_its_device_and_reaches_it_on_whichever_node() -> an
     ensure!((done.attempts, awake.started()) == (1, 1), "{done:?}");
     ensure!(done.send_time.is_some() && done.start_time.is_some() && done.end_time.is_some(), "{done:?}");
 
-    // While it is connected, a command is as good as a call.
+    // A connected device receives a command immediately, like a call.
     let id = commands.store(payload(command_to("sleeper", GROUP, "fail"), "not again")).await?;
     let failed = commands.until_within(&id, CommandState::Failed, SPREAD_TIMEOUT).await?;
     ensure!(failure(&failed)? == Outcome::Executed && awake.started() == 2, "{failed:?}");
@@ -59,7 +60,7 @@ async fn a_command_waits_for_its_device_and_reaches_it_on_whichever_node() -> an
 async fn commands_of_a_device_run_in_the_order_in_which_they_were_stored() -> anyhow::Result<()> {
     const COMMANDS: usize = 20;
     let cluster = CLUSTER.acquire().await?;
-    // It takes one command at a time, as the other half of its capacity is for calls.
+    // The device runs one command at a time, because half of its capacity is reserved for calls.
     let device = || DeviceBuilder::new("orderly", GROUP).capacity(2);
     device().attach(&[cluster.nodes[0].device_url()]).await?.shutdown().await;
     let commands = CommandClient::of(&cluster.nodes[0])?;
@@ -177,7 +178,7 @@ async fn a_command_that_may_be_sent_once_is_never_sent_again() -> anyhow::Result
     let (mut lost, _) = RawDevice::attached(&node.device_url(), &RawProfile::new("fragile", GROUP)).await?;
     let commands = CommandClient::of(node)?;
     let once = SendCommandRequest { max_attempts: 1, ..command_to("fragile", GROUP, "echo") };
-    // It answers the node's pings while it listens.
+    // Keep receiving, so that the device responds to the node's pings.
     let given = async {
         loop {
             let (_, frame) = lost.recv_within(SPREAD_TIMEOUT).await?.context("the node has gone")?;
@@ -188,7 +189,7 @@ async fn a_command_that_may_be_sent_once_is_never_sent_again() -> anyhow::Result
     };
     let (id, call) = tokio::try_join!(commands.store(once), given)?;
     ensure!(call.request_id == format!("command-{id}") && call.idempotent && call.report_start, "{call:?}");
-    // The device dies with it.
+    // The device crashes while it has the command.
     drop(lost);
     let failed = commands.until(&id, CommandState::Failed).await?;
     ensure!(failure(&failed)? == Outcome::Unknown && failed.attempts == 1, "{failed:?}");

@@ -1,4 +1,5 @@
-//! A key names one payload, an id names one command, and a request for nobody fails.
+//! Tests that a key identifies one payload, that an ID identifies one command, and that a request
+//! without a target fails.
 
 use anyhow::ensure;
 use rollcall_cluster_tests::{Cluster, CommandClient, DeviceBuilder, command_to, refusal};
@@ -16,7 +17,7 @@ async fn a_newly_founded_cluster_does_not_repeat_the_ids_of_its_predecessor() ->
         ids.push(id.parse::<u64>()?);
         cluster.finish().await?;
     }
-    // Ids that only count the entries of the log would be a few thousand apart at most.
+    // IDs derived from the log index alone would differ by a few thousand at most.
     ensure!(ids[0].abs_diff(ids[1]) > 1 << 20 && ids.iter().all(|id| *id < 1 << 53), "{ids:?}");
     Ok(())
 }

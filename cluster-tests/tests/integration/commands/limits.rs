@@ -1,4 +1,4 @@
-//! What cannot be kept is refused at once.
+//! Tests that device commands beyond a storage limit are rejected immediately.
 
 use anyhow::ensure;
 use rollcall_cluster_tests::{

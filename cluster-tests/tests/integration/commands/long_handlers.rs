@@ -1,4 +1,5 @@
-//! A timeout is granted or refused, and a handler that outlasts it is joined by the next attempt.
+//! Tests command timeouts: a requested timeout is either granted or rejected, and the next attempt
+//! joins a handler that outlasts it.
 
 use std::path::Path;
 
@@ -109,7 +110,8 @@ async fn the_next_attempt_joins_a_handler_in_rust() -> anyhow::Result<()> {
     cluster.finish().await
 }
 
-/// Runs a device whose action `sleep` replies with the number of its starts.
+/// Runs the test on a device process whose `sleep` action replies with the number of times it has
+/// started.
 async fn joins_in(name: &str, program: &Path, arguments: &[&str]) -> anyhow::Result<()> {
     let cluster = CLUSTER.acquire().await?;
     let url = cluster.nodes[0].device_url().replacen("http", "ws", 1);
@@ -172,7 +174,8 @@ async fn a_handler_that_outlasts_the_ttl_can_be_cancelled() -> anyhow::Result<()
     let commands = CommandClient::of(&cluster.nodes[0])?;
     let request = || SendCommandRequest { ttl: millis(3_000), ..sleep("late", 600_000, 3_600_000, 1) };
     let running = commands.store(request()).await?;
-    // The device has one slot, so the second command waits. Its expiry shows that the `ttl` is over.
+    // The device has a capacity of one, so the second command waits. Its expiry shows that the
+    // `ttl` has passed.
     commands.until(&commands.store(request()).await?, CommandState::Expired).await?;
     ensure!(commands.get(&running).await?.state() == CommandState::Running);
     commands.cancel(&running).await?;

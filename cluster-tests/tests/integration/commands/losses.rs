@@ -1,4 +1,4 @@
-//! Commands outlive nodes, connections and whole clusters.
+//! Tests that device commands survive the loss of a connection, a node or the whole cluster.
 
 use anyhow::ensure;
 use bytes::Bytes;

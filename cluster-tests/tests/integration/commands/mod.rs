@@ -1,4 +1,4 @@
-//! Device commands: what waits is delivered, once, whatever happens to devices and nodes.
+//! Tests of device commands: a stored command is delivered once, despite device and node failures.
 
 mod delivery;
 mod identity;
@@ -13,7 +13,7 @@ mod shares;
 use rollcall_cluster_tests::Node;
 use rollcall_proto::api::{GroupPolicy, SetGroupPolicyRequest};
 
-/// Replaces a policy.
+/// Replaces a group policy.
 async fn set_policy(through: &Node, policy: GroupPolicy) -> anyhow::Result<()> {
     let request = SetGroupPolicyRequest { policy: Some(policy), update_mask: None };
     through.api()?.registry.set_group_policy(request).await?;

@@ -1,4 +1,5 @@
-//! The commands of a device start in the order in which they were stored, and callers cannot starve them.
+//! Tests that a device's commands start in the order in which they were stored, and that calls
+//! cannot starve them.
 
 use std::sync::Arc;
 
@@ -67,7 +68,7 @@ async fn a_command_waits_for_a_busy_device_even_if_its_queue_is_full() -> anyhow
     let cluster = Cluster::start(1).await?;
     let node = &cluster.nodes[0];
     let device = DeviceBuilder::new("busy", GROUP).attach(&cluster.device_urls()).await?;
-    // One call runs, the queue fills, and the others are refused.
+    // One call runs, some fill the queue, and the rest are rejected.
     let calls: Vec<_> =
         (0..40).map(|_| node.start_call(sleep_for(GROUP, 25_000))).collect::<Result<_, _>>()?;
     wait_until("the queue is full", SPREAD_TIMEOUT, async || {

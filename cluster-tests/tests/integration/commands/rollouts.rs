@@ -1,4 +1,4 @@
-//! Rollouts are counted, staged and stopped by their key.
+//! Tests that rollouts can be counted, staged and stopped by their key.
 
 use std::sync::{
     Arc,
@@ -17,7 +17,7 @@ use tokio::sync::watch;
 
 const GROUP: &str = "kiosks";
 
-/// Devices whose action `update` waits until it is told to succeed, and whose action `fail` fails.
+/// Devices whose `update` action blocks until the test releases it, and whose `fail` action fails.
 struct Fleet {
     site: SiteHandle,
     starts: Arc<AtomicUsize>,
@@ -90,7 +90,7 @@ async fn a_thousand_devices_that_all_fail_get_one_wave_only() -> anyhow::Result<
         "--max-failed",
         "2%",
     ];
-    // Repeating the command line does not get past the failures.
+    // Repeating the CLI command does not bypass the failure limit.
     for _ in 0..2 {
         let sent = node.cli(&send).await?;
         ensure!(sent.code == Some(5) && sent.stderr.contains("wave of 1%"), "{sent:?}");
@@ -203,7 +203,7 @@ async fn a_watch_outlasts_its_connections_and_its_node_and_repeats_nothing() -> 
         .await
     };
     let first = store_and_see().await?;
-    // Longer than a connection lives.
+    // Wait longer than the maximum connection age.
     tokio::time::sleep(std::time::Duration::from_secs(3)).await;
     store_and_see().await?;
     node.kill9()?;

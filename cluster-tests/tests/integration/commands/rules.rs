@@ -1,4 +1,4 @@
-//! A rule holds back the commands that it matches, and no others.
+//! Tests that a policy rule holds back only the device commands that it matches.
 
 use anyhow::ensure;
 use rollcall_cluster_tests::{

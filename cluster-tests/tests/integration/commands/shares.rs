@@ -1,4 +1,4 @@
-//! A namespace's quotas limit its stored commands and its commands in flight.
+//! Tests that a namespace's quotas limit its stored and in-flight device commands.
 
 use anyhow::ensure;
 use futures::future::join_all;

@@ -1,4 +1,4 @@
-//! `rollcall-agent` as a process: handlers, reconnecting, stopping.
+//! Tests the `rollcall-agent` process: handlers, reconnection and shutdown.
 
 use anyhow::ensure;
 use bytes::Bytes;

@@ -1,4 +1,5 @@
-//! Slow and frozen devices are ejected and come back; equal devices get equal shares of calls.
+//! Tests that slow and frozen devices are ejected and later readmitted, and that identical devices
+//! receive equal shares of calls.
 
 use std::{collections::BTreeMap, time::Duration};
 

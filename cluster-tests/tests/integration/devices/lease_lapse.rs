@@ -1,4 +1,5 @@
-//! A node is paused beyond its lease: devices that moved stay where they are, and the others need not reconnect.
+//! Tests a node that is paused until its lease expires. Devices that moved stay on their new node,
+//! and the others do not have to reconnect.
 
 use std::{fs, time::Duration};
 
@@ -14,14 +15,14 @@ use rollcall_proto::{
 };
 use rollcall_registry::limits::{LEASE_HEARTBEAT, LEASE_TTL};
 
-/// Devices of each kind.
+/// The number of devices of each kind.
 const DEVICES: usize = 5;
-/// Long compared with the intervals of heartbeats and of lease checks.
+/// Much longer than the intervals between heartbeats and between lease checks.
 const MOMENT: Duration = Duration::from_millis(500);
-/// Pauses that are shorter than the rest of any lease, even if the next renewal was due when they began.
+/// Pauses shorter than the remaining lease, even if a renewal was due when the pause began.
 const WITHIN_A_LEASE: [Duration; 2] =
     [Duration::from_secs(1), LEASE_TTL.saturating_sub(LEASE_HEARTBEAT).saturating_sub(LEASE_HEARTBEAT)];
-/// A pause that is longer than every lease.
+/// A pause longer than any lease.
 const BEYOND_A_LEASE: Duration = LEASE_TTL.saturating_add(MOMENT);
 
 #[tokio::test(flavor = "multi_thread")]
@@ -60,7 +61,7 @@ async fn is_held_by(cluster: &Cluster, device_id: &str, holder: &str, epoch: u64
 
 #[tokio::test(flavor = "multi_thread")]
 async fn a_node_that_slept_steals_no_session_and_keeps_the_streams_that_stayed() -> anyhow::Result<()> {
-    // Neither side closes the connection while the node is paused.
+    // With a long heartbeat interval, neither side closes the connection while the node is paused.
     let cluster = ClusterPlan::of(3).flag("heartbeat-interval", "15s").start().await?;
     let (_, sleeper, awake) = cluster.leader_and_two_others().await?;
     let mut stayed = Vec::new();
@@ -117,7 +118,7 @@ async fn a_node_that_slept_steals_no_session_and_keeps_the_streams_that_stayed()
     cluster.finish().await
 }
 
-/// A call to a device that takes a moment there.
+/// Returns a call that runs briefly on the device.
 fn short(device_id: &str) -> InvokeRequest {
     InvokeRequest {
         device_id: device_id.into(),
@@ -135,7 +136,7 @@ async fn a_sleep_within_the_lease_costs_nothing_and_one_beyond_it_fences() -> an
     let (_, before) = device.attached(SPREAD_TIMEOUT).await?;
     cluster.caught_up(SPREAD_TIMEOUT).await?;
     for length in WITHIN_A_LEASE {
-        // A silent link takes no calls until the next heartbeat.
+        // A link that went silent accepts no calls until the next heartbeat.
         let again = "calls reach the node that slept";
         wait_until(again, HEAL_TIMEOUT, async || awake.api()?.echo("lapse", "sleeps").await).await?;
         let api = awake.api()?;
@@ -157,7 +158,8 @@ async fn a_sleep_within_the_lease_costs_nothing_and_one_beyond_it_fences() -> an
 
     let started = device.started();
     sleeper.pause()?;
-    // The call is sent before the pause is noticed, and read by a node whose lease has ended.
+    // The call is sent before the pause is detected, and the holder reads it after its lease has
+    // expired.
     let api = awake.api()?;
     let late = tokio::spawn(async move { api.call(short("sleeps")).await });
     tokio::time::sleep(BEYOND_A_LEASE).await;

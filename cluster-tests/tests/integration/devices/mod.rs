@@ -1,4 +1,4 @@
-//! Devices and their sessions.
+//! Tests of devices and their sessions.
 
 mod agents;
 mod ejection;

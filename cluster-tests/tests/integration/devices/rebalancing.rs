@@ -1,4 +1,4 @@
-//! Devices that are moved from a node that has many to those that have few.
+//! Tests that rebalancing moves devices from a crowded node to nodes with fewer devices.
 
 use std::collections::BTreeMap;
 
@@ -9,7 +9,8 @@ use rollcall_cluster_tests::{
 use serde_json::Value;
 
 const DEVICES: u64 = 30;
-/// Calls through each node: enough that chance alone does not look like a wrong share.
+/// The number of calls through each node, large enough that random variation does not look like an
+/// imbalance.
 const CALLS_EACH: u64 = 200;
 
 #[tokio::test(flavor = "multi_thread")]
@@ -83,7 +84,7 @@ fn within_a_fifth(count: u64, share: u64) -> bool {
     count.abs_diff(share) * 5 <= share
 }
 
-/// Devices that know all nodes, and begin at the first.
+/// Attaches `count` devices that have the addresses of all nodes and connect to the first.
 async fn crowd(cluster: &Cluster, count: u64) -> anyhow::Result<Vec<TestDevice>> {
     let mut devices = Vec::new();
     for number in 0..count {
@@ -103,7 +104,7 @@ fn column(answer: &Value, name: &str) -> Vec<u64> {
     nodes.iter().map(|node| node[name].as_u64().unwrap_or_default()).collect()
 }
 
-/// Waits until all devices are connected and no node has more than 1.2 times its share.
+/// Waits until all devices are connected and no node holds more than 1.2 times its share.
 async fn even(node: &Node, devices: u64) -> anyhow::Result<()> {
     wait_until("each node has a share, and everybody is there", 2 * HEAL_TIMEOUT, async || {
         let nodes = node.api()?.nodes().await?;

@@ -1,4 +1,5 @@
-//! Devices lose their connections while calls run: the replies arrive on the same node and on another one.
+//! Tests session resumption: calls complete when their device loses its connection and reconnects
+//! to the same node or another one.
 
 use std::time::Duration;
 
@@ -14,7 +15,7 @@ use rollcall_proto::{
 use tokio::time::Instant;
 use tonic::Code;
 
-/// Short heartbeats, so that stalls are noticed soon; the shortest window that goes with them is 3.2 s.
+/// Uses short heartbeats to detect stalls quickly. They require a resume window of at least 3.2 s.
 fn plan() -> ClusterPlan {
     with_window("10s")
 }
@@ -25,15 +26,16 @@ fn with_window(window: &str) -> ClusterPlan {
 
 static CLUSTER: SharedCluster = SharedCluster::new(plan);
 
-/// The window of [`plan`].
+/// The resume window of [`plan`].
 const WINDOW: Duration = Duration::from_secs(10);
 
-/// Sends a call to a device, the only one of its group, whose handler takes this many milliseconds.
+/// Starts a call whose handler runs for `millis` milliseconds. `device` must be the only one in its
+/// group.
 fn sleep_call(through: &Node, device: &str, millis: u32) -> anyhow::Result<PendingCall> {
     through.start_call(InvokeRequest { device_id: device.into(), ..sleep_for(device, millis) })
 }
 
-/// A device, alone in the group of its name.
+/// Attaches a device as the only member of a group with the same name.
 async fn device(cluster: &Cluster, id: &str, servers: &[String]) -> anyhow::Result<TestDevice> {
     let device = DeviceBuilder::new(id, id).capacity(8).attach(servers).await?;
     cluster.caught_up(SPREAD_TIMEOUT).await?;
@@ -49,7 +51,7 @@ async fn a_device_that_flaps_keeps_its_session_and_its_calls() -> anyhow::Result
     let resumed = metric(&cluster.nodes[1], "rollcall_device_sessions_resumed_total").await?;
     let mut calls = Vec::new();
     for node in &cluster.nodes {
-        // One call ends while the device is disconnected, one after its return.
+        // One call finishes while the device is disconnected, and one after it reconnects.
         calls.push((sleep_call(node, "flapping", 600)?, "600"));
         calls.push((sleep_call(node, "flapping", 4_000)?, "4000"));
     }
@@ -57,7 +59,7 @@ async fn a_device_that_flaps_keeps_its_session_and_its_calls() -> anyhow::Result
     proxy.set(ProxyMode::Reset);
     let lost = Instant::now();
     wait_until("a new call is told that the device is away", SPREAD_TIMEOUT, async || {
-        // A call that was sent before the loss was noticed waits for the device.
+        // A call sent before the node detects the disconnect waits for the device.
         let timeout = Some(Duration::from_millis(500).try_into()?);
         let request = InvokeRequest { device_id: "flapping".into(), timeout, ..call("flapping", "echo") };
         let refused = refusal(cluster.nodes[0].api()?.call(request).await)?;
@@ -109,7 +111,7 @@ async fn calls_outlive_their_devices_move_to_another_node() -> anyhow::Result<()
 
 #[tokio::test(flavor = "multi_thread")]
 async fn a_half_open_connection_is_noticed_and_left() -> anyhow::Result<()> {
-    // The agent first tries its last good node, which takes most of the usual window.
+    // The agent first retries its last working node, which would use up most of the usual window.
     let cluster = with_window("60s").start().await?;
     let proxy = Proxy::to(cluster.nodes[1].device_socket())?;
     let device = device(&cluster, "stalled", &[proxy.url(), cluster.nodes[2].device_url()]).await?;
@@ -118,7 +120,7 @@ async fn a_half_open_connection_is_noticed_and_left() -> anyhow::Result<()> {
     device.starts(2).await?;
     proxy.set(ProxyMode::Stall);
     ensure!(long.await??.payload == "2500");
-    // Its result was sent on the dead connection before the loss was noticed.
+    // This reply was sent on the dead connection before the agent detected the loss.
     ensure!(waiting.await??.payload == "200");
     ensure!(device.started() == 2 && device.dropped() == 0, "{} started", device.started());
     let (node, _) = device.attached(SPREAD_TIMEOUT).await?;
@@ -140,7 +142,7 @@ async fn calls_outlive_the_holder_that_is_killed() -> anyhow::Result<()> {
         calls.push((through.start_call(sleep_for("orphan", 5_000))?, "5000"));
     }
     device.starts(6).await?;
-    // The holder reports which device of the group it chose, if the call takes a while.
+    // For a group call that takes long enough, the holder reports the chosen device to the origin.
     wait_until("the origins know who has the group's calls", SPREAD_TIMEOUT, async || {
         for origin in [&leader, &heir] {
             let told = metric(origin, "rollcall_picked_devices_total").await?;
@@ -196,7 +198,8 @@ async fn a_device_that_comes_to_another_node_after_the_window_begins_anew() -> a
     let calls =
         [sleep_call(&cluster.nodes[0], "late", 5_000)?, sleep_call(&cluster.nodes[1], "late", 5_000)?];
     device.runs(2).await?;
-    // Both ways are cut for longer than the callers wait: the answers exist, and nobody receives them.
+    // Cut both paths for longer than the callers' timeout, so that the replies exist but are never
+    // delivered.
     late.set(ProxyMode::Reset);
     proxy.set(ProxyMode::Reset);
     for call in calls {
@@ -245,7 +248,7 @@ async fn a_token_is_worth_nothing_after_its_window_and_a_replayed_attach_nothing
     let proxy = Proxy::to(cluster.nodes[1].device_socket())?;
     let first = RawProfile::new("watched", "watched");
     let (mut connection, session) = RawDevice::attached(&proxy.url(), &first).await?;
-    // An attacker repeats the messages of the device.
+    // An attacker replays the device's messages.
     let replays = async {
         for said in [first.clone(), RawProfile { attach_number: 1, ..first.clone().returning(&session) }] {
             let mut replayed = RawDevice::handshake(&cluster.nodes[1].device_url()).await?;
@@ -256,7 +259,7 @@ async fn a_token_is_worth_nothing_after_its_window_and_a_replayed_attach_nothing
                 other => bail!("the replay heard {other:?}"),
             }
         }
-        // All effects of the replays are applied before this.
+        // Once this attach is applied, so is any effect of the replays.
         let later = RawProfile::new("watched-later", "watched");
         RawDevice::attached(&cluster.nodes[1].device_url(), &later).await?;
         let seen = cluster.nodes[1].api()?.device("watched").await?.session;
@@ -264,7 +267,7 @@ async fn a_token_is_worth_nothing_after_its_window_and_a_replayed_attach_nothing
         ensure!(is_same, "the device was disturbed: {session:?} became {seen:?}");
         Ok(())
     };
-    // It answers the node's pings while it listens.
+    // Keep receiving, so that the device responds to the node's pings.
     tokio::select! {
         heard = connection.recv_within(HEAL_TIMEOUT) => bail!("the device heard {heard:?}"),
         replayed = replays => replayed?,
@@ -277,7 +280,7 @@ async fn a_token_is_worth_nothing_after_its_window_and_a_replayed_attach_nothing
         Ok(())
     })
     .await?;
-    // All frames that the device itself could send.
+    // The frames that the real device could send are still accepted, and open a new session.
     let late = first.returning(&session);
     let (_late, opened) = RawDevice::attached(&cluster.nodes[1].device_url(), &late).await?;
     ensure!(!opened.resumed && opened.epoch > session.epoch, "{opened:?}");
@@ -290,7 +293,7 @@ async fn a_stolen_token_resumes_nothing() -> anyhow::Result<()> {
     let url = cluster.nodes[1].device_url();
     let victim = RawProfile::new("victim", "victims");
     let (mut connection, session) = RawDevice::attached(&url, &victim).await?;
-    // It answers the node's pings while it listens.
+    // Keep receiving, so that the device responds to the node's pings.
     tokio::select! {
         heard = connection.recv_within(HEAL_TIMEOUT) => bail!("the device heard {heard:?}"),
         caught_up = cluster.caught_up(SPREAD_TIMEOUT) => caught_up?,
@@ -303,12 +306,12 @@ async fn a_stolen_token_resumes_nothing() -> anyhow::Result<()> {
         Some((1, Down::Call(call))) => call,
         other => bail!("no call, but {other:?}"),
     };
-    // Another process shows the victim's token, and claims to have its call.
+    // Another process presents the victim's token and claims to have its call.
     let thief =
         RawProfile { instance: victim.instance.wrapping_add(1), ..victim.clone() }.returning(&session);
     let (claimed, stolen) = RawDevice::attached(&url, &thief.finished(&taken.token)).await?;
     ensure!(!stolen.resumed && stolen.epoch > session.epoch, "{stolen:?}");
-    // What the caller waits for.
+    // The reply that the caller expects.
     let payload = taken.payload.clone();
     let forged = CallResult {
         tag: 0,
@@ -318,7 +321,7 @@ async fn a_stolen_token_resumes_nothing() -> anyhow::Result<()> {
         ..CallResult::default()
     };
     claimed.send(1, Up::Result(forged.clone().into()))?;
-    // Another device shows the victim's token as its own.
+    // Another device presents the victim's token as its own.
     let other = RawProfile::new("thief", "thieves").returning(&session).finished(&taken.token);
     let (other, refused) = RawDevice::attached(&url, &other).await?;
     ensure!(!refused.resumed && !refused.replay, "{refused:?}");

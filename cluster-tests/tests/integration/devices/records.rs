@@ -1,4 +1,5 @@
-//! Records of devices: a change through any node holds on all of them, and outlives the processes.
+//! Tests device records: a change through any node is replicated to all nodes and survives
+//! restarts.
 
 use std::time::Duration;
 
@@ -32,7 +33,7 @@ fn delete(device_id: &str, etag: &str) -> DeleteDeviceRequest {
     DeleteDeviceRequest { device_id: device_id.into(), etag: etag.into(), ..Default::default() }
 }
 
-/// Waits until every running node shows the device as `is` has it.
+/// Waits until the device satisfies `is` on every running node.
 async fn everywhere(
     cluster: &Cluster,
     device_id: &str,
@@ -49,7 +50,7 @@ async fn everywhere(
     .await
 }
 
-/// Waits until no running node knows the device.
+/// Waits until no running node has a record of the device.
 async fn nowhere(cluster: &Cluster, device_id: &str, max_wait: Duration) -> anyhow::Result<()> {
     wait_until(&format!("no node knows {device_id}"), max_wait, async || {
         for node in cluster.running() {
@@ -94,7 +95,8 @@ async fn records_are_changed_through_any_node_and_by_their_etag() -> anyhow::Res
         ensure!(refused.code == Code::InvalidArgument, "{refused:?}");
     }
 
-    // The device claims another group; the administrator's group wins on all nodes.
+    // The device requests a different group, but the group assigned by the administrator wins on
+    // all nodes.
     let pad = DeviceBuilder::new("pad", "own").attach(&[cluster.node("n1")?.device_url()]).await?;
     let (_, epoch) = pad.attached(SPREAD_TIMEOUT).await?;
     everywhere(&cluster, "pad", "connected", |pad| pad.session.is_some() && pad.groups == ["assigned"])
@@ -106,7 +108,8 @@ async fn records_are_changed_through_any_node_and_by_their_etag() -> anyhow::Res
         ensure!(refused.reason == "NO_DEVICE", "{refused:?}");
     }
 
-    // A change moves the session to another group without ending it; a client that read before it must read again.
+    // The update moves the session to another group without ending it. A client with an older
+    // version of the record must read it again.
     let moved =
         UpdateDeviceRequest { groups: vec!["moved".into()], ..update("pad", &created.etag, &["groups"]) };
     let updated = cluster.node("n3")?.api()?.registry.update_device(moved.clone()).await?.into_inner();

@@ -1,4 +1,4 @@
-//! Sessions: which node holds a device, and what happens when it appears twice.
+//! Tests sessions: which node holds a device, and what happens when the same device connects twice.
 
 use std::{
     sync::{
@@ -21,7 +21,7 @@ use rollcall_proto::{
 
 static CLUSTER: SharedCluster = SharedCluster::new(|| ClusterPlan::of(3));
 
-/// Waits until every node sees the device under this epoch.
+/// Waits until every node reports the device with `epoch`.
 async fn everywhere_at(cluster: &SharedClusterGuard, device_id: &str, epoch: u64) -> anyhow::Result<Device> {
     wait_until(&format!("every node sees {device_id} at epoch {epoch}"), SPREAD_TIMEOUT, async || {
         let mut seen = Device::default();
@@ -70,10 +70,12 @@ async fn a_late_close_changes_nothing() -> anyhow::Result<()> {
     let newer =
         DeviceBuilder::new("late-close", "late-close").attach(&[cluster.nodes[2].device_url()]).await?;
     let (_, epoch) = newer.attached(SPREAD_TIMEOUT).await?;
-    // The older session says goodbye long after the newer one has begun; then its connection ends too.
+    // The older session detaches long after the newer one has opened, and then closes its
+    // connection.
     older.send(1, Up::Detach(Detach { reason: "late".into() })).ok();
     drop(older);
-    // Another device's attach and close through the same node come after it in the log.
+    // Use another device's attach and close on the same node as a barrier: they follow the detach
+    // in the log.
     DeviceBuilder::new("marker", "marker").attach(&[cluster.nodes[0].device_url()]).await?.shutdown().await;
     wait_until("the marker is gone", SPREAD_TIMEOUT, async || {
         let marker = cluster.nodes[2].api()?.device("marker").await?;
@@ -151,7 +153,8 @@ async fn namespaces_do_not_collide() -> anyhow::Result<()> {
     cluster.finish().await
 }
 
-/// A device whose supervisor restarts its agent whenever that loses, or does not get, the session.
+/// Simulates a supervisor that restarts the agent whenever it loses the session or fails to open
+/// one.
 async fn insist(device_id: &str, url: String, stop: Arc<AtomicBool>) {
     while !stop.load(SeqCst) {
         let agent = DeviceBuilder::new(device_id, device_id).capacity(16).start(std::slice::from_ref(&url));
@@ -162,7 +165,7 @@ async fn insist(device_id: &str, url: String, stop: Arc<AtomicBool>) {
     }
 }
 
-/// The sum of a metric over all nodes.
+/// Returns the sum of a metric over all nodes.
 async fn total(cluster: &SharedClusterGuard, name: &str) -> anyhow::Result<f64> {
     let mut sum = 0.0;
     for node in &cluster.nodes {
@@ -195,7 +198,7 @@ async fn two_devices_with_one_id_take_turns_that_grow_and_calls_go_on() -> anyho
         Ok(())
     })
     .await?;
-    // Left alone, they take the device from each other several times a second.
+    // Without damping, the two agents would take over the session several times a second.
     let (flaps, seconds) =
         (total(&cluster, "rollcall_device_flaps_total").await?, begun.elapsed().as_secs_f64());
     ensure!(flaps >= 1.0 && flaps <= 4.0 + seconds / 2.0, "{flaps} times in {seconds} s");
@@ -225,7 +228,7 @@ async fn a_device_that_restarts_again_and_again_is_let_in_each_time() -> anyhow:
     for node in &cluster.nodes[..2] {
         proxies.push(Proxy::to(node.device_socket())?);
     }
-    // The eighth takeover in a row would keep the other device out for more than half a minute.
+    // The eighth consecutive takeover would lock the other device out for more than 30 seconds.
     let mut dead = Vec::new();
     for life in 0..8 {
         let way = &proxies[life % 2];
@@ -234,7 +237,7 @@ async fn a_device_that_restarts_again_and_again_is_let_in_each_time() -> anyhow:
         let alive = wait_until("the device is let in", HEAL_TIMEOUT, async || {
             RawDevice::attached(&way.url(), &profile).await
         });
-        // Its power fails: the connection is not closed.
+        // Simulate a power failure, which leaves the connection open.
         dead.push(alive.await?);
         way.set(ProxyMode::Stall);
     }

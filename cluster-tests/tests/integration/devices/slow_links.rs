@@ -1,4 +1,5 @@
-//! What waits behind a large call where the link to its device is slow.
+//! Tests that a small call waits for only a few chunks of a large call when the device's connection
+//! is slow.
 
 use std::time::Duration;
 
@@ -8,7 +9,8 @@ use rollcall_cluster_tests::{
 };
 use rollcall_proto::{api::InvokeRequest, device::attach_response::Frame as Down};
 
-/// Enough for the node to fill all buffers. Where it is not, fewer chunks are ahead.
+/// The time for the node to fill all buffers. If it is too short, fewer chunks are queued and the
+/// test still passes.
 const FILLING: Duration = Duration::from_millis(500);
 
 #[tokio::test(flavor = "multi_thread")]
@@ -36,7 +38,7 @@ async fn a_small_call_waits_for_a_few_chunks_of_a_large_one() -> anyhow::Result<
     {
         ahead += 1;
     }
-    // Three of them are with the proxy.
+    // Three of these chunks are buffered in the proxy.
     ensure!(ahead <= 10, "{ahead} chunks were ahead of the small call");
     Ok(())
 }

@@ -1,4 +1,5 @@
-//! Without a crash, emitted = delivered + counted as lost, and an orderly move, stop or end of a connection loses nothing.
+//! Tests event accounting. Unless a process crashes, every emitted event is either delivered or
+//! counted as lost, and a graceful move, shutdown or connection close loses none.
 
 use std::{pin::pin, time::Duration};
 
@@ -12,7 +13,8 @@ use tokio::time::sleep;
 
 const GROUP: &str = "counted";
 
-/// Emits `0`, `1` and so on, below the device's rate, until `end` resolves. Returns the payloads.
+/// Emits `0`, `1` and so on, below the device's rate limit, until `end` resolves. Returns the
+/// payloads.
 async fn emit_until(
     device: &TestDevice,
     end: impl Future<Output = anyhow::Result<()>>,
@@ -30,7 +32,7 @@ async fn emit_until(
     }
 }
 
-/// The last words of the lines that a command has printed and that contain `word`.
+/// Returns the last word of each output line of `command` that contains `word`.
 fn printed(command: &Process, word: &str) -> Vec<String> {
     let output = command.output();
     let lines = output.lines().filter(|line| line.contains(word));
@@ -101,7 +103,7 @@ async fn watching_commands_outlive_their_connections_without_gaps_or_repeats() -
         devices.push(DeviceBuilder::new(&name, GROUP).attach(&[node.device_url()]).await?);
         sleep(Duration::from_millis(100)).await;
     }
-    // Long enough for the first stream of each command to end.
+    // Long enough for the first stream of each CLI command to end.
     let emitted = emit_until(&devices[0], sleep(Duration::from_secs(5)).map(Ok)).await?;
     let last = DeviceBuilder::new("last", GROUP).attach(&[node.device_url()]).await?;
     wait_until("both commands print everything once", HEAL_TIMEOUT, async || {

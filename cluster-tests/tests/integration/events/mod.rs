@@ -1,4 +1,4 @@
-//! Events of devices: who gets them, who loses some, where they are posted, and who is told which devices come and go.
+//! Tests of device events: subscriptions, loss accounting, webhooks and presence events.
 
 mod accounting;
 mod presence;

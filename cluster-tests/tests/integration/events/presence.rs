@@ -1,4 +1,5 @@
-//! Which devices come and go is told once in the cluster, with the reason, also when a node is lost.
+//! Tests that each connect and disconnect is published once per cluster, with its reason, even when
+//! a node fails.
 
 use std::{sync::Arc, time::Duration};
 
@@ -11,7 +12,7 @@ use tokio::time::timeout;
 
 const GROUP: &str = "presence";
 const DEVICES: usize = 40;
-/// Longer than any node takes to tell the same as another.
+/// Long enough for a duplicate event from another node to arrive.
 const SILENCE: Duration = Duration::from_millis(500);
 
 async fn subscribe(nodes: &[Arc<Node>], topic: &str) -> anyhow::Result<Vec<Subscriber>> {
@@ -35,14 +36,15 @@ async fn who_comes_and_goes_is_told_with_the_reason() -> anyhow::Result<()> {
     let (node, other) = (&cluster.nodes[0], cluster.nodes[1].api()?);
     let device = DeviceBuilder::new("d", GROUP).attach(&[node.device_url()]).await?;
     let (_, first) = device.attached(SPREAD_TIMEOUT).await?;
-    // Its agent comes back by itself.
+    // The agent reconnects automatically.
     let request = DisconnectDeviceRequest { device_id: "d".into(), epoch: first, ..Default::default() };
     other.registry.clone().disconnect_device(request).await?;
     let mut told = Vec::new();
     for subscriber in &mut subscribers {
         told.push(subscriber.take(3).await?);
     }
-    // Subscribers may hear of the new session before the agent does, and an agent leaves only a session that it has.
+    // Subscribers may receive the event before the agent receives its new session, and an agent can
+    // detach only from a session that it has.
     wait_until("the device is back", SPREAD_TIMEOUT, async || {
         ensure!(device.attached(SPREAD_TIMEOUT).await?.1 > first, "it has its first session");
         Ok(())
@@ -100,7 +102,7 @@ async fn the_devices_of_a_lost_node_are_told_although_its_successor_dies_with_it
     let cluster = Cluster::start(5).await?;
     let mut nodes = cluster.nodes[0].api()?.nodes().await?;
     nodes.sort_by_key(|node| node.node_id);
-    // Each of the two first nodes is the other's successor.
+    // The two nodes with the lowest IDs are each other's successor.
     let lost = [cluster.node(&nodes[0].name)?, cluster.node(&nodes[1].name)?];
     let mut devices = Vec::new();
     for node in &lost {

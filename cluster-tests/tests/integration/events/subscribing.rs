@@ -1,4 +1,4 @@
-//! What a device says reaches every subscriber on every node, once, or is counted as lost.
+//! Tests that a device event reaches every subscriber on every node once, or is counted as lost.
 
 use std::sync::Arc;
 
@@ -27,7 +27,7 @@ fn three(cluster: &Cluster) -> anyhow::Result<&[Arc<Node>; 3]> {
     cluster.nodes.first_chunk().context("there are three nodes")
 }
 
-/// Says `0`, `1` and so on.
+/// Emits `events` events with the payloads `0`, `1` and so on.
 fn count(device: &TestDevice, topic: &str, events: usize) -> anyhow::Result<()> {
     (0..events).try_for_each(|number| Ok(device.emit(topic, number.to_string())?))
 }
@@ -66,7 +66,7 @@ async fn subscribers_on_other_nodes_get_each_event_once_and_in_order() -> anyhow
     ensure!((last.device_id.as_str(), last.node.as_str()) == ("tells", "n1"), "{last:?}");
     ensure!(last.payload == "last" && last.groups == ["order"], "{last:?}");
 
-    // A device that speaks by WebSocket says the same frames.
+    // A WebSocket device sends the same frames.
     let url = n3.device_url().replace("http://", "ws://");
     let (page, attached) = RawDevice::attached(&url, &RawProfile::new("page", "order")).await?;
     let event =
@@ -83,7 +83,8 @@ async fn subscribers_on_other_nodes_get_each_event_once_and_in_order() -> anyhow
 #[tokio::test(flavor = "multi_thread")]
 async fn a_queue_shares_the_events_among_its_subscribers_wherever_they_are() -> anyhow::Result<()> {
     const EVENTS: usize = 300;
-    /// Nearly a third: the turns begin anew whenever any subscription ends, as those of the previous test do.
+    /// Slightly less than a third, because the round robin restarts whenever a subscription ends,
+    /// including those of the previous test.
     const SHARE: usize = 90;
     let cluster = CLUSTER.acquire().await?;
     let [n1, n2, n3] = three(&cluster)?;
@@ -113,9 +114,10 @@ async fn a_queue_shares_the_events_among_its_subscribers_wherever_they_are() -> 
 
 #[tokio::test(flavor = "multi_thread")]
 async fn a_slow_subscriber_is_told_its_loss_and_the_others_lose_nothing() -> anyhow::Result<()> {
-    /// Together more than waits for one subscriber, on its node and on its way.
+    /// Together, the devices emit more than is buffered for one subscriber on its node and in
+    /// transit.
     const DEVICES: usize = 10;
-    /// As many as a device may say at once, at this size.
+    /// A device's burst limit for events of this size.
     const EVENTS: usize = 55;
     const BYTES: usize = 60 * 1024;
     let cluster = CLUSTER.acquire().await?;

@@ -1,4 +1,5 @@
-//! Events are posted where a policy says, signed and again until the server has them, and nowhere else than operators allow.
+//! Tests webhooks: events are signed, posted to the URL in the policy and retried until accepted,
+//! and only URLs that the operator allows can be used.
 
 use std::{collections::VecDeque, fs, net::Ipv4Addr, sync::Arc, time::Duration};
 
@@ -36,7 +37,7 @@ use tonic::{Code, Status};
 const GROUP: &str = "doors";
 const SECRET: [u8; 32] = [7; 32];
 
-/// A request as the server got it.
+/// A request that the webhook server received.
 #[derive(Debug)]
 struct Posted {
     path: String,
@@ -49,7 +50,7 @@ impl Posted {
         self.headers.get(name).and_then(|value| value.to_str().ok()).unwrap_or_default()
     }
 
-    /// The events, if they come from the cluster, and just now.
+    /// Verifies the request's signature and timestamp, and returns its events.
     fn verified(&self) -> anyhow::Result<Value> {
         let (id, time) = (self.header("webhook-id"), self.header("webhook-timestamp"));
         ensure!((seconds_from_now(0) - time.parse::<i64>()?).abs() < 60, "it is of {time}");
@@ -61,10 +62,10 @@ impl Posted {
     }
 }
 
-/// What the server does with the next requests; with further ones nothing is wrong.
+/// The statuses for the next requests. Once the queue is empty, requests succeed.
 type ReplyStatuses = Mutex<VecDeque<StatusCode>>;
 
-/// A server that webhooks may reach.
+/// A local server that receives webhook requests.
 struct Receiver {
     url: String,
     answers: Arc<ReplyStatuses>,
@@ -88,7 +89,8 @@ impl Receiver {
         next.context("nothing is posted")?.context("the server has ended")
     }
 
-    /// Emits until a first event is posted, which shows that the device's node follows the policy, and takes all those events.
+    /// Emits events until one is posted, which shows that the holder has applied the policy, then
+    /// consumes all of those events.
     async fn await_posting(&mut self, device: &TestDevice) -> anyhow::Result<()> {
         while self.posted.is_empty() {
             device.emit("door", "probe".to_owned())?;
@@ -100,7 +102,7 @@ impl Receiver {
     }
 }
 
-/// The payloads of a batch that reports no loss.
+/// Returns the payloads of a batch, and fails if the batch reports lost events.
 fn payloads(posted: &Posted) -> anyhow::Result<Vec<String>> {
     let batch = posted.verified()?;
     ensure!(batch["lost"] == 0, "{batch}");
@@ -122,14 +124,15 @@ async fn take(
     headers: HeaderMap,
     body: Bytes,
 ) -> (StatusCode, [(HeaderName, &'static str); 1]) {
-    // Chosen before the test sees the request: statuses that it queues then are for later requests.
+    // Choose the status before passing the request to the test, so that statuses queued afterwards
+    // apply to later requests.
     let status = answers.lock().pop_front().unwrap_or(StatusCode::NO_CONTENT);
     // The test may have ended.
     let _ = sender.send(Posted { path: uri.path().to_owned(), headers, body });
     (status, [(LOCATION, "/elsewhere")])
 }
 
-/// A cluster whose webhooks may be below this URL.
+/// Returns a cluster plan that allows webhooks under `url`.
 fn plan(nodes: u16, url: &str, scratch: &Scratch) -> anyhow::Result<ClusterPlan> {
     let secret = scratch.path().join("webhook.secret");
     fs::write(&secret, format!("whsec_{}\n", STANDARD.encode(SECRET)))?;
@@ -165,7 +168,7 @@ async fn events_are_posted_signed_and_again_until_the_server_has_them() -> anyho
 
     let device = DeviceBuilder::new("front", GROUP).attach(&[n2.device_url()]).await?;
     device.emit("other", "not wanted".to_owned())?;
-    // The nodes follow the policy in a moment.
+    // The nodes apply the policy after a short delay.
     let first = loop {
         device.emit("door", "first".to_owned())?;
         if let Ok(posted) = receiver.posted.try_recv() {
@@ -183,7 +186,8 @@ async fn events_are_posted_signed_and_again_until_the_server_has_them() -> anyho
         "{said}"
     );
 
-    // Whatever else the server says than that all is well, it gets the same again, and at no other address.
+    // Any unsuccessful status causes the same batch to be retried at the same URL. Redirects are
+    // not followed.
     while timeout(Duration::from_secs(2), receiver.posted.recv()).await.is_ok() {}
     let failures = [StatusCode::SERVICE_UNAVAILABLE, StatusCode::TEMPORARY_REDIRECT, StatusCode::NOT_FOUND];
     receiver.answers.lock().extend(failures);
@@ -233,7 +237,7 @@ async fn a_node_that_stops_says_how_many_events_a_webhook_has_not_got() -> anyho
     let node = &cluster.nodes[0];
     set(node, &format!("{url}?key=secret")).await??;
     let device = DeviceBuilder::new("front", GROUP).attach(&[node.device_url()]).await?;
-    // The server takes the first batch, and does not answer.
+    // The server accepts the first batch but never responds.
     let _connection = loop {
         device.emit("door", "open".to_owned())?;
         if let Ok(accepted) = timeout(Duration::from_millis(100), silent.accept()).await {
@@ -275,7 +279,8 @@ async fn too_many_webhooks() -> anyhow::Result<()> {
     let stored = node.api()?.registry.list_group_policies(ListGroupPoliciesRequest::default()).await?;
     ensure!(stored.get_ref().policies.is_empty(), "some were stored: {stored:?}");
 
-    // Those that turn posting off do not count, and one may take the place of another.
+    // Policies that disable a webhook do not count towards the limit, and one webhook can replace
+    // another.
     let off = (0..5).map(|at| policy(WEBHOOKS + at, ""));
     let mut all: Vec<_> = (0..WEBHOOKS).map(|at| policy(at, &receiver.url)).chain(off).collect();
     let above_share = apply(all.clone()).await?.err().context("one namespace may have them all")?;

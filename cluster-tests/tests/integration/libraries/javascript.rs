@@ -1,6 +1,7 @@
-//! The JavaScript package in `agent/js`: its own tests against real clusters.
+//! Runs the tests of the JavaScript package in `agent/js` against real clusters, including the
+//! examples in `docs/calling/javascript.md` and `docs/devices/javascript.md`.
 //!
-//! Without Node.js 20 or newer these tests say NOT RUN.
+//! The tests report NOT RUN without Node.js 20 or later.
 
 use std::{process::Stdio, time::Duration};
 
@@ -29,7 +30,7 @@ async fn tokens_work_in_javascript() -> anyhow::Result<()> {
     cluster.finish().await
 }
 
-/// Runs one file of the package's tests against a cluster.
+/// Runs one of the package's test files against `cluster`.
 async fn run(cluster: &Cluster, tests: &str, more: &[(&str, &str)]) -> anyhow::Result<()> {
     if !has_node_js().await {
         not_run("no Node.js 20 or newer");

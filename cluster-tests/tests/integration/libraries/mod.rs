@@ -1,12 +1,12 @@
-//! The packages for other languages, against real nodes: each is a device, and calls devices.
+//! Tests the JavaScript and Python packages against real nodes, both as devices and as callers.
 
 mod javascript;
 mod python;
 
 use rollcall_cluster_tests::{cluster::secured_cluster::OPERATOR_ROLE, tokens::sha256};
 
-/// Rules for the examples of the packages' READMEs: the board may attach, and the shop may call it. `NAME` has the token
-/// `the-token-of-NAME`.
+/// Returns the access rules for the examples in `docs/calling` and `docs/devices`: the board may
+/// attach, and the shop may call it. The token of `NAME` is `the-token-of-NAME`.
 fn rules() -> String {
     let token = |name: &str| {
         format!("[[tokens]]\nname = \"{name}\"\nsha256 = \"{}\"\n", sha256(&format!("the-token-of-{name}")))

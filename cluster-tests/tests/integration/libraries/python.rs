@@ -1,6 +1,8 @@
-//! The Python package in `agent/python`: its own tests against real clusters, and its README's example.
+//! Runs the tests of the Python package in `agent/python` against real clusters, including the
+//! Python examples in `docs/calling` and `docs/devices`.
 //!
-//! Without a Python that has `websockets` and `pytest` these tests say NOT RUN, see [`python_with`].
+//! The tests report NOT RUN without a Python that has `websockets` and `pytest`. See
+//! [`python_with`].
 
 use std::{process::Stdio, time::Duration};
 
@@ -39,7 +41,7 @@ async fn events_of_devices_are_written_into_nats() -> anyhow::Result<()> {
     cluster.finish().await
 }
 
-/// Runs one file of the package's tests against a cluster.
+/// Runs one of the package's test files against `cluster`.
 async fn run(cluster: &Cluster, tests: &str, more: &[(&str, &str)]) -> anyhow::Result<()> {
     let Some(python) = python_with("import websockets, pytest").await else {
         not_run("no python with websockets and pytest");

@@ -1,4 +1,5 @@
-//! The wall clock of a leader jumps by an hour and back: only the times in entries are wrong.
+//! Tests a leader whose wall clock jumps by an hour and back. Only the timestamps in Raft entries
+//! may be affected.
 
 use std::time::Duration;
 
@@ -11,10 +12,11 @@ use rollcall_proto::api::NodeState;
 use rollcall_registry::{faults::Failpoint, limits::LEASE_TTL};
 use tokio::time::Instant;
 
-/// Longer than a lease: one that was not renewed meanwhile is over, and known to be.
+/// Long enough for a lease that is not renewed to expire, and for the expiry to be detected.
 const BEYOND_A_LEASE: Duration = LEASE_TTL.saturating_add(Duration::from_secs(1));
 
-/// For longer than a lease, devices attach, are called and leave on every node; the old ones stay connected.
+/// Attaches, calls and detaches devices on every node for longer than a lease, and checks that
+/// `devices` stay connected.
 async fn lives_on(cluster: &Cluster, devices: &[TestDevice], when: &str) -> anyhow::Result<()> {
     let asked = cluster.node("n1")?.api()?;
     let term = asked.cluster().await?.term;
@@ -65,7 +67,7 @@ async fn with_a_clock_that_jumps() -> anyhow::Result<()> {
     cluster.caught_up(SPREAD_TIMEOUT).await?;
 
     jumping.switch(&[Failpoint::ClockAhead]).await?;
-    // A new leader looks at once for records that are too old, by its clock.
+    // A new leader immediately checks for expired records, using its own clock.
     run_cli(&other, &["cluster", "transfer-leadership", "--to", &jumping.name]).await?;
     lives_on(&cluster, &devices, "ahead").await?;
     other.stop().await?;

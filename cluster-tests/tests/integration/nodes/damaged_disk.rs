@@ -1,4 +1,5 @@
-//! Voters with damaged disks refuse to start, name the command that replaces them, and are replaced by it.
+//! Tests that a voter with a damaged disk refuses to start and prints a recovery command, and that
+//! this command replaces it.
 
 use anyhow::ensure;
 use rollcall_cluster_tests::{

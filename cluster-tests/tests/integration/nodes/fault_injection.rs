@@ -1,5 +1,5 @@
-//! The switches of faults, and the simulation's worlds, are in the programs that tests build for themselves, and in none that is
-//! shipped.
+//! Checks that failpoints and the simulation are compiled into test binaries only, and never into
+//! shipped binaries.
 
 use std::{path::Path, process::Command};
 
@@ -9,10 +9,11 @@ use rollcall_registry::faults::{FILE_VARIABLE, Failpoint};
 
 const MANIFEST: &str = include_str!("../../../../Cargo.toml");
 const DOCKERFILE: &str = include_str!("../../../../Dockerfile");
-/// The packages of the shipped programs.
+/// The Cargo arguments that select the shipped packages.
 const SHIPPED: [&str; 4] = ["--package", "rollcall-node", "--package", "rollcall-agent"];
 
-/// Texts in a program whose faults can be switched: the variable, its thread, and words found nowhere else.
+/// Returns strings that occur only in a binary with failpoints: the environment variable, the
+/// thread name and some failpoint names.
 fn marks() -> [&'static str; 5] {
     [
         FILE_VARIABLE,
@@ -34,7 +35,7 @@ async fn the_shipped_program_has_no_switches() -> anyhow::Result<()> {
     Ok(())
 }
 
-/// The features of our own packages that cargo builds with these.
+/// Returns the features that Cargo enables in workspace packages when it builds `packages`.
 fn features(packages: &[&str]) -> anyhow::Result<Vec<String>> {
     let workspace = Path::new(env!("CARGO_MANIFEST_DIR")).parent().context("there is no workspace")?;
     let tree = ["tree", "--locked", "--edges", "normal", "--prefix", "none", "--format", "{f}"];
@@ -42,7 +43,7 @@ fn features(packages: &[&str]) -> anyhow::Result<Vec<String>> {
         .args(tree)
         .args(packages)
         .current_dir(workspace)
-        // With the features of the whole workspace the answer would be wrong.
+        // Workspace-wide feature unification would give the wrong result.
         .env_remove("CARGO_RESOLVER_FEATURE_UNIFICATION")
         .output()?;
     ensure!(output.status.success(), "{}", String::from_utf8_lossy(&output.stderr));
@@ -50,7 +51,8 @@ fn features(packages: &[&str]) -> anyhow::Result<Vec<String>> {
     Ok(listed.split([',', '\n', ' ']).map(str::to_owned).collect())
 }
 
-/// Development builds have the switches, and so have builds with the feature.
+/// Failpoints are compiled in by debug assertions or by the `fault-injection` feature, so the
+/// shipped build must have neither.
 #[test]
 fn what_is_shipped_is_built_without_switches_and_simulation() -> anyhow::Result<()> {
     ensure!(DOCKERFILE.contains(&SHIPPED.join(" ")), "the image is built from other packages");

@@ -1,4 +1,5 @@
-//! Five voters: a leader that reaches only one of them does not prevent the election of another.
+//! Tests a partial partition of five voters: a leader that reaches only one other voter must not
+//! block the election of a new leader.
 
 use anyhow::ensure;
 use rollcall_cluster_tests::{ClusterPlan, HEAL_TIMEOUT, Node, not_run, wait_until};
@@ -13,7 +14,8 @@ async fn three_voters_elect_past_a_leader_that_reaches_one_of_them() -> anyhow::
     let leader = cluster.leader(HEAL_TIMEOUT).await?;
     let others: Vec<_> = cluster.running().into_iter().filter(|node| node.name != leader.name).collect();
     let host = |node: &Node| node.addresses.host;
-    // The first of the three hears the leader, and would refuse to vote for another; the fifth is cut off.
+    // The first of the three still receives the leader's heartbeats, which would make it refuse
+    // votes. The fifth voter is isolated.
     let (three, fifth) = (&others[..3], &others[3]);
     network.part(&[host(&leader)], &[host(&three[1]), host(&three[2]), host(fifth)])?;
     network.part(&[host(fifth)], &[host(&three[0]), host(&three[1]), host(&three[2])])?;

@@ -1,4 +1,4 @@
-//! Separate processes become one cluster, from empty folders.
+//! Tests that nodes with empty data directories form a single cluster.
 
 use std::{collections::BTreeSet, time::Duration};
 
@@ -15,7 +15,7 @@ async fn the_order_of_starting_does_not_matter() -> anyhow::Result<()> {
         for name in order {
             let node = cluster.node(name)?;
             node.start()?;
-            // The next node starts only when this one listens and looks for the others.
+            // Start the next node only after this one is listening and searching for its peers.
             wait_until(&format!("{name} listens"), SPREAD_TIMEOUT, async || node.get("/livez").await).await?;
         }
         cluster.settled(FORM_TIMEOUT).await.with_context(|| format!("started in the order {order:?}"))?;
@@ -77,7 +77,7 @@ async fn a_fourth_node_joins_later() -> anyhow::Result<()> {
 async fn a_cluster_of_one_stays_ready_and_takes_devices() -> anyhow::Result<()> {
     let cluster = ClusterPlan::of(1).start().await?;
     let only = cluster.node("n1")?;
-    // Longer than its lease: no other node renews it.
+    // Run for longer than the lease, which no other node can renew.
     for round in 0..6 {
         tokio::time::sleep(Duration::from_secs(1)).await;
         let (status, body) = only.get("/readyz").await?;

@@ -1,4 +1,5 @@
-//! A node with a full disk says so and stops; the others go on, and nothing acknowledged is lost.
+//! Tests that a node with a full disk logs the error and exits, while the others continue without
+//! losing acknowledged writes.
 
 use anyhow::ensure;
 use rollcall_cluster_tests::{
@@ -20,7 +21,7 @@ async fn a_full_disk_stops_its_node_alone_and_loses_nothing() -> anyhow::Result<
     cluster.caught_up(SPREAD_TIMEOUT).await?;
 
     disk.fill()?;
-    // Every attach is an entry of the log; the full node cannot keep them for long.
+    // Each attach appends a Raft entry, so the node soon runs out of space.
     let mut acknowledged = vec![first];
     let status = wait_until("n3 stops", HEAL_TIMEOUT, async || {
         let device_id = format!("after-{}", acknowledged.len());

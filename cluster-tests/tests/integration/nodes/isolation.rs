@@ -1,4 +1,5 @@
-//! A node that has lost Raft but not its links: the setting `isolation` says which calls it serves.
+//! Tests the `isolation` setting, which selects the calls that a node serves when it is cut off
+//! from Raft but its links still work.
 
 use anyhow::ensure;
 use rollcall_cluster_tests::{
@@ -14,7 +15,8 @@ enum Served {
     No,
 }
 
-/// Cuts a holder and a caller's node off, and waits until the holder serves just these.
+/// Cuts a holder and an origin off from Raft, and waits until the holder treats local calls as
+/// `own` and forwarded calls as `forwarded`.
 async fn serves(isolation: &str, own: Served, forwarded: Served) -> anyhow::Result<()> {
     let plan = ClusterPlan::of(3).with_faults().flag("heartbeat-interval", "3s").flag("isolation", isolation);
     let cluster = plan.start().await?;
@@ -39,7 +41,8 @@ async fn serves(isolation: &str, own: Served, forwarded: Served) -> anyhow::Resu
     cluster.finish().await
 }
 
-/// The metric follows the lease with a delay: wait until it shows the lease held, then until it shows it lapsed.
+/// Waits until the metric reports the lease as held. The metric lags, so an earlier zero would not
+/// indicate a lapse.
 async fn lease_held(holder: &Node) -> anyhow::Result<()> {
     wait_until("the metric shows the holder's lease", HEAL_TIMEOUT, async || {
         let left = lease_left(holder).await?;

@@ -1,19 +1,21 @@
-//! A leader that stops transfers leadership first: no election time-out passes.
+//! Tests that a leader transfers leadership before it shuts down, so that the cluster does not wait
+//! for an election timeout.
 
 use anyhow::ensure;
 use rollcall_cluster_tests::{Cluster, FORM_TIMEOUT, HEAL_TIMEOUT, Node, retry_if_stalled};
 
-/// What the node says that was asked by its leader to campaign at once.
+/// Logged by the node that the leader asks to campaign immediately.
 const TAKES_OVER: &str = "taking over leadership";
-/// What a voter says whose leader has asked another one to campaign.
+/// Logged by a voter that votes for the leader's chosen successor.
 const LETS_GO: &str = "voted for the successor that the leader chose";
 
-/// How often a node has logged this text.
+/// Returns how many times `node` has logged `what`.
 fn said(node: &Node, what: &str) -> anyhow::Result<usize> {
     Ok(node.output()?.matches(what).count())
 }
 
-/// Stops the leader; why its successor does not lead by its leave, if so.
+/// Stops and restarts the leader. Returns `None` if leadership was transferred, and otherwise the
+/// evidence that it was not.
 async fn stop_the_leader(cluster: &Cluster) -> anyhow::Result<Option<String>> {
     let (leader, one, two) = cluster.leader_and_two_others().await?;
     let before = leader.api()?.cluster().await?;

@@ -1,4 +1,5 @@
-//! Nodes that stop one at a time, by an operator's drain or by `prestop`, so that the others stay a quorum.
+//! Tests that drains and `prestop` stop nodes one at a time, so that the remaining nodes keep a
+//! quorum.
 
 use std::sync::Arc;
 
@@ -71,7 +72,7 @@ async fn drain_the_leader() -> anyhow::Result<()> {
 
     leader.start()?;
     cluster.settled(HEAL_TIMEOUT).await?;
-    // A drain whose end is unknown is not reported as finished.
+    // A drain with an unknown result must not be reported as finished.
     let api = leader.api()?;
     let long = InvokeRequest { payload: Bytes::from_static(b"15000"), ..call("movers", "sleep") };
     let running = tokio::spawn(async move { api.call(long).await });
@@ -103,7 +104,7 @@ async fn a_drain_that_would_cost_the_quorum_waits_and_can_be_undone() -> anyhow:
     says(&waiting, &format!("{} is waiting: {} is down", asked.name, down.name)).await?;
     ensure!(state_of(&leader, &asked).await? == NodeState::Up, "nothing has happened yet");
     ensure!(health(&asked, "--ready").await?.code == Some(0));
-    // The operator cancels the drain: the node serves again.
+    // Cancelling the drain returns the node to service.
     waiting.kill();
     asked.logged("drain cancelled by the operator").await?;
 

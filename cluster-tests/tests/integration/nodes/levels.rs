@@ -1,4 +1,4 @@
-//! Mixed versions: a node that holds the feature level back stands for an older one.
+//! Tests mixed-version clusters. A node with `--max-feature-level` stands in for an older version.
 
 use std::time::Duration;
 
@@ -17,10 +17,10 @@ use rollcall_registry::model::feature_level::FeatureLevel;
 use rollcall_testkit::load::ClosedLoop;
 use tonic::{Code, Status};
 
-/// The level that this version supports.
+/// The highest feature level that this version supports.
 const NEWEST: u32 = FeatureLevel::NEWEST.0;
 
-/// The level of versions that did not know levels.
+/// Flags that emulate a version from before feature levels were introduced.
 const HELD: [&str; 2] = ["--max-feature-level", "0"];
 
 /// Keeps making idempotent calls to a device through one node.
@@ -39,7 +39,7 @@ fn keep_calling(api: Api, device_id: &'static str) -> ClosedLoop {
     calls
 }
 
-/// The level of the cluster, and those of its nodes in the order of their names, as a node sees them.
+/// Returns the cluster's feature level and those of its nodes in name order, as reported by `from`.
 async fn seen(from: &Node) -> anyhow::Result<(u32, Vec<u32>)> {
     let nodes = from.api()?.nodes().await?.into_iter().map(|node| node.feature_level).collect();
     Ok((from.api()?.cluster().await?.feature_level, nodes))
@@ -56,7 +56,7 @@ async fn levels_are(cluster: &Cluster, level: u32, of_nodes: &[u32]) -> anyhow::
     .await
 }
 
-/// Devices come and go on every node, and are called through every node.
+/// Attaches and detaches devices on every node, and calls them through every node.
 async fn works(cluster: &Cluster, when: &str) -> anyhow::Result<()> {
     for holder in cluster.running() {
         let name = format!("{when}-{}", holder.name);
@@ -70,7 +70,8 @@ async fn works(cluster: &Cluster, when: &str) -> anyhow::Result<()> {
     Ok(())
 }
 
-/// The leader's answer to a packed batch of an old incarnation: refused before it is logged, or when it is applied.
+/// Proposes a packed batch from an old incarnation. The leader rejects it either before appending
+/// it to the log or when applying it.
 async fn packed_batch(cluster: &Cluster) -> anyhow::Result<propose_response::Result> {
     let leader = cluster.leader(HEAL_TIMEOUT).await?;
     let batch = PackedBatch { node_id: 1, incarnation: 1, number: 1, ..Default::default() };
@@ -78,7 +79,7 @@ async fn packed_batch(cluster: &Cluster) -> anyhow::Result<propose_response::Res
     propose(cluster, &leader, ProposeRequest { command: None, encoded }).await
 }
 
-/// Every node tells an administrator what prevents the change.
+/// Checks that setting a policy fails with an error that explains what blocks it.
 async fn policies_are_refused(through: &Node) -> anyhow::Result<()> {
     let policy = GroupPolicy {
         group: "levels".into(),
@@ -103,7 +104,7 @@ async fn restart(cluster: &Cluster, node: &Node, flags: &[&str]) -> anyhow::Resu
     cluster.settled(FORM_TIMEOUT).await
 }
 
-/// A node that must not take part stops, and says what to do.
+/// Checks that a node with too low a feature level exits with instructions for the operator.
 async fn is_refused(node: &Node) -> anyhow::Result<()> {
     node.start_with(&HELD)?;
     let status = node.ended(HEAL_TIMEOUT).await?;
@@ -139,7 +140,7 @@ async fn the_level_rises_once_every_node_allows_it_and_there_is_no_way_back() ->
 
     policies_are_refused(&old).await?;
 
-    // A downgrade is still possible: a node goes back to the old version, and is upgraded again.
+    // A rollback is still possible: downgrade a node, then upgrade it again.
     restart(&cluster, &two, &HELD).await?;
     levels_are(&cluster, 0, &[NEWEST, 0, 0]).await?;
     works(&cluster, "back").await?;
@@ -163,7 +164,7 @@ async fn the_level_rises_once_every_node_allows_it_and_there_is_no_way_back() ->
     let shown = two.cli(&["cluster", "status", "--output", "json"]).await?.json()?;
     ensure!(shown["feature_level"] == NEWEST, "the command does not show it: {shown}");
 
-    // From here on no node with a lower level may take part.
+    // From here on, nodes with a lower feature level are rejected.
     ensure!(old.stop().await?.success(), "{} did not stop cleanly", old.name);
     is_refused(&old).await?;
     let newcomer = cluster.add_node()?;

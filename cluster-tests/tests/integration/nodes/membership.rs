@@ -1,4 +1,5 @@
-//! Operating the membership: removing, promoting and demoting nodes, moving leadership, lost disks, moved nodes.
+//! Tests membership operations: removing, promoting and demoting nodes, transferring leadership,
+//! replacing lost disks and changing a node's address.
 
 use std::{sync::Arc, time::Duration};
 
@@ -10,7 +11,8 @@ use rollcall_cluster_tests::{
 use rollcall_proto::api::{self, NodeRole};
 use tokio::time::Instant;
 
-/// How long a learner that must not be promoted is watched: longer than the leader takes to promote one.
+/// How long to observe a learner that must not be promoted. This is longer than an automatic
+/// promotion takes.
 const WATCHED: Duration = Duration::from_secs(6);
 
 /// Runs a CLI command that must succeed at the first attempt.
@@ -20,9 +22,9 @@ async fn succeeds(node: &Node, arguments: &[&str]) -> anyhow::Result<()> {
     Ok(())
 }
 
-/// A command that must be refused, with this reason.
+/// Runs a CLI command that must fail with `reason`.
 async fn refused(node: &Node, arguments: &[&str], reason: &str) -> anyhow::Result<()> {
-    // The leader may be making a change of its own, such as to admit a node.
+    // The leader may be running its own membership change, such as admitting a node.
     let ran = wait_until("no other change is under way", HEAL_TIMEOUT, async || {
         let ran = node.cli(arguments).await?;
         ensure!(!ran.stderr.contains("CHANGE_IN_PROGRESS"), "{ran:?}");
@@ -36,7 +38,7 @@ async fn refused(node: &Node, arguments: &[&str], reason: &str) -> anyhow::Resul
     Ok(())
 }
 
-/// A node, as another one sees it.
+/// Returns the node called `name`, as reported by `from`.
 async fn seen(from: &Node, name: &str) -> anyhow::Result<api::Node> {
     let nodes = from.api()?.nodes().await?;
     nodes.into_iter().find(|node| node.name == name).with_context(|| format!("{} sees no {name}", from.name))
@@ -48,7 +50,7 @@ async fn votes(from: &Node, name: &str) -> anyhow::Result<()> {
     Ok(())
 }
 
-/// The voters have changed, and one at a time, by the log of this node.
+/// Checks in the Raft log of `by` that the voter set has changed, by one voter at a time.
 async fn changed_one_at_a_time(cluster: &Cluster, by: &Node) -> anyhow::Result<()> {
     let voters = by.voters(&cluster.scratch().path().join("judged-log")).await?;
     let found = one_voter_change_at_a_time(&voters);
@@ -60,7 +62,8 @@ async fn becomes_voter(from: &Node, name: &str) -> anyhow::Result<()> {
     wait_until(&format!("{name} votes"), HEAL_TIMEOUT, async || votes(from, name).await).await
 }
 
-/// A node that was removed stops by itself, says why, and is no fault to its supervisor.
+/// Checks that a removed node logs the reason and exits without reporting a failure to its
+/// supervisor.
 async fn stops_as_removed(node: &Node) -> anyhow::Result<()> {
     let status = node.ended(HEAL_TIMEOUT).await?;
     let said = node.output()?;
@@ -68,7 +71,7 @@ async fn stops_as_removed(node: &Node) -> anyhow::Result<()> {
     Ok(())
 }
 
-/// Archives that a removal left in a node's folder.
+/// Returns the archives that a removal left in the node's data directory.
 fn archives(node: &Node) -> anyhow::Result<Vec<String>> {
     let names = std::fs::read_dir(&node.data_dir)?.map(|entry| entry.map(|entry| entry.file_name()));
     let names = names.collect::<Result<Vec<_>, _>>()?;
@@ -95,7 +98,7 @@ async fn a_removed_follower_stops_and_comes_back_as_a_new_node() -> anyhow::Resu
     let device = DeviceBuilder::new("left-behind", "members").attach(&[removed.device_url()]).await?;
     let former = seen(&leader, &removed.name).await?;
 
-    // Any node takes the command: this one does not lead.
+    // Send the command to a follower, because any node must accept it.
     let ran = other.cli(&["nodes", "remove", &removed.name, "--output", "json"]).await?;
     let answer = ran.json()?;
     ensure!(answer["node_id"] == former.node_id && answer["change"] == "removed", "{answer}");
@@ -144,14 +147,15 @@ async fn remove_nodes_while_one_is_down() -> anyhow::Result<()> {
     let cluster = Cluster::start(3).await?;
     let (leader, one, two) = cluster.leader_and_two_others().await?;
     one.kill9()?;
-    // Its lease still runs, and its last heartbeat is young: what counts is which nodes the leader hears from now on.
+    // The dead node's lease is still valid and its last heartbeat is recent. The check must count
+    // only the nodes that respond after the request.
     refused(&leader, &["nodes", "demote", &two.name], "QUORUM_AT_RISK").await?;
     refused(&two, &["nodes", "remove", &two.name], "QUORUM_AT_RISK").await?;
     refused(&two, &["nodes", "remove", &leader.name], "QUORUM_AT_RISK").await?;
     // The node that is down may be removed.
     succeeds(&two, &["nodes", "remove", &one.name]).await?;
 
-    // When it comes back, any of the others tells it that it was removed.
+    // When the node restarts, any remaining member can notify it of its removal.
     one.start()?;
     stops_as_removed(&one).await?;
     one.start()?;
@@ -230,7 +234,7 @@ async fn a_spare_node_takes_the_place_of_a_removed_voter() -> anyhow::Result<()>
 
 async fn replace_a_voter_with_a_spare() -> anyhow::Result<()> {
     let mut cluster = Cluster::start(3).await?;
-    // It joins first, and must stay a learner.
+    // This node joins first, and must stay a learner.
     let guest = cluster.add_node()?;
     guest.start_with(&["--never-votes"])?;
     cluster.settled(FORM_TIMEOUT).await?;
@@ -336,7 +340,8 @@ async fn restore_old_disks() -> anyhow::Result<()> {
     let (leader, set_back, other) = cluster.leader_and_two_others().await?;
     let copies = cluster.scratch().folder("copies")?;
 
-    // A copy from the node's current start: only its log is too short.
+    // Restore a copy taken since the node last started, so that only its short log reveals the
+    // rollback.
     set_back.pause()?;
     set_back.copy_disk(&copies.join("within"))?;
     set_back.resume()?;
@@ -347,19 +352,19 @@ async fn restore_old_disks() -> anyhow::Result<()> {
     set_back.copy_disk(&newest)?;
     is_refused(&set_back, &copies.join("within")).await?;
 
-    // The same after a change of leader: the check relies on the log, not on the leader's memory.
+    // Repeat after a leader change: the check must rely on the log, not on the leader's memory.
     down(&leader, &set_back.name).await?;
     succeeds(&other, &["cluster", "transfer-leadership", "--to", &other.name]).await?;
     is_refused(&set_back, &copies.join("within")).await?;
 
-    // A copy from before an earlier start: its number of starts is too low.
+    // Restore a copy taken before the last start, so that its start count is too low.
     set_back.set_disk_back(&newest)?;
     set_back.start()?;
     cluster.settled(HEAL_TIMEOUT).await?;
     set_back.kill9()?;
     is_refused(&set_back, &newest).await?;
 
-    // The runbook: remove, then start with an empty folder.
+    // Follow the runbook: remove the node, then start it with an empty data directory.
     succeeds(&other, &["nodes", "remove", &set_back.name]).await?;
     set_back.wipe()?;
     set_back.start()?;
@@ -394,7 +399,7 @@ async fn change_addresses() -> anyhow::Result<()> {
         .await?;
         device.shutdown().await;
     }
-    // Raft finds it there too: it can lead.
+    // The node can become leader, which shows that Raft also uses the new address.
     succeeds(&two, &["cluster", "transfer-leadership", "--to", &one.name]).await?;
     cluster.finish().await
 }
@@ -409,7 +414,7 @@ async fn leader_and_another_founder(cluster: &Cluster) -> anyhow::Result<(Arc<No
     bail!("no other founder")
 }
 
-/// Has every node acknowledge some entries.
+/// Makes every node acknowledge a few more Raft entries.
 async fn acknowledge_more(cluster: &Cluster, through: &Node, name: &str) -> anyhow::Result<()> {
     for number in 0..5 {
         let device = DeviceBuilder::new(&format!("{name}-{number}"), "entries")
@@ -429,7 +434,8 @@ async fn down(from: &Node, name: &str) -> anyhow::Result<()> {
     .await
 }
 
-/// A node whose disk is set back to this copy stops, and says what to do.
+/// Rolls the node's disk back to `copy`, and checks that it exits with instructions for the
+/// operator.
 async fn is_refused(node: &Node, copy: &std::path::Path) -> anyhow::Result<()> {
     node.set_disk_back(copy)?;
     node.start()?;

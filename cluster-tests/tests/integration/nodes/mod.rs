@@ -1,4 +1,4 @@
-//! Nodes: founding, loss, return, membership and faults.
+//! Tests of cluster formation, membership, node failures and recovery.
 
 mod clocks;
 mod damaged_disk;

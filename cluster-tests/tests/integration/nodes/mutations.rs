@@ -1,4 +1,5 @@
-//! Mutations: without each protection of the gateway, its invariant breaks.
+//! Mutation tests: disabling each safeguard with a failpoint must violate the invariant that it
+//! protects.
 
 use anyhow::ensure;
 use rollcall_cluster_tests::{
@@ -7,12 +8,13 @@ use rollcall_cluster_tests::{
 };
 use rollcall_registry::faults::Failpoint;
 
-/// With all protections the test breaks nothing; without this one, it breaks the invariant that the table names.
+/// Checks that the mutation's test passes with all safeguards enabled, and violates the invariant
+/// listed in the mutation table when `switch` is set.
 async fn caught(switch: Failpoint) -> anyhow::Result<()> {
     all_caught(&[switch]).await
 }
 
-/// The same for several mutations that share a test.
+/// Like [`caught`], for several mutations that share a test.
 async fn all_caught(switches: &[Failpoint]) -> anyhow::Result<()> {
     let mutations: Vec<_> = MUTATIONS.iter().filter(|mutation| switches.contains(&mutation.switch)).collect();
     ensure!(mutations.len() == switches.len(), "not all of {switches:?} are mutations:\n{}", table());

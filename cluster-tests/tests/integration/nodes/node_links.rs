@@ -1,4 +1,5 @@
-//! Links between nodes are cut or slow while the cluster has a leader: calls fail or take longer, and leases hold.
+//! Tests broken and slow links between nodes while the cluster has a leader. Calls fail or slow
+//! down, but no lease expires.
 
 use std::time::Duration;
 
@@ -11,12 +12,13 @@ use rollcall_proto::api::{InvokeRequest, NodeState};
 use rollcall_registry::{faults::Failpoint, limits::LEASE_TTL};
 use tokio::time::Instant;
 
-/// Longer than a lease: one that was not renewed meanwhile is over, and known to be.
+/// Long enough for a lease that is not renewed to expire, and for the expiry to be detected.
 const BEYOND_A_LEASE: Duration = LEASE_TTL.saturating_add(Duration::from_secs(1));
-/// What a slow wire adds, each way.
+/// The one-way latency of a slow link.
 const DELAY: Duration = Duration::from_millis(100);
 
-/// Every node sees all nodes up, there was no election, and the device has kept its session.
+/// Checks that every node reports all nodes as up, that no election took place, and that `device`
+/// kept its session.
 async fn unchanged(cluster: &Cluster, term: u64, device: &TestDevice, epoch: u64) -> anyhow::Result<()> {
     for node in &cluster.nodes {
         let nodes = node.api()?.nodes().await?;
@@ -46,7 +48,7 @@ async fn without_links() -> anyhow::Result<()> {
 
     holder.switch(&[Failpoint::LinksCut]).await?;
     let refused = async || {
-        // A call that was sent before the cut was noticed waits for its answer.
+        // A call sent before the broken link is detected waits for its reply.
         let timeout = Some(Duration::from_millis(500).try_into()?);
         let request = InvokeRequest { device_id: "behind".into(), timeout, ..call("wired", "echo") };
         let refused = refusal(caller.api()?.call(request).await)?;

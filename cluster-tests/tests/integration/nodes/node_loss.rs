@@ -1,4 +1,5 @@
-//! Nodes are killed, stopped and started: the others go on, devices come back, nothing acknowledged is lost.
+//! Tests killing, stopping and restarting nodes. The other nodes keep serving, devices reconnect,
+//! and no acknowledged write is lost.
 
 use std::{sync::Arc, time::Duration};
 
@@ -13,7 +14,8 @@ use rollcall_proto::{
 };
 use tokio::time::Instant;
 
-/// A device on each node that may move to any other; `d-n1` begins on n1.
+/// Attaches one device to each node, `d-n1` to n1 and so on. Each device can fail over to any other
+/// node.
 async fn movable_devices(cluster: &Cluster) -> anyhow::Result<Vec<TestDevice>> {
     let mut devices = Vec::new();
     for (number, node) in cluster.nodes.iter().enumerate() {
@@ -45,7 +47,7 @@ async fn lose_and_regain(cluster: &Cluster, devices: &[TestDevice], lost: &Arc<N
     let others: Vec<_> = cluster.nodes.iter().filter(|node| node.name != lost.name).cloned().collect();
     lost.kill9()?;
 
-    // Devices of the others stay callable through the others, without a pause.
+    // Devices on the surviving nodes stay callable through those nodes without interruption.
     for through in &others {
         for holder in &others {
             let answer = through.api()?.echo("movable", &format!("d-{}", holder.name)).await?;
@@ -138,7 +140,7 @@ async fn call_without_the_leader() -> anyhow::Result<()> {
     let devices = movable_devices(&cluster).await?;
     let (leader, one, two) = cluster.leader_and_two_others().await?;
     leader.pause()?;
-    // At once, before any node can have noticed: the call needs no other node.
+    // Call before any node can have detected the failure. These calls do not depend on the leader.
     for (through, holder) in [(&one, &two), (&two, &one), (&one, &one), (&two, &two)] {
         let api = through.api()?;
         let begun = Instant::now();
@@ -146,7 +148,7 @@ async fn call_without_the_leader() -> anyhow::Result<()> {
         ensure!(answer.node == holder.name, "{answer:?}");
         ensure!(begun.elapsed() < Duration::from_millis(500), "it took {:?}", begun.elapsed());
     }
-    // Calls to its own devices fail soon with the right error, and never hang.
+    // Calls to the dead leader's devices fail promptly with the right error instead of hanging.
     let request = InvokeRequest { device_id: format!("d-{}", leader.name), ..call("movable", "echo") };
     let begun = Instant::now();
     let answer =
@@ -180,7 +182,7 @@ async fn a_node_alone_still_serves_its_own_devices() -> anyhow::Result<()> {
     for name in ["n1", "n3"] {
         cluster.node(name)?.kill9()?;
     }
-    // During its lease and after it: the node needs no other node for this.
+    // Keep calling until after the lease has expired. These calls do not depend on any other node.
     let until = Instant::now() + Duration::from_secs(6);
     while Instant::now() < until {
         let answer = last.api()?.echo("own", "own").await?;
@@ -223,11 +225,13 @@ async fn the_late_close_of_a_node_that_slept_changes_nothing() -> anyhow::Result
         let new = DeviceBuilder::new(&device_id, "movable").attach(&[awake.device_url()]).await?;
         let (_, epoch) = new.attached(SPREAD_TIMEOUT).await?;
         ensure!(epoch > first.epoch, "{epoch} after {}", first.epoch);
-        // The first thing the node sees when it wakes: its old session has ended. It does not know of the new one.
+        // When it resumes, the node first reads the detach of the old session, before it has
+        // applied the new one.
         old.send(1, Up::Detach(Detach { reason: "over".into() }))?;
         sleeper.resume()?;
         cluster.caught_up(SPREAD_TIMEOUT).await?;
-        // An entry by the node itself, after any close that it proposed.
+        // Use an entry from the same node as a barrier: it follows any close that the node
+        // proposed.
         DeviceBuilder::new("marker", "marker").attach(&[sleeper.device_url()]).await?.shutdown().await;
         cluster.caught_up(SPREAD_TIMEOUT).await?;
         for node in cluster.running() {

@@ -1,4 +1,4 @@
-//! Nodes of another cluster are refused, however they come.
+//! Tests that nodes of another cluster are rejected, however they make contact.
 
 use anyhow::{Context, ensure};
 use rollcall_cluster_tests::{
@@ -8,7 +8,7 @@ use rollcall_cluster_tests::{
 };
 use tonic::{Code, Status};
 
-/// The epoch of a device as a node's cluster knows it, if it does.
+/// Queries a node for its cluster ID and for the epoch of `device_id`, if it has one.
 async fn testimony(api: &Api, of: &str, device_id: &str, given: Option<u64>) -> anyhow::Result<NodeReport> {
     let names = api.cluster().await?.cluster_id;
     let known = match api.device(device_id).await {
@@ -29,14 +29,14 @@ async fn a_member_of_another_cluster_cannot_come_in() -> anyhow::Result<()> {
     let (ours_id, before) =
         (ours.nodes[0].api()?.cluster().await?.cluster_id, ours.nodes[0].api()?.nodes().await?.len());
 
-    // It is told to join us, with the folder of its own cluster.
+    // Configure the foreign node to join our cluster, keeping its own cluster's data directory.
     let stranger = theirs.node("n1")?;
     let theirs_id = stranger.api()?.cluster().await?.cluster_id;
     stranger.kill9()?;
     let arguments = stranger.arguments_with(&[("--join", &ours.founders()?), ("--bootstrap-expect", "0")])?;
     let scratch = Scratch::new("stranger")?;
     let mut process = Cli::new().await?.start("stranger", &arguments, &scratch)?;
-    // It either refuses to start, or goes on as a member of its own cluster.
+    // It must either refuse to start or remain a member of its own cluster.
     wait_until("the stranger has made up its mind", HEAL_TIMEOUT, async || {
         if process.ended()?.is_some() {
             return Ok(());
@@ -69,7 +69,7 @@ async fn a_member_of_another_cluster_cannot_come_in() -> anyhow::Result<()> {
 async fn a_stranger_at_the_address_of_a_lost_node_is_not_taken_for_it() -> anyhow::Result<()> {
     let ours = Cluster::start(3).await?;
     let theirs = ClusterPlan::of(1).beside_another().start().await?;
-    // A node of the other cluster starts at the address of one of ours, with its name and node id.
+    // Start a foreign node at the address of one of our nodes, with the same name and node ID.
     let stranger = theirs.node("n1")?;
     let foreign_id = stranger.api()?.cluster().await?.cluster_id;
     let ours_id = ours.nodes[0].api()?.cluster().await?.cluster_id;
@@ -101,7 +101,7 @@ async fn a_stranger_at_the_address_of_a_lost_node_is_not_taken_for_it() -> anyho
         Ok(())
     })
     .await?;
-    // Our cluster goes on with two of three nodes, and sends no call there.
+    // Our cluster continues with two of three nodes, and sends no calls to the foreign node.
     ours.leader(HEAL_TIMEOUT).await?;
     let late = DeviceBuilder::new("late", "ours").attach(&[other.device_url()]).await?;
     for node in ours.running() {

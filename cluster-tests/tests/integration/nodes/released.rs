@@ -1,4 +1,5 @@
-//! The programs of a released commit beside today's: nodes are upgraded one by one on their data, or rolled back, under old agents and new ones.
+//! Tests compatibility with the binaries of a released commit. Nodes are upgraded or rolled back
+//! one at a time on their existing data, while old and new agents are connected.
 
 use anyhow::{Context, ensure};
 use bytes::Bytes;
@@ -16,17 +17,17 @@ use rollcall_registry::model::feature_level::FeatureLevel;
 
 /// The oldest commit that counts as released.
 const FIRST_RELEASE: &str = "e50a214";
-/// Its feature level.
+/// The feature level of [`FIRST_RELEASE`].
 const FIRST_LEVEL: u32 = 3;
-/// Names another released commit.
+/// The environment variable that selects a different released commit.
 const RELEASE_VARIABLE: &str = "CLUSTER_TESTS_RELEASE";
 const GROUP: &str = "mixed";
-/// A device that is registered and never connects.
+/// A device that is registered but never connects.
 const REGISTERED: &str = "in-stock";
-/// A payload that fits a frame, and one that travels in chunks.
+/// One payload that fits in a frame, and one that is sent in chunks.
 const PAYLOAD_BYTES: [usize; 2] = [100, 3_000_000];
 
-/// An agent that knows this node alone.
+/// Starts an agent that has only the address of `node`.
 fn start_agent(cluster: &Cluster, node: &Node, programs: &Binaries, device: &str) -> anyhow::Result<Process> {
     let certificates = cluster.certificates()?;
     let file = |name: &str| certificates.file(name).display().to_string();
@@ -44,7 +45,7 @@ fn start_agent(cluster: &Cluster, node: &Node, programs: &Binaries, device: &str
     Process::spawn(device, &programs.agent, &arguments, &node.logs().join(format!("{device}.log")))
 }
 
-/// What an administrator has stored.
+/// The records that an administrator has stored.
 #[derive(Debug, PartialEq)]
 struct Records {
     device: Device,
@@ -52,7 +53,7 @@ struct Records {
 }
 
 impl Records {
-    /// The first release shows no etags of policies.
+    /// Ignores the policy's etag, which the first release does not return.
     fn new(device: Device, policy: GroupPolicy) -> Self {
         Self { device, policy: GroupPolicy { etag: String::new(), ..policy } }
     }
@@ -95,7 +96,7 @@ impl Records {
     }
 }
 
-/// Calls each device through each node, singly and on a stream.
+/// Calls each device through each node, with a unary call and on a stream.
 async fn all_answer(cluster: &Cluster, devices: &[(String, Process)]) -> anyhow::Result<()> {
     let access = cluster.certificates()?.access(Some("harness"))?;
     for node in &cluster.nodes {

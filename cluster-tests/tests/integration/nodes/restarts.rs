@@ -1,4 +1,5 @@
-//! All nodes are killed at once: the replicas agree afterwards, and nothing acknowledged is missing.
+//! Tests killing all nodes simultaneously. After a restart, the replicas must agree and contain
+//! every acknowledged write.
 
 use std::{collections::BTreeSet, time::Duration};
 
@@ -10,11 +11,12 @@ use rollcall_cluster_tests::{
 use rollcall_proto::api::ListDevicesRequest;
 use tokio::task::JoinSet;
 
-/// Connections that attach devices at once, and devices on each: a connection takes 1,024.
+/// The number of connections that attach devices concurrently, and of devices per connection (at
+/// most 1,024).
 const CONNECTIONS: usize = 10;
 const SLOTS: usize = 1_000;
 
-/// Attaches one device after another over one connection, until the node is gone.
+/// Attaches devices one after another over a single connection, until the node dies.
 async fn keep_attaching(url: String, name: String) -> anyhow::Result<()> {
     let mut connection = RawDevice::handshake(&url).await?;
     for slot in 1.. {
@@ -23,7 +25,7 @@ async fn keep_attaching(url: String, name: String) -> anyhow::Result<()> {
     Ok(())
 }
 
-/// The devices that a node knows, in order.
+/// Returns the IDs of the devices in the registry of `node`, in order.
 async fn known(cluster: &Cluster, node: &str) -> anyhow::Result<Vec<String>> {
     let request = ListDevicesRequest { group: "churn".into(), page_size: 1_000, ..Default::default() };
     let page = cluster.node(node)?.api()?.registry.list_devices(request).await?.into_inner();
@@ -57,7 +59,8 @@ async fn replicas_agree_after_all_were_killed_in_the_middle_of_changes() -> anyh
         })
         .await?;
     }
-    // They knew the others from their disks before they had their own place.
+    // The nodes loaded the members from disk before their own identity was established. None may
+    // have opened a link to itself.
     for node in &cluster.nodes {
         let metrics = node.metrics().await?;
         let itself = format!("rollcall_link_up{{peer=\"{}\"}}", node.name);
@@ -67,7 +70,7 @@ async fn replicas_agree_after_all_were_killed_in_the_middle_of_changes() -> anyh
     cluster.finish().await
 }
 
-/// The names of all devices of a group that a node knows, page by page.
+/// Returns the IDs of all devices in `group`, reading every page of the list.
 async fn all_of(node: &Node, group: &str) -> anyhow::Result<BTreeSet<String>> {
     let (mut registry, mut names, mut page_token) = (node.api()?.registry, BTreeSet::new(), String::new());
     loop {
@@ -96,7 +99,8 @@ async fn ten_thousand_acknowledged_opens_outlive_the_death_of_all_nodes() -> any
         }
     });
     let opened = try_join_all(opening).await?;
-    // What the kernel has is not lost with them: whether it is on disk, the mutation that skips fsync shows.
+    // Killing a process does not discard the kernel's page cache. The mutation that skips fsync
+    // covers durability on disk.
     cluster.nodes.iter().try_for_each(|node| node.kill9())?;
     let opened = opened.into_iter().flat_map(|(_, profiles)| profiles);
     let acknowledged: BTreeSet<_> = opened.map(|profile| profile.device_id).collect();

@@ -1,4 +1,5 @@
-//! A node joins when the first entries of the log are gone: it gets a snapshot, while devices come and go.
+//! Tests that a node that joins after log compaction catches up from a snapshot, while devices
+//! attach and detach.
 
 use anyhow::ensure;
 use futures::{StreamExt, TryStreamExt, stream};
@@ -9,11 +10,11 @@ use rollcall_cluster_tests::{
 use rollcall_proto::api::CreateDeviceRequest;
 use rollcall_registry::limits::SNAPSHOT_KEEP_ENTRIES;
 
-/// Enough entries that a snapshot is made and older entries are deleted.
+/// Enough entries to trigger a snapshot and log compaction.
 const ENTRIES: u64 = SNAPSHOT_KEEP_ENTRIES + 1_000;
 const AT_ONCE: usize = 128;
 
-/// Makes `ENTRIES` records, each by an entry of the log.
+/// Creates `ENTRIES` records, each with its own Raft entry.
 async fn fill_log(node: &Node) -> anyhow::Result<()> {
     let registry = node.api()?.registry;
     let make = |number: u64| {

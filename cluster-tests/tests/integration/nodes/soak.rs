@@ -1,4 +1,5 @@
-//! The soak for twenty seconds.
+//! Runs the soak test for 20 seconds, and checks that the nodes' resource usage does not grow under
+//! churn.
 
 use anyhow::ensure;
 use rollcall_cluster_tests::{
@@ -13,7 +14,7 @@ async fn after_twenty_seconds_of_churn_nodes_hold_no_more_than_before() -> anyho
     let soaked = Soak::brief(seed, scratch.path().join("progress.tsv")).run(cluster_plan()).await?;
     eprintln!("{}", report(&soaked));
     ensure!(soaked.grown().is_empty(), "{}", soaked.verdict());
-    // Devices that stay for seconds may spread by themselves.
+    // Short-lived devices may spread evenly on their own, so none may have been moved.
     let missing: Vec<_> = soaked.missing().into_iter().filter(|what| *what != ChurnEvent::Moved).collect();
     ensure!(missing.is_empty(), "it never came to {missing:?}");
     scratch.discard()

@@ -1,4 +1,5 @@
-//! Zones: nodes know those of all others, voters spread over them, and calls stay in them.
+//! Tests zones: every node reports the zones of its peers, voters are spread across zones, and
+//! calls prefer their own zone.
 
 use anyhow::ensure;
 use rollcall_cluster_tests::{
@@ -6,7 +7,7 @@ use rollcall_cluster_tests::{
     sleep_for, wait_until,
 };
 
-/// So many calls in a row to one of two devices are no chance.
+/// Enough consecutive calls to the same one of two devices to rule out chance.
 const IN_A_ROW: usize = 20;
 
 #[tokio::test(flavor = "multi_thread")]
@@ -33,7 +34,7 @@ async fn voters_spread_over_the_zones_and_calls_stay_in_them() -> anyhow::Result
     ensure!(listed.stdout.lines().next().is_some_and(|header| header.contains("ZONE")), "{listed:?}");
 
     let near = DeviceBuilder::new("near", "zoned").attach(&[two.device_url()]).await?;
-    // Half of the nodes are in the zone, and half of the devices.
+    // The zone contains half of the nodes and half of the devices.
     let far = DeviceBuilder::new("far", "zoned").attach(&[four.device_url()]).await?;
     let api = one.api()?;
     wait_until("calls through n1 stay in its zone", SPREAD_TIMEOUT, async || {
@@ -45,7 +46,7 @@ async fn voters_spread_over_the_zones_and_calls_stay_in_them() -> anyhow::Result
     })
     .await?;
 
-    // While the device of the zone is busy, others take its calls.
+    // While the zone's device is busy, calls go to other zones.
     let busy = api.clone();
     let long = tokio::spawn(async move { busy.call(sleep_for("zoned", 2_000)).await });
     near.runs(1).await?;
