@@ -1,4 +1,5 @@
-//! Backups: saved under load, restored beside the cluster that they come from, and recovery when a quorum is lost.
+//! Tests backups: saving under load, restoring alongside the original cluster, and recovering from
+//! the loss of a quorum.
 
 use std::{
     collections::BTreeMap,
@@ -35,7 +36,7 @@ async fn detach_all(devices: Vec<TestDevice>) {
     }
 }
 
-/// The epochs of sessions as a node has them.
+/// Returns the session epochs that a node reports, keyed by device ID.
 async fn epochs(api: &Api, devices: usize) -> anyhow::Result<BTreeMap<String, u64>> {
     let mut epochs = BTreeMap::new();
     for number in 0..devices {
@@ -51,7 +52,7 @@ async fn save(node: &Node, file: &Path) -> anyhow::Result<Value> {
     node.cli(&["snapshot", "save", &file, "--output", "json"]).await?.json()
 }
 
-/// Restores into the folder that a node of this plan will have.
+/// Restores `backup` into `data_dir` for the node called `name`.
 async fn restore(cli: &Cli, backup: &Path, data_dir: &Path, name: &str) -> anyhow::Result<CliOutput> {
     let (backup, data_dir) = (backup.display().to_string(), data_dir.display().to_string());
     let arguments =
@@ -59,7 +60,7 @@ async fn restore(cli: &Cli, backup: &Path, data_dir: &Path, name: &str) -> anyho
     cli.run(&arguments).await
 }
 
-/// Attaches and detaches devices until `stop`, and returns how often.
+/// Attaches and detaches devices until `stop` is set, and returns the number of cycles.
 async fn churn(servers: &[String], stop: &AtomicBool) -> anyhow::Result<usize> {
     let mut rounds = 0;
     while !stop.load(Relaxed) {
@@ -123,7 +124,7 @@ async fn a_backup_saved_under_load_becomes_a_cluster_of_its_own_beside_the_old_o
         ensure!(device.session.is_none(), "{device:?} has a session nobody opened here");
     }
 
-    // Others join it with empty folders.
+    // More nodes join it with empty data directories.
     for _ in 0..2 {
         new.add_node()?.start()?;
     }
@@ -137,7 +138,7 @@ async fn a_backup_saved_under_load_becomes_a_cluster_of_its_own_beside_the_old_o
     let nodes = new.nodes[2].api()?.nodes().await?;
     ensure!(nodes.iter().all(|node| node.node_id > 3), "a node id is given again: {nodes:?}");
 
-    // A node of the old cluster that is sent here with its folder is refused, and changes nothing.
+    // A node of the old cluster that tries to join with its data is rejected, and changes nothing.
     let lost = old.node(&other.name)?;
     lost.kill9()?;
     let refused = run_with_join(&cli, &lost, &founder.peer_addr()).await?;
@@ -147,7 +148,8 @@ async fn a_backup_saved_under_load_becomes_a_cluster_of_its_own_beside_the_old_o
     lost.start()?;
     old.settled(HEAL_TIMEOUT).await?;
 
-    // Devices that come to the new cluster get epochs above all that the old one gave; the old one goes on.
+    // Devices that move to the new cluster get higher epochs than any that the old cluster issued.
+    // The old cluster keeps running.
     detach_all(devices).await;
     let devices = attach_all(&new, DEVICES).await?;
     new.caught_up(SPREAD_TIMEOUT).await?;
@@ -171,7 +173,7 @@ async fn a_backup_saved_under_load_becomes_a_cluster_of_its_own_beside_the_old_o
     old.finish().await
 }
 
-/// Starts a node on its folder with another join list, and waits for it to give up.
+/// Starts `node` on its data directory with a different join list, and waits for it to exit.
 async fn run_with_join(cli: &Cli, node: &Node, join: &str) -> anyhow::Result<CliOutput> {
     cli.run(&node.arguments_with(&[("--join", join), ("--bootstrap-expect", "0")])?).await
 }
@@ -192,7 +194,7 @@ async fn a_restore_refuses_what_it_must_not_touch() -> anyhow::Result<()> {
     let not_empty = restore(&cli, &file, &full, "n1").await?;
     ensure!(not_empty.code == Some(1) && not_empty.stderr.contains("is not empty"), "{not_empty:?}");
 
-    // Damaged backups: a changed byte in the middle, and a missing end.
+    // Corrupt the backup in two ways: change a byte in the middle, and truncate it.
     let good = std::fs::read(&file)?;
     let mut flipped = good.clone();
     flipped[good.len() / 2] ^= 1;
@@ -236,7 +238,8 @@ async fn a_survivor_of_a_lost_quorum_becomes_a_cluster_that_others_join_anew() -
     let running = ask(&cli, &recover(&["--yes"]), "").await?;
     ensure!(running.code == Some(1) && running.stderr.contains("in use by another process"), "{running:?}");
 
-    // Two of three are gone for good. A linearizable backup cannot be made any more, a stale one can.
+    // Two of three nodes are lost permanently. A linearizable backup is impossible, but a stale one
+    // succeeds.
     for name in ["n1", "n3"] {
         cluster.node(name)?.kill9()?;
     }
@@ -283,7 +286,8 @@ async fn a_survivor_of_a_lost_quorum_becomes_a_cluster_that_others_join_anew() -
         api.echo(GROUP, &name).await?;
     }
 
-    // A node that was given up comes back with its folder: refused. With an empty one: taken in, under a new id.
+    // An abandoned node is rejected if it returns with its data. With an empty data directory, it
+    // joins under a new ID.
     let returning = cluster.node("n1")?;
     let refused = run_with_join(&cli, &returning, &survivor.peer_addr()).await?;
     ensure!(refused.code == Some(1) && refused.stderr.contains(&before.cluster_id), "{refused:?}");
@@ -315,7 +319,8 @@ async fn a_survivor_that_waits_for_its_quorum_is_told_to_go_on_alone() -> anyhow
     let device = DeviceBuilder::new("kept", GROUP).attach(&cluster.device_urls()).await?;
     cluster.caught_up(SPREAD_TIMEOUT).await?;
     device.shutdown().await;
-    // The power fails, and two of three disks are lost: the third node runs, and answers no linearizable read.
+    // Simulate a power failure that destroys two of three disks. The survivor starts, but cannot
+    // serve linearizable reads.
     cluster.nodes.iter().try_for_each(|node| node.kill9())?;
     let survivor = cluster.node("n2")?;
     survivor.start()?;
@@ -351,7 +356,7 @@ async fn a_survivor_that_waits_for_its_quorum_is_told_to_go_on_alone() -> anyhow
         node.start()?;
     }
     cluster.settled(FORM_TIMEOUT).await?;
-    // It recovers once, not at each later start.
+    // The recovery runs once, not on every later start.
     let founded = api.cluster().await?.cluster_id;
     survivor.kill9()?;
     survivor.start()?;

@@ -1,4 +1,4 @@
-//! The commands, as people and scripts use them.
+//! Tests the CLI commands as operators and scripts use them.
 
 use anyhow::ensure;
 use rollcall_cluster_tests::{Cli, ClusterPlan, DeviceBuilder, SPREAD_TIMEOUT, Scratch, SharedCluster};

@@ -1,4 +1,4 @@
-//! Connections of callers are renewed at a certain age, and no call is lost by it.
+//! Tests that nodes close caller connections at their maximum age without losing a call.
 
 use std::{process::Stdio, time::Duration};
 
@@ -18,7 +18,7 @@ use tokio::process::Command;
 use tonic::Code;
 
 const CALLER: &str = concat!(env!("CARGO_MANIFEST_DIR"), "/python/caller.py");
-/// How many connections end at each node before the callers stop.
+/// The number of connections that each node must close before the callers stop.
 const RENEWALS: u64 = 6;
 
 async fn young() -> anyhow::Result<(Cluster, TestDevice)> {
@@ -29,18 +29,18 @@ async fn young() -> anyhow::Result<(Cluster, TestDevice)> {
     Ok((cluster, device))
 }
 
-/// A short call that is not idempotent, so that it must not be sent twice.
+/// Returns a short call that is not idempotent, and therefore must not be sent twice.
 fn short() -> InvokeRequest {
     InvokeRequest { payload: Bytes::from_static(b"20"), ..call("aged", "sleep") }
 }
 
-/// How many connections a node has ended because of their age.
+/// Returns the number of connections that `node` has closed because of their age.
 async fn ended(node: &rollcall_cluster_tests::Node) -> anyhow::Result<u64> {
     let series = "rollcall_connections_retired_total{listener=\"services\",end=\"closed\"}";
     Ok(metric(node, series).await? as u64)
 }
 
-/// The same for all nodes together.
+/// Waits until every node has closed `more` additional connections because of their age.
 async fn renewed(cluster: &Cluster, more: u64) -> anyhow::Result<()> {
     let all = cluster.nodes.iter().map(async |node| {
         let before = ended(node).await?;
@@ -63,7 +63,7 @@ async fn renew_under_callers_in_rust() -> anyhow::Result<()> {
     let (cluster, device) = young().await?;
     let client = Client::builder(cluster.nodes.iter().map(|node| node.api_url())).build()?;
     let streams = try_join_all((0..6).map(|_| client.stream(20))).await?;
-    // Many concurrent callers, so that some call always waits on a connection that is being closed.
+    // Use many concurrent callers, so that a closing connection always has a call in flight.
     let mut callers = ClosedLoop::default();
     for _ in 0..30 {
         let client = client.clone();

@@ -1,4 +1,4 @@
-//! Consistency of reads: local, after a write, and linearizable.
+//! Tests the read consistency levels: local, read-after-write and linearizable.
 
 use anyhow::{Context, ensure};
 use rollcall_cluster_tests::{

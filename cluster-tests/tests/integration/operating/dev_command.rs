@@ -1,4 +1,4 @@
-//! `rollcall dev`: the first thing that a newcomer runs.
+//! Tests `rollcall dev`, the first command that a new user runs.
 
 use anyhow::{Context, bail, ensure};
 use rollcall_cluster_tests::{Cli, FORM_TIMEOUT, STOP_TIMEOUT, Scratch, wait_until};

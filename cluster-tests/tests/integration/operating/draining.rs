@@ -1,5 +1,5 @@
-//! A draining node tells the others, which give it no new work while another node can take it. Callers change to other nodes
-//! without a failed call.
+//! Tests draining. A draining node notifies its peers, which send it no new calls while another
+//! node can take them. Callers switch to other nodes without a failed call.
 
 use std::time::{Duration, Instant};
 
@@ -15,7 +15,7 @@ use rollcall_proto::{
 };
 use tokio::{net::TcpStream, task::JoinHandle};
 
-/// Calls that are not idempotent, one after the other, until one fails.
+/// Makes sequential non-idempotent calls until one fails.
 fn keep_calling(client: Client, stream: CallStream) -> JoinHandle<anyhow::Result<()>> {
     tokio::spawn(async move {
         loop {
@@ -34,7 +34,7 @@ async fn drain_under_calls() -> anyhow::Result<()> {
     let cluster = ClusterPlan::of(3).flag("drain-grace", "8s").start().await?;
     let (_, leaving, other) = cluster.leader_and_two_others().await?;
     let third = cluster.leader(SPREAD_TIMEOUT).await?;
-    // It cannot move: the only node that it knows is the one that stops.
+    // The device cannot move, because it has only the address of the draining node.
     let busy = DeviceBuilder::new("busy", "drained").capacity(8).attach(&[leaving.device_url()]).await?;
     let free = DeviceBuilder::new("free", "drained").capacity(8).attach(&[other.device_url()]).await?;
     cluster.caught_up(SPREAD_TIMEOUT).await?;
@@ -42,7 +42,7 @@ async fn drain_under_calls() -> anyhow::Result<()> {
     let long = InvokeRequest { device_id: "busy".into(), payload, ..call("drained", "sleep") };
     let (api, near, through) = (third.api()?, leaving.api()?, long.clone());
     let running = tokio::spawn(async move { api.call(long).await });
-    // A stream begins at the first node of its client.
+    // A client opens its stream on the first node in its list.
     let client = Client::builder([leaving.api_url(), other.api_url()]).build()?;
     let stream = client.stream(10).await?;
     let (streamed, alone) = (stream.clone(), through.clone());
@@ -122,7 +122,7 @@ async fn a_node_that_stops_closes_its_sessions_by_few_entries() -> anyhow::Resul
     let (leader, leaving, _) = cluster.leader_and_two_others().await?;
     let mut devices = Vec::new();
     for number in 0..DEVICES {
-        // They cannot move: the only node that they know is the one that stops.
+        // The devices cannot move, because they have only the address of the draining node.
         devices.push(
             DeviceBuilder::new(&format!("many-{number}"), "many").attach(&[leaving.device_url()]).await?,
         );

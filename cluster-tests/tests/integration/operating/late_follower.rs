@@ -1,4 +1,5 @@
-//! A change through a node that is behind counts what another node has just acknowledged.
+//! Tests that a write through a lagging follower takes into account the writes that another node
+//! has just acknowledged.
 
 use std::{sync::Arc, time::Duration};
 
@@ -15,7 +16,7 @@ use rollcall_proto::api::{
 use rollcall_registry::faults::Failpoint;
 use tonic::Code;
 
-/// The cluster, its leader, and a follower that applies late.
+/// Starts a cluster, and returns it with its leader and a follower that applies entries late.
 async fn start(plan: ClusterPlan) -> anyhow::Result<(Cluster, Arc<Node>, Arc<Node>)> {
     let cluster = plan.with_faults().start().await?;
     let (leader, late, _) = cluster.leader_and_two_others().await?;

@@ -1,4 +1,4 @@
-//! `rollcall bench`: users load their own cluster.
+//! Tests `rollcall bench`, with which users generate load on their own cluster.
 
 use std::net::TcpListener;
 
@@ -13,7 +13,7 @@ use serde_json::Value;
 
 static CLUSTER: SharedCluster = SharedCluster::new(|| ClusterPlan::of(3));
 
-/// The sum of a number of all entries of a table.
+/// Returns the sum of the field `key` over all entries of `table`.
 fn sum(table: &Value, key: &str) -> u64 {
     let entries = table.as_object().into_iter().flat_map(|entries| entries.values());
     entries.filter_map(|entry| entry[key].as_u64()).sum()
@@ -65,14 +65,15 @@ async fn simulated_devices_answer_and_come_back() -> anyhow::Result<()> {
     let scratch = Scratch::new("load")?;
     let page = scratch.path().join("report.html").display().to_string();
     let servers = ["--device-addr", &cluster.device_urls().join(",")];
-    // More than a cluster that is not for trials takes without --yes.
+    // This rate requires `--yes` on any cluster other than a trial cluster.
     let bench = ["bench", "simulated", "show", "--rate", "1100", "--duration", "2s", "--output", "json"];
     let devices =
         ["--devices", "40", "--capacity", "1000", "--service-time", "1ms..5ms", "--reply-size", "100B"];
     let report = cluster.nodes[0].cli(&[&bench[..], &devices, &servers, &["--html", &page]].concat()).await?;
     let json = report.json()?;
     let (summary, simulated) = (&json["summary"], &json["devices"]);
-    // A busy machine may send some too late. None may reach a node that does not know the devices yet.
+    // A loaded machine may send some calls too late. No call may reach a node before the devices
+    // are in its registry.
     ensure!(summary["calls"] == 2_200 && summary["answered"].as_u64() > Some(1_100), "{summary}");
     ensure!(!json["calls"]["failures"].to_string().contains("NO_DEVICE"), "{json}");
     ensure!(
@@ -87,7 +88,7 @@ async fn simulated_devices_answer_and_come_back() -> anyhow::Result<()> {
     let report = cluster.nodes[0].cli(&[&alone[..], &phones, &servers].concat()).await?.json()?;
     ensure!(report["devices"]["departures"].as_u64() >= Some(4), "they never leave: {report}");
 
-    // Phones that lose their network for a moment answer the calls that they had.
+    // Devices that briefly lose their network still reply to their in-flight calls.
     let bench = ["bench", "mobile", "show", "--rate", "50", "--duration", "3s", "--output", "json"];
     let phones = ["--devices", "4", "--device-connections", "4", "--service-time", "100ms"];
     let losses = ["--online", "500ms..1500ms", "--offline", "100ms", "--network-loss-percent", "100"];
@@ -126,7 +127,7 @@ async fn measure_together() -> anyhow::Result<()> {
     let refused = cluster.nodes[0].cli(&silent).await?;
     ensure!(refused.code == Some(2) && refused.stderr.contains("omit it with --rate 0"), "{refused:?}");
 
-    // One that is alone waits until somebody ends it.
+    // A generator waits for the others to join until it is interrupted.
     let scratch = Scratch::new("alone")?;
     let alone = ["bench", "joined", "echo", "--join", "2", "--device-addr", &servers];
     let mut alone = cluster.nodes[0].start_cli("alone", &alone, &scratch).await?;
@@ -203,13 +204,13 @@ async fn much_load_wants_a_word_where_others_may_suffer() -> anyhow::Result<()> 
     );
     let together = node.cli(&["bench", "sign", "echo", "--rate", "600", "--join", "2"]).await?;
     ensure!(together.code == Some(2) && together.stderr.contains("more than 1000 calls"), "{together:?}");
-    // Its id begins as those of simulated devices do, and it is none of them.
+    // A real device whose ID has the same prefix as those of the simulated devices.
     let phone = secured.device_builder("phone-2", "sign", "phone-2")?.attach(&secured.devices()).await?;
     let simulated = ["--rate", "1", "--devices", "1", "--device-prefix", "phone-"];
     let refused = node.cli(&[&["bench", "sign", "echo"][..], &simulated].concat()).await?;
     ensure!(refused.code == Some(2) && refused.stderr.contains("1 devices are connected"), "{refused:?}");
     phone.shutdown().await;
-    // Its owner may call `sign2`, and not read who is there.
+    // This token may call `sign2`, but may not list devices.
     let token = secured.cluster.scratch().path().join("shop.token").display().to_string();
     std::fs::write(&token, SHOP)?;
     let ca = secured.cluster.certificates()?.file("ca.pem").display().to_string();
@@ -220,7 +221,7 @@ async fn much_load_wants_a_word_where_others_may_suffer() -> anyhow::Result<()> 
         unknown.code == Some(2) && unknown.stderr.contains("cannot check for other connected devices"),
         "{unknown:?}"
     );
-    // Nobody is asked for a file that is none.
+    // A missing file is reported without connecting to the cluster.
     let nobody = TcpListener::bind("127.0.0.1:0")?;
     nobody.set_nonblocking(true)?;
     let url = format!("http://{}", nobody.local_addr()?);

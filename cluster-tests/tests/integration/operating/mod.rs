@@ -1,4 +1,4 @@
-//! Operators: commands, reads, backups, drains.
+//! Tests of operator tasks: CLI commands, reads, backups and drains.
 
 mod backup;
 mod commands;

@@ -1,4 +1,5 @@
-//! Reads and watches: devices, groups, nodes, changes, health, metrics, reflection.
+//! Tests the read and watch APIs for devices, groups and nodes, and the health, metrics and
+//! reflection endpoints.
 
 use std::collections::BTreeSet;
 
@@ -25,7 +26,7 @@ use tonic_reflection::pb::v1::{
 
 pub(super) static CLUSTER: SharedCluster = SharedCluster::new(|| ClusterPlan::of(3));
 
-/// Attaches so many devices over one connection to the first node.
+/// Attaches `count` devices over one connection to the first node.
 async fn attach_many(cluster: &Cluster, group: &str, count: u32) -> anyhow::Result<RawDevice> {
     let mut connection = RawDevice::handshake(&cluster.nodes[0].device_url()).await?;
     for slot in 1..=count {
@@ -193,7 +194,8 @@ async fn a_watch_tells_every_change_and_goes_on_from_its_cursor() -> anyhow::Res
     let round = [DeviceEventKind::Connected, DeviceEventKind::Disconnected];
     ensure!(kinds == [round; 3].concat(), "{kinds:?}");
 
-    // Another node, from the cursor of the second change on: exactly the other four.
+    // Resuming on another node from the second change's cursor yields exactly the other four
+    // changes.
     let after = told[1].cursor.clone();
     let mut rest = cluster.nodes[2]
         .api()?

@@ -1,4 +1,5 @@
-//! What no replica has: the present state of devices, and the last minutes of devices and nodes.
+//! Tests reads of unreplicated data: the live state of devices, and the recent history of devices
+//! and nodes.
 
 use anyhow::{Context, ensure};
 use rollcall_cluster_tests::{DeviceBuilder, HEAL_TIMEOUT, SPREAD_TIMEOUT, call, wait_until};

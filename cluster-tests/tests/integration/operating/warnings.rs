@@ -1,4 +1,5 @@
-//! Warnings at the start of a node, failed calls in log and metrics, and learners that are removed by themselves.
+//! Tests startup warnings, the logs and metrics of failed calls, and the automatic removal of
+//! learners.
 
 use std::{fs, os::unix::fs::PermissionsExt, path::Path};
 
@@ -82,7 +83,7 @@ async fn failed_calls_are_logged_at_a_rate_and_counted_by_group() -> anyhow::Res
     cluster.finish().await
 }
 
-/// The id of a member of the cluster, as a node knows it.
+/// Returns the node ID of the member called `name`, as reported by `of`.
 async fn node_id(of: &Node, name: &str) -> anyhow::Result<Option<u64>> {
     let nodes = of.api()?.nodes().await?;
     Ok(nodes.into_iter().find(|node| node.name == name).map(|node| node.node_id))
@@ -96,7 +97,7 @@ async fn a_learner_that_stays_away_is_removed_and_may_come_back_as_new() -> anyh
     cluster.settled(HEAL_TIMEOUT).await?;
     let one = cluster.node("n1")?;
     let before = node_id(&one, "n4").await?.context("it is no member")?;
-    // A restart is shorter than the time to live, and the node stays a member.
+    // The restart takes less than the TTL, so the node remains a member.
     ensure!(learner.stop().await?.success());
     learner.start()?;
     cluster.settled(HEAL_TIMEOUT).await?;

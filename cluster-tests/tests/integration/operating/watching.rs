@@ -1,4 +1,4 @@
-//! A watch survives the loss of a node: it goes on elsewhere, and every change arrives once.
+//! Tests that a watch resumes on another node after its node fails, and delivers every change once.
 
 use std::time::Duration;
 
@@ -7,7 +7,8 @@ use rollcall_cluster_tests::{Cluster, DeviceBuilder, HEAL_TIMEOUT, Node, SPREAD_
 use rollcall_proto::api::{DeviceEventKind, WatchCursor, WatchDevicesRequest, WatchDevicesResponse};
 use tonic::Streaming;
 
-/// More than one page of a watcher's would not show more from outside; the registry's own tests have those.
+/// Paging is invisible to a watcher, so more devices would add no coverage. The registry's tests
+/// cover multiple pages.
 const DEVICES: usize = 40;
 
 async fn watch(
@@ -20,7 +21,7 @@ async fn watch(
     Ok((changes, first.cursor))
 }
 
-/// The next ends of sessions, at most `wanted`.
+/// Returns the next `wanted` disconnects, each with its cursor.
 async fn ends(
     changes: &mut Streaming<WatchDevicesResponse>,
     wanted: usize,

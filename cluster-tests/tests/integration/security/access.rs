@@ -1,4 +1,5 @@
-//! Access rules: what they do not allow is refused, in the same words whether it exists or not.
+//! Tests that access rules deny everything they do not allow, with the same error whether or not
+//! the target exists.
 
 use anyhow::{Context, ensure};
 use prost_types::FieldMask;
@@ -78,7 +79,7 @@ async fn what_is_not_allowed_is_denied_whether_it_exists_or_not() -> anyhow::Res
     let removed =
         api.cluster.clone().remove_node(rollcall_proto::api::RemoveNodeRequest { name: "n1".into() }).await;
     refused(&removed.map(drop), Code::PermissionDenied).context("the cluster itself")?;
-    // Operators may, and the audit log has it.
+    // Operators have this permission, and the audit log records the request.
     secured.cluster.nodes[0].api()?.registry.clone().list_devices(ListDevicesRequest::default()).await?;
     let create = CreateDeviceRequest { device_id: "theirs".into(), ..Default::default() };
     secured.cluster.nodes[0].api()?.registry.clone().create_device(create).await?;
@@ -161,7 +162,7 @@ async fn a_device_is_who_its_credentials_say() -> anyhow::Result<()> {
         DeviceBuilder::new("alice", "sign").access(secured.token("alice", &secured.issuer.sign(&claims()))?);
     let caller = caller.start(&secured.devices());
     is_refused(&caller, CloseCode::Forbidden).await.context("a caller")?;
-    // None of them has disturbed the real device.
+    // None of these attempts has affected the real device.
     let before = own.attached(SPREAD_TIMEOUT).await?;
     secured.answer(SHOP, call("sign", "echo")).await?.context("the true device")?;
     ensure!(own.attached(SPREAD_TIMEOUT).await? == before, "it was disturbed");
@@ -169,7 +170,7 @@ async fn a_device_is_who_its_credentials_say() -> anyhow::Result<()> {
     secured.cluster.finish().await
 }
 
-/// Repeats a request until it is refused for its rate.
+/// Repeats a request until it is rate limited.
 async fn too_many(ask: impl AsyncFn() -> Result<(), Status>) -> anyhow::Result<()> {
     for _ in 0..1_000 {
         let Err(status) = ask().await else { continue };

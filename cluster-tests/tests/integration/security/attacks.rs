@@ -1,4 +1,5 @@
-//! Abuse of HTTP/2 and TLS on every listener of a node: it is refused or cut off, and other calls go on.
+//! Tests HTTP/2 and TLS abuse against every listener of a node. The node must reject or disconnect
+//! the attacker while other calls continue.
 
 use std::{ops::Range, time::Duration};
 
@@ -18,7 +19,8 @@ use tokio::{
 
 static CLUSTER: SharedCluster = SharedCluster::new(|| ClusterPlan::of(1));
 
-/// Longer than every timeout for an attacker: first request, keepalive ping and its answer.
+/// Longer than every timeout that applies to an attacker: first request, keepalive interval and
+/// keepalive response.
 const TIMEOUT: Duration = Duration::from_secs(120);
 const INVOKE: &str = "/rollcall.v1.InvokeService/Invoke";
 const STREAM: &str = "/rollcall.v1.InvokeService/InvokeStream";
@@ -26,7 +28,8 @@ const ATTACH: &str = "/rollcall.device.v1.DeviceService/Attach";
 const VOTE: &str = "/rollcall.peer.v1.RaftService/Vote";
 const FRAMES: usize = 2_000;
 
-/// Attacks every listener of the shared cluster while somebody calls.
+/// Runs `attack` against every listener of the shared cluster while a background caller makes
+/// calls.
 async fn attack(name: &str, attack: impl AsyncFn(u16) -> anyhow::Result<()>) -> anyhow::Result<()> {
     let cluster = CLUSTER.acquire().await?;
     let background = BackgroundCaller::begin(&cluster, name).await?;
@@ -40,7 +43,7 @@ async fn attack(name: &str, attack: impl AsyncFn(u16) -> anyhow::Result<()>) -> 
     cluster.finish().await
 }
 
-/// Sends all of it at once: the node answers so much of it by closing the connection.
+/// Sends all `frames` in one burst, and expects the node to close the connection.
 async fn goes_too_far(port: u16, frames: &[u8]) -> anyhow::Result<()> {
     let mut raw = RawHttp2::handshake(port).await?;
     raw.flood(frames, 1).await;
@@ -49,7 +52,7 @@ async fn goes_too_far(port: u16, frames: &[u8]) -> anyhow::Result<()> {
     Ok(())
 }
 
-/// So many calls, each of which is cancelled at once.
+/// Returns the frames of `count` calls that are each cancelled immediately.
 fn cancelled_calls(count: u32) -> Vec<u8> {
     let call = |number: u32| {
         let stream = 2 * number + 1;
@@ -104,7 +107,8 @@ async fn headers_without_an_end_cost_the_connection() -> anyhow::Result<()> {
 
 #[tokio::test(flavor = "multi_thread")]
 async fn pings_and_settings_without_an_end_are_borne() -> anyhow::Result<()> {
-    // The library answers each of them before it reads on, without a limit: they cost their sender as much.
+    // The HTTP/2 library has no limit for these frames. It acknowledges each before reading more,
+    // so they cost the sender as much as the node.
     attack("flood", async |port| {
         for flood in [frame(Kind::Ping, 0, 0, &[7; 8]), frame(Kind::Settings, 0, 0, &[])] {
             let mut raw = RawHttp2::handshake(port).await?;
@@ -121,7 +125,7 @@ async fn headers_that_are_too_large_are_refused() -> anyhow::Result<()> {
     attack("bomb", async |port| {
         let mut raw = RawHttp2::handshake(port).await?;
         let mut block = headers(INVOKE);
-        // The header is sent once, then referred to by one byte each time.
+        // Send the header once, then reference it repeatedly with one byte each.
         block.extend([0x40, 1, b'x', 100]);
         block.extend([b'y'; 100]);
         block.extend([0xbe; 8_000]);
@@ -131,7 +135,7 @@ async fn headers_that_are_too_large_are_refused() -> anyhow::Result<()> {
     .await
 }
 
-/// An answer, a reset, or the end of the connection.
+/// Waits for a response, a stream reset or the end of the connection.
 async fn wait_for(raw: &mut RawHttp2) -> anyhow::Result<()> {
     raw.answered(&[Kind::Headers, Kind::Reset], 1, TIMEOUT).await
 }
@@ -139,11 +143,11 @@ async fn wait_for(raw: &mut RawHttp2) -> anyhow::Result<()> {
 #[tokio::test(flavor = "multi_thread")]
 async fn frames_and_messages_that_are_too_large_are_refused() -> anyhow::Result<()> {
     attack("oversized", async |port| {
-        // A frame above the allowed size.
+        // A frame above the maximum size.
         let mut raw = RawHttp2::handshake(port).await?;
         raw.flood(&frame(Kind::Data, 0, 1, &vec![0; 1 << 20]), 1).await;
         raw.ended(TIMEOUT).await.context("a large frame")?;
-        // A message whose length field says four gigabytes.
+        // A message with a declared length of 4 GiB.
         let mut raw = RawHttp2::handshake(port).await?;
         let message = frame(Kind::Data, 0, 1, &[0, 0xff, 0xff, 0xff, 0xff, 1, 2, 3]);
         raw.flood(&[frame(Kind::Headers, END_HEADERS, 1, &headers(INVOKE)), message].concat(), 1).await;
@@ -154,14 +158,14 @@ async fn frames_and_messages_that_are_too_large_are_refused() -> anyhow::Result<
 
 #[tokio::test(flavor = "multi_thread")]
 async fn who_is_slow_to_say_anything_or_takes_no_answers_is_cut_off() -> anyhow::Result<()> {
-    // At the same time, because both wait for timeouts.
+    // Run both concurrently, because both wait for timeouts.
     tokio::try_join!(says_nothing(), takes_nothing()).map(drop)
 }
 
 async fn says_nothing() -> anyhow::Result<()> {
     attack("slow", async |port| {
         let mut silent = Vec::new();
-        // No bytes, part of a connection preface, part of a request.
+        // Send nothing, a partial connection preface, or a partial request.
         let begun = [&[][..], &PREFACE[..10], b"GET /readyz HTTP/1.1\r\nhost: here\r\n"];
         for said in begun.iter().cycle().take(300) {
             let mut stream = TcpStream::connect(("127.0.0.1", port)).await?;
@@ -187,7 +191,7 @@ async fn takes_nothing() -> anyhow::Result<()> {
     let (node, background) = (&cluster.nodes[0], BackgroundCaller::begin(&cluster, "greedy").await?);
     let mut greedy = TcpStream::connect(("127.0.0.1", node.addresses.http)).await?;
     let question = b"GET /metrics HTTP/1.1\r\nhost: here\r\n\r\n".repeat(100);
-    // Until nothing more is taken, either.
+    // Write until the node stops reading too.
     while let Ok(asked) = timeout(Duration::from_secs(2), greedy.write_all(&question)).await {
         asked.context("it was cut off before it stopped reading")?;
     }
@@ -206,7 +210,7 @@ async fn messages_that_come_byte_by_byte_are_cut_off() -> anyhow::Result<()> {
             for _ in 0..20 {
                 let mut raw = RawHttp2::handshake(port).await?;
                 raw.flood(&frame(Kind::Headers, END_HEADERS, 1, &headers(path)), 1).await;
-                // The frame's length field says a megabyte.
+                // The declared length is 1 MiB.
                 raw.flood(&frame(Kind::Data, 0, 1, &[0, 0, 16, 0, 0]), 1).await;
                 slow.spawn(
                     async move { raw.dribble(1, Duration::from_millis(500), TIMEOUT).await.context(path) },
@@ -218,7 +222,8 @@ async fn messages_that_come_byte_by_byte_are_cut_off() -> anyhow::Result<()> {
     .await
 }
 
-/// Connections to the API and device listeners that never end their handshake, so many from each address to each of them.
+/// Opens connections that never finish their handshake: `each` per source address, to both the API
+/// and the device listener.
 async fn half_open(node: &Node, addresses: Range<u8>, each: usize) -> anyhow::Result<Vec<TcpStream>> {
     let mut half_open = Vec::new();
     for address in addresses {
@@ -227,7 +232,7 @@ async fn half_open(node: &Node, addresses: Range<u8>, each: usize) -> anyhow::Re
             socket.bind(([127, 0, 0, address], 0).into())?;
             let port = if number % 2 == 0 { node.addresses.api } else { node.addresses.device };
             let mut stream = socket.connect((node.addresses.host, port).into()).await?;
-            // Some begin a handshake: a record whose length field says 256 bytes.
+            // Some connections start a handshake with a TLS record header that declares 256 bytes.
             stream.write_all(&[22, 3, 1, 1, 0][..number / 2 % 2 * 5]).await?;
             half_open.push(stream);
         }

@@ -1,4 +1,4 @@
-//! Bad input gets a clear error, and changes nothing.
+//! Tests that invalid input produces a clear error and has no side effects.
 
 use std::time::Duration;
 
@@ -23,7 +23,7 @@ use tonic::Code;
 
 static CLUSTER: SharedCluster = SharedCluster::new(|| ClusterPlan::of(3));
 
-/// A device on n1 that must stay callable, under the same epoch, whatever input the cluster gets.
+/// A device on n1 that must stay callable with the same epoch, whatever input the cluster receives.
 struct Bystander {
     device: TestDevice,
     epoch: u64,
@@ -140,7 +140,7 @@ async fn send_garbage() -> anyhow::Result<()> {
         for garbage in [
             b"\x00\x01\x02\xff garbage that is nothing at all \r\n\r\n".repeat(100),
             b"GET / HTTP/1.1\r\nHost: x\r\n\r\n".to_vec(),
-            // A greeting in HTTP/2, then a frame that claims 16 MiB.
+            // The HTTP/2 preface, then a frame with a declared length of 16 MiB.
             [&b"PRI * HTTP/2.0\r\n\r\nSM\r\n\r\n"[..], &[0xff; 64]].concat(),
             b"\x16\x03\x01\x02\x00\x01\x00\x01\xfc\x03\x03".to_vec(),
             Vec::new(),
@@ -148,7 +148,7 @@ async fn send_garbage() -> anyhow::Result<()> {
             throw(port, &garbage).await?;
         }
     }
-    // One that connects and says nothing, on each port, while the others are served.
+    // Keep an idle connection open on each port while other clients are served.
     let mut silent = Vec::new();
     for port in ports(&cluster.nodes[0]) {
         silent.push(TcpStream::connect(("127.0.0.1", port)).await?);
@@ -163,10 +163,10 @@ fn ports(node: &Node) -> [u16; 4] {
     [at.api, at.device, at.peer, at.http]
 }
 
-/// Sends bytes, and takes whatever comes for a moment.
+/// Sends `bytes` to `port`, then briefly reads and discards any response.
 async fn throw(port: u16, bytes: &[u8]) -> anyhow::Result<()> {
     let mut stream = TcpStream::connect(("127.0.0.1", port)).await?;
-    // The node may close before all is written: that is an answer too.
+    // The node may close the connection before the write completes, which is acceptable.
     let _ = stream.write_all(bytes).await;
     let _ = stream.shutdown().await;
     let mut answer = Vec::new();

@@ -1,4 +1,5 @@
-//! Devices register their keys by enrolment tokens, and attach with those keys only.
+//! Tests that devices register their keys with enrolment tokens, and can then attach only with
+//! those keys.
 
 use std::{
     fs,
@@ -28,7 +29,8 @@ impl EnrolmentCluster {
         Ok(Self { cluster })
     }
 
-    /// A one-time token for a device of the group `sign`, in a file of this name; and what is said of it.
+    /// Creates a one-time enrolment token for `device` in the group `sign`, in the file `name`.
+    /// Returns the file's path and the CLI's JSON output.
     async fn token(
         &self,
         device: &str,
@@ -43,7 +45,7 @@ impl EnrolmentCluster {
         Ok((path, said))
     }
 
-    /// The device enrols through the last node, with its key in a folder of this name.
+    /// Enrols `device` through the last node, and stores its key in the directory `folder`.
     async fn enrol(&self, device: &str, folder: &str, token: &Path) -> Result<Access, EnrolError> {
         let nobody = self.cluster.certificates().and_then(|certificates| certificates.access(None));
         let nobody = nobody.map_err(|error| EnrolError::Refused(format!("no certificates: {error}")))?;
@@ -90,7 +92,8 @@ async fn a_one_time_token_gives_one_device_a_key_and_nobody_else_is_that_device(
     let device = DeviceBuilder::new("phone-1", "sign").access(own.clone()).attach(&urls).await?;
     secured.cluster.nodes[0].api()?.call(call("sign", "echo")).await?;
     let session = device.attached(SPREAD_TIMEOUT).await?;
-    // The permission to attach as any device does not cover devices with their own key; and a key is for one device in its groups.
+    // The permission to attach as any device does not cover enrolled devices. A key is valid only
+    // for its device and that device's groups.
     let anybody = secured.cluster.certificates()?.access(Some("harness"))?;
     for (id, group, access) in
         [("phone-1", "sign", &anybody), ("phone-2", "sign", &own), ("phone-1", "bank", &own)]
@@ -134,7 +137,7 @@ async fn a_one_time_token_gives_one_device_a_key_and_nobody_else_is_that_device(
 async fn who_administers_another_group_takes_no_device_by_its_absence() -> anyhow::Result<()> {
     let secured = EnrolmentCluster::open(1).await?;
     let (token, _) = secured.token("phone-1", "phone-1.token", "1h").await?;
-    // It has a key, and was never connected: the registry has no record of it.
+    // The device has a key but has never connected, so the registry has no device record for it.
     secured.enrol("phone-1", "one", &token).await?;
     let (node, certificates) = (&secured.cluster.nodes[0], secured.cluster.certificates()?);
     certificates.forge("warden", &ForgedCertificate::client("warden"))?;
@@ -174,7 +177,7 @@ async fn a_one_time_token_ends_by_its_time_or_when_it_is_taken_back() -> anyhow:
     ensure!(revoked.code == Some(0), "{revoked:?}");
     refused(secured.enrol("phone-1", "late", &taken).await).context("taken back")?;
 
-    // A token for several ids does not replace a device's key; a token for this device does.
+    // A wildcard token cannot replace a device's key, but a token for that specific device can.
     let (first, _) = secured.token("phone-*", "first.token", "1h").await?;
     secured.enrol("phone-1", "one", &first).await?;
     let (second, _) = secured.token("phone-*", "second.token", "1h").await?;
@@ -206,7 +209,7 @@ async fn the_agent_enrols_at_its_first_start_and_comes_back_by_its_key() -> anyh
     };
     let ended = start(&[]).await?.wait(STOP_TIMEOUT).await?;
     ensure!(ended.code() == Some(2), "without key or token it ends with {ended}");
-    // A key that the cluster does not know, as after a restored backup, is replaced by the token as well.
+    // The token also replaces a key that the cluster has no record of, as after restoring a backup.
     fs::create_dir(&folder)?;
     DeviceKey::make(&Path::new(&folder).join("device-key.pem"))?;
     let mut agent = start(&["--enrol-token-file", &file(token.clone())]).await?;

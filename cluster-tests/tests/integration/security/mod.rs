@@ -1,4 +1,4 @@
-//! Access, credentials and limits.
+//! Tests of access control, credentials and resource limits.
 
 mod access;
 mod attacks;

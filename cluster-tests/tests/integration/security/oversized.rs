@@ -1,4 +1,5 @@
-//! Requests beyond a size limit are refused by name, and cost other callers nothing.
+//! Tests that an oversized request is rejected with an error that names the limit, and does not
+//! affect other callers.
 
 use anyhow::{Context, ensure};
 use rollcall_cluster_tests::{

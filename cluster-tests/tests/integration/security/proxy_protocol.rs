@@ -1,4 +1,4 @@
-//! PROXY protocol v2: nodes take a client's address only from trusted load balancers.
+//! Tests PROXY protocol v2: nodes accept a client address only from trusted load balancers.
 
 use std::net::{Ipv4Addr, SocketAddr};
 
@@ -15,7 +15,7 @@ use tokio::{
 };
 
 const SIGNATURE: &[u8] = b"\r\n\r\n\0\r\nQUIT\n";
-/// The address that the balancers of these tests have; everybody else comes from 127.0.0.1.
+/// The source address of the load balancer. All other clients connect from 127.0.0.1.
 const BALANCER: Ipv4Addr = Ipv4Addr::new(127, 0, 0, 2);
 
 /// The harness may read everything, and no device may attach.
@@ -26,14 +26,14 @@ members = ["certificate:harness"]
 allow = [{ may = ["read", "administer"], namespaces = ["*"], groups = ["*"] }]
 "#;
 
-/// The header of a balancer for a connection from this address.
+/// Returns a PROXY header for a client at `origin`.
 fn header(origin: [u8; 4]) -> Vec<u8> {
     let addresses =
         [&origin[..], &[10, 0, 0, 1], &12_345_u16.to_be_bytes(), &7_401_u16.to_be_bytes()].concat();
     [SIGNATURE, &[0x21, 0x11, 0, 12], &addresses].concat()
 }
 
-/// A connection from the balancer's own address.
+/// Connects to `to` from the load balancer's address.
 async fn dial(to: SocketAddr) -> anyhow::Result<TcpStream> {
     let socket = TcpSocket::new_v4()?;
     socket.bind((BALANCER, 0).into())?;
@@ -45,8 +45,9 @@ async fn behind_balancers(more: &[(&str, &str)]) -> anyhow::Result<Cluster> {
     more.iter().fold(plan, |plan, (name, value)| plan.flag(name, value)).start().await
 }
 
-/// Sends these bytes and the settings behind the greeting, and says whether the node takes them for HTTP/2: its own settings it
-/// may send to anybody, but it acknowledges only what it understood.
+/// Sends `bytes` followed by a SETTINGS frame, and returns whether the node accepted the connection
+/// as HTTP/2. Only an acknowledgement proves this, because the node may send its own SETTINGS to
+/// any client.
 async fn is_taken(mut stream: TcpStream, bytes: &[u8]) -> anyhow::Result<bool> {
     stream.write_all(&[bytes, &frame(Kind::Settings, 0, 0, &[])].concat()).await?;
     let acknowledged = async {
@@ -77,7 +78,8 @@ async fn a_device_behind_a_balancer_is_recorded_by_its_own_address() -> anyhow::
         ProxyOptions { source: Some(BALANCER), header: header([203, 0, 113, 7]), ..Default::default() };
     let balancer = Proxy::with_options(node.device_socket(), options)?;
     let certificates = cluster.certificates()?;
-    // It has a certificate, so that the handshake succeeds after the header; and no rule allows it to attach.
+    // The device has a certificate, so the TLS handshake after the header succeeds, but no rule
+    // allows it to attach.
     let stranger = DeviceBuilder::new("phone", "phones").access(certificates.access(Some("harness"))?);
     let stranger = stranger.start(&[balancer.url().replace("http:", "https:")]);
     wait_until("the refusal is recorded", HEAL_TIMEOUT, async || {

@@ -1,4 +1,4 @@
-//! Certificates and authorities are replaced while calls go on; bad files change nothing.
+//! Tests that certificates and CAs can be rotated under load, and that invalid files are ignored.
 
 use std::{ffi::OsString, fs, time::Duration};
 
@@ -12,7 +12,7 @@ use rollcall_cluster_tests::{
 use rollcall_proto::{api::InvokeRequest, client::Client};
 use rollcall_testkit::load::ClosedLoop;
 
-/// Two tests break certificates here, each that of another node.
+/// Two tests corrupt certificates in this cluster, each on a different node.
 static CLUSTER: SharedCluster = SharedCluster::new(|| ClusterPlan::of(3).secured());
 
 const AUTHORITIES: [&str; 2] = ["ca.pem", "client-ca.pem"];
@@ -35,8 +35,9 @@ fn keep_calling(cluster: &Cluster, access: &Access) -> anyhow::Result<ClosedLoop
     Ok(callers)
 }
 
-/// Waits until all nodes have taken changed files over for the so many'th time. The first is told to look, the others only if
-/// there is no time for them to look by themselves.
+/// Waits until every node has reloaded its certificates `time` times. Sends SIGHUP to the first
+/// node, or to all nodes if `all_are_told` is set because there is no time to wait for their
+/// periodic check.
 async fn taken_over(cluster: &Cluster, time: f64, all_are_told: bool) -> anyhow::Result<()> {
     for (number, node) in cluster.nodes.iter().enumerate() {
         if number == 0 || all_are_told {
@@ -58,7 +59,7 @@ async fn taken_over(cluster: &Cluster, time: f64, all_are_told: bool) -> anyhow:
     Ok(())
 }
 
-/// Waits until callers' connections have been replaced so many times.
+/// Waits until the callers' connections have been replaced `wanted` times.
 async fn callers_came_again(cluster: &Cluster, wanted: f64) -> anyhow::Result<()> {
     const RETIRED: &str = r#"rollcall_connections_retired_total{listener="services",end="closed"}"#;
     let mut before = Vec::new();
@@ -76,7 +77,8 @@ async fn callers_came_again(cluster: &Cluster, wanted: f64) -> anyhow::Result<()
     Ok(())
 }
 
-/// Replaces the authority: all nodes and clients trust the new one too, then use certificates of it, then trust it alone.
+/// Rotates the CA in three steps: all nodes and clients trust both CAs, then switch to certificates
+/// from the new CA, then trust only the new CA.
 async fn replace_authorities(cluster: &Cluster, new: &Certificates, names: &[&str]) -> anyhow::Result<()> {
     let ours = cluster.certificates()?;
     for name in AUTHORITIES {
@@ -86,14 +88,15 @@ async fn replace_authorities(cluster: &Cluster, new: &Certificates, names: &[&st
         fs::rename(beside, ours.file(name))?;
     }
     taken_over(cluster, 1.0, true).await.context("both authorities")?;
-    // Callers trust both once they have looked at their own files again.
+    // Callers trust both CAs once they have reloaded their own files.
     callers_came_again(cluster, 2.0).await?;
     for name in names {
         for file in [format!("{name}-key.pem"), format!("{name}.pem")] {
             fs::rename(new.file(&file), ours.file(&file))?;
         }
     }
-    // The connection that is open, one that is opened before the caller looks at its files again, and one more.
+    // Wait for three connections: the current one, one opened before the caller reloads its files,
+    // and one after.
     try_join(taken_over(cluster, 2.0, false), callers_came_again(cluster, 3.0))
         .await
         .context("certificates")?;
@@ -131,7 +134,8 @@ async fn renew_under_load() -> anyhow::Result<()> {
     let load = keep_calling(&cluster, &ours.access(Some("harness"))?)?;
     let replaced = async {
         replace_authorities(&cluster, &new, &names).await?;
-        // Its certificate's authority is not trusted any more: the device is asked to reconnect.
+        // The CA of the device's certificate is no longer trusted, so the node asks the device to
+        // reconnect.
         wait_until("the device has come by its new certificate", HEAL_TIMEOUT, async || {
             let times = agent.process.output().matches(" attached namespace=").count();
             ensure!(times == 2, "it has attached {times} times");
@@ -140,7 +144,7 @@ async fn renew_under_load() -> anyhow::Result<()> {
         .await
     };
     let replaced = replaced.await;
-    // The error of a failed call says more than a time-out of the test.
+    // Report a failed call first, because its error is more informative than a test timeout.
     let calls = load.stop().await?.into_iter().min().unwrap_or_default();
     replaced?;
     ensure!(calls > 10, "somebody made {calls} calls: that is no load");
@@ -169,7 +173,7 @@ async fn a_bad_certificate_leaves_the_old_one() -> anyhow::Result<()> {
     })
     .await?;
     node.logged("n1.pem does not contain a certificate").await?;
-    // Each of these is a new connection.
+    // Each of these opens a new connection.
     node.api()?.cluster().await?;
     cluster.settled(HEAL_TIMEOUT).await?;
     fs::write(certificates.file("n1.pem"), good)?;

@@ -1,4 +1,4 @@
-//! Limits of a single client: each is reached from outside while other calls go on.
+//! Tests per-client resource limits by exceeding each one while other calls continue.
 
 use std::{net::IpAddr, time::Duration};
 
@@ -23,7 +23,7 @@ const INVOKE: &str = "/rollcall.v1.InvokeService/Invoke";
 const STREAM: &str = "/rollcall.v1.InvokeService/InvokeStream";
 const MEGABYTE: usize = 1024 * 1024;
 
-/// Low limits for each connection.
+/// A cluster with low per-connection limits.
 static NARROW: SharedCluster = SharedCluster::new(|| {
     ClusterPlan::of(1)
         .flag("connection-devices", "20")
@@ -33,7 +33,8 @@ static NARROW: SharedCluster = SharedCluster::new(|| {
         .flag("connection-bytes", "4MiB")
 });
 
-/// Low limits for each caller. The well-behaved callers need part of them: all share one certificate.
+/// A cluster with low per-caller limits. The well-behaved callers share one certificate, and need
+/// part of these limits.
 static STRICT: SharedCluster = SharedCluster::new(|| {
     ClusterPlan::of(1)
         .secured()
@@ -54,7 +55,7 @@ async fn an_address_has_no_more_connections_than_it_may() -> anyhow::Result<()> 
     let turned = r#"rollcall_connections_turned_away_total{listener="devices",why="too many"}"#;
     counted(node, turned, HEAL_TIMEOUT).await?;
     background.makes_progress().await?;
-    // When their connections are closed, there is room again.
+    // Closing the connections frees their capacity.
     drop(greedy);
     let late = DeviceBuilder::new("late", "late").attach(&cluster.device_urls()).await?;
     late.attached(HEAL_TIMEOUT).await?;
@@ -81,7 +82,7 @@ async fn an_address_opens_connections_no_faster_than_it_may() -> anyhow::Result<
     cluster.finish().await
 }
 
-/// Two callers who are not the harness, of this name and of the same with an `x`.
+/// Returns clients for two identities other than the harness: `name`, and `name` with an `x`.
 fn two_callers(cluster: &Cluster, name: &str) -> anyhow::Result<[Api; 2]> {
     let certificates = cluster.certificates()?;
     let api = |name: &str| {
@@ -152,7 +153,7 @@ async fn a_group_is_called_no_faster_than_its_rate_by_all_callers_together() -> 
     let callers = two_callers(&cluster, "rate")?;
     let (node, background) = (&cluster.nodes[0], BackgroundCaller::begin(&cluster, "calm").await?);
     let limited = r#"rollcall_calls_rate_limited_total{limit="group_rate"}"#;
-    // No device is connected: a call counts against its group's rate whether it is answered or not.
+    // No device is needed, because a call counts against its group's rate limit even if it fails.
     let (mut crowd, end) = (JoinSet::new(), Instant::now() + HEAL_TIMEOUT);
     for caller in callers.iter().cycle().take(20) {
         let caller = caller.clone();
@@ -198,7 +199,7 @@ async fn a_connection_has_no_more_requests_at_once_than_it_may() -> anyhow::Resu
     let mut greedy = RawHttp2::handshake(node.addresses.api).await?;
     let open = |number: u32| frame(Kind::Headers, END_HEADERS, 2 * number + 1, &headers(STREAM));
     greedy.flood(&(0..=MAX).flat_map(open).collect::<Vec<_>>(), 1).await;
-    // At once, and long before any of them is too slow.
+    // The excess stream is reset immediately, long before any stream would time out.
     greedy.answered(&[Kind::Reset], 2 * MAX + 1, Duration::from_secs(5)).await?;
     background.makes_progress().await?;
     background.end().await?;
@@ -217,7 +218,7 @@ async fn wait_in_a_crowd() -> anyhow::Result<()> {
     for _ in 0..100 {
         crowd.push(TcpStream::connect((node.addresses.host, node.addresses.device)).await?);
     }
-    // As many as come in within three seconds wait; the others are turned away.
+    // Connections that can be admitted within three seconds wait, and the rest are rejected.
     counted(node, r#"rollcall_connections_waiting{listener="devices"}"#, SPREAD_TIMEOUT).await?;
     let elsewhere = IpAddr::from([127, 0, 0, 2]);
     let (url, device) = (node.device_url(), RawProfile::new("far", "far"));
@@ -236,7 +237,7 @@ async fn a_device_connection_that_attaches_nothing_is_cut() -> anyhow::Result<()
     let cluster = NARROW.acquire().await?;
     let (node, background) = (&cluster.nodes[0], BackgroundCaller::begin(&cluster, "idle").await?);
     let idle = RawHttp2::handshake(node.addresses.device).await?;
-    // Long before it would have to answer a ping.
+    // The connection closes long before a keepalive ping is due.
     idle.ended(SPREAD_TIMEOUT).await?;
     counted(node, r#"rollcall_connections_cut_total{listener="devices",why="idle"}"#, SPREAD_TIMEOUT).await?;
     background.makes_progress().await?;
@@ -244,24 +245,25 @@ async fn a_device_connection_that_attaches_nothing_is_cut() -> anyhow::Result<()
     cluster.finish().await
 }
 
-/// A call for a megabyte.
+/// Returns a call that requests a one-megabyte reply.
 fn for_a_megabyte() -> InvokeRequest {
     InvokeRequest { payload: Bytes::from(MEGABYTE.to_string()), ..call("large", "blob") }
 }
 
-/// The same as a request of its own, the connection's next.
+/// Returns the HTTP/2 frames that send [`for_a_megabyte`] as unary request `number` of a
+/// connection.
 fn asked_by_itself(number: u32) -> Vec<u8> {
     let stream = 2 * number + 1;
     let begin = frame(Kind::Headers, END_HEADERS, stream, &headers(INVOKE));
     [begin, frame(Kind::Data, END_STREAM, stream, &grpc_message(&for_a_megabyte()))].concat()
 }
 
-/// A device that answers at length.
+/// Attaches a device that sends large replies.
 async fn talkative(cluster: &Cluster) -> anyhow::Result<TestDevice> {
     DeviceBuilder::new("large", "large").capacity(100).attach(&cluster.device_urls()).await
 }
 
-/// What a connection was refused for the bytes that it held.
+/// Waits until the node reports that a connection exceeded its byte limit for `what`.
 async fn exceeded(node: &Node, what: &str) -> anyhow::Result<()> {
     let series = format!(r#"rollcall_connection_bytes_exceeded_total{{what="{what}"}}"#);
     counted(node, &series, Duration::from_secs(5)).await
@@ -272,7 +274,7 @@ async fn a_caller_that_reads_no_answers_is_given_no_more() -> anyhow::Result<()>
     let cluster = NARROW.acquire().await?;
     let (node, background) = (&cluster.nodes[0], BackgroundCaller::begin(&cluster, "answers").await?);
     let device = talkative(&cluster).await?;
-    // Many calls of their own, and many on one stream.
+    // Send many unary calls, and many calls on one stream.
     let mut unary = RawHttp2::handshake(node.addresses.api).await?;
     let mut stream = RawHttp2::handshake(node.addresses.api).await?;
     stream.flood(&frame(Kind::Headers, END_HEADERS, 1, &headers(STREAM)), 1).await;
@@ -303,7 +305,7 @@ async fn half_sent_requests_have_no_more_room_than_their_connection_may_take() -
     let mut greedy = RawHttp2::handshake(node.addresses.api).await?;
     for (number, path) in [INVOKE, STREAM].iter().cycle().take(10).enumerate() {
         let own = 2 * number as u32 + 1;
-        // A megabyte, it says.
+        // The message has a declared length of 1 MiB.
         let begun = frame(Kind::Data, 0, own, &[0, 0, 16, 0, 0, 7]);
         greedy.flood(&[frame(Kind::Headers, END_HEADERS, own, &headers(path)), begun].concat(), 1).await;
     }

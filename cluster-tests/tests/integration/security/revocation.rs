@@ -1,4 +1,5 @@
-//! Revoked permissions, credentials and authorities: open streams end, and others go on.
+//! Tests that revoking a permission, credential or CA ends the affected streams and leaves the
+//! others open.
 
 use std::{fs, time::Duration};
 
@@ -33,7 +34,7 @@ async fn what_is_revoked_ends_at_once() -> anyhow::Result<()> {
     let secured = SecuredCluster::open().await?;
     let own = secured.device_builder("phone-1", "sign", "phone-1")?.attach(&secured.devices()).await?;
     secured.answer(SHOP, call("sign", "echo")).await?.context("before")?;
-    // A bad file changes nothing.
+    // An invalid rules file is ignored.
     secured.replace_rules("[[roles]]\nname = 7")?;
     wait_until("the bad file is noticed", HEAL_TIMEOUT, async || {
         let failed =
@@ -43,7 +44,7 @@ async fn what_is_revoked_ends_at_once() -> anyhow::Result<()> {
     })
     .await?;
     secured.answer(SHOP, call("sign", "echo")).await?.context("with a bad file")?;
-    // The token has no role any more, and phones may not attach any more.
+    // Remove the token's role and the phones' permission to attach.
     secured.replace_rules(&rules("kiosk").replace("certificate:phone-*", "certificate:tablet-*"))?;
     wait_until("the token's permission is gone", HEAL_TIMEOUT, async || {
         let answer = secured.answer(SHOP, call("sign", "echo")).await?;
@@ -75,7 +76,7 @@ async fn one_of_many_is_revoked_and_the_others_stay() -> anyhow::Result<()> {
 async fn an_authority_that_is_withdrawn_vouches_for_no_open_connection() -> anyhow::Result<()> {
     let secured = SecuredCluster::open().await?;
     let device = secured.device_builder("phone-1", "sign", "phone-1")?.attach(&secured.devices()).await?;
-    // One connection, for all of it.
+    // Use one connection throughout.
     let caller = secured.cluster.nodes[0].api()?;
     caller.call(call("sign", "echo")).await?;
     let trusted = secured.cluster.certificates()?.file("client-ca.pem");
@@ -102,7 +103,7 @@ async fn what_was_opened_by_a_certificate_ends_with_it_unless_there_is_a_new_one
 }
 
 async fn outlive_a_certificate() -> anyhow::Result<()> {
-    /// The longest time that a stream or session outlives its credential.
+    /// The maximum time for which a stream or session may outlive its credential.
     const PROMISED: Duration = Duration::from_secs(20);
     let secured = SecuredCluster::open().await?;
     let certificates = secured.cluster.certificates()?;
@@ -116,7 +117,7 @@ async fn outlive_a_certificate() -> anyhow::Result<()> {
     caller.call(call("sign", "echo")).await.context("while it holds")?;
     let watch = WatchDevicesRequest { group: "sign".into(), ..Default::default() };
     let mut watch = caller.registry.clone().watch_devices(watch).await?.into_inner();
-    // The device reads this when it is asked to reconnect.
+    // The device loads this certificate when it is asked to reconnect.
     certificates.forge("phone-2", &ForgedCertificate::client("phone-2"))?;
     let before = renewed.stats();
     let end = async {
@@ -129,7 +130,7 @@ async fn outlive_a_certificate() -> anyhow::Result<()> {
     };
     let ended = timeout(lasts + PROMISED, end).await.context("the watch goes on")?;
     refused(&ended, Code::Unauthenticated)?;
-    // Certificates expire at whole seconds.
+    // Certificate expiry has a resolution of one second.
     let held = begun.elapsed() + Duration::from_secs(1);
     ensure!(held >= lasts, "it ended before its certificate, after {held:?}");
     let expired = caller.call(call("sign", "echo")).await.map(drop);
@@ -164,7 +165,7 @@ async fn the_next_call_of_an_open_stream_is_judged_by_the_new_rules() -> anyhow:
         refused(&answer, Code::PermissionDenied).map(drop)
     })
     .await?;
-    // The stream ends within seconds; until then its calls are denied.
+    // The stream ends within seconds. Until then, its calls are denied.
     call_it(2).await.ok();
     match answers.message().await {
         Ok(Some(answer)) => {

@@ -1,4 +1,5 @@
-//! Secrets are in no log, metric, printed setting or file that others may read.
+//! Tests that secrets never appear in logs, metrics, printed settings or files that other users can
+//! read.
 
 use std::{fs, os::unix::fs::PermissionsExt, path::Path};
 
@@ -30,10 +31,10 @@ static CLUSTER: SharedCluster = SharedCluster::new(|| {
 
 /// The payload of a call.
 const PAYLOAD: &str = "for-the-device-alone";
-/// How every signed token begins.
+/// The prefix of every JWT.
 const SIGNED: &str = "eyJ";
 
-/// The first line of a key.
+/// Returns the first line of key material in the file at `path`.
 fn key(path: &Path) -> anyhow::Result<String> {
     let text = fs::read_to_string(path).with_context(|| path.display().to_string())?;
     text.lines().nth(1).map(str::to_owned).context("no key")
@@ -47,7 +48,7 @@ async fn no_secret_is_in_a_log_a_metric_or_a_printed_setting() -> anyhow::Result
     let token = scratch.join("shop.token");
     fs::write(&token, SHOP)?;
 
-    // A device gets a key by an enrolment token and attaches with tokens signed by it; then it is called.
+    // Enrol a device, attach it with tokens signed by its key, and call it.
     let invitation = scratch.join("phone.token");
     let file = invitation.display().to_string();
     let made = node.cli(&["enrol", "token", "phone", "--group", "sign", "--out", &file]).await?;

@@ -1,4 +1,4 @@
-//! Access rules that are stored for all nodes while they run.
+//! Tests access rules that are stored in the cluster and changed at runtime.
 
 use std::{fs, time::Duration};
 
@@ -19,7 +19,8 @@ use rollcall_proto::{
 use tokio::time::Instant;
 use tonic::Code;
 
-/// Operators may do anything; a caller with the token may call these groups.
+/// Returns rules that allow operators everything, and allow the token to call the groups in
+/// `callable`.
 fn rules(callable: &str) -> String {
     format!(
         r#"
@@ -38,14 +39,14 @@ fn rules(callable: &str) -> String {
     )
 }
 
-/// A file of rules.
+/// Writes `text` to a rules file and returns its path.
 fn rules_file(cluster: &Cluster, text: &str) -> anyhow::Result<String> {
     let path = cluster.scratch().path().join("stored.toml");
     fs::write(&path, text)?;
     Ok(path.display().to_string())
 }
 
-/// Waits until each node lets the token's owner call, or denies it.
+/// Waits until every node allows or denies calls with the token, according to `may`.
 async fn shop_may_call(cluster: &Cluster, may: bool) -> anyhow::Result<()> {
     let token = cluster.scratch().path().join("shop.token");
     fs::write(&token, SHOP)?;
@@ -81,7 +82,7 @@ async fn rules_that_are_stored_hold_on_every_node_until_they_are_cleared() -> an
     let shown = three.cli(&["access", "get", "--output", "json"]).await?.json()?;
     ensure!(shown["text"] == rules("sign") && shown["etag"] == etag.as_str(), "{shown}");
 
-    // Every node refuses bad rules, and they change nothing.
+    // Every node rejects invalid rules and keeps the current ones.
     let malformed = rules_file(&cluster, "[[roles]]\nname = 7")?;
     let refused = two.cli(&["access", "set", &malformed]).await?;
     ensure!(refused.code == Some(1) && refused.stderr.contains("line 2"), "{refused:?}");
@@ -95,7 +96,7 @@ async fn rules_that_are_stored_hold_on_every_node_until_they_are_cleared() -> an
     ensure!(refused.code == Some(1) && refused.stderr.contains("ETAG_MISMATCH"), "{refused:?}");
     shop_may_call(&cluster, true).await?;
 
-    // A node that comes back has them.
+    // A restarted node has the stored rules.
     ensure!(three.stop().await?.success(), "it did not stop cleanly");
     three.start()?;
     cluster.settled(FORM_TIMEOUT).await?;
@@ -122,7 +123,7 @@ async fn a_node_that_anybody_may_use_stores_no_rules() -> anyhow::Result<()> {
     cluster.finish().await
 }
 
-/// Everyone may do everything, but calls and devices are limited to this group.
+/// Returns rules that allow everyone everything, but restrict calls and devices to `group`.
 fn for_anybody(group: &str) -> String {
     format!(
         r#"
@@ -137,7 +138,7 @@ fn for_anybody(group: &str) -> String {
     )
 }
 
-/// A cluster without certificates that begins with these rules.
+/// Starts a cluster without certificates, with `rules` as its initial rules.
 async fn ruled(nodes: u16, scratch: &Scratch, rules: &str) -> anyhow::Result<Cluster> {
     let file = scratch.path().join("access.toml");
     fs::write(&file, rules)?;
@@ -161,7 +162,7 @@ async fn every_node_obeys_new_rules_within_a_second() -> anyhow::Result<()> {
         let stored = Instant::now();
         wait_until("every node obeys", HEAL_TIMEOUT, async || {
             for api in &apis {
-                // There is no device: only callers with the permission learn that.
+                // No device is connected, but only an authorized caller receives that error.
                 let answer = api.call(call("sign", "echo")).await;
                 let is_denied = answer.is_err_and(|status| status.code() == Code::PermissionDenied);
                 ensure!(is_denied != may, "{} does not", api.node);
@@ -171,7 +172,7 @@ async fn every_node_obeys_new_rules_within_a_second() -> anyhow::Result<()> {
         .await?;
         took.push(stored.elapsed());
     }
-    // Other work on this machine disturbs single samples: the median counts.
+    // Use the median, because other load on the machine distorts individual samples.
     took.sort();
     ensure!(took[2] <= Duration::from_secs(1), "they took {took:?}");
     scratch.discard()?;
@@ -201,7 +202,7 @@ async fn attach_on_an_open_connection() -> anyhow::Result<()> {
         Ok(())
     })
     .await?;
-    // The connection gets a GOAWAY within seconds, and can be used until it ends.
+    // The connection receives a GOAWAY within seconds, and remains usable until it closes.
     let mut heard = open.refused(2, &RawProfile::new("second", "sign")).await?;
     if matches!(heard, Down::GoAway(_)) {
         heard = open.recv().await?.context("it ended without an answer")?.1;

@@ -1,4 +1,5 @@
-//! TLS on every listener: connections without the right certificate are refused, and in the audit log.
+//! Tests TLS on every listener: connections without a valid certificate are rejected and recorded
+//! in the audit log.
 
 use std::{ffi::OsString, fs, path::Path, time::Duration};
 
@@ -64,7 +65,8 @@ async fn a_cluster_speaks_by_tls_alone() -> anyhow::Result<()> {
     cluster.finish().await
 }
 
-/// Sends the first bytes of a client without TLS; the listener may answer with a TLS alert, and ends the connection.
+/// Starts a plaintext connection, and returns true if the listener closes it after sending at most
+/// a TLS alert.
 async fn refuses_plain_text(node: &Node, port: u16) -> anyhow::Result<bool> {
     let mut stream = TcpStream::connect((node.addresses.host, port)).await?;
     stream.write_all(b"PRI * HTTP/2.0\r\n\r\nSM\r\n\r\n\0\0\0\x04\0\0\0\0\0").await?;
@@ -97,7 +99,7 @@ async fn who_is_no_node_of_this_cluster_is_refused_at_the_peer_port() -> anyhow:
     let (node, ours) = (&cluster.nodes[0], cluster.certificates()?);
     let scratch = Scratch::new("strangers")?;
     let theirs = Certificates::make(&scratch.folder("theirs")?, &["n1"], &[]).await?;
-    // With one authority for the certificates of nodes and of devices.
+    // A device certificate issued by the node CA, as if nodes and devices shared one CA.
     let careless =
         ours.forge("careless", &ForgedCertificate { authority: "ca", ..ForgedCertificate::client("phone") })?;
     let ca = ours.file("ca.pem");
@@ -114,7 +116,7 @@ async fn who_is_no_node_of_this_cluster_is_refused_at_the_peer_port() -> anyhow:
         let refused = describe(node, &ca, identity, None).await;
         ensure!(refused.is_err(), "{who} was let in: {refused:?}");
     }
-    // And the other way round: a node does not talk to an unknown server at a peer's address.
+    // In the other direction, a node rejects an untrusted server at a peer's address.
     let doubting = describe(node, &theirs.file("ca.pem"), Some(theirs.identity("n1")), None).await;
     ensure!(doubting.is_err(), "a stranger's certificate was trusted: {doubting:?}");
     wait_until("the refusals are counted", SPREAD_TIMEOUT, async || {
@@ -128,7 +130,8 @@ async fn who_is_no_node_of_this_cluster_is_refused_at_the_peer_port() -> anyhow:
     cluster.finish().await
 }
 
-/// Asks a node at its peer port for its identity; with a `source`, in the name of that node id.
+/// Requests a node's identity on its peer port. With `source`, the request claims to come from that
+/// node ID.
 async fn describe(
     node: &Node,
     ca: &Path,
@@ -146,7 +149,7 @@ async fn describe(
     timeout(MOMENT, asked).await.context("no answer")?
 }
 
-/// A node as its peers reach it.
+/// Connects to a node's peer port.
 async fn peer(
     node: &Node,
     ca: &Path,
@@ -165,7 +168,7 @@ async fn peer_port(node: &Node, ca: &Path, identity: Option<IdentityFiles>) -> a
 async fn a_nodes_certificate_administers_nothing() -> anyhow::Result<()> {
     let cluster = CLUSTER.acquire().await?;
     let (node, ours) = (&cluster.nodes[0], cluster.certificates()?);
-    // Like a removed node, whose certificate is still valid.
+    // Simulate a removed node whose certificate is still valid.
     let removed = ours.forge("removed", &ForgedCertificate::node("n9", &["n9"]))?;
     let port = peer_port(node, &ours.file("ca.pem"), Some(removed)).await?;
     let mut administration = ClusterServiceClient::new(port);
@@ -185,7 +188,7 @@ async fn a_nodes_certificate_administers_nothing() -> anyhow::Result<()> {
 async fn a_node_that_says_it_is_of_another_cluster_is_refused_and_noted() -> anyhow::Result<()> {
     let cluster = CLUSTER.acquire().await?;
     let (node, ours) = (&cluster.nodes[0], cluster.certificates()?);
-    // Its certificate does not tell it apart: both clusters have one authority.
+    // Both clusters share a CA, so the certificate does not identify the node as foreign.
     let mut peer = peer(node, &ours.file("ca.pem"), Some(ours.identity("n2"))).await?;
     let mut request = Request::new(BeatRequest::default());
     for (name, value) in [("rollcall-cluster-id", "0123"), ("rollcall-source-id", "99")] {
@@ -206,7 +209,7 @@ async fn nobody_speaks_as_a_node_whose_certificate_he_does_not_have() -> anyhow:
     let ca = ours.file("ca.pem");
     let itself = describe(node, &ca, Some(ours.identity("n2")), Some(victim)).await;
     ensure!(itself.is_ok(), "the node itself is refused: {itself:?}");
-    // A certificate of our authority, for servers and clients, with the name of another host.
+    // A server and client certificate from our CA, issued for another host name.
     let other = ours.forge("other-node", &ForgedCertificate::node("n9", &["n9", "elsewhere.test"]))?;
     let error = describe(node, &ca, Some(other), Some(victim)).await.err().context("it was let in")?;
     let code = error.downcast_ref::<Status>().map(Status::code);
@@ -220,7 +223,7 @@ async fn a_node_tells_nothing_to_another_host_that_answers_at_a_peers_address() 
     let mut cluster = ClusterPlan::of(1).secured().prepare().await?;
     let joining = cluster.add_node()?;
     let (absent, ours) = (&cluster.nodes[0], cluster.certificates()?);
-    // At n1's address there is a server with a certificate of our authority, for another host.
+    // Run a server at n1's address, with a certificate from our CA for another host.
     let files = ServerFiles {
         identity: ours.forge("impostor", &ForgedCertificate::node("n9", &["n9"]))?,
         clients: Clients::Nodes(ours.file("ca.pem")),
@@ -233,7 +236,7 @@ async fn a_node_tells_nothing_to_another_host_that_answers_at_a_peers_address() 
     joining.start()?;
     noted(&joining, &["rejected the TLS certificate of a node", &absent.peer_addr(), "not valid for name"])
         .await?;
-    // The same with the name of the host is spoken to, and was not before.
+    // No handshake has completed so far, but one does once the certificate names the right host.
     let untrusted = timeout(Duration::ZERO, impostor.next_connection()).await;
     ensure!(untrusted.is_err(), "the handshake was ended");
     ours.forge("impostor", &ForgedCertificate::node("n1", &["127.0.0.1"]))?;
@@ -274,12 +277,12 @@ async fn nothing_is_plain_by_accident() -> anyhow::Result<()> {
         open.code == Some(1) && open.stderr.contains("no access rules are configured"),
         "it started: {open:?}"
     );
-    // The other nodes would dial a name that is not in its certificate.
+    // The other nodes would dial a name that is not in this node's certificate.
     let elsewhere = [&serve[..], &flags, &["--advertise-peer-addr", "elsewhere:7402"]].concat();
     let misnamed = cli.run(&elsewhere).await?;
     ensure!(misnamed.code == Some(1) && misnamed.stderr.contains("elsewhere"), "it started: {misnamed:?}");
 
-    // Each thing that is open on purpose has its own log line.
+    // Each deliberately insecure setting produces its own log line.
     let ports = ["api", "device", "peer", "http"].map(|port| format!("--{port}-addr=127.0.0.1:0"));
     let trial: Vec<OsString> = serve
         .iter()

@@ -1,4 +1,5 @@
-//! Tokens: which are valid, how long streams that they opened last, and how refusals are logged.
+//! Tests tokens: validation, the lifetime of the streams that they open, and the logging of
+//! rejections.
 
 use std::{fs, time::Duration};
 
@@ -17,14 +18,14 @@ use serde_json::{Value, json};
 use tokio::time::Instant;
 use tonic::{Code, Status};
 
-/// One token with the signature of another.
+/// Returns `token` with the signature of `other`.
 fn with_signature_of(token: &str, other: &str) -> anyhow::Result<String> {
     let (signed, _) = token.rsplit_once('.').context("no signature")?;
     let (_, signature) = other.rsplit_once('.').context("no signature")?;
     Ok(format!("{signed}.{signature}"))
 }
 
-/// Tokens that hold by one algorithm, and such that do not; each with what it is.
+/// Test tokens, each with a description.
 type Tokens = Vec<(&'static str, String)>;
 
 fn tokens_by(issuer: &TokenIssuer, algorithm: Algorithm) -> anyhow::Result<(Tokens, Tokens)> {
@@ -110,7 +111,7 @@ async fn a_token_that_does_not_hold_is_refused_like_none() -> anyhow::Result<()>
 #[tokio::test(flavor = "multi_thread")]
 async fn what_lasts_ends_with_its_credentials_unless_they_are_renewed() -> anyhow::Result<()> {
     let secured = SecuredCluster::open().await?;
-    // The node allows clocks 30 s: these have a while left, and the same one.
+    // With the allowed clock skew of 30 s, these tokens all expire together in 12 s.
     let end = seconds_from_now(-18);
     let short = |subject: &str| secured.issuer.sign(&claims_with(json!({"sub": subject, "exp": end})));
     let renewed = secured.token("phone-1", &short("phone-1"))?;
@@ -125,9 +126,9 @@ async fn what_lasts_ends_with_its_credentials_unless_they_are_renewed() -> anyho
     let access = secured.token("alice", &short("alice"))?;
     let watch = WatchDevicesRequest { group: "sign".into(), ..Default::default() };
     let mut watch = secured.api(&access)?.registry.clone().watch_devices(watch).await?.into_inner();
-    // The first finds a new token in its file when it is asked for one.
+    // The first device finds a new token in its file when the node requests one.
     secured.token("phone-1", &secured.issuer.sign(&claims_with(json!({"sub": "phone-1"}))))?;
-    // The third finds one that does not permit the group it is in.
+    // The third device finds a token that does not permit its group.
     secured.token("phone-3", &secured.issuer.sign(&claims_with(json!({"sub": "phone-3"}))))?;
     let ended = tokio::time::timeout(Duration::from_secs(60), async {
         loop {
@@ -158,7 +159,7 @@ async fn an_agent_reads_its_token_again_before_it_ends_and_when_it_comes_again()
     let (node, scratch) = (&secured.cluster.nodes[0], secured.cluster.scratch());
     let way = Proxy::to(node.device_socket())?;
     let token = |name: &str, end: i64| secured.issuer.sign(&claims_with(json!({"sub": name, "exp": end})));
-    // The node allows clocks 30 s: these have ten seconds left.
+    // With the allowed clock skew of 30 s, these tokens expire in 10 s.
     let end = seconds_from_now(-20);
     let (old, file) = (token("phone-1", end), scratch.path().join("agent.token"));
     fs::write(&file, &old)?;
@@ -182,7 +183,7 @@ async fn an_agent_reads_its_token_again_before_it_ends_and_when_it_comes_again()
 
     let new = token("phone-1", seconds_from_now(600));
     fs::write(&file, &new)?;
-    // Another device has no new one, and shows when the end has come.
+    // A second device has no new token, so its disconnect marks the expiry.
     let other =
         DeviceBuilder::new("phone-2", "sign").access(secured.token("phone-2", &token("phone-2", end))?);
     let other = other.attach(&secured.devices()).await?;
@@ -212,7 +213,7 @@ async fn an_agent_reads_its_token_again_before_it_ends_and_when_it_comes_again()
 async fn callers_read_their_token_again_when_it_changes() -> anyhow::Result<()> {
     let secured = SecuredCluster::open().await?;
     let device = secured.device_builder("phone-1", "sign", "phone-1")?.attach(&secured.devices()).await?;
-    // One connection for all of it, and the command, which makes one each time.
+    // The client reuses one connection, while the CLI opens a new one each time.
     let caller = secured.api(&secured.token("caller", "nonsense")?)?;
     let file = secured.cluster.scratch().path().join("caller.token").display().to_string();
     let ca = secured.cluster.certificates()?.file("ca.pem").display().to_string();
@@ -261,7 +262,8 @@ async fn keys_are_fetched_again_when_a_token_names_a_new_one() -> anyhow::Result
     secured.cluster.finish().await
 }
 
-/// Refused tokens in the log, verified or not, and the number that the log says it left out.
+/// Returns the number of rejected tokens in `log`, verified or not, and the number reported as
+/// suppressed.
 fn noted(log: &str) -> (u64, u64) {
     let is_one = |line: &&str| {
         [r#"why="bad token""#, r#"why="too many bad ones""#].iter().any(|why| line.contains(why))
@@ -274,7 +276,7 @@ fn noted(log: &str) -> (u64, u64) {
 
 #[tokio::test(flavor = "multi_thread")]
 async fn a_scan_fills_no_log_and_each_refusal_is_counted() -> anyhow::Result<()> {
-    /// So many lines a second are written.
+    /// The log's rate limit, in lines per second.
     const RATE: f64 = 20.0;
     let secured = SecuredCluster::open().await?;
     let (caller, begun) = (secured.api(&secured.token("scan", "nonsense")?)?, Instant::now());
@@ -285,7 +287,7 @@ async fn a_scan_fills_no_log_and_each_refusal_is_counted() -> anyhow::Result<()>
     }
     let mut made = answers.len() as u64;
     wait_until("all are accounted for", SPREAD_TIMEOUT, async || {
-        // The next one to be written tells of those before.
+        // The next line that is logged reports the number of suppressed lines.
         refused(&knock().await, Code::Unauthenticated)?;
         made += 1;
         let (written, left_out) = noted(&secured.cluster.nodes[0].output()?);

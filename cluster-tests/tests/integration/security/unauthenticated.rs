@@ -1,4 +1,4 @@
-//! Clients without valid credentials: the limits of what they can cost a node.
+//! Tests the limits on the resources that unauthenticated clients can consume.
 
 use anyhow::{Context, ensure};
 use futures::future::join_all;
@@ -15,7 +15,7 @@ use tonic_health::pb::{HealthCheckRequest, health_client::HealthClient};
 
 static CLUSTER: SharedCluster = SharedCluster::new(|| ClusterPlan::of(1));
 
-/// As a connection may have, and more than that.
+/// More watches than one connection may have.
 const WATCHES: usize = 300;
 
 #[tokio::test(flavor = "multi_thread")]

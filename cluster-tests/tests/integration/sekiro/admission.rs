@@ -1,4 +1,5 @@
-//! Sekiro's clients come in by the same rules as all others, and without TLS only where the operator says so.
+//! Tests that Sekiro clients are subject to the normal access rules, and may connect without TLS
+//! only if the operator allows it.
 
 use anyhow::ensure;
 use rollcall_cluster_tests::{
@@ -82,7 +83,8 @@ async fn connect_under_access_rules() -> anyhow::Result<()> {
         ensure!(answered?.text().contains(r#""data":1"#), "no answer");
     }
 
-    // Sekiro's Python caller puts its token last, however large its first call is.
+    // Sekiro's Python caller sends its token at the end of its first call, however large that call
+    // is.
     let mut caller = Phone::connect(&here).await?;
     caller.send(&packet(0x30, -1, &[], b"")).await?;
     caller.next().await?;

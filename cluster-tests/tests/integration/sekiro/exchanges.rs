@@ -1,4 +1,5 @@
-//! The exchanges of Sekiro's clients with its server, byte for byte.
+//! Checks byte for byte that a node reproduces the exchanges between Sekiro's clients and its
+//! server.
 
 use anyhow::ensure;
 use rollcall_cluster_tests::retry_if_stalled;
@@ -24,7 +25,7 @@ const INVOKE: &str = "73656b69726f3031 00000026 31 00000002 00
     7b2267726f7570223a2264656d6f222c22616374696f6e223a226563686f227d";
 const NOBODY: &str = r#"{"message":"pool queue empty","ok":false,"seq":0,"status":-1}"#;
 
-/// The same bytes with another kind or number.
+/// Returns `packet` with `to` written at offset `at`, to change its type or sequence number.
 fn changed(packet: &str, at: usize, to: &[u8]) -> Vec<u8> {
     let mut bytes = hex(packet);
     bytes[at..at + to.len()].copy_from_slice(to);
@@ -43,7 +44,7 @@ async fn every_exchange_is_as_with_sekiro() -> anyhow::Result<()> {
 
 async fn run_every_exchange() -> anyhow::Result<()> {
     let cluster = CLUSTER.acquire().await?;
-    // The devices are at one node, and the callers at another.
+    // Devices and callers connect to different nodes.
     let (there, here) = (address(&cluster.nodes[0])?, address(&cluster.nodes[1])?);
     let here = here.as_str();
     is("nobody", &get(here, "/business/invoke?group=demo&action=a").await?, NOBODY)?;

@@ -1,4 +1,5 @@
-//! Old callers reach new devices, and new callers old ones, through any node; and what Sekiro's clients do beside plain calls.
+//! Tests that Sekiro callers reach Rollcall devices and vice versa, through any node, and covers
+//! Sekiro's features beyond plain calls.
 
 use std::{process::Stdio, time::Duration};
 
@@ -90,7 +91,7 @@ async fn new_callers(cluster: &SharedClusterGuard, addresses: &[String]) -> anyh
     let refused = refusal(refused)?;
     ensure!(refused.reason == "DEVICE_ERROR" && refused.outcome == "EXECUTED", "{refused:?}");
 
-    // Both callers hear that the device was lost, each in its own way.
+    // Both callers receive the loss of the device as an error in their own protocol.
     let (dropped, new, old) = tokio::join!(
         async {
             phone.called().await?;
@@ -112,7 +113,7 @@ async fn new_callers(cluster: &SharedClusterGuard, addresses: &[String]) -> anyh
     Ok(())
 }
 
-/// Streams, gzip, and the answers that old clients cut.
+/// Checks streams, gzip, and replies that Sekiro clients split into fragments.
 async fn parts(addresses: &[String]) -> anyhow::Result<()> {
     let mut phone = Phone::register(&addresses[0], "parts", "phone-1").await?;
     clients_are(&addresses[1], "parts", &["phone-1"]).await?;
@@ -178,13 +179,13 @@ async fn parts(addresses: &[String]) -> anyhow::Result<()> {
     Ok(())
 }
 
-/// Answers a page's next call with a name.
+/// Replies to the page's next call with `who`.
 async fn answer_as(page: &mut Page, who: &str) -> anyhow::Result<()> {
     let (number, _) = page.called().await?;
     page.send(json!({"__sekiro_seq__": number, "who": who}).to_string()).await
 }
 
-/// Answers the calls of both pages.
+/// Replies to the calls of both pages.
 async fn answer_both(older: &mut Page, newer: &mut Page) -> anyhow::Result<()> {
     loop {
         tokio::select! {
@@ -199,8 +200,8 @@ async fn two_with_one_id(addresses: &[String]) -> anyhow::Result<()> {
     clients_are(&addresses[2], "twice", &["tab"]).await?;
     let mut newer = Page::register(&addresses[1], "/register?group=twice&clientId=tab").await?;
     let ask = || get(&addresses[2], "/business/invoke?group=twice&action=a&invoke_timeout=5000");
-    // The registration of the newer one has no answer: until it is in force, the older one is called.
-    // A call that comes while one takes over from the other may reach neither.
+    // Registration is not acknowledged, so calls reach the older page until the newer one takes
+    // over. A call during the takeover may reach neither.
     let newer_is_called = async {
         while !ask().await?.contains("newer") {}
         anyhow::Ok(())
@@ -209,7 +210,7 @@ async fn two_with_one_id(addresses: &[String]) -> anyhow::Result<()> {
         ended = answer_both(&mut older, &mut newer) => ended?,
         called = newer_is_called => called?,
     }
-    // The older one was not closed, and takes the place when that is free.
+    // The older page stays connected, and regains the session when the newer one disconnects.
     drop(newer);
     let (done, body) = tokio::join!(answer_as(&mut older, "older"), async {
         clients_are(&addresses[2], "twice", &["tab"]).await?;
@@ -250,9 +251,9 @@ async fn one_at_a_time(addresses: &[String]) -> anyhow::Result<()> {
     Ok(())
 }
 
-/// Loads the client from where pages load it, and registers a device by it.
+/// Downloads the web client from the URL that pages use, and registers a device with it.
 async fn the_web_client(addresses: &[String]) -> anyhow::Result<()> {
-    // Node.js 20 has them behind this flag.
+    // Node.js 20 needs this flag for WebSocket support.
     const SOCKETS: &str = "--experimental-websocket";
     let has_sockets = "process.exit(typeof WebSocket === 'function' ? 0 : 1)";
     let Some(node) = tool("node") else {

@@ -1,4 +1,5 @@
-//! Input that is too large or in another charset is handled exactly, or refused with its cause.
+//! Tests that oversized input and other charsets are either handled correctly or rejected with the
+//! cause.
 
 use anyhow::ensure;
 use futures::future::join_all;
@@ -73,7 +74,8 @@ async fn charsets(here: &str, phone: &mut Phone) -> anyhow::Result<()> {
     Ok(())
 }
 
-/// An oversized call or reply fails alone: both connections carry the next call.
+/// Checks that an oversized call or reply fails without affecting the next call on either
+/// connection.
 async fn oversized_packets(here: &str, phone: &mut Phone) -> anyhow::Result<()> {
     let mut caller = binary_caller(here).await?;
     let call = |bytes| {
@@ -124,11 +126,12 @@ async fn closed_pages(here: &str, node: &Node) -> anyhow::Result<()> {
     logs(node, "pongs unread").await
 }
 
-/// Connections that announce a large first call and then stall get a bounded share of memory.
+/// Checks that connections that announce a large first call and then stall use a bounded amount of
+/// memory.
 async fn unauthenticated_packets(here: &str, node: &Node) -> anyhow::Result<()> {
     let large = packet(0x31, 1, &[], &vec![b' '; 1 << 20]);
-    // The budget holds two such packets. Their holders are closed after `request_timeout`, and the
-    // next two take over; the others have waited in vain by then.
+    // The budget covers two such packets. Their connections are closed after `request_timeout` and
+    // the next two are admitted. The others time out while waiting.
     let stall = async || {
         let mut stranger = binary_caller(here).await?;
         stranger.send(&large[..100]).await?;

@@ -1,4 +1,5 @@
-//! Many devices and callers of both kinds: no answer is lost, and none goes to another caller.
+//! Tests many Sekiro and Rollcall devices and callers together: no reply is lost or delivered to
+//! the wrong caller.
 
 use std::{sync::Arc, time::Duration};
 
@@ -15,7 +16,7 @@ use tokio::task::JoinSet;
 
 use super::{CLUSTER, address, get, page::Page, phone::Phone};
 
-/// Devices of each kind, and calls a second of each kind of caller.
+/// The number of devices of each kind, and the call rate of each kind of caller.
 const PHONES: usize = 100;
 const PAGES: usize = 50;
 const AGENTS: usize = 50;
@@ -39,7 +40,7 @@ async fn call_for(time: Duration) -> anyhow::Result<()> {
         cluster.nodes.iter().map(|node| address(node)).collect::<Result<_, _>>()?;
     let (_agents, _others) = devices(&cluster, &addresses).await?;
     let apis = cluster.nodes.iter().map(|node| node.api()).collect::<Result<Vec<_>, _>>()?;
-    // Old callers call any device, and new ones call old devices by name.
+    // Sekiro callers call any device, and Rollcall callers call Sekiro devices by ID.
     let calls = open_loop(Schedule::constant(CALLS_PER_SECOND, time), |number, _| {
         join(old_call(Arc::clone(&addresses), number), new_call(apis[number % apis.len()].clone(), number))
     });
@@ -55,10 +56,10 @@ async fn old_call(addresses: Arc<[String]>, number: usize) -> anyhow::Result<()>
     let path = format!("/business/invoke?group={GROUP}&action=echo&mark={mark}");
     let answered = get(&addresses[number % addresses.len()], &path).await?;
     let answered: Value = serde_json::from_str(&answered).with_context(|| answered.clone())?;
-    // Pages answer with the parameters themselves.
+    // Pages reply with the bare parameters.
     let echoed = answered.get("data").unwrap_or(&answered);
     ensure!(echoed["mark"].is_string(), "{mark} got {answered}");
-    // No stall excuses a reply to another call, so this must not be retried.
+    // Panic to prevent a retry, because a stall cannot explain a reply to the wrong call.
     assert_eq!(echoed["mark"], mark.as_str(), "{answered}");
     Ok(())
 }
@@ -74,7 +75,7 @@ async fn new_call(api: Api, number: usize) -> anyhow::Result<()> {
     Ok(())
 }
 
-/// All devices, which answer with the parameters of their calls. Dropping them disconnects them.
+/// Attaches all devices, which echo the parameters of each call. Dropping them disconnects them.
 async fn devices(
     cluster: &SharedClusterGuard,
     addresses: &[String],
@@ -117,7 +118,7 @@ async fn devices(
     Ok((agents, others))
 }
 
-/// Parameters with the device that has got them.
+/// Adds the ID of the receiving device to `parameters`.
 fn with_id(parameters: &str, id: usize) -> anyhow::Result<String> {
     let mut object: Value = serde_json::from_str(parameters)?;
     object["of"] = id.into();

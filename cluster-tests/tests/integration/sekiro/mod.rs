@@ -1,4 +1,5 @@
-//! Sekiro's callers and devices at the listener `sekiro_addr`, played by small clients over plain sockets.
+//! Tests of the Sekiro listener (`sekiro_addr`). Minimal clients on plain sockets stand in for
+//! Sekiro's callers and devices.
 
 mod admission;
 mod exchanges;
@@ -17,7 +18,7 @@ use tokio::{
     time::timeout,
 };
 
-/// The nodes choose the port, as the harness has no room for a fifth.
+/// The nodes bind an ephemeral port, because the harness reserves only four ports per node.
 static CLUSTER: SharedCluster = SharedCluster::new(|| {
     ClusterPlan::of(3)
         .flag("sekiro-addr", "127.0.0.1:0")
@@ -25,7 +26,7 @@ static CLUSTER: SharedCluster = SharedCluster::new(|| {
         .flag("websocket-heartbeat", "5s")
 });
 
-/// Where a node listens for Sekiro's clients.
+/// Returns the address of the node's Sekiro listener.
 fn address(node: &Node) -> anyhow::Result<String> {
     let log = node.output()?;
     let bound = log.lines().rfind(|line| line.contains("ports are bound")).context("no ports are bound")?;
@@ -33,7 +34,7 @@ fn address(node: &Node) -> anyhow::Result<String> {
     Ok(address.split(' ').next().unwrap_or_default().to_owned())
 }
 
-/// A response by HTTP.
+/// An HTTP response.
 #[derive(Debug)]
 struct Response {
     status: u16,
@@ -53,7 +54,8 @@ impl Response {
     }
 }
 
-/// Sends a request, and reads until the connection ends. `request` has the method, the path, and headers if there are any.
+/// Sends an HTTP request and reads until the connection closes. `request` contains the method, the
+/// path and any headers.
 async fn http(address: &str, request: &str, body: &str) -> anyhow::Result<Response> {
     let (line, headers) = request.split_once("\r\n").unwrap_or((request, ""));
     let headers = if headers.is_empty() { String::new() } else { format!("{headers}\r\n") };
@@ -75,14 +77,14 @@ async fn http(address: &str, request: &str, body: &str) -> anyhow::Result<Respon
     Ok(Response { status, headers, body: read[end + 4..].to_vec() })
 }
 
-/// The body of an answer, which has status 200.
+/// Sends a GET request, checks for status 200, and returns the body.
 async fn get(address: &str, path: &str) -> anyhow::Result<String> {
     let response = http(address, &format!("GET {path}"), "").await?;
     ensure!(response.status == 200, "{response:?}");
     Ok(response.text())
 }
 
-/// Waits until a node knows exactly these clients of a group.
+/// Waits until the node lists exactly the `expected` clients in `group`.
 async fn clients_are(address: &str, group: &str, expected: &[&str]) -> anyhow::Result<()> {
     wait_until("the node knows the clients", SPREAD_TIMEOUT, async || {
         let list = get(address, &format!("/business/clientQueue?group={group}")).await?;

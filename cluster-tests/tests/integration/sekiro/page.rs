@@ -1,4 +1,4 @@
-//! A device by WebSocket, as web pages are.
+//! A Sekiro device that connects by WebSocket, like a web page.
 
 use anyhow::{Context, bail};
 use futures::{SinkExt, StreamExt};
@@ -12,10 +12,10 @@ use tokio_tungstenite::tungstenite::Message;
 pub(super) struct Page(WebSocket);
 
 impl Page {
-    /// Registers at this path, with a query.
+    /// Registers at `path`, which includes the query.
     ///
     /// # Errors
-    /// It is refused; the error has the response.
+    /// Fails if the node rejects the registration. The error contains the response.
     pub(super) async fn register(address: &str, path: &str) -> anyhow::Result<Self> {
         let (socket, _) = websocket::connect(address, path, "").await?;
         Ok(Self(socket))
@@ -25,14 +25,14 @@ impl Page {
         Ok(self.0.send(Message::Text(text.into().into())).await?)
     }
 
-    /// Sends pings of the largest size, and reads no pongs.
+    /// Sends `count` pings of the maximum size without reading the pongs.
     pub(super) async fn ping(&mut self, count: usize) -> std::io::Result<()> {
         // A masked frame whose mask and payload are zeros.
         let frame = [&[0x89, 0x80 | 125][..], &[0; 4 + 125]].concat();
         self.0.get_mut().write_all(&frame.repeat(count)).await
     }
 
-    /// The next text.
+    /// Returns the next text message.
     pub(super) async fn next(&mut self) -> anyhow::Result<String> {
         loop {
             let message = timeout(SPREAD_TIMEOUT, self.0.next()).await.context("no message comes")?;
@@ -44,7 +44,7 @@ impl Page {
         }
     }
 
-    /// The code and the reason with which the node closes the connection.
+    /// Waits for the node to close the connection, and returns the close code and reason.
     pub(super) async fn closed(&mut self) -> anyhow::Result<(u16, String)> {
         loop {
             let message = timeout(SPREAD_TIMEOUT, self.0.next()).await.context("it stays open")?;
@@ -55,7 +55,7 @@ impl Page {
         }
     }
 
-    /// The next call's number, and its parameters.
+    /// Returns the sequence number and parameters of the next call.
     pub(super) async fn called(&mut self) -> anyhow::Result<(i64, Value)> {
         let call: Value = serde_json::from_str(&self.next().await?)?;
         Ok((call["__sekiro_seq__"].as_i64().context("no number")?, call))

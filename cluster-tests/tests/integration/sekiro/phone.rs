@@ -1,4 +1,4 @@
-//! A device by the binary protocol.
+//! A device that uses Sekiro's binary protocol.
 
 use anyhow::{Context, ensure};
 use rollcall_cluster_tests::SPREAD_TIMEOUT;
@@ -8,19 +8,19 @@ use tokio::{
     time::timeout,
 };
 
-/// The packet by which a node asks whether a client is there, and its answer.
+/// The heartbeat packet, which the node sends and the client echoes.
 pub(super) const HEARTBEAT: &str = "73656b69726f3031 00000006 00 ffffffff 00";
 pub(super) const CONTENT_TYPE: &str = "PAYLOAD_CONTENT_TYPE";
 pub(super) const ENVELOPE: &str = "CONTENT_TYPE_SEKIRO_FAST_JSON";
 
-/// The bytes of hexadecimal digits.
+/// Decodes a hexadecimal string.
 pub(super) fn hex(text: &str) -> Vec<u8> {
     let digits: String = text.split_whitespace().collect();
     let byte = |at| u8::from_str_radix(&digits[at..at + 2], 16).unwrap_or_default();
     (0..digits.len()).step_by(2).map(byte).collect()
 }
 
-/// The bytes of a packet.
+/// Encodes a packet.
 pub(super) fn packet(kind: u8, number: i32, headers: &[(&str, &str)], data: &[u8]) -> Vec<u8> {
     let mut body = vec![kind];
     body.extend(number.to_be_bytes());
@@ -33,20 +33,20 @@ pub(super) fn packet(kind: u8, number: i32, headers: &[(&str, &str)], data: &[u8
     [b"sekiro01", &(body.len() as u32).to_be_bytes()[..], &body].concat()
 }
 
-/// Status, message and JSON.
+/// Encodes a reply envelope with a status, a message and a JSON body.
 pub(super) fn envelope(status: i32, message: &str, json: &str) -> Vec<u8> {
     let part = |text: &str| [&(text.len() as u32).to_be_bytes()[..], text.as_bytes()].concat();
     [status.to_be_bytes().to_vec(), part(message), part(json)].concat()
 }
 
-/// A connection that speaks in packets.
+/// A connection that uses the binary protocol.
 pub(super) struct Phone {
     stream: TcpStream,
-    /// How many heartbeats it has answered.
+    /// The number of heartbeats echoed so far.
     heartbeats: u32,
 }
 
-/// A call as a device gets it.
+/// A call as the device receives it.
 #[derive(Debug, PartialEq, Eq)]
 pub(super) struct Call {
     pub(super) number: i32,
@@ -54,7 +54,7 @@ pub(super) struct Call {
 }
 
 impl Phone {
-    /// Connects, and says nothing.
+    /// Connects without sending anything.
     pub(super) async fn connect(address: &str) -> anyhow::Result<Self> {
         let stream = TcpStream::connect(address).await?;
         stream.set_nodelay(true)?;
@@ -74,7 +74,7 @@ impl Phone {
         Ok(self.stream.write_all(bytes).await?)
     }
 
-    /// The next packet. Heartbeats are answered by themselves.
+    /// Returns the next packet, echoing and skipping heartbeats.
     pub(super) async fn next(&mut self) -> anyhow::Result<Vec<u8>> {
         loop {
             let packet = timeout(SPREAD_TIMEOUT, self.read()).await.context("no packet comes")??;
@@ -86,7 +86,7 @@ impl Phone {
         }
     }
 
-    /// Waits for a heartbeat, if none has come, and answers it.
+    /// Waits for a heartbeat and echoes it, unless one has already arrived.
     pub(super) async fn heartbeat(&mut self) -> anyhow::Result<()> {
         if self.heartbeats > 0 {
             return Ok(());
@@ -106,7 +106,7 @@ impl Phone {
         Ok(packet)
     }
 
-    /// The next packet, which is a call.
+    /// Returns the next packet, which must be a call.
     pub(super) async fn called(&mut self) -> anyhow::Result<Call> {
         let packet = self.next().await?;
         ensure!(packet[12] == 0x20 && packet[17] == 0, "{packet:?}");
@@ -114,7 +114,7 @@ impl Phone {
         Ok(Call { number, parameters: String::from_utf8(packet[18..].to_vec())? })
     }
 
-    /// Answers a call with JSON.
+    /// Replies to call `number` with `json`.
     pub(super) async fn answer(&mut self, number: i32, json: &str) -> anyhow::Result<()> {
         self.send(&packet(0x11, number, &[(CONTENT_TYPE, ENVELOPE)], &envelope(0, "", json))).await
     }

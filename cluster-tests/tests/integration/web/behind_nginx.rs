@@ -1,4 +1,4 @@
-//! nginx with the configuration of the documents, before a real node.
+//! Tests a real node behind nginx, using the documented configuration.
 
 use std::{
     ffi::OsStr,
@@ -23,7 +23,7 @@ use tokio::{
 use super::{CLUSTER, PACKAGE, curl};
 
 const INSTALL: &str = include_str!("../../../../docs/operating/install.md");
-/// More than nginx lets a request carry unless it is told otherwise.
+/// Above nginx's default limit for request bodies.
 const LENGTH: usize = 3_000_000;
 
 #[tokio::test(flavor = "multi_thread")]
@@ -141,7 +141,7 @@ async fn works_with_default_settings(url: &str) -> anyhow::Result<()> {
     Ok(())
 }
 
-/// The server of the page about load balancers.
+/// Returns the nginx `server` block from the page about load balancers.
 fn documented() -> anyhow::Result<&'static str> {
     let block = INSTALL.split_once("```nginx\n").and_then(|(_, rest)| rest.split_once("```"));
     Ok(block.context("the page has no configuration for nginx")?.0)

@@ -1,4 +1,4 @@
-//! Callers by plain HTTP.
+//! Tests callers that use plain HTTP.
 
 use anyhow::ensure;
 use rollcall_cluster_tests::{DeviceBuilder, SPREAD_TIMEOUT, not_run, tool, wait_until};
@@ -15,7 +15,7 @@ async fn a_curl_that_hangs_up_cancels_its_call_at_the_device() -> anyhow::Result
     let device =
         DeviceBuilder::new("long-sleeper", "sleepers").attach(&[cluster.nodes[0].device_url()]).await?;
     cluster.caught_up(SPREAD_TIMEOUT).await?;
-    // Through its holder, and through another node.
+    // Call through the holder, then through another node.
     for (node, cancelled) in cluster.nodes.iter().zip(1..=2) {
         let mut waiting =
             curl::command(&node.api_url(), "sleepers/sleep?timeout=60s", &["--data", "60000"]).spawn()?;

@@ -1,4 +1,4 @@
-//! Stock Connect and gRPC clients work unchanged: in Node.js, in a page and in Python.
+//! Tests that stock Connect and gRPC clients work unchanged in Node.js, in a browser and in Python.
 
 use std::{fs, path::Path, process::Stdio};
 
@@ -14,9 +14,9 @@ use tonic_types::pb;
 
 use super::{CLUSTER, PAGES};
 
-/// What a client does, in JavaScript: [`expected`] has what it is to see.
+/// The JavaScript client code. [`expected`] returns its expected results.
 const PLAY: &str = include_str!("pages/connect.js");
-/// The types of the API and of its errors, for clients without generated code.
+/// The descriptors of the API and its errors, for clients without generated code.
 const DESCRIPTORS: &str = "api.binpb";
 
 #[tokio::test(flavor = "multi_thread")]
@@ -134,7 +134,7 @@ fn expected() -> Value {
     })
 }
 
-/// What the client for Node.js sees.
+/// Runs the client in Node.js and returns its results.
 async fn in_node_js(packages: &Path, descriptors: &Path, url: &str, version: &str) -> anyhow::Result<Value> {
     let descriptors = descriptors.join(DESCRIPTORS);
     let program = format!(
@@ -145,7 +145,7 @@ async fn in_node_js(packages: &Path, descriptors: &Path, url: &str, version: &st
          console.log(JSON.stringify(await play(transport, readFileSync('{}'))));",
         descriptors.display()
     );
-    // A program without a file finds its packages from its working folder on.
+    // An `--eval` script resolves packages from its working directory.
     let mut node = Command::new("node");
     json_output(node.args(["--input-type=module", "--eval", &program]).current_dir(packages)).await
 }

@@ -1,6 +1,6 @@
-//! The console in a browser: what an operator finds and does there.
+//! Tests the web console in a browser, following an operator's typical tasks.
 //!
-//! With `UPDATE=1` the test writes the pictures of `docs/operating/console.md`.
+//! With `UPDATE=1`, the test writes the screenshots for `docs/operating/console.md`.
 
 use std::{fs, path::Path};
 
@@ -14,12 +14,12 @@ use tokio::process::Command;
 
 const PICTURES: &str = concat!(env!("CARGO_MANIFEST_DIR"), "/../docs/operating/console");
 const OPERATOR: &str = "the-token-of-an-operator";
-/// A shell and a page could each take a part of it for their own.
+/// A payload with characters that are special in shells and in HTML.
 const PAYLOAD: &str = r#"{"it's": ["$HOME", "<b>", null]}"#;
-/// A script for a page that takes ids for HTML.
+/// A device ID that runs a script if the page renders it as HTML.
 const HOSTILE: &str = "<img src=x onerror=\"document.title='hacked'\">";
 
-/// Anybody may look and be a device. The owner of [`OPERATOR`] may do everything.
+/// Returns rules that allow anyone to read and attach, and allow the token [`OPERATOR`] everything.
 fn rules() -> String {
     format!(
         r#"
@@ -55,7 +55,7 @@ async fn an_operator_finds_devices_calls_them_and_steers_a_group() -> anyhow::Re
     let kiosk = device("kiosk-1").attach(&cluster.device_urls()).await?;
     let console = Console { page: browser.open(&format!("{}/console/", cluster.nodes[0].api_url())).await? };
 
-    // A reader finds no button that changes or calls anything.
+    // A read-only user sees no buttons that change state or make calls.
     console.says("Healthy: tolerates the loss of 1 of 3 voters").await?;
     console.go("#/devices/kiosk-1").await?;
     console.says("Connected to").await?;
@@ -63,14 +63,14 @@ async fn an_operator_finds_devices_calls_them_and_steers_a_group() -> anyhow::Re
         console.page.eval("document.querySelectorAll('button, a.button, [href*=call]').length").await?;
     ensure!(buttons == 0, "a reader sees {buttons} buttons");
 
-    // With another token the same page is an operator's.
+    // With the operator's token, the same page offers the operator's actions.
     console.go("#/access").await?;
     console.fill("token", OPERATOR).await?;
     console.click("Use this token").await?;
     console.says("You are token:operator").await?;
     console.picture("access").await?;
 
-    // Devices come and go while one looks, and their ids are text.
+    // The device list updates live, and renders IDs as text.
     console.go("#/devices").await?;
     console.says("kiosk-1").await?;
     let newcomer = device("kiosk-2").attach(&cluster.device_urls()).await?;
@@ -81,7 +81,7 @@ async fn an_operator_finds_devices_calls_them_and_steers_a_group() -> anyhow::Re
     let hostile = device(HOSTILE).attach(&cluster.device_urls()).await?;
     console.says(HOSTILE).await?;
 
-    // By keyboard: search, first row, open.
+    // Use the keyboard to search, select the first row and open it.
     console.page.press("/").await?;
     console.page.insert("KIOSK site=hz1").await?;
     console.soon("document.querySelectorAll('a.row').length === 2").await?;
@@ -107,7 +107,7 @@ async fn an_operator_finds_devices_calls_them_and_steers_a_group() -> anyhow::Re
     console.says("p99").await?;
     console.picture("cluster").await?;
 
-    // A policy counts from now on.
+    // A saved policy takes effect immediately.
     console.go("#/groups").await?;
     console.says("echo").await?;
     console.go("#/groups/kiosks").await?;
@@ -135,7 +135,7 @@ async fn an_operator_finds_devices_calls_them_and_steers_a_group() -> anyhow::Re
     cluster.finish().await
 }
 
-/// The console in a tab.
+/// The console, open in a browser tab.
 struct Console {
     page: Page,
 }
@@ -146,7 +146,7 @@ impl Console {
         self.page.eval(&format!("void (location.hash = {})", json!(link))).await.map(drop)
     }
 
-    /// Waits until the page says this.
+    /// Waits until the page contains `text`.
     async fn says(&self, text: &str) -> anyhow::Result<()> {
         wait_until(&format!("the page says {text:?}"), HEAL_TIMEOUT, async || {
             let said = self.page.eval("document.body.innerText").await?;
@@ -157,21 +157,21 @@ impl Console {
         .await
     }
 
-    /// Presses the button, or follows the link, with this text.
+    /// Clicks the button or link labelled `text`.
     async fn click(&self, text: &str) -> anyhow::Result<()> {
         let find =
             "[...document.querySelectorAll('main a, main button')].findLast((one) => one.textContent ===";
         self.soon(&format!("((it) => Boolean(it) && (it.click(), true))({find} {}))", json!(text))).await
     }
 
-    /// Writes into the field of this name, as typing does.
+    /// Types `text` into the field called `name`.
     async fn fill(&self, name: &str, text: &str) -> anyhow::Result<()> {
         let typed = "it.dispatchEvent(new Event('input'))";
         let find = format!("document.querySelector('[name={name}]')");
         self.soon(&format!("((it) => it && ((it.value = {}), {typed}))({find})", json!(text))).await
     }
 
-    /// Waits until an expression in the page is true.
+    /// Waits until `expression` evaluates to true in the page.
     async fn soon(&self, expression: &str) -> anyhow::Result<()> {
         wait_until(expression, HEAL_TIMEOUT, async || {
             let value = self.page.eval(expression).await?;
@@ -181,7 +181,8 @@ impl Console {
         .await
     }
 
-    /// Runs the command that the page offers for its call, in a folder with the token.
+    /// Runs the `curl` command that the page shows for its call, in a directory that contains the
+    /// token.
     async fn curl_works(&self, scratch: &Scratch) -> anyhow::Result<()> {
         if tool("curl").is_none() {
             not_run("no curl");
@@ -195,7 +196,7 @@ impl Console {
         Ok(())
     }
 
-    /// Writes a picture for the documents, if the test is to update them.
+    /// Saves a screenshot for the documentation if `UPDATE` is set.
     async fn picture(&self, name: &str) -> anyhow::Result<()> {
         if std::env::var_os("UPDATE").is_some() {
             let picture = self.page.picture(1_000, 640).await?;

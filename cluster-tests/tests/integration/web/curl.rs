@@ -1,4 +1,4 @@
-//! Calls by `curl`, as the documents show them.
+//! Helpers that make calls with `curl`, as the documentation does.
 
 use std::process::{Output, Stdio};
 
@@ -14,20 +14,21 @@ pub(super) struct CurlResponse {
 }
 
 impl CurlResponse {
-    /// The value of a header; empty if it is not there.
+    /// Returns the value of a header, or an empty string if it is absent.
     pub(super) fn header(&self, name: &str) -> &str {
         let lines = self.headers.lines().filter_map(|line| line.split_once(": "));
         let named = lines.filter(|(header, _)| header.eq_ignore_ascii_case(name));
         named.map(|(_, value)| value).next().unwrap_or_default()
     }
 
-    /// What its body says.
+    /// Returns the body as a string.
     pub(super) fn text(&self) -> String {
         String::from_utf8_lossy(&self.body).into_owned()
     }
 }
 
-/// The command that calls an action, `GROUP/ACTION` with a query if there is one, at the URL of a node.
+/// Builds a `curl` command for the node at the URL `node`. `action` is `GROUP/ACTION` with an
+/// optional query.
 pub(super) fn command(node: &str, action: &str, more: &[&str]) -> Command {
     let url = format!("{node}/v1/groups/{}", action.replacen('/', "/actions/", 1));
     let mut command = Command::new("curl");
@@ -36,12 +37,12 @@ pub(super) fn command(node: &str, action: &str, more: &[&str]) -> Command {
     command
 }
 
-/// Calls, and waits for the response.
+/// Makes a call and waits for the response.
 pub(super) async fn call(node: &str, action: &str, more: &[&str]) -> anyhow::Result<CurlResponse> {
     answer(command(node, action, more).output().await?)
 }
 
-/// The response in what `curl` has printed.
+/// Parses the response from the output of `curl`.
 pub(super) fn answer(output: Output) -> anyhow::Result<CurlResponse> {
     ensure!(output.status.success(), "curl: {}", String::from_utf8_lossy(&output.stderr));
     let mut rest = output.stdout.as_slice();
@@ -50,7 +51,7 @@ pub(super) fn answer(output: Output) -> anyhow::Result<CurlResponse> {
         let headers = String::from_utf8_lossy(&rest[..end]).into_owned();
         rest = &rest[end + 4..];
         let status = headers.split(' ').nth(1).context("no status")?.parse()?;
-        // A server may first say that it waits for a long body.
+        // Skip the `100 Continue` that may precede the response to a large request.
         if status != 100 {
             return Ok(CurlResponse { status, headers, body: rest.to_vec() });
         }

@@ -1,5 +1,6 @@
-// Calls the group `grpc-js` with @grpc/grpc-js, and prints what it saw as JSON.
-// Arguments: the node's address, a descriptor set, and the compression algorithm (0: none, 2: gzip).
+// Calls the group `grpc-js` with @grpc/grpc-js, and prints the results as JSON.
+// Arguments: the node's address, a descriptor set, and the compression algorithm (0: none, 2:
+// gzip).
 import { readFileSync } from 'node:fs';
 import { Buffer } from 'node:buffer';
 import process from 'node:process';

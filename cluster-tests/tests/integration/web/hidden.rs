@@ -1,4 +1,4 @@
-//! A tab that nobody looks at stays a device, although browsers slow its timers down.
+//! Tests that a device in a hidden tab stays connected, although browsers throttle its timers.
 
 use std::time::Duration;
 
@@ -8,7 +8,7 @@ use tokio::time::sleep;
 
 use super::{Web, curl, was_never_lost};
 
-/// Longer than a node waits for a silent device: only the heartbeats keep the tab connected.
+/// Longer than the node's timeout for a silent device, so only heartbeats keep the tab connected.
 const PAUSE: Duration = Duration::from_secs(15);
 
 #[tokio::test(flavor = "multi_thread")]
@@ -16,7 +16,7 @@ async fn a_hidden_tab_stays_callable() -> anyhow::Result<()> {
     retry_if_stalled(async || stays_callable("hidden-tab", 1).await).await
 }
 
-/// After five minutes Chromium runs the timers of a hidden page once a minute.
+/// After five minutes, Chromium runs the timers of a hidden page only once a minute.
 #[tokio::test(flavor = "multi_thread")]
 #[ignore = "it takes ten minutes"]
 async fn a_hidden_tab_stays_callable_for_ten_minutes() -> anyhow::Result<()> {

@@ -1,4 +1,6 @@
-//! The gateway as web pages and `curl` see it. Without Debian's `chromium`, `curl` or `nginx` these tests say NOT RUN.
+//! Tests of the gateway with web pages and HTTP clients.
+//!
+//! The tests report NOT RUN without Debian's `chromium`, `curl` or `nginx`.
 
 mod behind_nginx;
 mod callers;
@@ -16,7 +18,7 @@ use rollcall_cluster_tests::{
     not_run, wait_until,
 };
 
-/// Pages from 127.0.0.1 are allowed. From `localhost`, the same server's pages are foreign ones.
+/// Allows pages from 127.0.0.1. The same pages served from `localhost` have a disallowed origin.
 static CLUSTER: SharedCluster = SharedCluster::new(|| {
     ClusterPlan::of(3).flag("allowed-origins", "http://127.0.0.1:*").flag("websocket-heartbeat", "5s")
 });
@@ -24,7 +26,8 @@ static CLUSTER: SharedCluster = SharedCluster::new(|| {
 const PAGES: &str = concat!(env!("CARGO_MANIFEST_DIR"), "/tests/integration/web/pages");
 const PACKAGE: &str = concat!(env!("CARGO_MANIFEST_DIR"), "/../agent/js");
 
-/// Fails if the page has lost its connection since it was loaded. Its session would outlive that.
+/// Fails if the page has lost its connection since it loaded. Checking the session is not enough,
+/// because a session survives a reconnect.
 async fn was_never_lost(page: &Page) -> anyhow::Result<()> {
     let losses = page.eval("window.losses").await?;
     ensure!(losses == 0, "it has lost its connection {losses} times; {}", page.log());
@@ -39,7 +42,7 @@ struct Web {
 }
 
 impl Web {
-    /// `None`: there is no browser here.
+    /// Returns `None` if no browser is installed.
     async fn open() -> anyhow::Result<Option<Self>> {
         let Some(browser) = Browser::start().await? else {
             not_run("no chromium");
@@ -50,13 +53,13 @@ impl Web {
         Ok(Some(Self { cluster: CLUSTER.acquire().await?, browser, site }))
     }
 
-    /// Opens a page that is this device, and connects to a node by this URL. Does not wait for that.
+    /// Opens a page that connects to `url` as `device_id`, without waiting for it to attach.
     async fn open_device(&self, origin: &str, device_id: &str, url: &str) -> anyhow::Result<Page> {
         let url = url.replace("http://", "ws://");
         self.browser.open(&format!("{origin}/pages/device.html?id={device_id}&node={url}")).await
     }
 
-    /// As [`Self::open_device`], and waits until every node knows the device.
+    /// Like [`Self::open_device`], but waits until every node has the device in its registry.
     async fn device(&self, device_id: &str, url: &str) -> anyhow::Result<Page> {
         let page = self.open_device(self.site.origin(), device_id, url).await?;
         wait_until("the page is a device", HEAL_TIMEOUT, async || {

@@ -1,4 +1,4 @@
-//! A node's responses conform to the OpenAPI description that it serves.
+//! Tests that a node's responses conform to the OpenAPI description that it serves.
 
 use anyhow::ensure;
 use rollcall_cluster_tests::{ClusterPlan, DeviceBuilder, Scratch, not_run, python_with};
@@ -10,7 +10,7 @@ async fn responses_conform_to_the_openapi_description() -> anyhow::Result<()> {
         not_run("no python with schemathesis");
         return Ok(());
     };
-    // Generated calls may ask to wait for a device for years.
+    // Cap the timeout, because generated calls may request one of several years.
     let cluster = ClusterPlan::of(1).flag("default-timeout", "2s").flag("max-timeout", "2s").start().await?;
     let node = &cluster.nodes[0];
     let _device = DeviceBuilder::new("phone-1", "sign").attach(&[node.device_url()]).await?;

@@ -1,4 +1,4 @@
-//! A web page is a device, and a caller.
+//! Tests a web page as a device and as a caller.
 
 use anyhow::{Context, ensure};
 use base64::{Engine, engine::general_purpose::STANDARD};
@@ -46,7 +46,7 @@ async fn call_and_reload_a_page() -> anyhow::Result<()> {
     .await?;
     page.reload().await?;
     let answer = curl::answer(in_flight.wait_with_output().await?)?;
-    // Nobody can know how far the page has come.
+    // The node cannot determine whether the page executed the call.
     ensure!(answer.status == 424 && answer.header("rollcall-outcome") == "UNKNOWN", "{answer:?}");
     ensure!(serde_json::from_slice::<Value>(&answer.body)?["outcome"] == "UNKNOWN", "{}", answer.text());
     wait_until("the page is back", HEAL_TIMEOUT, async || {
@@ -66,7 +66,8 @@ async fn a_page_of_a_foreign_origin_can_neither_call_nor_be_a_device() -> anyhow
     let foreign_origin = web.site.origin().replace("127.0.0.1", "localhost");
     let foreign = web.open_device(&foreign_origin, "intruder", &node.device_url()).await?;
 
-    // Without a preflight, as a form would send it: the browser lets any page do that, so the node has to refuse.
+    // Browsers let any page send a form-like request without a CORS preflight, so the node must
+    // reject it.
     let url = format!("{}/v1/groups/pages/actions/never?device_id=tab-2&timeout=1s", node.api_url());
     let call = format!("fetch('{url}', {{method: 'POST', mode: 'no-cors', body: 'x'}}).then(() => 'sent')");
     ensure!(foreign.eval(&call).await? == "sent", "{}", foreign.log());
@@ -79,7 +80,7 @@ async fn a_page_of_a_foreign_origin_can_neither_call_nor_be_a_device() -> anyhow
     })
     .await?;
 
-    // A listed page may, and reads the answer.
+    // A page from an allowed origin can make the call and read the reply.
     let url = url.replace("never", "title");
     let title =
         device.eval(&format!("fetch('{url}', {{method: 'POST'}}).then((answer) => answer.json())")).await?;

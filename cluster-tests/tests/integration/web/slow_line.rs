@@ -1,4 +1,4 @@
-//! A device whose line is slow is busy, not dead.
+//! Tests that a device on a slow connection is not considered dead while it sends a large reply.
 
 use std::time::Duration;
 
@@ -8,7 +8,8 @@ use rollcall_cluster_tests::{Proxy, ProxyMode, retry_if_stalled};
 use super::{Web, curl, was_never_lost};
 
 const LENGTH: usize = 16 * 1024 * 1024;
-/// For each 64 KiB: the answer takes some twenty seconds, twice as long as the node waits for a silent device.
+/// The delay per 64 KiB. The reply takes about 20 seconds, twice the node's timeout for a silent
+/// device.
 const DELAY: Duration = Duration::from_millis(80);
 
 #[tokio::test(flavor = "multi_thread")]

@@ -1,4 +1,4 @@
-// What a stock client of the Connect protocol does with a node: the same in a page and in Node.js.
+// Exercises a node with a stock Connect client. Runs both in a browser and in Node.js.
 import { createFileRegistry, fromBinary } from '@bufbuild/protobuf';
 import { FileDescriptorSetSchema } from '@bufbuild/protobuf/wkt';
 import { Code, ConnectError, createClient } from '@connectrpc/connect';
@@ -7,7 +7,7 @@ import { Code, ConnectError, createClient } from '@connectrpc/connect';
 const text = (bytes) => new TextDecoder().decode(bytes);
 
 /**
- * Calls the device of the group `connect`: an answer, an error with its details, and a stream.
+ * Calls the device in the group `connect`, covering a reply, an error with details, and a stream.
  *
  * @param {import('@connectrpc/connect').Transport} transport
  * @param {Uint8Array} descriptors of `rollcall.v1` and `google.rpc`
@@ -17,7 +17,7 @@ export async function play(transport, descriptors) {
   const service = protos.getService('rollcall.v1.InvokeService');
   const errorInfo = protos.getMessage('google.rpc.ErrorInfo');
   if (!service || !errorInfo) throw new Error('the descriptors lack a type');
-  // Without generated code its methods have no types.
+  // Without generated code, the client's methods are untyped.
   const client = /** @type {Record<string, Function>} */ (createClient(service, transport));
   const call = { group: 'connect', action: 'echo', payload: new TextEncoder().encode('hello') };
 
