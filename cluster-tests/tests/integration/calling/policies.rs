@@ -33,7 +33,7 @@ steer.labels = { "!version" = "2" }
 /// The rate limit of the group `limited`, in calls per second.
 const PER_SECOND: u32 = 20;
 
-/// Applies `rules` from a file, formatted as if written on another system.
+/// Applies `rules` from a file with a byte order mark and CRLF line endings.
 async fn apply(through: &Node, cluster: &Cluster, rules: &str) -> anyhow::Result<()> {
     let file = cluster.scratch().folder("policies")?.join("policies.toml");
     fs::write(&file, format!("\u{feff}{}", rules.replace('\n', "\r\n")))?;

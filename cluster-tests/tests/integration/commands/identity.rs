@@ -1,5 +1,5 @@
-//! Tests that a key identifies one payload, that an ID identifies one command, and that a request
-//! without a target fails.
+//! Tests that a key identifies one payload, and that a new cluster does not reuse the command IDs
+//! of its predecessor.
 
 use anyhow::ensure;
 use rollcall_cluster_tests::{Cluster, CommandClient, DeviceBuilder, command_to, refusal};

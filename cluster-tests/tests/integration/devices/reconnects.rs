@@ -280,7 +280,7 @@ async fn a_token_is_worth_nothing_after_its_window_and_a_replayed_attach_nothing
         Ok(())
     })
     .await?;
-    // The frames that the real device could send are still accepted, and open a new session.
+    // Once the window has passed, even the real device's frames cannot resume the session.
     let late = first.returning(&session);
     let (_late, opened) = RawDevice::attached(&cluster.nodes[1].device_url(), &late).await?;
     ensure!(!opened.resumed && opened.epoch > session.epoch, "{opened:?}");
