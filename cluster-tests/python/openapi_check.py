@@ -31,6 +31,7 @@ POLICY = {"group": "sign", "max_timeout": "1s", "rules": [{"name": "keep", "samp
 # Random requests rarely succeed. These do, in this order, so that responses with content are checked too.
 EXAMPLES = [
     ("SetGroupPolicy", {"policy": POLICY}),
+    ("SetGroupPolicy", {"policy": POLICY, "update_mask": "maxTimeout,rules"}),
     ("Invoke", CALL),
     ("SendCommand", CALL | {"key": "k"}),
     ("CreateDevice", {"device_id": "spare"}),

@@ -12,9 +12,6 @@ use crate::{
     limits::CALL_PARAMETERS,
 };
 
-/// The prefix of parameters that carry labels.
-const LABELS: &str = "labels.";
-
 /// Parses `query` into the fields of `call`.
 ///
 /// # Errors
@@ -51,14 +48,24 @@ pub(super) fn read_query(query: &str, call: &mut CallRequest) -> Result<(), Inva
                     InvalidField::new("min_index", format!("`{value}` is not a whole number"))
                 })?;
             }
-            name => match name.strip_prefix(LABELS) {
-                Some(label) => drop(call.labels.insert(label.to_owned(), value.into_owned())),
-                None => return Err(unknown(name)),
-            },
+            name => {
+                let label = label_name(name).ok_or_else(|| unknown(name))?;
+                if call.labels.insert(label.to_owned(), value.into_owned()).is_some() {
+                    return Err(InvalidField::new(
+                        "query",
+                        format!("label `{label}` appears more than once"),
+                    ));
+                }
+            }
         }
         known.push(name);
     }
     Ok(())
+}
+
+/// Returns `NAME` for `labels.NAME`, and for `labels[NAME]`, which OpenAPI clients send.
+fn label_name(parameter: &str) -> Option<&str> {
+    parameter.strip_prefix("labels.").or_else(|| parameter.strip_prefix("labels[")?.strip_suffix(']'))
 }
 
 fn unknown(name: &str) -> InvalidField {
@@ -147,7 +154,7 @@ mod tests {
             (Some(Duration::from_secs(5)), Some(Duration::from_millis(200)))
         );
         assert_eq!((call.idempotent, call.min_index), (true, 7));
-        let labels = read("labels.site=hz1&labels.a.b=").unwrap().labels;
+        let labels = read("labels%5Bsite%5D=hz1&labels.a.b=").unwrap().labels;
         assert_eq!((labels.len(), &*labels["site"], &*labels["a.b"]), (2, "hz1", ""));
     }
 
@@ -158,6 +165,7 @@ mod tests {
             ("group=sign", "query: `group` must be given in the path"),
             ("timeout=5", "timeout: `5` is not a duration such as 5s or 500ms"),
             ("timeout=5s&timeout=6s", "query: `timeout` appears more than once"),
+            ("labels.a=1&labels[a]=2", "query: label `a` appears more than once"),
             ("idempotent=yes", "idempotent: `yes` is neither true nor false"),
             ("min_index=-1", "min_index: `-1` is not a whole number"),
             ("device_id=", "device_id: must not be empty"),

@@ -107,6 +107,13 @@ mod tests {
     }
 
     #[test]
+    fn requests_list_their_required_fields() {
+        let schemas = &document()["components"]["schemas"];
+        assert_eq!(schemas["InvokeRequest"]["required"], json!(["group", "action"]));
+        assert_eq!(schemas["ExplainRouteRequest"]["required"], Value::Null);
+    }
+
+    #[test]
     fn the_route_for_calls_has_every_field_of_the_request() {
         let document = document();
         let parameters = &document["paths"]["/v1/groups/{group}/actions/{action}"]["post"]["parameters"];

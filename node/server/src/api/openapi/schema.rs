@@ -22,7 +22,8 @@ impl Schemas {
             }
             "google.protobuf.Timestamp" => json!({ "type": "string", "format": "date-time" }),
             "google.protobuf.FieldMask" => {
-                json!({ "type": "string", "pattern": "^[a-zA-Z0-9.,]*$", "examples": ["maxTimeout,rules"] })
+                let description = "Comma-separated field names in lowerCamelCase, such as `maxTimeout`.";
+                json!({ "type": "string", "pattern": "^[a-zA-Z0-9.,*]*$", "description": description })
             }
             name => self.define(name, |schemas| schemas.object(message)),
         }
@@ -49,7 +50,17 @@ impl Schemas {
             let names: Vec<_> = oneof.fields().map(|field| format!("`{}`", field.name())).collect();
             description.push_str(&format!("\n\nAt most one of these fields is set: {}.", names.join(", ")));
         }
-        json!({ "type": "object", "description": description.trim(), "properties": properties })
+        let mut schema =
+            json!({ "type": "object", "description": description.trim(), "properties": properties });
+        // Protobuf has no required fields, so the protos mark them with this sentence.
+        let required = message
+            .fields()
+            .filter(|field| comment(&field.parent_file(), field.path()).contains("Required."));
+        let required: Vec<_> = required.map(|field| field.name().to_owned()).collect();
+        if message.name().ends_with("Request") && !required.is_empty() {
+            schema["required"] = required.into();
+        }
+        schema
     }
 
     fn field(&mut self, field: &FieldDescriptor) -> Value {
@@ -62,8 +73,9 @@ impl Schemas {
             kind => self.kind(&kind),
         };
         let description = comment(&field.parent_file(), field.path());
-        if !description.is_empty() {
-            schema["description"] = description.into();
+        let description = format!("{description}\n\n{}", schema["description"].as_str().unwrap_or_default());
+        if !description.trim().is_empty() {
+            schema["description"] = description.trim().into();
         }
         schema
     }

@@ -28,7 +28,7 @@ pub(super) async fn to_proto(message: MessageDescriptor, json: Bytes) -> Result<
         // Windows editors start a file with a byte-order mark, which RFC 8259 allows parsers to
         // ignore.
         let mut reader = Deserializer::from_slice(json.strip_prefix("\u{feff}".as_bytes()).unwrap_or(&json));
-        let read = DynamicMessage::deserialize(message, &mut reader).map_err(|error| error.to_string())?;
+        let read = DynamicMessage::deserialize(message, &mut reader).map_err(|error| explain(&error))?;
         reader.end().map_err(|error| error.to_string())?;
         Ok(read.encode_to_vec())
     })
@@ -41,6 +41,16 @@ pub(super) async fn to_proto(message: MessageDescriptor, json: Bytes) -> Result<
 /// Fails if `proto` is not a valid encoding of `message`.
 pub(super) async fn to_json(message: MessageDescriptor, proto: Bytes) -> Result<Vec<u8>, String> {
     aside(proto.len(), move || descriptors::to_json(message, proto)).await
+}
+
+/// Adds a hint to the one parse error that does not suggest its own fix.
+fn explain(error: &serde_json::Error) -> String {
+    let message = error.to_string();
+    if message.starts_with("invalid field mask") {
+        format!("{message}: write the field names in lowerCamelCase, such as `maxTimeout`")
+    } else {
+        message
+    }
 }
 
 /// Runs `work` inline for small inputs, and otherwise on the blocking pool, so that it does not
