@@ -154,7 +154,11 @@ fn about_node(report: &NodeReport<'_>) -> Vec<Finding> {
         );
     }
     for warning in &answer.start_warnings {
-        add(Severity::Warning, warning.clone(), "renew it, or see docs/operating/access.md");
+        add(
+            Severity::Warning,
+            warning.clone(),
+            "docs/operating/access.md explains how to renew certificates and change access rules",
+        );
     }
     for name in &answer.names {
         if !name.error.is_empty() {
