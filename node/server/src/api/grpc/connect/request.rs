@@ -82,8 +82,10 @@ pub(super) fn of_messages(body: RequestBody, reader: MessageReader) -> Body {
                 let most = reader.max_bytes;
                 let next = frames.next(most).map_err(|_bytes| refused(BodyError::TooLarge { most }))?;
                 if let Some((flags, mut message)) = next {
-                    if flags & COMPRESSED != 0 {
-                        message = reader.decompress(&message, &mut body).await?;
+                    match flags {
+                        0 => {}
+                        COMPRESSED => message = reader.decompress(&message, &mut body).await?,
+                        _ => return Err(invalid(&format!("invalid message flags {flags:#04x}"))),
                     }
                     let frame = reader.frame(message).await?;
                     body.keep(frames.len()).map_err(refused)?;

@@ -171,3 +171,13 @@ fn a_timeout_has_at_most_eight_digits_for_grpc() {
     assert_eq!(written("9999999999").as_deref(), Some("9999999S"));
     assert!(["", "-1", "+1", "1.5", "10000000000"].iter().all(|odd| written(odd).is_none()));
 }
+
+#[tokio::test]
+async fn a_request_message_with_unknown_flags_is_refused() {
+    let seen = Seen::default();
+    let router = service(Vec::new(), Status::ok(""), Arc::clone(&seen));
+    let (_, _, body) = ask(router, WATCH, "application/connect+json", frame(codec::END, b"{}")).await;
+    let end: Value = serde_json::from_slice(&body[PREFIX_BYTES..]).unwrap();
+    assert_eq!(end["error"]["message"], "invalid message flags 0x02");
+    assert!(seen.lock().unwrap().is_none());
+}

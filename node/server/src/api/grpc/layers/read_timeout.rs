@@ -145,6 +145,13 @@ where
                     return Poll::Ready(Some(Err(too_large().into())));
                 }
             }
+            // tonic would treat a stream that ends just after a prefix as complete.
+            if frame.is_none() && this.progress.messages == Messages::Many && this.progress.bytes > 0 {
+                *this.progress = Progress::of_messages();
+                let problem = "the request body ended in the middle of a message";
+                let refusal = Status::from(Refusal::not_executed(Reason::InvalidArgument, problem));
+                return Poll::Ready(Some(Err(refusal.into())));
+            }
             return Poll::Ready(frame.map(|frame| frame.map_err(Into::into)));
         }
         // Allocate a timer only while a message is incomplete.
@@ -319,6 +326,22 @@ mod tests {
         let one = Progress::of_one(Instant::now());
         assert_eq!(taken(one, &[(1, 3)]).await, (1, TIMEOUT));
         assert_eq!(taken(Progress::of_messages(), &[(60, 3)]).await, (1, Duration::from_secs(70)));
+    }
+
+    #[tokio::test]
+    async fn a_stream_that_ends_within_a_message_fails() {
+        let read = async |wire: &'static [u8]| {
+            let body = TimedBody {
+                inner: http_body_util::Full::new(Bytes::from_static(wire)),
+                progress: Progress::of_messages(),
+                timeout: TIMEOUT,
+                arriving: PartialRequest::default(),
+                timer: None,
+            };
+            body.collect().await.map(drop).map_err(|error| Status::from_error(error).code())
+        };
+        assert_eq!(read(&[0, 0, 0, 0, 1, 7]).await, Ok(()));
+        assert_eq!(read(&[0, 0, 0, 0, 1]).await, Err(Code::InvalidArgument));
     }
 
     #[test]
