@@ -161,14 +161,14 @@ fn the_metrics_table_matches_the_declarations() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn a_fresh_node_shows_every_counter() {
+async fn a_fresh_node_shows_every_counter_and_histogram() {
     let node = TestNode::ready(&[]).await;
     node.wait_for_page("/metrics", "200 OK", "#").await;
     let (_, page) = node.page("/metrics").await;
     for (name, metric) in declared() {
         // Counters with a `peer` label have no series on a node without peers.
-        if metric.kind == Kind::Counter && metric.labels.iter().all(|label| label.name != "peer") {
-            assert!(page.contains(&format!("# TYPE {name} counter")), "{name} is missing");
+        if metric.kind != Kind::Gauge && metric.labels.iter().all(|label| label.name != "peer") {
+            assert!(page.contains(&format!("# TYPE {name} ")), "{name} is missing");
         }
     }
     node.stop();

@@ -4,7 +4,7 @@
 //! and a `CATALOG`. The catalog is registered with the recorder at startup, and the table in
 //! `docs/reference/metrics.md` is generated from it.
 
-use metrics::{counter, describe_counter, describe_gauge, describe_histogram};
+use metrics::{counter, describe_counter, describe_gauge, describe_histogram, histogram};
 
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub enum Kind {
@@ -29,12 +29,18 @@ pub struct Metric {
 }
 
 impl Metric {
-    /// Describes the metric to the installed recorder. A counter whose label values are all known
-    /// also gets its series, because Prometheus sees no increase in a series that starts at 1.
+    /// Describes the metric to the installed recorder. A counter or histogram whose label values
+    /// are all known also gets its series, because Prometheus sees no increase in a series that
+    /// starts at 1.
     pub fn register(&self) {
         match self.kind {
             Kind::Gauge => describe_gauge!(self.name, self.help),
-            Kind::Histogram => describe_histogram!(self.name, self.help),
+            Kind::Histogram => {
+                describe_histogram!(self.name, self.help);
+                for labels in self.known_series() {
+                    drop(histogram!(self.name, labels));
+                }
+            }
             Kind::Counter => {
                 describe_counter!(self.name, self.help);
                 for labels in self.known_series() {
