@@ -47,7 +47,7 @@ Handlers:
                     milliseconds given in the payload.
 
 Exit codes:
-  0  stopped by SIGTERM, SIGINT or Ctrl-C, after running calls finished
+  0  stopped by SIGTERM, SIGINT or Ctrl-C
   1  internal error
   2  invalid command line, environment or device configuration
   3  permanently refused: the node rejected the device as malformed (INVALID)
