@@ -1,9 +1,15 @@
-//! The harness of tests with clusters of real processes.
+//! A test harness for clusters of real Rollcall processes.
 //!
-//! It builds the programs that it tests, starts them on loopback ports with data folders of their own, talks to them through
-//! their public interfaces only, and cleans up afterwards.
+//! The harness builds the binaries under test, starts them on local ports with separate data
+//! directories, drives them through their public interfaces and cleans up afterwards. Its errors
+//! are meant to fail the calling test, and describe what went wrong.
 //!
-//! An error of any function here ends its test, and says what happened.
+//! - [`cluster`], [`clients`] and [`host`] start nodes and communicate with them.
+//! - [`testbed`] adds devices and load, and records a [`history`] that [`invariants`] checks.
+//! - [`scenarios`] injects faults into a test bed.
+//! - [`mutations`] disables safety mechanisms to verify that the invariant checks detect it.
+//! - [`soak`] looks for resource leaks under prolonged churn.
+//! - [`results`] formats the reports of long runs.
 
 pub mod clients;
 pub mod cluster;

@@ -1,43 +1,50 @@
-//! Every limit and time-out of the harness, with its reason.
+//! Limits and timeouts of the harness.
 
 use std::{ops::Range, time::Duration};
 
-/// Clusters that always may run at once on one machine, over all test processes: they do not starve each other on two processors.
+/// Clusters that may always run concurrently, across all test processes. Two do not starve each
+/// other on two CPUs.
 pub(crate) const CLUSTERS_AT_ONCE: usize = 2;
-/// Clusters that run at once while the processors are idle. They wait for time-outs half of the time.
+/// Maximum number of concurrent clusters while the CPUs are idle. Clusters spend about half of
+/// their time waiting for timeouts.
 pub(crate) const CLUSTERS_AT_MOST: usize = 3;
-/// How long a test looks at the processors before it starts one more: the cluster before it has started by then.
+/// How long CPU usage is measured before starting an extra cluster. The previous cluster has
+/// started by then.
 pub(crate) const LOOK_AT_PROCESSORS: Duration = Duration::from_secs(2);
-/// The part of the processors' time that must have been idle: as much as a cluster needs that starts.
+/// The idle share of CPU time required for an extra cluster, about the cost of starting one.
 pub(crate) const IDLE_FOR_ANOTHER: f64 = 0.4;
-/// Ports for nodes: below Linux' ephemeral range, so that no outgoing connection takes one.
+/// Ports for nodes. They are below Linux's ephemeral range, so that outgoing connections cannot
+/// take them.
 pub(crate) const PORTS: Range<u16> = 20_000..32_000;
-/// Ports that one cluster claims together: eight nodes of four listeners.
+/// Ports reserved per cluster: eight nodes with four listeners each.
 pub(crate) const PORTS_PER_BLOCK: u16 = 32;
-/// Networks of namespaces on one machine, over all test processes: the third byte of their addresses.
+/// Third address octets of the virtual networks, shared by all test processes.
 pub(crate) const NETWORKS: Range<u8> = 100..120;
-/// The pause between two checks of a condition.
+/// The polling interval for conditions.
 pub(crate) const LOOK_EVERY: Duration = Duration::from_millis(25);
-/// The largest message the harness sends or takes: beyond every limit of the programs, which are to be tested.
+/// The harness's maximum message size. It exceeds every limit of the product, so that those can be
+/// tested.
 pub(crate) const MESSAGE_BYTES: usize = 256 * 1024 * 1024;
-/// Bytes of a node's log that are read at once.
+/// The batch size for reading a node's Raft log.
 pub(crate) const LOG_PART_BYTES: usize = 1024 * 1024;
-/// Lines of a log that a failure shows.
+/// Log lines included in a failure message.
 pub(crate) const LOG_TAIL_LINES: usize = 15;
 
-/// How long a cluster may take from empty folders to ready: a debug build on two busy cores.
+/// Timeout for a new cluster to become ready, sized for a debug build on two busy cores.
 pub const FORM_TIMEOUT: Duration = Duration::from_secs(30);
-/// How long a cluster may take to heal after a node's loss or return: a lease, an election, and reconnects.
+/// Timeout for recovery after a node fails or returns. Covers lease expiry, an election and
+/// reconnects.
 pub const HEAL_TIMEOUT: Duration = Duration::from_secs(30);
-/// How long a change may take to be seen by every node while nothing is wrong.
+/// Timeout for a change to reach every node of a healthy cluster.
 pub const SPREAD_TIMEOUT: Duration = Duration::from_secs(10);
-/// How long a program may take to stop when asked.
+/// Timeout for a graceful shutdown.
 pub const STOP_TIMEOUT: Duration = Duration::from_secs(20);
-/// How long a test waits until it may run a cluster.
+/// Timeout for acquiring a cluster slot.
 pub(crate) const SLOT_TIMEOUT: Duration = Duration::from_secs(600);
-/// A reply that came sooner was not a time-out. A stall can exceed it: see [`crate::retry_if_stalled`].
+/// A result within this time counts as immediate rather than caused by a timeout. A stall can
+/// exceed it; see [`crate::retry_if_stalled`].
 pub const AT_ONCE: Duration = Duration::from_millis(1_500);
-/// How long one HTTP or gRPC request of the harness may take.
+/// Timeout for one HTTP or gRPC request.
 pub(crate) const REQUEST_TIMEOUT: Duration = Duration::from_secs(5);
-/// How long a browser may take for one command: a page has to load, beside other work.
+/// Timeout for one browser command, which may load a page on a busy machine.
 pub(crate) const PAGE_TIMEOUT: Duration = Duration::from_secs(60);

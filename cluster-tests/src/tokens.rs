@@ -1,4 +1,4 @@
-//! Tokens for tests, made as an issuer makes them, and as a forger does.
+//! Issues valid and deliberately invalid JWTs for tests, and serves key sets.
 
 use std::{
     net::SocketAddr,
@@ -27,26 +27,25 @@ use tokio::{
     task::AbortHandle,
 };
 
-/// A key of tests alone, the same for all issuers: ring makes none of this kind.
+/// A test-only RSA key shared by all issuers, because ring cannot generate RSA keys.
 const RSA: &str = include_str!("tokens/rsa.pem");
 const CURVE: &EcdsaSigningAlgorithm = &ECDSA_P256_SHA256_FIXED_SIGNING;
 
-/// By what nodes let tokens be signed.
+/// The signature algorithms that nodes accept.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub enum Algorithm {
-    /// By Ed25519.
+    /// Ed25519.
     EdDsa,
-    /// By ECDSA on P-256.
+    /// ECDSA on P-256.
     Es256,
-    /// By RSA, PKCS #1.
+    /// RSA with PKCS #1 v1.5 padding.
     Rs256,
 }
 
 impl Algorithm {
-    /// All of them.
     pub const ALL: [Self; 3] = [Self::EdDsa, Self::Es256, Self::Rs256];
 
-    /// As tokens name it.
+    /// Returns the value of the JWT `alg` header.
     pub fn name(self) -> &'static str {
         match self {
             Self::EdDsa => "EdDSA",
@@ -64,7 +63,7 @@ pub struct TokenIssuer {
 }
 
 impl TokenIssuer {
-    /// With new keys.
+    /// Creates an issuer with new Ed25519 and ECDSA keys.
     pub fn new() -> anyhow::Result<Self> {
         let random = SystemRandom::new();
         let made = |_| anyhow!("no key could be made");
@@ -76,7 +75,7 @@ impl TokenIssuer {
         )
     }
 
-    /// With the keys of examples in RFC 8037 and RFC 7515: always the same, and anybody's.
+    /// Creates an issuer with the fixed, publicly known example keys of RFC 8037 and RFC 7515.
     pub fn of_examples() -> anyhow::Result<Self> {
         let bytes = |text: &str| URL_SAFE_NO_PAD.decode(text);
         let edwards = bytes("nWGxne_9WmC6hEr0kuwsxERJxWl7MmkZcDusAxyuf2A")?;
@@ -103,7 +102,7 @@ impl TokenIssuer {
         })
     }
 
-    /// The key set that it publishes.
+    /// Returns the public keys as a JWK set.
     pub fn key_set(&self) -> String {
         let point = self.elliptic.public_key().as_ref();
         let (x, y) = (encode(&point[1..33]), encode(&point[33..65]));
@@ -117,29 +116,29 @@ impl TokenIssuer {
         keys.to_string()
     }
 
-    /// The bytes of its public key for EdDSA, which a forger knows too.
+    /// Returns the Ed25519 public key.
     pub fn public_key(&self) -> &[u8] {
         self.edwards.public_key().as_ref()
     }
 
-    /// How its key for an algorithm is named.
+    /// Returns the key id (`kid`) for `algorithm`.
     pub fn key_name(&self, algorithm: Algorithm) -> String {
         format!("{}-{}", encode(&self.public_key()[..6]), algorithm.name())
     }
 
-    /// A token with these claims, signed by EdDSA.
+    /// Issues a token signed with Ed25519.
     pub fn sign(&self, claims: &Value) -> String {
         self.sign_as(&self.key_name(Algorithm::EdDsa), claims)
     }
 
-    /// The same, with another name for the key.
+    /// Like `sign`, with a custom key id.
     pub fn sign_as(&self, key_name: &str, claims: &Value) -> String {
         let signed = unsigned(&json!({"alg": Algorithm::EdDsa.name(), "kid": key_name}), claims);
         let signature = self.edwards.sign(signed.as_bytes());
         format!("{signed}.{}", encode(signature.as_ref()))
     }
 
-    /// A token with these claims, signed by any of the algorithms.
+    /// Issues a token signed with `algorithm`.
     pub fn sign_by(&self, algorithm: Algorithm, claims: &Value) -> anyhow::Result<String> {
         let (signed, random) = (self.to_sign(algorithm, claims), SystemRandom::new());
         let signature = match algorithm {
@@ -162,7 +161,7 @@ impl TokenIssuer {
     }
 }
 
-/// Publishes a key set by HTTP on this machine, until it is dropped.
+/// Serves a key set over HTTP on loopback, until dropped.
 #[derive(Debug)]
 pub struct KeyServer {
     address: SocketAddr,
@@ -171,7 +170,6 @@ pub struct KeyServer {
 }
 
 impl KeyServer {
-    /// Publishes these keys.
     pub async fn start(keys: &str) -> anyhow::Result<Self> {
         let listener = TcpListener::bind("127.0.0.1:0").await?;
         let (address, keys) = (listener.local_addr()?, Arc::new(Mutex::new(keys.to_owned())));
@@ -179,19 +177,19 @@ impl KeyServer {
         let serving = tokio::spawn(async move {
             while let Ok((stream, _)) = listener.accept().await {
                 let keys = shown.lock().clone();
-                // Who hangs up asks again.
+                // Ignore errors, because a client that disconnects will retry.
                 tokio::spawn(async move { show(stream, &keys).await.ok() });
             }
         });
         Ok(Self { address, keys, serving: serving.abort_handle() })
     }
 
-    /// Publishes these keys instead.
+    /// Replaces the served key set.
     pub fn change(&self, keys: &str) {
         keys.clone_into(&mut self.keys.lock());
     }
 
-    /// Where.
+    /// Returns the URL of the key set.
     pub fn url(&self) -> String {
         format!("http://{}/keys", self.address)
     }
@@ -213,24 +211,25 @@ async fn show(mut stream: TcpStream, keys: &str) -> std::io::Result<()> {
     stream.shutdown().await
 }
 
-/// Header and claims of a token, without a signature.
+/// Encodes a token's header and claims, without a signature.
 pub fn unsigned(header: &Value, claims: &Value) -> String {
     format!("{}.{}", encode(header.to_string().as_bytes()), encode(claims.to_string().as_bytes()))
 }
 
-/// A signature by HMAC with this secret: what a forger makes who knows the public key alone.
+/// Appends an HMAC signature. With the public key as `secret`, this tests that nodes reject
+/// algorithm confusion.
 pub fn by_hmac(signed: &str, secret: &[u8]) -> String {
     let key = ring::hmac::Key::new(ring::hmac::HMAC_SHA256, secret);
     format!("{signed}.{}", encode(ring::hmac::sign(&key, signed.as_bytes()).as_ref()))
 }
 
-/// The SHA-256 of a token, in hex, as an access file has it.
+/// Returns a token's SHA-256 in hex, as used in access rules.
 pub fn sha256(token: &str) -> String {
     let digest = ring::digest::digest(&ring::digest::SHA256, token.as_bytes());
     digest.as_ref().iter().map(|byte| format!("{byte:02x}")).collect()
 }
 
-/// So many seconds from now, as claims have it.
+/// Returns the Unix timestamp `seconds` from now, for use in claims.
 pub fn seconds_from_now(seconds: i64) -> i64 {
     let now = SystemTime::now().duration_since(UNIX_EPOCH).unwrap_or_default();
     i64::try_from(now.as_secs()).unwrap_or(i64::MAX).saturating_add(seconds)

@@ -1,4 +1,4 @@
-//! Waiting for a condition, with a deadline. A failure says what was seen last.
+//! Polls for a condition until a deadline.
 
 use std::time::Duration;
 
@@ -9,7 +9,8 @@ use crate::limits;
 
 /// Calls `look` until it succeeds, and returns its result.
 ///
-/// `look` fails with what it observed instead; the error has the last observation.
+/// `look` should describe the observed state in its error. On timeout, the returned error includes
+/// the last one.
 pub async fn wait_until<T, L>(what: &str, max_wait: Duration, mut look: L) -> anyhow::Result<T>
 where
     L: AsyncFnMut() -> anyhow::Result<T>,
@@ -31,7 +32,8 @@ where
     }
 }
 
-/// Waits until a count fits, as long as it still changes: a slow machine may take long for thousands.
+/// Waits until `fits(count())` holds. The timeout restarts whenever the count changes, because
+/// large counts take long on a slow machine.
 pub(crate) async fn wait_for_count(
     what: &str,
     count: impl Fn() -> usize,

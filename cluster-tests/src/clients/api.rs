@@ -1,4 +1,4 @@
-//! A node's API: the generated clients, and shortcuts for calls.
+//! gRPC clients for a node's API, with helpers for common requests.
 
 use std::{net::IpAddr, time::Duration};
 
@@ -16,41 +16,38 @@ use tonic::{Status, transport::Endpoint};
 
 use crate::limits;
 
-/// A node's API.
+/// The gRPC clients for one node.
 #[derive(Debug, Clone)]
 pub struct Api {
-    /// The name of the node that is asked.
+    /// The name of the target node.
     pub node: String,
-    /// Its calls.
     pub invoke: InvokeServiceClient<AuthorizedChannel>,
-    /// Its registry.
     pub registry: RegistryServiceClient<AuthorizedChannel>,
-    /// Its cluster.
     pub cluster: ClusterServiceClient<AuthorizedChannel>,
-    /// Its connection, for other services.
+    /// The underlying channel, for creating clients of other services.
     pub channel: AuthorizedChannel,
 }
 
-/// A call to any device of a group, with an empty payload.
+/// Builds a call to any device of `group`, with an empty payload.
 pub fn call(group: &str, action: &str) -> InvokeRequest {
     InvokeRequest { group: group.into(), action: action.into(), ..Default::default() }
 }
 
-/// A call to any device of a group whose handler takes this many milliseconds.
+/// Builds a call to any device of `group` whose handler sleeps for `millis` milliseconds.
 pub fn sleep_for(group: &str, millis: u32) -> InvokeRequest {
     InvokeRequest { payload: Bytes::from(millis.to_string()), ..call(group, "sleep") }
 }
 
-/// A call that runs in a task of its own.
+/// A call running in a background task.
 pub type PendingCall = JoinHandle<Result<InvokeResponse, Status>>;
 
 impl Api {
-    /// The API at a URL; dialled when it is first used.
+    /// Creates clients for `url` that connect on first use.
     pub fn at(node: &str, url: &str, access: &Access) -> anyhow::Result<Self> {
         Self::from_address(None, node, url, access)
     }
 
-    /// As [`Api::at`], from this local address, without TLS.
+    /// Like [`Api::at`], but if `address` is set, binds to that local address and uses no TLS.
     pub(crate) fn from_address(
         address: Option<IpAddr>,
         node: &str,
@@ -73,12 +70,11 @@ impl Api {
         Ok(Self { node: node.to_owned(), invoke, registry, cluster, channel })
     }
 
-    /// Makes a call.
     pub async fn call(&self, request: InvokeRequest) -> Result<InvokeResponse, Status> {
         self.invoke.clone().invoke(request).await.map(tonic::Response::into_inner)
     }
 
-    /// Has a device echo a few bytes, and checks that they came back.
+    /// Calls the `echo` action and verifies the reply. An empty `device_id` selects any device.
     pub async fn echo(&self, group: &str, device_id: &str) -> anyhow::Result<InvokeResponse> {
         let payload = Bytes::from(format!("{device_id} through {}", self.node));
         let request =
@@ -96,7 +92,7 @@ impl Api {
         Ok(answer)
     }
 
-    /// A device of the default namespace, as this node's registry has it.
+    /// Fetches a device of the default namespace from this node's registry.
     pub async fn device(&self, device_id: &str) -> anyhow::Result<Device> {
         let request = GetDeviceRequest { device_id: device_id.into(), ..Default::default() };
         let answer = self.registry.clone().get_device(quick(request)).await;
@@ -104,20 +100,20 @@ impl Api {
         answer.into_inner().device.context("an answer without a device")
     }
 
-    /// The cluster as this node sees it.
+    /// Fetches this node's view of the cluster.
     pub async fn cluster(&self) -> anyhow::Result<GetClusterResponse> {
         let answer = self.cluster.clone().get_cluster(quick(GetClusterRequest {})).await;
         Ok(answer.with_context(|| format!("{} asked for the cluster", self.node))?.into_inner())
     }
 
-    /// The nodes as this node sees them.
+    /// Lists the nodes known to this node.
     pub async fn nodes(&self) -> anyhow::Result<Vec<Node>> {
         let answer = self.cluster.clone().list_nodes(quick(ListNodesRequest::default())).await;
         Ok(answer.with_context(|| format!("{} asked for the nodes", self.node))?.into_inner().nodes)
     }
 }
 
-/// A request with a short deadline.
+/// Wraps `message` in a request with a short timeout.
 fn quick<T>(message: T) -> tonic::Request<T> {
     let mut request = tonic::Request::new(message);
     request.set_timeout(Duration::min(limits::REQUEST_TIMEOUT, Duration::from_secs(2)));

@@ -1,4 +1,4 @@
-//! A caller that goes on in the background while a test does something else to the cluster.
+//! A caller that runs in the background while a test operates on the cluster.
 
 use std::time::Duration;
 
@@ -8,10 +8,10 @@ use rollcall_testkit::load::ClosedLoop;
 
 use crate::{Cluster, DeviceBuilder, SPREAD_TIMEOUT, TestDevice, wait_until};
 
-/// The pause between two calls.
+/// The delay between calls.
 const PAUSE: Duration = Duration::from_millis(5);
 
-/// Calls a device of its own again and again. Every call must succeed.
+/// Calls a dedicated device in a loop. Every call must succeed.
 #[derive(Debug)]
 pub struct BackgroundCaller {
     device: TestDevice,
@@ -19,7 +19,7 @@ pub struct BackgroundCaller {
 }
 
 impl BackgroundCaller {
-    /// Attaches the device, the only one of its group, and begins to call it.
+    /// Attaches a device, with `name` as its id and group, and starts calling it.
     pub async fn begin(cluster: &Cluster, name: &str) -> anyhow::Result<Self> {
         let access = match cluster.certificates() {
             Ok(certificates) => certificates.access(Some("harness"))?,
@@ -35,7 +35,7 @@ impl BackgroundCaller {
         Ok(Self { device, caller })
     }
 
-    /// Waits until some more calls were made.
+    /// Waits until several more calls have completed.
     pub async fn makes_progress(&self) -> anyhow::Result<()> {
         let since = self.caller.operations();
         wait_until("background calls go on", SPREAD_TIMEOUT, async || {
@@ -45,7 +45,7 @@ impl BackgroundCaller {
         .await
     }
 
-    /// Stops calling.
+    /// Stops the caller and its device. Fails if any call failed.
     pub async fn end(self) -> anyhow::Result<()> {
         self.caller.stop().await?;
         self.device.shutdown().await;

@@ -1,6 +1,6 @@
-//! A headless Chromium with pages that a test opens, told what to do by the DevTools protocol.
+//! A headless Chromium, controlled through the DevTools protocol.
 //!
-//! The protocol's messages are JSON, each ended by a zero byte, over a pair of pipes.
+//! Messages are NUL-terminated JSON, exchanged over a pair of pipes.
 
 use std::{
     collections::HashMap,
@@ -25,7 +25,7 @@ use tokio::{
 
 use crate::{Scratch, host::tools::tool, limits, wait::wait_until};
 
-/// Keeps it from looking for a graphics card, and from calling its maker's servers.
+/// Chromium flags, which disable GPU detection and background network traffic.
 const FLAGS: [&str; 8] = [
     "--headless",
     "--disable-gpu",
@@ -39,7 +39,8 @@ const FLAGS: [&str; 8] = [
 /// Chromium reads commands from descriptor 3 and writes to 4.
 const WITH_PIPES: &str = r#"exec "$0" "$@" 3<&0 4>&1 0</dev/null 1>&2"#;
 
-/// A running browser; it ends when this is dropped, or with the test process, whose pipe it misses.
+/// A running browser. It exits when this value is dropped, or when the test process exits and
+/// closes the pipe.
 #[derive(Debug)]
 pub struct Browser {
     child: Child,
@@ -48,7 +49,8 @@ pub struct Browser {
 }
 
 impl Browser {
-    /// Starts the browser that `ROLLCALL_CHROMIUM` names, or the `chromium` on the path. `None`: the test is to say NOT RUN.
+    /// Starts the binary named by `ROLLCALL_CHROMIUM`, or `chromium` from `PATH`. Returns `None` if
+    /// there is neither; the test should then report NOT RUN.
     pub async fn start() -> anyhow::Result<Option<Self>> {
         let named = std::env::var_os("ROLLCALL_CHROMIUM").map(PathBuf::from);
         let Some(program) = named.or_else(|| tool("chromium")) else { return Ok(None) };
@@ -57,7 +59,7 @@ impl Browser {
         let mut command = Command::new("sh");
         command.args(["-c", WITH_PIPES]).arg(&program).args(FLAGS);
         command.arg(format!("--user-data-dir={}", profile.folder("profile")?.display()));
-        // As root it runs without its sandbox or not at all.
+        // Chromium refuses to run as root with the sandbox enabled.
         if rustix::process::geteuid().is_root() {
             command.arg("--no-sandbox");
         }
@@ -68,7 +70,7 @@ impl Browser {
         Ok(Some(Self { child, pipe, profile }))
     }
 
-    /// Opens a page in a tab of its own, and waits until it has loaded.
+    /// Opens `url` in a new tab and enables its DevTools events.
     pub async fn open(&self, url: &str) -> anyhow::Result<Page> {
         let target = self.pipe.ask(None, "Target.createTarget", json!({"url": url})).await?;
         let target = target["targetId"].clone();
@@ -84,12 +86,12 @@ impl Browser {
         Ok(page)
     }
 
-    /// The test has passed: ends the browser and removes its profile.
+    /// Closes the browser and removes its profile. Call this when the test has passed.
     pub async fn finish(mut self) -> anyhow::Result<()> {
-        // It answers before it ends, or not at all.
+        // The browser may exit without responding.
         self.pipe.ask(None, "Browser.close", json!({})).await.ok();
         timeout(limits::STOP_TIMEOUT, self.child.wait()).await.context("the browser does not end")??;
-        // Its helpers end a moment later, and may write till then.
+        // Helper processes exit slightly later and may still write to the profile.
         wait_until("its profile is removed", limits::STOP_TIMEOUT, async || self.profile.discard()).await
     }
 }
@@ -102,7 +104,7 @@ pub struct Page {
 }
 
 impl Page {
-    /// The value of an expression in the page; of a promise, what it resolves to.
+    /// Evaluates `expression` in the page, awaiting the result if it is a promise.
     pub async fn eval(&self, expression: &str) -> anyhow::Result<Value> {
         let wanted = json!({"expression": expression, "awaitPromise": true, "returnByValue": true});
         let answer = self.ask("Runtime.evaluate", wanted).await?;
@@ -111,24 +113,23 @@ impl Page {
         Ok(answer["result"]["value"].clone())
     }
 
-    /// Loads the page again, as its visitor would.
     pub async fn reload(&self) -> anyhow::Result<()> {
         self.ask("Page.reload", json!({})).await.map(drop)
     }
 
-    /// Shows this tab, which hides the others.
+    /// Brings this tab to the front, which hides the other tabs.
     pub async fn show(&self) -> anyhow::Result<()> {
         self.ask("Page.bringToFront", json!({})).await.map(drop)
     }
 
-    /// Types a text into the field that has the focus.
+    /// Types `text` into the focused field.
     pub async fn insert(&self, text: &str) -> anyhow::Result<()> {
         self.ask("Input.insertText", json!({"text": text})).await.map(drop)
     }
 
     /// Presses a key: `/`, `Enter`, `Escape`, or an arrow.
     pub async fn press(&self, key: &str) -> anyhow::Result<()> {
-        // Without its code, `Enter` follows no link.
+        // `Enter` activates a link only if the key code is set.
         let code = match key {
             "Enter" => 13,
             "Escape" => 27,
@@ -146,7 +147,7 @@ impl Page {
         self.ask("Input.dispatchKeyEvent", json!({"type": "keyUp", "key": key})).await.map(drop)
     }
 
-    /// A picture of the page in this size, as WebP.
+    /// Takes a WebP screenshot with the given viewport size.
     pub async fn picture(&self, width: u32, height: u32) -> anyhow::Result<Vec<u8>> {
         let size = json!({"width": width, "height": height, "deviceScaleFactor": 1, "mobile": false});
         self.ask("Emulation.setDeviceMetricsOverride", size).await?;
@@ -154,8 +155,8 @@ impl Page {
         Ok(STANDARD.decode(taken["data"].as_str().context("no picture")?)?)
     }
 
-    /// What the browser holds against the page: exceptions, errors that it wrote, and what its security policy forbade. Requests that
-    /// failed are none of these.
+    /// Returns the page's exceptions, logged errors and Content Security Policy violations. Failed
+    /// network requests are excluded.
     pub fn complaints(&self) -> Vec<String> {
         let events = self.pipe.events.lock();
         let mine = events.iter().filter(|event| event["sessionId"] == self.session.as_str());
@@ -174,7 +175,8 @@ impl Page {
         complaints.map(|event| event["params"].to_string()).collect()
     }
 
-    /// The statuses of the responses that the page has got from URLs with this part, those included that it may not see itself.
+    /// Returns the status codes of responses from URLs containing `part`, including responses that
+    /// the page's scripts may not read.
     pub fn statuses(&self, part: &str) -> Vec<u64> {
         let events = self.pipe.events.lock();
         let mine = events.iter().filter(|event| event["sessionId"] == self.session.as_str());
@@ -184,7 +186,7 @@ impl Page {
         of_part.filter_map(|one| one["status"].as_u64()).collect()
     }
 
-    /// What the page has written to its console, and its errors.
+    /// Returns the page's console output and exceptions.
     pub fn log(&self) -> String {
         let events = self.pipe.events.lock();
         let mine = events.iter().filter(|event| event["sessionId"] == self.session.as_str());
@@ -201,7 +203,7 @@ impl Page {
     }
 }
 
-/// The commands on their way, and the events that came.
+/// The DevTools connection, with its pending commands and received events.
 #[derive(Debug)]
 struct Pipe {
     commands: tokio::sync::Mutex<ChildStdin>,
@@ -240,7 +242,7 @@ impl Pipe {
     }
 }
 
-/// Gives answers to those who wait for them, until the browser ends.
+/// Dispatches responses to pending commands and stores events, until the browser exits.
 async fn read(output: ChildStdout, pipe: Arc<Pipe>) {
     let (mut output, mut message) = (BufReader::new(output), Vec::new());
     while output.read_until(0, &mut message).await.is_ok_and(|read| read > 0) {
@@ -248,7 +250,7 @@ async fn read(output: ChildStdout, pipe: Arc<Pipe>) {
         if let Ok(message) = serde_json::from_slice::<Value>(&message) {
             let asked = message["id"].as_u64().and_then(|id| pipe.waiting.lock().remove(&id));
             match asked {
-                // Nobody may wait any more.
+                // The receiver is gone if the command timed out.
                 Some(asked) => drop(asked.send(message)),
                 None => pipe.events.lock().push(message),
             }

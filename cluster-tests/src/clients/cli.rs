@@ -1,4 +1,4 @@
-//! The command `rollcall`, as people and scripts run it.
+//! Runs the `rollcall` CLI as a subprocess.
 
 use std::{
     ffi::OsStr,
@@ -13,25 +13,23 @@ use serde_json::Value;
 
 use crate::{Node, Process, Scratch, binaries, host::process::forget_settings};
 
-/// The `rollcall` command.
+/// The `rollcall` binary under test.
 #[derive(Debug, Clone)]
 pub struct Cli {
     program: PathBuf,
 }
 
-/// How a command ran.
+/// The result of a CLI command.
 #[derive(Debug, Clone)]
 pub struct CliOutput {
-    /// Its exit code. Absent: a signal ended it.
+    /// The exit code, or `None` if a signal terminated the process.
     pub code: Option<i32>,
-    /// Its standard output.
     pub stdout: String,
-    /// Its standard error.
     pub stderr: String,
 }
 
 impl CliOutput {
-    /// Its output as JSON.
+    /// Parses standard output as JSON. Fails unless the exit code is 0.
     pub fn json(&self) -> anyhow::Result<Value> {
         ensure!(self.code == Some(0), "it failed: {self:?}");
         serde_json::from_str(&self.stdout).with_context(|| format!("no JSON: {self:?}"))
@@ -39,17 +37,17 @@ impl CliOutput {
 }
 
 impl Cli {
-    /// The command, built if necessary.
+    /// Locates the binary, building it if necessary.
     pub async fn new() -> anyhow::Result<Self> {
         Ok(Self { program: binaries().await?.rollcall.clone() })
     }
 
-    /// Runs it to its end.
+    /// Runs a command to completion.
     pub async fn run<S: AsRef<OsStr> + Debug>(&self, arguments: &[S]) -> anyhow::Result<CliOutput> {
         self.run_with_input(arguments, "").await
     }
 
-    /// Runs it to its end with `input` on its standard input.
+    /// Runs a command to completion with `input` on its standard input.
     pub async fn run_with_input<S: AsRef<OsStr> + Debug>(
         &self,
         arguments: &[S],
@@ -71,7 +69,7 @@ impl Cli {
         })
     }
 
-    /// Runs it to its end, while nobody reads its output. Returns its exit code.
+    /// Runs a command whose standard output is a closed pipe, and returns its exit code.
     pub async fn run_unread<S: AsRef<OsStr> + Debug>(&self, arguments: &[S]) -> anyhow::Result<Option<i32>> {
         let (reader, output) = std::io::pipe()?;
         let mut command = Command::new(&self.program);
@@ -83,7 +81,7 @@ impl Cli {
         Ok(ended.with_context(|| format!("rollcall {arguments:?} does not end"))??.code())
     }
 
-    /// Starts it and leaves it running.
+    /// Starts a command in the background, with its log in `scratch`.
     pub fn start<S: AsRef<OsStr>>(
         &self,
         name: &str,
@@ -95,17 +93,17 @@ impl Cli {
 }
 
 impl Node {
-    /// Runs a command through this node's API to its end, as an operator.
+    /// Runs a CLI command against this node with operator credentials.
     pub async fn cli(&self, arguments: &[&str]) -> anyhow::Result<CliOutput> {
         Cli::new().await?.run(&self.with_cli_flags(arguments)).await
     }
 
-    /// As [`Self::cli`], while nobody reads the command's output. Returns its exit code.
+    /// Like [`Self::cli`], but standard output is a closed pipe. Returns the exit code.
     pub async fn cli_unread(&self, arguments: &[&str]) -> anyhow::Result<Option<i32>> {
         Cli::new().await?.run_unread(&self.with_cli_flags(arguments)).await
     }
 
-    /// Starts a command through this node's API, as an operator, and leaves it running.
+    /// Starts a CLI command against this node in the background, with operator credentials.
     pub async fn start_cli(
         &self,
         name: &str,

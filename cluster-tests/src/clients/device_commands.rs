@@ -1,4 +1,4 @@
-//! Device commands, as a service sends them.
+//! A client for sending and inspecting device commands.
 
 use std::time::Duration;
 
@@ -12,14 +12,14 @@ use tonic::Status;
 
 use crate::{HEAL_TIMEOUT, Node, wait_until};
 
-/// The commands of a cluster, through one node.
+/// A `CommandService` client for one node.
 #[derive(Debug, Clone)]
 pub struct CommandClient {
     node: String,
     client: CommandServiceClient<AuthorizedChannel>,
 }
 
-/// A command for a device of a group, with an empty payload.
+/// Builds a request that sends a command with an empty payload to one device.
 pub fn command_to(device_id: &str, group: &str, action: &str) -> SendCommandRequest {
     SendCommandRequest {
         group: group.into(),
@@ -30,23 +30,22 @@ pub fn command_to(device_id: &str, group: &str, action: &str) -> SendCommandRequ
 }
 
 impl CommandClient {
-    /// Through this node.
     pub fn of(node: &Node) -> anyhow::Result<Self> {
         Ok(Self { node: node.name.clone(), client: CommandServiceClient::new(node.api()?.channel) })
     }
 
-    /// Stores commands.
+    /// Sends `request` and returns the full response.
     pub async fn send(&self, request: SendCommandRequest) -> Result<SendCommandResponse, Status> {
         self.client.clone().send_command(request).await.map(tonic::Response::into_inner)
     }
 
-    /// Stores a command for one device. Returns its id.
+    /// Stores a command for one device and returns the command id.
     pub async fn store(&self, request: SendCommandRequest) -> anyhow::Result<String> {
         let sent = self.send(request).await.with_context(|| format!("a command through {}", self.node))?;
         Ok(sent.command.context("an answer without a command")?.command_id)
     }
 
-    /// A command as the node's registry has it.
+    /// Fetches a command from the node's registry.
     pub async fn get(&self, command_id: &str) -> anyhow::Result<Command> {
         let request = GetCommandRequest { command_id: command_id.into(), min_index: 0 };
         let found = self.client.clone().get_command(request).await;
@@ -54,25 +53,24 @@ impl CommandClient {
         found.into_inner().command.context("an answer without a command")
     }
 
-    /// All commands of a device; at most a thousand.
+    /// Lists up to 1,000 commands of a device.
     pub async fn of_device(&self, device_id: &str) -> anyhow::Result<Vec<Command>> {
         let request =
             ListCommandsRequest { device_id: device_id.into(), page_size: 1_000, ..Default::default() };
         Ok(self.client.clone().list_commands(request).await?.into_inner().commands)
     }
 
-    /// Cancels a command.
     pub async fn cancel(&self, command_id: &str) -> Result<Option<Command>, Status> {
         let request = CancelCommandRequest { command_id: command_id.into() };
         Ok(self.client.clone().cancel_command(request).await?.into_inner().command)
     }
 
-    /// Waits until a command is in this state.
+    /// Waits until a command is in `state`.
     pub async fn until(&self, command_id: &str, state: CommandState) -> anyhow::Result<Command> {
         self.until_within(command_id, state, HEAL_TIMEOUT).await
     }
 
-    /// The same, for so long at most.
+    /// Like `until`, with a custom timeout.
     pub async fn until_within(
         &self,
         command_id: &str,

@@ -1,4 +1,4 @@
-//! A failed call as a program reads it: the status code and the one `google.rpc.ErrorInfo`.
+//! Decodes a failed call into its status code and `google.rpc.ErrorInfo`.
 
 use std::collections::HashMap;
 
@@ -6,29 +6,29 @@ use anyhow::{Context, bail, ensure};
 use tonic::{Code, Status};
 use tonic_types::{ErrorDetail, StatusExt};
 
-/// A call's failure.
+/// The decoded failure of a call.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct Refused {
-    /// The status code.
     pub code: Code,
     /// The reason's name, without prefix.
     pub reason: String,
-    /// Whether the device ran the call, as far as is known.
+    /// The outcome, which states whether the device ran the call.
     pub outcome: String,
     /// All of the error's metadata, the outcome included.
     pub metadata: HashMap<String, String>,
-    /// True if the node says when to try again.
+    /// Whether the status includes a `RetryInfo`.
     pub retry_info: bool,
 }
 
 impl Refused {
-    /// Code, reason and outcome at once, for comparing.
+    /// Returns the code, reason and outcome as a tuple, for assertions.
     pub fn brief(&self) -> (Code, &str, &str) {
         (self.code, &self.reason, &self.outcome)
     }
 }
 
-/// Reads the error of a call that must have failed, with exactly one `ErrorInfo` of domain `rollcall`.
+/// Decodes the error in `answer`. Fails unless it is an error with exactly one `ErrorInfo`, of
+/// domain `rollcall`.
 pub fn refusal<T: std::fmt::Debug>(answer: Result<T, Status>) -> anyhow::Result<Refused> {
     let status = match answer {
         Ok(answer) => bail!("it succeeded: {answer:?}"),

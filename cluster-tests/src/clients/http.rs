@@ -1,4 +1,4 @@
-//! HTTP requests, as probes and scrapers make them, and as callers without gRPC do.
+//! A minimal HTTP client for probes, metrics and JSON calls.
 
 use anyhow::Context;
 use bytes::Bytes;
@@ -10,12 +10,12 @@ use tokio::time::timeout;
 
 use crate::limits;
 
-/// A GET: the status and the body.
+/// Sends a GET request and returns the status code and body.
 pub(crate) async fn get(url: &str, access: &Access) -> anyhow::Result<(u16, String)> {
     send(Request::get(url).body(Full::default())?, access).await
 }
 
-/// A POST of JSON: the status and the body.
+/// Posts a JSON body and returns the status code and response body.
 pub(crate) async fn post(url: &str, body: String, access: &Access) -> anyhow::Result<(u16, String)> {
     let request = Request::post(url).header("content-type", "application/json");
     send(request.body(body.into())?, access).await

@@ -1,4 +1,4 @@
-//! Requests between members, sent by the harness in a member's name.
+//! Sends peer requests on behalf of a cluster member.
 
 use anyhow::Context;
 use rollcall_proto::peer::{
@@ -11,13 +11,13 @@ use tonic::{
 
 use crate::{Cluster, Node, limits};
 
-/// The membership service that a node of a cluster without certificates has for its peers.
+/// Returns a client for a node's membership service. The cluster must not use TLS.
 pub fn as_member(of: &Node) -> anyhow::Result<MembershipServiceClient<Channel>> {
     let channel = Endpoint::from_shared(format!("http://{}", of.peer_addr()))?.connect_lazy();
     Ok(MembershipServiceClient::new(channel).max_encoding_message_size(limits::MESSAGE_BYTES))
 }
 
-/// Proposes to a node as another member would.
+/// Sends a proposal to the node `to`, with the identity of another member.
 pub async fn propose(
     cluster: &Cluster,
     to: &Node,

@@ -1,4 +1,4 @@
-//! A node's page of metrics, as a scraper reads it.
+//! Parses a node's metrics in the Prometheus text format.
 
 use std::time::Duration;
 
@@ -9,15 +9,13 @@ use crate::{Node, wait_until};
 /// One series and its value.
 #[derive(Debug, Clone, Copy, PartialEq)]
 pub struct Series<'a> {
-    /// Its name.
     pub name: &'a str,
     labels: &'a str,
-    /// Its value.
     pub value: f64,
 }
 
 impl<'a> Series<'a> {
-    /// All series of a page.
+    /// Parses all series of a metrics page.
     pub fn of_page(page: &'a str) -> impl Iterator<Item = Self> {
         page.lines().filter(|line| !line.starts_with('#')).filter_map(|line| {
             let (series, value) = line.rsplit_once(' ')?;
@@ -26,8 +24,8 @@ impl<'a> Series<'a> {
         })
     }
 
-    /// The sum of all series that a selector matches; absent if there is none. A selector is a name, or a name with
-    /// all of its labels as the page shows them.
+    /// Sums the series that match `selector`, or returns `None` if none does. A selector is a
+    /// metric name, optionally followed by all labels exactly as they appear on the page.
     pub fn find(page: &str, selector: &str) -> Option<f64> {
         let (name, labels) =
             selector.split_once('{').map_or((selector, None), |(name, all)| (name, Some(all)));
@@ -36,12 +34,13 @@ impl<'a> Series<'a> {
         Series::of_page(page).filter(matches).map(|series| series.value).reduce(|sum, value| sum + value)
     }
 
-    /// As [`Series::find`]; 0 if there is none.
+    /// Like [`Series::find`], but returns 0 if no series matches.
     pub fn sum(page: &str, selector: &str) -> f64 {
         Series::find(page, selector).unwrap_or_default()
     }
 
-    /// The value of a label; empty if there is none. For labels whose values have no quotes.
+    /// Returns the value of a label, or an empty string if it is missing. Escaped quotes in values
+    /// are not supported.
     pub fn label(&self, name: &str) -> &'a str {
         let labels = self.labels.split('"').collect::<Vec<_>>();
         let found = labels.chunks_exact(2).find(|pair| {
@@ -51,7 +50,8 @@ impl<'a> Series<'a> {
     }
 }
 
-/// The sum of a node's series that a selector matches (see [`Series::find`]); 0 while there is none.
+/// Scrapes `node` and sums the series that match `selector` (see [`Series::find`]). Returns 0 if
+/// none does.
 pub async fn metric(node: &Node, selector: &str) -> anyhow::Result<f64> {
     Ok(Series::sum(&node.metrics().await?, selector))
 }

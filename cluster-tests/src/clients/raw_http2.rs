@@ -1,4 +1,5 @@
-//! HTTP/2 frame by frame, without any checks, to send what a client should not.
+//! A frame-level HTTP/2 client without validation, for testing how a node handles protocol
+//! violations.
 
 use std::time::Duration;
 
@@ -10,46 +11,41 @@ use tokio::{
     time::timeout,
 };
 
-/// The first bytes of every connection.
+/// The client connection preface.
 pub const PREFACE: &[u8] = b"PRI * HTTP/2.0\r\n\r\nSM\r\n\r\n";
 
-/// Kinds of frames, by their numbers in RFC 9113.
+/// Frame types, numbered as in RFC 9113.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub enum Kind {
-    /// DATA.
     Data = 0,
-    /// HEADERS.
     Headers = 1,
-    /// RST_STREAM.
+    /// `RST_STREAM`.
     Reset = 3,
-    /// SETTINGS.
     Settings = 4,
-    /// PING.
     Ping = 6,
-    /// GOAWAY.
     GoAway = 7,
-    /// CONTINUATION.
     Continuation = 9,
 }
 
-/// The reason of GOAWAY for a client that overdoes something: `ENHANCE_YOUR_CALM`.
+/// The `ENHANCE_YOUR_CALM` error code, sent in GOAWAY to a client that causes excessive load.
 pub const CALM: u32 = 11;
 
-/// The flag by which headers end.
+/// Flags the last frame of a header block.
 pub const END_HEADERS: u8 = 4;
-/// The flag by which a stream ends.
+/// Flags the last frame of a stream.
 pub const END_STREAM: u8 = 1;
 
-/// A frame's bytes.
+/// Encodes a frame.
 pub fn frame(kind: Kind, flags: u8, stream: u32, payload: &[u8]) -> Vec<u8> {
     let length = u32::try_from(payload.len()).unwrap_or(u32::MAX).to_be_bytes();
     let head = [&length[1..], &[kind as u8, flags], &stream.to_be_bytes()].concat();
     [&head[..], payload].concat()
 }
 
-/// The headers of a call to a method, packed without compression.
+/// Encodes the header block of a gRPC request to `path`, without Huffman coding.
 pub fn headers(path: &str) -> Vec<u8> {
-    // POST and http by their numbers in the static table; then path, content-type and te in letters.
+    // `:method: POST` and `:scheme: http` come from the static table; the other values are
+    // literals.
     let mut block = vec![0x83, 0x86];
     text(&mut block, &[0x04], path);
     text(&mut block, &[0x0f, 0x10], "application/grpc");
@@ -57,14 +53,15 @@ pub fn headers(path: &str) -> Vec<u8> {
     block
 }
 
-/// One more header.
+/// Appends a literal header to `block`.
 pub fn header(block: &mut Vec<u8>, name: &str, value: &str) {
     let mut begin = vec![0x00];
     text(&mut begin, &[], name);
     text(block, &begin, value);
 }
 
-/// A length of up to 126, or in two more bytes up to 16 K, and the text itself.
+/// Appends `begin` and an HPACK string. The length takes one byte up to 126, and three bytes up to
+/// about 16 KiB.
 fn text(block: &mut Vec<u8>, begin: &[u8], value: &str) {
     block.extend_from_slice(begin);
     match value.len() {
@@ -77,10 +74,10 @@ fn text(block: &mut Vec<u8>, begin: &[u8], value: &str) {
     block.extend_from_slice(value.as_bytes());
 }
 
-/// The flag of an answer to a ping.
+/// Flags a ping acknowledgement.
 const ACK: u8 = 1;
 
-/// A frame that was read.
+/// A received frame.
 struct Frame {
     kind: u8,
     flags: u8,
@@ -100,7 +97,7 @@ impl Frame {
     }
 }
 
-/// A connection.
+/// An HTTP/2 connection to a node on loopback.
 #[derive(Debug)]
 pub struct RawHttp2 {
     stream: TcpStream,
@@ -114,8 +111,8 @@ impl RawHttp2 {
         Ok(Self { stream })
     }
 
-    /// Sends bytes again and again while it is let, and reads nothing meanwhile; a node that takes no more for a moment is
-    /// not pressed further. Returns whether all were taken.
+    /// Writes `bytes` repeatedly without reading, and stops early if a write fails or blocks for a
+    /// second. Returns whether all writes succeeded.
     pub async fn flood(&mut self, bytes: &[u8], times: usize) -> bool {
         for _ in 0..times {
             let sent = timeout(Duration::from_secs(1), self.stream.write_all(bytes)).await;
@@ -126,8 +123,8 @@ impl RawHttp2 {
         true
     }
 
-    /// Sends a byte of a stream's data every so often, and answers pings, until the node has ended the stream or the
-    /// connection.
+    /// Sends one data byte on `stream` per `every` and acknowledges pings, until the node closes
+    /// the stream or the connection.
     pub async fn dribble(&mut self, stream: u32, every: Duration, max_wait: Duration) -> anyhow::Result<()> {
         let (mut reader, mut writer) = self.stream.split();
         let (pong, mut pings) = mpsc::channel(16);
@@ -149,7 +146,7 @@ impl RawHttp2 {
                     _ = clock.tick() => frame(Kind::Data, 0, stream, &[0]),
                     Some(ping) = pings.recv() => frame(Kind::Ping, ACK, 0, &ping),
                 };
-                // What is read says when it is over.
+                // Only the reader determines when the exchange is over.
                 if writer.write_all(&next).await.is_err() {
                     std::future::pending::<()>().await;
                 }
@@ -164,7 +161,8 @@ impl RawHttp2 {
         timeout(max_wait, both).await.context("the node waits for the rest for ever")
     }
 
-    /// Sends a ping and reads until it is answered: the node has read what came before, and keeps the connection.
+    /// Sends a ping and waits for the acknowledgement, which shows that the node has read all
+    /// earlier frames and kept the connection open.
     pub async fn ping(&mut self, max_wait: Duration) -> anyhow::Result<()> {
         self.stream.write_all(&frame(Kind::Ping, 0, 0, &[0; 8])).await?;
         let answered = async {
@@ -179,12 +177,12 @@ impl RawHttp2 {
         timeout(max_wait, answered).await.context("no answer")?
     }
 
-    /// Reads until the node has said GOAWAY; the number of its reason.
+    /// Reads until the node sends GOAWAY, and returns the error code.
     pub async fn dismissed(mut self, max_wait: Duration) -> anyhow::Result<u32> {
         let read = async {
             loop {
                 let frame = Frame::read(&mut self.stream).await.context("it ended without a word")?;
-                // After the last stream that it will answer.
+                // The error code follows the last stream id.
                 if frame.kind == Kind::GoAway as u8
                     && let Some(reason) = frame.payload.get(4..8)
                 {
@@ -195,16 +193,17 @@ impl RawHttp2 {
         timeout(max_wait, read).await.context("the node keeps the connection")?
     }
 
-    /// Reads until the node has ended the connection; what it said.
+    /// Reads until the node closes the connection, and returns the received bytes.
     pub async fn ended(mut self, max_wait: Duration) -> anyhow::Result<Vec<u8>> {
         let mut said = Vec::new();
-        // A reset ends it as well as anything.
+        // A reset also counts as closed.
         let ended = timeout(max_wait, self.stream.read_to_end(&mut said)).await;
         ended.context("the node keeps the connection")?.ok();
         Ok(said)
     }
 
-    /// Reads until a frame of one of these kinds has come on a stream, or the node has ended the connection.
+    /// Reads until a frame of one of `kinds` arrives on `stream`, or the node closes the
+    /// connection.
     pub async fn answered(&mut self, kinds: &[Kind], stream: u32, max_wait: Duration) -> anyhow::Result<()> {
         let read = async {
             while let Ok(frame) = Frame::read(&mut self.stream).await {

@@ -1,4 +1,4 @@
-//! The first messages of TLS, written by hand, to see which version a server chooses.
+//! A hand-encoded TLS `ClientHello`, for testing version negotiation.
 
 use std::net::SocketAddr;
 
@@ -11,15 +11,16 @@ use tokio::{
 
 use crate::limits;
 
-/// Records that carry handshakes, and alerts.
+/// Record content types.
 const HANDSHAKE: u8 = 22;
 const ALERT: u8 = 21;
-/// Handshakes: what a server answers first.
+/// The handshake message type of `ServerHello`.
 const SERVER_HELLO: u8 = 2;
-/// The extension by which TLS 1.3 says its version; in the answer, the only one that says it.
+/// The `supported_versions` extension, the only place where a `ServerHello` indicates TLS 1.3.
 const SUPPORTED_VERSIONS: u16 = 43;
 
-/// The version that a server chooses for a client that speaks these: 0x0304 is TLS 1.3, 0x0303 is 1.2. `None`: it refuses them.
+/// Returns the version that the server selects from `offered` (0x0304 is TLS 1.3, 0x0303 is TLS
+/// 1.2), or `None` if it responds with an alert.
 pub async fn version_for(server: SocketAddr, offered: &[u16]) -> anyhow::Result<Option<u16>> {
     let mut stream = TcpStream::connect(server).await?;
     stream.write_all(&client_hello(offered)).await?;
@@ -40,7 +41,7 @@ async fn record(stream: &mut TcpStream) -> anyhow::Result<(u8, Vec<u8>)> {
     Ok((head[0], body))
 }
 
-/// Something, after its length in two bytes.
+/// Prefixes `body` with its length as two bytes.
 fn long(body: &[u8]) -> Vec<u8> {
     [&(body.len() as u16).to_be_bytes(), body].concat()
 }
@@ -49,7 +50,7 @@ fn extension(kind: u16, body: &[u8]) -> Vec<u8> {
     [&kind.to_be_bytes()[..], &long(body)].concat()
 }
 
-/// What a client says that could speak by X25519 and ECDSA.
+/// Encodes a `ClientHello` that offers X25519 and ECDSA.
 fn client_hello(offered: &[u16]) -> Vec<u8> {
     let versions: Vec<u8> = offered.iter().flat_map(|version| version.to_be_bytes()).collect();
     let highest = offered.iter().copied().max().unwrap_or_default().min(0x0303);
@@ -63,10 +64,10 @@ fn client_hello(offered: &[u16]) -> Vec<u8> {
     ];
     let hello = [
         &highest.to_be_bytes()[..],
-        // Random bytes, and no former session.
+        // The client random and an empty session id.
         &[7; 32],
         &[0],
-        // AES-128 with SHA-256, as 1.3 and as 1.2 name it; no compression.
+        // The AES-128 with SHA-256 cipher suites of TLS 1.3 and 1.2, and no compression.
         &long(&[0x13, 0x01, 0xc0, 0x2b]),
         &[1, 0],
         &long(&extensions.concat()),
@@ -76,13 +77,14 @@ fn client_hello(offered: &[u16]) -> Vec<u8> {
     [&[HANDSHAKE, 3, 1][..], &long(&handshake)].concat()
 }
 
-/// The version in a server's hello. `None`: it is none.
+/// Returns the version in a `ServerHello`, or `None` if `hello` is not one.
 fn chosen(hello: &[u8]) -> Option<u16> {
     let number = |at: usize| Some(u16::from_be_bytes([*hello.get(at)?, *hello.get(at + 1)?]));
     if hello.first() != Some(&SERVER_HELLO) {
         return None;
     }
-    // After kind and length: version, random bytes, the session, cipher, compression, the length of the extensions.
+    // Skip the type and length, version, random, session id, cipher suite, compression method and
+    // extensions length.
     let mut at = 4 + 2 + 32 + 1 + usize::from(*hello.get(38)?) + 2 + 1 + 2;
     let end = at + usize::from(number(at - 2)?);
     while at < end {

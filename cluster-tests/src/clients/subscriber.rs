@@ -1,4 +1,4 @@
-//! A subscriber of events, as a service is one.
+//! A client that subscribes to device events and counts lost ones.
 
 use std::fmt;
 
@@ -11,7 +11,7 @@ use tonic::Streaming;
 
 use crate::{HEAL_TIMEOUT, Node};
 
-/// Events of devices, from one node.
+/// An event subscription on one node.
 pub struct Subscriber {
     node: String,
     events: Streaming<SubscribeEventsResponse>,
@@ -25,7 +25,7 @@ impl fmt::Debug for Subscriber {
 }
 
 impl Subscriber {
-    /// Subscribes, and waits until the subscription is in force.
+    /// Subscribes and waits until the subscription is active.
     pub async fn new(node: &Node, request: SubscribeEventsRequest) -> anyhow::Result<Self> {
         let mut client = EventServiceClient::new(node.api()?.channel);
         let mut events = client.subscribe_events(request).await?.into_inner();
@@ -41,7 +41,7 @@ impl Subscriber {
         Self::new(node, request).await
     }
 
-    /// The next message; without an event it says that some were lost.
+    /// Receives the next message. Returns `None` if it only reports lost events.
     pub async fn message(&mut self) -> anyhow::Result<Option<Event>> {
         let next = timeout(HEAL_TIMEOUT, self.events.message()).await;
         let next = next.with_context(|| format!("{} sends no event", self.node))??;
@@ -50,7 +50,7 @@ impl Subscriber {
         Ok(event)
     }
 
-    /// The next event.
+    /// Receives the next event, skipping loss reports.
     pub async fn next(&mut self) -> anyhow::Result<Event> {
         loop {
             if let Some(event) = self.message().await? {
@@ -59,7 +59,7 @@ impl Subscriber {
         }
     }
 
-    /// The next events.
+    /// Receives the given number of events.
     pub async fn take(&mut self, events: usize) -> anyhow::Result<Vec<Event>> {
         let mut taken = Vec::new();
         while taken.len() < events {
@@ -84,7 +84,7 @@ impl Subscriber {
         }
     }
 
-    /// How many events it has lost so far, as its node says.
+    /// Returns the number of events that the node has reported as lost.
     pub fn lost(&self) -> u64 {
         self.lost
     }

@@ -1,4 +1,4 @@
-//! A web server for pages of tests: the files of a few folders, from an origin of its own.
+//! A static file server that gives test pages a separate origin.
 
 use std::{
     net::Ipv4Addr,
@@ -16,7 +16,7 @@ use axum::{
 };
 use tokio::{net::TcpListener, task::JoinHandle};
 
-/// The server; it ends when this is dropped.
+/// A running server, which stops when dropped.
 #[derive(Debug)]
 pub struct WebSite {
     origin: String,
@@ -24,7 +24,7 @@ pub struct WebSite {
 }
 
 impl WebSite {
-    /// Serves each folder below its name, such as `/pages/…`, on a free port of 127.0.0.1.
+    /// Serves each directory under its name, such as `/pages/…`, on a free port of 127.0.0.1.
     pub async fn serve(folders: &[(&'static str, &Path)]) -> anyhow::Result<Self> {
         let listener = TcpListener::bind((Ipv4Addr::LOCALHOST, 0)).await.context("no port for a web site")?;
         let origin = format!("http://{}", listener.local_addr()?);
@@ -35,7 +35,7 @@ impl WebSite {
         Ok(Self { origin, serving })
     }
 
-    /// The origin of its pages, as browsers say it.
+    /// Returns the origin as browsers send it in the `Origin` header.
     pub fn origin(&self) -> &str {
         &self.origin
     }

@@ -1,4 +1,4 @@
-//! The programs under test, built once per test process.
+//! Builds the binaries under test, once per test process.
 
 use std::{
     ffi::OsString,
@@ -12,42 +12,47 @@ use rollcall_registry::faults::FILE_VARIABLE;
 use serde_json::Value;
 use tokio::sync::OnceCell;
 
-/// Where the programs under test are.
+/// Paths of the binaries under test.
 #[derive(Debug, Clone)]
 pub struct Binaries {
     /// The gateway node.
     pub rollcall: PathBuf,
     /// The device agent.
     pub agent: PathBuf,
-    /// The commit that they were built from, with a `+` for changes that are not committed, profile and features.
+    /// Describes the build: commit (with `+` for uncommitted changes), profile and features.
     pub origin: String,
 }
 
-/// Names a folder with `rollcall` and `rollcall-agent`: they are tested as they are, and nothing is built.
+/// Names a directory with prebuilt `rollcall` and `rollcall-agent` binaries to test instead of
+/// building them.
 const FOLDER_VARIABLE: &str = "ROLLCALL_BINARIES";
 
-/// The allocator of the programs under test: what a benchmark measures has its own allocator, that of the shipped programs.
+/// Cargo flags and name of the allocator. With the `jemalloc` feature, benchmarks measure the
+/// allocator of the shipped binaries.
 const ALLOCATOR: (&[&str], &str) = if cfg!(feature = "jemalloc") {
     (&["--features", "rollcall-node/jemalloc"], "jemalloc")
 } else {
     (&[], "the system's allocator")
 };
 
-/// A node with switched faults is not measured, and a second build with link-time optimization takes minutes.
+/// Disables LTO for the fault injection build, which is not benchmarked and would otherwise take
+/// minutes.
 const QUICKER: &[(&str, &str)] =
     &[("CARGO_PROFILE_DIST_LTO", "off"), ("CARGO_PROFILE_DIST_CODEGEN_UNITS", "16")];
 
-/// Nobody lints or debugs a released commit.
+/// Disables linting and debug information when building a released commit.
 const OLD_CODE: &[(&str, &str)] = &[("RUSTC_WORKSPACE_WRAPPER", ""), ("CARGO_PROFILE_DEV_DEBUG", "0")];
 
-/// Builds the programs with the profile of this test, unless that has been done, and prints what was built.
+/// Builds the binaries with this test's profile on first use, and prints a description of the
+/// build.
 pub async fn binaries() -> anyhow::Result<&'static Binaries> {
     static BUILT: OnceCell<Binaries> = OnceCell::const_new();
     BUILT.get_or_try_init(|| async { tokio::task::spawn_blocking(build).await? }).await
 }
 
-/// As [`binaries`], with a node whose faults can be switched. Development builds are the same. Otherwise it is built into a target
-/// folder of its own, so that it is not taken for the shipped one.
+/// Like [`binaries`], but with fault injection, which development builds already include. Other
+/// profiles build into a separate target directory, so that the result is not mistaken for the
+/// shipped binary.
 pub async fn binaries_with_faults() -> anyhow::Result<&'static Binaries> {
     static BUILT: OnceCell<Binaries> = OnceCell::const_new();
     let ordinary = binaries().await?;
@@ -55,7 +60,7 @@ pub async fn binaries_with_faults() -> anyhow::Result<&'static Binaries> {
     BUILT.get_or_try_init(build).await
 }
 
-/// Builds the node as it is shipped, which takes minutes, and gives its path.
+/// Builds the node with the shipped profile and features, and returns its path. This takes minutes.
 pub fn shipped_node() -> anyhow::Result<PathBuf> {
     let target = TargetDir { profile: "dist".to_owned(), ..TargetDir::of_this_test()? };
     let what =
@@ -63,7 +68,8 @@ pub fn shipped_node() -> anyhow::Result<PathBuf> {
     executable(&cargo_build(&what, &target)?, "rollcall")
 }
 
-/// Builds the programs of an earlier commit, which takes minutes, in a folder of their own below the target folder.
+/// Builds the binaries of an earlier commit in a subdirectory of the target directory. This takes
+/// minutes.
 pub fn binaries_of(commit: &str) -> anyhow::Result<Binaries> {
     let folder = TargetDir::of_this_test()?.target_dir.join("released").join(commit);
     let (archive, sources) = (folder.join("sources.tar"), folder.join("sources"));
@@ -93,7 +99,7 @@ pub fn binaries_of(commit: &str) -> anyhow::Result<Binaries> {
     })
 }
 
-/// True if a program contains a text.
+/// Returns whether the binary at `program` contains `text`.
 pub fn contains(program: &Path, text: &str) -> anyhow::Result<bool> {
     let found =
         Command::new("grep").args(["-qaF", text]).arg(program).status().context("there is no grep")?;
@@ -101,12 +107,12 @@ pub fn contains(program: &Path, text: &str) -> anyhow::Result<bool> {
     Ok(found.success())
 }
 
-/// The profile of this program and of the programs it builds: `dev`, `release` or `dist`.
+/// Returns the profile of this binary and of those it builds: `dev`, `release` or `dist`.
 pub(crate) fn profile() -> anyhow::Result<String> {
     Ok(TargetDir::of_this_test()?.profile)
 }
 
-/// What a program that measures its own code says of that: commit, profile and allocator.
+/// Describes this binary's commit, profile and allocator, for in-process benchmarks.
 pub fn build_under_test() -> anyhow::Result<String> {
     let (profile, commit) = (TargetDir::of_this_test()?.profile, commit(workspace_root()?));
     Ok(format!("built from commit {commit}, profile {profile}, {}", ALLOCATOR.1))
@@ -155,14 +161,15 @@ fn build_with_faults(ordinary: &Binaries) -> anyhow::Result<Binaries> {
 }
 
 impl Binaries {
-    /// Prints what is tested, past libtest's capture: it belongs to the whole run, not to the first test.
+    /// Prints the build description. It applies to the whole run, so it bypasses libtest's per-test
+    /// output capture.
     fn print(&self) {
         let line = format!("testing {} of {}\n", self.rollcall.display(), self.origin);
         let _ = std::io::stderr().write_all(line.as_bytes());
     }
 }
 
-/// Builds programs, and gives cargo's messages.
+/// Runs `cargo build` and returns its JSON messages.
 fn cargo_build(what: &[&str], target: &TargetDir) -> anyhow::Result<String> {
     let cargo = std::env::var_os("CARGO").unwrap_or_else(|| OsString::from("cargo"));
     let mut command = Command::new(cargo);
@@ -182,8 +189,9 @@ fn cargo_build(what: &[&str], target: &TargetDir) -> anyhow::Result<String> {
     Ok(String::from_utf8_lossy(&output.stdout).into_owned())
 }
 
-/// Removes the variables of the outer cargo from a command's environment. Build scripts that read them (ring's does) would run
-/// again, here and at the next outer build, and everything that depends on them would be built again.
+/// Removes the outer cargo's variables from a command's environment. Otherwise build scripts that
+/// read them, such as ring's, rerun here and in the next outer build, and all their dependents are
+/// rebuilt.
 fn forget_outer_cargo(command: &mut Command) {
     const OF_A_PACKAGE: [&str; 5] =
         ["CARGO_PKG_", "CARGO_MANIFEST_", "CARGO_BIN_", "CARGO_CRATE_NAME", "CARGO_PRIMARY_PACKAGE"];
@@ -194,11 +202,12 @@ fn forget_outer_cargo(command: &mut Command) {
     }
 }
 
-/// Where cargo put this program: `<target dir>/<profile's folder>/deps/<test>`, or without `deps` for a binary.
+/// Build settings derived from this binary's path: `<target dir>/<profile dir>/deps/<test>`, or
+/// without `deps` for a binary target.
 struct TargetDir {
     target_dir: PathBuf,
     profile: String,
-    /// Changes to the profile.
+    /// Environment variables that override the profile.
     variables: &'static [(&'static str, &'static str)],
 }
 
@@ -218,7 +227,7 @@ fn workspace_root() -> anyhow::Result<&'static Path> {
     Path::new(env!("CARGO_MANIFEST_DIR")).parent().context("the crate has left the workspace")
 }
 
-/// The path of a program in cargo's messages.
+/// Finds the path of the binary `name` in cargo's JSON messages.
 fn executable(messages: &str, name: &str) -> anyhow::Result<PathBuf> {
     let found = messages
         .lines()
@@ -231,7 +240,7 @@ fn executable(messages: &str, name: &str) -> anyhow::Result<PathBuf> {
     }
 }
 
-/// The commit that is tested, with a `+` for changes that are not committed.
+/// Returns the commit under test, followed by `+` if there are uncommitted changes.
 fn commit(root: &Path) -> String {
     let git = |arguments: &[&str]| {
         let output = Command::new("git").current_dir(root).args(arguments).output().ok()?;

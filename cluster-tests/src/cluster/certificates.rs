@@ -1,4 +1,5 @@
-//! Certificates for clusters under test: those that `rollcall tls init` makes, and forged ones of the same authorities.
+//! Certificates for test clusters: regular ones from `rollcall tls init`, and custom ones signed by
+//! the same CAs.
 
 use std::{
     fs,
@@ -12,61 +13,60 @@ use rollcall_agent::{Access, AccessFiles, IdentityFiles};
 
 use crate::Cli;
 
-/// A folder of certificates: an authority for nodes, one for clients, and their certificates.
+/// A directory with a node CA, a client CA and the certificates they issued.
 #[derive(Debug, Clone)]
 pub struct Certificates {
     folder: PathBuf,
 }
 
-/// A certificate that `rollcall tls init` would not make.
+/// Parameters of a certificate that `rollcall tls init` would not issue.
 #[derive(Debug, Clone, Copy)]
 pub struct ForgedCertificate<'a> {
-    /// The authority that makes it: `ca` for nodes, `client-ca` for clients.
+    /// The issuing CA: `ca` for nodes, `client-ca` for clients.
     pub authority: &'a str,
-    /// Its common name.
+    /// The common name.
     pub name: &'a str,
-    /// Its alternative names.
+    /// The subject alternative names.
     pub hosts: &'a [&'a str],
-    /// True if a server may use it too.
+    /// Whether the certificate also permits server authentication.
     pub is_for_servers: bool,
-    /// How long it is valid from now on.
+    /// The validity period, starting at the time of issue.
     pub lasts: Duration,
 }
 
 const HOUR: Duration = Duration::from_secs(3_600);
 
 impl<'a> ForgedCertificate<'a> {
-    /// A node's, for an hour.
+    /// Describes a node certificate that is valid for an hour.
     pub fn node(name: &'a str, hosts: &'a [&'a str]) -> Self {
         Self { authority: "ca", name, hosts, is_for_servers: true, lasts: HOUR }
     }
 
-    /// A client's, for an hour.
+    /// Describes a client certificate that is valid for an hour.
     pub fn client(name: &'a str) -> Self {
         Self { authority: "client-ca", name, hosts: &[], is_for_servers: false, lasts: HOUR }
     }
 }
 
 impl Certificates {
-    /// Makes certificates for these nodes and clients in a folder. Existing authorities stay; certificates of the same name are
-    /// replaced.
+    /// Issues certificates for `nodes` and `clients` in `folder`. Keeps existing CAs and replaces
+    /// certificates of the same name.
     pub async fn make(folder: &Path, nodes: &[&str], clients: &[&str]) -> anyhow::Result<Self> {
         let made = Self { folder: folder.to_owned() };
         made.renew(nodes, clients, 30).await?;
         Ok(made)
     }
 
-    /// A folder that has them already.
+    /// Uses the existing certificates in `folder`.
     pub fn at(folder: &Path) -> Self {
         Self { folder: folder.to_owned() }
     }
 
-    /// The folder.
     pub fn folder(&self) -> &Path {
         &self.folder
     }
 
-    /// Replaces these certificates by new ones that are valid for `days` days.
+    /// Issues or replaces certificates, with a validity of `days` days.
     pub async fn renew(&self, nodes: &[&str], clients: &[&str], days: u32) -> anyhow::Result<()> {
         let (folder, days) = (self.folder.display().to_string(), days.to_string());
         let mut arguments = vec!["tls", "init", &folder, "--days", &days];
@@ -77,7 +77,8 @@ impl Certificates {
         Ok(())
     }
 
-    /// Makes a certificate and its key, in files of this name, which it replaces.
+    /// Issues a certificate and writes it to `{file}.pem` and `{file}-key.pem`, replacing existing
+    /// files.
     pub fn forge(&self, file: &str, forged: &ForgedCertificate<'_>) -> anyhow::Result<IdentityFiles> {
         let pem = |name: String| fs::read_to_string(self.file(&name));
         let authority_key = KeyPair::from_pem(&pem(format!("{}-key.pem", forged.authority))?)?;
@@ -101,12 +102,12 @@ impl Certificates {
         Ok(files)
     }
 
-    /// A file of the folder.
+    /// Returns the path of a file in the certificate directory.
     pub fn file(&self, name: &str) -> PathBuf {
         self.folder.join(name)
     }
 
-    /// What a node with these certificates is started with.
+    /// Returns the TLS flags for starting `node`.
     pub fn flags(&self, node: &str) -> Vec<String> {
         let file = |name: &str| self.file(name).display().to_string();
         let (certificate, key) = (file(&format!("{node}.pem")), file(&format!("{node}-key.pem")));
@@ -123,7 +124,7 @@ impl Certificates {
         .collect()
     }
 
-    /// The flags by which a command of `rollcall` trusts these nodes and shows the certificate of `harness`.
+    /// Returns the CLI flags that trust the node CA and present the `harness` certificate.
     pub(crate) fn operator_flags(&self) -> Vec<String> {
         let files = [("--ca", "ca.pem"), ("--cert", "harness.pem"), ("--key", "harness-key.pem")];
         files
@@ -132,13 +133,14 @@ impl Certificates {
             .collect()
     }
 
-    /// Certificate and key of this name.
+    /// Returns the certificate and key paths for `name`.
     pub fn identity(&self, name: &str) -> IdentityFiles {
         let (certificate, key) = (self.file(&format!("{name}.pem")), self.file(&format!("{name}-key.pem")));
         IdentityFiles { certificate, key }
     }
 
-    /// Credentials that trust these nodes, with this client's certificate or none.
+    /// Returns credentials that trust the node CA and present the certificate of `client`, if
+    /// given.
     pub fn access(&self, client: Option<&str>) -> anyhow::Result<Access> {
         let identity = client.map(|name| self.identity(name));
         Ok(Access::load(AccessFiles { ca: Some(self.file("ca.pem")), identity, token: None })?)

@@ -1,4 +1,8 @@
-//! A cluster under test: its nodes, and checks of the cluster as a whole.
+//! Test clusters of real node processes.
+//!
+//! A [`ClusterPlan`] configures a [`Cluster`], which allocates ports, directories and optionally
+//! certificates and network namespaces. A passing test ends with [`Cluster::finish`]. Otherwise the
+//! nodes' logs, data and metrics are kept for debugging.
 
 pub mod binaries;
 pub(crate) mod certificates;
@@ -28,10 +32,11 @@ use crate::{
     host::ports::PortBlock, limits, retry, wait::wait_until,
 };
 
-/// What the nodes log, as `--log-level` takes it: `CLUSTER_TESTS_LOG=info,rollcall_registry=debug cargo test …`.
+/// Sets the nodes' `--log-level`, as in `CLUSTER_TESTS_LOG=info,rollcall_registry=debug cargo test
+/// …`.
 const LOG_VARIABLE: &str = "CLUSTER_TESTS_LOG";
 
-/// The rules of a secured cluster whose plan has none.
+/// The default access rules of a secured cluster, which permit everything.
 pub(crate) const ANYBODY_ANYTHING: &str = r#"
 [[roles]]
 name = "anybody"
@@ -39,10 +44,11 @@ members = ["anyone"]
 allow = [{ may = ["invoke", "read", "watch", "administer", "attach"], namespaces = ["*"], groups = ["*"], actions = ["*"], devices = ["*"] }]
 "#;
 
-/// Real nodes on this machine. They are killed when this is dropped; logs and data stay unless [`Cluster::finish`] was called.
+/// A cluster of local node processes. Dropping it kills the nodes, and keeps their logs and data
+/// unless [`Cluster::finish`] was called.
 #[derive(Debug)]
 pub struct Cluster {
-    /// The nodes, in the order of their making.
+    /// The nodes, in creation order.
     pub nodes: Vec<Arc<Node>>,
     scratch: Scratch,
     ports: PortBlock,
@@ -50,7 +56,7 @@ pub struct Cluster {
     binaries: Binaries,
     network: Option<Network>,
     certificates: Option<Certificates>,
-    /// How often a node has got other addresses. Each time takes new ports.
+    /// The number of `move_node` calls so far. Each one allocates new ports.
     moves: u16,
     _slot: Option<ClusterSlot>,
 }
@@ -96,7 +102,8 @@ impl Cluster {
         Ok(cluster)
     }
 
-    /// Makes one more node, and does not start it. Beyond the founders it only joins.
+    /// Adds a node without starting it. Nodes beyond the founders join the cluster and never
+    /// bootstrap it.
     pub fn add_node(&mut self) -> anyhow::Result<Arc<Node>> {
         let number = u16::try_from(self.nodes.len())?;
         let name = format!("n{}", number + 1);
@@ -131,7 +138,8 @@ impl Cluster {
         Ok(node)
     }
 
-    /// Gives a stopped node other addresses, and does not start it. Its peers know it by its name and its disk.
+    /// Assigns new ports to a stopped node without starting it. The node keeps its identity: its
+    /// name and data directory.
     pub fn move_node(&mut self, name: &str) -> anyhow::Result<Arc<Node>> {
         let at = self
             .nodes
@@ -169,12 +177,12 @@ impl Cluster {
         self.plan.has_faults.then(file).transpose()
     }
 
-    /// The credentials of the harness. `None`: the cluster has no TLS.
+    /// Returns the harness's credentials, or `None` if the cluster does not use TLS.
     fn access(&self) -> anyhow::Result<Option<Access>> {
         self.certificates.as_ref().map(|certificates| certificates.access(Some("harness"))).transpose()
     }
 
-    /// The certificates of a secured cluster.
+    /// Returns the certificates. Fails if the cluster is not secured.
     pub fn certificates(&self) -> anyhow::Result<&Certificates> {
         self.certificates.as_ref().context("the cluster is not secured")
     }
@@ -201,7 +209,7 @@ impl Cluster {
         Ok(flags)
     }
 
-    /// The peer addresses of all founders, as `--join` takes them.
+    /// Returns the founders' peer addresses in the format of `--join`.
     pub fn founders(&self) -> anyhow::Result<String> {
         let addresses = (0..self.plan.founders).map(|number| Addresses::of_node(&self.ports, number));
         let host = |number| match &self.network {
@@ -215,7 +223,7 @@ impl Cluster {
         Ok(peers.join(","))
     }
 
-    /// Switches exactly these faults on, on all nodes.
+    /// Enables exactly the failpoints in `on`, on all nodes.
     pub async fn switch(&self, on: &[Failpoint]) -> anyhow::Result<()> {
         for node in &self.nodes {
             node.switch(on).await?;
@@ -223,41 +231,39 @@ impl Cluster {
         Ok(())
     }
 
-    /// A node by its name.
     pub fn node(&self, name: &str) -> anyhow::Result<Arc<Node>> {
         let found = self.nodes.iter().find(|node| node.name == name);
         found.cloned().with_context(|| format!("there is no node {name:?}"))
     }
 
-    /// The nodes whose processes run.
+    /// Returns the nodes that are running and not paused.
     pub fn running(&self) -> Vec<Arc<Node>> {
         self.nodes.iter().filter(|node| node.is_running()).cloned().collect()
     }
 
-    /// Where devices reach the nodes, all of them.
+    /// Returns the device URLs of all nodes.
     pub fn device_urls(&self) -> Vec<String> {
         self.nodes.iter().map(|node| node.device_url()).collect()
     }
 
-    /// The network of the nodes. Absent: they share this machine's, because the plan says so or nothing else is
-    /// permitted here.
+    /// Returns the cluster's virtual network, or `None` if the plan requests none or network
+    /// namespaces are unavailable.
     pub fn network(&self) -> Option<&Network> {
         self.network.as_ref()
     }
 
-    /// The folder of this cluster.
     pub fn scratch(&self) -> &Scratch {
         &self.scratch
     }
 
-    /// Waits until the running nodes agree on a leader that is one of them, and gives it.
+    /// Waits until the running nodes agree on a running leader, and returns it.
     pub async fn leader(&self, max_wait: Duration) -> anyhow::Result<Arc<Node>> {
         let name =
             wait_until("the nodes agree on a leader", max_wait, async || self.agreed_leader().await).await?;
         self.node(&name)
     }
 
-    /// Two running nodes that do not lead, and the one that does.
+    /// Returns the leader and two running followers, in that order.
     pub async fn leader_and_two_others(&self) -> anyhow::Result<(Arc<Node>, Arc<Node>, Arc<Node>)> {
         let leader = self.leader(crate::HEAL_TIMEOUT).await?;
         let mut others = self.running().into_iter().filter(|node| node.name != leader.name);
@@ -278,7 +284,8 @@ impl Cluster {
         Ok(leader)
     }
 
-    /// Waits until every running node is ready, they agree on a leader, and each sees exactly the running ones up.
+    /// Waits until all running nodes are ready, agree on a leader and report exactly the running
+    /// nodes as up.
     pub async fn settled(&self, max_wait: Duration) -> anyhow::Result<()> {
         wait_until("the cluster has settled", max_wait, async || {
             self.agreed_leader().await?;
@@ -304,14 +311,15 @@ impl Cluster {
         ensure!(up == running, "{} sees {up:?} up while {running:?} run", node.name);
         let leaders = nodes.iter().filter(|node| node.role() == NodeRole::Leader).count();
         ensure!(leaders == 1, "{} sees {leaders} leaders", node.name);
-        // The leader raises it a moment after the last node is up.
+        // The leader raises the feature level shortly after the last node comes up.
         let allowed = nodes.iter().map(|node| node.feature_level).min().unwrap_or_default();
         let level = node.api()?.cluster().await?.feature_level;
         ensure!(level >= allowed, "{} sees feature level {level}, and all nodes allow {allowed}", node.name);
         Ok(())
     }
 
-    /// Waits until all running nodes have applied what any of them has applied when this is called.
+    /// Waits until all running nodes reach the highest applied index observed at the start of the
+    /// call.
     pub async fn caught_up(&self, max_wait: Duration) -> anyhow::Result<()> {
         let mut furthest = 0;
         for node in self.running() {
@@ -328,12 +336,12 @@ impl Cluster {
         .await
     }
 
-    /// Fails if a node ended by itself, or panicked.
+    /// Fails if a node exited unexpectedly or panicked.
     pub fn check_health(&self) -> anyhow::Result<()> {
         self.nodes.iter().try_for_each(|node| node.check_health())
     }
 
-    /// The test has passed: checks that no node ended by itself or panicked, kills them and removes their data.
+    /// Ends a passing test: checks the nodes' health, kills them and removes their data.
     pub async fn finish(self) -> anyhow::Result<()> {
         self.check_health()?;
         for node in &self.nodes {
@@ -344,7 +352,7 @@ impl Cluster {
         self.scratch.discard()
     }
 
-    /// Saves the metrics of each running node, or why there are none.
+    /// Saves the metrics of each running node, or the error from scraping them.
     async fn keep_metrics(&self) {
         for node in self.running() {
             let page = match timeout(limits::REQUEST_TIMEOUT, node.metrics()).await {
@@ -359,14 +367,15 @@ impl Cluster {
         }
     }
 
-    /// The cluster lives in a static: its data goes when the process ends, unless a test that shares it fails.
+    /// Removes the data at process exit, unless a test fails. For clusters in statics, which are
+    /// never dropped.
     pub(crate) fn discard_at_exit(&self) {
         self.scratch.discard_at_exit();
     }
 }
 
 impl Drop for Cluster {
-    /// The test has failed: the nodes' metrics are saved beside their logs.
+    /// If the test failed, saves the nodes' metrics next to their logs.
     fn drop(&mut self) {
         if self.scratch.is_discarded() {
             return;
@@ -374,7 +383,7 @@ impl Drop for Cluster {
         if let Err(crash) = self.check_health() {
             retry::record_crash(&crash);
         }
-        // In a thread of its own, as this one may be a runtime's.
+        // Use a separate thread, because `block_on` panics on a runtime thread.
         thread::scope(|scope| {
             scope.spawn(|| {
                 let runtime = tokio::runtime::Builder::new_current_thread().enable_all().build();

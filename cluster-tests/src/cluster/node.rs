@@ -1,4 +1,4 @@
-//! A gateway node under test: its addresses, its flags, its process.
+//! Controls a node process under test and provides clients for its listeners.
 
 use std::{
     ffi::OsStr,
@@ -23,23 +23,23 @@ use crate::{
     limits, wait_until,
 };
 
-/// Where a node listens: four ports of one address.
+/// A node's IP address and its four listener ports.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub struct Addresses {
-    /// The address: 127.0.0.1, or its own on a network of its own.
+    /// 127.0.0.1, or the node's address in its network namespace.
     pub host: Ipv4Addr,
-    /// For services.
+    /// The port for callers.
     pub api: u16,
-    /// For devices.
+    /// The port for devices.
     pub device: u16,
-    /// For other nodes.
+    /// The port for other nodes.
     pub peer: u16,
-    /// For health and metrics.
+    /// The port for health checks and metrics.
     pub http: u16,
 }
 
 impl Addresses {
-    /// The addresses of a cluster's node by its number from 0.
+    /// Returns the addresses of the node with the zero-based index `number`.
     pub(crate) fn of_node(ports: &PortBlock, number: u16) -> anyhow::Result<Self> {
         let port = |offset| ports.port(number * 4 + offset);
         Ok(Self {
@@ -52,7 +52,7 @@ impl Addresses {
     }
 }
 
-/// What the harness has done to a node's process.
+/// The state in which the harness expects a node's process to be.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 enum Wanted {
     Running,
@@ -63,11 +63,8 @@ enum Wanted {
 /// A gateway node, running or not.
 #[derive(Debug)]
 pub struct Node {
-    /// Its name.
     pub name: String,
-    /// Where it listens.
     pub addresses: Addresses,
-    /// Its data folder.
     pub data_dir: PathBuf,
     flags: Vec<String>,
     logs: PathBuf,
@@ -75,7 +72,7 @@ pub struct Node {
     namespace: Option<String>,
     bypass_address: Option<Ipv4Addr>,
     access: Option<Access>,
-    /// The flags by which a command shows an operator's certificate.
+    /// CLI flags that present the operator's certificate.
     pub(crate) operator: Vec<String>,
     faults: Option<FaultFile>,
     variables: Vec<(&'static str, String)>,
@@ -85,7 +82,7 @@ pub struct Node {
     panicked: Mutex<Option<PathBuf>>,
 }
 
-/// Everything that a node is made from.
+/// The parameters of `Node::new`.
 #[derive(Debug)]
 pub(crate) struct NodePlan<'a> {
     pub(crate) name: &'a str,
@@ -122,7 +119,7 @@ impl Node {
         }
     }
 
-    /// The same node, not running, at other addresses.
+    /// Returns a stopped copy of this node with different addresses.
     pub(crate) fn moved_to(&self, addresses: Addresses) -> Self {
         Self {
             name: self.name.clone(),
@@ -143,7 +140,7 @@ impl Node {
         }
     }
 
-    /// Starts the process. Does not wait until it serves.
+    /// Starts the process without waiting for it to become ready.
     pub fn start(&self) -> anyhow::Result<()> {
         self.start_with(&[])
     }
@@ -153,7 +150,7 @@ impl Node {
         self.start_program(&self.program, more)
     }
 
-    /// The same with another program, such as that of an earlier release.
+    /// Like `start_with`, but runs a different binary, such as an earlier release.
     pub fn start_program(&self, program: &Path, more: &[&str]) -> anyhow::Result<()> {
         let mut running = self.running.lock();
         if let Some((process, _)) = running.as_mut() {
@@ -169,7 +166,7 @@ impl Node {
         let process = match &self.namespace {
             None => Process::spawn_with(&self.name, program, &flags, &log, &self.variables())?,
             Some(namespace) => {
-                // `ip netns exec` becomes the program: the process id stays.
+                // `ip netns exec` execs the binary, so the process id is the node's.
                 let program = program.display().to_string();
                 let arguments = ["netns".to_owned(), "exec".to_owned(), namespace.clone(), program];
                 let arguments = [&arguments[..], &flags].concat();
@@ -185,7 +182,8 @@ impl Node {
         planned.chain(self.faults.as_ref().map(FaultFile::variable)).collect()
     }
 
-    /// Switches exactly these faults on, and waits until a running process has read that.
+    /// Enables exactly the failpoints in `on` and, if the node is running, waits for its
+    /// acknowledgement.
     pub async fn switch(&self, on: &[Failpoint]) -> anyhow::Result<()> {
         let faults = self.faults.as_ref().with_context(|| format!("{} has no faults", self.name))?;
         faults.write(on)?;
@@ -195,7 +193,7 @@ impl Node {
         Ok(())
     }
 
-    /// The command line, without the program.
+    /// Returns the command-line arguments, excluding the binary.
     pub fn arguments(&self) -> Vec<String> {
         let Addresses { host, api, device, peer, http } = self.addresses;
         let data_dir = self.data_dir.display().to_string();
@@ -210,7 +208,7 @@ impl Node {
         arguments
     }
 
-    /// The command line with other values for some of its flags, for another process.
+    /// Returns the command-line arguments with the values of the `changed` flags replaced.
     pub fn arguments_with(&self, changed: &[(&str, &str)]) -> anyhow::Result<Vec<String>> {
         let mut arguments = self.arguments();
         for (flag, value) in changed {
@@ -221,7 +219,7 @@ impl Node {
         Ok(arguments)
     }
 
-    /// Ends the process with SIGKILL.
+    /// Kills the process with SIGKILL. Fails if it had already exited.
     pub fn kill9(&self) -> anyhow::Result<()> {
         self.with_process(|process, wanted| {
             if let Some(status) = process.ended()? {
@@ -233,18 +231,18 @@ impl Node {
         })
     }
 
-    /// Asks the process to stop (SIGTERM) and waits for its end.
+    /// Sends SIGTERM and waits for the process to exit.
     pub async fn stop(&self) -> anyhow::Result<ExitStatus> {
         self.stop_within(limits::STOP_TIMEOUT).await
     }
 
-    /// As [`Self::stop`], with another time-out.
+    /// Like [`Self::stop`], with a custom timeout.
     pub async fn stop_within(&self, max_wait: Duration) -> anyhow::Result<ExitStatus> {
         self.send(Signal::TERM, Wanted::Ended)?;
         self.ended(max_wait).await
     }
 
-    /// Waits until the process has ended by itself.
+    /// Waits for the process to exit, without signalling it.
     pub async fn ended(&self, max_wait: Duration) -> anyhow::Result<ExitStatus> {
         let mut taken = self.running.lock().take();
         let (process, wanted) = taken.as_mut().with_context(|| format!("{} was never started", self.name))?;
@@ -256,7 +254,7 @@ impl Node {
         status
     }
 
-    /// Pauses the process (SIGSTOP). All of its threads stand still when this returns.
+    /// Pauses the process with SIGSTOP and waits until all of its threads have stopped.
     pub fn pause(&self) -> anyhow::Result<()> {
         self.with_process(|process, wanted| {
             process.pause()?;
@@ -270,20 +268,19 @@ impl Node {
         self.send(Signal::CONT, Wanted::Running)
     }
 
-    /// True if the process runs and is not paused.
+    /// Returns whether the process is running and not paused.
     pub fn is_running(&self) -> bool {
         let mut running = self.running.lock();
         let Some((process, wanted)) = running.as_mut() else { return false };
         *wanted == Wanted::Running && matches!(process.ended(), Ok(None))
     }
 
-    /// The process' id.
     pub fn pid(&self) -> anyhow::Result<u32> {
         self.with_process(|process, _| Ok(process.pid()))
     }
 
-    /// Waits until the log has this text, and returns all of it. A thread of its own writes a node's log, so a line can come after the
-    /// answer that it is about.
+    /// Waits until the log contains `text`, and returns the whole log. Nodes log from a separate
+    /// thread, so a line can appear after the response that it describes.
     pub async fn logged(&self, text: &str) -> anyhow::Result<String> {
         wait_until(&format!("{} logs {text:?}", self.name), limits::SPREAD_TIMEOUT, async || {
             let log = self.output()?;
@@ -293,40 +290,42 @@ impl Node {
         .await
     }
 
-    /// Stops the node, and returns its whole log: for what must not be in it.
+    /// Stops the node and returns its complete log, for asserting that something was not logged.
     pub async fn stop_for_log(&self) -> anyhow::Result<String> {
         let status = self.stop().await?;
         ensure!(status.success(), "{} ended with {status}", self.name);
         self.output()
     }
 
-    /// All that the last process has printed so far. While it runs, [`logged`](Self::logged) waits for a line.
+    /// Returns the output of the latest process so far. Use [`logged`](Self::logged) to wait for a
+    /// line.
     pub fn output(&self) -> anyhow::Result<String> {
         self.with_process(|process, _| Ok(process.output()))
     }
 
-    /// How long the log of the last process is, in bytes.
+    /// Returns the size of the latest process's log.
     pub fn log_bytes(&self) -> anyhow::Result<u64> {
         self.with_process(|process, _| Ok(fs::metadata(process.log())?.len()))
     }
 
-    /// The folder of this node's logs, one a boot.
+    /// Returns the log directory, which has one file per start.
     pub fn logs(&self) -> &Path {
         &self.logs
     }
 
-    /// The node's API, over a connection of its own.
+    /// Returns an API client with a new connection.
     pub fn api(&self) -> anyhow::Result<Api> {
         Api::at(&self.name, &self.api_url(), &self.access.clone().unwrap_or_default())
     }
 
-    /// Sends a call through this node, and does not wait for its end.
+    /// Starts a call through this node in a background task.
     pub fn start_call(&self, request: InvokeRequest) -> anyhow::Result<PendingCall> {
         let api = self.api()?;
         Ok(tokio::spawn(async move { api.call(request).await }))
     }
 
-    /// The node's API for callers that are not cut off from it with the others: see [`crate::Network::bypass_address`].
+    /// Returns an API client that is exempt from port blocking. See
+    /// [`crate::Network::bypass_address`].
     pub(crate) fn api_bypassing_faults(&self) -> anyhow::Result<Api> {
         Api::from_address(
             self.bypass_address(),
@@ -341,43 +340,41 @@ impl Node {
         format!("{scheme}://{}:{port}", self.addresses.host)
     }
 
-    /// Has the process reload its files (SIGHUP).
+    /// Sends SIGHUP, which makes the node reload its files.
     pub fn hang_up(&self) -> anyhow::Result<()> {
         self.send(Signal::HUP, Wanted::Running)
     }
 
-    /// Where services reach it.
     pub fn api_url(&self) -> String {
         self.url(self.addresses.api)
     }
 
-    /// Where devices reach it.
     pub fn device_url(&self) -> String {
         self.url(self.addresses.device)
     }
 
-    /// The local address of devices that are not cut off from it with the others: see [`crate::Network::bypass_address`].
+    /// Returns the source address that is exempt from port blocking. See
+    /// [`crate::Network::bypass_address`].
     pub(crate) fn bypass_address(&self) -> Option<IpAddr> {
         self.bypass_address.map(IpAddr::V4)
     }
 
-    /// The address of its device listener.
     pub fn device_socket(&self) -> SocketAddr {
         (self.addresses.host, self.addresses.device).into()
     }
 
-    /// Where other nodes reach it.
     pub fn peer_addr(&self) -> String {
         format!("{}:{}", self.addresses.host, self.addresses.peer)
     }
 
-    /// An HTTP GET from its HTTP listener: the status and the body.
+    /// Sends a GET request to the HTTP listener and returns the status code and body.
     pub async fn get(&self, path: &str) -> anyhow::Result<(u16, String)> {
         let access = self.access.clone().unwrap_or_default();
         http::get(&format!("{}{path}", self.url(self.addresses.http)), &access).await
     }
 
-    /// Its answer to a request in JSON by the Connect protocol, such as `RegistryService/ListDevices`: the status and the body.
+    /// Calls `method`, such as `RegistryService/ListDevices`, with JSON over the Connect protocol.
+    /// Returns the status code and body.
     pub async fn post_json(&self, method: &str, request: &Value) -> anyhow::Result<(u16, Value)> {
         let (url, access) = (self.url(self.addresses.api), self.access.clone().unwrap_or_default());
         let (status, body) =
@@ -385,14 +382,14 @@ impl Node {
         Ok((status, serde_json::from_str(&body).with_context(|| format!("no JSON: {body}"))?))
     }
 
-    /// Its page of metrics.
+    /// Scrapes `/metrics`.
     pub async fn metrics(&self) -> anyhow::Result<String> {
         let (status, page) = self.get("/metrics").await?;
         ensure!(status == 200, "{} answers /metrics with {status}", self.name);
         Ok(page)
     }
 
-    /// Fails if the process ended by itself, or if it or an earlier one panicked.
+    /// Fails if the process exited unexpectedly, or if it or an earlier process panicked.
     pub(crate) fn check_health(&self) -> anyhow::Result<()> {
         if let Some(log) = &*self.panicked.lock() {
             bail!("{} panicked before it was started again: see {}", self.name, log.display());

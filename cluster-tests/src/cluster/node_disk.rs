@@ -1,4 +1,4 @@
-//! What a node has on disk: removed, copied, set back, and read.
+//! Wipes, copies, rolls back and inspects a node's data directory.
 
 use std::{collections::BTreeSet, fs, path::Path};
 
@@ -10,18 +10,18 @@ use rollcall_registry::storage::{DataDir, LogBackend, SledLog};
 use crate::{Node, history::VotersRecord, host::scratch::copy_folder, limits};
 
 impl Node {
-    /// Copies its data folder. The copy is consistent if the process has ended or is paused.
+    /// Copies the data directory. The copy is consistent only if the process is stopped or paused.
     pub fn copy_disk(&self, copy: &Path) -> anyhow::Result<()> {
         copy_folder(&self.data_dir, copy)
     }
 
-    /// Sets a stopped node's disk back to a copy.
+    /// Rolls a stopped node's data directory back to `copy`.
     pub fn set_disk_back(&self, copy: &Path) -> anyhow::Result<()> {
         self.wipe()?;
         copy_folder(copy, &self.data_dir)
     }
 
-    /// Removes all that a stopped node has on disk.
+    /// Removes a stopped node's data directory.
     pub fn wipe(&self) -> anyhow::Result<()> {
         ensure!(!self.is_running(), "{} still runs", self.name);
         if self.data_dir.exists() {
@@ -30,8 +30,8 @@ impl Node {
         Ok(())
     }
 
-    /// The voters in every membership entry of a running node's log. The log is read from a copy in this
-    /// folder; the process stands still while it is made.
+    /// Returns the voter sets of every membership entry in a running node's Raft log. Pauses the
+    /// node while copying its data to `copy`, and reads the log from there.
     pub async fn voters(&self, copy: &Path) -> anyhow::Result<Vec<VotersRecord>> {
         self.pause()?;
         let copied = self.copy_disk(copy);

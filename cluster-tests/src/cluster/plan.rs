@@ -1,8 +1,8 @@
-//! The plan of a cluster, before it starts.
+//! A builder for test clusters.
 
 use crate::Cluster;
 
-/// The plan of a cluster.
+/// The configuration of a cluster that has not started yet.
 #[derive(Debug, Clone)]
 pub struct ClusterPlan {
     pub(crate) founders: u16,
@@ -19,7 +19,7 @@ pub struct ClusterPlan {
 }
 
 impl ClusterPlan {
-    /// A cluster of so many founders, `n1` and up.
+    /// Plans a cluster of `founders` nodes, named `n1`, `n2` and so on.
     pub fn of(founders: u16) -> Self {
         Self {
             founders,
@@ -43,7 +43,8 @@ impl ClusterPlan {
         self
     }
 
-    /// The zone of each node, in their order. Nodes beyond the founders join, and vote for their zones as soon as they can.
+    /// Sets each node's zone, in node order. Nodes beyond the founders join, and become voters for
+    /// their zones without delay.
     #[must_use]
     pub fn zones(mut self, zones: &[&str]) -> Self {
         self.zones = zones.iter().map(|zone| (*zone).to_owned()).collect();
@@ -57,37 +58,39 @@ impl ClusterPlan {
         self
     }
 
-    /// Puts a node's data into this folder.
+    /// Stores the data of `node` in `folder`.
     #[must_use]
     pub fn data_dir(mut self, node: &str, folder: &std::path::Path) -> Self {
         self.data_dirs.push((node.to_owned(), folder.to_owned()));
         self
     }
 
-    /// For a test that runs another cluster already: this one takes no slot, because a test that waits for a second slot while it holds
-    /// one could wait for ever.
+    /// Starts the cluster without acquiring a slot. Use this for a test's second cluster: waiting
+    /// for a slot while holding one could deadlock.
     #[must_use]
     pub fn beside_another(mut self) -> Self {
         self.beside_another = true;
         self
     }
 
-    /// Puts each node into a network namespace of its own, see [`crate::Network`]. Ask [`crate::Cluster::network`]
-    /// whether that was permitted.
+    /// Runs each node in a separate network namespace (see [`crate::Network`]).
+    /// [`crate::Cluster::network`] returns `None` if that is not permitted.
     #[must_use]
     pub fn own_network(mut self) -> Self {
         self.own_network = true;
         self
     }
 
-    /// Gives each node certificates, instead of starting it with `--insecure`. The harness itself is the client `harness`.
+    /// Starts the nodes with TLS instead of `--insecure`. The harness authenticates as the client
+    /// `harness`.
     #[must_use]
     pub fn secured(mut self) -> Self {
         self.is_secured = true;
         self
     }
 
-    /// With [`Self::secured`]: the access rules, and files beside them. By default anybody may do anything.
+    /// Sets the access rules of a [`Self::secured`] cluster, and files to write next to them. The
+    /// default rules permit everything.
     #[must_use]
     pub fn access(mut self, rules: &str, beside: &[(&str, &str)]) -> Self {
         self.access = vec![("access.toml".to_owned(), rules.to_owned())];
@@ -95,21 +98,22 @@ impl ClusterPlan {
         self
     }
 
-    /// Lets nodes advertise their device addresses. Without, a device knows only the servers that it was started with.
+    /// Makes nodes advertise their device addresses. Otherwise devices use only their configured
+    /// servers.
     #[must_use]
     pub fn advertised(mut self) -> Self {
         self.is_advertised = true;
         self
     }
 
-    /// Uses nodes whose faults can be switched, see [`crate::Node::switch`].
+    /// Uses nodes built with fault injection. See [`crate::Node::switch`].
     #[must_use]
     pub fn with_faults(mut self) -> Self {
         self.has_faults = true;
         self
     }
 
-    /// Prepares folders and ports without starting a node.
+    /// Allocates directories and ports without starting any node.
     pub async fn prepare(self) -> anyhow::Result<Cluster> {
         Cluster::prepare(self).await
     }

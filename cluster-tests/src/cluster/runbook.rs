@@ -38,7 +38,7 @@ pub async fn run_cli(at: &Node, arguments: &[&str]) -> anyhow::Result<()> {
     Err(if is_transient { error.context(TransientRefusal) } else { error })
 }
 
-/// Waits until a node is a voter, as another one sees it.
+/// Waits until `seen_by` reports `node` as a voter.
 pub async fn votes(node: &Node, seen_by: &Node) -> anyhow::Result<()> {
     wait_until(&format!("{} votes", node.name), HEAL_TIMEOUT, async || {
         let nodes = seen_by.api()?.nodes().await?;
@@ -49,8 +49,8 @@ pub async fn votes(node: &Node, seen_by: &Node) -> anyhow::Result<()> {
     .await
 }
 
-/// Waits until a node has stopped because its disk is not the one that it voted with. Its log must name this reason, and the
-/// command that replaces the node.
+/// Waits for a voter to exit because its data was lost, rolled back or damaged. Its log must
+/// contain `why` and the CLI command for replacing the node.
 pub async fn refuses_its_disk(node: &Node, why: &str) -> anyhow::Result<()> {
     let status = node.ended(HEAL_TIMEOUT).await?;
     let said = node.output()?;
@@ -59,7 +59,8 @@ pub async fn refuses_its_disk(node: &Node, why: &str) -> anyhow::Result<()> {
     Ok(())
 }
 
-/// Removes a stopped node and starts it with an empty folder; it becomes a voter with another id.
+/// Removes a stopped node from the cluster, wipes and restarts it, and waits until it is a voter
+/// under a new id.
 pub async fn replace(node: &Node, by: &Node) -> anyhow::Result<()> {
     run_cli(by, &["nodes", "remove", &node.name]).await?;
     node.wipe()?;

@@ -1,4 +1,4 @@
-//! A cluster with access rules, an issuer of tokens and certificates; and checks for what it refuses.
+//! A cluster with TLS, access rules and a token issuer, and assertions for denied requests.
 
 use std::fs;
 
@@ -37,21 +37,20 @@ pub fn rules_with_warden() -> String {
     )
 }
 
-/// A cluster of one node with rules, and an issuer that it trusts.
+/// A secured cluster, by default of one node, and a token issuer that it trusts.
 pub struct SecuredCluster {
-    /// The cluster.
     pub cluster: Cluster,
-    /// Makes tokens for it.
     pub issuer: TokenIssuer,
 }
 
 impl SecuredCluster {
-    /// With [`rules`], and certificates for `phone-1` and `phone-2`.
+    /// Starts one node with [`rules`], and issues certificates for `phone-1` and `phone-2`.
     pub async fn open() -> anyhow::Result<Self> {
         Self::with(ClusterPlan::of(1), "keys.json", TokenIssuer::new()?).await
     }
 
-    /// Starts with this issuer, whose keys the rules find in `keys`.
+    /// Starts `plan` with `issuer`. `keys` is the location of the issuer's key set in the access
+    /// rules.
     pub async fn with(plan: ClusterPlan, keys: &str, issuer: TokenIssuer) -> anyhow::Result<Self> {
         let rules = rules("shop").replace("keys.json", keys);
         let plan = plan.secured().access(&rules, &[("keys.json", &issuer.key_set())]);
@@ -60,7 +59,7 @@ impl SecuredCluster {
         Ok(Self { cluster, issuer })
     }
 
-    /// Access by a token, in a file of this name.
+    /// Writes `token` to `{name}.token` and returns credentials that use it.
     pub fn token(&self, name: &str, token: &str) -> anyhow::Result<Access> {
         let path = self.cluster.scratch().path().join(format!("{name}.token"));
         fs::write(&path, token)?;
@@ -68,17 +67,17 @@ impl SecuredCluster {
         Ok(Access::load(AccessFiles { ca, identity: None, token: Some(path) })?)
     }
 
-    /// The node's API.
+    /// Returns an API client for the first node.
     pub fn api(&self, access: &Access) -> anyhow::Result<Api> {
         Api::at("n1", &self.cluster.nodes[0].api_url(), access)
     }
 
-    /// The node's answer to a call with this token.
+    /// Makes a call with `token` and returns its status.
     pub async fn answer(&self, token: &str, request: InvokeRequest) -> anyhow::Result<Result<(), Status>> {
         Ok(self.api(&self.token("caller", token)?)?.call(request).await.map(drop))
     }
 
-    /// A device with the certificate of this client.
+    /// Returns a builder for a device that presents the certificate of `client`.
     pub fn device_builder(
         &self,
         device_id: &str,
@@ -88,19 +87,20 @@ impl SecuredCluster {
         Ok(DeviceBuilder::new(device_id, group).access(self.cluster.certificates()?.access(Some(client))?))
     }
 
-    /// Replaces the rules' file, and has the node reload it.
+    /// Replaces the access rules file and makes the first node reload it.
     pub fn replace_rules(&self, rules: &str) -> anyhow::Result<()> {
         fs::write(self.cluster.scratch().path().join("access.toml"), rules)?;
         self.cluster.nodes[0].hang_up()
     }
 
-    /// Where devices connect.
+    /// Returns the nodes' device URLs.
     pub fn devices(&self) -> Vec<String> {
         self.cluster.device_urls()
     }
 }
 
-/// Rules by which the owner of [`SHOP`] has a role if the token is called `shop`.
+/// Returns access rules that register [`SHOP`] under the name `token`. Only the name `shop` has a
+/// role.
 pub fn rules(token: &str) -> String {
     format!(
         r#"
@@ -144,12 +144,12 @@ pub fn rules(token: &str) -> String {
     )
 }
 
-/// The claims of `alice`, valid for ten minutes.
+/// Returns JWT claims for `alice` that are valid for ten minutes.
 pub fn claims() -> Value {
     json!({"iss": "https://issuer.test", "aud": "rollcall", "sub": "alice", "exp": seconds_from_now(600)})
 }
 
-/// The claims of `alice`, with these changes.
+/// Returns the claims for `alice` with the fields of `change` overridden.
 pub fn claims_with(change: Value) -> Value {
     let mut claims = claims();
     for (key, value) in change.as_object().into_iter().flatten() {
@@ -158,7 +158,7 @@ pub fn claims_with(change: Value) -> Value {
     claims
 }
 
-/// The message of a refusal, which must have this code.
+/// Checks that `answer` is an error with `code`, and returns its message.
 pub fn refused(answer: &Result<(), Status>, code: Code) -> anyhow::Result<String> {
     let status = answer.as_ref().err().context("it was not refused")?;
     ensure!(status.code() == code, "{status:?}");
@@ -169,7 +169,7 @@ pub fn refused(answer: &Result<(), Status>, code: Code) -> anyhow::Result<String
 pub async fn is_refused(device: &TestDevice, expected: CloseCode) -> anyhow::Result<()> {
     wait_until("the device is refused", SPREAD_TIMEOUT, async || match device.state() {
         AgentState::Refused { code, .. } if code == expected => Ok(()),
-        // Refused before it could say which device it is.
+        // The node rejected the connection before the device sent its id.
         AgentState::Waiting { why, .. } if expected == CloseCode::Forbidden => {
             ensure!(why.contains("not permitted"), "{why}");
             Ok(())
@@ -183,7 +183,7 @@ pub async fn is_refused(device: &TestDevice, expected: CloseCode) -> anyhow::Res
     .await
 }
 
-/// Waits for a line of a node's audit log that has all of these words.
+/// Waits for an audit log line that contains all of `words`.
 pub async fn noted(node: &Node, words: &[&str]) -> anyhow::Result<()> {
     wait_until("it is noted", SPREAD_TIMEOUT, async || {
         let log = node.output()?;

@@ -1,4 +1,5 @@
-//! A cluster that the tests of one file share. They only read it, or keep to devices of their own.
+//! A cluster shared by the tests of one file. These tests must be read-only or use separate
+//! devices.
 
 use std::{
     ops::Deref,
@@ -10,27 +11,27 @@ use tokio::sync::Mutex;
 use super::slot::ClusterSlot;
 use crate::{Cluster, ClusterPlan, retry};
 
-/// A cluster in a static. The first test that needs it starts it. It ends when no test uses it and another shared cluster starts,
-/// or with the process.
+/// A lazily started cluster for use in a static. It stops at process exit, or when it is unused and
+/// another shared cluster starts.
 #[derive(Debug)]
 pub struct SharedCluster {
     cluster: Mutex<Option<Arc<Cluster>>>,
     plan: fn() -> ClusterPlan,
-    /// One slot for all tests that use the cluster. It is free while none does: others may wait for it.
+    /// One slot shared by all tests that use the cluster. It is released while the cluster is
+    /// unused, because other tests may be waiting.
     cluster_slot: Mutex<Weak<ClusterSlot>>,
 }
 
-/// The shared clusters that run. Tests run file by file: a cluster that no test uses when that of the next file starts is not
-/// needed any more, and would only take processor time.
+/// The running shared clusters. Tests run file by file, so a cluster that is unused when the next
+/// one starts is stopped to save CPU.
 static STARTED: parking_lot::Mutex<Vec<&'static SharedCluster>> = parking_lot::Mutex::new(Vec::new());
 
 impl SharedCluster {
-    /// A cluster that will be started by this plan.
     pub const fn new(plan: fn() -> ClusterPlan) -> Self {
         Self { cluster: Mutex::const_new(None), plan, cluster_slot: Mutex::const_new(Weak::new()) }
     }
 
-    /// Gives the cluster to a test, and starts it for the first one.
+    /// Returns a guard for the cluster, starting the cluster if necessary.
     pub async fn acquire(&'static self) -> anyhow::Result<SharedClusterGuard> {
         let cluster_slot = self.acquire_slot().await?;
         let mut current = self.cluster.lock().await;
@@ -48,9 +49,9 @@ impl SharedCluster {
         Ok(SharedClusterGuard { cluster, finished: false, _slot: cluster_slot })
     }
 
-    /// Ends the cluster if no test uses it. True if it has ended.
+    /// Stops the cluster if it is unused, and returns whether it did.
     fn has_ended(&self) -> bool {
-        // A test that has the lock is about to use it.
+        // A test that holds the lock is about to use the cluster.
         let Ok(mut cluster) = self.cluster.try_lock() else { return false };
         cluster.take_if(|cluster| Arc::strong_count(cluster) == 1).is_some()
     }
@@ -66,7 +67,8 @@ impl SharedCluster {
     }
 }
 
-/// One test's hold on a shared cluster. Dropped without [`SharedClusterGuard::finish`], the cluster's logs and data are kept.
+/// One test's handle to a shared cluster. If it is dropped without [`SharedClusterGuard::finish`],
+/// the cluster's logs and data are kept.
 #[derive(Debug)]
 pub struct SharedClusterGuard {
     cluster: Arc<Cluster>,
@@ -75,7 +77,7 @@ pub struct SharedClusterGuard {
 }
 
 impl SharedClusterGuard {
-    /// The test has passed: checks that no node ended by itself or panicked.
+    /// Ends a passing test. Fails if a node exited unexpectedly or panicked.
     pub async fn finish(mut self) -> anyhow::Result<()> {
         self.cluster.check_health()?;
         self.finished = true;

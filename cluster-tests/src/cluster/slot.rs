@@ -1,4 +1,4 @@
-//! Slots for clusters: they bound how many run at once on this machine, over all test processes.
+//! Limits the number of concurrent clusters across all test processes, using file locks.
 
 use std::{
     fs::{File, OpenOptions},
@@ -11,14 +11,14 @@ use fs4::fs_std::FileExt;
 
 use crate::{host::idle_processors::IdleLook, limits, wait::wait_until};
 
-/// Permission to run a cluster until it is dropped.
+/// A permit to run one cluster, released on drop.
 #[derive(Debug)]
 pub(crate) struct ClusterSlot {
     _locked: File,
 }
 
 impl ClusterSlot {
-    /// Waits for a free slot. There are more of them while the processors are idle.
+    /// Waits for a free slot. Extra slots are available while the CPUs are idle.
     pub(crate) async fn acquire() -> anyhow::Result<Self> {
         let mut look = None;
         wait_until("fewer clusters run", limits::SLOT_TIMEOUT, async || {
@@ -52,7 +52,7 @@ impl ClusterSlot {
     }
 }
 
-/// Locks a file that all test processes of this machine share; it is unlocked when dropped, or by the process' end.
+/// Tries to take a machine-wide file lock, which is released on drop or process exit.
 pub(crate) fn try_lock(name: &str) -> anyhow::Result<Option<File>> {
     let folder = std::env::temp_dir().join("rollcall-cluster-tests");
     std::fs::create_dir_all(&folder).with_context(|| format!("cannot make {}", folder.display()))?;

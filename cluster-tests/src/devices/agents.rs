@@ -1,4 +1,4 @@
-//! Devices for tests: agents of the library whose handlers count calls, and agents as processes.
+//! Test devices based on the real agent: in-process with instrumented handlers, or as a subprocess.
 
 use std::{
     ffi::OsString,
@@ -24,7 +24,7 @@ use crate::{
     wait::{wait_for_count, wait_until},
 };
 
-/// The calls of a test device.
+/// Handler counters of a test device.
 #[derive(Debug, Default)]
 struct Counts {
     started: AtomicUsize,
@@ -33,10 +33,12 @@ struct Counts {
     dropped: AtomicUsize,
 }
 
-/// Builds a device with an id, a group, and these actions.
+/// Builds an in-process device with these actions:
 ///
-/// `echo` gives the payload back; `sleep` takes as many milliseconds as the payload says; `blob` gives as many bytes as
-/// the payload says; `fail` fails with the payload as message.
+/// - `echo` returns the payload.
+/// - `sleep` sleeps for the number of milliseconds in the payload.
+/// - `blob` returns the number of bytes given in the payload.
+/// - `fail` fails with the payload as its message.
 #[derive(Debug, Clone)]
 pub struct DeviceBuilder {
     device_id: String,
@@ -48,7 +50,7 @@ pub struct DeviceBuilder {
 }
 
 impl DeviceBuilder {
-    /// A device for one call at a time.
+    /// Creates a builder for a device with a capacity of 1.
     pub fn new(device_id: &str, group: &str) -> Self {
         Self {
             device_id: device_id.into(),
@@ -60,28 +62,27 @@ impl DeviceBuilder {
         }
     }
 
-    /// Adds a label.
     #[must_use]
     pub fn label(mut self, key: &str, value: &str) -> Self {
         self.labels.push((key.into(), value.into()));
         self
     }
 
-    /// Sets its credentials.
+    /// Sets the device's credentials.
     #[must_use]
     pub fn access(mut self, access: Access) -> Self {
         self.access = access;
         self
     }
 
-    /// How many calls it takes at once.
+    /// Sets the maximum number of concurrent calls.
     #[must_use]
     pub fn capacity(mut self, calls: u32) -> Self {
         self.capacity = calls;
         self
     }
 
-    /// Records its sessions and executions in this journal.
+    /// Records the device's sessions and executions in `journal`.
     #[must_use]
     pub fn journal(mut self, journal: &Arc<Journal>) -> Self {
         self.journal = Some(journal.clone());
@@ -132,21 +133,21 @@ impl DeviceBuilder {
     }
 }
 
-/// Counts a handler while it runs; one that is dropped before its end counts as dropped.
+/// A guard that counts a running handler, and counts it as dropped if it does not complete.
 struct Running {
     counts: Arc<Counts>,
     noted: Option<(Arc<Journal>, usize)>,
     ended: bool,
 }
 
-/// Records each session that the agent is told of, until the agent is gone.
+/// Records the agent's sessions and absences until the agent stops.
 async fn note_sessions(journal: Arc<Journal>, device_id: String, mut state: watch::Receiver<AgentState>) {
     let (mut asked, mut newest, mut away_since) = (journal.now(), 0, None);
     journal.saw(&device_id, asked, Observation::MaybeOpened);
     while state.changed().await.is_ok() {
         let now = state.borrow_and_update().clone();
         if !now.is_attached() {
-            // Until its first session it is no loss to have none.
+            // The time before the first session does not count as an absence.
             away_since = away_since.or((newest > 0).then(|| journal.now()));
         } else if let Some(from) = away_since.take() {
             journal.was_away(&device_id, from);
@@ -216,22 +217,20 @@ impl Action {
     }
 }
 
-/// A device of the agent library, in the test's own process.
+/// A device that runs the agent library in the test process.
 #[derive(Debug)]
 pub struct TestDevice {
-    /// Its id.
     pub device_id: String,
     agent: AgentHandle,
     counts: Arc<Counts>,
 }
 
 impl TestDevice {
-    /// The state of its agent.
     pub fn state(&self) -> AgentState {
         self.agent.state().borrow().clone()
     }
 
-    /// Waits until it is attached; gives the holder's name and the epoch.
+    /// Waits until the device is attached, and returns the holder's name and the epoch.
     pub async fn attached(&self, max_wait: Duration) -> anyhow::Result<(String, u64)> {
         wait_until(&format!("{} is attached", self.device_id), max_wait, async || match self.state() {
             AgentState::Attached { node, epoch } => Ok((node, epoch)),
@@ -240,54 +239,53 @@ impl TestDevice {
         .await
     }
 
-    /// True if it is attached within this time.
+    /// Returns whether the device attaches within `max_wait`.
     pub async fn is_attached_within(&self, max_wait: Duration) -> bool {
         matches!(tokio::time::timeout(max_wait, self.agent.attached()).await, Ok(Ok(())))
     }
 
-    /// The statistics of its connection.
     pub fn stats(&self) -> ConnectionStats {
         self.agent.stats()
     }
 
-    /// Handlers that have started.
+    /// Returns the number of handlers started so far.
     pub fn started(&self) -> usize {
         self.counts.started.load(SeqCst)
     }
 
-    /// Handlers that run now.
+    /// Returns the number of running handlers.
     pub fn running(&self) -> usize {
         self.counts.running.load(SeqCst)
     }
 
-    /// The most handlers that ever ran at once.
+    /// Returns the peak number of concurrent handlers.
     pub fn most_at_once(&self) -> usize {
         self.counts.most.load(SeqCst)
     }
 
-    /// Handlers that were dropped before their end.
+    /// Returns the number of handlers dropped before completion.
     pub fn dropped(&self) -> usize {
         self.counts.dropped.load(SeqCst)
     }
 
-    /// Waits until so many handlers run.
+    /// Waits until exactly `handlers` handlers are running.
     pub async fn runs(&self, handlers: usize) -> anyhow::Result<()> {
         let what = format!("{} runs {handlers} handlers", self.device_id);
         wait_for_count(&what, || self.running(), |running| running == handlers).await
     }
 
-    /// Waits until so many handlers have started, whether they still run or not.
+    /// Waits until at least `handlers` handlers have started, including completed ones.
     pub async fn starts(&self, handlers: usize) -> anyhow::Result<()> {
         let what = format!("{} has started {handlers} handlers", self.device_id);
         wait_for_count(&what, || self.started(), |started| started >= handlers).await
     }
 
-    /// Says something to subscribers.
+    /// Publishes an event to subscribers.
     pub fn emit(&self, topic: &str, event: impl Into<Event>) -> Result<(), EmitError> {
         self.agent.emit(topic, event)
     }
 
-    /// Detaches it and waits for its end.
+    /// Detaches the device and waits for the agent to stop.
     pub async fn shutdown(self) {
         self.agent.shutdown().await;
     }
@@ -296,7 +294,6 @@ impl TestDevice {
 /// A `rollcall-agent` process.
 #[derive(Debug)]
 pub struct AgentProcess {
-    /// The process.
     pub process: Process,
 }
 
@@ -312,7 +309,7 @@ impl AgentProcess {
         Self::start_with(scratch, servers, device_id, group, actions, &[]).await
     }
 
-    /// As [`Self::start`], with these flags besides.
+    /// Like [`Self::start`], with the additional flags in `more`.
     pub async fn start_with(
         scratch: &Scratch,
         servers: &[String],

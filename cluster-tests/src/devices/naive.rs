@@ -1,6 +1,7 @@
-//! A naive device: it runs every call that it gets, repeated ones and those of any epoch too.
+//! A device that runs every call it receives, including duplicates and calls with a stale epoch.
 //!
-//! An agent refuses old epochs and recognises repeated calls, and so hides mistakes of the gateway. This device records them.
+//! The real agent rejects stale epochs and deduplicates calls, which would mask gateway bugs. This
+//! device records such calls, so that the invariant checks can detect them.
 
 use std::{sync::Arc, time::Duration};
 
@@ -16,23 +17,24 @@ use crate::{
     history::{Journal, Observation},
 };
 
-/// The slot of its only session.
+/// The slot of the device's only session.
 const SLOT: u32 = 1;
-/// The action of the nodes' own health calls, which no caller has sent.
+/// The action of health checks, which nodes send and the journal omits.
 const HEALTH_ACTION: &str = "rollcall.health";
 
-/// One connection of such a device; it ends when this is dropped.
+/// One connection of a naive device, closed on drop.
 #[derive(Debug)]
 pub struct NaiveDevice {
-    /// The epoch that it was told.
+    /// The epoch assigned when the device attached.
     pub epoch: u64,
     goodbye: mpsc::Sender<()>,
     task: JoinHandle<()>,
 }
 
 impl NaiveDevice {
-    /// Attaches a device to a node, and runs its calls until the connection ends: each takes as many milliseconds as its
-    /// payload says. It is not cut off from its node with others: see [`crate::Network::bypass_address`].
+    /// Attaches to `node` and runs calls until the connection closes. Each call sleeps for the
+    /// number of milliseconds in its payload. The connection is exempt from port blocking; see
+    /// [`crate::Network::bypass_address`].
     pub async fn attach(node: &Node, profile: &RawProfile, journal: &Arc<Journal>) -> anyhow::Result<Self> {
         let from = journal.now();
         let (connection, attached) =
@@ -46,14 +48,14 @@ impl NaiveDevice {
 
     /// Detaches, which ends the session.
     pub async fn detach(&self) {
-        // Whose connection is over has no need to.
+        // Sending fails only if the connection has already closed.
         let _ = self.goodbye.send(()).await;
     }
 
-    /// Waits until the session is over, as far as the device hears of it.
+    /// Waits until the device observes the end of its session.
     ///
     /// # Cancel safety
-    /// Safe.
+    /// This method is cancel safe.
     pub async fn ended(&mut self) {
         if !self.task.is_finished() {
             let _ = (&mut self.task).await;
@@ -72,7 +74,7 @@ struct Runner {
     device_id: String,
     journal: Arc<Journal>,
     process: u64,
-    /// When it was told of its session, or asked for its first.
+    /// When the device received its latest `Attached` frame, or requested its first session.
     told_at: Duration,
 }
 
@@ -103,7 +105,7 @@ impl Runner {
         }
     }
 
-    /// The node has opened a newer session on the same stream.
+    /// Records a newer session that the node opened on the same stream.
     fn heard_of(&mut self, again: &Attached) {
         self.journal.saw(&self.device_id, self.told_at, Observation::Opened(again.epoch));
         self.told_at = self.journal.now();

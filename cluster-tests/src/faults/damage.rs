@@ -1,4 +1,4 @@
-//! Damage to a voter's disk while its node is down.
+//! Corrupts the data directory of a stopped voter.
 
 use std::{
     fs,
@@ -12,18 +12,19 @@ use crate::{Node, cluster::runbook::run_cli};
 /// A kind of damage.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub enum Damage {
-    /// The disk is empty.
+    /// The data directory is wiped.
     Empty,
-    /// An entry of the log has a flipped bit.
+    /// A Raft log entry has a flipped bit.
     Log,
-    /// The log's file ends before it did.
+    /// The log file is truncated.
     LogCut,
     /// The snapshot has a flipped bit.
     Snapshot,
 }
 
 impl Damage {
-    /// Kills a node and damages its disk. Its log must have an entry that names this device.
+    /// Kills `node` and damages its data. Its Raft log must have an entry that contains
+    /// `device_id`.
     pub async fn strike(self, node: &Node, device_id: &str) -> anyhow::Result<()> {
         if self == Self::Snapshot {
             let copy = node.logs().join(format!("{}.backup", node.name));
@@ -33,7 +34,7 @@ impl Damage {
         let log = node.data_dir.join("log").join("db");
         match self {
             Self::Empty => node.wipe(),
-            // sled may have written the entry more than once, and read any of them.
+            // sled may have written several copies of the entry and can read any of them.
             Self::Log => change(&log, |bytes| {
                 places(bytes, device_id).into_iter().for_each(|place| bytes[place] ^= 1);
             }),
@@ -48,7 +49,7 @@ impl Damage {
         }
     }
 
-    /// The words by which the node reports it.
+    /// Returns a fragment of the error that the node reports for this damage.
     pub fn said(self) -> &'static str {
         match self {
             Self::Empty => "lost its disk",
@@ -58,7 +59,7 @@ impl Damage {
     }
 }
 
-/// Changes what a file holds.
+/// Rewrites `file` using `by`. Fails if the contents are unchanged.
 fn change(file: &Path, by: impl FnOnce(&mut Vec<u8>)) -> anyhow::Result<()> {
     let before = fs::read(file).with_context(|| format!("cannot read {}", file.display()))?;
     let mut after = before.clone();
@@ -67,7 +68,7 @@ fn change(file: &Path, by: impl FnOnce(&mut Vec<u8>)) -> anyhow::Result<()> {
     fs::write(file, after).with_context(|| format!("cannot write {}", file.display()))
 }
 
-/// Where a file names a device.
+/// Returns the offsets of `device_id` in `bytes`.
 fn places(bytes: &[u8], device_id: &str) -> Vec<usize> {
     let windows = bytes.windows(device_id.len()).enumerate();
     windows.filter(|(_, window)| *window == device_id.as_bytes()).map(|(at, _)| at).collect()

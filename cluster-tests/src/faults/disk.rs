@@ -9,14 +9,14 @@ use std::{
 
 use anyhow::Context;
 
-/// A file system in memory of a few MiB; unmounted when dropped.
+/// A tmpfs of a few MiB, unmounted on drop.
 #[derive(Debug)]
 pub struct SmallDisk {
     path: PathBuf,
 }
 
 impl SmallDisk {
-    /// Mounts one on a new folder; nothing where that is not permitted.
+    /// Creates `path` and mounts a tmpfs on it. Returns `None` if mounting is not permitted.
     pub fn mount(path: &Path, mebibytes: u32) -> anyhow::Result<Option<Self>> {
         fs::create_dir_all(path)?;
         let size = format!("size={mebibytes}m");
@@ -26,7 +26,7 @@ impl SmallDisk {
         Ok(permitted.then(|| Self { path: path.to_owned() }))
     }
 
-    /// Fills it to the last byte.
+    /// Fills all remaining space with a ballast file.
     pub fn fill(&self) -> anyhow::Result<()> {
         let mut ballast = fs::File::create(self.ballast()).context("cannot begin to fill the disk")?;
         for piece in [vec![0; 64 * 1024], vec![0; 1]] {
@@ -35,7 +35,7 @@ impl SmallDisk {
         Ok(())
     }
 
-    /// Frees the space again.
+    /// Removes the ballast file.
     pub fn relieve(&self) -> anyhow::Result<()> {
         fs::remove_file(self.ballast()).context("the disk was not full")
     }

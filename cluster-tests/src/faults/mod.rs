@@ -1,4 +1,4 @@
-//! Fault injection: disks, networks, proxies, and the switches inside a node.
+//! Fault injection: damaged and full disks, packet loss, and failpoints inside a node.
 
 pub(crate) mod damage;
 pub(crate) mod disk;

@@ -1,7 +1,8 @@
-//! A network for one cluster: each node has a network namespace, all are on one bridge, and packets can be dropped.
+//! A virtual network for injecting packet loss and partitions.
 //!
-//! It needs root, `ip` and `iptables`; without them its tests are NOT RUN. The test process is on the bridge too, with callers and
-//! devices.
+//! Each node runs in a network namespace connected to one bridge. The test process, with its
+//! callers and devices, is also on the bridge. This requires root, `ip` and `iptables`; without
+//! them the tests report NOT RUN.
 
 use std::{
     fs::File,
@@ -14,7 +15,7 @@ use anyhow::{Context, bail, ensure};
 
 use crate::{cluster::slot::try_lock, host::reaper, limits};
 
-/// A bridge with namespaces behind it; all of it goes when this is dropped, or when the process ends.
+/// A bridge and its namespaces, removed on drop or process exit.
 #[derive(Debug)]
 pub struct Network {
     number: u8,
@@ -26,16 +27,16 @@ pub struct Network {
 /// A namespace with an address.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct Host {
-    /// The namespace's name, as `ip netns` has it.
+    /// The name listed by `ip netns`.
     pub namespace: String,
-    /// Its address on the bridge.
+    /// The address on the bridge.
     pub address: Ipv4Addr,
 }
 
-/// Where packets are dropped. Undone by [`Network::heal`].
+/// Selects packets to drop until [`Network::heal`] is called.
 #[derive(Debug, Clone, Copy, PartialEq)]
 pub enum Loss {
-    /// Everything from the first to the second, in this direction.
+    /// All packets from the first address to the second.
     OneWay(Ipv4Addr, Ipv4Addr),
     /// Everything to and from this TCP port of a host, except packets from [`Network::bypass_address`].
     Port(Ipv4Addr, u16),
@@ -44,7 +45,7 @@ pub enum Loss {
 }
 
 impl Network {
-    /// Makes a bridge without hosts; nothing where that is not permitted.
+    /// Creates a bridge without hosts. Returns `None` if that is not permitted.
     pub(crate) fn open() -> anyhow::Result<Option<Self>> {
         let permitted = run("iptables", &["--version"]).is_ok() && run("ip", &["netns", "list"]).is_ok();
         if !permitted || !rustix::process::geteuid().is_root() {
@@ -52,7 +53,7 @@ impl Network {
         }
         for number in limits::NETWORKS {
             let Some(claim) = try_lock(&format!("network-{number}"))? else { continue };
-            // A namespace that was deleted lives on for a moment: no name is given twice.
+            // A deleted namespace lingers briefly, so avoid reusing names.
             static OPENED: AtomicU32 = AtomicU32::new(0);
             let opened = OPENED.fetch_add(1, Ordering::Relaxed) % 1_000;
             let prefix = format!("r{}x{opened}", std::process::id());
@@ -76,17 +77,18 @@ impl Network {
         format!("{}b", self.prefix)
     }
 
-    /// This process' address on the bridge.
+    /// Returns the test process's address on the bridge.
     pub fn gateway(&self) -> Ipv4Addr {
         Ipv4Addr::new(10, 77, self.number, 1)
     }
 
-    /// Another address of this process. Connections from there are not cut off with the others.
+    /// Returns a second address of the test process, which is exempt from [`Loss::Port`].
     pub fn bypass_address(&self) -> Ipv4Addr {
         Ipv4Addr::new(10, 77, self.number, 2)
     }
 
-    /// The address that the host of this number, from 0, has or will have.
+    /// Returns the address of the host with the zero-based index `number`, which need not exist
+    /// yet.
     pub(crate) fn address_of(&self, number: u8) -> Ipv4Addr {
         Ipv4Addr::new(10, 77, self.number, 11 + number)
     }
@@ -98,7 +100,7 @@ impl Network {
         let address = self.address_of(number);
         let host = Host { namespace: namespace.clone(), address };
         reaper::forget_namespace(&namespace);
-        // Before it is made: what is left half made goes too.
+        // Register the host first, so that a partial setup is cleaned up too.
         self.hosts.push(host.clone());
         run("ip", &["netns", "add", &namespace])?;
         run("ip", &["link", "add", &outside, "type", "veth", "peer", "name", "eth0", "netns", &namespace])?;
@@ -110,7 +112,7 @@ impl Network {
         Ok(host)
     }
 
-    /// Drops packets from now on.
+    /// Starts dropping the packets selected by `loss`.
     pub fn lose(&self, loss: Loss) -> anyhow::Result<()> {
         match loss {
             Loss::OneWay(from, to) if to == self.gateway() => {
@@ -130,7 +132,7 @@ impl Network {
         }
     }
 
-    /// Cuts every host of one side from every host of the other, both ways.
+    /// Partitions the hosts in `one` from those in `other`, in both directions.
     pub fn part(&self, one: &[Ipv4Addr], other: &[Ipv4Addr]) -> anyhow::Result<()> {
         for (a, b) in one.iter().flat_map(|a| other.iter().map(move |b| (*a, *b))) {
             self.lose(Loss::OneWay(a, b))?;
@@ -139,16 +141,16 @@ impl Network {
         Ok(())
     }
 
-    /// How many packets were dropped on their way into a host since it last healed.
+    /// Returns the number of inbound packets dropped at a host since the last `heal`.
     pub fn dropped(&self, at: Ipv4Addr) -> anyhow::Result<u64> {
         let listed = within(&self.host(at)?.namespace, &["-nvxL", "INPUT"])?;
-        // Packets, bytes, target, and what it is dropped by.
+        // The columns are packets, bytes, target and match criteria.
         let rules = listed.lines().map(|line| line.split_whitespace().collect::<Vec<_>>());
         let drops = rules.filter(|rule| rule.get(2) == Some(&"DROP"));
         drops.map(|rule| rule[0].parse::<u64>().with_context(|| format!("no number: {rule:?}"))).sum()
     }
 
-    /// Packets arrive again, everywhere.
+    /// Removes all packet loss rules.
     pub fn heal(&self) -> anyhow::Result<()> {
         self.hosts.iter().try_for_each(|host| within(&host.namespace, &["-F"]).map(drop))
     }
@@ -180,7 +182,7 @@ fn run(program: &str, arguments: &[&str]) -> anyhow::Result<()> {
     ask(program, arguments).map(drop)
 }
 
-/// What a command prints.
+/// Runs a command and returns its standard output.
 fn ask(program: &str, arguments: &[&str]) -> anyhow::Result<String> {
     let ran = Command::new(program).args(arguments).output();
     let Output { status, stdout, stderr } = ran.with_context(|| format!("cannot run {program}"))?;

@@ -1,4 +1,4 @@
-//! The file that switches a node's faults, and the node's acknowledgement.
+//! Controls a node's failpoints through a file, which the node acknowledges in a `.seen` file.
 
 use std::{ffi::OsStr, path::PathBuf};
 
@@ -7,22 +7,23 @@ use rollcall_registry::faults::{FILE_VARIABLE, Failpoint};
 
 use crate::{limits, wait_until};
 
-/// The file of one node.
+/// The failpoint file of one node.
 #[derive(Debug, Clone)]
 pub(crate) struct FaultFile(PathBuf);
 
 impl FaultFile {
-    /// The file at this path; it need not exist.
+    /// The file need not exist yet.
     pub(crate) fn new(path: PathBuf) -> Self {
         Self(path)
     }
 
-    /// The variable that tells a node of it.
+    /// Returns the environment variable that passes the path to the node.
     pub(crate) fn variable(&self) -> (&'static str, &OsStr) {
         (FILE_VARIABLE, self.0.as_os_str())
     }
 
-    /// Switches exactly these faults on. The file is replaced at once, because the node may read it at any time.
+    /// Enables exactly the failpoints in `on`. The file is replaced atomically, because the node
+    /// may read it at any time.
     pub(crate) fn write(&self, on: &[Failpoint]) -> anyhow::Result<()> {
         let draft = self.0.with_extension("draft");
         std::fs::write(&draft, words(on)).with_context(|| format!("cannot write {}", draft.display()))?;

@@ -1,14 +1,13 @@
-//! A time in which a device had no session, as it knew itself.
+//! Periods in which an agent reported having no session.
 
 use std::time::Duration;
 
-/// From the end of a device's only session to its next. Times count from the beginning of the run.
+/// The gap between two sessions of a device. Times are relative to the start of the run.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct Absence {
-    /// The device.
     pub device_id: String,
-    /// When its agent was attached nowhere any more.
+    /// When the agent lost its last session.
     pub from: Duration,
-    /// When it was again.
+    /// When the agent attached again.
     pub to: Duration,
 }

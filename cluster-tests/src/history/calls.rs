@@ -1,4 +1,4 @@
-//! A call as its caller saw it.
+//! Calls as observed by their callers.
 
 use std::time::Duration;
 
@@ -7,12 +7,12 @@ use tonic::{Code, Status};
 use super::Content;
 use crate::refusal;
 
-/// Whether a device ran a call, as far as its caller knows.
+/// Whether the device ran a call, as reported to the caller.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
 pub enum CallOutcome {
     /// The handler never started.
     NotExecuted,
-    /// It is unknown, as after a broken connection.
+    /// The handler may have run, for example if the connection broke.
     Unknown,
     /// The handler ran.
     Executed,
@@ -21,35 +21,27 @@ pub enum CallOutcome {
 /// How a call ended.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub enum Ending {
-    /// With the device's answer.
+    /// The device replied.
     Replied {
-        /// The device that answered.
         device_id: String,
-        /// The node that held it.
+        /// The device's holder.
         node: String,
-        /// The epoch that it was called under.
+        /// The epoch of the session that received the call.
         epoch: u64,
-        /// What it said.
+        /// The reply's payload.
         content: Content,
     },
-    /// With a typed failure.
-    Refused {
-        /// The status code.
-        code: Code,
-        /// Why.
-        reason: String,
-        /// Whether the device ran the call, as far as is known.
-        known: CallOutcome,
-    },
-    /// Without a reply or failure from the gateway: the connection broke, or the caller stopped waiting.
+    /// The gateway returned a failure with error details.
+    Refused { code: Code, reason: String, known: CallOutcome },
+    /// No result arrived from the gateway: the connection broke, or the caller stopped waiting.
     Lost {
-        /// The error of the caller's library.
+        /// The client library's error.
         why: String,
     },
 }
 
 impl Ending {
-    /// Reads how a call failed. A failure without the gateway's error details is [`Ending::Lost`].
+    /// Classifies a failed call. A status without the gateway's error details is [`Ending::Lost`].
     pub fn of_failure(status: Status) -> Self {
         let why = format!("{:?}: {}", status.code(), status.message());
         match refusal::<()>(Err(status)) {
@@ -66,7 +58,7 @@ impl Ending {
         }
     }
 
-    /// Whether the device ran the call, as far as is known.
+    /// Returns the outcome that the caller can infer.
     pub fn known(&self) -> CallOutcome {
         match self {
             Self::Replied { .. } => CallOutcome::Executed,
@@ -75,12 +67,11 @@ impl Ending {
         }
     }
 
-    /// True if the device's reply arrived.
     pub fn is_reply(&self) -> bool {
         matches!(self, Self::Replied { .. })
     }
 
-    /// The reason of a refusal.
+    /// Returns the reason if the gateway returned a failure.
     pub fn reason(&self) -> Option<&str> {
         match self {
             Self::Refused { reason, .. } => Some(reason),
@@ -89,42 +80,42 @@ impl Ending {
     }
 }
 
-/// A call, from its sending to its end. Times count from the beginning of the run.
+/// The record of one call. Times are relative to the start of the run.
 #[derive(Debug, Clone)]
 pub struct CallRecord {
-    /// Its name; the device's handler sees it too.
+    /// The request id, which the device's handler also receives.
     pub request_id: String,
-    /// The device that it names; empty if it names a group alone.
+    /// The target device, or empty for a call to any device of a group.
     pub device_id: String,
-    /// The node that it entered through.
+    /// The name of the origin node.
     pub through: String,
-    /// What was sent.
+    /// The request's payload.
     pub content: Content,
-    /// True if the gateway may send it again.
+    /// Whether the gateway may retry the call.
     pub idempotent: bool,
-    /// When it was sent.
     pub sent_at: Duration,
-    /// When and how it ended. Absent: its caller still waits.
+    /// When and how the call ended, or `None` while it is pending.
     pub ended: Option<(Duration, Ending)>,
 }
 
 impl CallRecord {
-    /// How long it took.
+    /// Returns the latency, or `None` while the call is pending.
     pub fn took(&self) -> Option<Duration> {
         self.ended.as_ref().map(|(at, _)| at.saturating_sub(self.sent_at))
     }
 
-    /// True if its handler replies at once, so that its time is the gateway's alone. Its request id says so.
+    /// Returns whether the request id marks a call whose handler replies immediately, so that its
+    /// latency is due to the gateway alone.
     pub fn is_quick(&self) -> bool {
         self.request_id.starts_with("quick-")
     }
 
-    /// True if it was sent on time, whether earlier calls had ended or not. Its request id says so.
+    /// Returns whether the request id marks a call sent on a fixed schedule, regardless of pending
+    /// calls.
     pub fn is_open_loop(&self) -> bool {
         self.request_id.starts_with("fresh-")
     }
 
-    /// How it ended.
     pub fn ending(&self) -> Option<&Ending> {
         self.ended.as_ref().map(|(_, ending)| ending)
     }

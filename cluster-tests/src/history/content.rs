@@ -1,18 +1,16 @@
-//! What a payload was, without keeping it.
+//! Payload fingerprints.
 
 use std::hash::{BuildHasher, BuildHasherDefault, DefaultHasher};
 
-/// The length of a payload, and a hash of it: a run may move gigabytes.
+/// The length and hash of a payload. Payloads are not stored, because a run may transfer gigabytes.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub struct Content {
-    /// How many bytes.
     pub bytes: usize,
-    /// Equal for equal ones, within one run.
+    /// Comparable only within one run.
     pub hash: u64,
 }
 
 impl Content {
-    /// Of these bytes.
     pub fn of(payload: &[u8]) -> Self {
         let hash = BuildHasherDefault::<DefaultHasher>::default().hash_one(payload);
         Self { bytes: payload.len(), hash }

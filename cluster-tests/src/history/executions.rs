@@ -1,20 +1,17 @@
-//! An execution as the device saw it.
+//! Handler executions as observed by devices.
 
 use std::time::Duration;
 
-/// A handler that started. Times count from the beginning of the run.
+/// One execution of a handler. Times are relative to the start of the run.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct Execution {
-    /// The device.
     pub device_id: String,
-    /// The agent process, by a number of its own: a device may have two, and neither knows what the other ran.
+    /// Identifies the agent instance. A device may have two, which share no deduplication state.
     pub process: u64,
-    /// The call's name.
     pub request_id: String,
-    /// The epoch that the call came under.
+    /// The epoch that the call carried.
     pub epoch: u64,
-    /// When the handler started.
     pub started_at: Duration,
-    /// When it ended. Absent: it runs, or was dropped.
+    /// When the handler ended, or `None` if it is still running or was dropped.
     pub ended_at: Option<Duration>,
 }

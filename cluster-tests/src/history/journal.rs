@@ -1,4 +1,5 @@
-//! The journal of a run: callers, devices and readers write it; the invariants read it at the end.
+//! The journal of a run. Callers, devices and readers append to it, and the invariant checks read
+//! it afterwards.
 
 use std::{
     sync::{
@@ -13,7 +14,7 @@ use rollcall_proto::api::InvokeRequest;
 
 use super::{Absence, CallRecord, Content, Ending, Execution, Observation, OwnershipRecord, ReplicaRead};
 
-/// All that was recorded since the run began. A run lasts a minute at most, so nothing here is bounded.
+/// All records of one run. Runs are short, so the journal is unbounded.
 #[derive(Debug)]
 pub struct Journal {
     clock: Clock,
@@ -27,7 +28,7 @@ pub struct Journal {
     absences: Mutex<Vec<Absence>>,
 }
 
-/// What tells the time since a run began.
+/// The source of the time elapsed since the start of the run.
 #[derive(Debug)]
 enum Clock {
     Machine(Instant),
@@ -35,7 +36,7 @@ enum Clock {
     Simulated(Arc<AtomicU64>),
 }
 
-/// A call whose caller still waits.
+/// A handle to the record of a pending call.
 #[derive(Debug, Clone, Copy)]
 pub struct OpenCall(usize);
 
@@ -46,7 +47,7 @@ impl Default for Journal {
 }
 
 impl Journal {
-    /// The journal of a run with a simulated clock, in microseconds.
+    /// Creates a journal that reads the time, in microseconds, from `clock`.
     pub fn simulated(clock: Arc<AtomicU64>) -> Self {
         Self::by(Clock::Simulated(clock))
     }
@@ -65,7 +66,7 @@ impl Journal {
         }
     }
 
-    /// The time since the run began.
+    /// Returns the time since the start of the run.
     pub fn now(&self) -> Duration {
         match &self.clock {
             Clock::Machine(begun) => begun.elapsed(),
@@ -73,12 +74,12 @@ impl Journal {
         }
     }
 
-    /// When the run began, by the wall clock and since 1970.
+    /// Returns the start of the run as a Unix timestamp.
     pub fn begun_by_wall(&self) -> Duration {
         self.begun_by_wall.duration_since(SystemTime::UNIX_EPOCH).unwrap_or_default()
     }
 
-    /// A call is being sent through a node.
+    /// Records that `request` is being sent through the node named `through`.
     pub fn sent(&self, request: &InvokeRequest, through: &str) -> OpenCall {
         let mut calls = self.calls.lock();
         calls.push(CallRecord {
@@ -93,7 +94,7 @@ impl Journal {
         OpenCall(calls.len() - 1)
     }
 
-    /// A call has ended.
+    /// Records the end of a call.
     pub fn ended(&self, call: OpenCall, ending: Ending) {
         let at = self.now();
         if let Some(record) = self.calls.lock().get_mut(call.0) {
@@ -101,7 +102,7 @@ impl Journal {
         }
     }
 
-    /// A number for an agent process.
+    /// Allocates an id for an agent instance.
     pub fn process(&self) -> u64 {
         self.processes.fetch_add(1, Relaxed)
     }
@@ -120,7 +121,7 @@ impl Journal {
         executions.len() - 1
     }
 
-    /// A handler has ended.
+    /// Records the end of an execution.
     pub fn finished(&self, execution: usize) {
         let at = self.now();
         if let Some(execution) = self.executions.lock().get_mut(execution) {
@@ -128,8 +129,8 @@ impl Journal {
         }
     }
 
-    /// A device was told that nobody waits for a call any more, and forgets it: should it come again, it is as new to the device
-    /// as to another process.
+    /// Records that the device discarded a call after its cancellation. The execution is assigned a
+    /// new process id, because the device can no longer deduplicate the call.
     pub fn forgotten(&self, execution: usize) {
         let process = self.process();
         if let Some(execution) = self.executions.lock().get_mut(execution) {
@@ -137,50 +138,50 @@ impl Journal {
         }
     }
 
-    /// Records the answer to a question or an attach that was sent at `from`.
+    /// Records the response to a read, attach or close that was sent at `from`.
     pub fn saw(&self, device_id: &str, from: Duration, observation: Observation) {
         let record = OwnershipRecord { device_id: device_id.to_owned(), from, to: self.now(), observation };
         self.owners.lock().push(record);
     }
 
-    /// A node's own replica has said who holds a device.
+    /// Records a read from a node's local replica.
     pub fn read(&self, observation: ReplicaRead) {
         self.newest_index.fetch_max(observation.index, Relaxed);
         self.replicas.lock().push(observation);
     }
 
-    /// The newest index that any replica said to have.
+    /// Returns the highest index that any replica has reported.
     pub fn newest_index(&self) -> u64 {
         self.newest_index.load(Relaxed)
     }
 
-    /// A device that had no session since `from` has one again.
+    /// Records that a device has attached again after having no session since `from`.
     pub fn was_away(&self, device_id: &str, from: Duration) {
         let absence = Absence { device_id: device_id.to_owned(), from, to: self.now() };
         self.absences.lock().push(absence);
     }
 
-    /// All absences that are over, in the order of their ends.
+    /// Returns the completed absences, ordered by end time.
     pub fn absences(&self) -> Vec<Absence> {
         self.absences.lock().clone()
     }
 
-    /// All that replicas said so far, in the order of the answers.
+    /// Returns the replica reads, ordered by response time.
     pub fn replicas(&self) -> Vec<ReplicaRead> {
         self.replicas.lock().clone()
     }
 
-    /// All calls so far, in the order of their sending.
+    /// Returns the calls, ordered by send time.
     pub fn calls(&self) -> Vec<CallRecord> {
         self.calls.lock().clone()
     }
 
-    /// All executions so far, in the order of their beginnings.
+    /// Returns the executions, ordered by start time.
     pub fn executions(&self) -> Vec<Execution> {
         self.executions.lock().clone()
     }
 
-    /// All observations of sessions so far, in the order of the answers.
+    /// Returns the session observations, ordered by response time.
     pub fn owners(&self) -> Vec<OwnershipRecord> {
         self.owners.lock().clone()
     }

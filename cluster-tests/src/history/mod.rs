@@ -1,6 +1,7 @@
-//! What a run recorded: calls by their callers, executions by devices, and observed sessions.
+//! The history of a run: calls recorded by callers, executions recorded by devices, and session
+//! observations.
 //!
-//! It has only what happened outside of the programs under test, not what should have happened.
+//! A history contains only externally observed events. The expectations are in `invariants`.
 
 mod absences;
 mod calls;

@@ -2,29 +2,28 @@
 
 use std::time::Duration;
 
-/// What was seen.
+/// An operation on a device's session, with its result.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub enum Observation {
-    /// The device was told that its session of this epoch is open.
+    /// The device received confirmation of a session with this epoch.
     Opened(u64),
-    /// An open whose answer never came: it may have happened at any time since, or never.
+    /// An attach that got no response. It may take effect at any later time, or never.
     MaybeOpened,
-    /// The session of this epoch was closed on request. A close whose answer never came is
-    /// not noted: a session may end at any time.
+    /// The session with this epoch was closed on request. Unacknowledged closes are not recorded,
+    /// because a session may end at any time anyway.
     Closed(u64),
-    /// A linearizable read gave this epoch, or that nobody holds the device.
+    /// A linearizable read returned this epoch, or `None` if the device had no session.
     Read(Option<u64>),
 }
 
-/// One observation of a device, true at some moment between `from` and `to`. Times count from the beginning of the run.
+/// An observation that was true at some instant between `from` and `to`. Times are relative to the
+/// start of the run.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct OwnershipRecord {
-    /// The device.
     pub device_id: String,
-    /// When it was asked for.
+    /// When the request was sent.
     pub from: Duration,
-    /// When the answer was there.
+    /// When the response arrived.
     pub to: Duration,
-    /// What was seen.
     pub observation: Observation,
 }

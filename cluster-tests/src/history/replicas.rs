@@ -1,22 +1,21 @@
-//! What a node's own replica said of a device.
+//! Reads of a device from a node's local replica.
 
 use std::time::Duration;
 
-/// A local read of one node. Times count from the beginning of the run.
+/// One local read. Times are relative to the start of the run.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct ReplicaRead {
-    /// The node that was asked.
+    /// The name of the queried node.
     pub by: String,
-    /// The device.
     pub device_id: String,
-    /// When it was asked for.
+    /// When the request was sent.
     pub from: Duration,
-    /// When the answer was there.
+    /// When the response arrived.
     pub to: Duration,
-    /// The index that the answer was to reach; 0: whatever the node had.
+    /// The minimum index requested, or 0 for any.
     pub min_index: u64,
-    /// The index that the answer says to be of. It may show what was applied a moment later.
+    /// The index that the response reported. Its data may reflect slightly later entries.
     pub index: u64,
-    /// The epoch of the device's session there, if it has one.
+    /// The epoch of the device's session in that replica, if any.
     pub epoch: Option<u64>,
 }

@@ -1,19 +1,18 @@
-//! A write that was made durable, as a trace of system calls shows it.
+//! Extracts syncs of the Raft log from a system call trace.
 
 use std::time::Duration;
 
-/// An `fdatasync` of a log's file that has ended. The time counts from the beginning of the run.
+/// A completed `fdatasync` of a log file.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct SyncRecord {
-    /// The node that asked for it.
     pub node: String,
-    /// When it ended.
+    /// The completion time, relative to the start of the run.
     pub at: Duration,
 }
 
 impl SyncRecord {
-    /// Reads a trace of `strace -f -y -ttt`, whose times count from the epoch; `begun` is when the run began, by the same
-    /// clock.
+    /// Parses the output of `strace -f -y -ttt`. `begun` is the start of the run as a Unix
+    /// timestamp, like the times in the trace.
     pub fn read_trace(node: &str, trace: &str, begun: Duration) -> Vec<Self> {
         let mut waiting: Vec<&str> = Vec::new();
         let mut syncs = Vec::new();

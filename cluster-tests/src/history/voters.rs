@@ -1,12 +1,12 @@
-//! The voters, as a node's log has them.
+//! Voter sets read from a node's Raft log.
 
 use std::collections::BTreeSet;
 
-/// An entry of a log that says who votes.
+/// A membership entry.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct VotersRecord {
-    /// Where it stands.
+    /// The entry's log index.
     pub index: u64,
-    /// The voters' ids: one set, or the former and the next while they change.
+    /// The voter ids: one set, or the old and new sets during joint consensus.
     pub sets: Vec<BTreeSet<u64>>,
 }

@@ -1,20 +1,20 @@
-//! Memory, files and disk space of processes and folders.
+//! Measures the memory and open files of processes, and the size of directories.
 
 use std::{fs, path::Path};
 
 use anyhow::Context;
 
-/// Linux counts a process' pages by this size on the machines that Rollcall is built for.
+/// The Linux page size on Rollcall's target platforms.
 const PAGE_BYTES: u64 = 4096;
 
-/// The resident set of a process, in bytes.
+/// Returns the resident set size of a process.
 pub fn resident_bytes(pid: u32) -> anyhow::Result<u64> {
     let text = fs::read_to_string(format!("/proc/{pid}/statm")).with_context(|| format!("process {pid}"))?;
     let pages: u64 = text.split_whitespace().nth(1).context("no resident set")?.parse()?;
     Ok(pages * PAGE_BYTES)
 }
 
-/// The most that the resident set of a process has been, in bytes.
+/// Returns the peak resident set size of a process.
 pub fn most_resident_bytes(pid: u32) -> anyhow::Result<u64> {
     let text = fs::read_to_string(format!("/proc/{pid}/status")).with_context(|| format!("process {pid}"))?;
     let most = text.lines().find_map(|line| line.strip_prefix("VmHWM:"));
@@ -22,18 +22,18 @@ pub fn most_resident_bytes(pid: u32) -> anyhow::Result<u64> {
     Ok(kilobytes.parse::<u64>()? * 1024)
 }
 
-/// The files, sockets among them, that a process has open.
+/// Returns the number of open file descriptors of a process, including sockets.
 pub fn open_files(pid: u32) -> anyhow::Result<u64> {
     let open = fs::read_dir(format!("/proc/{pid}/fd")).with_context(|| format!("process {pid}"))?;
     Ok(open.count() as u64)
 }
 
-/// What all files in a folder take, in bytes.
+/// Returns the total size of the files in `folder`, recursively.
 pub fn folder_bytes(folder: &Path) -> anyhow::Result<u64> {
     let mut bytes = 0;
     for item in fs::read_dir(folder)? {
         let item = item?;
-        // A log file may be purged while it is looked at.
+        // A log file may be purged during the scan.
         let Ok(metadata) = item.metadata() else { continue };
         bytes += if metadata.is_dir() { folder_bytes(&item.path())? } else { metadata.len() };
     }

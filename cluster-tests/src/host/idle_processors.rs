@@ -1,4 +1,4 @@
-//! Looks whether the processors of this machine have time for another cluster.
+//! Measures whether the CPUs are idle enough to run another cluster.
 
 use std::{
     fs::{self, File},
@@ -9,8 +9,8 @@ use anyhow::Context;
 
 use crate::{cluster::slot::try_lock, limits};
 
-/// A look at the processors that has begun. Only one test of all processes looks at a time: the next one sees what the cluster
-/// needs that this one starts.
+/// A running measurement of CPU idle time. A machine-wide lock serializes measurements, so that
+/// each includes the load of the cluster admitted by the previous one.
 #[derive(Debug)]
 pub(crate) struct IdleLook {
     since: Instant,
@@ -19,13 +19,14 @@ pub(crate) struct IdleLook {
 }
 
 impl IdleLook {
-    /// Begins a look. `None`: another test looks.
+    /// Starts a measurement, or returns `None` if another test is measuring.
     pub(crate) fn begin() -> anyhow::Result<Option<Self>> {
         let Some(locked) = try_lock("look")? else { return Ok(None) };
         Ok(Some(Self { since: Instant::now(), from: Ticks::now()?, _locked: locked }))
     }
 
-    /// True if the processors were idle for much of the time. `None`: it is too early to say.
+    /// Returns whether the idle share exceeds `IDLE_FOR_ANOTHER`, or `None` if the measurement
+    /// period has not elapsed.
     pub(crate) fn result(&self) -> anyhow::Result<Option<bool>> {
         if self.since.elapsed() < limits::LOOK_AT_PROCESSORS {
             return Ok(None);
@@ -36,7 +37,7 @@ impl IdleLook {
     }
 }
 
-/// The time of all processors since the machine's start.
+/// CPU time since boot, summed over all CPUs.
 #[derive(Debug, Clone, Copy)]
 struct Ticks {
     idle: u64,
@@ -46,7 +47,8 @@ struct Ticks {
 impl Ticks {
     fn now() -> anyhow::Result<Self> {
         let text = fs::read_to_string("/proc/stat").context("nothing says how busy the processors are")?;
-        // user, nice, system, idle, iowait, irq, softirq, steal; time of guests is in the first two. What is nice gives way.
+        // The fields are user, nice, system, idle, iowait, irq, softirq and steal; the first two
+        // include guest time. Nice time counts as idle, because such processes yield the CPU.
         let ticks = text.lines().next().unwrap_or_default().split_whitespace().skip(1).take(8);
         let ticks: Vec<u64> = ticks.map(str::parse).collect::<Result<_, _>>()?;
         Ok(Self {

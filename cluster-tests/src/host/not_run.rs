@@ -1,12 +1,13 @@
-//! Reports tests that this machine does not permit.
+//! Reports tests that cannot run on this machine.
 
 use std::{
     fmt::Display,
     io::{self, Write},
 };
 
-/// Writes NOT RUN and the reason past libtest's capture, so that the log of a successful run has it too.
+/// Writes `NOT RUN` and the reason, bypassing libtest's capture so that it also appears in the log
+/// of a successful run.
 pub fn not_run(why: impl Display) {
-    // Nobody is left to be told if this fails.
+    // If stderr is closed, there is nowhere to report that.
     let _ = writeln!(io::stderr(), "NOT RUN: {why}");
 }

@@ -1,4 +1,4 @@
-//! Ports that no other test uses: a lock reserves a block, and all of its ports are free.
+//! Reserves blocks of free ports across test processes, using file locks.
 
 use std::{fs::File, net::TcpListener};
 
@@ -25,7 +25,7 @@ impl PortBlock {
         bail!("no {} free ports in a row within {:?}", limits::PORTS_PER_BLOCK, limits::PORTS)
     }
 
-    /// A port of the block.
+    /// Returns the port at `offset` in the block.
     pub(crate) fn port(&self, offset: u16) -> anyhow::Result<u16> {
         if offset >= limits::PORTS_PER_BLOCK {
             bail!("a cluster has {} ports; port {offset} is asked for", limits::PORTS_PER_BLOCK);

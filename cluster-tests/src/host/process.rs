@@ -1,4 +1,4 @@
-//! A child process: its log, its signals, its end.
+//! Spawns, signals and waits for child processes, capturing their output in log files.
 
 use std::{
     ffi::OsStr,
@@ -15,7 +15,7 @@ use rustix::process::{Pid, Signal, WaitId, WaitIdOptions, kill_process, waitid};
 use super::{reaper, stall};
 use crate::{limits, wait::wait_until};
 
-/// A running program; killed when dropped.
+/// A child process, killed on drop.
 #[derive(Debug)]
 pub struct Process {
     name: String,
@@ -25,9 +25,10 @@ pub struct Process {
 }
 
 impl Process {
-    /// Starts a program whose output goes to `log`.
+    /// Starts `program` with its output redirected to `log`.
     ///
-    /// Variables named `ROLLCALL_*` are removed from its environment: they would be settings.
+    /// `ROLLCALL_*` variables are removed from its environment, because they would override
+    /// settings.
     pub fn spawn<S: AsRef<OsStr>>(
         name: &str,
         program: &Path,
@@ -37,7 +38,7 @@ impl Process {
         Self::spawn_with(name, program, arguments, log, &[])
     }
 
-    /// As [`Process::spawn`], with these variables in its environment.
+    /// Like [`Process::spawn`], with additional environment variables.
     pub(crate) fn spawn_with<S: AsRef<OsStr>>(
         name: &str,
         program: &Path,
@@ -57,17 +58,16 @@ impl Process {
         Ok(Self { name: name.to_owned(), child, log: log.to_owned(), ended: None })
     }
 
-    /// Its process id.
     pub fn pid(&self) -> u32 {
         self.child.id()
     }
 
-    /// Where its output goes.
+    /// Returns the path of the log file.
     pub fn log(&self) -> &Path {
         &self.log
     }
 
-    /// Sends a signal.
+    /// Sends a signal. Fails if the process has exited.
     pub fn signal(&mut self, signal: Signal) -> anyhow::Result<()> {
         if let Some(status) = self.ended()? {
             bail!("{} has ended already: {status}\n{}", self.name, self.log_tail());
@@ -75,8 +75,8 @@ impl Process {
         kill_process(self.id()?, signal).with_context(|| format!("cannot send {signal:?} to {}", self.name))
     }
 
-    /// Pauses it, and returns when all threads stand still: one thread takes the signal, and the others go on until that one has
-    /// had its turn on a processor.
+    /// Sends SIGSTOP and waits until all threads have stopped. Only one thread receives the signal,
+    /// and the others keep running until that thread is scheduled.
     pub fn pause(&mut self) -> anyhow::Result<()> {
         self.signal(Signal::STOP)?;
         let stands = WaitIdOptions::STOPPED | WaitIdOptions::EXITED | WaitIdOptions::NOWAIT;
@@ -88,7 +88,7 @@ impl Process {
         i32::try_from(self.pid()).ok().and_then(Pid::from_raw).context("no such process id")
     }
 
-    /// How it ended, if it has.
+    /// Returns the exit status if the process has exited.
     pub fn ended(&mut self) -> anyhow::Result<Option<ExitStatus>> {
         if self.ended.is_none() {
             self.ended = self.child.try_wait()?;
@@ -100,7 +100,7 @@ impl Process {
         Ok(self.ended)
     }
 
-    /// Waits for its end.
+    /// Waits for the process to exit.
     pub async fn wait(&mut self, max_wait: Duration) -> anyhow::Result<ExitStatus> {
         let what = format!("{} ends", self.name);
         wait_until(&what, max_wait, async || match self.ended()? {
@@ -110,7 +110,7 @@ impl Process {
         .await
     }
 
-    /// Ends it with SIGKILL.
+    /// Kills the process with SIGKILL and reaps it.
     pub fn kill(&mut self) {
         let _ = self.child.kill();
         self.ended = self.child.wait().ok();
@@ -118,12 +118,12 @@ impl Process {
         stall::untrack(self.pid());
     }
 
-    /// All it has printed.
+    /// Returns all output so far.
     pub fn output(&self) -> String {
         fs::read(&self.log).map(|bytes| String::from_utf8_lossy(&bytes).into_owned()).unwrap_or_default()
     }
 
-    /// The last lines it has printed.
+    /// Returns the last lines of output, formatted for an error message.
     pub fn log_tail(&self) -> String {
         let output = self.output();
         let lines: Vec<_> = output.lines().collect();
@@ -140,7 +140,7 @@ impl Drop for Process {
     }
 }
 
-/// Removes variables that would be settings from a command's environment.
+/// Removes `ROLLCALL_*` variables from a command's environment.
 pub(crate) fn forget_settings(command: &mut Command) {
     for (name, _) in std::env::vars_os() {
         if name.to_string_lossy().starts_with("ROLLCALL_") {

@@ -1,8 +1,8 @@
-//! The reaper: a shell that outlives the test process for a moment, to clean up after it.
+//! A shell process that cleans up after the test process exits.
 //!
-//! Clusters that tests share live in statics, which are never dropped; a test process may also be killed. When the reaper's
-//! pipe from the test process closes, it kills the processes that were registered with it, by their ids, and removes the
-//! folders, network namespaces and links.
+//! Destructors are not enough: shared clusters live in statics, and the test process may be killed.
+//! When its pipe from the test process closes, the reaper kills the registered processes by id and
+//! removes the registered directories, network namespaces and links.
 
 use std::{
     io::Write,
@@ -41,32 +41,32 @@ IFS=$newline
 for folder in $folders; do rm -rf "$folder"; done
 "#;
 
-/// Kills this process when the test process ends.
+/// Registers a process to be killed when the test process exits.
 pub(crate) fn watch(pid: u32) {
     tell(&format!("watch {pid}"));
 }
 
-/// Unregisters a process that has ended: its id may soon belong to another one.
+/// Unregisters a process that has exited, because its id may be reused.
 pub(crate) fn forget(pid: u32) {
     tell(&format!("forget {pid}"));
 }
 
-/// Deletes this network namespace when the test process ends. Its name belongs to this process alone.
+/// Registers a network namespace for deletion at exit. The name must be unique to this process.
 pub(crate) fn forget_namespace(name: &str) {
     tell(&format!("namespace {name}"));
 }
 
-/// Deletes this network link when the test process ends. Its name belongs to this process alone.
+/// Registers a network link for deletion at exit. The name must be unique to this process.
 pub(crate) fn unlink(name: &str) {
     tell(&format!("link {name}"));
 }
 
-/// Removes this folder when the test process ends.
+/// Registers a directory for removal at exit.
 pub(crate) fn discard(folder: &Path) {
     tell(&format!("discard {}", folder.display()));
 }
 
-/// Keeps this folder after all.
+/// Cancels the removal of a directory.
 pub(crate) fn keep(folder: &Path) {
     tell(&format!("keep {}", folder.display()));
 }
@@ -79,7 +79,8 @@ fn tell(line: &str) {
     }
 }
 
-/// It has a process group of its own: a Ctrl-C at the terminal must not end it before it has cleaned up.
+/// Starts the reaper in a separate process group, so that Ctrl-C does not kill it before it has
+/// cleaned up.
 fn start() -> Option<Mutex<ChildStdin>> {
     let mut command = Command::new("sh");
     command.args(["-c", SCRIPT]).process_group(0);

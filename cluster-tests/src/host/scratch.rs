@@ -1,4 +1,4 @@
-//! A test's folder of data and logs. It is kept when the test fails and removed when it passes.
+//! A temporary directory for a test's data and logs, kept only if the test fails.
 
 use std::{
     fs,
@@ -10,7 +10,8 @@ use anyhow::Context;
 
 use super::reaper;
 
-/// A folder that is removed only on success: dropped before [`Scratch::discard`], it stays, and its path is printed.
+/// A temporary directory. If it is dropped without [`Scratch::discard`], it is kept and its path is
+/// printed.
 #[derive(Debug)]
 pub struct Scratch {
     path: PathBuf,
@@ -18,7 +19,7 @@ pub struct Scratch {
 }
 
 impl Scratch {
-    /// Makes a new folder whose name begins with `name`.
+    /// Creates a directory with the prefix `rollcall-{name}-`.
     pub fn new(name: &str) -> anyhow::Result<Self> {
         let folder = tempfile::Builder::new()
             .prefix(&format!("rollcall-{name}-"))
@@ -27,36 +28,36 @@ impl Scratch {
         Ok(Self { path: folder.keep(), discarded: AtomicBool::new(false) })
     }
 
-    /// The folder.
     pub fn path(&self) -> &Path {
         &self.path
     }
 
-    /// Makes a folder inside.
+    /// Creates a subdirectory and returns its path.
     pub fn folder(&self, name: &str) -> anyhow::Result<PathBuf> {
         let path = self.path.join(name);
         fs::create_dir_all(&path).with_context(|| format!("cannot make {}", path.display()))?;
         Ok(path)
     }
 
-    /// The test has passed: removes the folder.
+    /// Removes the directory. Call this when the test has passed.
     pub fn discard(&self) -> anyhow::Result<()> {
         self.discarded.store(true, Ordering::Relaxed);
         fs::remove_dir_all(&self.path).with_context(|| format!("cannot remove {}", self.path.display()))
     }
 
-    /// True if the folder is removed, or will be at the end of the process.
+    /// Returns whether the directory was removed or is scheduled for removal at exit.
     pub(crate) fn is_discarded(&self) -> bool {
         self.discarded.load(Ordering::Relaxed)
     }
 
-    /// Removes the folder when this process ends, unless [`Scratch::keep`] is called before.
+    /// Schedules the directory for removal at process exit, unless [`Scratch::keep`] is called
+    /// first.
     pub(crate) fn discard_at_exit(&self) {
         self.discarded.store(true, Ordering::Relaxed);
         reaper::discard(&self.path);
     }
 
-    /// A test has failed: leaves the folder, and says where it is.
+    /// Keeps the directory after a failure, and prints its path.
     pub(crate) fn keep(&self) {
         reaper::keep(&self.path);
         eprintln!("logs and data are kept in {}", self.path.display());
@@ -71,7 +72,7 @@ impl Drop for Scratch {
     }
 }
 
-/// Copies a folder and all that is in it.
+/// Copies a directory recursively.
 pub(crate) fn copy_folder(from: &Path, to: &Path) -> anyhow::Result<()> {
     fs::create_dir_all(to)?;
     for entry in fs::read_dir(from).with_context(|| format!("cannot read {}", from.display()))? {

@@ -1,11 +1,12 @@
-//! Programs of others that tests use as a user would.
+//! Locates third-party tools that tests use.
 
 use std::{env, path::PathBuf};
 
-/// Where `.ci/run` installs what does not come with the system.
+/// The directory in which `.ci/run` installs tools.
 const INSTALLED: &str = concat!(env!("CARGO_MANIFEST_DIR"), "/../target/ci");
 
-/// A program of the path, or one that `.ci/run` has installed. `None`: the test is to say NOT RUN.
+/// Finds a binary in `PATH` or among the tools installed by `.ci/run`. If this returns `None`, the
+/// test should report NOT RUN.
 pub fn tool(name: &str) -> Option<PathBuf> {
     let path = env::var_os("PATH").unwrap_or_default();
     let installed =
@@ -14,8 +15,8 @@ pub fn tool(name: &str) -> Option<PathBuf> {
     folders.map(|folder| folder.join(name)).find(|program| program.is_file())
 }
 
-/// The folder of the packages that `.ci/run` has installed by npm, if this one, or a scope, is among them. `None`: the test is to say
-/// NOT RUN.
+/// Returns the `node_modules` directory installed by `.ci/run`, if it contains the package or scope
+/// `name`. If this returns `None`, the test should report NOT RUN.
 pub fn npm_packages(name: &str) -> Option<PathBuf> {
     let packages = PathBuf::from(INSTALLED).join("node_modules");
     packages.join(name).is_dir().then_some(packages)

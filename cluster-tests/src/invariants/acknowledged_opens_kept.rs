@@ -1,23 +1,23 @@
-//! No acknowledged attach is lost: every replica has the session that a connected device was told of.
+//! No acknowledged attach is lost: every replica has the session of each connected device.
 
 use super::Violation;
 
 const NAME: &str = "acknowledged_opens_kept";
 
-/// What a node's replica says of a device.
+/// A device's session according to the device and to one replica.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct SessionView {
-    /// The node that was asked.
+    /// The name of the queried node.
     pub by: String,
-    /// The device.
     pub device_id: String,
-    /// The epoch that the device was told last, if it is connected.
+    /// The latest epoch that the device received, if it is connected.
     pub told: Option<u64>,
-    /// The epoch of the row, if it has a session.
+    /// The epoch in the replica's device record, if it has a session.
     pub row: Option<u64>,
 }
 
-/// Every connected device has its session in every replica, and every session its device. Call it when the cluster has healed.
+/// Checks that devices and replicas agree on every session. Call this after the cluster has
+/// recovered.
 pub fn acknowledged_opens_kept(seen: &[SessionView]) -> Vec<Violation> {
     let wrong = seen.iter().filter(|seen| seen.told != seen.row);
     wrong.map(|seen| Violation::of(NAME, format!("{seen:?}"))).collect()

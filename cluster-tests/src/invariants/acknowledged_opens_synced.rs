@@ -7,8 +7,8 @@ use crate::history::{Observation, OwnershipRecord, SyncRecord};
 
 const NAME: &str = "acknowledged_opens_synced";
 
-/// Between the asking for a session and its telling, a majority of the voters has made its log durable: a trace of their
-/// system calls says so. To be asked of opens that came one after the other.
+/// Checks that a majority of the voters synced their logs between each attach request and its
+/// acknowledgement. The attaches must be sequential.
 pub fn acknowledged_opens_synced(
     owners: &[OwnershipRecord],
     syncs: &[SyncRecord],

@@ -1,4 +1,4 @@
-//! An answer belongs to the call that it ends: it is the called device's, and to what was asked.
+//! Every reply matches its call, in both device and payload.
 
 use std::collections::HashSet;
 
@@ -7,8 +7,8 @@ use crate::history::{CallRecord, Ending, Execution};
 
 const NAME: &str = "answers_fit_their_calls";
 
-/// Each answer is of the device that was called, or of one that ran the call if a group was; and gives back what was sent, as
-/// all devices do whose calls are recorded.
+/// Checks that each reply comes from the target device or, for a group call, from a device that ran
+/// the call. It must also echo the request's payload, as all recorded devices do.
 pub fn answers_fit_their_calls(calls: &[CallRecord], executions: &[Execution]) -> Vec<Violation> {
     let ran: HashSet<(&str, &str)> = executions
         .iter()

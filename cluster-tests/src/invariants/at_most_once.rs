@@ -1,4 +1,5 @@
-//! A call executes at most once: one that is not idempotent anywhere, one that is by each agent process.
+//! A non-idempotent call executes at most once overall, and an idempotent call at most once per
+//! agent process.
 
 use std::collections::HashMap;
 
@@ -7,9 +8,8 @@ use crate::history::{CallRecord, Execution};
 
 const NAME: &str = "at_most_once";
 
-/// No call that is not idempotent was executed twice, anywhere. An idempotent one may run again on another device of
-/// its group, or by another process that has taken its device over; but never twice by a process that lived through it
-/// all, as those under test do.
+/// Checks for duplicate executions. An idempotent call may run again on another device of its
+/// group, or in another process that took over the device, but never twice in the same process.
 pub fn at_most_once(calls: &[CallRecord], executions: &[Execution]) -> Vec<Violation> {
     let idempotent: HashMap<&str, bool> =
         calls.iter().map(|call| (call.request_id.as_str(), call.idempotent)).collect();

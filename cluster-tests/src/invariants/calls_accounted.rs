@@ -1,4 +1,4 @@
-//! Calls sent = calls answered, by outcome: none lost in the accounting.
+//! Every call that was sent has a recorded end.
 
 use std::collections::HashMap;
 
@@ -7,8 +7,8 @@ use crate::history::CallRecord;
 
 const NAME: &str = "calls_accounted";
 
-/// Every call has exactly one ending, and a name of its own unless it may be repeated; one whose caller gave up without a word has
-/// none. To be asked when all callers have come back.
+/// Checks that every call has ended and that non-idempotent calls have unique request ids. Call
+/// this after all callers have stopped.
 pub fn calls_accounted(calls: &[CallRecord]) -> Vec<Violation> {
     let mut sent: HashMap<&str, usize> = HashMap::new();
     for call in calls.iter().filter(|call| !call.idempotent) {

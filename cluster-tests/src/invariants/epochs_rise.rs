@@ -1,4 +1,4 @@
-//! Epochs strictly rise per device, and no two sessions share one.
+//! Epochs strictly increase per device, and no two sessions share an epoch.
 
 use std::collections::HashMap;
 
@@ -7,8 +7,8 @@ use crate::history::{Observation, OwnershipRecord};
 
 const NAME: &str = "epochs_rise";
 
-/// A device that is told of a session after another was over with its telling gets a higher epoch; and an epoch belongs
-/// to one device. A resumed session is told again under its own epoch, which is not a new one.
+/// Checks that an attach never gets a lower epoch than one acknowledged before it began, and that
+/// each epoch belongs to one device. A resumed session repeats its epoch, which is allowed.
 pub fn epochs_rise(owners: &[OwnershipRecord]) -> Vec<Violation> {
     let mut given: HashMap<u64, &str> = HashMap::new();
     let mut found = Vec::new();

@@ -1,4 +1,5 @@
-//! A node that has lost touch with its cluster for longer than its lease delivers no forwarded call.
+//! A node that has been cut off from its cluster for longer than its lease delivers no forwarded
+//! calls.
 
 use std::{collections::HashMap, time::Duration};
 
@@ -7,28 +8,28 @@ use crate::history::{CallRecord, Ending, Execution};
 
 const NAME: &str = "fenced_delivers_nothing";
 
-/// A time in which a node surely had no lease.
+/// An interval in which a node certainly had no lease.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct FencedNode {
-    /// The node.
     pub node: String,
-    /// From when on: a whole lease after it was cut off.
+    /// One full lease after the node was cut off.
     pub from: Duration,
-    /// Until when: before it was connected again.
+    /// A time before the node was reconnected.
     pub to: Duration,
-    /// True if it may go on to serve its own callers: not with `isolation = fence`.
+    /// Whether the node may still serve local callers. False with `isolation = fence`.
     pub serves_own: bool,
 }
 
 impl FencedNode {
-    /// True if it must not deliver this call.
+    /// Returns whether the node must refuse `call`.
     fn forbids(&self, call: &CallRecord) -> bool {
         call.sent_at >= self.from && !(self.serves_own && call.through == self.node)
     }
 }
 
-/// No call that was sent while its holder was fenced, through another node, was answered by that holder; nor did a device start it
-/// under an epoch that this holder had answered by before. Not to be asked of nodes with `isolation = serve_all`.
+/// Checks that a fenced holder neither replied to a forbidden call nor started it on a device. An
+/// execution is attributed to the holder if the holder previously replied under the same epoch.
+/// Does not apply to nodes with `isolation = serve_all`.
 pub fn fenced_delivers_nothing(
     calls: &[CallRecord],
     executions: &[Execution],
@@ -44,8 +45,9 @@ pub fn fenced_delivers_nothing(
             answered_by.entry(*epoch).or_default().push((*at, node));
         }
     }
-    // A device that has moved hands in what it computed before by another node than that of the epoch: epochs with several such
-    // nodes say nothing, and neither do answers since the node was fenced, when its devices may have gone to it or from it.
+    // A device that has moved submits earlier replies through its new holder. Epochs with replies
+    // from several nodes therefore cannot be attributed. Replies after the fence began are ignored
+    // too, because devices may have moved to or from the node.
     let held = |epoch: u64, time: &FencedNode| {
         let answers = answered_by.get(&epoch).into_iter().flatten();
         let mut before =
@@ -61,7 +63,7 @@ pub fn fenced_delivers_nothing(
         let within = |time: &FencedNode| {
             held(execution.epoch, time)
                 && execution.started_at <= time.to
-                // Of a call that was sent several times, each sending may have been the one.
+                // If a call was sent several times, any attempt may have caused the execution.
                 && sent.iter().all(|call| time.forbids(call))
         };
         fenced.iter().any(within)
@@ -93,14 +95,14 @@ mod tests {
 
     #[test]
     fn a_forward_that_ran_is_found_though_its_answer_was_lost() {
-        // Before it was fenced the node answered under epoch 1.
+        // The node replied under epoch 1 before it was fenced.
         let before = call("a", Some(answered()));
         let silent = CallRecord { through: "n2".into(), sent_at: ms(50), ..call("b", Some(lost())) };
         let calls = [before, silent.clone()];
         assert_eq!(fenced_delivers_nothing(&calls, &[execution("b", 1, 60, 70)], &[fenced(20)]).len(), 1);
         assert_eq!(fenced_delivers_nothing(&calls, &[execution("b", 2, 60, 70)], &[fenced(20)]), []);
         assert_eq!(fenced_delivers_nothing(&calls, &[execution("b", 1, 160, 170)], &[fenced(20)]), []);
-        // An answer that came when the node was fenced already may have come with a device that moved there.
+        // A reply after the fence began may come from a device that moved to the node.
         assert_eq!(fenced_delivers_nothing(&calls, &[execution("b", 1, 60, 70)], &[fenced(5)]), []);
         let by_its_own = CallRecord { through: "n1".into(), ..silent };
         let twice = [calls.to_vec(), vec![by_its_own]].concat();

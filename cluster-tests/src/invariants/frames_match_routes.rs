@@ -1,4 +1,4 @@
-//! No call reaches a device under another epoch than the one that it was routed by.
+//! A call reaches a device only under the epoch by which it was routed.
 
 use std::collections::HashMap;
 
@@ -7,9 +7,11 @@ use crate::history::{CallRecord, Ending, ReplicaRead};
 
 const NAME: &str = "frames_match_routes";
 
-/// A node routes by its own replica. Where that said the same session of a device before a call to it was sent and after it had
-/// ended, it said so all the time, as epochs only rise: then the call was answered under just that epoch, or not at all. One
-/// that was sent several times under one name may have the answer that another sending had before.
+/// Checks the epoch of each reply against the origin's replica, which determines the route.
+///
+/// Epochs only increase, so if the replica had the same epoch before and after a call, the reply
+/// must carry that epoch. Calls that share a request id are skipped, because one may receive the
+/// earlier reply of another.
 pub fn frames_match_routes(calls: &[CallRecord], observations: &[ReplicaRead]) -> Vec<Violation> {
     let mut routes: HashMap<(&str, &str), Vec<&ReplicaRead>> = HashMap::new();
     for observation in observations {

@@ -1,4 +1,5 @@
-//! Outcomes are true: `NOT_EXECUTED` means that no handler started, `EXECUTED` and an answer that one did.
+//! Reported outcomes are accurate: `NOT_EXECUTED` means that no handler started, while `EXECUTED`
+//! or a reply means that one did.
 
 use std::collections::HashSet;
 
@@ -7,8 +8,9 @@ use crate::history::{CallOutcome, CallRecord, Ending, Execution};
 
 const NAME: &str = "honest_outcomes";
 
-/// What callers were told agrees with what devices did. A failure without the gateway's word says nothing; and of a call that
-/// was sent several times under one name, each sending is told of its own fate, so that they lie only together.
+/// Checks reported outcomes against recorded executions. Failures that did not come from the
+/// gateway are ignored. Attempts that share a request id each have an outcome, so an execution
+/// contradicts them only if all report `NOT_EXECUTED`.
 pub fn honest_outcomes(calls: &[CallRecord], executions: &[Execution]) -> Vec<Violation> {
     let ran: HashSet<&str> = executions.iter().map(|execution| execution.request_id.as_str()).collect();
     let may_have_run =

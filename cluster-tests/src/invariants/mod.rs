@@ -1,6 +1,7 @@
-//! Invariants: what must hold of every history, whatever the fault was. One function a file.
+//! Invariants that every history must satisfy, regardless of the injected fault.
 //!
-//! They depend neither on the programs under test nor on the faults. Each has a test with a history that breaks it.
+//! Each check is a function from recorded observations to a list of [`Violation`]s, and is
+//! independent of the binaries under test. Its unit tests include a history that violates it.
 
 pub mod acknowledged_opens_kept;
 pub(crate) mod acknowledged_opens_synced;
@@ -52,12 +53,12 @@ pub use self::{
     within_capacity::within_capacity,
 };
 
-/// An invariant that a history breaks.
+/// A violation of an invariant.
 #[derive(Debug, Clone, PartialEq, Eq, PartialOrd, Ord)]
 pub struct Violation {
     /// The invariant's name.
     pub invariant: &'static str,
-    /// What breaks it.
+    /// A description of the offending records.
     pub what: String,
 }
 
@@ -68,7 +69,6 @@ impl fmt::Display for Violation {
 }
 
 impl Violation {
-    /// A violation of `invariant`.
     pub fn of(invariant: &'static str, what: impl Into<String>) -> Self {
         Self { invariant, what: what.into() }
     }

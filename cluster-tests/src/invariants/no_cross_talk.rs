@@ -1,27 +1,26 @@
-//! No traffic of another cluster is accepted: whatever a node says is of its own.
+//! Clusters are isolated: a node reports only the state of its own cluster.
 
 use super::Violation;
 
 const NAME: &str = "no_cross_talk";
 
-/// What a node says of its cluster and of a device there, while another cluster lives beside it.
+/// A node's view of its cluster and of one device, while a second cluster is running.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct NodeReport {
-    /// The node.
+    /// The name of the queried node.
     pub by: String,
-    /// The id of the cluster that it is of.
+    /// The id of the cluster that the node belongs to.
     pub of: String,
-    /// The id of the cluster that it names.
+    /// The cluster id that the node reports.
     pub names: String,
-    /// The device.
     pub device_id: String,
-    /// The epoch that the device was given last in the node's own cluster, if it is connected there.
+    /// The latest epoch that the node's cluster assigned to the device, if it is connected there.
     pub given: Option<u64>,
-    /// The epoch that the node knows.
+    /// The epoch that the node reports.
     pub known: Option<u64>,
 }
 
-/// Every node names its own cluster, and knows of a device just what its own cluster gave it.
+/// Checks that every node reports its own cluster's id and the epoch that this cluster assigned.
 pub fn no_cross_talk(said: &[NodeReport]) -> Vec<Violation> {
     let foreign = |said: &&NodeReport| said.of != said.names || said.given != said.known;
     said.iter().filter(foreign).map(|said| Violation::of(NAME, format!("{said:?}"))).collect()

@@ -1,4 +1,4 @@
-//! No call reaches a handler under an epoch that its device has left behind.
+//! No call reaches a handler under a superseded epoch.
 
 use std::time::Duration;
 
@@ -6,10 +6,12 @@ use super::Violation;
 use crate::history::{Execution, Observation, OwnershipRecord};
 
 const NAME: &str = "no_old_epoch";
-/// A call that the agent took just before it heard of its newer session may start its handler just after.
+/// Tolerance for a call that the agent accepted just before receiving a newer epoch, and whose
+/// handler starts just after.
 const HANDLER_LAG: Duration = Duration::from_millis(250);
 
-/// No handler started for a call under an older epoch than the newest one its device had been told of by then.
+/// Checks that no handler started under an older epoch than the newest that its device had
+/// received.
 pub fn no_old_epoch(executions: &[Execution], owners: &[OwnershipRecord]) -> Vec<Violation> {
     let newest_by = |device: &str, at: Duration| {
         let told = owners.iter().filter(|record| record.device_id == device && record.to + HANDLER_LAG < at);

@@ -7,8 +7,9 @@ use crate::history::VotersRecord;
 
 const NAME: &str = "one_voter_change_at_a_time";
 
-/// Over the entries of a log, from one set of voters to the next there is one node more, one less, or one in place of another:
-/// then the cluster can do without any one node meanwhile. And no change begins while two sets are in force.
+/// Checks that each membership change adds at most one voter and removes at most one, so that the
+/// cluster tolerates the loss of any one node throughout. Also checks that no change begins during
+/// joint consensus.
 pub fn one_voter_change_at_a_time(log: &[VotersRecord]) -> Vec<Violation> {
     let mut found = Vec::new();
     let mut in_force: &[BTreeSet<u64>] = &[];

@@ -1,4 +1,4 @@
-//! A node counts the calls that came through it as their callers do: as many, with the same ends.
+//! A node's call counters match the results that its callers received.
 
 use std::collections::BTreeMap;
 
@@ -11,8 +11,9 @@ use crate::{
 const NAME: &str = "outcomes_counted";
 const CALLS: &str = "rollcall_calls_total";
 
-/// By outcome and reason: as often as callers were told so of calls through this node, its counter of calls has risen between
-/// these two pages of its metrics. To be asked of a node that lived all the time, and of all calls that came through it.
+/// Checks, per outcome and reason, that the call counter's increase between the `before` and
+/// `after` scrapes equals the number of recorded calls. The node must not have restarted, and
+/// `calls` must include every call sent through it.
 pub fn outcomes_counted(node: &str, calls: &[CallRecord], before: &str, after: &str) -> Vec<Violation> {
     let mut told: BTreeMap<(&str, &str), i64> = BTreeMap::new();
     for call in calls.iter().filter(|call| call.through == node) {
@@ -38,7 +39,7 @@ fn counts(page: &str) -> BTreeMap<(&str, &str), i64> {
     counts
 }
 
-/// Outcome and reason, as the metric has them.
+/// Returns the `outcome` and `reason` label values for `ending`.
 fn end(ending: &Ending) -> (&str, &str) {
     match ending {
         Ending::Replied { .. } => ("EXECUTED", ""),

@@ -1,4 +1,4 @@
-//! The owner of a device is linearizable for linearizable reads.
+//! Session ownership is linearizable, as observed through attaches, closes and linearizable reads.
 
 use std::{collections::BTreeMap, time::Duration};
 
@@ -8,13 +8,14 @@ use super::Violation;
 use crate::history::{Observation, OwnershipRecord};
 
 const NAME: &str = "owner_linearizable";
-/// How long the search over one device's history may take: it needs milliseconds. A search that does not end is a violation too.
+/// The time limit for checking one device's history, which normally takes milliseconds. A timeout
+/// counts as a violation.
 const TIMEOUT: Duration = Duration::from_secs(20);
 
-/// One device as a register: it holds the epoch of its newest session, or that session has ended.
+/// Models a device as a register that holds its newest epoch and whether that session has ended.
 ///
-/// A session may end by itself at any time, when its holder is lost. Reading that nobody holds the device is therefore
-/// always possible; but a session that was closed, or read as ended, never comes back, and an older one neither.
+/// A session can end at any time if its holder is lost, so reading no session is always legal. A
+/// session that was closed, read as ended or superseded never reappears.
 #[derive(Debug, Clone)]
 struct Owner;
 
@@ -36,7 +37,7 @@ impl Model for Owner {
     fn step(held: &OwnerState, observation: &Observation) -> (bool, OwnerState) {
         match *observation {
             Observation::Opened(epoch) => (epoch > held.epoch, OwnerState { epoch, ended: false }),
-            // It may have ended by itself before, or be replaced by now: then nothing was left to close.
+            // The close has no effect if the session has already ended or been replaced.
             Observation::Closed(epoch) => {
                 (epoch <= held.epoch, OwnerState { ended: held.ended || epoch == held.epoch, ..held.clone() })
             }
@@ -47,10 +48,11 @@ impl Model for Owner {
     }
 }
 
-/// Each device's history is one that a single register could have given.
+/// Checks that each device's history is linearizable.
 ///
-/// An epoch that was only read or closed, never told, belongs to an open whose answer was lost: it happened at some time between
-/// the first such open and the first read of it. If there was no such open, nobody ever asked for what was read.
+/// An epoch that was read or closed but never acknowledged belongs to an attach whose response was
+/// lost. That attach is placed between the first unacknowledged attach and the first observation of
+/// the epoch. If there was no such attach, the epoch is a violation.
 pub fn owner_linearizable(owners: &[OwnershipRecord]) -> Vec<Violation> {
     let mut devices: BTreeMap<&str, Vec<&OwnershipRecord>> = BTreeMap::new();
     for record in owners {
@@ -83,7 +85,8 @@ fn check(device: &str, records: &[&OwnershipRecord]) -> Option<Violation> {
     }
 }
 
-/// What was told and read. An epoch that was told again is a resumed session: the first telling is its open.
+/// Converts acknowledged observations to operations. A repeated epoch is a resumed session, so only
+/// its first occurrence counts as an open.
 fn told(records: &[&OwnershipRecord]) -> Vec<Operation<Owner>> {
     let mut opened = Vec::new();
     let mut history = Vec::new();
@@ -99,7 +102,8 @@ fn told(records: &[&OwnershipRecord]) -> Vec<Operation<Owner>> {
     history
 }
 
-/// Epochs that were read or closed and never told, each with the end of the first such sight.
+/// Returns the epochs that were read or closed but never acknowledged, each with the end time of
+/// its first observation.
 fn only_read(records: &[&OwnershipRecord]) -> BTreeMap<u64, Duration> {
     let mut found = BTreeMap::new();
     for record in records {

@@ -1,4 +1,4 @@
-//! A read by a minimal index is never older than that.
+//! A read with `min_index` never returns older state.
 
 use std::collections::HashMap;
 
@@ -7,8 +7,8 @@ use crate::history::ReplicaRead;
 
 const NAME: &str = "reads_reach_their_index";
 
-/// Every answer is of the index that was asked for, or of a later one; and it shows no older session than was open by the
-/// index that it says to be of.
+/// Checks that every response has at least the requested index, and shows no session older than one
+/// known to be open at that index.
 pub fn reads_reach_their_index(observations: &[ReplicaRead]) -> Vec<Violation> {
     let open = open_by_index(observations);
     let newest = |observation: &ReplicaRead| {
@@ -26,8 +26,8 @@ pub fn reads_reach_their_index(observations: &[ReplicaRead]) -> Vec<Violation> {
     observations.iter().filter_map(wrong).map(|what| Violation::of(NAME, what)).collect()
 }
 
-/// Sessions of each device, and an index by which each was surely open: a node that has shown one had applied it when it was
-/// asked the next time.
+/// Returns `(index, epoch)` pairs per device, where the session was opened at or before `index`. A
+/// node that returned a session must have applied it by the index of its next response.
 fn open_by_index(observations: &[ReplicaRead]) -> HashMap<&str, Vec<(u64, u64)>> {
     let mut before: HashMap<&str, &ReplicaRead> = HashMap::new();
     let mut open: HashMap<&str, Vec<(u64, u64)>> = HashMap::new();

@@ -1,4 +1,4 @@
-//! What the registry's model promises, asked of replicas that were read from their backups.
+//! Checks the registry model's invariants on replicas loaded from backups.
 
 use rollcall_registry::model::{
     invariants::{check, level_never_falls},
@@ -7,14 +7,16 @@ use rollcall_registry::model::{
 
 use super::Violation;
 
-/// All that the model promises of any state: of each device one row and at most one valid holder, which is up; node ids that
-/// nobody had before; a feature level that all who are up can take part in; and more.
+/// Checks all state invariants of the model. For example: each device has one record and at most
+/// one valid holder, which is up; node ids are unique; every node that is up supports the feature
+/// level.
 pub fn registry_is_sound(node: &str, state: &State) -> Vec<Violation> {
     let wrong = check(state).err();
     wrong.map(|wrong| Violation::of("registry_is_sound", format!("{node}: {wrong}"))).into_iter().collect()
 }
 
-/// From one state of a cluster to a later one the feature level has not fallen, and no id went from one node to another.
+/// Checks that the feature level did not decrease and that no node id was reused between two states
+/// of a cluster.
 pub fn ids_and_levels_rise(before: &State, after: &State) -> Vec<Violation> {
     const NAME: &str = "ids_and_levels_rise";
     let (before, after) = (before.view(), after.view());
@@ -36,7 +38,7 @@ mod tests {
 
     use super::*;
 
-    /// A cluster at this level that gives `next_node_id` next, with these nodes, each on a disk of this number.
+    /// Builds a state from `nodes`, which are pairs of node id and storage number.
     fn state(feature_level: u32, next_node_id: u64, nodes: &[(u64, u8)]) -> State {
         let cluster = ClusterRecord {
             cluster_id: vec![1; 16].into(),

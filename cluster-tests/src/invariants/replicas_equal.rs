@@ -9,15 +9,14 @@ const NAME: &str = "replicas_equal";
 /// A node's replica at an index.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct Replica {
-    /// The node.
     pub node: String,
-    /// The last index in it.
+    /// The last applied index.
     pub index: u64,
-    /// A hash of all it holds.
+    /// A hash of the replica's state.
     pub hash: String,
 }
 
-/// No two replicas of the same index have another hash.
+/// Checks that replicas at the same index have the same hash.
 pub fn replicas_equal(replicas: &[Replica]) -> Vec<Violation> {
     let mut first: HashMap<u64, &Replica> = HashMap::new();
     let mut found = Vec::new();

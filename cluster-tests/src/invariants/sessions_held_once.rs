@@ -1,15 +1,16 @@
-//! A device has one valid holder at most, and a session has a device.
+//! Every registered session is held by exactly one node.
 
 use super::Violation;
 use crate::Series;
 
 const NAME: &str = "sessions_held_once";
-/// The sessions that a node holds: with a connection, or waiting for their devices to come back to them.
+/// Gauges of the sessions that a node holds: connected, or waiting for the device to resume.
 const HELD: [&str; 2] = ["rollcall_device_sessions", "rollcall_device_sessions_away"];
 const REGISTERED: &str = "rollcall_registry_sessions";
 
-/// The nodes together, by their pages of metrics, hold as many sessions as each of their registries has: a device that two
-/// of them hold would be one too many, a session that nobody holds one too few. To be asked when all has healed.
+/// Checks that the total number of held sessions equals the number in each node's registry. A
+/// session held twice makes the total too high, and an orphaned one too low. `pages` pairs node
+/// names with their metrics. Call this after the cluster has recovered.
 pub fn sessions_held_once(pages: &[(String, String)]) -> Vec<Violation> {
     let held = |page: &str| HELD.iter().map(|name| Series::sum(page, name)).sum::<f64>();
     let all: f64 = pages.iter().map(|(_, page)| held(page)).sum();

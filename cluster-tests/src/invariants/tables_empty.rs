@@ -1,10 +1,10 @@
-//! After healing, with no call on its way, every table of pending things is empty.
+//! After recovery, with no calls in flight, all tables of pending work are empty.
 
 use super::Violation;
 use crate::Series;
 
 const NAME: &str = "tables_empty";
-/// Gauges of calls that are pending, by the names that nodes publish.
+/// Names of the gauges that track pending calls.
 pub const PENDING_CALLS: [&str; 7] = [
     "rollcall_calls_in_flight",
     "rollcall_oldest_call_seconds",
@@ -15,7 +15,7 @@ pub const PENDING_CALLS: [&str; 7] = [
     "rollcall_idempotent_runs",
 ];
 
-/// Each pending gauge is on this page of metrics, and none is above zero.
+/// Checks that every gauge of pending calls is present in `metrics` and is zero.
 pub fn tables_empty(node: &str, metrics: &str) -> Vec<Violation> {
     let left = |name: &&str| {
         let mut series = Series::of_page(metrics).filter(|series| series.name == *name).peekable();
@@ -29,7 +29,7 @@ pub fn tables_empty(node: &str, metrics: &str) -> Vec<Violation> {
 mod tests {
     use super::*;
 
-    /// A page with all gauges, of which this one has a value.
+    /// Returns a metrics page with all gauges, in which `name` is set to `value`.
     fn page(name: &str, value: u32) -> String {
         let line = |gauge: &str| format!("{gauge} {}\n", if gauge == name { value } else { 0 });
         PENDING_CALLS.map(line).concat()

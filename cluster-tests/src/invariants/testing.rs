@@ -1,4 +1,4 @@
-//! Histories for the invariants' own tests.
+//! Record builders for the unit tests of the invariants.
 
 use std::time::Duration;
 
@@ -12,7 +12,7 @@ pub(super) fn ms(millis: u64) -> Duration {
     Duration::from_millis(millis)
 }
 
-/// A call to `d` that ended so, 10 ms after it was sent.
+/// Builds a call to device `d` that takes 10 ms.
 pub(super) fn call(request_id: &str, ending: Option<Ending>) -> CallRecord {
     CallRecord {
         request_id: request_id.into(),
@@ -52,7 +52,7 @@ pub(super) fn observation(from: u64, to: u64, observation: Observation) -> Owner
     OwnershipRecord { device_id: "d".into(), from: ms(from), to: ms(to), observation }
 }
 
-/// A node's own replica says that `d` has a session of this epoch.
+/// Builds a replica read in which device `d` has a session with `epoch`.
 pub(super) fn replica_sight(by: &str, at: u64, epoch: u64) -> ReplicaRead {
     ReplicaRead {
         by: by.into(),

@@ -7,8 +7,8 @@ use crate::history::Execution;
 
 const NAME: &str = "within_capacity";
 
-/// No device of this capacity ever ran more handlers at once, in one agent process: each offers its own. An execution without
-/// an end counts to the last moment.
+/// Checks that no agent process ran more than `capacity` handlers concurrently. An unfinished
+/// execution counts until the end of the history.
 pub fn within_capacity(executions: &[Execution], capacity: usize) -> Vec<Violation> {
     let mut edges: BTreeMap<(&str, u64), Vec<(std::time::Duration, i64)>> = BTreeMap::new();
     for execution in executions {
@@ -17,7 +17,7 @@ pub fn within_capacity(executions: &[Execution], capacity: usize) -> Vec<Violati
         of_device.extend(execution.ended_at.map(|at| (at, -1)));
     }
     let most = |mut edges: Vec<(std::time::Duration, i64)>| {
-        // Ends before beginnings of the same moment.
+        // At equal times, ends sort before starts.
         edges.sort_unstable();
         let mut running = 0;
         edges.into_iter().fold(0, |most, (_, step)| {

@@ -1,4 +1,5 @@
-//! A caller leaves while its call runs.
+//! A caller cancels a running call. If the node leaks the pending entry, `tables_empty` must detect
+//! it.
 
 use futures::FutureExt;
 use rollcall_registry::faults::Failpoint;
@@ -9,7 +10,6 @@ use crate::{
     scenarios::{RunReport, Validity},
 };
 
-/// This test's mutation.
 pub(super) const MUTATION: Mutation = Mutation {
     description: "pending entries leaked",
     switch: Failpoint::PendingLeaked,
@@ -24,7 +24,7 @@ async fn run_once(testbed: &MutationTestBed) -> anyhow::Result<RunReport> {
     testbed.cluster.caught_up(SPREAD_TIMEOUT).await?;
     let (api, request) = (caller.api()?, testbed.request(500));
     let name = request.request_id.clone();
-    // Not in the journal: its caller does not wait for its end.
+    // The call is not recorded in the journal, because it never gets a result.
     let leaving = tokio::spawn(async move { api.call(request).await.map(drop) });
     testbed.runs(&name).await?;
     leaving.abort();

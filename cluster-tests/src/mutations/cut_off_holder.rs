@@ -1,5 +1,6 @@
-//! Holder and caller's node lose their leader just after the holder's lease was renewed, and go on to hear each other. The
-//! holder's clock is slow.
+//! The holder and the origin are cut off from Raft just after the holder's lease is renewed, while
+//! their link stays up and the holder's clock runs slow. If the holder delivers calls after its
+//! lease expires, `fenced_delivers_nothing` must detect it.
 
 use std::time::Duration;
 
@@ -19,7 +20,7 @@ use crate::{
 
 const TEST: &str = "the holder, whose clock is slow, and the caller's node hear no Raft from just after a beat on, and each other all the time";
 
-/// The holder relies on its own clock until the lease is over by it.
+/// The holder uses its lease until it expires by the local clock, with no margin for drift.
 pub(super) const WITHOUT_MARGIN: Mutation = Mutation {
     description: "lease margin off",
     switch: Failpoint::MarginOff,
@@ -28,15 +29,15 @@ pub(super) const WITHOUT_MARGIN: Mutation = Mutation {
     run_once: |testbed| run_once(testbed).boxed_local(),
 };
 
-/// The holder relies on nothing but that it had a lease once.
+/// The holder never checks whether its lease has expired.
 pub(super) const WITHOUT_END: Mutation = Mutation {
     description: "a lease once granted never ends",
     switch: Failpoint::LeaseUnwatched,
     ..WITHOUT_MARGIN
 };
 
-/// For so long after its lease a clock that has lost a ninth since still says that it holds, if there is no margin; and a little
-/// less.
+/// Slightly less than the time by which a clock that is slow by a ninth overruns the lease, if
+/// there is no margin.
 const BEYOND: Duration = Duration::from_millis(400);
 const PACE: Duration = Duration::from_millis(25);
 
@@ -65,7 +66,7 @@ async fn run_once(testbed: &MutationTestBed) -> anyhow::Result<RunReport> {
     Ok(RunReport::new(validity, violations))
 }
 
-/// Waits until a node's lease is renewed; a moment just before that.
+/// Waits until a node's lease is renewed, and returns a time just before the renewal.
 async fn renewal(testbed: &MutationTestBed, node: &Node) -> anyhow::Result<Duration> {
     let mut api = node.api()?.cluster;
     let mut last = None;

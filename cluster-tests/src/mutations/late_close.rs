@@ -1,4 +1,5 @@
-//! A node's close of a session comes after the device has opened its next one elsewhere.
+//! A session's close is delayed until the device has attached to another node. If the close ends
+//! the newer session, `acknowledged_opens_kept` must detect it.
 
 use anyhow::ensure;
 use futures::FutureExt;
@@ -11,7 +12,6 @@ use crate::{
     wait_until,
 };
 
-/// This test's mutation.
 pub(super) const MUTATION: Mutation = Mutation {
     description: "late close unconditional",
     switch: Failpoint::ClosesUnconditional,
@@ -40,7 +40,8 @@ async fn run_once(testbed: &MutationTestBed) -> anyhow::Result<RunReport> {
     .await?;
     let heir = testbed.attach(&next).await?;
     testbed.fault(&former, &[]).await?;
-    // A node's batches are applied in their order: after this open, the close has been as well.
+    // A node's batches are applied in order, so the close has been applied once this attach
+    // succeeds.
     let probe = RawProfile::new(&format!("after-{}", testbed.device_id()), "probes");
     let probe = NaiveDevice::attach(&former, &probe, &testbed.journal).await?;
 
@@ -52,7 +53,7 @@ async fn run_once(testbed: &MutationTestBed) -> anyhow::Result<RunReport> {
     Ok(RunReport::new(validity, violations))
 }
 
-/// How many device sessions a node has, by its own gauge.
+/// Reads a node's gauge of device sessions.
 async fn sessions(node: &Node) -> anyhow::Result<f64> {
     metric(node, "rollcall_device_sessions").await
 }

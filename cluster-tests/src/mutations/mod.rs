@@ -1,7 +1,8 @@
-//! Mutations: protections that are switched off in real nodes, and the tests in which an invariant catches that.
+//! Mutation tests, which verify that the invariant checks detect real bugs.
 //!
-//! A test has a fault and knows nothing of the mutation. It runs once with the protection, when no invariant may break, and once
-//! without.
+//! Each mutation disables one safety mechanism in real nodes through a failpoint. Its test injects
+//! a fault and runs twice: with the mechanism enabled no invariant may be violated, and with it
+//! disabled the expected invariant must be.
 
 mod cancelled_call;
 mod cut_off_holder;
@@ -19,22 +20,22 @@ pub use testbed::MutationTestBed;
 
 use crate::scenarios::RunReport;
 
-/// A protection that can be switched off, and the test that detects its absence.
+/// A safety mechanism that can be disabled, and the test that detects its absence.
 #[derive(Debug, Clone, Copy)]
 pub struct Mutation {
-    /// What is off.
+    /// A short description of the mutation.
     pub description: &'static str,
-    /// How it is switched off.
+    /// The failpoint that applies the mutation.
     pub switch: Failpoint,
-    /// What is done to the cluster meanwhile.
+    /// A description of the fault that the test injects.
     pub test: &'static str,
-    /// The invariant that breaks.
+    /// The name of the invariant that must be violated.
     pub caught_by: &'static str,
     /// Runs the test once.
     pub run_once: for<'a> fn(&'a MutationTestBed) -> LocalBoxFuture<'a, anyhow::Result<RunReport>>,
 }
 
-/// All of them.
+/// All mutations.
 pub const MUTATIONS: &[Mutation] = &[
     stale_route::MUTATION,
     late_close::MUTATION,
@@ -46,12 +47,12 @@ pub const MUTATIONS: &[Mutation] = &[
     cancelled_call::MUTATION,
 ];
 
-/// True if this machine permits what the test needs: not all permit tracing system calls.
+/// Returns whether this machine can run the mutation's test. One test requires `strace`.
 pub fn is_permitted(mutation: &Mutation) -> bool {
     mutation.switch != Failpoint::SyncsSkipped || traced_opens::is_permitted()
 }
 
-/// Which invariant catches which mutation, as the document shows it.
+/// Renders the README's table of mutations and the invariants that detect them.
 pub fn table() -> String {
     let line = |mutation: &Mutation| {
         format!(

@@ -1,4 +1,5 @@
-//! A caller sends an idempotent call twice under one request id, through two nodes.
+//! A caller sends an idempotent call through two nodes with the same request id. Without
+//! deduplication, `at_most_once` must detect the second execution.
 
 use futures::{FutureExt, future::join_all};
 use rollcall_proto::api::InvokeRequest;
@@ -10,7 +11,6 @@ use crate::{
     scenarios::{RunReport, Validity},
 };
 
-/// This test's mutation.
 pub(super) const MUTATION: Mutation = Mutation {
     description: "de-duplication off",
     switch: Failpoint::Repeats,

@@ -1,4 +1,5 @@
-//! The caller's node does not hear of the device's newer session on the same holder, and forwards by the older one.
+//! The origin misses the device's newer session on the same holder and forwards a call with the old
+//! epoch. If the holder skips the epoch check, `frames_match_routes` must detect it.
 
 use futures::FutureExt;
 use rollcall_registry::faults::Failpoint;
@@ -9,7 +10,6 @@ use crate::{
     scenarios::{RunReport, Validity},
 };
 
-/// This test's mutation.
 pub(super) const MUTATION: Mutation = Mutation {
     description: "epoch check off",
     switch: Failpoint::EpochUnchecked,

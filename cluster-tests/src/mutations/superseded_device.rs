@@ -1,4 +1,5 @@
-//! Another process of a device takes over while a call runs that may not be repeated.
+//! A second process takes over a device during a non-idempotent call. If the gateway retries the
+//! call despite its unknown outcome, `at_most_once` must detect it.
 
 use futures::FutureExt;
 use rollcall_registry::faults::Failpoint;
@@ -10,7 +11,6 @@ use crate::{
     scenarios::{RunReport, Validity},
 };
 
-/// This test's mutation.
 pub(super) const MUTATION: Mutation = Mutation {
     description: "retry on UNKNOWN",
     switch: Failpoint::UnknownRetried,

@@ -1,4 +1,4 @@
-//! Three nodes whose faults can be switched, devices without protections of their own, and a journal.
+//! The test bed for mutations: three nodes with fault injection, naive devices and a journal.
 
 use std::sync::{
     Arc,
@@ -23,15 +23,14 @@ use crate::{
 
 /// The group of all devices.
 const GROUP: &str = "mutated";
-/// What devices of [`RawProfile`] take at once.
+/// The default capacity of a [`RawProfile`].
 const CAPACITY: usize = 1;
-/// How often a test is repeated until its fault has an effect.
+/// Maximum number of attempts to get a run in which the fault takes effect.
 const TRIES: u32 = 3;
 
 /// Runs the tests of mutations.
 #[derive(Debug)]
 pub struct MutationTestBed {
-    /// The nodes.
     pub cluster: Cluster,
     /// The journal of the current run.
     pub journal: Arc<Journal>,
@@ -41,14 +40,15 @@ pub struct MutationTestBed {
 }
 
 impl MutationTestBed {
-    /// Starts a cluster in which nothing is switched.
+    /// Starts a cluster with no failpoints enabled.
     pub async fn set() -> anyhow::Result<Self> {
         let plan = ClusterPlan::of(3).with_faults().flag("heartbeat-interval", "1s");
         let (cluster, journal) = (plan.start().await?, Arc::default());
         Ok(Self { cluster, journal, disabled: Vec::new(), runs_started: 0, calls: AtomicU32::new(0) })
     }
 
-    /// Runs a test, with its mutation or without, until its fault has an effect. Returns what it broke.
+    /// Runs a mutation's test with the `disabled` failpoints set, repeating it until its fault
+    /// takes effect. Returns the violations.
     pub async fn run(
         &mut self,
         mutation: &Mutation,
@@ -69,17 +69,17 @@ impl MutationTestBed {
         bail!("{}: the fault never had an effect; the last time: {last}", mutation.description)
     }
 
-    /// Switches these faults on at one node, beside the mutation.
+    /// Enables `faults` on one node, in addition to the mutation.
     pub async fn fault(&self, node: &Node, faults: &[Failpoint]) -> anyhow::Result<()> {
         node.switch(&[&self.disabled, faults].concat()).await
     }
 
-    /// The profile of a new process of this run's device.
+    /// Returns the profile for a new instance of this run's device.
     pub fn profile(&self) -> RawProfile {
         RawProfile::new(&self.device_id(), GROUP)
     }
 
-    /// The id of this run's device.
+    /// Returns the id of this run's device.
     pub fn device_id(&self) -> String {
         format!("device-{}", self.runs_started)
     }
@@ -89,7 +89,7 @@ impl MutationTestBed {
         NaiveDevice::attach(node, &self.profile(), &self.journal).await
     }
 
-    /// A call to this run's device that takes this many milliseconds, with a request id of its own.
+    /// Builds a call to this run's device that takes `length_ms`, with a unique request id.
     pub fn request(&self, length_ms: u32) -> InvokeRequest {
         let number = self.calls.fetch_add(1, Relaxed);
         InvokeRequest {
@@ -101,20 +101,20 @@ impl MutationTestBed {
         }
     }
 
-    /// Sends a call through a node, and writes its end into the journal when it comes.
+    /// Sends a call in the background and records it in the journal.
     pub fn send(&self, through: &Node, request: InvokeRequest) -> anyhow::Result<JoinHandle<()>> {
         let (api, journal) = (through.api()?, self.journal.clone());
         let open = journal.sent(&request, &through.name);
         Ok(tokio::spawn(async move { journal.ended(open, caller_ending(api.call(request).await)) }))
     }
 
-    /// Reads this run's device from a node's own replica, and records the answer.
+    /// Reads the device's epoch from a node's local replica, and records the read.
     pub async fn read(&self, node: &Node) -> anyhow::Result<Option<u64>> {
         let said = read_replica(&node.api()?, &self.journal, &self.device_id(), 0).await?;
         Ok(said.epoch)
     }
 
-    /// Waits until a call runs.
+    /// Waits until the call's handler has started.
     pub async fn runs(&self, request_id: &str) -> anyhow::Result<()> {
         wait_until(&format!("{request_id} runs"), SPREAD_TIMEOUT, async || {
             let executions = self.journal.executions();
@@ -124,7 +124,7 @@ impl MutationTestBed {
         .await
     }
 
-    /// Ends all faults but the mutation, waits until the cluster has healed, and checks the invariants.
+    /// Clears all failpoints except the mutation, waits for recovery and checks the invariants.
     pub async fn check(&self) -> anyhow::Result<Vec<Violation>> {
         self.cluster.switch(&self.disabled).await?;
         self.cluster.settled(HEAL_TIMEOUT).await?;
@@ -134,7 +134,8 @@ impl MutationTestBed {
         Ok(found)
     }
 
-    /// This run's device in each replica. It was told this epoch last, and is still connected.
+    /// Returns each replica's view of this run's device, which must still be connected with the
+    /// epoch `told`.
     pub async fn seen(&self, told: u64) -> anyhow::Result<Vec<SessionView>> {
         let mut seen = Vec::new();
         for node in self.cluster.running() {

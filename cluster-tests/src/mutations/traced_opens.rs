@@ -1,4 +1,5 @@
-//! Devices attach one after the other while the system calls of all nodes are traced.
+//! Devices attach sequentially while all nodes run under `strace`. If the nodes skip fsync,
+//! `acknowledged_opens_synced` must detect it.
 
 use std::{ffi::OsString, path::Path};
 
@@ -16,7 +17,6 @@ use crate::{
     wait_until,
 };
 
-/// This test's mutation.
 pub(super) const MUTATION: Mutation = Mutation {
     description: "fsync off",
     switch: Failpoint::SyncsSkipped,
@@ -52,7 +52,7 @@ async fn run_once(testbed: &MutationTestBed) -> anyhow::Result<RunReport> {
     Ok(RunReport::new(Validity::when(!owners.is_empty(), || "nobody attached".into()), violations))
 }
 
-/// A tracer that is at work.
+/// Starts `strace` on a node and waits until it has attached.
 async fn trace(node: &Node, folder: &Path) -> anyhow::Result<Process> {
     let (out, log) = (folder.join(&node.name), folder.join(format!("{}.strace", node.name)));
     let mut arguments: Vec<OsString> =
@@ -69,7 +69,7 @@ async fn trace(node: &Node, folder: &Path) -> anyhow::Result<Process> {
     Ok(tracer)
 }
 
-/// True if processes can be traced here.
+/// Returns whether `strace` is installed and permitted.
 pub(super) fn is_permitted() -> bool {
     let traced = std::process::Command::new("strace").args(["-qq", "-e", "trace=none", "true"]).output();
     traced.is_ok_and(|output| output.status.success())

@@ -4,7 +4,7 @@ use std::{fs, io::ErrorKind, path::Path};
 
 use anyhow::Context;
 
-/// The page before its first section.
+/// The text that precedes the first section.
 const HEAD: &str = "\
 # Raw results
 
@@ -12,7 +12,7 @@ This file is generated: each section is written by the command that it lists, wh
 release build of a clean tree. [Figures](../../docs/figures.md) summarizes and explains the results.
 ";
 
-/// Writes a section into a page: in the place of the section with the same heading, or at the end.
+/// Replaces the section of `page` that has this `heading`, or appends it.
 pub fn write_section(page: &Path, heading: &str, text: &str) -> anyhow::Result<()> {
     let before = match fs::read_to_string(page) {
         Ok(text) => text,
@@ -33,14 +33,14 @@ fn with_section(page: &str, heading: &str, text: &str) -> String {
     HEAD.to_owned() + &sections.collect::<String>()
 }
 
-/// The sections of a page, with their headings. Another file has none.
+/// Returns the heading and body of each section, or nothing if `page` is not a results page.
 fn sections(page: &str) -> impl Iterator<Item = (&str, &str)> {
     let is_page = page.lines().next() == HEAD.lines().next();
     let sections = page.split("\n## ").skip(1).filter(move |_| is_page);
     sections.map(|section| section.split_once('\n').unwrap_or((section, "")))
 }
 
-/// A section of this crate's own page, if there is one.
+/// Reads a section of the checked-in `bench/results.md`.
 #[cfg(test)]
 pub(crate) fn current_section(heading: &str) -> anyhow::Result<Option<String>> {
     let page = fs::read_to_string(concat!(env!("CARGO_MANIFEST_DIR"), "/bench/results.md"))?;

@@ -1,4 +1,4 @@
-//! What commands that measure found: tables for people, and the page of current figures.
+//! Aggregates measurements and writes them to `bench/results.md`.
 
 mod figures;
 pub(crate) mod provenance;

@@ -1,4 +1,4 @@
-//! Where figures come from: what was measured, on which machine, by which command.
+//! Records the build, machine and command that produced a set of results.
 
 use std::{fs, path::Path, process::Command};
 
@@ -6,7 +6,7 @@ use anyhow::{Context, ensure};
 
 use crate::{Binaries, cluster::binaries::profile};
 
-/// The facts that every section of figures begins with, each on a line of its own.
+/// Prefixes of the provenance lines that every results section starts with.
 pub(crate) const ORIGIN: [&str; 7] = [
     "- commit: ",
     "- tree: ",
@@ -16,32 +16,32 @@ pub(crate) const ORIGIN: [&str; 7] = [
     "- machine: ",
     "- command: ",
 ];
-/// The value for runs without switched faults.
+/// The value shown if no fault injection binary was used.
 const NONE: &str = "none was run";
 
-/// What was measured, on which machine, by which command.
+/// The build, machine and command of a measurement.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct Provenance {
-    /// The commit, in full.
+    /// The full commit hash.
     pub commit: String,
-    /// True if the tree was as the commit says.
+    /// Whether the working tree had no uncommitted changes.
     pub clean: bool,
-    /// The profile of the programs.
+    /// The cargo profile.
     pub profile: String,
     /// The SHA-256 of the `rollcall` binary.
     pub binary: String,
-    /// That of the one whose faults can be switched. Absent: no scenario needed it.
+    /// The SHA-256 of the fault injection binary, if any scenario needed it.
     pub binary_with_faults: Option<String>,
-    /// Processors, memory and kernel.
+    /// CPU count, memory size and kernel version.
     pub machine: String,
     /// The command line.
     pub command: String,
-    /// The first seed; run after run of a scenario takes the next one.
+    /// The first seed. Each further run of a scenario increments it.
     pub seed: u64,
 }
 
 impl Provenance {
-    /// Looks all of it up.
+    /// Collects the provenance of the current process.
     pub fn look(binaries: &Binaries, with_faults: Option<&Binaries>, seed: u64) -> anyhow::Result<Self> {
         let root = Path::new(env!("CARGO_MANIFEST_DIR"));
         let changes = said("git", &["status", "--porcelain", "--", ":!bench/results.md"], root)?;
@@ -69,7 +69,7 @@ impl Provenance {
         })
     }
 
-    /// The lines of `ORIGIN`.
+    /// Renders the lines listed in `ORIGIN`.
     pub fn lines(&self) -> String {
         let tree = if self.clean { "clean" } else { "CHANGED: these results are of no commit" };
         let facts = [
@@ -85,7 +85,7 @@ impl Provenance {
     }
 }
 
-/// Checks that a section says where its figures come from, and that this is a release build of a clean tree.
+/// Checks that a section states its provenance and comes from a release build of a clean tree.
 pub fn check_origin(text: &str) -> anyhow::Result<()> {
     check_facts(text, &ORIGIN)?;
     let says = |line: &str| text.lines().any(|said| said == line);
@@ -102,7 +102,7 @@ pub fn check_origin(text: &str) -> anyhow::Result<()> {
     Ok(())
 }
 
-/// Checks that each of these facts is there with a value.
+/// Checks that `text` has a line with a non-empty value for each prefix in `facts`.
 pub(crate) fn check_facts(text: &str, facts: &[&str]) -> anyhow::Result<()> {
     for fact in facts {
         let said = text.lines().find_map(|line| line.strip_prefix(fact));
@@ -130,7 +130,7 @@ fn machine() -> anyhow::Result<String> {
 pub(crate) mod testing {
     use super::Provenance;
 
-    /// An origin that is accepted.
+    /// Returns a provenance that passes `check_origin`.
     pub(crate) fn provenance() -> Provenance {
         Provenance {
             commit: "0123456789".into(),

@@ -1,4 +1,4 @@
-//! Statistics of runs, scenario by scenario.
+//! Per-scenario statistics of a `torture` session.
 
 use std::{collections::BTreeMap, time::Duration};
 
@@ -7,54 +7,55 @@ use crate::{
     scenarios::{Limit, RunReport, Scenario, Target, Validity},
 };
 
-/// Samples from which on a p99 means something; below it the maximum is told.
+/// Minimum sample count for a meaningful p99. With fewer samples, the maximum is used.
 const ENOUGH_FOR_P99: usize = 100;
-/// Reasons and violations that a scenario keeps in words; the others are counted.
+/// Messages kept per scenario for failures and for inconclusive runs. Further ones are only
+/// counted.
 const WORDS: usize = 5;
 
 /// The result of all runs.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub enum TortureResult {
-    /// All scenarios have their valid runs, no invariant broke, all targets were met.
+    /// Every scenario has enough valid runs, no invariant was violated and all targets were met.
     Passed,
-    /// Nothing broke, but a scenario has too few valid runs.
+    /// Nothing failed, but a scenario has too few valid runs.
     Incomplete,
-    /// Something broke, a target was missed, or a run could not be played.
+    /// An invariant was violated, a target was missed, or the harness failed.
     Failed,
 }
 
-/// What happened to one scenario.
+/// The statistics of one scenario.
 #[derive(Debug, Clone, Default)]
 pub struct ScenarioStats {
-    /// Runs that came to a verdict or did not.
+    /// All runs, regardless of their result.
     pub runs: u32,
-    /// Valid runs.
+    /// Runs whose fault took effect.
     pub valid: u32,
     /// Runs whose fault had no effect.
     pub inconclusive: u32,
-    /// Runs in which an invariant broke.
+    /// Runs that violated an invariant.
     pub failed: u32,
-    /// Runs that the harness could not play.
+    /// Runs in which the harness failed.
     pub broken: u32,
-    /// Why the scenario is not run here.
+    /// The reason why the scenario cannot run on this machine.
     pub not_run: Option<String>,
     /// The first violations, with their seeds.
     pub wrongs: Vec<String>,
     /// The first reasons why runs were inconclusive, with their seeds.
     pub doubts: Vec<String>,
     samples: BTreeMap<&'static str, Vec<Duration>>,
-    /// How many of how many, by name.
+    /// Each count and its total, by name.
     counts: BTreeMap<&'static str, (u64, u64)>,
 }
 
-/// All scenarios of a run.
+/// The statistics of all scenarios.
 #[derive(Debug, Clone, Default)]
 pub struct RunStats {
     scenarios: BTreeMap<u8, ScenarioStats>,
 }
 
 impl RunStats {
-    /// A run came to its end.
+    /// Records a completed run.
     pub fn add(&mut self, scenario: &Scenario, seed: u64, outcome: &RunReport) {
         let scenario_stats = self.scenarios.entry(scenario.number).or_default();
         scenario_stats.runs += 1;
@@ -74,7 +75,7 @@ impl RunStats {
             );
         }
         if outcome.validity != Validity::Valid {
-            // It measured what nothing was wrong with.
+            // The fault had no effect, so the samples would be misleading.
             return;
         }
         for sample in &outcome.samples {
@@ -86,7 +87,7 @@ impl RunStats {
         }
     }
 
-    /// The harness could not play a run.
+    /// Records a harness failure.
     pub fn broke(&mut self, scenario: &Scenario, seed: u64, why: &str) {
         let scenario_stats = self.scenarios.entry(scenario.number).or_default();
         scenario_stats.runs += 1;
@@ -94,17 +95,17 @@ impl RunStats {
         push_limited(&mut scenario_stats.wrongs, format!("seed {seed}: the harness: {why}"));
     }
 
-    /// This machine does not permit the scenario's environment.
+    /// Records that the scenario's environment is unavailable on this machine.
     pub fn not_run(&mut self, scenario: &Scenario, why: &str) {
         self.scenarios.entry(scenario.number).or_default().not_run = Some(why.to_owned());
     }
 
-    /// What happened to a scenario.
+    /// Returns the statistics of the scenario with this number.
     pub fn scenario_stats(&self, scenario: u8) -> ScenarioStats {
         self.scenarios.get(&scenario).cloned().unwrap_or_default()
     }
 
-    /// The result of all runs of these scenarios. A scenario that was not run has too few.
+    /// Returns the overall result for `scenarios`. A scenario that was not run makes it incomplete.
     pub fn result(&self, scenarios: &[&Scenario]) -> TortureResult {
         let tallies = || scenarios.iter().map(|scenario| (scenario, self.scenario_stats(scenario.number)));
         let wrong = tallies().any(|(scenario, scenario_stats)| {
@@ -121,7 +122,7 @@ impl RunStats {
 }
 
 impl ScenarioStats {
-    /// The samples of each name: how many, p50, p99 or nothing below 100 samples, and the maximum.
+    /// Returns the name, count, p50, p99 (from 100 samples) and maximum of each kind of sample.
     pub fn spreads(&self) -> Vec<(&'static str, usize, Duration, Option<Duration>, Duration)> {
         let spread = |(name, samples): (&&'static str, &Vec<Duration>)| {
             let mut sorted = samples.clone();
@@ -133,18 +134,19 @@ impl ScenarioStats {
         self.samples.iter().filter(|(_, samples)| !samples.is_empty()).map(spread).collect()
     }
 
-    /// What was counted, over all runs: its name, how many, of how many.
+    /// Returns the name, value and total of each count, summed over the valid runs.
     pub fn counts(&self) -> impl Iterator<Item = (&'static str, u64, u64)> + '_ {
         self.counts.iter().map(|(name, (counted, of))| (*name, *counted, *of))
     }
 
-    /// Targets that the samples miss. A target without samples is missed too, once the scenario has a valid run.
+    /// Describes the missed targets. Once the scenario has a valid run, a target without samples
+    /// counts as missed.
     pub fn missed(&self, scenario: &Scenario) -> Vec<String> {
         if self.valid == 0 {
             return Vec::new();
         }
         let spreads = self.spreads();
-        // Their p99, or their maximum while they are few.
+        // Use the p99, or the maximum if there are too few samples.
         let worst = |sample| {
             let (.., p99, most) = spreads.iter().find(|(name, ..)| *name == sample)?;
             Some(p99.unwrap_or(*most))

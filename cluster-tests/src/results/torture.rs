@@ -12,12 +12,12 @@ use crate::scenarios::{SCENARIOS, Scenario};
 
 /// The section's heading.
 pub const HEADING: &str = "Torture";
-/// The facts of the section beside where its figures come from.
+/// Prefixes of the summary lines that follow the provenance.
 const FACTS: [&str; 4] = ["- seeds: ", "- length: ", "- runs: ", "- verdict: "];
-/// The columns of its table.
+/// The table's header row.
 const COLUMNS: &str = "| row | event | runs | valid | wanted | inconclusive | failed | harness | measured (n, p50, p99, max) | target |";
 
-/// The table: runs, violations, measured times and targets of each scenario.
+/// Renders the table of each scenario's runs, violations, timings and targets.
 pub fn table(run_stats: &RunStats, scenarios: &[&Scenario]) -> String {
     let mut text = format!("{COLUMNS}\n|---|---|---|---|---|---|---|---|---|---|\n");
     for scenario in scenarios {
@@ -43,7 +43,7 @@ pub fn table(run_stats: &RunStats, scenarios: &[&Scenario]) -> String {
     text
 }
 
-/// The last column: whether the valid runs of a scenario met its targets.
+/// Renders the last column, which states whether the valid runs met the scenario's targets.
 fn target(scenario: &Scenario, scenario_stats: &ScenarioStats) -> String {
     let missed = scenario_stats.missed(scenario);
     match scenario.targets {
@@ -68,7 +68,7 @@ fn spread((name, n, p50, p99, most): (&str, usize, Duration, Option<Duration>, D
     format!("{name}: {n}, {p50:.1?}, {p99}, {most:.1?}")
 }
 
-/// The section.
+/// Renders the whole section.
 pub fn section(run_stats: &RunStats, scenarios: &[&Scenario], from: &Provenance, took: Duration) -> String {
     let runs: u32 = scenarios.iter().map(|scenario| run_stats.scenario_stats(scenario.number).runs).sum();
     let most = scenarios
@@ -101,7 +101,7 @@ pub fn section(run_stats: &RunStats, scenarios: &[&Scenario], from: &Provenance,
     text
 }
 
-/// The result of all runs in one line: success, or what is missing.
+/// Summarizes all runs in one line, listing any failures and missing runs.
 pub fn verdict(run_stats: &RunStats, scenarios: &[&Scenario]) -> String {
     let wrong = scenarios.iter().filter_map(|scenario| {
         let scenario_stats = run_stats.scenario_stats(scenario.number);
@@ -135,7 +135,7 @@ pub fn check_section(text: &str) -> anyhow::Result<()> {
         let begin = format!("| {} | {} |", scenario.number, scenario.event);
         text.lines().any(|line| line.starts_with(&begin))
     };
-    // Scenarios that are newer than the measurement are not in it.
+    // Scenarios added after the measurement may be missing.
     let measured = SCENARIOS.iter().rposition(&has).context("the table has no rows")?;
     for scenario in &SCENARIOS[..measured] {
         ensure!(has(scenario), "scenario {} is missing", scenario.number);

@@ -1,34 +1,34 @@
-//! The trend of a value over a long run.
+//! Detects growth of a size over a long run.
 
-/// How much more the last third of a long run may take than the third before and still be flat: the disk's size goes up
-/// and down with each snapshot.
+/// Relative growth that still counts as flat, because disk usage fluctuates with each snapshot.
 const GROWTH_PERCENT: f64 = 10.0;
-/// And how many bytes more: of what is nearly empty, a few are many percent.
+/// Absolute growth that still counts as flat, because small sizes have large relative changes.
 const GROWTH_BYTES: u64 = 8 << 20;
 
-/// The most bytes of the last third of the time beside the most of the third before, which has seen several snapshots and purges.
+/// The peak sizes in the second and last thirds of a run. By the second third, several snapshots
+/// and log purges have occurred.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub struct Trend {
-    /// The most of the second third.
+    /// The peak of the second third, in bytes.
     pub before: u64,
-    /// The most of the last third.
+    /// The peak of the last third, in bytes.
     pub last: u64,
 }
 
 impl Trend {
-    /// The trend of samples that were taken at equal distances. Absent: they are too few to tell.
+    /// Computes the trend of evenly spaced samples, or returns `None` if there are too few.
     pub fn of(samples: &[u64]) -> Option<Self> {
         let third = samples.len() / 3;
         let most = |of: &[u64]| of.iter().copied().max();
         Some(Self { before: most(&samples[third..2 * third])?, last: most(&samples[2 * third..])? })
     }
 
-    /// How much more the last third took, in percent.
+    /// Returns the growth from the second third to the last.
     pub fn growth_percent(&self) -> f64 {
         (self.last as f64 / self.before.max(1) as f64 - 1.0) * 100.0
     }
 
-    /// True if it did not grow.
+    /// Returns whether the growth is within the relative or the absolute tolerance.
     pub fn is_flat(&self) -> bool {
         self.growth_percent() <= GROWTH_PERCENT || self.last.saturating_sub(self.before) <= GROWTH_BYTES
     }

@@ -1,11 +1,13 @@
-//! Devices that a fault does not concern: those of healthy nodes, called through healthy nodes.
+//! Checks that a fault does not affect devices of healthy nodes that are called through healthy
+//! nodes.
 
 use std::{sync::Arc, time::Duration};
 
 use super::scenario_01_follower_killed::{ended_after, failures, moved};
 use crate::{Node, invariants::Violation, testbed::TestBed};
 
-/// Failed calls to these devices through these nodes since then, and sessions that they have lost.
+/// Returns a violation for each failed call to `devices` via `through`, and for each of these
+/// devices that lost its session, after `since`.
 pub(super) fn disturbed(
     testbed: &TestBed,
     devices: &[String],

@@ -1,4 +1,4 @@
-//! What a node that is cut off with devices of its own does until it is reached again.
+//! The shared isolation phase of the partition scenarios.
 
 use std::time::Duration;
 
@@ -10,10 +10,12 @@ use crate::{
     testbed::{Environment, OpenLoopCalls, TestBed},
 };
 
-/// Leaves a node cut off for this long after its devices have moved, and at least until these calls have ended.
+/// Keeps `node` isolated for `apart` after its devices have moved, and at least until `calls` have
+/// ended. Returns the interval in which it was fenced.
 ///
-/// One of its devices still has a stream there. A node with `isolation = serve_local` may go on to serve it to its own
-/// callers; one with `isolation = fence` gets such calls once its lease is over, and must refuse them.
+/// One device still has a stream to the node. With `isolation = serve_local`, the node may keep
+/// serving that device to local callers. With `isolation = fence`, this sends local calls after the
+/// lease has expired, which the node must refuse.
 pub(super) async fn stay_apart(
     testbed: &TestBed,
     node: &Node,
@@ -32,7 +34,7 @@ pub(super) async fn stay_apart(
     Ok(FencedNode { node: node.name.clone(), from: fenced_from, to, serves_own: !is_to_fence })
 }
 
-/// True if nodes without a lease refuse all calls.
+/// Returns whether nodes without a lease must refuse all calls.
 pub(super) fn has_to_fence(testbed: &TestBed) -> bool {
     testbed.environment() == Environment::OwnNetworkFenced
 }

@@ -1,4 +1,5 @@
-//! Measures how soon a node knows that a holder is lost, and how fast calls to its devices end from then on.
+//! Measures how quickly a node detects the loss of a holder, and the latency of later calls to that
+//! holder's devices.
 
 use std::{sync::Arc, time::Duration};
 
@@ -13,17 +14,18 @@ const KNOWN: &str = "loss known";
 const ENDED_AFTER: &str = "then a new call ended after";
 /// How long open-loop calls are sent.
 const FRESH_FOR: Duration = Duration::from_secs(2);
-/// Reasons of a node that knows of the loss: it cannot reach the holder, or the holder's sessions are over.
+/// Failure reasons that show detection: the holder is unreachable, or its sessions have ended.
 const OF_THE_LOSS: [&str; 2] = ["HOLDER_UNREACHABLE", "NOT_CONNECTED"];
 
-/// A holder's loss is known within a second, and calls that are sent later end sooner than that: with a failure, or with the reply of
-/// a device that is attached again.
+/// The loss must be detected within a second. Later calls must end within a second, with a failure
+/// or with a reply from the reattached device.
 pub(super) const TARGETS: [Target; 2] = [
     Target { sample: KNOWN, most: Limit::Of(Duration::from_secs(1)) },
     Target { sample: ENDED_AFTER, most: Limit::Of(Duration::from_secs(1)) },
 ];
 
-/// Begins to send open-loop calls to these devices. Closed-loop callers may all wait for calls that the holder has taken.
+/// Starts open-loop calls to `devices`. Closed-loop callers are unsuitable, because all of them may
+/// be blocked on the lost holder.
 pub(super) fn open_loop_calls(
     testbed: &TestBed,
     through: &[Arc<Node>],
@@ -33,8 +35,8 @@ pub(super) fn open_loop_calls(
 }
 
 impl RunReport {
-    /// Adds for each node how long after `since` an open-loop call first ended in a way that shows that the node knows of the holder's
-    /// loss, and how long each later call took, however it ended.
+    /// Adds samples for each node in `through`: the time from `since` to the first open-loop result
+    /// that shows detection, and the latency of every later call.
     pub(super) fn loss_detection(
         self,
         calls: &[CallRecord],
@@ -52,7 +54,7 @@ impl RunReport {
                 .iter()
                 .filter(|call| call.ending().is_some_and(|end| shows_loss(end, &holder.name)));
             let first = telling.filter_map(|call| call.ended.as_ref().map(|(at, _)| *at)).min();
-            // A node that never knew of it took at least as long as there were calls.
+            // If the node never detected the loss, use the sending period as a lower bound.
             known.push(first.map_or(FRESH_FOR, |first| first.saturating_sub(since)));
             let later = open_loop.iter().filter(|call| first.is_some_and(|first| call.sent_at > first));
             took.extend(later.filter_map(|call| call.took()));
@@ -61,7 +63,8 @@ impl RunReport {
     }
 }
 
-/// A reply by another node is from the device's next session; one by the lost holder was on its way already.
+/// Returns whether `ending` shows that the loss was detected. A reply via another node comes from
+/// the device's next session, while one via the lost holder was already in flight.
 fn shows_loss(ending: &Ending, holder: &str) -> bool {
     match ending {
         Ending::Replied { node, .. } => node != holder,

@@ -1,4 +1,10 @@
-//! The failure matrix: one file for each fault, with what is promised when it happens. Tests and `torture` run the same code.
+//! The fault scenarios of the failure matrix, one per file. Tests and `torture` run the same code.
+//!
+//! A run starts load on a test bed (by default three nodes with attached devices), injects a fault,
+//! lets the cluster recover and checks the invariants, along with the scenario's specific
+//! expectations. A run is valid only if the fault demonstrably took effect; otherwise it is
+//! inconclusive. Runs also collect timing samples, which `torture` compares with the scenario's
+//! targets.
 
 mod bystanders;
 mod isolated_node;
@@ -45,7 +51,7 @@ pub use runner::{TestBeds, replay_command, run_once};
 pub use scenario::{Limit, Scenario, Target};
 pub use schedule::{NextRun, Schedule};
 
-/// All scenarios that can be played, in the order of the matrix.
+/// All scenarios, ordered by number.
 pub const SCENARIOS: &[Scenario] = &[
     scenario_01_follower_killed::SCENARIO,
     scenario_02_leader_killed::SCENARIO,
@@ -80,7 +86,7 @@ pub const SCENARIOS: &[Scenario] = &[
     scenario_31_zone_lost::SCENARIO,
 ];
 
-/// The scenario of a number.
+/// Looks up a scenario by number.
 pub fn scenario(number: u8) -> anyhow::Result<&'static Scenario> {
     let found = SCENARIOS.iter().find(|scenario| scenario.number == number);
     found.ok_or_else(|| anyhow::anyhow!("scenario {number} cannot be played"))

@@ -1,21 +1,22 @@
-//! How one run of a scenario went.
+//! The report of one scenario run.
 
 use std::time::Duration;
 
 use super::{Limit, Target};
 use crate::invariants::Violation;
 
-/// Tells whether a run shows anything about its scenario.
+/// Whether a run exercised its scenario.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub enum Validity {
-    /// The fault met what it was to meet.
+    /// The fault took effect.
     Valid,
-    /// It did not, and the run shows nothing. This is why.
+    /// The fault had no effect, for the given reason.
     Inconclusive(String),
 }
 
 impl Validity {
-    /// Valid if the fault has met something; otherwise `why_not` says what is missing.
+    /// Returns `Valid` if `valid` is true, and otherwise `Inconclusive` with the reason from
+    /// `why_not`.
     pub fn when(valid: bool, why_not: impl FnOnce() -> String) -> Self {
         if valid { Self::Valid } else { Self::Inconclusive(why_not()) }
     }
@@ -24,50 +25,44 @@ impl Validity {
 /// A measured time.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub struct Sample {
-    /// What.
+    /// The name by which targets refer to the sample.
     pub name: &'static str,
-    /// How long it took.
     pub took: Duration,
 }
 
-/// How one run of a scenario went.
+/// The validity, violations and measurements of one run.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct RunReport {
-    /// Tells whether the run shows anything.
     pub validity: Validity,
-    /// What was broken.
     pub violations: Vec<Violation>,
-    /// What was measured.
     pub samples: Vec<Sample>,
-    /// Counts, each with its total.
     pub counts: Vec<Count>,
 }
 
 /// A count with its total.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub struct Count {
-    /// What was counted.
     pub name: &'static str,
-    /// How many of them.
+    /// The number of matching items.
     pub counted: u64,
-    /// How many there were.
+    /// The total number of items.
     pub of: u64,
 }
 
 impl RunReport {
-    /// A run with these violations and no samples yet.
+    /// Creates a report without measurements.
     pub fn new(validity: Validity, violations: Vec<Violation>) -> Self {
         Self { validity, violations, samples: Vec::new(), counts: Vec::new() }
     }
 
-    /// Adds what was measured.
+    /// Adds samples under `name`.
     #[must_use]
     pub fn measured(mut self, name: &'static str, took: impl IntoIterator<Item = Duration>) -> Self {
         self.samples.extend(took.into_iter().map(|took| Sample { name, took }));
         self
     }
 
-    /// The longest sample that is longer than a target of its own.
+    /// Returns the longest sample that exceeds its absolute target, if any.
     pub fn above(&self, targets: &[Target]) -> Option<Sample> {
         let is_above = |sample: &&Sample| {
             let its = |target: &&Target| target.sample == sample.name;
@@ -79,7 +74,7 @@ impl RunReport {
         self.samples.iter().filter(is_above).max_by_key(|sample| sample.took).copied()
     }
 
-    /// Adds what was counted.
+    /// Adds a count and its total under `name`.
     #[must_use]
     pub fn counted(mut self, name: &'static str, counted: usize, of: usize) -> Self {
         self.counts.push(Count { name, counted: counted as u64, of: of as u64 });

@@ -1,20 +1,20 @@
-//! Records of devices whose attach was acknowledged: every replica must have them.
+//! Checks that every replica keeps the records of devices whose attach was acknowledged.
 
 use futures::future::try_join_all;
 
 use crate::{Node, RawDevice, RawProfile, invariants::Violation, testbed::TestBed};
 
-/// How many devices are let in at once.
+/// The number of devices that attach concurrently.
 const NEWCOMERS: usize = 5;
 
-/// Devices whose attach was acknowledged a moment ago.
+/// Devices whose attach was just acknowledged.
 pub(super) struct Newcomers {
     names: Vec<String>,
     devices: Vec<RawDevice>,
 }
 
 impl Newcomers {
-    /// Attaches devices through a node, with names that begin with `name`.
+    /// Attaches devices to a node, with `name` as the prefix of their ids.
     pub(super) async fn let_in(through: &Node, name: &str) -> anyhow::Result<Self> {
         let names: Vec<_> = (0..NEWCOMERS).map(|number| format!("{name}-{number}")).collect();
         let url = through.device_url();
@@ -26,15 +26,16 @@ impl Newcomers {
         Ok(Self { names, devices })
     }
 
-    /// Detaches them, and returns their names.
+    /// Detaches the devices and returns their ids.
     pub(super) fn leave(self) -> Vec<String> {
-        // In the background: a node that is gone does not answer.
+        // Detach in the background, because the node may be down.
         self.devices.into_iter().for_each(|device| drop(tokio::spawn(device.leave())));
         self.names
     }
 }
 
-/// Missing records on running nodes. Call it when all have caught up.
+/// Returns a violation for each device in `names` that a running node lacks. Call this after all
+/// nodes have caught up.
 pub(super) async fn lost_records(testbed: &TestBed, names: &[String]) -> anyhow::Result<Vec<Violation>> {
     let mut lost = Vec::new();
     for node in testbed.cluster.running() {

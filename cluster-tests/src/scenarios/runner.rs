@@ -1,4 +1,4 @@
-//! Runs a scenario on a test bed. The next run uses the same test bed, unless its environment is another one or something went wrong.
+//! Runs scenarios, reusing the test bed until the environment changes or a run fails.
 
 use std::time::Duration;
 
@@ -11,20 +11,21 @@ use crate::{
     testbed::{Environment, TestBed},
 };
 
-/// The longest that a run may last: several times what a debug build needs on a busy machine. A run that hangs would
-/// otherwise take the time of all other scenarios.
+/// The timeout of one run, several times what a debug build needs on a busy machine. It prevents a
+/// hung run from using up the time of all other scenarios.
 const LONGEST: Duration = Duration::from_secs(300);
 
-/// The current test bed, if there is one. There is never a second one: it would take time from the first.
+/// Holds at most one test bed, because a second would compete for CPU.
 #[derive(Debug, Default)]
 pub struct TestBeds {
     set: Option<(Environment, TestBed)>,
-    /// What [`TestBed::is_unhurried`] says to the runs that follow.
+    /// The value of [`TestBed::is_unhurried`] for subsequent runs.
     pub is_unhurried: bool,
 }
 
 impl TestBeds {
-    /// The test bed for this environment, set up if necessary; nothing where the environment is not permitted.
+    /// Takes or creates a test bed for `environment`. Returns `None` if the environment is
+    /// unavailable.
     async fn on(&mut self, environment: Environment, seed: u64) -> anyhow::Result<Option<TestBed>> {
         match self.set.take() {
             Some((same, testbed)) if same == environment => return Ok(Some(testbed)),
@@ -34,7 +35,7 @@ impl TestBeds {
         TestBed::set(environment, seed).await
     }
 
-    /// Ends the current test bed.
+    /// Shuts down the current test bed.
     pub async fn finish(self) -> anyhow::Result<()> {
         match self.set {
             Some((_, testbed)) => testbed.finish().await,
@@ -43,9 +44,10 @@ impl TestBeds {
     }
 }
 
-/// Runs a scenario once in one of its environments. Returns nothing if this machine does not permit that.
+/// Runs a scenario once. Returns `None` if `environment` is unavailable on this machine.
 ///
-/// After a violation, an error, or a time above its target, the logs and data of the run stay, and the next run gets a new test bed.
+/// After a violation, an error or a sample above its target, the logs and data are kept and the
+/// next run gets a new test bed.
 pub async fn run_once(
     scenario: &Scenario,
     environment: Environment,
@@ -77,13 +79,13 @@ pub async fn run_once(
     Ok(Some(outcome))
 }
 
-/// The violation of a run that failed before its end.
+/// Builds the report of a run that did not complete.
 fn unended(what: String) -> RunReport {
     let validity = Validity::Inconclusive("it did not come to its end".into());
     RunReport::new(validity, vec![Violation::of("the_scenario_ends", what)])
 }
 
-/// Says where logs and data are, and how to repeat the run.
+/// Formats a message with the location of the logs and data, and the replay command.
 fn kept(testbed: &TestBed, scenario: &Scenario, seed: u64) -> String {
     format!(
         "scenario {} with seed {seed}: logs, data, journal and metrics are kept in {}; again: {}",
@@ -93,7 +95,7 @@ fn kept(testbed: &TestBed, scenario: &Scenario, seed: u64) -> String {
     )
 }
 
-/// The command that repeats a run.
+/// Returns the command line that repeats a run.
 pub fn replay_command(
     scenario: &Scenario,
     environment: Environment,

@@ -1,4 +1,4 @@
-//! A scenario of the failure matrix.
+//! The definition of a fault scenario and its timing targets.
 
 use std::{fmt, time::Duration};
 
@@ -10,36 +10,36 @@ use crate::testbed::{Environment, TestBed};
 /// A scenario of the failure matrix.
 #[derive(Debug, Clone, Copy)]
 pub struct Scenario {
-    /// Its number in the matrix.
+    /// The scenario's number in the matrix.
     pub number: u8,
-    /// What happens.
+    /// A short description of the fault.
     pub event: &'static str,
-    /// Its environments. Runs use them in turn.
+    /// The environments that successive runs rotate through.
     pub environments: &'static [Environment],
-    /// How many valid runs a long test needs.
+    /// The number of valid runs that `torture` requires.
     pub valid_runs_wanted: u32,
-    /// Limits of its samples. `torture` checks them over many runs of release builds; tests do not.
+    /// Timing targets. `torture` checks them over many runs of release builds; tests do not.
     pub targets: &'static [Target],
-    /// Makes it happen once and checks what follows. An error is a failure of the harness, or something
-    /// that should have happened and did not.
+    /// Injects the fault once and checks the result. An error means that the harness failed or an
+    /// expected event did not occur.
     pub run_once: for<'a> fn(&'a mut TestBed) -> LocalBoxFuture<'a, anyhow::Result<RunReport>>,
 }
 
-/// The most that samples of a name may be: their p99 from 100 samples on, their maximum below.
+/// An upper bound on the p99 of a kind of sample, or on the maximum if there are fewer than 100
+/// samples.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub struct Target {
-    /// The samples.
+    /// The name of the samples.
     pub sample: &'static str,
-    /// The most.
     pub most: Limit,
 }
 
-/// The most that samples may be.
+/// The upper bound of a target.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub enum Limit {
-    /// So long.
+    /// An absolute duration.
     Of(Duration),
-    /// So many times as long as other samples of the scenario.
+    /// A multiple of the scenario's samples with the given name.
     Times(u32, &'static str),
 }
 

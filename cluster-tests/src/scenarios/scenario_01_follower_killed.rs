@@ -1,4 +1,5 @@
-//! Scenario 1: a follower is killed that holds none of the called devices. Nobody notices.
+//! Scenario 1: a follower that holds none of the called devices is killed. No call may fail, no
+//! called device may lose its session, and no election may occur.
 
 use std::time::{Duration, Instant};
 
@@ -11,10 +12,10 @@ use crate::{
     testbed::{CallCounters, Environment, LoadPlan, TestBed, connect_pause},
 };
 
-/// How long calls go on without the node: through a link's silence and the node's lease.
+/// How long the load continues without the node, to cover link failure detection and the node's
+/// lease.
 const WITHOUT_IT: Duration = Duration::from_secs(2);
 
-/// This scenario's entry in the failure matrix.
 pub(super) const SCENARIO: Scenario = Scenario {
     number: 1,
     event: "a follower killed, holds none of the called devices",
@@ -56,18 +57,18 @@ async fn run_once(testbed: &mut TestBed) -> anyhow::Result<RunReport> {
     Ok(RunReport::new(validity, violations).measured("connect pause", [pause]).measured("longest call", took))
 }
 
-/// The calls that ended later than this: those in flight, and all that began later.
+/// Returns the calls that were in flight at `then` or started later.
 pub(super) fn ended_after(calls: &[CallRecord], then: Duration) -> Vec<&CallRecord> {
     calls.iter().filter(|call| call.ended.as_ref().is_none_or(|(at, _)| *at > then)).collect()
 }
 
-/// Violations: calls that should have gone on, and failed.
+/// Returns a violation for each call that got no reply.
 pub(super) fn failures(calls: &[&CallRecord]) -> Vec<Violation> {
     let failed = calls.iter().filter(|call| !call.ending().is_some_and(Ending::is_reply));
     failed.map(|call| Violation::of("no_call_fails", format!("{call:?}"))).collect()
 }
 
-/// Violations: devices that should have kept their session, and lost it.
+/// Returns a violation for each device that had to open a new session after `since`.
 pub(super) fn moved(testbed: &TestBed, devices: &[String], since: Duration) -> Vec<Violation> {
     let lost = devices.iter().filter(|device| !testbed.back_after(&[(*device).clone()], since).is_empty());
     lost.map(|device| Violation::of("no_session_is_lost", format!("{device} had to open another"))).collect()

@@ -1,4 +1,5 @@
-//! Scenario 2: the leader is killed and holds none of the called devices. Connects pause for an election; calls go on.
+//! Scenario 2: the leader, which holds none of the called devices, is killed. Connects pause during
+//! the election, but no call may fail and no acknowledged attach may be lost.
 
 use std::time::{Duration, Instant};
 
@@ -16,7 +17,6 @@ use crate::{
     wait_until,
 };
 
-/// This scenario's entry in the failure matrix.
 pub(super) const SCENARIO: Scenario = Scenario {
     number: 2,
     event: "the leader killed, holds none of the called devices",

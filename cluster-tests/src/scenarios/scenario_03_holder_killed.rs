@@ -1,5 +1,6 @@
-//! Scenario 3: the holder of called devices is killed. New calls to them fail fast and typed; the devices come back elsewhere,
-//! with the answers of the calls that they ran.
+//! Scenario 3: the holder of called devices is killed. New calls to them must fail quickly with a
+//! reason. The devices must attach to other nodes and deliver the replies of the calls that were
+//! running.
 
 use std::{
     sync::Arc,
@@ -23,13 +24,12 @@ use crate::{
     testbed::{CallCounters, Environment, LoadPlan, TestBed, connect_pause},
 };
 
-/// How long the calls take that are in flight when the holder is killed.
+/// The duration of the calls that are in flight when the holder is killed.
 pub(super) const LONG_CALL: Duration = Duration::from_millis(1_500);
 
-/// The agent's first back-off, and what the scenario grants on top of it.
+/// The target for reattaching: the agent's first backoff plus a margin.
 pub(super) const BACK: Duration = Duration::from_millis(2_200);
 
-/// This scenario's entry in the failure matrix.
 pub(super) const SCENARIO: Scenario = Scenario {
     number: 3,
     event: "the holder killed (kill -9)",
@@ -45,7 +45,8 @@ pub(super) const SCENARIO: Scenario = Scenario {
     },
 };
 
-/// Kills a node that holds devices, and checks what follows. The run is valid only if there were this many elections.
+/// Kills a node that holds devices and checks the result. The run is valid only if the term
+/// increases by at least `elections`.
 pub(super) async fn kill_holder(
     testbed: &mut TestBed,
     victim: Arc<Node>,
@@ -90,13 +91,14 @@ pub(super) async fn kill_holder(
         .measured("device back", testbed.back_after(&lost, killed_at)))
 }
 
-/// How many calls to these devices were under way at a moment.
+/// Counts the calls to `devices` that were in flight at `at`.
 pub(super) fn in_flight(calls: &[CallRecord], devices: &[String], at: Duration) -> usize {
     let sent = ended_after(calls, at).into_iter().filter(|call| call.sent_at < at);
     sent.filter(|call| devices.contains(&call.device_id)).count()
 }
 
-/// What ran when its holder was killed is answered by its device, which comes back within the window.
+/// Returns a violation for each long call that got no reply after its holder was lost. The devices
+/// return in time to replay their replies.
 pub(super) fn without_replay(calls: &[CallRecord], devices: &[String], since: Duration) -> Vec<Violation> {
     let ran =
         calls.iter().filter(|call| call.request_id.starts_with("nap-") && devices.contains(&call.device_id));
@@ -106,7 +108,8 @@ pub(super) fn without_replay(calls: &[CallRecord], devices: &[String], since: Du
         .collect()
 }
 
-/// Calls through running nodes must end with a reply or a typed failure.
+/// Returns a violation for each call to `devices` that ended with neither a reply nor a failure
+/// reason from the gateway.
 pub(super) fn untyped(calls: &[CallRecord], devices: &[String], since: Duration) -> Vec<Violation> {
     let met = calls.iter().filter(|call| devices.contains(&call.device_id));
     let met = met.filter(|call| call.ended.as_ref().is_some_and(|(at, _)| *at > since));

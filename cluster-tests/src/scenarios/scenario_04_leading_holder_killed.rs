@@ -1,4 +1,5 @@
-//! Scenario 4: the leader is killed and holds called devices: the sum of scenarios 2 and 3. Calls to the devices of others go on.
+//! Scenario 4: the leader is killed while it holds called devices, which combines scenarios 2
+//! and 3. Calls to the devices of other nodes must be unaffected.
 
 use std::time::Duration;
 
@@ -14,10 +15,9 @@ use crate::{
     testbed::{Environment, TestBed},
 };
 
-/// An election, before which no device can come back.
+/// The time allowed for an election, which must finish before devices can reattach.
 const ELECTION: Duration = Duration::from_millis(1_500);
 
-/// This scenario's entry in the failure matrix.
 pub(super) const SCENARIO: Scenario = Scenario {
     number: 4,
     event: "the leader killed, which is the holder",

@@ -1,8 +1,9 @@
-//! Scenario 5: the holder is cut off from the other nodes and from its devices. The majority accepts the devices again under
-//! higher epochs; whatever was routed to the old ones is refused.
+//! Scenario 5: the holder is partitioned from the other nodes and from its devices. The majority
+//! must accept the devices under higher epochs, and calls routed by an old epoch must be refused.
 //!
-//! Nothing stale reaches a holder that is cut off: links are given up before devices have moved. So a second fault cuts the caller's
-//! node off from Raft alone: it forwards by the old epoch, and reaches the holder.
+//! A partition alone produces no stale forwards, because links time out before the devices move. A
+//! second variant therefore cuts the origin off from Raft only, so that it forwards with the old
+//! epoch and still reaches the holder.
 
 use std::time::Duration;
 
@@ -23,15 +24,14 @@ use crate::{
     testbed::{Environment, LoadPlan, TestBed},
 };
 
-/// How long both sides go on after the devices have moved.
+/// How long the partition lasts after the devices have moved.
 const APART: Duration = Duration::from_secs(3);
 
-/// This scenario's entry in the failure matrix.
 pub(super) const SCENARIO: Scenario = Scenario {
     number: 5,
     event: "the holder in a minority partition",
     environments: &[Environment::OwnNetwork, Environment::OwnNetworkFenced, Environment::Faults],
-    // Twenty of them are partitions: its environments take turns.
+    // The environments rotate, so this includes about twenty partitions.
     valid_runs_wanted: 27,
     targets: &TARGETS,
     run_once: |testbed| run_once(testbed).boxed_local(),
@@ -45,13 +45,13 @@ async fn run_once(testbed: &mut TestBed) -> anyhow::Result<RunReport> {
     }
 }
 
-/// The caller's node does not hear that a device has opened anew.
+/// Runs the variant in which the origin misses a device's new session.
 async fn routed_by_an_old_row(testbed: &mut TestBed) -> anyhow::Result<RunReport> {
     let (_, caller, holder) = testbed.cluster.leader_and_two_others().await?;
     let all = testbed.device_ids();
     let load = testbed.load(LoadPlan::new(testbed.others(&caller), all)).await?;
     caller.switch(&[Failpoint::RaftCut]).await?;
-    // On the same holder: without a check of epochs the call would reach the device.
+    // Reattach to the same holder, so that only the epoch check keeps the call from the device.
     testbed.background.opens_anew(&holder, &holder).await?;
     let stale = testbed.background.call_for(&holder, &caller).await?;
     caller.switch(&[]).await?;
@@ -65,22 +65,22 @@ async fn routed_by_an_old_row(testbed: &mut TestBed) -> anyhow::Result<RunReport
     Ok(RunReport::new(validity, violations).counted("stale forwards refused", refused, stale.len()))
 }
 
-/// The holder is cut off, with callers of its own.
+/// Runs the variant in which the holder is partitioned but still has local callers.
 async fn cut_off(testbed: &mut TestBed) -> anyhow::Result<RunReport> {
     let minority = testbed.follower().await?;
     let moving = testbed.devices_on(&minority.name);
     let all = testbed.device_ids();
     let (majority, elsewhere) = (testbed.others(&minority), testbed.devices_not_on(&minority.name));
-    // Callers at all nodes: the one that is cut off is still reached by its own.
+    // Call through all nodes. The partitioned node remains reachable for callers.
     let load = testbed.load(LoadPlan::new(testbed.cluster.running(), all)).await?;
 
     let cut_at = testbed.journal.now();
     let here = [minority.addresses.host];
     testbed.network()?.part(&here, &TestBed::addresses(&majority))?;
     testbed.network()?.lose(Loss::Port(minority.addresses.host, minority.addresses.device))?;
-    // The fault is complete when its commands have ended.
+    // The fault is fully in effect only after all `iptables` commands have finished.
     let (silent_at, fenced_from) = (testbed.journal.now(), testbed.background.journal.now() + LEASE_TTL);
-    // Through the majority alone: the minority may go on to try its own devices.
+    // Use only the majority, because the minority may keep trying its local devices.
     let open_loop = open_loop_calls(testbed, &majority, &moving)?;
     testbed.background.leaves_behind(&minority, &majority[0]).await?;
     testbed.all_back(&moving, cut_at).await?;

@@ -1,8 +1,10 @@
-//! Scenario 6: packets of one node reach nobody, neither the others nor its devices, and it still hears all of them. The others
-//! accept its devices again, and there is at most one election more than needed.
+//! Scenario 6: one node's outgoing packets to its peers and devices are dropped, while incoming
+//! packets still arrive. The other nodes must take over its devices, with at most one unnecessary
+//! election.
 //!
-//! No forward gets stale on the way, as in scenario 5: what the others send arrives at once, while that node rightly has its lease and its
-//! devices; and once its links are silent they send it nothing. What is asked of its fence, its own callers ask.
+//! As in scenario 5, the partition produces no stale forwards. Early forwards arrive while the node
+//! still has its lease and devices, and its peers stop sending once the links time out. Fencing is
+//! therefore tested through the node's local callers.
 
 use std::time::Duration;
 
@@ -27,10 +29,9 @@ use crate::{
     wait_until,
 };
 
-/// How long the half connection lasts after the others have given the node up and its devices are with them.
+/// How long the partition lasts after the node is marked down and its devices have moved.
 const APART: Duration = Duration::from_secs(2);
 
-/// This scenario's entry in the failure matrix.
 pub(super) const SCENARIO: Scenario = Scenario {
     number: 6,
     event: "one-way partition",
@@ -54,7 +55,7 @@ async fn run_once(testbed: &mut TestBed) -> anyhow::Result<RunReport> {
     for listener in TestBed::addresses(&others).into_iter().chain([testbed.network()?.gateway()]) {
         testbed.network()?.lose(Loss::OneWay(mute.addresses.host, listener))?;
     }
-    // It takes as long as its commands do.
+    // The fault is fully in effect only after all `iptables` commands have finished.
     let (silent_at, fenced_from) = (testbed.journal.now(), testbed.background.journal.now() + LEASE_TTL);
     let open_loop = open_loop_calls(testbed, &others, &moving)?;
     let given_up = wait_until("the others give it up", HEAL_TIMEOUT, async || {
@@ -76,11 +77,11 @@ async fn run_once(testbed: &mut TestBed) -> anyhow::Result<RunReport> {
         let what = format!("{elections} elections, {needed} needed: term {before} became {after}");
         violations.push(Violation::of("at_most_one_extra_election", what));
     }
-    // The others' leases outlast one election, not surely two.
+    // The other nodes' leases outlast one election, but not necessarily two.
     if elections <= needed {
         violations.extend(disturbed(testbed, &elsewhere, &others, cut_at));
     }
-    // It has a device yet that was not cut off, and whatever the others still sent would arrive.
+    // The node still has one connected device, and incoming forwards would still arrive.
     let background = testbed.background.journal.calls();
     violations.extend(fenced_delivers_nothing(
         &background,

@@ -1,5 +1,6 @@
-//! Scenario 7: the quorum is lost. New devices are refused and told when to retry. Each node goes on serving its connected
-//! devices to its own callers, also after its lease has ended, and to callers of other nodes until then.
+//! Scenario 7: the cluster loses its quorum. New devices must be refused with a retry delay. Each
+//! node must keep serving its connected devices to local callers, and to forwarded calls until its
+//! lease expires.
 
 use std::{
     sync::Arc,
@@ -28,12 +29,11 @@ use crate::{
     wait_until,
 };
 
-/// Longer than the lease of the node that is left.
+/// How long the cluster has no quorum; longer than a lease.
 const ALONE: Duration = Duration::from_secs(6);
-/// For this long after the loss every lease still holds, whenever its last renewal was.
+/// For this long after the loss, every lease is still valid regardless of when it was last renewed.
 const SURELY_HELD: Duration = LEASE_HEARTBEAT;
 
-/// This scenario's entry in the failure matrix.
 pub(super) const SCENARIO: Scenario = Scenario {
     number: 7,
     event: "quorum lost",
@@ -47,7 +47,7 @@ async fn run_once(testbed: &mut TestBed) -> anyhow::Result<RunReport> {
     if testbed.environment().has_faults() { all_cut_off(testbed).await } else { one_left(testbed).await }
 }
 
-/// Two nodes are killed: only one is left to serve.
+/// Runs the variant in which two of the three nodes are killed.
 async fn one_left(testbed: &mut TestBed) -> anyhow::Result<RunReport> {
     let running = testbed.cluster.running();
     let Some(last) = running.choose(&mut testbed.rng).cloned() else { bail!("no node runs") };
@@ -68,7 +68,8 @@ async fn one_left(testbed: &mut TestBed) -> anyhow::Result<RunReport> {
     Ok(without.outcome("loss known", violations, &met))
 }
 
-/// Raft is cut between all nodes, and links are not: forwarded calls arrive, and are served until the holder's lease ends.
+/// Runs the variant in which Raft is cut between all nodes while links stay up, so that forwarded
+/// calls are served until the holder's lease expires.
 async fn all_cut_off(testbed: &mut TestBed) -> anyhow::Result<RunReport> {
     let nodes = testbed.cluster.running();
     let called = testbed.device_ids();
@@ -107,7 +108,8 @@ async fn all_cut_off(testbed: &mut TestBed) -> anyhow::Result<RunReport> {
         let why = format!("no call came to a node after its lease, of {}", forwarded.len());
         return Ok(RunReport::new(Validity::Inconclusive(why), violations));
     }
-    // Followers notice by their leases, because the leader they know still answers on links.
+    // Followers detect the loss through their leases, because the previous leader still responds on
+    // links.
     let outcome = without.outcome("loss known by all who are cut off", violations, &own);
     Ok(outcome.counted("forwards refused after the lease", refused, late.len()))
 }
@@ -117,7 +119,8 @@ fn is_fenced(call: &CallRecord) -> bool {
     said.and_then(Ending::reason) == Some("HOLDER_FENCED")
 }
 
-/// Forwarded calls that failed for another reason than the holder's lost lease, or for that reason while the lease held.
+/// Returns a violation for each forwarded call that failed, unless it failed with `HOLDER_FENCED`
+/// after `held_until`.
 fn wrongly_refused(forwarded: &[&CallRecord], held_until: Duration) -> Vec<Violation> {
     let is_right = |call: &CallRecord| {
         let ended_at = call.ended.as_ref().map(|(at, _)| *at);
@@ -135,8 +138,8 @@ struct Leaderless {
 }
 
 impl Leaderless {
-    /// Waits until these nodes know that there is no quorum, then goes from one to the other until their leases are long over:
-    /// tries to connect, and asks whether it is ready.
+    /// Waits until `nodes` report that there is no quorum. Then probes their readiness and attempts
+    /// connects in turn, until their leases have long expired.
     async fn watch(nodes: &[Arc<Node>], lost_at: Duration) -> anyhow::Result<Self> {
         let since = Instant::now();
         wait_until("all know that there is no quorum", HEAL_TIMEOUT, async || {
@@ -148,7 +151,8 @@ impl Leaderless {
         })
         .await?;
         let mut seen = Self { known: since.elapsed(), connects: 0, violations: Vec::new() };
-        // The first node to notice asked others that had not noticed yet, and pauses for a moment.
+        // The first node to detect the loss is briefly not ready, because the peers that it queried
+        // had not detected it yet.
         wait_until("all are endpoints", SPREAD_TIMEOUT, async || {
             for node in nodes {
                 is_endpoint(node).await?;
@@ -170,7 +174,8 @@ impl Leaderless {
         Ok(seen)
     }
 
-    /// With what their knowledge of the loss is called, and the calls that came through the node of their device.
+    /// Builds the report. `known` names the detection time sample, and `own` are the calls whose
+    /// origin was also the holder.
     fn outcome(self, known: &'static str, mut violations: Vec<Violation>, own: &[&CallRecord]) -> RunReport {
         violations.extend(self.violations);
         let validity = Validity::when(own.len() >= 50 && self.connects > 0, || {
@@ -189,7 +194,8 @@ async fn is_endpoint(node: &Node) -> anyhow::Result<()> {
     Ok(())
 }
 
-/// A device that wants to connect must be refused for want of a leader, and told when to come again.
+/// Attempts to attach, and returns a violation unless the node refuses with `Unavailable` and a
+/// retry delay.
 async fn not_refused(node: &Node, name: &str) -> anyhow::Result<Option<Violation>> {
     let mut device = RawDevice::handshake(&node.device_url()).await?;
     let profile = RawProfile::new(name, "nobody");

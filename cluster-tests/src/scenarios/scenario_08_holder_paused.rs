@@ -1,5 +1,5 @@
-//! Scenario 8: the holder is paused for longer than its lease, with calls in flight, and resumed. The devices have moved by then,
-//! and what it still sends for them is refused.
+//! Scenario 8: the holder is paused beyond its lease with calls in flight, and then resumed. Its
+//! devices move to other nodes, and the resumed node must not reclaim them or deliver stale calls.
 
 use std::{slice, time::Duration};
 
@@ -22,12 +22,13 @@ use crate::{
 };
 
 const LONG_CALL: Duration = Duration::from_millis(1_000);
-/// How long it is paused where there is time: longer than any lease, election, link or ping lasts. Elsewhere its lease has to end.
+/// The pause in unhurried runs, longer than any lease, election, link or ping timeout. Other runs
+/// pause only until the lease has expired.
 const LONG: Duration = Duration::from_secs(60);
-/// How long the sleeper is watched after it woke: it registers again and re-announces.
+/// How long the node is observed after resuming, while it registers again and reannounces its
+/// sessions.
 const AWAKE: Duration = Duration::from_secs(2);
 
-/// This scenario's entry in the failure matrix.
 pub(super) const SCENARIO: Scenario = Scenario {
     number: 8,
     event: "the holder paused beyond its lease, then resumed",
@@ -63,9 +64,9 @@ async fn run_once(testbed: &mut TestBed) -> anyhow::Result<RunReport> {
         let paused_for = testbed.journal.now().saturating_sub(paused_at);
         tokio::time::sleep(LONG.saturating_sub(paused_for)).await;
     }
-    // Calls that wait for the sleeper itself: it reads them with the routes of a time when it had the devices.
+    // Queue calls at the paused node. On resuming, it handles them with outdated routes.
     let by_sleeper = testbed.open_loop(slice::from_ref(&sleeper), &moving, AWAKE)?;
-    // Its own callers it may go on to serve, unless it is to be fenced.
+    // The node may keep serving local callers unless it is configured to fence.
     if testbed.environment() == Environment::Fenced {
         testbed.background.call_through_home(&sleeper)?;
     }
@@ -84,7 +85,7 @@ async fn run_once(testbed: &mut TestBed) -> anyhow::Result<RunReport> {
     by_sleeper.ended().await;
 
     let mut violations = testbed.check(load).await;
-    // No device had a reason to move again.
+    // No device has a reason to move again.
     let stolen = moving.iter().filter(|device| !testbed.back_after(&[(*device).clone()], woke_at).is_empty());
     violations.extend(stolen.map(|device| {
         Violation::of(
@@ -93,7 +94,7 @@ async fn run_once(testbed: &mut TestBed) -> anyhow::Result<RunReport> {
         )
     }));
     let calls = testbed.journal.calls();
-    // The paused node's own callers, too: their connections outlive the pause.
+    // This includes the paused node's callers, whose connections survive the pause.
     violations.extend(untyped(&calls, &moving, paused_at));
     violations.extend(disturbed(testbed, &elsewhere, &through, paused_at));
     let ended_later = |call: &CallRecord| call.ended.as_ref().is_some_and(|(at, _)| *at > paused_at);

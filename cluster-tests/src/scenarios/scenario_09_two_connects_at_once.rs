@@ -1,4 +1,5 @@
-//! Scenario 9: one device connects on two nodes at once. One wins; the loser is told so, and gets no call.
+//! Scenario 9: one device connects to two nodes concurrently. Exactly one connection must win. The
+//! other must be closed as superseded and receive no further calls.
 
 use std::time::Duration;
 
@@ -17,11 +18,10 @@ use crate::{
     wait_until,
 };
 
-/// The second connect starts up to this many times the duration of a measured connect later, so that some losers are admitted
-/// first and some never, on fast and on busy machines.
+/// The maximum delay of the second connect, as a multiple of a measured connect time. On both fast
+/// and busy machines, the loser is then admitted in some runs and not in others.
 const MAX_APART: f64 = 2.0;
 
-/// This scenario's entry in the failure matrix.
 pub(super) const SCENARIO: Scenario = Scenario {
     number: 9,
     event: "the same device connects on two nodes at once",
@@ -34,7 +34,7 @@ pub(super) const SCENARIO: Scenario = Scenario {
 async fn run_once(testbed: &mut TestBed) -> anyhow::Result<RunReport> {
     let name = format!("twin-{}", testbed.rng.random::<u32>());
     let nodes = testbed.cluster.running();
-    // Calls to the twin, and reads of it, from before it exists.
+    // Start calling and reading the device before it exists.
     let called = testbed.device_ids().into_iter().take(1).chain([name.clone()]);
     let load = testbed.load(LoadPlan::new(nodes.clone(), called.collect())).await?;
     let asked = Instant::now();
@@ -66,7 +66,7 @@ async fn run_once(testbed: &mut TestBed) -> anyhow::Result<RunReport> {
     let told_at = testbed.journal.now();
     let (node, epoch) = winner.attached(HEAL_TIMEOUT).await?;
     let counted = loser.started();
-    // Calls that were on their way to the loser have ended; from now on each finds the winner.
+    // Once calls in flight to the loser have ended, every call must reach the winner.
     wait_until("calls find the winner through every node", HEAL_TIMEOUT, async || {
         for through in &nodes {
             let answer = through.api()?.echo(GROUP, &name).await?;
@@ -89,7 +89,7 @@ async fn run_once(testbed: &mut TestBed) -> anyhow::Result<RunReport> {
         .collect();
     let validity =
         Validity::when(opened.len() >= 2, || format!("only {} of the two was ever let in", opened.len()));
-    // Measured from the later of both admissions: a loser that is refused before it holds a session is told at once.
+    // Measure from the later admission. A loser that never gets a session is refused immediately.
     let both = opened.iter().map(|record| record.to).max().unwrap_or(begun_at);
     let (twins, told) = ([one, other], told_at.saturating_sub(both));
     let [first, second] = twins;

@@ -1,5 +1,5 @@
-//! Scenario 10: all nodes are restarted, one after the other, under load. Devices move before their node stops; clients
-//! that know all nodes lose no idempotent call.
+//! Scenario 10: all nodes are restarted in turn under load. Devices must move before their node
+//! stops, and no idempotent call may fail for clients configured with all nodes.
 
 use std::{
     ops::Range,
@@ -24,10 +24,9 @@ use crate::{
 const WITHOUT_SESSION: &str = "device without session";
 pub(super) const MAKE_BEFORE_BREAK: Target =
     Target { sample: WITHOUT_SESSION, most: Limit::Of(Duration::ZERO) };
-/// Calls that a restart must have met.
+/// The minimum number of idempotent calls, and of other calls, that must overlap the restarts.
 const MET: usize = 100;
 
-/// This scenario's entry in the failure matrix.
 pub(super) const SCENARIO: Scenario = Scenario {
     number: 10,
     event: "rolling restart of all nodes under load",
@@ -55,7 +54,7 @@ async fn run_once(testbed: &mut TestBed) -> anyhow::Result<RunReport> {
     Ok(report(testbed, violations, took, from..until))
 }
 
-/// Stops a node and starts it again with these flags; returns how long it took until the cluster was as before.
+/// Restarts a node with `flags`, and returns the time until the cluster has settled.
 pub(super) async fn restart(
     testbed: &TestBed,
     node: &Node,
@@ -72,7 +71,7 @@ pub(super) async fn restart(
     Ok(since.elapsed())
 }
 
-/// What calls and devices went through while nodes restarted.
+/// Builds the report for calls and devices in the interval `during`.
 pub(super) fn report(
     testbed: &TestBed,
     mut violations: Vec<Violation>,
@@ -92,7 +91,7 @@ pub(super) fn report(
         .counted("failed that may run once", failures(&once).len(), once.len())
 }
 
-/// Idempotent calls that failed although their callers had all nodes.
+/// Returns a violation for each idempotent call that failed after `since`.
 fn repeatable_failures(calls: &[CallRecord], since: Duration) -> Vec<Violation> {
     let failed = ended_after(calls, since).into_iter().filter(|call| call.idempotent);
     let failed = failed.filter(|call| !call.ending().is_some_and(Ending::is_reply));

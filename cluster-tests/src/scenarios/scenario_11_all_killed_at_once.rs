@@ -1,4 +1,5 @@
-//! Scenario 11: all nodes are killed at once and started again. They recover without an operator.
+//! Scenario 11: all nodes are killed simultaneously and restarted. The cluster must recover its id
+//! and device records without an operator.
 
 use std::time::{Duration, Instant};
 
@@ -12,10 +13,9 @@ use crate::{
 };
 
 const LONG_CALL: Duration = Duration::from_millis(1_000);
-/// Records without a session, which only the disks keep.
+/// The number of detached devices, whose records can only be recovered from disk.
 const RECORDS: usize = 5;
 
-/// This scenario's entry in the failure matrix.
 pub(super) const SCENARIO: Scenario = Scenario {
     number: 11,
     event: "all nodes killed at once and started again",

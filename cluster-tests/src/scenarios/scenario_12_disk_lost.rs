@@ -1,5 +1,6 @@
-//! Scenario 12: a voter's disk is lost, or its log or its snapshot is not what was written. It is refused under its old id and says
-//! what to do; one command, and it is replaced.
+//! Scenario 12: a voter's disk is wiped, or its log or snapshot is corrupted. The node must refuse
+//! to run under its old id and name the one CLI command that replaces it. Other nodes must be
+//! unaffected.
 
 use std::time::Instant;
 
@@ -13,18 +14,17 @@ use crate::{
     testbed::{Environment, LoadPlan, TestBed},
 };
 
-/// This scenario's entry in the failure matrix.
 pub(super) const SCENARIO: Scenario = Scenario {
     number: 12,
     event: "a voter's disk lost or damaged",
     environments: &[Environment::Loopback],
-    // Five of them lose the whole disk.
+    // Five of these runs wipe the whole disk.
     valid_runs_wanted: 10,
     targets: &[],
     run_once: |testbed| run_once(testbed).boxed_local(),
 };
 
-/// Every other one loses all.
+/// The damage in successive runs. Every second run wipes the disk.
 const DAMAGES: [Damage; 6] =
     [Damage::Empty, Damage::Log, Damage::Empty, Damage::LogCut, Damage::Empty, Damage::Snapshot];
 
@@ -48,7 +48,8 @@ async fn run_once(testbed: &mut TestBed) -> anyhow::Result<RunReport> {
     Ok(RunReport::new(Validity::Valid, violations).measured("replaced", [replaced]))
 }
 
-/// A node whose disk is not the one it voted with must stop by itself, and name the command that replaces it.
+/// Returns a violation unless the node exits with the reason `why` and the command for replacing
+/// it.
 pub(super) async fn refused(node: &Node, why: &str) -> Option<Violation> {
     let refuses = runbook::refuses_its_disk(node, why).await;
     refuses.err().map(|error| Violation::of("a_lost_disk_is_refused", format!("{error:#}")))

@@ -1,4 +1,5 @@
-//! Scenario 13: a voter is restarted from an old copy of its disk. The cluster notices, and no acknowledged change is lost.
+//! Scenario 13: a voter is restarted from an old copy of its disk. The rollback must be detected,
+//! and no acknowledged change may be lost.
 
 use std::time::Instant;
 
@@ -15,10 +16,9 @@ use crate::{
     testbed::{Environment, LoadPlan, TestBed},
 };
 
-/// Changes that the copy lacks.
+/// The number of devices that attach after the copy is made.
 const CHANGES: usize = 10;
 
-/// This scenario's entry in the failure matrix.
 pub(super) const SCENARIO: Scenario = Scenario {
     number: 13,
     event: "a voter restarted from an old copy of its disk",

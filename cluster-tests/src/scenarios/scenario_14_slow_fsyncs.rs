@@ -1,5 +1,5 @@
-//! Scenario 14: the leader's disk takes 500 ms for each fsync. Connects take longer or leadership moves; no lease is lost, and
-//! calls do not notice.
+//! Scenario 14: each fsync on the leader takes 500 ms. Connects may slow down or leadership may
+//! move, but no lease may be lost and no call may fail.
 
 use std::{
     collections::BTreeMap,
@@ -23,11 +23,10 @@ use crate::{
 /// How long the disk is slow: longer than a lease.
 const SLOW: Duration = Duration::from_secs(6);
 
-/// A connect waits for the batch of changes before it and for its own, each of which waits for the running fsync and its own:
-/// four fsyncs, and a little more.
+/// The target for a connect: four fsyncs plus a margin. A connect waits for the previous batch and
+/// its own, and each batch waits for the running fsync and its own.
 const CONNECT: Duration = Duration::from_millis(2_250);
 
-/// This scenario's entry in the failure matrix.
 pub(super) const SCENARIO: Scenario = Scenario {
     number: 14,
     event: "500 ms fsyncs on the leader",
@@ -73,7 +72,7 @@ async fn run_once(testbed: &mut TestBed) -> anyhow::Result<RunReport> {
     Ok(RunReport::new(validity, violations).measured("connect", connects))
 }
 
-/// How often a node's disk has taken longer than 250 ms to make the log durable.
+/// Returns the number of log fsyncs on `node` that took longer than 250 ms.
 async fn slow_syncs_of(node: &Node) -> anyhow::Result<f64> {
     let page = node.metrics().await?;
     let find = |selector| Series::find(&page, selector).with_context(|| format!("no metric {selector}"));
@@ -81,7 +80,7 @@ async fn slow_syncs_of(node: &Node) -> anyhow::Result<f64> {
         - find(r#"rollcall_storage_fsync_seconds_bucket{le="0.25"}"#)?)
 }
 
-/// The incarnation of each node that is up: one that lost its lease gets another.
+/// Returns each node's incarnation, which changes if the node loses its lease.
 async fn incarnations(seen_by: &Node) -> anyhow::Result<BTreeMap<String, u64>> {
     let nodes = seen_by.api()?.nodes().await?;
     Ok(nodes.into_iter().map(|node| (node.name, node.incarnation)).collect())

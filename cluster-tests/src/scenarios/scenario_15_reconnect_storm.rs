@@ -1,5 +1,5 @@
-//! Scenario 15: all devices of one node lose their connections at once and come back together. Calls on sessions that stay
-//! open go on; there is no election, and no node loses its lease.
+//! Scenario 15: many devices of one node lose their connections and reconnect simultaneously. Calls
+//! to other sessions must succeed, with no election and no lost lease.
 
 use std::time::Duration;
 
@@ -18,17 +18,18 @@ use crate::{
     wait_until,
 };
 
-/// Devices that come back together: more than the node admits in a second, and few enough to begin often.
+/// The number of reconnecting devices: more than the node admits per second, but few enough for
+/// frequent runs.
 const STORM: usize = 150;
-/// At 100 a second, with two seconds for noticing the loss and for the last device.
+/// The target for all devices to return: 100 per second, plus two seconds for detecting the loss
+/// and for the last device.
 const BACK: Duration = Duration::from_millis(3_500);
 const CALM: Duration = Duration::from_secs(2);
-/// Calls that a storm has to meet to say anything of them. The devices may be back before so many are sent: then they
-/// are cut off again.
+/// The number of calls that must overlap a storm in a valid run. If the devices return sooner, they
+/// are disconnected again.
 const CALLS_WANTED: usize = 20;
 const MAX_WAVES: usize = 10;
 
-/// This scenario's entry in the failure matrix.
 pub(super) const SCENARIO: Scenario = Scenario {
     number: 15,
     event: "reconnect storm: all devices of one node at once",
@@ -96,7 +97,7 @@ async fn run_once(testbed: &mut TestBed) -> anyhow::Result<RunReport> {
         .measured("call in storm", took(stormy)))
 }
 
-/// One loss of all devices, and their return.
+/// The timing of one round of disconnecting and reconnecting all devices.
 struct Wave {
     cut_at: Duration,
     open_at: Duration,
@@ -126,12 +127,12 @@ fn quick_within(calls: &[CallRecord], from: Duration, to: Duration) -> Vec<&Call
     calls.iter().filter(|call| call.sent_at > from && call.sent_at < to && call.is_quick()).collect()
 }
 
-/// The quick calls that were sent while devices were away or coming back.
+/// Returns the quick calls that were sent during any of `waves`.
 fn met<'a>(calls: &'a [CallRecord], waves: &[Wave]) -> Vec<&'a CallRecord> {
     waves.iter().flat_map(|wave| quick_within(calls, wave.cut_at, wave.back_at)).collect()
 }
 
-/// The starts of all nodes: another one tells of a lease that was lost.
+/// Returns each node's incarnation, which changes if the node loses its lease.
 async fn incarnations(testbed: &TestBed) -> anyhow::Result<Vec<(String, u64)>> {
     let leader = testbed.cluster.leader(HEAL_TIMEOUT).await?;
     let nodes = leader.api()?.nodes().await?;

@@ -1,4 +1,5 @@
-//! Scenario 16: one device reads slowly, another stops reading, and neither ever answers. Only calls to them fail.
+//! Scenario 16: one device reads slowly, another stops reading, and neither replies. Only calls to
+//! these two may fail, and other calls must not slow down.
 
 use std::{
     sync::{
@@ -31,23 +32,24 @@ use crate::{
     testbed::{Environment, LoadPlan, TestBed},
 };
 
-/// Calls to each of the two, one after the other. It is also their capacity, so that the node writes as long as their streams
-/// have room: an unread stream has room for three.
+/// The number of calls to each of the two devices. It is also their capacity, so the node writes
+/// until flow control blocks it, which takes three calls on an unread stream.
 const CALLS: u32 = 60;
 const PAYLOAD_BYTES: usize = 20_000;
-/// The pause between two of them, so that their own work does not slow other calls down.
+/// The delay between these calls, so that sending them does not slow down other calls.
 const PACE: Duration = Duration::from_millis(5);
-/// Longer than two heartbeats: by then the node has given up the device that does not read.
+/// Longer than two heartbeats, after which the node has dropped the device that does not read.
 const TIMEOUT: prost_types::Duration = prost_types::Duration { seconds: 3, nanos: 0 };
-/// As long as the failing calls take, so that both phases have as many calls to compare.
+/// The baseline phase lasts as long as the failing calls, so that both phases have similar sample
+/// counts.
 const CALM: Duration = Duration::from_secs(3);
-/// How long the slow one takes for each frame.
+/// The slow device's delay per frame.
 const SLOWLY: Duration = Duration::from_millis(50);
-/// How often the other one says that it is alive: more often than its node asks.
+/// The interval of the non-reading device's pongs, shorter than the node's ping interval.
 const TALKS_EVERY: Duration = Duration::from_millis(250);
 
-/// The scenario. Other calls should not become slower. The target is a factor of two, because on two shared cores the p99 of two
-/// halves of one calm phase differs as much. Both halves are measured, so that results show the noise of their run.
+/// The latency target is a factor of two, because on two shared cores the p99 differs that much
+/// between two halves of the baseline phase. Both halves are reported to show the noise of a run.
 pub(super) const SCENARIO: Scenario = Scenario {
     number: 16,
     event: "a device that reads slowly or never answers",
@@ -78,7 +80,7 @@ async fn run_once(testbed: &mut TestBed) -> anyhow::Result<RunReport> {
     let until = testbed.journal.now();
     let given_up = metric(&holder, LOST).await? - lost;
     drop(devices);
-    // Neither says goodbye: the node keeps their calls until they can no longer return.
+    // Neither device detaches, so the node would keep their calls until they can no longer resume.
     for device_id in names {
         let request = DisconnectDeviceRequest { device_id, ..Default::default() };
         let _gone_already = caller.api()?.registry.disconnect_device(request).await;
@@ -105,10 +107,11 @@ async fn run_once(testbed: &mut TestBed) -> anyhow::Result<RunReport> {
         .measured("call beside it", met))
 }
 
-/// Sessions whose connection broke. For a device that sends all the time, the only reason is that it did not read.
+/// Counts sessions whose connection broke. For a device that keeps sending, the only cause is that
+/// it did not read.
 const LOST: &str = "rollcall_device_sessions_lost_total";
 
-/// Calls each of these devices as often as it takes calls at once; how all of that ended.
+/// Sends `CALLS` calls to each device in `names` and returns the results.
 async fn call_in_vain(caller: &Node, names: &[String]) -> anyhow::Result<Vec<Result<(), Ending>>> {
     let (api, mut waiting, mut pace) = (caller.api()?, JoinSet::new(), interval(PACE));
     for name in (0..CALLS).flat_map(|_| names) {
@@ -125,7 +128,7 @@ async fn call_in_vain(caller: &Node, names: &[String]) -> anyhow::Result<Vec<Res
     Ok(waiting.join_all().await)
 }
 
-/// A call to a device that never answers must fail with a reason from the gateway.
+/// Returns a violation unless the call failed with a reason from the gateway.
 fn wrong(ended: &Result<(), Ending>) -> Option<Violation> {
     match ended {
         Ok(()) => Some(Violation::of("only_answers_are_answers", "it never answered")),
@@ -134,7 +137,7 @@ fn wrong(ended: &Result<(), Ending>) -> Option<Violation> {
     }
 }
 
-/// Answers pings, takes what it is sent slowly, and says nothing.
+/// Reads frames slowly and responds to pings, but never replies to a call.
 async fn read_slowly(mut device: RawDevice, taken: Arc<AtomicUsize>) {
     while let Ok(Some((_, frame))) = device.recv_within(2 * CALM).await {
         taken.fetch_add(usize::from(matches!(frame, Frame::Call(_))), Relaxed);
@@ -142,10 +145,10 @@ async fn read_slowly(mut device: RawDevice, taken: Arc<AtomicUsize>) {
     }
 }
 
-/// Says that it is alive, and reads nothing.
+/// Sends pongs and never reads.
 async fn only_talk(device: RawDevice) {
     loop {
-        // Its node may have ended the stream; a device that does not read never learns that.
+        // The node may have closed the stream, which a device that does not read cannot detect.
         let _ = device.send(0, attach_request::Frame::Pong(Pong::default()));
         sleep(TALKS_EVERY).await;
     }

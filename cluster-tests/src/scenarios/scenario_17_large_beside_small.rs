@@ -1,4 +1,5 @@
-//! Scenario 17: replies of 500 KB and calls of 20 s beside small ones. The small ones do not become slower.
+//! Scenario 17: 500 KB replies and 20 s calls run alongside small calls. No call may fail, and the
+//! latency of small calls may at most double.
 
 use std::{
     sync::{
@@ -27,15 +28,15 @@ use crate::{
 };
 
 const REPLY_BYTES: usize = 500_000;
-/// Callers of large replies, and calls that take their time.
+/// The number of callers that request large replies, followed by the number of long calls.
 const LARGE: usize = 4;
 const LONG: usize = 50;
-/// Between two large replies to one caller: all of them are some 50 MB a second at most, which leaves two cores time for others.
+/// The delay between one caller's large calls. It limits the total to about 50 MB/s, which leaves
+/// CPU for other calls on two cores.
 const PACE: Duration = Duration::from_millis(40);
 const CALM: Duration = Duration::from_secs(2);
 const BESIDE: Duration = Duration::from_secs(4);
 
-/// This scenario's entry in the failure matrix.
 pub(super) const SCENARIO: Scenario = Scenario {
     number: 17,
     event: "500 KB replies and 20 s calls beside small ones",
@@ -87,7 +88,7 @@ async fn run_once(testbed: &mut TestBed) -> anyhow::Result<RunReport> {
     if let Err(error) = stopped.and_then(|calls| calls) {
         violations.push(Violation::of("no_call_fails", format!("{error:#}")));
     }
-    // Dropping them cancels them.
+    // Dropping the tasks cancels the calls.
     drop(long_calls);
     violations.extend(testbed.check(load).await);
     device.shutdown().await;

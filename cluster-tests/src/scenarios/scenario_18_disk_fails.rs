@@ -1,5 +1,6 @@
-//! Scenario 18: a node's disk is full, then another's fails. Each says so and stops; nothing that was acknowledged is lost, and
-//! calls go on elsewhere.
+//! Scenario 18: one node's disk fills up, and then another's returns I/O errors. Each node must log
+//! the cause and exit. No acknowledged change may be lost, and calls on the healthy node must
+//! succeed.
 
 use std::time::{Duration, Instant};
 
@@ -20,7 +21,6 @@ use crate::{
     wait_until,
 };
 
-/// This scenario's entry in the failure matrix.
 pub(super) const SCENARIO: Scenario = Scenario {
     number: 18,
     event: "disk full, EIO",
@@ -69,8 +69,8 @@ async fn run_once(testbed: &mut TestBed) -> anyhow::Result<RunReport> {
         .measured("EIO: stopped after", [stopped_failing]))
 }
 
-/// Attaches devices until the node whose disk fails has stopped: their names, and how long that took. Every attach is an
-/// entry of the log, and the node cannot keep them for long.
+/// Attaches devices through `well` until `node` exits, and returns their ids and the elapsed time.
+/// Each attach appends a Raft entry, so the failing disk is soon written to.
 async fn stops(
     testbed: &TestBed,
     node: &Node,

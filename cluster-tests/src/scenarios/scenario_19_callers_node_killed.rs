@@ -1,4 +1,5 @@
-//! Scenario 19: the caller's node is killed with calls in flight. The same request ids through another node join what runs.
+//! Scenario 19: the origin is killed with idempotent calls in flight. Retries with the same request
+//! ids through another node must join the running executions and receive their replies.
 
 use std::time::Duration;
 
@@ -15,7 +16,6 @@ use crate::{
 
 const LONG_CALL: Duration = Duration::from_millis(3_000);
 
-/// This scenario's entry in the failure matrix.
 pub(super) const SCENARIO: Scenario = Scenario {
     number: 19,
     event: "the caller's node killed with calls in flight",

@@ -1,4 +1,6 @@
-//! Scenario 20: the holder's host is lost silently: no packet arrives, not even a reset. Devices notice by their heartbeats.
+//! Scenario 20: all packets to and from the holder's host are dropped, without a TCP reset. Its
+//! devices must detect this through heartbeats, move to other nodes and deliver their pending
+//! replies.
 
 use std::time::Duration;
 
@@ -12,12 +14,11 @@ use super::{
 };
 use crate::testbed::{Environment, LoadPlan, TestBed};
 
-/// Two heartbeats of the test bed's nodes: after that silence a device gives up its connection.
+/// Two heartbeat intervals of the test bed, after which a device abandons a silent connection.
 const NOTICED: Duration = Duration::from_secs(2);
-/// How long the host stays away after its devices have moved.
+/// How long the host stays unreachable after its devices have moved.
 const AWAY_FOR: Duration = Duration::from_secs(1);
 
-/// This scenario's entry in the failure matrix.
 pub(super) const SCENARIO: Scenario = Scenario {
     number: 20,
     event: "the holder's host lost without RST (packets dropped)",
@@ -43,7 +44,7 @@ async fn run_once(testbed: &mut TestBed) -> anyhow::Result<RunReport> {
     let mut everybody = TestBed::addresses(&others);
     everybody.push(testbed.network()?.gateway());
     testbed.network()?.part(&[lost.addresses.host], &everybody)?;
-    // The fault is complete when its commands have ended.
+    // The fault is fully in effect only after all `iptables` commands have finished.
     let silent_at = testbed.journal.now();
     let open_loop = open_loop_calls(testbed, &others, &moving)?;
     testbed.all_back(&moving, lost_at).await?;

@@ -1,5 +1,6 @@
-//! Scenario 21: the link between the caller's node and the holder is down, and both have a leader. Calls by name fail typed
-//! at once, calls to the group go elsewhere, and no session is touched.
+//! Scenario 21: the link between the origin and the holder is down, while both can reach the
+//! leader. Calls to the holder's devices must fail quickly with a reason, group calls must go to
+//! other devices, and no session may be lost.
 
 use std::time::Duration;
 
@@ -18,12 +19,12 @@ use crate::{
     testbed::{Environment, LoadPlan, OpenLoopCalls, TestBed},
 };
 
-/// How long the link is down. Any length will do, because the leader hears both nodes.
+/// How long the link is down. The value is arbitrary, because both nodes can still renew their
+/// leases.
 const DOWN: Duration = Duration::from_secs(4);
-/// Calls that were sent before a link's silence is noticed may still be on it, and wait for their answers.
+/// The time allowed for detecting the link failure. Earlier calls may still be waiting on the link.
 const NOTICED: Duration = Duration::from_secs(2);
 
-/// This scenario's entry in the failure matrix.
 pub(super) const SCENARIO: Scenario = Scenario {
     number: 21,
     event: "the link between the caller's node and the holder down, both with a leader",
@@ -38,13 +39,13 @@ async fn run_once(testbed: &mut TestBed) -> anyhow::Result<RunReport> {
     let cut_off = testbed.devices_on(&holder.name);
     let all = testbed.device_ids();
     let term = leader.api()?.cluster().await?.term;
-    // And the group.
+    // The empty id adds calls to the group.
     let called: Vec<_> = cut_off.iter().cloned().chain([String::new()]).collect();
     let load = testbed.load(LoadPlan::new(vec![caller.clone()], called.clone())).await?;
 
     let cut_at = testbed.journal.now();
     testbed.network()?.part(&[caller.addresses.host], &[holder.addresses.host])?;
-    // The fault is complete when its commands have ended.
+    // The fault is fully in effect only after all `iptables` commands have finished.
     let silent_at = testbed.journal.now();
     let through = [caller];
     let open_loop =

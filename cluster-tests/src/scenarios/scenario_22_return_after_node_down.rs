@@ -1,5 +1,5 @@
-//! Scenario 22: a node returns after its NodeDown. It announces its living streams again, each on condition that no other
-//! node holds the device by now, and not those that have ended.
+//! Scenario 22: a paused node resumes after being marked down. It must reannounce the sessions of
+//! its open streams, except for devices that have since left or attached to another node.
 
 use std::time::{Duration, Instant};
 
@@ -16,10 +16,9 @@ use crate::{
     wait_until,
 };
 
-/// How long it is watched after it is up again.
+/// How long the node is observed after it is up again.
 const WATCHED: Duration = Duration::from_secs(2);
 
-/// This scenario's entry in the failure matrix.
 pub(super) const SCENARIO: Scenario = Scenario {
     number: 22,
     event: "a node returns after its NodeDown",
@@ -29,7 +28,7 @@ pub(super) const SCENARIO: Scenario = Scenario {
     run_once: |testbed| run_once(testbed).boxed_local(),
 };
 
-/// Answers pings and nothing else, until the node ends the stream.
+/// Responds only to pings, until the node closes the stream.
 fn stay(mut device: RawDevice) -> JoinHandle<()> {
     tokio::spawn(async move { while let Ok(Some(_)) = device.recv_within(HEAL_TIMEOUT).await {} })
 }
@@ -39,7 +38,7 @@ async fn run_once(testbed: &mut TestBed) -> anyhow::Result<RunReport> {
     let others = testbed.others(&sleeper);
     let (stays, moves) =
         (format!("stays-{:?}", testbed.journal.now()), format!("moves-{:?}", testbed.journal.now()));
-    // Two streams that the sleeper still has when it wakes: nobody closes them.
+    // These two streams are still open when the node resumes.
     let (one, first) =
         RawDevice::attached(&sleeper.device_url(), &RawProfile::new(&stays, "streams")).await?;
     let (other, second) =
@@ -47,7 +46,7 @@ async fn run_once(testbed: &mut TestBed) -> anyhow::Result<RunReport> {
     let streams = [stay(one), stay(other)];
     let all = testbed.device_ids();
     let load = testbed.load(LoadPlan::new(others.clone(), all)).await?;
-    // And one whose device leaves while the node is paused.
+    // A third device leaves while the node is paused.
     let leaves = format!("leaves-{:?}", testbed.journal.now());
     let (leaver, _) =
         RawDevice::attached(&sleeper.device_url(), &RawProfile::new(&leaves, "streams")).await?;
@@ -61,7 +60,7 @@ async fn run_once(testbed: &mut TestBed) -> anyhow::Result<RunReport> {
         Ok(())
     })
     .await?;
-    // The second device appears elsewhere, as another process of it would.
+    // Another instance of the second device attaches to a different node.
     let heir = DeviceBuilder::new(&moves, GROUP).attach(&[others[0].device_url()]).await?;
     let (heirs_node, heirs_epoch) = heir.attached(SPREAD_TIMEOUT).await?;
     ensure!(heirs_epoch > second.epoch, "epoch {heirs_epoch} after {}", second.epoch);

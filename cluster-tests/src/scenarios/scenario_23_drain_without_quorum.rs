@@ -1,4 +1,5 @@
-//! Scenario 23: a node is told to stop while there is no quorum. Calls in flight finish, and it exits within its supervisor's grace.
+//! Scenario 23: a node receives SIGTERM while there is no quorum. Calls in flight must finish, and
+//! the node must exit cleanly within its supervisor's grace period.
 
 use std::time::{Duration, Instant};
 
@@ -16,12 +17,12 @@ use crate::{
 };
 
 const LONG_CALL: Duration = Duration::from_millis(3_000);
-/// `drain_grace`, ten seconds on the test bed, is for calls in flight alone: by default it is as long as their deadline, and
-/// the remaining steps must not shorten it. They take four seconds at most: two to close connections, two to try to tell the
-/// cluster. Supervisors are told to leave 15 s for it (docs/operating/membership.md).
+/// The target for exiting: `drain_grace` (10 s on the test bed) plus at most 4 s, two for closing
+/// connections and two for trying to notify the cluster. `drain_grace` is reserved for calls in
+/// flight: by default it equals their deadline, so the other steps must not shorten it.
+/// `docs/operating/membership.md` recommends that supervisors allow 15 s for these steps.
 const GRACE: Duration = Duration::from_millis(14_000);
 
-/// This scenario's entry in the failure matrix.
 pub(super) const SCENARIO: Scenario = Scenario {
     number: 23,
     event: "drain without quorum",

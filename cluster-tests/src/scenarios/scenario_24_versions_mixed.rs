@@ -1,5 +1,6 @@
-//! Scenario 24: nodes are upgraded and downgraded under load, while others still run the former version. Calls are not disturbed, and
-//! the feature level, which cannot be lowered, does not rise. A node with a limited feature level stands for the former version.
+//! Scenario 24: some nodes are upgraded and rolled back under load, while others run the previous
+//! version. Idempotent calls must succeed, and the feature level must not rise, since it cannot be
+//! lowered. A node with a capped feature level simulates the previous version.
 
 use std::{sync::Arc, time::Instant};
 
@@ -19,7 +20,6 @@ use crate::{
     wait_until,
 };
 
-/// This scenario's entry in the failure matrix.
 pub(super) const SCENARIO: Scenario = Scenario {
     number: 24,
     event: "N and N-1 mixed, upgrade and rollback before the switch",
@@ -32,7 +32,7 @@ pub(super) const SCENARIO: Scenario = Scenario {
 async fn run_once(testbed: &mut TestBed) -> anyhow::Result<RunReport> {
     let mut nodes = testbed.cluster.running();
     nodes.shuffle(&mut testbed.rng);
-    // One node is not upgraded, or the level would rise.
+    // Leave at least one node on the previous version, or the level would rise.
     let upgraded = nodes[..testbed.rng.random_range(1..nodes.len())].to_vec();
     wait_until("the level of the version before is reached", HEAL_TIMEOUT, async || {
         let level = level(&nodes[0]).await?;
@@ -69,12 +69,13 @@ async fn run_once(testbed: &mut TestBed) -> anyhow::Result<RunReport> {
     Ok(report(testbed, violations, took, from..until).measured("connect while mixed", connects))
 }
 
-/// The cluster's feature level, as a node sees it.
+/// Returns the cluster's feature level according to `node`.
 async fn level(node: &Node) -> anyhow::Result<u32> {
     Ok(node.api()?.cluster().await?.feature_level)
 }
 
-/// Waits until every node knows that just the upgraded ones could take part in the newest level.
+/// Waits until every node reports that exactly the `upgraded` nodes support the newest feature
+/// level.
 async fn mixed(nodes: &[Arc<Node>], upgraded: &[Arc<Node>]) -> anyhow::Result<()> {
     wait_until("every node sees two versions", HEAL_TIMEOUT, async || {
         for by in nodes {

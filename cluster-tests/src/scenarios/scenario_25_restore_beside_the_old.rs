@@ -1,4 +1,5 @@
-//! Scenario 25: a backup is restored into a new cluster while the old one lives. Neither affects the other.
+//! Scenario 25: a backup is restored into a new cluster while the original is running. The new
+//! cluster must have a different id and higher epochs, and neither cluster may affect the other.
 
 use std::time::Instant;
 
@@ -12,7 +13,6 @@ use crate::{
     testbed::{Environment, LoadPlan, TestBed},
 };
 
-/// This scenario's entry in the failure matrix.
 pub(super) const SCENARIO: Scenario = Scenario {
     number: 25,
     event: "restore into a new cluster while the old one lives",
@@ -40,12 +40,12 @@ async fn run_once(testbed: &mut TestBed) -> anyhow::Result<RunReport> {
     if old_id == new_id {
         violations.push(Violation::of("another_cluster_id", old_id.clone()));
     }
-    // A node of the old cluster is sent to the new one with its folder.
+    // A node of the original cluster tries to join the new one with its existing data.
     stranger.kill9()?;
     violations.extend(taken_in(&stranger, &founder).await?);
     stranger.start()?;
     testbed.cluster.settled(HEAL_TIMEOUT).await?;
-    // A device of each cluster, under one name.
+    // Attach a device with the same id to each cluster.
     let name = format!("both-{run}");
     let here = DeviceBuilder::new(&name, "both").attach(&[others[0].device_url()]).await?;
     let there = DeviceBuilder::new(&name, "both").attach(&[founder.device_url()]).await?;
@@ -77,7 +77,7 @@ async fn run_once(testbed: &mut TestBed) -> anyhow::Result<RunReport> {
     Ok(RunReport::new(Validity::Valid, violations).measured("saved and restored", [restored_after]))
 }
 
-/// A cluster of one, from a backup that this node makes now.
+/// Takes a backup through `from` and restores it into a new single-node cluster.
 async fn restored(from: &Node, folder: &std::path::Path) -> anyhow::Result<Cluster> {
     let cli = Cli::new().await?;
     let file = folder.join("registry.backup").display().to_string();
@@ -93,7 +93,8 @@ async fn restored(from: &Node, folder: &std::path::Path) -> anyhow::Result<Clust
     Ok(new)
 }
 
-/// A stopped node that is started to join another cluster with its folder must be refused, and change nothing there.
+/// Starts the stopped node `stranger` with `--join` pointing at `by`. Returns a violation unless it
+/// is refused and the membership is unchanged.
 async fn taken_in(stranger: &Node, by: &Node) -> anyhow::Result<Option<Violation>> {
     let arguments = stranger.arguments_with(&[("--join", &by.peer_addr()), ("--bootstrap-expect", "0")])?;
     let ran = Cli::new().await?.run(&arguments).await?;

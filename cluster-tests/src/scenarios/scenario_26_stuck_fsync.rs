@@ -1,6 +1,6 @@
-//! Scenario 26: a node's disk takes writes and never makes them durable. If it led, another node is elected. Nothing
-//! acknowledged is lost, and calls to devices elsewhere are not disturbed. The node is not ready until its disk works again, and
-//! then goes on.
+//! Scenario 26: a node's fsyncs hang. If it was the leader, another node is elected. No
+//! acknowledged change may be lost, and calls to other nodes' devices must succeed. The node must
+//! report that it is not ready, and recover when the disk does.
 
 use std::time::{Duration, Instant};
 
@@ -23,10 +23,9 @@ use crate::{
 
 /// How long the disk is stuck: longer than an election, and than a node's lease.
 const STUCK: Duration = Duration::from_secs(5);
-/// Connects in the meantime, each an entry of the log.
+/// The delay between connects during the fault, each of which appends a Raft entry.
 const PAUSE: Duration = Duration::from_millis(250);
 
-/// This scenario's entry in the failure matrix.
 pub(super) const SCENARIO: Scenario = Scenario {
     number: 26,
     event: "a stuck fsync, of the leader or a follower",

@@ -1,5 +1,5 @@
-//! Scenario 27: the members change under load, by one step of an operator's in each run. Other nodes are not
-//! disturbed: their callers reach their devices throughout.
+//! Scenario 27: an operator changes the membership under load, with a different operation in each
+//! run. Calls between the uninvolved nodes must succeed throughout.
 
 use std::{
     sync::Arc,
@@ -21,14 +21,14 @@ use crate::{
     wait_until,
 };
 
-/// Calls that a step must have met: the shortest takes a good half second.
+/// The number of calls that must overlap the operation. The shortest operation takes just over half
+/// a second.
 const MET: usize = 20;
-/// How long a node is left without its vote.
+/// How long a node stays demoted.
 const WITHOUT_VOTE: Duration = Duration::from_secs(1);
-/// How long a drain is watched while it must not begin.
+/// How long a blocked drain is observed to verify that it does not begin.
 const WAITING: Duration = Duration::from_secs(1);
 
-/// This scenario's entry in the failure matrix.
 pub(super) const SCENARIO: Scenario = Scenario {
     number: 27,
     event: "the members change under load",
@@ -38,7 +38,7 @@ pub(super) const SCENARIO: Scenario = Scenario {
     run_once: |testbed| run_once(testbed).boxed_local(),
 };
 
-/// What the operator does.
+/// A membership operation.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 enum Step {
     Join,
@@ -121,7 +121,7 @@ async fn run_once(testbed: &mut TestBed) -> anyhow::Result<RunReport> {
     Ok(RunReport::new(validity, violations).measured(step.name(), [took]))
 }
 
-/// A fourth node joins, takes a device, and is removed for good.
+/// Adds a fourth node, attaches a device to it and removes the node again.
 async fn join_and_leave(testbed: &mut TestBed, by: &Node) -> anyhow::Result<()> {
     let new = testbed.cluster.add_node()?;
     new.wipe()?;
@@ -129,12 +129,13 @@ async fn join_and_leave(testbed: &mut TestBed, by: &Node) -> anyhow::Result<()> 
     testbed.cluster.settled(HEAL_TIMEOUT).await?;
     connect(&new, Instant::now(), &format!("joined-{:?}", testbed.journal.now())).await?;
     remove(&new, by).await?;
-    // The next run starts with three, and may add another of this name.
+    // The next run starts with three nodes and may reuse this name.
     testbed.cluster.nodes.pop();
     Ok(())
 }
 
-/// Removes a node that runs, and starts it again: it puts its old folder aside, and votes under another id.
+/// Removes a running node and restarts it. The node sets its old data aside and becomes a voter
+/// under a new id.
 async fn replace_running(node: &Arc<Node>, by: &Node) -> anyhow::Result<()> {
     remove(node, by).await?;
     node.start()?;
@@ -148,7 +149,8 @@ async fn remove(node: &Node, by: &Node) -> anyhow::Result<()> {
     Ok(())
 }
 
-/// A node is to be drained while another one is cut off: that waits until they would be a quorum without it.
+/// Requests a drain while another node is cut off. The drain must wait until the remaining nodes
+/// form a quorum.
 async fn drain_while_cut_off(
     testbed: &TestBed,
     drained: &Node,

@@ -1,5 +1,5 @@
-//! Scenario 28: one packet in twenty is lost on its way into one node, the leader or a follower. Everything takes longer there;
-//! its lease holds, and the others do not notice.
+//! Scenario 28: 5% of the inbound packets of the leader or a follower are dropped. That node slows
+//! down, but it must keep its lease, and calls to other nodes' devices must succeed.
 
 use std::time::Duration;
 
@@ -19,15 +19,16 @@ use crate::{
     testbed::{Environment, LoadPlan, TestBed},
 };
 
-/// The part of the packets that is lost.
+/// The packet loss probability.
 const LOST: f64 = 0.05;
-/// How long: a lease that was not renewed meanwhile is over, and known to be.
+/// The duration of the fault, long enough for an unrenewed lease to expire and the expiry to be
+/// reported.
 const LOSSY_FOR: Duration = LEASE_TTL.saturating_add(Duration::from_secs(1));
 const LOOK_EVERY: Duration = Duration::from_millis(250);
-/// Packets that must have been lost: some stood in the way of calls and of Raft alike.
+/// The number of packets that must be dropped in a valid run, so that both calls and Raft are
+/// affected.
 const ENOUGH: u64 = 20;
 
-/// This scenario's entry in the failure matrix.
 pub(super) const SCENARIO: Scenario = Scenario {
     number: 28,
     event: "packets lost at random on one node's wire",

@@ -1,5 +1,6 @@
-//! Scenario 29: the holder of devices is killed while device commands wait and run. None that was acknowledged is lost, none runs
-//! twice in an agent that lives on, and those of a device start in the order in which they were stored.
+//! Scenario 29: a holder is killed while device commands are queued and running. Every acknowledged
+//! command must run exactly once in the surviving agents, and each device must start its commands
+//! in the order in which they were stored.
 
 use std::{collections::HashMap, time::Duration};
 
@@ -17,18 +18,19 @@ use crate::{
     wait_until,
 };
 
-/// How long the commands take that run when their holder is killed: longer than their devices are away.
+/// The duration of the commands that are running at the kill; longer than the devices take to
+/// reattach.
 const LONG: Duration = Duration::from_millis(3_000);
-/// Commands that wait behind them, for each device, and as many that come just after.
+/// The number of commands queued per device before the kill, and again after it.
 const WAITING: usize = 5;
 
-/// This scenario's entry in the failure matrix.
 pub(super) const SCENARIO: Scenario = Scenario {
     number: 29,
     event: "the holder killed while device commands wait and run",
     environments: &[Environment::Loopback],
     valid_runs_wanted: 20,
-    // A lease, after which the commands that ran are asked for again, and the longest of them.
+    // Allows for lease expiry, after which running commands are redelivered, plus the longest
+    // command.
     targets: &[Target { sample: "all commands done", most: Limit::Of(Duration::from_secs(12)) }],
     run_once: |testbed| run_once(testbed).boxed_local(),
 };
@@ -40,7 +42,7 @@ async fn run_once(testbed: &mut TestBed) -> anyhow::Result<RunReport> {
     let elsewhere = testbed.devices_not_on(&killed.name);
     let load = testbed.load(LoadPlan::new(others.clone(), elsewhere.clone())).await?;
 
-    // Through the node that dies, and through another one.
+    // Clients for the node that will be killed and for a surviving node.
     let (there, here) = (CommandClient::of(&killed)?, CommandClient::of(&others[0])?);
     let (mut running, mut waiting) = (Vec::new(), Vec::new());
     for device in &lost {
@@ -98,7 +100,7 @@ fn sleep(device: &str, length: Duration) -> SendCommandRequest {
     }
 }
 
-/// Violations: commands that have failed, or whose handlers did not run exactly once.
+/// Returns a violation for each command that failed or whose handler did not run exactly once.
 fn not_once(commands: &[Command], executions: &[Execution]) -> Vec<Violation> {
     let mut runs: HashMap<&str, usize> = HashMap::new();
     executions.iter().for_each(|execution| *runs.entry(&execution.request_id).or_default() += 1);
@@ -115,9 +117,9 @@ fn not_once(commands: &[Command], executions: &[Execution]) -> Vec<Violation> {
         .collect()
 }
 
-/// Violations: commands that started after a command of the same device that was stored later.
+/// Returns a violation for each command that started after a later command of the same device.
 fn out_of_order(executions: &[Execution]) -> Vec<Violation> {
-    // Ids rise in the order in which commands are stored, and executions are listed as they start.
+    // Command ids increase in storage order, and executions are sorted by start time.
     let mut newest: HashMap<&str, u64> = HashMap::new();
     let mut violations = Vec::new();
     for execution in executions {

@@ -1,5 +1,5 @@
-//! Scenario 30: a node with subscribers of events is killed while devices emit. Subscribers elsewhere lose nothing, and no device is
-//! held up.
+//! Scenario 30: a node with event subscribers is killed while devices emit events. Subscribers on
+//! other nodes must receive every event once and in order, and no device may be blocked.
 
 use std::time::Duration;
 
@@ -15,14 +15,13 @@ use crate::{
 };
 
 const TOPIC: &str = "scenario-30";
-/// Events of each device: enough to go on until the others know that the node is lost.
+/// Events per device, enough to continue until the other nodes have detected the loss.
 const EVENTS: usize = 200;
-/// So many of them come before the node is killed.
+/// Events per device before the node is killed.
 const BEFORE: usize = 20;
-/// Half of what a device may say.
+/// The interval between events, for half of a device's permitted rate.
 const PAUSE: Duration = Duration::from_millis(20);
 
-/// This scenario's entry in the failure matrix.
 pub(super) const SCENARIO: Scenario = Scenario {
     number: 30,
     event: "a node with subscribers of events killed while devices emit",
@@ -77,7 +76,7 @@ async fn run_once(testbed: &mut TestBed) -> anyhow::Result<RunReport> {
     Ok(RunReport::new(validity, violations).measured("emit", [slowest]))
 }
 
-/// Violations: devices whose events did not come all, each once and in their order.
+/// Returns a violation for each device whose events are missing, duplicated or out of order.
 fn missing(events: &[Event], devices: &[String]) -> Vec<Violation> {
     let wanted: Vec<_> = (0..EVENTS).map(|number| number.to_string()).collect();
     let of = |device: &String| {

@@ -1,5 +1,6 @@
-//! Scenario 31: a zone is lost, and half of the nodes with it. Only one voter was there, so the others go on: the devices come back
-//! to them with the answers of the calls that they ran, and new devices attach.
+//! Scenario 31: a zone with two of the four nodes is lost. It had only one voter, so the cluster
+//! must keep its quorum: the zone's devices reattach and deliver their pending replies, and new
+//! devices can attach.
 
 use std::time::Instant;
 
@@ -21,7 +22,6 @@ use crate::{
 /// The zone of two of the four nodes.
 const LOST: &str = "a";
 
-/// This scenario's entry in the failure matrix.
 pub(super) const SCENARIO: Scenario = Scenario {
     number: 31,
     event: "a whole zone lost",
@@ -43,7 +43,7 @@ async fn run_once(testbed: &mut TestBed) -> anyhow::Result<RunReport> {
     let lost_at = testbed.journal.now();
     let since = Instant::now();
     lost.iter().try_for_each(|node| node.kill9())?;
-    // Without a quorum no device could attach.
+    // A successful attach shows that the quorum survived.
     let pause = connect_pause(&others[0], since, &format!("probe-{lost_at:?}")).await?;
     testbed.all_back(&moving, lost_at).await?;
     join_all(sleep_calls).await;
@@ -61,7 +61,7 @@ async fn run_once(testbed: &mut TestBed) -> anyhow::Result<RunReport> {
         .measured("device back", testbed.back_after(&moving, lost_at)))
 }
 
-/// Waits until each zone has one voter, and names the nodes of the zone that will be lost.
+/// Waits until each zone has one voter, and returns the names of the nodes in the zone `LOST`.
 async fn nodes_of_lost_zone(testbed: &TestBed) -> anyhow::Result<Vec<String>> {
     let by = testbed.cluster.leader(HEAL_TIMEOUT).await?;
     wait_until("each zone has one voter", HEAL_TIMEOUT, async || {

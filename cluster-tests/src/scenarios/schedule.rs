@@ -1,19 +1,21 @@
-//! Chooses the next scenario: one that lacks valid runs, and that ends in time.
+//! Chooses the next scenario for `torture`: one that lacks valid runs and is expected to finish in
+//! time.
 
 use std::{cmp::Ordering, collections::BTreeMap, time::Duration};
 
 use super::Scenario;
 use crate::{results::RunStats, testbed::Environment};
 
-/// Rounds in which scenarios get the valid runs that they need: scenarios of one environment run together, because setting up another one
-/// takes seconds. An even number, so that scenarios with two environments run in both equally often.
+/// The number of rounds over which the required runs are spread. Within a round, scenarios are
+/// grouped by environment, because switching takes seconds. The number is even, so that a scenario
+/// with two environments uses both equally.
 const ROUNDS: f64 = 4.0;
-/// How long a run is expected to take before there has been one.
+/// The estimated duration of a scenario that has not run yet.
 const FIRST_RUN: Duration = Duration::from_secs(15);
-/// Inconclusive runs count as valid ones after so many, so that a scenario whose fault has no effect here does not take the time of the
-/// others.
+/// For scheduling, this many runs count as one valid run, so that a scenario whose fault has no
+/// effect does not starve the others.
 const INCONCLUSIVE_PER_VALID: u32 = 3;
-/// The time for a run that takes longer than others.
+/// The remaining time required for an unhurried run.
 const UNHURRIED: Duration = Duration::from_secs(150);
 
 /// The next run.
@@ -21,31 +23,31 @@ const UNHURRIED: Duration = Duration::from_secs(150);
 pub struct NextRun<'a> {
     /// The scenario to run.
     pub scenario: &'a Scenario,
-    /// Its environment.
     pub environment: Environment,
-    /// True if this is the last run that the scenario needs, and there is time for one that takes longer.
+    /// Whether to use long fault durations. Set from the last required run on, if enough time
+    /// remains.
     pub is_unhurried: bool,
 }
 
-/// Chooses scenarios, and remembers how long they take.
+/// Selects scenarios and tracks their durations.
 #[derive(Debug)]
 pub struct Schedule<'a> {
     scenarios: &'a [&'a Scenario],
-    /// Runs and their time, by the scenario's number.
+    /// Run count and total duration, by scenario number.
     took: BTreeMap<u8, (u32, Duration)>,
     set: Option<Environment>,
 }
 
 impl<'a> Schedule<'a> {
-    /// Of these scenarios.
     pub fn new(scenarios: &'a [&'a Scenario]) -> Self {
         Self { scenarios, took: BTreeMap::new(), set: None }
     }
 
-    /// The next run if this much time is left; nothing if no scenario would end in it.
+    /// Returns the next run, or `None` if no scenario is expected to finish within `left`.
     ///
-    /// Scenarios that lack valid runs come first; among them, the scenario with the smallest share of the runs it needs.
-    /// Within a round, scenarios of the current environment come first. Scenarios that this machine does not permit are left out.
+    /// Scenarios that lack valid runs come first, starting with the one that has the smallest share
+    /// of its required runs. Within a round, the current environment is preferred. Scenarios that
+    /// cannot run on this machine are skipped.
     pub fn next(&mut self, run_stats: &RunStats, left: Duration) -> Option<NextRun<'a>> {
         let playable = self
             .scenarios
@@ -78,18 +80,18 @@ impl<'a> Schedule<'a> {
         ((progress >= 1.0, round, is_other, environment as u8, progress), next_run)
     }
 
-    /// Records how long a run took, with the setup of its test bed.
+    /// Records the duration of a run, including the setup of its test bed.
     pub fn took(&mut self, scenario: &Scenario, took: Duration) {
         let (runs, all) = self.took.entry(scenario.number).or_default();
         (*runs, *all) = (*runs + 1, *all + took);
     }
 
-    /// How long a run of this scenario takes.
+    /// Returns the mean duration of the scenario's runs, or an estimate if there are none.
     pub fn typical(&self, scenario: &Scenario) -> Duration {
         self.took.get(&scenario.number).map_or(FIRST_RUN, |(runs, all)| *all / (*runs).max(1))
     }
 
-    /// How long the missing valid runs will take, if runs go on to take as long.
+    /// Estimates the time needed for all missing valid runs.
     pub fn to_do(&self, run_stats: &RunStats) -> Duration {
         let lacking = self
             .scenarios

@@ -1,50 +1,47 @@
-//! Compares what a node holds before and after, and says how much more is still no growth.
+//! Compares a node's resource usage before and after the churn, with a tolerance per resource.
 
 use std::time::Duration;
 
 use super::{NodeUsage, Resource};
 
-/// How much more memory than before is no growth: an allocator gives a page back only once all that shares it is freed, and
-/// what stays depends on what was allocated last.
+/// Relative memory tolerance. An allocator releases a page only when everything on it is freed, so
+/// retention depends on the allocation order.
 const MEMORY_PERCENT: u64 = 15;
-/// The same for small nodes, of which the allocator's caches are a larger part.
+/// Minimum memory tolerance, for small nodes in which allocator caches are a larger share.
 const MEMORY_BYTES: u64 = 24 << 20;
-/// Connections to other nodes that are made when they are first needed, and then stay.
+/// Tolerance for peer connections, which are opened on demand and then stay open.
 const FILES: u64 = 8;
-/// Tasks of such connections, a few each.
+/// Tolerance for the few tasks of each such connection.
 const TASKS: u64 = 32;
-/// How much more the data folder may have: the log grows from snapshot to snapshot, and sled gives room back later.
+/// Relative tolerance for the data directory. The log grows between snapshots, and sled reclaims
+/// space late.
 const DATA_PERCENT: u64 = 50;
-/// The same for a folder that is nearly empty.
+/// Minimum tolerance for a nearly empty data directory.
 const DATA_BYTES: u64 = 32 << 20;
-/// What a node may log per second: ten failed calls, the audit of a few administrative acts, and a restart of a neighbour now
-/// and then.
+/// The permitted log rate. It covers ten failed calls per second, a few audit records and
+/// occasional peer restarts.
 const LOG_BYTES_PER_SECOND: u64 = 8 << 10;
 
 /// One resource of a node, before and after.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct Comparison {
-    /// The node.
     pub node: String,
-    /// The resource.
     pub resource: Resource,
-    /// Its value before.
     pub before: u64,
-    /// Its value after.
     pub after: u64,
-    /// The highest value after that is no growth.
+    /// The highest acceptable value of `after`.
     pub most: u64,
 }
 
 impl Comparison {
-    /// True if it grew.
+    /// Returns whether the growth exceeds the tolerance.
     pub fn has_grown(&self) -> bool {
         self.after > self.most
     }
 }
 
-/// Compares what a node held before this much churn with what it holds after it. A node that was restarted meanwhile holds
-/// less. Its heap is left out if it does not say it.
+/// Compares a node's usage before and after a churn phase of length `churn`. A node that was
+/// restarted uses less. The heap is omitted if the node does not report it.
 pub fn compare(before: &NodeUsage, after: &NodeUsage, churn: Duration) -> Vec<Comparison> {
     let compared = |resource| {
         let (before, after_it) = (before.of(resource), after.of(resource));
@@ -60,7 +57,7 @@ fn most(resource: Resource, before: u64, churn: Duration) -> u64 {
         Resource::Memory | Resource::Heap => before + (before * MEMORY_PERCENT / 100).max(MEMORY_BYTES),
         Resource::OpenFiles => before + FILES,
         Resource::Tasks => before + TASKS,
-        // Nobody is there: whatever it was before, it is to be nothing.
+        // Without devices and callers nothing may be pending, regardless of the baseline.
         Resource::Pending => 0,
         Resource::Data => before + (before * DATA_PERCENT / 100).max(DATA_BYTES),
         Resource::Log => before + LOG_BYTES_PER_SECOND * churn.as_secs().max(1),

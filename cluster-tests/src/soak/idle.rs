@@ -1,4 +1,4 @@
-//! Reads what nodes hold while they are idle: without calls, devices or pending work.
+//! Measures the resource usage of idle nodes, which have no calls, devices or pending work.
 
 use std::{sync::Arc, time::Duration};
 
@@ -9,12 +9,13 @@ use tokio::time::{Instant, sleep};
 use super::{NodeUsage, TIMEOUT};
 use crate::{Cluster, Node, wait_until};
 
-/// How long nodes may take to give up sessions, records and calls whose devices and callers have gone.
+/// How long nodes may take to release the sessions, records and calls of departed devices and
+/// callers.
 const PENDING_TIMEOUT: Duration = Duration::from_secs(60);
-/// Between two reads. Nodes renew their gauges every five seconds.
+/// The sampling interval. Nodes refresh their gauges every five seconds.
 const LOOK_EVERY: Duration = Duration::from_secs(1);
 
-/// Waits until nothing is pending, and returns the least that each node holds during `quiet`.
+/// Waits until nothing is pending, and returns each node's minimum usage during `quiet`.
 pub(super) async fn idle_usage(
     cluster: &Cluster,
     leader: &Arc<Node>,
@@ -22,7 +23,7 @@ pub(super) async fn idle_usage(
 ) -> anyhow::Result<Vec<NodeUsage>> {
     cluster.settled(TIMEOUT).await?;
     lead(cluster, leader).await?;
-    // Work that stays pending is a result of the soak.
+    // Ignore a timeout, because the report lists any work that is still pending.
     let _ = wait_until("nothing is pending", PENDING_TIMEOUT, async || {
         let usage = look(cluster).await?;
         ensure!(usage.iter().all(|usage| usage.pending.is_empty()), "{usage:?}");
@@ -33,7 +34,7 @@ pub(super) async fn idle_usage(
     let until = Instant::now() + quiet;
     while Instant::now() < until {
         sleep(LOOK_EVERY).await;
-        // A node that is too busy to answer is asked again.
+        // Skip the sample if a node is too busy to respond.
         let Ok(later) = look(cluster).await else { continue };
         least.iter_mut().zip(later).for_each(|(least, later)| least.least(later));
     }
@@ -48,7 +49,8 @@ async fn look(cluster: &Cluster) -> anyhow::Result<Vec<NodeUsage>> {
     Ok(usage)
 }
 
-/// Moves leadership to the same node each time: the leader has more connections.
+/// Transfers leadership to `leader`. The leader has more connections, so it must be the same node
+/// in both measurements.
 async fn lead(cluster: &Cluster, leader: &Arc<Node>) -> anyhow::Result<()> {
     wait_until(&format!("{} leads", leader.name), TIMEOUT, async || {
         let leads = cluster.leader(TIMEOUT).await?;

@@ -1,8 +1,10 @@
-//! The soak test: devices, callers, administrators and nodes come and go for an hour; then every node must hold as little
-//! as before.
+//! The soak test, which detects resource leaks.
 //!
-//! `churn/` has what comes and goes, `idle` waits until all of it has ended, `usage` reads what a node holds, and
-//! `comparison` says whether that has grown.
+//! It measures three idle nodes, churns devices, callers, administrators and nodes for an hour, and
+//! measures again. Every node's usage must return to its baseline, within a tolerance.
+//!
+//! `churn` generates the workload, `idle` waits for it to drain, `usage` samples a node and
+//! `comparison` applies the tolerances.
 
 mod churn;
 mod comparison;
@@ -20,6 +22,5 @@ pub use report::{HEADING, check_section, report, section};
 pub use run::{Soak, SoakReport, cluster_plan};
 pub use usage::{NodeUsage, Resource};
 
-/// How long a node may take to stop, and the cluster to be whole again: much more than either needs, on a machine that has
-/// other work.
+/// Timeout for a node to stop or the cluster to recover, with a wide margin for a busy machine.
 const TIMEOUT: Duration = Duration::from_secs(180);

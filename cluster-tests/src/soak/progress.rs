@@ -1,4 +1,4 @@
-//! The file of progress: what the surviving node holds, a line at a time.
+//! Writes the surviving node's resource usage to a TSV progress file.
 
 use std::{
     fs::File,
@@ -13,7 +13,7 @@ use tokio::time::{MissedTickBehavior, interval};
 use super::{NodeUsage, Resource};
 use crate::{Node, build_under_test, results::Trend};
 
-/// The file of progress, and what it says.
+/// The progress file and the samples of the current phase.
 pub(super) struct Progress {
     file: File,
     begun: Instant,
@@ -21,7 +21,7 @@ pub(super) struct Progress {
 }
 
 impl Progress {
-    /// Begins the file.
+    /// Creates the file and writes its header.
     pub(super) fn begin(path: &Path) -> anyhow::Result<Self> {
         let mut file = File::create(path).with_context(|| format!("cannot write {}", path.display()))?;
         writeln!(file, "# {}", build_under_test()?)?;
@@ -29,7 +29,7 @@ impl Progress {
         Ok(Self { file, begun: Instant::now(), seen: Vec::new() })
     }
 
-    /// Begins a phase. Trends do not reach back beyond it.
+    /// Starts a phase and discards earlier samples, so that trends cover only this phase.
     pub(super) fn head(&mut self, what: &str) -> anyhow::Result<()> {
         self.seen.clear();
         let line = format!("# {what}, from {} s on", self.begun.elapsed().as_secs());
@@ -37,13 +37,13 @@ impl Progress {
         Ok(writeln!(self.file, "{line}")?)
     }
 
-    /// Writes a line at this interval, for ever.
+    /// Writes a sample at the interval `every`. Returns only on a write error.
     pub(super) async fn follow(&mut self, node: &Node, every: Duration) -> anyhow::Result<()> {
         let mut pace = interval(every);
         pace.set_missed_tick_behavior(MissedTickBehavior::Delay);
         loop {
             pace.tick().await;
-            // A node that is too busy to answer is asked again.
+            // Skip the sample if the node is too busy to respond.
             let Ok(usage) = NodeUsage::look(node).await else { continue };
             let figures = Resource::ALL.map(|resource| usage.of(resource).to_string()).join("\t");
             let line = format!("{}\t{figures}", self.begun.elapsed().as_secs());
@@ -53,7 +53,7 @@ impl Progress {
         }
     }
 
-    /// The trend of a resource. Absent: the time was too short to tell.
+    /// Returns a resource's trend in the current phase, or `None` if there are too few samples.
     pub(super) fn trend(&self, resource: Resource) -> Option<Trend> {
         Trend::of(&self.seen.iter().map(|usage| usage.of(resource)).collect::<Vec<_>>())
     }

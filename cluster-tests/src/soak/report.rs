@@ -1,4 +1,4 @@
-//! What a soak found: for people, and as a section of `bench/results.md`.
+//! Formats soak results for the terminal and for `bench/results.md`.
 
 use std::fmt::Write;
 
@@ -12,12 +12,12 @@ use crate::results::{
 
 /// The section's heading.
 pub const HEADING: &str = "Soak";
-/// The facts of the section beside where its figures come from.
+/// Prefixes of the summary lines that follow the provenance.
 const FACTS: [&str; 3] = ["- seed: ", "- length: ", "- verdict: "];
-/// The columns of its table.
+/// The table's header row.
 const COLUMNS: &str = "| node | resource | before | after | at most |";
 
-/// The table of what each node held before and after, the trends, and how often each event happened.
+/// Renders each node's usage before and after, the trends and the event counts.
 pub fn report(soaked: &SoakReport) -> String {
     let mut text = format!("{COLUMNS}\n|---|---|---|---|---|\n");
     for one in &soaked.compared {
@@ -46,7 +46,7 @@ pub fn report(soaked: &SoakReport) -> String {
     text
 }
 
-/// The section.
+/// Renders the whole section.
 pub fn section(soaked: &SoakReport, from: &Provenance) -> String {
     let minutes = soaked.churn.as_secs_f64() / 60.0;
     let facts = [from.seed.to_string(), format!("{minutes:.1} minutes"), soaked.verdict()];

@@ -1,4 +1,4 @@
-//! The course of a soak: a warm-up, an idle time, the churn, and another idle time.
+//! Runs the phases of a soak test: warm-up, baseline measurement, churn and final measurement.
 
 use std::{collections::BTreeMap, path::PathBuf, sync::Arc, time::Duration};
 
@@ -16,49 +16,48 @@ use super::{
 };
 use crate::{Cluster, ClusterPlan, results::Trend};
 
-/// How long a record stays whose device does not return: so short that most of them go while others come.
+/// The retention of detached devices' records, short enough that most expire during the churn.
 const RECORD_TTL: prost_types::Duration = prost_types::Duration { seconds: 2, nanos: 0 };
-/// At most this long passes between two restarts of nodes.
+/// The target interval between node restarts.
 const LOSE_EVERY: Duration = Duration::from_secs(300);
-/// Each churn has at least this many restarts: one node is killed and one stopped.
+/// The minimum number of restarts per churn phase: one kill and one graceful stop.
 const MIN_LOSSES: u32 = 2;
-/// The least time for a restart. A churn without that time has none.
+/// The minimum time per restart. Shorter phases have no restarts.
 const LOSS_NEEDS: Duration = Duration::from_secs(5);
-/// Has glibc's allocator give freed memory back, for nodes that are built without jemalloc. By default it keeps an arena for
-/// each thread, and from the first large payload that is freed on also what payloads of that size have taken: resident memory
-/// would say how much was once in use, not what is held.
+/// Makes glibc's allocator return freed memory, for nodes built without jemalloc. By default it
+/// keeps an arena per thread and, once a large payload has been freed, retains allocations of that
+/// size. Resident memory would then reflect peak rather than current usage.
 const RETURN_MEMORY: [(&str, &str); 3] =
     [("MALLOC_ARENA_MAX", "2"), ("MALLOC_MMAP_THRESHOLD_", "131072"), ("MALLOC_TRIM_THRESHOLD_", "131072")];
-/// What must not grow from one third of the churn to the next.
+/// Resources that must not grow from the second third of the churn to the last.
 const TRENDS: [Resource; 2] = [Resource::Memory, Resource::Data];
 
-/// How long a soak is, and how much comes and goes.
+/// The durations and load of a soak test.
 #[derive(Debug, Clone)]
 pub struct Soak {
-    /// The seed of everything random.
+    /// The seed for all random choices.
     pub seed: u64,
-    /// How long everything comes and goes.
+    /// The duration of the measured churn.
     pub churn: Duration,
-    /// The same before the first idle time.
+    /// The duration of the churn before the baseline measurement.
     pub warm_up: Duration,
-    /// How long nodes are observed once nothing is pending any more.
+    /// How long nodes are sampled once nothing is pending.
     pub quiet: Duration,
-    /// Changes of records before all of that.
+    /// The number of record changes made up front to fill the watch history.
     pub history: usize,
-    /// Devices that return.
+    /// The number of long-lived devices.
     pub devices: u32,
-    /// How long one of them stays at most.
+    /// The maximum time between two churn events of one device.
     pub stay: Duration,
-    /// Calls in a second.
     pub calls_per_second: u32,
-    /// How often the surviving node is looked at meanwhile.
+    /// The interval between progress samples of the surviving node.
     pub line: Duration,
-    /// The file that says what was seen.
+    /// The path of the progress file.
     pub progress: PathBuf,
 }
 
 impl Soak {
-    /// A soak whose churn lasts so long; twelve minutes more are for the rest of it.
+    /// Returns the standard configuration. The other phases add about twelve minutes to `churn`.
     pub fn lasting(churn: Duration, seed: u64, progress: PathBuf) -> Self {
         Self {
             seed,
@@ -75,12 +74,13 @@ impl Soak {
         }
     }
 
-    /// A soak of twenty seconds, which shows that everything comes, goes and ends, and little of what grows slowly.
+    /// Returns a 20-second configuration that exercises every kind of churn, but cannot detect slow
+    /// growth.
     pub fn brief(seed: u64, progress: PathBuf) -> Self {
         Self {
             churn: Duration::from_secs(20),
             warm_up: Duration::from_secs(3),
-            // Gauges are renewed every five seconds.
+            // Gauges are refreshed every five seconds.
             quiet: Duration::from_secs(6),
             history: 1_000,
             devices: 40,
@@ -92,23 +92,23 @@ impl Soak {
     }
 }
 
-/// What a soak found.
+/// The results of a soak test.
 #[derive(Debug, Clone)]
 pub struct SoakReport {
-    /// How long everything came and went.
+    /// The actual duration of the churn.
     pub churn: Duration,
     /// Every node's resources before and after.
     pub compared: Vec<Comparison>,
     /// What was still pending at the end, by node.
     pub pending: Vec<String>,
-    /// What the surviving node held from one third of the churn to the next. Absent: too short to tell.
+    /// The surviving node's trends during the churn, or `None` if it was too short.
     pub trends: Vec<(Resource, Option<Trend>)>,
-    /// How often everything happened.
+    /// The count of each kind of event.
     pub happened: BTreeMap<ChurnEvent, u64>,
 }
 
 impl SoakReport {
-    /// Everything that grew.
+    /// Describes each resource that grew and each gauge that is still pending.
     pub fn grown(&self) -> Vec<String> {
         let compared = self.compared.iter().filter(|one| one.has_grown()).map(|one| {
             let Comparison { node, resource, before, after, .. } = one;
@@ -122,17 +122,17 @@ impl SoakReport {
         compared.chain(self.pending.iter().cloned()).chain(trends).collect()
     }
 
-    /// The events that never happened: the soak shows nothing about them.
+    /// Returns the kinds of event that never occurred, and so were not tested.
     pub fn missing(&self) -> Vec<ChurnEvent> {
         self.happened.iter().filter(|(_, times)| **times == 0).map(|(what, _)| *what).collect()
     }
 
-    /// True if everything happened, and nothing grew.
+    /// Returns whether every kind of event occurred and nothing grew.
     pub fn is_green(&self) -> bool {
         self.grown().is_empty() && self.missing().is_empty()
     }
 
-    /// The result in one line: success, or what grew and what never happened.
+    /// Summarizes the result in one line, listing any growth and missing events.
     pub fn verdict(&self) -> String {
         let missing = self.missing().into_iter().map(|what| format!("there were no {what}"));
         match self.grown().into_iter().chain(missing).collect::<Vec<_>>() {
@@ -142,7 +142,8 @@ impl SoakReport {
     }
 }
 
-/// The cluster of a soak: three nodes with TLS, as they are operated, and short heartbeats.
+/// Returns the plan for the soak cluster: three nodes with TLS, as in production, and short
+/// heartbeats.
 pub fn cluster_plan() -> ClusterPlan {
     let plan = ClusterPlan::of(3).secured().advertised();
     let plan = plan.flag("heartbeat-interval", "1s").flag("resume-window", "5s").flag("drain-grace", "5s");
@@ -150,7 +151,7 @@ pub fn cluster_plan() -> ClusterPlan {
 }
 
 impl Soak {
-    /// Soaks a cluster of this plan.
+    /// Starts a cluster from `cluster_plan` and runs all phases.
     pub async fn run(&self, cluster_plan: ClusterPlan) -> anyhow::Result<SoakReport> {
         let cluster = cluster_plan.start().await?;
         let (targets, mut rng) = (Arc::new(Targets::of(&cluster).await?), StdRng::seed_from_u64(self.seed));
@@ -182,7 +183,7 @@ impl Soak {
         Ok(soaked)
     }
 
-    /// Lets everything come and go for this long while nodes restart, and then deletes what administrators have left.
+    /// Runs the workload and node restarts for `length`, then deletes leftover records.
     async fn churn(
         &self,
         length: Duration,
@@ -210,7 +211,7 @@ impl Soak {
     }
 }
 
-/// When nodes restart in a churn of this length: in the middle of equal parts.
+/// Returns the restart times for a churn phase: the midpoints of equal intervals.
 fn losses(length: Duration) -> Vec<Duration> {
     let parts = u32::try_from(length.as_secs() / LOSE_EVERY.as_secs()).unwrap_or(u32::MAX).max(MIN_LOSSES);
     let part = length / parts;

@@ -1,4 +1,4 @@
-//! What a node holds that could grow: memory, files, tasks, pending work and disk.
+//! Samples a node's memory, open files, tasks, pending work and disk usage.
 
 use std::fmt;
 
@@ -15,26 +15,28 @@ use crate::{
 pub enum Resource {
     /// The resident set, in bytes.
     Memory,
-    /// What the program has allocated of it, in bytes. Zero for a node without jemalloc, which alone says it.
+    /// Allocated heap memory, in bytes. Only nodes built with jemalloc report it; otherwise it is
+    /// zero.
     Heap,
     /// Open files and sockets.
     OpenFiles,
     /// Tasks of the node's runtime.
     Tasks,
-    /// Calls, broadcasts, connections, sessions and records that are left of callers and devices that have gone.
+    /// Calls, broadcasts, connections, sessions and records left over from departed callers and
+    /// devices.
     Pending,
-    /// The data folder, in bytes.
+    /// The size of the data directory, in bytes.
     Data,
-    /// The process' log, in bytes.
+    /// The size of the process's log, in bytes.
     Log,
 }
 
 impl Resource {
-    /// All of them, in the order of their numbers.
+    /// All resources, in discriminant order.
     pub const ALL: [Self; 7] =
         [Self::Memory, Self::Heap, Self::OpenFiles, Self::Tasks, Self::Pending, Self::Data, Self::Log];
 
-    /// Formats a value of it for people.
+    /// Formats a value of this resource for display.
     pub fn show(self, value: u64) -> String {
         match self {
             Self::Memory | Self::Heap | Self::Data | Self::Log => {
@@ -71,12 +73,11 @@ const PENDING: [&str; 6] = [
     "rollcall_registry_devices",
 ];
 
-/// What one node holds.
+/// One sample of a node's resource usage.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct NodeUsage {
-    /// The node.
     pub node: String,
-    /// Its process: after a restart it is another.
+    /// The process id, which changes on restart.
     pub pid: u32,
     /// The pending gauges that are not zero.
     pub pending: Vec<String>,
@@ -84,14 +85,14 @@ pub struct NodeUsage {
 }
 
 impl NodeUsage {
-    /// Reads what a node holds now.
+    /// Takes a sample.
     pub async fn look(node: &Node) -> anyhow::Result<Self> {
         let page = node.metrics().await?;
         let pid = node.pid()?;
         let gauges = PENDING_CALLS.iter().chain(&PENDING);
         let heap = cfg!(feature = "jemalloc").then_some(&HEAP);
         for name in gauges.clone().chain(&[TASKS]).chain(heap) {
-            // A gauge that was renamed would read as zero for ever.
+            // A renamed gauge would otherwise silently read as zero.
             ensure!(Series::of_page(&page).any(|series| series.name == *name), "{} has no {name}", node.name);
         }
         let gauge = |name: &str| Series::sum(&page, name) as u64;
@@ -110,18 +111,17 @@ impl NodeUsage {
         Ok(Self { node: node.name.clone(), pid, pending, values })
     }
 
-    /// The value of a resource.
     pub fn of(&self, resource: Resource) -> u64 {
         self.values[resource as usize]
     }
 
-    /// The gauges that are not zero, each with the node's name.
+    /// Returns the non-zero pending gauges, prefixed with the node's name.
     pub(super) fn left_behind(&self) -> impl Iterator<Item = String> + '_ {
         self.pending.iter().map(|gauge| format!("{}: {gauge}", self.node))
     }
 
-    /// Keeps the lower value of each resource: what comes and goes by itself, such as the connection of this reader, does
-    /// not count.
+    /// Keeps the minimum of each resource, to exclude transient usage such as the scrape's
+    /// connection.
     pub(super) fn least(&mut self, later: Self) {
         for (kept, value) in self.values.iter_mut().zip(later.values) {
             *kept = value.min(*kept);

@@ -1,8 +1,8 @@
-//! Background traffic of every scenario, in a journal of its own: calls to naive devices, and one device that is attached, read and
-//! disconnected again and again.
+//! Background traffic for every scenario, recorded in a separate journal: calls to naive devices,
+//! and one device that is repeatedly attached, read and disconnected.
 //!
-//! The devices of a scenario are agents. They refuse old epochs, recognise repeated calls and keep to their capacity, and so hide
-//! mistakes of the gateway.
+//! A scenario's regular devices use the real agent, which rejects old epochs, deduplicates calls
+//! and enforces its capacity. Naive devices expose the gateway bugs that this would mask.
 
 use std::{
     sync::{
@@ -36,27 +36,26 @@ use crate::{
 };
 
 const GROUP: &str = "plain";
-/// What devices of [`crate::RawProfile`] take at once.
+/// The default capacity of a [`crate::RawProfile`].
 const CAPACITY: usize = 1;
-/// Callers of each device: more than it has room for.
+/// Callers per device, which exceeds its capacity.
 const CALLERS: usize = 3;
-/// One call in so many may be repeated, and is: it is sent through two nodes at once.
+/// One in this many calls is idempotent and is sent through two nodes concurrently.
 const TWICE_ONE_IN: u64 = 3;
 const TIMEOUT: prost_types::Duration = prost_types::Duration { seconds: 5, nanos: 0 };
-/// How much longer a caller waits than the deadline that it sends. The gateway must answer before.
+/// How long a caller waits beyond the call's deadline. The gateway must respond before then.
 const CALLER_TIMEOUT: Duration = Duration::from_secs(5);
 const PACE: Duration = Duration::from_millis(50);
-/// How long those calls take that have to wait for each other.
+/// The handler duration of late calls, which queue behind each other.
 const LATE_MS: u64 = 300;
-/// Longer than a node is kept away from its cluster, so that what waits there is not too late by itself.
+/// Longer than a node's isolation, so that calls queued there do not simply expire.
 const LATE_TIMEOUT: prost_types::Duration = prost_types::Duration { seconds: 20, nanos: 0 };
-/// After this a call has left its caller's node, if the device is connected anywhere.
+/// The time after which the origin has forwarded a call, if the device is attached.
 const ON_ITS_WAY: Duration = Duration::from_millis(200);
 
 /// The background devices of a run, and their journal.
 #[derive(Debug, Default)]
 pub struct BackgroundTraffic {
-    /// What was recorded of them.
     pub journal: Arc<Journal>,
     devices: Vec<ReattachingDevice>,
     register: String,
@@ -64,16 +63,16 @@ pub struct BackgroundTraffic {
     late: Mutex<Late>,
 }
 
-/// Calls that may take long.
+/// Late calls, which may stay pending for the duration of a fault.
 #[derive(Debug, Default)]
 struct Late {
-    /// Request ids of calls that were on their way to a stream when its device left it.
+    /// Request ids of calls that were in flight to a stream when its device abandoned it.
     left_behind: Vec<String>,
     calls: JoinSet<()>,
 }
 
 impl BackgroundTraffic {
-    /// One device for each node.
+    /// Attaches one device to each node, which becomes the device's home node.
     pub(super) async fn begin(run: u32, nodes: &[Arc<Node>]) -> anyhow::Result<Self> {
         let journal = Arc::default();
         let attaching = nodes.iter().enumerate().map(|(number, home)| {
@@ -85,12 +84,13 @@ impl BackgroundTraffic {
         Ok(Self { journal, devices, register: format!("register{run}"), ..Self::default() })
     }
 
-    /// Calls, attaches, disconnects and reads through these nodes until the scenario's callers stop.
+    /// Adds tasks to `load` that call, attach, disconnect and read through `nodes`.
     pub(super) fn join(&self, load: &mut Load, nodes: &[Arc<Node>]) -> anyhow::Result<()> {
         let nodes: Vec<_> =
             nodes.iter().map(|node| Ok((node.clone(), node.api()?))).collect::<anyhow::Result<_>>()?;
         for device in &self.devices {
-            // Not through the device's own node: no other node could refuse its calls, and it may not know yet that the device has left.
+            // Avoid the device's home node. It may not have detected that the device moved, and no
+            // other node could refuse its calls.
             let others = nodes.iter().filter(|(node, _)| node.name != device.home);
             let entry_points: Vec<_> = others.map(|(_, api)| api.clone()).collect();
             for first in 0..CALLERS {
@@ -109,7 +109,8 @@ impl BackgroundTraffic {
         Ok(())
     }
 
-    /// Gives the device of a node more long calls than it has room for, through another node, and waits until one of them runs.
+    /// Sends more long calls to the device of `home` than its capacity allows, and waits until one
+    /// is running.
     pub async fn crowds(&self, home: &Node, through: &Node) -> anyhow::Result<()> {
         let names = self.send_late(home, through.api()?)?;
         wait_until("one of them runs", SPREAD_TIMEOUT, async || {
@@ -120,8 +121,8 @@ impl BackgroundTraffic {
         .await
     }
 
-    /// Attaches the device of a node that is out of reach to another one while calls are on their way to its old stream. That stream
-    /// stays open: calls that it brings from then on are stale.
+    /// Moves the device of the unreachable node `lost` to `to` while calls are in flight to its old
+    /// stream. That stream stays open, and any call that it delivers afterwards is stale.
     pub async fn leaves_behind(&self, lost: &Node, to: &Arc<Node>) -> anyhow::Result<()> {
         let device = self.device_of(lost)?;
         let names = self.send_late(lost, to.api()?)?;
@@ -133,7 +134,8 @@ impl BackgroundTraffic {
         self.opens_anew(lost, to).await
     }
 
-    /// Attaches the device of a node again, to the same or another one, and leaves its former stream open.
+    /// Attaches the device of `home` to `to`, which may be the same node, and leaves its previous
+    /// stream open.
     pub async fn opens_anew(&self, home: &Node, to: &Arc<Node>) -> anyhow::Result<()> {
         let (device, since) = (self.device_of(home)?, self.journal.now());
         device.moves_to(to).await;
@@ -148,12 +150,12 @@ impl BackgroundTraffic {
         .await
     }
 
-    /// Sends calls through a node to the device that it had.
+    /// Sends late calls through `home` to its original device.
     pub fn call_through_home(&self, home: &Node) -> anyhow::Result<()> {
         self.send_late(home, home.api_bypassing_faults()?).map(drop)
     }
 
-    /// Sends calls through a node to the device of another one, and waits for their ends.
+    /// Sends calls via `through` to the device of `home`, and returns their results.
     pub async fn call_for(&self, home: &Node, through: &Node) -> anyhow::Result<Vec<Ending>> {
         let names = self.send_late(home, through.api()?)?;
         wait_until("the device's calls have ended", HEAL_TIMEOUT, async || {
@@ -166,14 +168,15 @@ impl BackgroundTraffic {
         .await
     }
 
-    /// How many calls that were on their way to a stream when its device left it ended with an unknown outcome.
+    /// Counts the calls to an abandoned stream that ended with an unknown outcome.
     pub fn left_behind(&self) -> usize {
         let (calls, late) = (self.journal.calls(), self.late.lock());
         let sent = calls.iter().filter(|call| late.left_behind.contains(&call.request_id));
         sent.filter(|call| call.ending().is_some_and(|ending| ending.known() == CallOutcome::Unknown)).count()
     }
 
-    /// Sends calls that may end late; [`BackgroundTraffic::check`] waits for them.
+    /// Starts late calls and returns their request ids. [`BackgroundTraffic::check`] waits for
+    /// them.
     fn send_late(&self, home: &Node, through: Api) -> anyhow::Result<Vec<String>> {
         let caller = Arc::new(self.caller(self.device_of(home)?, vec![through]));
         let mut late = self.late.lock();
@@ -252,7 +255,7 @@ impl Caller {
         let open = self.journal.sent(&request, &through.node);
         let max_wait = request.timeout.map_or(0, |timeout| timeout.seconds.unsigned_abs());
         let max_wait = Duration::from_secs(max_wait) + CALLER_TIMEOUT;
-        // A call without an end stays open, and breaks `calls_accounted`.
+        // A call that gets no result stays pending, which violates `calls_accounted`.
         if let Ok(answer) = timeout(max_wait, through.call(request)).await {
             self.journal.ended(open, ending(answer));
         }

@@ -1,4 +1,4 @@
-//! Compares the nodes' counters of calls with what their callers know.
+//! Compares the nodes' call counters with the results recorded by callers.
 
 use std::sync::Arc;
 
@@ -8,14 +8,15 @@ use crate::{
     invariants::{Violation, outcomes_counted},
 };
 
-/// The counts of some nodes before a run's first call. They must live through the run: a new process counts from zero.
+/// Baseline metrics from before a run's first call. The nodes must not restart during the run,
+/// which would reset their counters.
 #[derive(Debug)]
 pub struct CallCounters {
     before: Vec<(Arc<Node>, String)>,
 }
 
 impl CallCounters {
-    /// Reads them.
+    /// Scrapes the baseline from `nodes`.
     pub async fn read(nodes: &[Arc<Node>]) -> anyhow::Result<Self> {
         let mut before = Vec::new();
         for node in nodes {
@@ -24,7 +25,8 @@ impl CallCounters {
         Ok(Self { before })
     }
 
-    /// Checks that each call since was counted as it ended. Call it after [`TestBed::check`].
+    /// Checks that each call since the baseline was counted under its result. Call this after
+    /// [`TestBed::check`].
     pub async fn check(&self, testbed: &TestBed) -> anyhow::Result<Vec<Violation>> {
         let calls = [testbed.journal.calls(), testbed.background.journal.calls()].concat();
         let mut found = Vec::new();

@@ -1,4 +1,4 @@
-//! The end of a run: callers stop, the cluster heals, and all invariants are checked.
+//! Ends a run: stops the load, waits for recovery and checks all invariants.
 
 use std::collections::BTreeMap;
 
@@ -14,8 +14,8 @@ use crate::{
 };
 
 impl TestBed {
-    /// Stops the load, waits until the cluster has healed, and checks every invariant. A cluster that does not heal in time is a
-    /// violation too.
+    /// Stops `load`, waits for the cluster to recover and checks every invariant. Failing to
+    /// recover in time is also a violation.
     pub async fn check(&self, load: Load) -> Vec<Violation> {
         load.stop().await;
         let mut found = Vec::new();
@@ -36,7 +36,7 @@ impl TestBed {
 
     async fn check_records(&self) -> Vec<Violation> {
         let mut last = Vec::new();
-        // A device that has just moved is told before the last replica knows.
+        // A device that has just moved may receive its epoch before the last replica applies it.
         let agreed = wait_until("devices and rows agree", SPREAD_TIMEOUT, async || {
             last = self.seen().await?;
             ensure!(invariants::acknowledged_opens_kept(&last).is_empty(), "{last:?}");
@@ -73,7 +73,8 @@ impl TestBed {
         Ok(seen)
     }
 
-    /// Replicas are compared whenever two of them are at one index; all must have been at least once.
+    /// Polls the replicas until all are at the same index, and compares the hashes of all samples
+    /// that share an index.
     async fn check_replicas(&self) -> Vec<Violation> {
         let mut all = Vec::new();
         let level = wait_until("all replicas are at one index", HEAL_TIMEOUT, async || {
@@ -93,7 +94,7 @@ impl TestBed {
     }
 }
 
-/// A node's replica, by the SHA-256 that it gives a backup of it.
+/// Reads a node's index and state hash from the manifest of a backup.
 async fn replica(node: &Node) -> anyhow::Result<Replica> {
     let mut cluster = node.api()?.cluster;
     let mut parts = cluster.save_snapshot(SaveSnapshotRequest { stale: true }).await?.into_inner();

@@ -1,4 +1,4 @@
-//! Measures how long no new device can attach.
+//! Measures how long new devices are unable to attach.
 
 use std::time::{Duration, Instant};
 
@@ -6,12 +6,13 @@ use anyhow::Context;
 
 use crate::{HEAL_TIMEOUT, Node, RawDevice, RawProfile, wait_until};
 
-/// How long after `since` the first new device is attached through `node`.
+/// Tries to attach new devices to `node`, and returns the time from `since` to the first success.
 pub async fn connect_pause(node: &Node, since: Instant, name: &str) -> anyhow::Result<Duration> {
     connect(node, since, name).await.map(|(pause, _)| pause)
 }
 
-/// As [`connect_pause`], with the device's name: `name`, and a number.
+/// Like [`connect_pause`], but also returns the device id, which is `name` followed by the attempt
+/// number.
 pub async fn connect(node: &Node, since: Instant, name: &str) -> anyhow::Result<(Duration, String)> {
     let mut tries = 0;
     let what = format!("a new device is attached through {}", node.name);

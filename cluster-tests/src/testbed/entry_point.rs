@@ -13,12 +13,12 @@ use crate::{
     history::{CallOutcome, Ending},
 };
 
-/// The nodes that a caller knows.
+/// The nodes that each caller is configured with.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub enum KnownNodes {
-    /// Each has one node, and stays with it.
+    /// Each caller uses a single node.
     OneNode,
-    /// Each has the client library, and all nodes.
+    /// Each caller uses the client library with all nodes.
     AnyNode,
 }
 
@@ -30,7 +30,7 @@ pub(super) enum EntryPoint {
 }
 
 impl EntryPoint {
-    /// One for each node, or one for all.
+    /// Returns one entry point per node, or a single client for all nodes.
     pub(super) fn of(entry_points: KnownNodes, nodes: &[Arc<Node>]) -> anyhow::Result<Vec<Self>> {
         match entry_points {
             KnownNodes::OneNode => nodes.iter().map(|node| Ok(Self::Node(Box::new(node.api()?)))).collect(),
@@ -41,7 +41,7 @@ impl EntryPoint {
         }
     }
 
-    /// What the journal calls it.
+    /// Returns the name under which the journal records this entry point.
     pub(super) fn name(&self) -> &str {
         match self {
             Self::Node(api) => &api.node,

@@ -1,12 +1,12 @@
-//! The environment of a scenario: which cluster it needs.
+//! The cluster configurations that scenarios run in.
 
 use rollcall_registry::model::feature_level::FeatureLevel;
 
 use crate::ClusterPlan;
 
-/// The newest feature level of the version before: one below the newest of this one.
+/// The previous version's newest feature level, one below this version's.
 pub(crate) const LEVEL_BEFORE: u32 = FeatureLevel::NEWEST.0 - 1;
-/// The same as a flag's value.
+/// `LEVEL_BEFORE` as a flag value.
 const LEVEL_BEFORE_FLAG: &str = "6";
 const _: () = assert!(LEVEL_BEFORE == 6, "the flag says another level");
 
@@ -15,39 +15,42 @@ const _: () = assert!(LEVEL_BEFORE == 6, "the flag says another level");
 pub enum Environment {
     /// Three nodes on 127.0.0.1.
     Loopback,
-    /// Three nodes, each in a network namespace of its own. NOT RUN where that is not permitted.
+    /// Three nodes in separate network namespaces. NOT RUN if that is not permitted.
     OwnNetwork,
     /// As [`Environment::Loopback`], with `isolation = fence`.
     Fenced,
     /// As [`Environment::OwnNetwork`], with `isolation = fence`.
     OwnNetworkFenced,
-    /// Three nodes on 127.0.0.1 whose devices may be silent for longer than a lease, as by default.
+    /// Three nodes on 127.0.0.1 whose heartbeat timeout is longer than a lease, as it is by
+    /// default.
     PatientDevices,
-    /// Three nodes on 127.0.0.1 whose faults can be switched.
+    /// Three nodes on 127.0.0.1 with fault injection.
     Faults,
-    /// Three nodes on 127.0.0.1 that take part in no newer feature level than the version before did.
+    /// Three nodes on 127.0.0.1, capped at the previous version's feature level.
     VersionBefore,
-    /// Three nodes on 127.0.0.1 that admit 100 devices a second each: what two cores carry beside everything else, devices and
-    /// callers among it.
+    /// Three nodes on 127.0.0.1 that each admit 100 devices per second, which two cores can sustain
+    /// while also running the devices and callers.
     Admitting,
-    /// Four nodes on 127.0.0.1 in three zones. The first zone has two of them, and at first two of three voters.
+    /// Four nodes on 127.0.0.1 in three zones. The first zone has two nodes, and initially two of
+    /// the three voters.
     Zones,
-    /// As [`Environment::Faults`], one node on a small file system of its own. NOT RUN where that cannot be mounted.
+    /// Like [`Environment::Faults`], with one node on a small tmpfs. NOT RUN if that cannot be
+    /// mounted.
     SmallDisk,
 }
 
 impl Environment {
-    /// True if its nodes have switches for faults: they are another build.
+    /// Returns whether the nodes need the fault injection build.
     pub fn has_faults(self) -> bool {
         matches!(self, Self::Faults | Self::SmallDisk)
     }
 
-    /// True if each node has a network namespace.
+    /// Returns whether each node has a network namespace.
     pub(super) fn has_network(self) -> bool {
         matches!(self, Self::OwnNetwork | Self::OwnNetworkFenced)
     }
 
-    /// Flags that a scenario may leave out when it starts a node again.
+    /// Returns flags for the initial start, which a scenario may omit when it restarts a node.
     pub(crate) fn flags_at_start(self) -> &'static [&'static str] {
         match self {
             Self::VersionBefore => &["--max-feature-level", LEVEL_BEFORE_FLAG],
@@ -55,7 +58,8 @@ impl Environment {
         }
     }
 
-    /// Heartbeats are short, so that devices notice a silent node soon, and so is the grace of a node that stops.
+    /// Returns the cluster plan. Short heartbeats let devices detect a silent node quickly, and the
+    /// drain grace period is short too.
     pub(super) fn plan(self) -> ClusterPlan {
         let heartbeat = if self == Self::PatientDevices { "5s" } else { "1s" };
         let plan = ClusterPlan::of(3).flag("heartbeat-interval", heartbeat).flag("drain-grace", "10s");

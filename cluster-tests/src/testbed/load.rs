@@ -27,39 +27,40 @@ use crate::{
 };
 
 const CALL_TIMEOUT_SECONDS: i64 = 5;
-/// How long a caller waits: twice the deadline that it sends. The gateway must answer by then, whatever was lost, and a killed node
-/// breaks its connections.
+/// How long a caller waits: twice the call's deadline. The gateway must respond by then under any
+/// fault, and a killed node resets its connections.
 const CALLER_TIMEOUT: Duration = Duration::from_secs(10);
 const PACE: Duration = Duration::from_millis(10);
 const READ_EVERY: Duration = Duration::from_millis(25);
 const READ_TIMEOUT: Duration = Duration::from_secs(2);
-/// One call in so many takes its time at the device.
+/// One in this many calls sleeps in its handler.
 const SLOW_ONE_IN: u64 = 4;
-/// One call in so many may be repeated.
+/// One in this many calls is idempotent.
 const IDEMPOTENT_ONE_IN: u64 = 3;
-/// One call in so many goes to the first device, whosever turn it is: some device is always called more than the others.
+/// One in this many calls goes to the first device instead of the next in turn, to create a hot
+/// spot.
 const HOT_ONE_IN: u64 = 5;
 
 /// Which devices are called, and through which nodes.
 #[derive(Debug, Clone)]
 pub struct LoadPlan {
-    /// The nodes that calls enter through.
+    /// The origin nodes.
     pub through: Vec<Arc<Node>>,
-    /// The devices that are called by name. An empty name calls the group.
+    /// The target device ids. An empty id targets the group.
     pub devices: Vec<String>,
-    /// Callers at each door.
+    /// Callers per entry point.
     pub callers: u64,
-    /// What they know of the nodes.
+    /// Whether each caller uses one node or all.
     pub entry_points: KnownNodes,
 }
 
 impl LoadPlan {
-    /// Two callers at each of these nodes, to these devices.
+    /// Plans two callers per node in `through`.
     pub fn new(through: Vec<Arc<Node>>, devices: Vec<String>) -> Self {
         Self { through, devices, callers: 2, entry_points: KnownNodes::OneNode }
     }
 
-    /// Six callers who have all of these nodes, and call on through another when one is gone.
+    /// Uses six callers that are configured with all nodes and fail over between them.
     #[must_use]
     pub fn by_clients(mut self) -> Self {
         (self.callers, self.entry_points) = (6, KnownNodes::AnyNode);
@@ -67,7 +68,8 @@ impl LoadPlan {
     }
 }
 
-/// Running callers and readers. Dropped, they stop at once, and their calls stay without an end.
+/// Running callers and readers. Dropping the load aborts them and leaves their calls pending in the
+/// journal.
 #[derive(Debug)]
 pub struct Load {
     plan: LoadPlan,
@@ -125,7 +127,8 @@ impl Load {
         Ok(self)
     }
 
-    /// Stops all callers after their current calls. A caller that does not return leaves a call without an end.
+    /// Stops all callers after their current calls. A caller that hangs leaves its call pending in
+    /// the journal.
     pub async fn stop(self) {
         let _ = timeout(2 * CALLER_TIMEOUT, self.tasks.stop()).await;
     }
@@ -146,9 +149,9 @@ impl load::Caller for Caller {
         let request = self.request(number);
         let open = self.journal.sent(&request, self.entry_point.name());
         let ending = timeout(CALLER_TIMEOUT, self.entry_point.call(request)).await.ok();
-        // A node that is gone is not asked a thousand times a second.
+        // Back off after a failure, to avoid a busy loop against a stopped node.
         let pace = if ending.as_ref().is_some_and(Ending::is_reply) { PACE } else { 5 * PACE };
-        // A call without an end stays open, and breaks `calls_accounted`.
+        // A call that gets no result stays pending, which violates `calls_accounted`.
         if let Some(ending) = ending {
             self.journal.ended(open, ending);
         }
@@ -173,7 +176,7 @@ impl Caller {
     }
 }
 
-/// How a call ended, as its caller saw it.
+/// Converts a call's result for the journal.
 pub(crate) fn ending(answer: Result<InvokeResponse, Status>) -> Ending {
     match answer {
         Ok(answer) => Ending::Replied {
@@ -202,10 +205,11 @@ pub(super) async fn read_until(stop: Arc<AtomicBool>, api: Api, devices: Vec<Str
             let session = answer.into_inner().device.and_then(|device| device.session);
             journal.saw(device, from, Observation::Read(session.map(|session| session.epoch)));
         }
-        // In turn what the node has, by which it routes, and no less than others were seen to have.
+        // Alternate between reading the node's current state, by which it routes, and requiring the
+        // highest index observed on any node.
         let is_first_round = (number / devices.len()).is_multiple_of(2);
         let min_index = if is_first_round { 0 } else { journal.newest_index() };
-        // A node that is gone or behind says nothing.
+        // Nothing is recorded if the node is down or lagging.
         let _ = timeout(READ_TIMEOUT, read_replica(&api, &journal, device, min_index)).await;
         tokio::time::sleep(READ_EVERY).await;
     }

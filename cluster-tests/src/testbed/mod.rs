@@ -1,4 +1,7 @@
-//! The test bed of the failure matrix: a healthy cluster with devices, callers and a journal.
+//! The test bed for fault scenarios: a healthy cluster with devices, callers and a journal.
+//!
+//! A run starts with [`TestBed::begin`], generates calls with [`TestBed::load`] and ends with
+//! [`TestBed::check`].
 
 mod background;
 mod call_counters;

@@ -1,4 +1,4 @@
-//! Calls at a fixed rate, whether earlier ones have ended or not.
+//! Open-loop calls, sent at a fixed rate regardless of pending calls.
 
 use std::{sync::Arc, time::Duration};
 
@@ -18,7 +18,7 @@ const TIMEOUT: prost_types::Duration = prost_types::Duration { seconds: 5, nanos
 pub struct OpenLoopCalls(Vec<JoinHandle<()>>);
 
 impl OpenLoopCalls {
-    /// Waits until the last one has ended.
+    /// Waits until all calls have ended.
     pub async fn ended(self) {
         for through in self.0 {
             let _ = through.await;
@@ -27,7 +27,7 @@ impl OpenLoopCalls {
 }
 
 impl TestBed {
-    /// Calls to these devices in turn, through each of these nodes, for so long.
+    /// Calls `devices` round-robin through each node in `through`, for the duration `length`.
     pub fn open_loop(
         &self,
         through: &[Arc<Node>],

@@ -1,4 +1,4 @@
-//! Waiting for every table of pending things to be empty, and for every session to have its device.
+//! Waits for the nodes to release pending calls and leftover sessions.
 
 use anyhow::ensure;
 use rollcall_proto::api::ListDevicesRequest;
@@ -23,7 +23,8 @@ pub(super) async fn nobody_left(cluster: &Cluster) -> anyhow::Result<()> {
     .await
 }
 
-/// What is still pending on the running nodes after a while, and sessions that only nodes or only the registry have.
+/// Waits until no calls are pending and the held sessions match the registry. Returns the
+/// violations that remain at the timeout.
 pub(crate) async fn pending_tables(cluster: &Cluster) -> Vec<Violation> {
     let mut last = Vec::new();
     let emptied = wait_until("nothing is pending", SPREAD_TIMEOUT, async || {

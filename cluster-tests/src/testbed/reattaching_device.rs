@@ -1,4 +1,4 @@
-//! A naive device that is attached again whenever its session ends.
+//! A naive device that reattaches whenever its session ends.
 
 use std::{sync::Arc, time::Duration};
 
@@ -13,23 +13,23 @@ use crate::{
     history::{Journal, Observation},
 };
 
-/// How long a node may take to let it in; one that is gone, or sleeps, never does.
+/// The attach timeout, needed because a stopped or paused node never responds.
 pub(super) const OPEN_TIMEOUT: Duration = Duration::from_secs(2);
-/// Before all nodes are asked again.
+/// The delay before trying all nodes again.
 const RETRY_DELAY: Duration = Duration::from_millis(200);
 
-/// The device. It detaches when this is dropped.
+/// A handle to the device, which detaches on drop.
 #[derive(Debug)]
 pub(super) struct ReattachingDevice {
     pub(super) device_id: String,
-    /// Where it begins, and comes back to if it can.
+    /// The node that the device attaches to first, and prefers when reattaching.
     pub(super) home: String,
     moves: mpsc::Sender<Arc<Node>>,
 }
 
 impl ReattachingDevice {
-    /// Attaches a device to the first of these nodes. Whenever its session ends, it attaches to the first that takes it, as another
-    /// process.
+    /// Attaches a device to the first of `nodes`. Whenever its session ends, it attaches as a new
+    /// instance to the first node that accepts it.
     pub(super) async fn attach(
         device_id: String,
         group: &'static str,
@@ -37,7 +37,7 @@ impl ReattachingDevice {
         journal: &Arc<Journal>,
     ) -> anyhow::Result<Self> {
         let home = nodes.first().context("no node runs")?.clone();
-        // Whatever becomes of an attach that is given up for another.
+        // An attach that is cancelled in favour of another may still take effect.
         journal.saw(&device_id, journal.now(), Observation::MaybeOpened);
         let reattacher = Reattacher { device_id: device_id.clone(), group, nodes, journal: journal.clone() };
         let device =
@@ -47,9 +47,9 @@ impl ReattachingDevice {
         Ok(Self { device_id, home: home.name.clone(), moves })
     }
 
-    /// Attaches it to this node, and leaves its former stream open.
+    /// Requests an attach to `node`, leaving the previous stream open.
     pub(super) async fn moves_to(&self, node: &Arc<Node>) {
-        // The task lives as long as this.
+        // The receiving task lives as long as `self`.
         let _ = self.moves.send(node.clone()).await;
     }
 }
@@ -100,7 +100,7 @@ impl Reattacher {
     }
 }
 
-/// Attaches a device. If the node does not answer soon, it is recorded that the device may be attached.
+/// Attaches a device. On a failure or timeout, records `MaybeOpened` and returns `None`.
 pub(super) async fn open(node: &Node, profile: &RawProfile, journal: &Arc<Journal>) -> Option<NaiveDevice> {
     let from = journal.now();
     let opened = timeout(OPEN_TIMEOUT, NaiveDevice::attach(node, profile, journal)).await;

@@ -1,4 +1,5 @@
-//! One device as a register: opened on one node after another, read on all, and closed by an administrator.
+//! Exercises one device as a register for the linearizability check: it attaches to each node in
+//! turn, is read on all nodes and is disconnected through the API.
 
 use std::{
     sync::{
@@ -17,11 +18,12 @@ use crate::{
     history::{Journal, Observation},
 };
 
-/// How long each session is left to its readers.
+/// How long each session stays open for readers.
 const HELD: Duration = Duration::from_millis(250);
 const CLOSE_TIMEOUT: Duration = Duration::from_secs(2);
 
-/// Opens a device on these nodes in turn, and has each session closed through the next one, until told to stop.
+/// Attaches the device to each node in turn and disconnects it through the next node, until `stop`
+/// is set.
 pub(super) async fn open_and_close(
     stop: Arc<AtomicBool>,
     nodes: Vec<(Arc<Node>, Api)>,
@@ -40,7 +42,8 @@ pub(super) async fn open_and_close(
     }
 }
 
-/// Ends the device's session, whatever it is. Without an answer it may have ended or not, as any session may at any time.
+/// Disconnects the device. A failed request is not recorded, because the model lets a session end
+/// at any time.
 async fn close(through: &Api, device_id: &str, journal: &Journal) {
     let (from, mut registry) = (journal.now(), through.registry.clone());
     let request = DisconnectDeviceRequest { device_id: device_id.to_owned(), ..Default::default() };

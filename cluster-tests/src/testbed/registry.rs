@@ -16,8 +16,8 @@ use crate::{
 };
 
 impl TestBed {
-    /// Checks one replica against the model, and against the state after the run before. Replicas have one hash by then, so one is
-    /// enough.
+    /// Checks one replica against the model's invariants and the state after the previous run. One
+    /// suffices, because the replicas' hashes have already been compared.
     pub(super) async fn check_registry(&self) -> Vec<Violation> {
         let (node, state) = match self.registry().await {
             Ok(read) => read,
@@ -30,7 +30,8 @@ impl TestBed {
         found
     }
 
-    /// How the voters changed, by the log of a node that lived through it.
+    /// Checks the membership changes in the Raft log of `by`, which must have been a member
+    /// throughout.
     pub async fn check_voters(&self, by: &Node) -> anyhow::Result<Vec<Violation>> {
         let copy = self.cluster.scratch().path().join("judged-log");
         let voters = by.voters(&copy).await?;
@@ -39,7 +40,7 @@ impl TestBed {
         Ok(invariants::one_voter_change_at_a_time(&voters))
     }
 
-    /// The state of a replica, and its node.
+    /// Returns the name and registry state of the first running node.
     pub(super) async fn registry(&self) -> anyhow::Result<(String, State)> {
         let node = self.cluster.running().into_iter().next().context("no node runs")?;
         let mut cluster = node.api()?.cluster;

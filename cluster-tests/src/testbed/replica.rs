@@ -1,4 +1,4 @@
-//! Reads of a node's own replica.
+//! Reads from a node's local replica.
 
 use rollcall_proto::api::{Consistency, GetDeviceRequest};
 use tonic::Status;
@@ -8,7 +8,8 @@ use crate::{
     history::{Journal, ReplicaRead},
 };
 
-/// Asks a node's own replica for a device, as of `min_index` at least, and records the answer. An error is not recorded.
+/// Reads a device from a node's local replica at `min_index` or later, and records the response.
+/// Errors are not recorded.
 pub async fn read_replica(
     api: &Api,
     journal: &Journal,

@@ -1,4 +1,4 @@
-//! A cluster that many runs use, one after another. Each run gets new devices and a new journal.
+//! Sets up a cluster that successive runs share. Each run gets new devices and a new journal.
 
 use std::{net::Ipv4Addr, sync::Arc, time::Duration};
 
@@ -21,36 +21,35 @@ use crate::{
 /// The group of all devices.
 pub const GROUP: &str = "stage";
 const DEVICES_A_NODE: usize = 2;
-/// The node whose disk is small, where one is.
+/// The node with the small disk in `Environment::SmallDisk`.
 const SMALL: &str = "n3";
 const SMALL_MEBIBYTES: u32 = 64;
 pub(super) const CAPACITY: u32 = 8;
 
-/// A healed cluster, devices on each node, and the journal of the run that plays now.
+/// A healthy cluster with devices on each node, and the journal of the current run.
 #[derive(Debug)]
 pub struct TestBed {
-    /// The nodes.
     pub cluster: Cluster,
-    /// The devices; they begin `DEVICES_A_NODE` on each node and may move to any.
+    /// The devices. Each node starts with `DEVICES_A_NODE`, and they may move to any node.
     pub devices: Vec<TestDevice>,
-    /// What is recorded of this run.
+    /// The journal of the current run.
     pub journal: Arc<Journal>,
-    /// Traffic that goes on beside the scenario.
+    /// Traffic that runs alongside the scenario.
     pub background: BackgroundTraffic,
-    /// For what a scenario leaves to chance. It follows from the seed.
+    /// The source of a scenario's random choices, seeded per run.
     pub rng: StdRng,
-    /// True if there is time for a run that takes longer than others.
+    /// Whether scenarios should use long fault durations.
     pub is_unhurried: bool,
     seed: u64,
     environment: Environment,
     run: u32,
-    /// The registry after the run before, or as the first one found it.
+    /// The registry state after the previous run, or at the start of the first.
     pub(super) former: Mutex<Option<State>>,
     disk: Option<(SmallDisk, Scratch)>,
 }
 
 impl TestBed {
-    /// Starts a cluster; nothing where the environment is not permitted.
+    /// Starts a cluster. Returns `None` if `environment` is unavailable on this machine.
     pub async fn set(environment: Environment, seed: u64) -> anyhow::Result<Option<Self>> {
         let disk = if environment == Environment::SmallDisk { small_disk()? } else { None };
         if environment == Environment::SmallDisk && disk.is_none() {
@@ -84,18 +83,17 @@ impl TestBed {
         }))
     }
 
-    /// The node whose disk is small, and that disk.
+    /// Returns the node with the small disk, and that disk.
     pub fn small_disk(&self) -> anyhow::Result<(Arc<Node>, &SmallDisk)> {
         let (disk, _) = self.disk.as_ref().context("no node has a small disk")?;
         Ok((self.cluster.node(SMALL)?, disk))
     }
 
-    /// Its environment.
     pub fn environment(&self) -> Environment {
         self.environment
     }
 
-    /// Begins a run: new devices, a new journal, and chance from this seed.
+    /// Starts a run with new devices, a new journal and `rng` seeded from `seed`.
     pub async fn begin(&mut self, seed: u64) -> anyhow::Result<()> {
         self.run += 1;
         (self.rng, self.seed, self.journal) = (StdRng::seed_from_u64(seed), seed, Arc::default());
@@ -119,52 +117,51 @@ impl TestBed {
         Ok(())
     }
 
-    /// One of these by the seed: successive seeds take them in turn.
+    /// Picks an element by the seed, so that consecutive seeds cycle through `of`.
     pub fn in_turn<T: Copy, const N: usize>(&self, of: [T; N]) -> T {
         const { assert!(N > 0, "one of nothing") };
         of[(self.seed % N as u64) as usize]
     }
 
-    /// The ids of all devices.
     pub fn device_ids(&self) -> Vec<String> {
         self.devices.iter().map(|device| device.device_id.clone()).collect()
     }
 
-    /// The ids of the devices whose agents say that this node holds them.
+    /// Returns the ids of the devices whose agents report `node` as their holder.
     pub fn devices_on(&self, node: &str) -> Vec<String> {
         let is_there = |device: &&TestDevice| matches!(device.state(), AgentState::Attached { node: at, .. } if at == node);
         self.devices.iter().filter(is_there).map(|device| device.device_id.clone()).collect()
     }
 
-    /// The ids of all other devices.
+    /// Returns the ids of the devices that are not attached to `node`.
     pub fn devices_not_on(&self, node: &str) -> Vec<String> {
         let there = self.devices_on(node);
         self.device_ids().into_iter().filter(|id| !there.contains(id)).collect()
     }
 
-    /// A random running follower.
+    /// Returns a random running follower.
     pub async fn follower(&mut self) -> anyhow::Result<Arc<Node>> {
         let leader = self.cluster.leader(HEAL_TIMEOUT).await?;
         let followers = self.cluster.running().into_iter().filter(|node| node.name != leader.name);
         followers.choose(&mut self.rng).context("there is no follower")
     }
 
-    /// The running nodes but this one.
+    /// Returns the running nodes other than `node`.
     pub fn others(&self, node: &Node) -> Vec<Arc<Node>> {
         self.cluster.running().into_iter().filter(|other| other.name != node.name).collect()
     }
 
-    /// The network of the nodes.
+    /// Returns the virtual network. Fails if the environment has none.
     pub fn network(&self) -> anyhow::Result<&Network> {
         self.cluster.network().context("the nodes have no network of their own")
     }
 
-    /// The address of each node.
+    /// Returns the IP addresses of `nodes`.
     pub fn addresses(nodes: &[Arc<Node>]) -> Vec<Ipv4Addr> {
         nodes.iter().map(|node| node.addresses.host).collect()
     }
 
-    /// Starts callers, and waits until calls are answered through each of their nodes.
+    /// Starts callers, waits for replies through each entry point and adds the background traffic.
     pub async fn load(&self, plan: LoadPlan) -> anyhow::Result<Load> {
         let through = plan.through.clone();
         let mut load = Load::start(plan, self.journal.clone(), self.run)?.warmed_up().await?;
@@ -172,7 +169,8 @@ impl TestBed {
         Ok(load)
     }
 
-    /// Calls that take so long, one to each of these devices, sent now through a node; waits until their handlers run.
+    /// Sends a call of duration `length` to each of `devices`, and waits until all handlers are
+    /// running.
     pub async fn sleep_calls(
         &self,
         through: &Node,
@@ -200,7 +198,7 @@ impl TestBed {
         Ok(sleep_calls)
     }
 
-    /// Sends a call through a node, and writes its end into the journal when it comes.
+    /// Sends a call in the background and records it in the journal.
     pub fn send(&self, through: &Node, request: InvokeRequest) -> anyhow::Result<JoinHandle<()>> {
         let (api, journal) = (through.api()?, self.journal.clone());
         let open = journal.sent(&request, &through.name);
@@ -210,7 +208,8 @@ impl TestBed {
         }))
     }
 
-    /// Waits until the cluster has settled, its replicas are level and all devices are attached.
+    /// Waits until the cluster has settled, all devices are attached and all replicas have caught
+    /// up.
     pub async fn healed(&self) -> anyhow::Result<()> {
         self.cluster.settled(HEAL_TIMEOUT).await?;
         for device in &self.devices {
@@ -219,7 +218,7 @@ impl TestBed {
         self.cluster.caught_up(HEAL_TIMEOUT).await
     }
 
-    /// Waits until each of these devices has been told of a session later than `since`.
+    /// Waits until each of `devices` has opened a session after `since`.
     pub async fn all_back(&self, devices: &[String], since: Duration) -> anyhow::Result<()> {
         wait_until("the devices are attached again", HEAL_TIMEOUT, async || {
             let back = self.back_after(devices, since).len();
@@ -229,7 +228,8 @@ impl TestBed {
         .await
     }
 
-    /// How long after `since` each of these devices was told of its next session.
+    /// Returns the time from `since` to each device's next session. Devices without a new session
+    /// are omitted.
     pub fn back_after(&self, devices: &[String], since: Duration) -> Vec<Duration> {
         let owners = self.journal.owners();
         let back = |device: &String| {
@@ -241,7 +241,7 @@ impl TestBed {
         devices.iter().filter_map(back).collect()
     }
 
-    /// How long each device was without any session since then.
+    /// Returns each device's total time without a session after `since`.
     pub fn without_session(&self, since: Duration) -> Vec<Duration> {
         let absences = self.journal.absences();
         let of_device = |device: &TestDevice| {
@@ -251,7 +251,7 @@ impl TestBed {
         self.devices.iter().map(of_device).collect()
     }
 
-    /// The run is over for good: ends the cluster and removes its data.
+    /// Shuts down the devices and the cluster, and removes its data.
     pub async fn finish(mut self) -> anyhow::Result<()> {
         join_all(self.devices.drain(..).map(TestDevice::shutdown)).await;
         self.background = BackgroundTraffic::default();
@@ -267,7 +267,7 @@ impl TestBed {
     }
 }
 
-/// A disk of a few MiB in a folder of its own; nothing where that is not permitted.
+/// Mounts a small tmpfs in a new scratch directory. Returns `None` if that is not permitted.
 fn small_disk() -> anyhow::Result<Option<(SmallDisk, Scratch)>> {
     let scratch = Scratch::new("disk")?;
     match SmallDisk::mount(&scratch.path().join("small"), SMALL_MEBIBYTES)? {
@@ -276,7 +276,7 @@ fn small_disk() -> anyhow::Result<Option<(SmallDisk, Scratch)>> {
     }
 }
 
-/// A call to a device whose handler takes this long.
+/// Builds a call whose handler sleeps for `length`.
 pub fn sleep_call(device: &str, request_id: String, length: Duration) -> InvokeRequest {
     InvokeRequest {
         device_id: device.to_owned(),

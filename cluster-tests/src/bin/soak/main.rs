@@ -1,4 +1,5 @@
-//! `soak`: lets everything come and go for an hour, and says what grew.
+//! The `soak` binary: runs a cluster under continuous churn, for an hour by default, and reports
+//! resource growth.
 
 use std::{path::PathBuf, process::ExitCode, time::Duration};
 
@@ -10,20 +11,21 @@ use rollcall_cluster_tests::{
     soak::{HEADING, Soak, check_section, cluster_plan, report, section},
 };
 
-/// Lets devices, callers, administrators and nodes come and go, and looks whether memory, files, tasks and pending work return to
-/// what they were.
+/// Churns devices, callers, administrators and nodes, then checks that memory, open files, tasks
+/// and pending work return to their baseline.
 ///
-/// It takes about twelve minutes more than the time between its two rests, and is made to run beside other work.
+/// A run takes about twelve minutes longer than `--minutes`, and can share the machine with other
+/// work.
 #[derive(Debug, Parser)]
 #[command(name = "soak")]
 struct Cli {
-    /// How long everything comes and goes.
+    /// Duration of the churn phase, in minutes.
     #[arg(long, default_value_t = 60.0)]
     minutes: f64,
-    /// What is left to chance follows from it.
+    /// Seed for all random choices.
     #[arg(long)]
     seed: Option<u64>,
-    /// Where progress is written, a line each half minute.
+    /// File that receives a progress line every 30 seconds.
     #[arg(long, value_name = "FILE", default_value = "soak.tsv")]
     progress: PathBuf,
     /// Also write the results as a section of this file, normally cluster-tests/bench/results.md.
@@ -43,14 +45,15 @@ fn main() -> ExitCode {
 async fn soak(cli: Cli) -> anyhow::Result<ExitCode> {
     let seed = cli.seed.unwrap_or_else(|| rand::random::<u32>().into());
     let built = binaries().await?;
-    // As it was when the programs were built: the tree may go on meanwhile.
+    // Record the provenance right after the build, because the working tree may change during the
+    // run.
     let from = match cli.results {
         Some(_) => Some(Provenance::look(built, None, seed)?),
         None => None,
     };
     let churn = Duration::try_from_secs_f64(cli.minutes * 60.0).context("--minutes")?;
     eprintln!("seed {seed}; progress goes to {}", cli.progress.display());
-    // Tests may have both of their turns meanwhile.
+    // Take no cluster slot, so that tests can still use both.
     let soaked = Soak::lasting(churn, seed, cli.progress).run(cluster_plan().beside_another()).await?;
     println!("{}", report(&soaked));
     if let (Some(file), Some(from)) = (&cli.results, &from) {

@@ -1,4 +1,4 @@
-//! `torture`: runs the scenarios of the failure matrix again and again, and reports what broke.
+//! The `torture` binary: runs the fault scenarios repeatedly and reports violations.
 
 use std::{
     path::PathBuf,
@@ -22,32 +22,34 @@ use rollcall_cluster_tests::{
 };
 use tokio::time::timeout;
 
-/// Runs the scenarios of the failure matrix again and again, and checks all invariants after each run.
+/// Runs the fault scenarios repeatedly and checks all invariants after each run.
 ///
-/// The scenario that lacks most valid runs comes next. No run begins that would not end in time; one that takes longer is cut off
-/// within a minute.
+/// The scenario that lacks the most valid runs goes next. A run starts only if it is expected to
+/// finish in time; a run that overruns is aborted within a minute.
 ///
-/// Exit code 0: all scenarios have their valid runs, no invariant broke, all targets were met. 1: an invariant broke, a target was missed,
-/// or a run could not be played. 3: nothing broke, but a scenario has too few valid runs, as after a single run.
+/// Exit code 0: every scenario has enough valid runs, no invariant was violated and all targets
+/// were met. 1: an invariant was violated, a target was missed, or the harness failed. 3: nothing
+/// failed, but a scenario has too few valid runs, as after a single run.
 #[derive(Debug, Parser)]
 #[command(name = "torture")]
 struct Cli {
-    /// How long to run.
+    /// Total running time, in minutes.
     #[arg(long, default_value_t = 60.0)]
     minutes: f64,
-    /// The seed of each scenario's first run; its next run takes the next one.
+    /// Seed of each scenario's first run, incremented for each further run.
     #[arg(long)]
     seed: Option<u64>,
-    /// Only this scenario; may be given several times.
+    /// Run only this scenario; may be repeated.
     #[arg(long, alias = "row")]
     scenario: Vec<u8>,
-    /// Use this environment instead of the scenario's own ones in turn. A failed run prints its name.
+    /// Use this environment instead of rotating through the scenario's environments. A failed run
+    /// prints the name.
     #[arg(long, alias = "ground", value_parser = environment)]
     environment: Option<Environment>,
-    /// Let runs take longer: scenario 8 pauses a node for a minute.
+    /// Use long fault durations: scenario 8 pauses a node for a minute.
     #[arg(long)]
     unhurried: bool,
-    /// At most so many runs.
+    /// Maximum number of runs.
     #[arg(long)]
     runs: Option<u64>,
     /// Also write the results as a section of this file, normally cluster-tests/bench/results.md.
@@ -82,7 +84,8 @@ async fn torture(cli: Cli) -> anyhow::Result<ExitCode> {
         .iter()
         .any(|scenario| scenario.environments.iter().any(|environment| environment.has_faults()));
     let with_faults = if needs_faults { Some(binaries_with_faults().await?) } else { None };
-    // As it was when the programs were built: the tree may go on meanwhile.
+    // Record the provenance right after the build, because the working tree may change during the
+    // run.
     let from = match cli.results {
         Some(_) => Some(Provenance::look(&built, with_faults, first)?),
         None => None,
@@ -126,7 +129,7 @@ async fn torture(cli: Cli) -> anyhow::Result<ExitCode> {
             at.elapsed().as_secs_f64()
         );
     }
-    // What was found is told in any case.
+    // Print the results even if the teardown fails.
     let ended = testbeds.finish().await;
     println!("{}\n{}", table(&run_stats, &scenarios), verdict(&run_stats, &scenarios));
     if let (Some(file), Some(from)) = (&cli.results, &from) {
@@ -142,16 +145,17 @@ async fn torture(cli: Cli) -> anyhow::Result<ExitCode> {
     })
 }
 
-/// The exit code of runs that show too little. 2 is that of a wrong command line.
+/// Exit code for too few valid runs. Code 2 is reserved for usage errors.
 const TOO_LITTLE: u8 = 3;
 
-/// What a run that lasts beyond the end is given, so that its nodes are gone and all is told within a minute of the end.
+/// Grace period for a run that passes the deadline. It leaves time to stop the nodes and print the
+/// report within a minute.
 const OVERTIME: Duration = Duration::from_secs(40);
 
-/// A run that lasts so many times as long as others of its scenario hangs.
+/// A run counts as hung if it exceeds the typical duration of its scenario by this factor.
 const HANGS: u32 = 4;
 
-/// Writes down how a run went; in words.
+/// Records a run in `run_stats` and returns a summary for the progress output.
 fn account(
     NextRun { scenario, .. }: NextRun<'_>,
     seed: u64,
@@ -180,7 +184,8 @@ fn account(
     }
 }
 
-/// The time was over. Whoever has taken so much longer than others of its kind would not have come to its end.
+/// Records a run that was aborted at the deadline. It is inconclusive, and also a violation if it
+/// took more than `HANGS` times the `typical` duration.
 fn cut_off(
     next_run: NextRun<'_>,
     seed: u64,

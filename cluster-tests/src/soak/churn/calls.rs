@@ -1,4 +1,4 @@
-//! Calls of every kind, one by one and on streams, at a steady rate whatever becomes of those before.
+//! Open-loop call load with a mix of sizes and durations, sent as unary calls and on streams.
 
 use std::{
     sync::Arc,
@@ -23,26 +23,26 @@ use super::{
 };
 use crate::soak::Soak;
 
-/// The payload of a large call, each way.
+/// The size of a large call's request and reply.
 const LARGE_BYTES: usize = 500_000;
-/// The longest real calls.
+/// The duration of a long call, matching the longest calls in real workloads.
 const LONG: Duration = Duration::from_secs(20);
-/// How long most calls may take.
+/// The default call timeout.
 const TIMEOUT: prost_types::Duration = prost_types::Duration { seconds: 30, nanos: 0 };
-/// The deadline of a call that will not be answered in time, and when another's caller leaves.
+/// The timeout of calls that are meant to expire, and the time after which abandoned calls are
+/// cancelled.
 const SHORT: Duration = Duration::from_millis(100);
-/// How long a caller stays before another comes, with connections of its own.
+/// The lifetime of a caller, after which a new one with new connections replaces it.
 const CALLER_STAYS: Duration = Duration::from_secs(20);
 /// The delay before the next caller connects.
 const RECONNECT_DELAY: Duration = Duration::from_millis(10);
-/// Calls that one stream has in flight at most.
+/// The maximum number of calls in flight on one stream.
 const STREAM_CREDITS: usize = 1_000;
-/// One call in so many may be repeated.
+/// One in this many calls is idempotent.
 const IDEMPOTENT_ONE_IN: u64 = 4;
-/// Between two broadcasts.
+/// The delay between broadcasts.
 const BROADCAST_EVERY: Duration = Duration::from_secs(2);
 
-/// What a call is like.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 enum Kind {
     Quick,
@@ -53,7 +53,7 @@ enum Kind {
 }
 
 impl Kind {
-    /// Of a hundred calls two are large, one takes its time, three come too late and three are given up.
+    /// Of every 100 calls, two are large, one is long, three time out and three are abandoned.
     fn of(number: u64) -> Self {
         match number % 100 {
             7 | 56 => Self::Large,
@@ -65,7 +65,7 @@ impl Kind {
     }
 }
 
-/// How a caller calls.
+/// Unary calls or a call stream.
 #[derive(Clone)]
 enum Way {
     OneByOne(Client),
@@ -81,7 +81,7 @@ impl Way {
     }
 }
 
-/// Callers, one after the other, each with a client and a stream of its own.
+/// Runs one caller after another forever, each with a new client and stream.
 pub(super) async fn call(targets: Arc<Targets>, soak: Soak) {
     let schedule = Schedule::constant(soak.calls_per_second.max(1).into(), CALLER_STAYS);
     let mut numbers = 0u64..;
@@ -133,7 +133,7 @@ fn request(kind: Kind, number: u64, devices: u32) -> InvokeRequest {
         Kind::Large => ("echo", Bytes::from(vec![b'l'; LARGE_BYTES])),
         Kind::Long | Kind::Late | Kind::Abandoned => ("sleep", Bytes::from(LONG.as_millis().to_string())),
     };
-    // Half of the callers name a device, whether it is there or not.
+    // Half of the calls target a specific device, which may be detached.
     let named = (number / 2).is_multiple_of(2);
     let device = (number + number / 100) % u64::from(devices);
     InvokeRequest {
@@ -145,7 +145,7 @@ fn request(kind: Kind, number: u64, devices: u32) -> InvokeRequest {
     }
 }
 
-/// Broadcasts to all devices; every other one is left after its first result.
+/// Broadcasts to all devices forever, abandoning every second broadcast after its first result.
 pub(super) async fn broadcast(targets: Arc<Targets>) {
     for number in 0u64.. {
         sleep(BROADCAST_EVERY).await;

@@ -1,4 +1,4 @@
-//! Devices that come, go, move, are taken over, and lose their connections.
+//! Device churn: attaches, detaches, takeovers and connection resets.
 
 use std::{sync::Arc, time::Duration};
 
@@ -12,31 +12,31 @@ use super::{
 };
 use crate::{DeviceBuilder, ProxyMode, SPREAD_TIMEOUT, TestDevice, call};
 
-/// Calls that a device takes at once.
+/// Concurrent calls per device.
 const CAPACITY: u32 = 8;
-/// Devices that share a site, and one that has all of its connections cut now and then.
+/// The number of devices that share a `site` label.
 const DEVICES_A_SITE: u32 = 10;
-/// One site in so many is behind the proxies.
+/// One in this many sites connects through the proxies.
 const PROXIED_ONE_IN: u32 = 4;
-/// How long two processes of one device fight for it.
+/// How long two instances of a device overlap during a takeover.
 const FIGHT: Duration = Duration::from_millis(500);
-/// Between two devices that never return.
+/// The delay between one-time devices.
 const PASS_EVERY: Duration = Duration::from_millis(500);
-/// Between two cuts: each node's proxy has one every ten seconds or so.
+/// The delay between resets, so that each node's proxy is reset about every ten seconds.
 const CUT_EVERY: Duration = Duration::from_secs(3);
-/// How long the network lets nothing through.
+/// How long a proxy keeps resetting connections.
 const CUT_FOR: Duration = Duration::from_millis(300);
 
-/// The device of this number.
+/// Returns the id of the device with this number.
 pub(super) fn name(number: u64) -> String {
     format!("phone-{number}")
 }
 
-/// One device, for ever: it attaches somewhere and stays for at most so long; then it is gone for a while, is taken over by
-/// another process of it elsewhere, or has its session ended and comes back by itself.
+/// Cycles one device forever. After a random time of up to `stay`, it is taken over by another
+/// instance, is disconnected and reconnects, or shuts down and restarts after a delay.
 pub(super) async fn come_and_go(targets: Arc<Targets>, number: u32, stay: Duration, mut rng: StdRng) {
     let device_id = name(number.into());
-    // They do not all come at once.
+    // Stagger the first attaches.
     sleep(rng.random_range(Duration::ZERO..stay)).await;
     let mut device = start(&targets, &device_id, number, &mut rng);
     for life in number.. {
@@ -65,7 +65,7 @@ pub(super) async fn come_and_go(targets: Arc<Targets>, number: u32, stay: Durati
 async fn disconnect(targets: &Targets, device_id: &str, through: u32) {
     let request = DisconnectDeviceRequest { device_id: device_id.into(), ..Default::default() };
     let Ok(mut api) = targets.api(through.into()) else { return };
-    // It may be between two sessions.
+    // The request fails if the device is between sessions.
     if api.registry.disconnect_device(request).await.is_ok() {
         targets.tally.add(ChurnEvent::Disconnected);
     }
@@ -83,7 +83,7 @@ fn start(targets: &Targets, device_id: &str, number: u32, rng: &mut StdRng) -> T
     builder.access(targets.access.clone()).start(&servers)
 }
 
-/// Devices that come once, are called once and never return, each the only one of its group.
+/// Starts one-time devices forever. Each has a separate group, is called once and never returns.
 pub(super) async fn pass_by(targets: Arc<Targets>, mut rng: StdRng) {
     for number in 0.. {
         let name = format!("guest-{:016x}", rng.random::<u64>());
@@ -91,7 +91,7 @@ pub(super) async fn pass_by(targets: Arc<Targets>, mut rng: StdRng) {
         let device = builder.start(&targets.servers(&mut rng));
         if device.is_attached_within(SPREAD_TIMEOUT).await {
             if let Ok(api) = targets.api(number) {
-                // Whether that node knows of it already is no matter.
+                // The call may fail if that node has not applied the attach yet.
                 let _ = api.call(call(&name, "echo")).await;
             }
             device.shutdown().await;
@@ -101,7 +101,7 @@ pub(super) async fn pass_by(targets: Arc<Targets>, mut rng: StdRng) {
     }
 }
 
-/// Cuts the connections through one proxy after the other.
+/// Resets the connections of each proxy in turn, forever.
 pub(super) async fn cut_connections(targets: Arc<Targets>) {
     for proxy in targets.proxies.iter().cycle() {
         sleep(CUT_EVERY).await;

@@ -1,4 +1,5 @@
-//! Everything that can come and go, at a moderate rate: the soak is to run beside other work.
+//! The soak test's workload. Its rates are moderate, so that it can share the machine with other
+//! work.
 
 mod calls;
 mod devices;
@@ -17,11 +18,11 @@ pub(super) use self::{restarts::restart_node, targets::Targets};
 use super::Soak;
 pub use tally::ChurnEvent;
 
-/// Devices, callers, administrators and readers at work.
+/// The running device, caller, administrator and reader tasks.
 pub(super) struct Churn(JoinSet<()>);
 
 impl Churn {
-    /// Lets them all begin.
+    /// Spawns all tasks.
     pub(super) fn begin(targets: &Arc<Targets>, soak: &Soak, rng: &mut StdRng) -> Self {
         let mut tasks = JoinSet::new();
         let mut chance = || StdRng::seed_from_u64(rng.random());
@@ -38,7 +39,7 @@ impl Churn {
         Self(tasks)
     }
 
-    /// Ends them all where they are: calls under way are cancelled, devices say goodbye.
+    /// Aborts all tasks, which cancels calls in flight and detaches the devices.
     pub(super) async fn end(mut self) {
         self.0.shutdown().await;
     }

@@ -1,4 +1,4 @@
-//! Readers: those who watch and list devices, and those who read metrics.
+//! Read load: watching and listing devices, and scraping metrics.
 
 use std::{collections::VecDeque, sync::Arc, time::Duration};
 
@@ -12,13 +12,13 @@ use super::{
 };
 use crate::Api;
 
-/// Between two of them.
+/// The delay between rounds of reads.
 const READ_EVERY: Duration = Duration::from_secs(1);
-/// Watchers at the same time. They read their first change, and then nothing: nodes must not keep more for them than for
-/// others.
+/// The number of concurrent watchers. They stop reading after their first message, to check that
+/// nodes do not buffer more for stalled watchers.
 const WATCHERS: usize = 8;
 
-/// Reads from one node after the other, for ever.
+/// Reads from each node in turn, forever.
 pub(super) async fn read(targets: Arc<Targets>) {
     let mut watchers = VecDeque::new();
     for number in 0.. {
@@ -26,7 +26,7 @@ pub(super) async fn read(targets: Arc<Targets>) {
         if let Ok(api) = targets.api(number)
             && let Ok(watcher) = read_once(&api).await
         {
-            // The newest comes, the oldest goes.
+            // The new watcher replaces the oldest.
             watchers.push_front(watcher);
             watchers.truncate(WATCHERS);
             targets.tally.add(ChurnEvent::Read);

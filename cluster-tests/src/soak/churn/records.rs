@@ -1,4 +1,4 @@
-//! Administrators: records, policies, and who may do what.
+//! Administrative load: changes to device records, group policies and access rules.
 
 use std::{collections::HashMap, sync::Arc, time::Duration};
 
@@ -15,14 +15,14 @@ use crate::{Api, cluster::ANYBODY_ANYTHING};
 
 type Registry = RegistryServiceClient<AuthorizedChannel>;
 
-/// Between two changes.
+/// The delay between changes.
 const CHANGE_EVERY: Duration = Duration::from_millis(500);
-/// Records that are made, changed and deleted again and again.
+/// The number of record ids that are reused.
 const RECORDS: u64 = 10;
-/// One change in so many is followed by one of rules.
+/// One in this many record changes is followed by a policy and access rule change.
 const RULES_ONE_IN: u64 = 8;
 
-/// What an administrator says of a device.
+/// Returns labels that depend on `number`.
 fn labels(number: u64) -> HashMap<String, String> {
     [("floor".to_owned(), format!("floor-{number}"))].into()
 }
@@ -35,7 +35,7 @@ fn name(number: u64) -> String {
     format!("record-{}", number % RECORDS)
 }
 
-/// Changes one thing after the other, through one node after the other, for ever.
+/// Makes changes through each node in turn, forever.
 pub(super) async fn change(targets: Arc<Targets>) {
     for number in 0.. {
         sleep(CHANGE_EVERY).await;
@@ -49,7 +49,7 @@ pub(super) async fn change(targets: Arc<Targets>) {
     }
 }
 
-/// Makes a record, changes it and deletes it.
+/// Creates, updates and deletes a record.
 async fn record(api: &Api, number: u64) -> Result<(), Status> {
     let (mut registry, device_id) = (api.registry.clone(), name(number));
     let create =
@@ -66,7 +66,7 @@ async fn record(api: &Api, number: u64) -> Result<(), Status> {
     Ok(())
 }
 
-/// Makes a record of its own and deletes it; one that is there or gone already is fine.
+/// Creates and deletes a unique record. Safe to retry.
 pub(super) async fn make_and_delete(mut registry: Registry, number: u64) -> anyhow::Result<()> {
     let device_id = format!("history-{number}");
     let create =
@@ -75,7 +75,7 @@ pub(super) async fn make_and_delete(mut registry: Registry, number: u64) -> anyh
     unless(Code::NotFound, registry.delete_device(delete(&device_id)).await)
 }
 
-/// An answer, or the failure that says that it was done before.
+/// Treats an error with the code `done` as success.
 fn unless<T>(done: Code, answer: Result<T, Status>) -> anyhow::Result<()> {
     match answer {
         Err(status) if status.code() != done => Err(status.into()),
@@ -83,7 +83,7 @@ fn unless<T>(done: Code, answer: Result<T, Status>) -> anyhow::Result<()> {
     }
 }
 
-/// Says another thing of a group, and stores another text of the same rules.
+/// Changes a group's policy, and stores equivalent access rules with different text.
 async fn rule(api: &Api, number: u64) -> Result<(), Status> {
     let seconds = 20 + i64::try_from(number % 10).unwrap_or_default();
     let policy = GroupPolicy {
@@ -100,7 +100,7 @@ async fn rule(api: &Api, number: u64) -> Result<(), Status> {
     Ok(())
 }
 
-/// Deletes the records that were left when their administrator had to go.
+/// Deletes any records left behind when the `change` task was aborted.
 pub(super) async fn delete_all(api: &Api) -> anyhow::Result<()> {
     for number in 0..RECORDS {
         unless(Code::NotFound, api.registry.clone().delete_device(delete(&name(number))).await)?;

@@ -1,4 +1,4 @@
-//! Nodes that are killed or stopped, and come back.
+//! Node restarts during the soak test.
 
 use anyhow::ensure;
 use rollcall_proto::api::RebalanceNodeRequest;
@@ -6,8 +6,8 @@ use rollcall_proto::api::RebalanceNodeRequest;
 use super::{tally::ChurnEvent, targets::Targets};
 use crate::{Cluster, soak::TIMEOUT};
 
-/// Takes one of the other nodes away than the survivor, kills it or stops it in turn, and has it come back; then devices are
-/// asked to spread.
+/// Restarts a node other than the survivor, by SIGKILL or SIGTERM depending on `number`, and then
+/// asks all nodes to rebalance their devices.
 pub(in crate::soak) async fn restart_node(
     cluster: &Cluster,
     targets: &Targets,
@@ -15,7 +15,7 @@ pub(in crate::soak) async fn restart_node(
 ) -> anyhow::Result<()> {
     let others = &targets.nodes[1..];
     let lost = &others[number % others.len()];
-    // Each of them meets both.
+    // Alternate so that each node is both killed and stopped.
     if (number + number / others.len()).is_multiple_of(2) {
         lost.kill9()?;
         lost.start()?;
@@ -29,7 +29,7 @@ pub(in crate::soak) async fn restart_node(
     cluster.settled(TIMEOUT).await?;
     for node in &targets.nodes {
         let asked = node.api()?.cluster.rebalance_node(RebalanceNodeRequest::default()).await;
-        // A node under pressure may refuse.
+        // An overloaded node may refuse.
         targets.tally.add_many(ChurnEvent::Moved, asked.map_or(0, |answer| answer.into_inner().asked));
     }
     Ok(())

@@ -1,56 +1,55 @@
-//! What happened, and how often: a soak in which something did not happen shows nothing of it.
+//! Counts churn events, to verify that a soak run exercised every kind.
 
 use std::{collections::BTreeMap, fmt};
 
 use parking_lot::Mutex;
 
-/// What comes and goes.
+/// A kind of churn event.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
 pub enum ChurnEvent {
-    /// A device came.
+    /// A device was started.
     Came,
-    /// Another process took its device over.
+    /// Another instance took over a device.
     TakenOver,
     /// An operator ended a device's session.
     Disconnected,
-    /// A device came once, was called, and never returned.
+    /// A one-time device attached, was called and left.
     PassedBy,
-    /// All connections of a part of the devices were cut.
+    /// All connections through one proxy were reset.
     Cut,
-    /// A device was asked to move to a node that had fewer.
+    /// A device was asked to move to a less loaded node.
     Moved,
-    /// A call was answered.
+    /// A call got a reply.
     Replied,
-    /// A call with half a megabyte each way was answered.
+    /// A call with 500 KB in each direction got a reply.
     Large,
-    /// A call that takes twenty seconds was begun.
+    /// A 20 s call was started.
     Long,
-    /// A call's deadline came first.
+    /// A call exceeded its deadline.
     Late,
-    /// A caller did not wait for the answer.
+    /// A caller cancelled its call.
     Abandoned,
-    /// A call failed otherwise: its device was away, or its node gone.
+    /// A call failed for another reason, such as a detached device or a stopped node.
     Failed,
-    /// A broadcast was read to its end.
+    /// A broadcast was read to completion.
     Broadcast,
-    /// A caller left in the middle of a broadcast.
+    /// A caller abandoned a broadcast.
     BroadcastLeft,
-    /// A device's record was made, changed and deleted.
+    /// A device record was created, updated and deleted.
     Recorded,
-    /// A group's policy, or who may do what, was changed.
+    /// A group policy and the access rules were changed.
     Ruled,
-    /// Changes were watched, devices and groups listed.
+    /// A watch was started, and devices and groups were listed.
     Read,
-    /// Metrics of all nodes were read.
+    /// A node's metrics were scraped.
     Scraped,
-    /// A node was killed, and came back.
+    /// A node was killed and restarted.
     Killed,
-    /// A node was stopped, and came back.
+    /// A node was stopped gracefully and restarted.
     Restarted,
 }
 
 impl ChurnEvent {
-    /// All of them.
     pub const ALL: [Self; 20] = [
         Self::Came,
         Self::TakenOver,
@@ -102,22 +101,20 @@ impl fmt::Display for ChurnEvent {
     }
 }
 
-/// The count of all that happened.
+/// Counters by event kind.
 #[derive(Debug, Default)]
 pub(in crate::soak) struct Tally(Mutex<BTreeMap<ChurnEvent, u64>>);
 
 impl Tally {
-    /// It happened once more.
     pub(in crate::soak) fn add(&self, what: ChurnEvent) {
         self.add_many(what, 1);
     }
 
-    /// It happened so many times more.
     pub(in crate::soak) fn add_many(&self, what: ChurnEvent, times: u64) {
         *self.0.lock().entry(what).or_default() += times;
     }
 
-    /// Returns how often each of them has happened, and resets the counts.
+    /// Returns the count of every event kind, including zeros, and resets the counters.
     pub(in crate::soak) fn take(&self) -> BTreeMap<ChurnEvent, u64> {
         let counted = std::mem::take(&mut *self.0.lock());
         ChurnEvent::ALL.into_iter().map(|what| (what, counted.get(&what).copied().unwrap_or(0))).collect()

@@ -1,4 +1,4 @@
-//! The nodes of a soak, and the ways to reach them.
+//! The nodes of a soak test, with their clients and proxies.
 
 use std::sync::Arc;
 
@@ -10,22 +10,22 @@ use rollcall_proto::client::Client;
 use super::{records, tally::Tally};
 use crate::{Api, Cluster, Node, Proxy, soak::TIMEOUT, wait_until};
 
-/// The group of all devices that return.
+/// The group of all long-lived devices.
 pub(super) const GROUP: &str = "soak";
-/// Changes that are under way at the same time while a history is filled.
+/// The concurrency of `fill_histories`.
 const FILLING: usize = 64;
 
-/// The nodes, the credentials for them, and the count of events.
+/// The nodes, their credentials and the event counters.
 pub(in crate::soak) struct Targets {
     pub(super) nodes: Vec<Arc<Node>>,
     pub(super) access: Access,
-    /// One before each node's device listener, whose connections are reset now and then.
+    /// One proxy in front of each node's device listener, for resetting connections.
     pub(super) proxies: Vec<Proxy>,
     pub(in crate::soak) tally: Tally,
 }
 
 impl Targets {
-    /// The nodes of a secured cluster.
+    /// Starts a proxy for each node of a secured cluster.
     pub(in crate::soak) async fn of(cluster: &Cluster) -> anyhow::Result<Self> {
         let mut proxies = Vec::new();
         for node in &cluster.nodes {
@@ -35,23 +35,23 @@ impl Targets {
         Ok(Self { nodes: cluster.nodes.clone(), access, proxies, tally: Tally::default() })
     }
 
-    /// The node that is never killed or stopped.
+    /// Returns the node that is never restarted.
     pub(in crate::soak) fn survivor(&self) -> &Arc<Node> {
         &self.nodes[0]
     }
 
-    /// The API of one node after the other.
+    /// Returns an API client for a node, chosen round-robin by `number`.
     pub(super) fn api(&self, number: u64) -> anyhow::Result<Api> {
         self.nodes[usize::try_from(number)? % self.nodes.len()].api()
     }
 
-    /// A client that calls through all nodes.
+    /// Returns a client configured with all nodes.
     pub(super) fn client(&self) -> anyhow::Result<Client> {
         let nodes = self.nodes.iter().map(|node| node.api_url());
         Ok(Client::builder(nodes).access(self.access.clone()).build()?)
     }
 
-    /// The device URLs of all nodes, beginning at a random one.
+    /// Returns the device URLs of all nodes, starting at a random one.
     pub(super) fn servers(&self, rng: &mut StdRng) -> Vec<String> {
         let mut servers: Vec<_> = self.nodes.iter().map(|node| node.device_url()).collect();
         let first = rng.random_range(0..servers.len());
@@ -59,7 +59,7 @@ impl Targets {
         servers
     }
 
-    /// The same through the proxies.
+    /// Like `servers`, but returns the proxies' URLs.
     pub(super) fn proxied_servers(&self, rng: &mut StdRng) -> Vec<String> {
         let mut servers: Vec<_> =
             self.proxies.iter().map(|proxy| proxy.url().replacen("http:", "https:", 1)).collect();
@@ -68,25 +68,25 @@ impl Targets {
         servers
     }
 
-    /// Makes and deletes records until every node has seen so many changes: it keeps the last ones for watchers, and would
-    /// be an hour about filling that by itself.
+    /// Creates and deletes records to fill the nodes' watch histories with `changes` changes.
+    /// Otherwise the histories would keep growing for an hour.
     pub(in crate::soak) async fn fill_histories(&self, changes: usize) -> anyhow::Result<()> {
         let registry = self.survivor().api()?.registry;
         let record = |number: usize| {
             let registry = registry.clone();
             async move {
-                // A node that is busy refuses one now and then.
+                // A busy node occasionally refuses a request.
                 wait_until("a record is made and deleted", TIMEOUT, async || {
                     records::make_and_delete(registry.clone(), number as u64).await
                 })
                 .await
             }
         };
-        // Each record is two changes.
+        // Each record causes two changes.
         stream::iter(0..changes / 2).map(record).buffer_unordered(FILLING).try_collect::<()>().await
     }
 
-    /// Deletes the records that administrators have left: they would stay for ever.
+    /// Deletes the records left by the administrator task, which would never expire.
     pub(in crate::soak) async fn tidy_up(&self) -> anyhow::Result<()> {
         let api = self.survivor().api()?;
         wait_until("no record is left", TIMEOUT, async || records::delete_all(&api).await).await
