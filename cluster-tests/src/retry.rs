@@ -122,7 +122,7 @@ mod tests {
     }
 
     #[tokio::test]
-    async fn a_crash_is_not_retried_despite_a_stall() {
+    async fn crash_is_not_retried_despite_stall() {
         let crash_and_stall = || {
             stall();
             record_crash(&anyhow!("n1 panicked"));
@@ -131,7 +131,7 @@ mod tests {
     }
 
     #[test]
-    fn only_a_delay_of_the_threshold_excuses_a_failure() {
+    fn only_delay_reaching_threshold_counts_as_stall() {
         let attempt = Attempt { meter: StallMeter::idle(), crash: OnceLock::new() };
         attempt.meter.inject(STALL - Duration::from_millis(1));
         assert!(matches!(attempt.verdict(), Verdict::Genuine(_)));

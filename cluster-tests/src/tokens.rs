@@ -66,7 +66,7 @@ impl TokenIssuer {
     /// Creates an issuer with new Ed25519 and ECDSA keys.
     pub fn new() -> anyhow::Result<Self> {
         let random = SystemRandom::new();
-        let made = |_| anyhow!("no key could be made");
+        let made = |_| anyhow!("failed to generate a key");
         let edwards = Ed25519KeyPair::generate_pkcs8(&random).map_err(made)?;
         let elliptic = EcdsaKeyPair::generate_pkcs8(CURVE, &random).map_err(made)?;
         Self::of(
@@ -93,7 +93,7 @@ impl TokenIssuer {
         edwards: Result<Ed25519KeyPair, KeyRejected>,
         elliptic: Result<EcdsaKeyPair, KeyRejected>,
     ) -> anyhow::Result<Self> {
-        let refused = |_| anyhow!("the key is refused");
+        let refused = |_| anyhow!("the key was rejected");
         let rsa: String = RSA.lines().filter(|line| !line.starts_with('-')).collect();
         Ok(Self {
             edwards: edwards.map_err(refused)?,
@@ -152,7 +152,7 @@ impl TokenIssuer {
                 made.map(|()| signature)
             }
         };
-        let signature = signature.map_err(|_| anyhow!("it cannot be signed"))?;
+        let signature = signature.map_err(|_| anyhow!("failed to sign the token"))?;
         Ok(format!("{signed}.{}", encode(&signature)))
     }
 

@@ -17,7 +17,7 @@ where
 {
     let begun = Instant::now();
     let deadline = begun + max_wait;
-    let mut last = anyhow!("nothing was observed: the first check took all the time");
+    let mut last = anyhow!("the first check did not finish before the timeout");
     loop {
         match timeout_at(deadline, look()).await {
             Ok(Ok(seen)) => return Ok(seen),

@@ -54,7 +54,7 @@ impl Api {
         url: &str,
         access: &Access,
     ) -> anyhow::Result<Self> {
-        let endpoint = Endpoint::from_shared(url.to_owned()).context("not a URL")?;
+        let endpoint = Endpoint::from_shared(url.to_owned()).context("invalid node URL")?;
         let endpoint = endpoint.connect_timeout(limits::REQUEST_TIMEOUT);
         let channel = match address {
             Some(_) => endpoint.local_address(address).connect_lazy(),
@@ -79,14 +79,13 @@ impl Api {
         let payload = Bytes::from(format!("{device_id} through {}", self.node));
         let request =
             InvokeRequest { device_id: device_id.into(), payload: payload.clone(), ..call(group, "echo") };
-        let answer = self
-            .call(request)
-            .await
-            .with_context(|| format!("a call to {device_id:?} of {group} through {}", self.node))?;
-        anyhow::ensure!(answer.payload == payload, "the echo is {:?}", answer.payload);
+        let answer = self.call(request).await.with_context(|| {
+            format!("call to {device_id:?} in group {group} through {} failed", self.node)
+        })?;
+        anyhow::ensure!(answer.payload == payload, "unexpected echo payload: {:?}", answer.payload);
         anyhow::ensure!(
             device_id.is_empty() || answer.device_id == device_id,
-            "{} answered for {device_id}",
+            "{} replied instead of {device_id}",
             answer.device_id
         );
         Ok(answer)
@@ -96,20 +95,20 @@ impl Api {
     pub async fn device(&self, device_id: &str) -> anyhow::Result<Device> {
         let request = GetDeviceRequest { device_id: device_id.into(), ..Default::default() };
         let answer = self.registry.clone().get_device(quick(request)).await;
-        let answer = answer.with_context(|| format!("{} asked for {device_id}", self.node))?;
-        answer.into_inner().device.context("an answer without a device")
+        let answer = answer.with_context(|| format!("GetDevice on {} failed for {device_id}", self.node))?;
+        answer.into_inner().device.context("response has no device")
     }
 
     /// Fetches this node's view of the cluster.
     pub async fn cluster(&self) -> anyhow::Result<GetClusterResponse> {
         let answer = self.cluster.clone().get_cluster(quick(GetClusterRequest {})).await;
-        Ok(answer.with_context(|| format!("{} asked for the cluster", self.node))?.into_inner())
+        Ok(answer.with_context(|| format!("GetCluster on {} failed", self.node))?.into_inner())
     }
 
     /// Lists the nodes known to this node.
     pub async fn nodes(&self) -> anyhow::Result<Vec<Node>> {
         let answer = self.cluster.clone().list_nodes(quick(ListNodesRequest::default())).await;
-        Ok(answer.with_context(|| format!("{} asked for the nodes", self.node))?.into_inner().nodes)
+        Ok(answer.with_context(|| format!("ListNodes on {} failed", self.node))?.into_inner().nodes)
     }
 }
 

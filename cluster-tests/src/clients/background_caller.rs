@@ -38,8 +38,8 @@ impl BackgroundCaller {
     /// Waits until several more calls have completed.
     pub async fn makes_progress(&self) -> anyhow::Result<()> {
         let since = self.caller.operations();
-        wait_until("background calls go on", SPREAD_TIMEOUT, async || {
-            ensure!(self.caller.operations() > since + 3, "there are no new ones");
+        wait_until("more background calls have completed", SPREAD_TIMEOUT, async || {
+            ensure!(self.caller.operations() > since + 3, "too few new calls have completed");
             Ok(())
         })
         .await

@@ -65,8 +65,8 @@ impl Browser {
         }
         command.stdin(Stdio::piped()).stdout(Stdio::piped()).stderr(log).kill_on_drop(true);
         let mut child = command.spawn().with_context(|| format!("cannot start {}", program.display()))?;
-        let pipe = Arc::new(Pipe::new(child.stdin.take().context("no pipe")?));
-        tokio::spawn(read(child.stdout.take().context("no pipe")?, pipe.clone()));
+        let pipe = Arc::new(Pipe::new(child.stdin.take().context("browser stdin should be piped")?));
+        tokio::spawn(read(child.stdout.take().context("browser stdout should be piped")?, pipe.clone()));
         Ok(Some(Self { child, pipe, profile }))
     }
 
@@ -78,7 +78,7 @@ impl Browser {
             .pipe
             .ask(None, "Target.attachToTarget", json!({"targetId": target, "flatten": true}))
             .await?;
-        let session = attached["sessionId"].as_str().context("no session")?.to_owned();
+        let session = attached["sessionId"].as_str().context("response has no session id")?.to_owned();
         let page = Page { session, pipe: self.pipe.clone() };
         for domain in ["Runtime.enable", "Network.enable", "Log.enable", "Audits.enable"] {
             page.ask(domain, json!({})).await?;
@@ -90,9 +90,12 @@ impl Browser {
     pub async fn finish(mut self) -> anyhow::Result<()> {
         // The browser may exit without responding.
         self.pipe.ask(None, "Browser.close", json!({})).await.ok();
-        timeout(limits::STOP_TIMEOUT, self.child.wait()).await.context("the browser does not end")??;
+        timeout(limits::STOP_TIMEOUT, self.child.wait())
+            .await
+            .context("timed out waiting for the browser to exit")??;
         // Helper processes exit slightly later and may still write to the profile.
-        wait_until("its profile is removed", limits::STOP_TIMEOUT, async || self.profile.discard()).await
+        wait_until("the browser profile is removed", limits::STOP_TIMEOUT, async || self.profile.discard())
+            .await
     }
 }
 
@@ -109,7 +112,12 @@ impl Page {
         let wanted = json!({"expression": expression, "awaitPromise": true, "returnByValue": true});
         let answer = self.ask("Runtime.evaluate", wanted).await?;
         let thrown = &answer["exceptionDetails"];
-        ensure!(thrown.is_null(), "{expression} in the page: {}\n{}", thrown["exception"], self.log());
+        ensure!(
+            thrown.is_null(),
+            "{expression} threw an exception in the page: {}\n{}",
+            thrown["exception"],
+            self.log()
+        );
         Ok(answer["result"]["value"].clone())
     }
 
@@ -152,7 +160,7 @@ impl Page {
         let size = json!({"width": width, "height": height, "deviceScaleFactor": 1, "mobile": false});
         self.ask("Emulation.setDeviceMetricsOverride", size).await?;
         let taken = self.ask("Page.captureScreenshot", json!({"format": "webp", "quality": 80})).await?;
-        Ok(STANDARD.decode(taken["data"].as_str().context("no picture")?)?)
+        Ok(STANDARD.decode(taken["data"].as_str().context("response has no screenshot data")?)?)
     }
 
     /// Returns the page's exceptions, logged errors and Content Security Policy violations. Failed
@@ -234,7 +242,7 @@ impl Pipe {
         self.commands.lock().await.write_all(format!("{command}\0").as_bytes()).await?;
         let answered = timeout(limits::PAGE_TIMEOUT, answered).await;
         let mut answer =
-            answered.with_context(|| format!("{method} takes too long"))?.context("the browser has ended")?;
+            answered.with_context(|| format!("{method} timed out"))?.context("the browser has exited")?;
         match answer.get("error") {
             Some(error) => Err(anyhow!("{method}: {error}")),
             None => Ok(answer["result"].take()),

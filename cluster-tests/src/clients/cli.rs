@@ -31,8 +31,8 @@ pub struct CliOutput {
 impl CliOutput {
     /// Parses standard output as JSON. Fails unless the exit code is 0.
     pub fn json(&self) -> anyhow::Result<Value> {
-        ensure!(self.code == Some(0), "it failed: {self:?}");
-        serde_json::from_str(&self.stdout).with_context(|| format!("no JSON: {self:?}"))
+        ensure!(self.code == Some(0), "command failed: {self:?}");
+        serde_json::from_str(&self.stdout).with_context(|| format!("stdout is not valid JSON: {self:?}"))
     }
 }
 
@@ -61,7 +61,7 @@ impl Cli {
             tokio::io::AsyncWriteExt::write_all(&mut stdin, input.as_bytes()).await.ok();
         }
         let output = tokio::time::timeout(Duration::from_secs(30), child.wait_with_output()).await;
-        let output = output.with_context(|| format!("rollcall {arguments:?} does not end"))??;
+        let output = output.with_context(|| format!("rollcall {arguments:?} timed out"))??;
         Ok(CliOutput {
             code: output.status.code(),
             stdout: String::from_utf8_lossy(&output.stdout).into_owned(),
@@ -78,7 +78,7 @@ impl Cli {
         let mut child = tokio::process::Command::from(command).kill_on_drop(true).spawn()?;
         drop(reader);
         let ended = tokio::time::timeout(Duration::from_secs(30), child.wait()).await;
-        Ok(ended.with_context(|| format!("rollcall {arguments:?} does not end"))??.code())
+        Ok(ended.with_context(|| format!("rollcall {arguments:?} timed out"))??.code())
     }
 
     /// Starts a command in the background, with its log in `scratch`.

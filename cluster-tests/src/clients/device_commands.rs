@@ -41,16 +41,19 @@ impl CommandClient {
 
     /// Stores a command for one device and returns the command id.
     pub async fn store(&self, request: SendCommandRequest) -> anyhow::Result<String> {
-        let sent = self.send(request).await.with_context(|| format!("a command through {}", self.node))?;
-        Ok(sent.command.context("an answer without a command")?.command_id)
+        let sent = self
+            .send(request)
+            .await
+            .with_context(|| format!("failed to send a command through {}", self.node))?;
+        Ok(sent.command.context("response has no command")?.command_id)
     }
 
     /// Fetches a command from the node's registry.
     pub async fn get(&self, command_id: &str) -> anyhow::Result<Command> {
         let request = GetCommandRequest { command_id: command_id.into(), min_index: 0 };
         let found = self.client.clone().get_command(request).await;
-        let found = found.with_context(|| format!("{} asked for command {command_id}", self.node))?;
-        found.into_inner().command.context("an answer without a command")
+        let found = found.with_context(|| format!("GetCommand on {} failed for {command_id}", self.node))?;
+        found.into_inner().command.context("response has no command")
     }
 
     /// Lists up to 1,000 commands of a device.

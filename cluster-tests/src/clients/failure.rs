@@ -31,10 +31,10 @@ impl Refused {
 /// domain `rollcall`.
 pub fn refusal<T: std::fmt::Debug>(answer: Result<T, Status>) -> anyhow::Result<Refused> {
     let status = match answer {
-        Ok(answer) => bail!("it succeeded: {answer:?}"),
+        Ok(answer) => bail!("expected an error, got {answer:?}"),
         Err(status) => status,
     };
-    let details = status.check_error_details_vec().context("the details cannot be read")?;
+    let details = status.check_error_details_vec().context("failed to decode the error details")?;
     let infos: Vec<_> = details
         .iter()
         .filter_map(|detail| match detail {
@@ -42,8 +42,8 @@ pub fn refusal<T: std::fmt::Debug>(answer: Result<T, Status>) -> anyhow::Result<
             _ => None,
         })
         .collect();
-    ensure!(infos.len() == 1, "{} ErrorInfo in {status:?}", infos.len());
-    ensure!(infos[0].domain == "rollcall", "the domain is {:?}", infos[0].domain);
+    ensure!(infos.len() == 1, "expected one ErrorInfo, found {} in {status:?}", infos.len());
+    ensure!(infos[0].domain == "rollcall", "unexpected error domain {:?}", infos[0].domain);
     Ok(Refused {
         code: status.code(),
         reason: infos[0].reason.clone(),

@@ -30,5 +30,5 @@ async fn send(request: Request<Full<Bytes>>, access: &Access) -> anyhow::Result<
         let body = answer.into_body().collect().await?.to_bytes();
         anyhow::Ok((status, String::from_utf8_lossy(&body).into_owned()))
     };
-    timeout(limits::REQUEST_TIMEOUT, ask).await.with_context(|| format!("{url} does not answer"))?
+    timeout(limits::REQUEST_TIMEOUT, ask).await.with_context(|| format!("request to {url} timed out"))?
 }

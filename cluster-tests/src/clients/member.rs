@@ -26,10 +26,14 @@ pub async fn propose(
     let seen = to.api()?.cluster().await?;
     let nodes = to.api()?.nodes().await?;
     let id = |name: &str| nodes.iter().find(|node| node.name == name).map(|node| node.node_id);
-    let from = cluster.nodes.iter().find(|node| node.name != to.name).context("another member")?;
+    let from =
+        cluster.nodes.iter().find(|node| node.name != to.name).context("the cluster has no other member")?;
     let mut request = Request::new(request);
     request.set_timeout(limits::REQUEST_TIMEOUT);
-    let (source, target) = (id(&from.name).context("its id")?, id(&to.name).context("its id")?);
+    let (source, target) = (
+        id(&from.name).context("source node is not listed")?,
+        id(&to.name).context("target node is not listed")?,
+    );
     for (key, value) in [
         ("rollcall-cluster-id", seen.cluster_id),
         ("rollcall-source-id", source.to_string()),
@@ -38,5 +42,5 @@ pub async fn propose(
         request.metadata_mut().insert(key, value.parse()?);
     }
     let response = as_member(to)?.propose(request).await?.into_inner();
-    response.result.context("an empty answer")
+    response.result.context("response has no result")
 }

@@ -59,7 +59,7 @@ pub async fn metric(node: &Node, selector: &str) -> anyhow::Result<f64> {
 /// Waits until [`metric`] is above zero.
 pub async fn counted(node: &Node, selector: &str, max_wait: Duration) -> anyhow::Result<()> {
     wait_until(&format!("{selector} is above zero"), max_wait, async || {
-        ensure!(metric(node, selector).await? > 0.0, "it is zero");
+        ensure!(metric(node, selector).await? > 0.0, "the metric is still zero");
         Ok(())
     })
     .await
@@ -77,7 +77,7 @@ up 1
 ";
 
     #[test]
-    fn names_labels_and_values_are_read() {
+    fn parses_names_labels_and_values() {
         let series: Vec<_> = Series::of_page(PAGE).collect();
         assert_eq!(series.len(), 3);
         let of = |label| series[0].label(label);
@@ -85,7 +85,7 @@ up 1
     }
 
     #[test]
-    fn a_selector_is_a_name_or_a_name_with_all_labels() {
+    fn selector_matches_bare_name_or_full_label_set() {
         assert_eq!((Series::sum(PAGE, "calls"), Series::sum(PAGE, "up")), (7.0, 1.0));
         assert_eq!(Series::find(PAGE, "calls{path=\"local\"}"), Some(4.0));
         assert_eq!((Series::find(PAGE, "calls{path=\"peer\"}"), Series::find(PAGE, "call")), (None, None));

@@ -158,7 +158,7 @@ impl RawHttp2 {
                 () = write => {}
             }
         };
-        timeout(max_wait, both).await.context("the node waits for the rest for ever")
+        timeout(max_wait, both).await.context("timed out while the node waited for the remaining data")
     }
 
     /// Sends a ping and waits for the acknowledgement, which shows that the node has read all
@@ -167,21 +167,21 @@ impl RawHttp2 {
         self.stream.write_all(&frame(Kind::Ping, 0, 0, &[0; 8])).await?;
         let answered = async {
             loop {
-                let frame =
-                    Frame::read(&mut self.stream).await.context("the node has ended the connection")?;
+                let frame = Frame::read(&mut self.stream).await.context("the node closed the connection")?;
                 if frame.kind == Kind::Ping as u8 && frame.flags & ACK != 0 {
                     return Ok(());
                 }
             }
         };
-        timeout(max_wait, answered).await.context("no answer")?
+        timeout(max_wait, answered).await.context("timed out waiting for the PING acknowledgement")?
     }
 
     /// Reads until the node sends GOAWAY, and returns the error code.
     pub async fn dismissed(mut self, max_wait: Duration) -> anyhow::Result<u32> {
         let read = async {
             loop {
-                let frame = Frame::read(&mut self.stream).await.context("it ended without a word")?;
+                let frame =
+                    Frame::read(&mut self.stream).await.context("connection closed without GOAWAY")?;
                 // The error code follows the last stream id.
                 if frame.kind == Kind::GoAway as u8
                     && let Some(reason) = frame.payload.get(4..8)
@@ -190,7 +190,7 @@ impl RawHttp2 {
                 }
             }
         };
-        timeout(max_wait, read).await.context("the node keeps the connection")?
+        timeout(max_wait, read).await.context("timed out waiting for GOAWAY")?
     }
 
     /// Reads until the node closes the connection, and returns the received bytes.
@@ -198,7 +198,7 @@ impl RawHttp2 {
         let mut said = Vec::new();
         // A reset also counts as closed.
         let ended = timeout(max_wait, self.stream.read_to_end(&mut said)).await;
-        ended.context("the node keeps the connection")?.ok();
+        ended.context("timed out waiting for the node to close the connection")?.ok();
         Ok(said)
     }
 
@@ -212,6 +212,6 @@ impl RawHttp2 {
                 }
             }
         };
-        timeout(max_wait, read).await.context("no answer")
+        timeout(max_wait, read).await.context("timed out waiting for a response frame")
     }
 }

@@ -25,10 +25,10 @@ pub async fn version_for(server: SocketAddr, offered: &[u16]) -> anyhow::Result<
     let mut stream = TcpStream::connect(server).await?;
     stream.write_all(&client_hello(offered)).await?;
     let answer = timeout(limits::REQUEST_TIMEOUT, record(&mut stream)).await;
-    match answer.context("no answer")?? {
+    match answer.context("timed out waiting for a response to the ClientHello")?? {
         (ALERT, _) => Ok(None),
-        (HANDSHAKE, hello) => chosen(&hello).context("no hello of a server").map(Some),
-        (other, _) => bail!("a record of the kind {other}"),
+        (HANDSHAKE, hello) => chosen(&hello).context("invalid ServerHello").map(Some),
+        (other, _) => bail!("unexpected TLS record type {other}"),
     }
 }
 
@@ -37,7 +37,7 @@ async fn record(stream: &mut TcpStream) -> anyhow::Result<(u8, Vec<u8>)> {
     stream.read_exact(&mut head).await?;
     let mut body = vec![0; usize::from(u16::from_be_bytes([head[3], head[4]]))];
     stream.read_exact(&mut body).await?;
-    ensure!(head[1] == 3, "this is no TLS: {head:?}");
+    ensure!(head[1] == 3, "invalid TLS record header: {head:?}");
     Ok((head[0], body))
 }
 

@@ -30,7 +30,11 @@ impl Subscriber {
         let mut client = EventServiceClient::new(node.api()?.channel);
         let mut events = client.subscribe_events(request).await?.into_inner();
         let first = events.message().await?;
-        ensure!(first == Some(SubscribeEventsResponse::default()), "{} begins with {first:?}", node.name);
+        ensure!(
+            first == Some(SubscribeEventsResponse::default()),
+            "unexpected first message from {}: {first:?}",
+            node.name
+        );
         Ok(Self { node: node.name.clone(), events, lost: 0 })
     }
 
@@ -44,7 +48,7 @@ impl Subscriber {
     /// Receives the next message. Returns `None` if it only reports lost events.
     pub async fn message(&mut self) -> anyhow::Result<Option<Event>> {
         let next = timeout(HEAL_TIMEOUT, self.events.message()).await;
-        let next = next.with_context(|| format!("{} sends no event", self.node))??;
+        let next = next.with_context(|| format!("timed out waiting for an event from {}", self.node))??;
         let SubscribeEventsResponse { event, lost, .. } = next.context("the subscription has ended")?;
         self.lost += lost;
         Ok(event)
@@ -64,7 +68,7 @@ impl Subscriber {
         let mut taken = Vec::new();
         while taken.len() < events {
             let next = self.next().await;
-            taken.push(next.with_context(|| format!("after {} of {events} events", taken.len()))?);
+            taken.push(next.with_context(|| format!("received only {} of {events} events", taken.len()))?);
         }
         Ok(taken)
     }

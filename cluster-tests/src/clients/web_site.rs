@@ -26,7 +26,9 @@ pub struct WebSite {
 impl WebSite {
     /// Serves each directory under its name, such as `/pages/…`, on a free port of 127.0.0.1.
     pub async fn serve(folders: &[(&'static str, &Path)]) -> anyhow::Result<Self> {
-        let listener = TcpListener::bind((Ipv4Addr::LOCALHOST, 0)).await.context("no port for a web site")?;
+        let listener = TcpListener::bind((Ipv4Addr::LOCALHOST, 0))
+            .await
+            .context("failed to bind a port for the web server")?;
         let origin = format!("http://{}", listener.local_addr()?);
         let folders = folders.iter().map(|(name, folder)| (*name, folder.to_path_buf())).collect();
         let files =

@@ -76,9 +76,9 @@ pub fn binaries_of(commit: &str) -> anyhow::Result<Binaries> {
     std::fs::create_dir_all(&sources)?;
     let mut git = Command::new("git");
     git.current_dir(workspace_root()?).args(["archive", commit, "--output"]).arg(&archive);
-    ensure!(git.status().context("there is no git")?.success(), "this clone has no commit {commit}");
+    ensure!(git.status().context("failed to run git")?.success(), "this clone has no commit {commit}");
     let unpacked = Command::new("tar").arg("-xf").arg(&archive).arg("-C").arg(&sources).status();
-    ensure!(unpacked.context("there is no tar")?.success(), "cannot unpack {}", archive.display());
+    ensure!(unpacked.context("failed to run tar")?.success(), "cannot unpack {}", archive.display());
     let target =
         TargetDir { target_dir: folder.join("target"), profile: "dev".to_owned(), variables: OLD_CODE };
     let manifest = sources.join("Cargo.toml").display().to_string();
@@ -102,7 +102,7 @@ pub fn binaries_of(commit: &str) -> anyhow::Result<Binaries> {
 /// Returns whether the binary at `program` contains `text`.
 pub fn contains(program: &Path, text: &str) -> anyhow::Result<bool> {
     let found =
-        Command::new("grep").args(["-qaF", text]).arg(program).status().context("there is no grep")?;
+        Command::new("grep").args(["-qaF", text]).arg(program).status().context("failed to run grep")?;
     ensure!(matches!(found.code(), Some(0 | 1)), "grep {text} {}: {found}", program.display());
     Ok(found.success())
 }
@@ -121,7 +121,11 @@ pub fn build_under_test() -> anyhow::Result<String> {
 fn build() -> anyhow::Result<Binaries> {
     if let Some(folder) = std::env::var_os(FOLDER_VARIABLE).map(PathBuf::from) {
         let [rollcall, agent] = ["rollcall", "rollcall-agent"].map(|name| folder.join(name));
-        ensure!(rollcall.is_file() && agent.is_file(), "{FOLDER_VARIABLE}: {} lacks them", folder.display());
+        ensure!(
+            rollcall.is_file() && agent.is_file(),
+            "{FOLDER_VARIABLE}: {} must contain rollcall and rollcall-agent",
+            folder.display()
+        );
         let built = Binaries { rollcall, agent, origin: FOLDER_VARIABLE.to_owned() };
         built.print();
         return Ok(built);
@@ -185,7 +189,7 @@ fn cargo_build(what: &[&str], target: &TargetDir) -> anyhow::Result<String> {
         .stderr(Stdio::inherit())
         .output()
         .context("cannot run cargo")?;
-    ensure!(output.status.success(), "the programs under test do not build");
+    ensure!(output.status.success(), "failed to build the binaries under test");
     Ok(String::from_utf8_lossy(&output.stdout).into_owned())
 }
 
@@ -224,7 +228,7 @@ impl TargetDir {
 }
 
 fn workspace_root() -> anyhow::Result<&'static Path> {
-    Path::new(env!("CARGO_MANIFEST_DIR")).parent().context("the crate has left the workspace")
+    Path::new(env!("CARGO_MANIFEST_DIR")).parent().context("the crate directory has no parent")
 }
 
 /// Finds the path of the binary `name` in cargo's JSON messages.
@@ -236,7 +240,7 @@ fn executable(messages: &str, name: &str) -> anyhow::Result<PathBuf> {
         .find_map(|message| message["executable"].as_str().map(PathBuf::from));
     match found {
         Some(path) => Ok(path),
-        None => bail!("cargo built no program {name}"),
+        None => bail!("cargo built no binary named {name}"),
     }
 }
 

@@ -73,7 +73,7 @@ impl Certificates {
         arguments.extend(nodes.iter().flat_map(|node| ["--node", node]));
         arguments.extend(clients.iter().flat_map(|client| ["--client", client]));
         let ran = Cli::new().await?.run(&arguments).await?;
-        ensure!(ran.code == Some(0), "certificates: {ran:?}");
+        ensure!(ran.code == Some(0), "failed to issue certificates: {ran:?}");
         Ok(())
     }
 

@@ -145,8 +145,8 @@ impl Cluster {
             .nodes
             .iter()
             .position(|node| node.name == name)
-            .with_context(|| format!("no node {name:?}"))?;
-        ensure!(!self.nodes[at].is_running(), "{name} still runs");
+            .with_context(|| format!("unknown node {name:?}"))?;
+        ensure!(!self.nodes[at].is_running(), "{name} is still running");
         self.moves += 1;
         let place = u16::try_from(self.nodes.len())? + self.moves;
         let host = self.nodes[at].addresses.host;
@@ -233,7 +233,7 @@ impl Cluster {
 
     pub fn node(&self, name: &str) -> anyhow::Result<Arc<Node>> {
         let found = self.nodes.iter().find(|node| node.name == name);
-        found.cloned().with_context(|| format!("there is no node {name:?}"))
+        found.cloned().with_context(|| format!("unknown node {name:?}"))
     }
 
     /// Returns the nodes that are running and not paused.
@@ -268,19 +268,19 @@ impl Cluster {
         let leader = self.leader(crate::HEAL_TIMEOUT).await?;
         let mut others = self.running().into_iter().filter(|node| node.name != leader.name);
         let (one, two) = (others.next(), others.next());
-        Ok((leader, one.context("no follower runs")?, two.context("only one follower runs")?))
+        Ok((leader, one.context("no follower is running")?, two.context("only one follower is running")?))
     }
 
     async fn agreed_leader(&self) -> anyhow::Result<String> {
         let mut seen = BTreeSet::new();
         for node in self.running() {
             let cluster = node.api()?.cluster().await?;
-            ensure!(cluster.has_quorum, "{} knows of no quorum: {cluster:?}", node.name);
+            ensure!(cluster.has_quorum, "{} reports no quorum: {cluster:?}", node.name);
             seen.insert(cluster.leader);
         }
-        ensure!(seen.len() == 1, "they name {seen:?}");
+        ensure!(seen.len() == 1, "nodes do not agree on one leader: {seen:?}");
         let leader = seen.pop_first().unwrap_or_default();
-        ensure!(self.node(&leader)?.is_running(), "{leader} does not run");
+        ensure!(self.node(&leader)?.is_running(), "leader {leader} is not running");
         Ok(leader)
     }
 
@@ -308,13 +308,17 @@ impl Cluster {
         let up = nodes.iter().filter(|node| node.state() == NodeState::Up).map(|node| node.name.clone());
         let up: BTreeSet<_> = up.collect();
         let running: BTreeSet<_> = self.running().iter().map(|node| node.name.clone()).collect();
-        ensure!(up == running, "{} sees {up:?} up while {running:?} run", node.name);
+        ensure!(up == running, "{} reports {up:?} as up, but {running:?} are running", node.name);
         let leaders = nodes.iter().filter(|node| node.role() == NodeRole::Leader).count();
-        ensure!(leaders == 1, "{} sees {leaders} leaders", node.name);
+        ensure!(leaders == 1, "{} reports {leaders} leaders", node.name);
         // The leader raises the feature level shortly after the last node comes up.
         let allowed = nodes.iter().map(|node| node.feature_level).min().unwrap_or_default();
         let level = node.api()?.cluster().await?.feature_level;
-        ensure!(level >= allowed, "{} sees feature level {level}, and all nodes allow {allowed}", node.name);
+        ensure!(
+            level >= allowed,
+            "{} reports feature level {level}, but all nodes support {allowed}",
+            node.name
+        );
         Ok(())
     }
 
@@ -323,7 +327,9 @@ impl Cluster {
     pub async fn caught_up(&self, max_wait: Duration) -> anyhow::Result<()> {
         let mut furthest = 0;
         for node in self.running() {
-            let seen = wait_until("it answers", max_wait, async || node.api()?.cluster().await).await?;
+            let seen =
+                wait_until("the node responds to GetCluster", max_wait, async || node.api()?.cluster().await)
+                    .await?;
             furthest = furthest.max(seen.applied_index);
         }
         wait_until("all nodes have caught up", max_wait, async || {

@@ -154,7 +154,7 @@ impl Node {
     pub fn start_program(&self, program: &Path, more: &[&str]) -> anyhow::Result<()> {
         let mut running = self.running.lock();
         if let Some((process, _)) = running.as_mut() {
-            ensure!(process.ended()?.is_some(), "{} runs already", self.name);
+            ensure!(process.ended()?.is_some(), "{} is already running", self.name);
             if has_panicked(process) {
                 self.panicked.lock().get_or_insert_with(|| process.log().to_path_buf());
             }
@@ -185,7 +185,10 @@ impl Node {
     /// Enables exactly the failpoints in `on` and, if the node is running, waits for its
     /// acknowledgement.
     pub async fn switch(&self, on: &[Failpoint]) -> anyhow::Result<()> {
-        let faults = self.faults.as_ref().with_context(|| format!("{} has no faults", self.name))?;
+        let faults = self
+            .faults
+            .as_ref()
+            .with_context(|| format!("{} was started without failpoint support", self.name))?;
         faults.write(on)?;
         if self.is_running() {
             faults.heard(on).await.with_context(|| format!("node {}", self.name))?;
@@ -213,7 +216,7 @@ impl Node {
         let mut arguments = self.arguments();
         for (flag, value) in changed {
             let at = arguments.iter().position(|argument| argument == flag);
-            let at = at.with_context(|| format!("{} is started without {flag}", self.name))?;
+            let at = at.with_context(|| format!("{} has no {flag} argument", self.name))?;
             arguments[at + 1] = (*value).to_owned();
         }
         Ok(arguments)
@@ -223,7 +226,7 @@ impl Node {
     pub fn kill9(&self) -> anyhow::Result<()> {
         self.with_process(|process, wanted| {
             if let Some(status) = process.ended()? {
-                bail!("it had ended by itself: {status}\n{}", process.log_tail());
+                bail!("process had already exited: {status}\n{}", process.log_tail());
             }
             process.kill();
             *wanted = Wanted::Ended;
@@ -293,7 +296,7 @@ impl Node {
     /// Stops the node and returns its complete log, for asserting that something was not logged.
     pub async fn stop_for_log(&self) -> anyhow::Result<String> {
         let status = self.stop().await?;
-        ensure!(status.success(), "{} ended with {status}", self.name);
+        ensure!(status.success(), "{} exited with {status}", self.name);
         self.output()
     }
 
@@ -379,25 +382,28 @@ impl Node {
         let (url, access) = (self.url(self.addresses.api), self.access.clone().unwrap_or_default());
         let (status, body) =
             http::post(&format!("{url}/rollcall.v1.{method}"), request.to_string(), &access).await?;
-        Ok((status, serde_json::from_str(&body).with_context(|| format!("no JSON: {body}"))?))
+        Ok((
+            status,
+            serde_json::from_str(&body).with_context(|| format!("response is not valid JSON: {body}"))?,
+        ))
     }
 
     /// Scrapes `/metrics`.
     pub async fn metrics(&self) -> anyhow::Result<String> {
         let (status, page) = self.get("/metrics").await?;
-        ensure!(status == 200, "{} answers /metrics with {status}", self.name);
+        ensure!(status == 200, "{} returned status {status} for /metrics", self.name);
         Ok(page)
     }
 
     /// Fails if the process exited unexpectedly, or if it or an earlier process panicked.
     pub(crate) fn check_health(&self) -> anyhow::Result<()> {
         if let Some(log) = &*self.panicked.lock() {
-            bail!("{} panicked before it was started again: see {}", self.name, log.display());
+            bail!("{} panicked before its restart: see {}", self.name, log.display());
         }
         let mut running = self.running.lock();
         let Some((process, wanted)) = running.as_mut() else { return Ok(()) };
         if let (Some(status), true) = (process.ended()?, *wanted != Wanted::Ended) {
-            bail!("{} ended by itself: {status}\n{}", self.name, process.log_tail());
+            bail!("{} exited unexpectedly: {status}\n{}", self.name, process.log_tail());
         }
         ensure!(!has_panicked(process), "{} panicked: see {}", self.name, process.log().display());
         Ok(())

@@ -23,7 +23,7 @@ impl Node {
 
     /// Removes a stopped node's data directory.
     pub fn wipe(&self) -> anyhow::Result<()> {
-        ensure!(!self.is_running(), "{} still runs", self.name);
+        ensure!(!self.is_running(), "{} is still running", self.name);
         if self.data_dir.exists() {
             fs::remove_dir_all(&self.data_dir)?;
         }
@@ -43,7 +43,7 @@ impl Node {
         let mut voters = Vec::new();
         while next < end {
             let entries = log.read(next..end, limits::LOG_PART_BYTES).await?;
-            next = entries.last().context("the log has a hole")?.log_id.index + 1;
+            next = entries.last().context("the Raft log has a gap")?.log_id.index + 1;
             for stored in entries {
                 let Some(Payload::Membership(membership)) = Entry::decode(stored.bytes)?.payload else {
                     continue;

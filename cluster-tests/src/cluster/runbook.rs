@@ -40,7 +40,7 @@ pub async fn run_cli(at: &Node, arguments: &[&str]) -> anyhow::Result<()> {
 
 /// Waits until `seen_by` reports `node` as a voter.
 pub async fn votes(node: &Node, seen_by: &Node) -> anyhow::Result<()> {
-    wait_until(&format!("{} votes", node.name), HEAL_TIMEOUT, async || {
+    wait_until(&format!("{} is a voter", node.name), HEAL_TIMEOUT, async || {
         let nodes = seen_by.api()?.nodes().await?;
         let has_vote = |role| matches!(role, NodeRole::Voter | NodeRole::Leader);
         ensure!(nodes.iter().any(|seen| seen.name == node.name && has_vote(seen.role())), "{nodes:?}");

@@ -160,7 +160,7 @@ pub fn claims_with(change: Value) -> Value {
 
 /// Checks that `answer` is an error with `code`, and returns its message.
 pub fn refused(answer: &Result<(), Status>, code: Code) -> anyhow::Result<String> {
-    let status = answer.as_ref().err().context("it was not refused")?;
+    let status = answer.as_ref().err().context("request should be refused")?;
     ensure!(status.code() == code, "{status:?}");
     Ok(status.message().to_owned())
 }
@@ -178,17 +178,20 @@ pub async fn is_refused(device: &TestDevice, expected: CloseCode) -> anyhow::Res
             ensure!(reason.to_string().contains("UNAUTHENTICATED"), "{reason}");
             Ok(())
         }
-        other => anyhow::bail!("it is {other:?}"),
+        other => anyhow::bail!("agent state is {other:?}"),
     })
     .await
 }
 
 /// Waits for an audit log line that contains all of `words`.
 pub async fn noted(node: &Node, words: &[&str]) -> anyhow::Result<()> {
-    wait_until("it is noted", SPREAD_TIMEOUT, async || {
+    wait_until("the audit log contains the expected line", SPREAD_TIMEOUT, async || {
         let log = node.output()?;
         let mut lines = log.lines().filter(|line| line.contains(" audit: "));
-        ensure!(lines.any(|line| words.iter().all(|word| line.contains(word))), "no line has {words:?}");
+        ensure!(
+            lines.any(|line| words.iter().all(|word| line.contains(word))),
+            "no audit line contains {words:?}"
+        );
         Ok(())
     })
     .await

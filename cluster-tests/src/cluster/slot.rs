@@ -21,7 +21,7 @@ impl ClusterSlot {
     /// Waits for a free slot. Extra slots are available while the CPUs are idle.
     pub(crate) async fn acquire() -> anyhow::Result<Self> {
         let mut look = None;
-        wait_until("fewer clusters run", limits::SLOT_TIMEOUT, async || {
+        wait_until("a cluster slot is free", limits::SLOT_TIMEOUT, async || {
             if let Some(slot) = Self::free(0..limits::CLUSTERS_AT_ONCE)? {
                 return Ok(slot);
             }
@@ -37,7 +37,7 @@ impl ClusterSlot {
             if idle.is_some() {
                 look = None;
             }
-            bail!("{} clusters run, and the processors are busy", limits::CLUSTERS_AT_ONCE)
+            bail!("{} clusters are running and the CPUs are busy", limits::CLUSTERS_AT_ONCE)
         })
         .await
     }
@@ -55,7 +55,7 @@ impl ClusterSlot {
 /// Tries to take a machine-wide file lock, which is released on drop or process exit.
 pub(crate) fn try_lock(name: &str) -> anyhow::Result<Option<File>> {
     let folder = std::env::temp_dir().join("rollcall-cluster-tests");
-    std::fs::create_dir_all(&folder).with_context(|| format!("cannot make {}", folder.display()))?;
+    std::fs::create_dir_all(&folder).with_context(|| format!("cannot create {}", folder.display()))?;
     let path: PathBuf = folder.join(format!("{name}.lock"));
     let file = OpenOptions::new().create(true).truncate(false).write(true).open(&path);
     let file = file.with_context(|| format!("cannot open {}", path.display()))?;

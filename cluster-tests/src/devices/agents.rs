@@ -234,7 +234,7 @@ impl TestDevice {
     pub async fn attached(&self, max_wait: Duration) -> anyhow::Result<(String, u64)> {
         wait_until(&format!("{} is attached", self.device_id), max_wait, async || match self.state() {
             AgentState::Attached { node, epoch } => Ok((node, epoch)),
-            other => bail!("its agent is {other:?}"),
+            other => bail!("agent state is {other:?}"),
         })
         .await
     }

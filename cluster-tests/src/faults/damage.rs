@@ -64,7 +64,7 @@ fn change(file: &Path, by: impl FnOnce(&mut Vec<u8>)) -> anyhow::Result<()> {
     let before = fs::read(file).with_context(|| format!("cannot read {}", file.display()))?;
     let mut after = before.clone();
     by(&mut after);
-    ensure!(after != before, "nothing to damage in {}", file.display());
+    ensure!(after != before, "found nothing to corrupt in {}", file.display());
     fs::write(file, after).with_context(|| format!("cannot write {}", file.display()))
 }
 

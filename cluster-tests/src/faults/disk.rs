@@ -28,7 +28,7 @@ impl SmallDisk {
 
     /// Fills all remaining space with a ballast file.
     pub fn fill(&self) -> anyhow::Result<()> {
-        let mut ballast = fs::File::create(self.ballast()).context("cannot begin to fill the disk")?;
+        let mut ballast = fs::File::create(self.ballast()).context("failed to create the ballast file")?;
         for piece in [vec![0; 64 * 1024], vec![0; 1]] {
             while ballast.write_all(&piece).is_ok() {}
         }
@@ -37,7 +37,7 @@ impl SmallDisk {
 
     /// Removes the ballast file.
     pub fn relieve(&self) -> anyhow::Result<()> {
-        fs::remove_file(self.ballast()).context("the disk was not full")
+        fs::remove_file(self.ballast()).context("failed to remove the ballast file")
     }
 
     fn ballast(&self) -> PathBuf {

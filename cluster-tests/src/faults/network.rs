@@ -60,7 +60,7 @@ impl Network {
             let network = Self { number, prefix, hosts: Vec::new(), _claim: claim };
             return Ok(network.raise_bridge().is_ok().then_some(network));
         }
-        bail!("all networks of {:?} are taken", limits::NETWORKS)
+        bail!("all networks in {:?} are in use", limits::NETWORKS)
     }
 
     fn raise_bridge(&self) -> anyhow::Result<()> {
@@ -147,7 +147,9 @@ impl Network {
         // The columns are packets, bytes, target and match criteria.
         let rules = listed.lines().map(|line| line.split_whitespace().collect::<Vec<_>>());
         let drops = rules.filter(|rule| rule.get(2) == Some(&"DROP"));
-        drops.map(|rule| rule[0].parse::<u64>().with_context(|| format!("no number: {rule:?}"))).sum()
+        drops
+            .map(|rule| rule[0].parse::<u64>().with_context(|| format!("invalid packet count in {rule:?}")))
+            .sum()
     }
 
     /// Removes all packet loss rules.
@@ -157,7 +159,7 @@ impl Network {
 
     fn host(&self, at: Ipv4Addr) -> anyhow::Result<&Host> {
         let host = self.hosts.iter().find(|host| host.address == at);
-        host.with_context(|| format!("{at} is no host of this network"))
+        host.with_context(|| format!("{at} is not a host in this network"))
     }
 
     fn rule(&self, at: Ipv4Addr, what: &[&str]) -> anyhow::Result<()> {

@@ -35,9 +35,9 @@ impl FaultFile {
         let mut seen = self.0.clone().into_os_string();
         seen.push(".seen");
         let wanted = words(on);
-        wait_until("its faults are switched", limits::SPREAD_TIMEOUT, async || {
-            let heard = std::fs::read_to_string(&seen).context("it has heard of none")?;
-            ensure!(heard == wanted, "it has heard {heard:?}, not {wanted:?}");
+        wait_until("the node has acknowledged the failpoints", limits::SPREAD_TIMEOUT, async || {
+            let heard = std::fs::read_to_string(&seen).context("failed to read the acknowledgement file")?;
+            ensure!(heard == wanted, "node acknowledged {heard:?}, expected {wanted:?}");
             Ok(())
         })
         .await

@@ -48,7 +48,7 @@ mod tests {
 ";
 
     #[test]
-    fn only_syncs_of_the_log_that_ended_well_count() {
+    fn only_successful_log_syncs_are_counted() {
         let syncs = SyncRecord::read_trace("n1", TRACE, Duration::from_secs(100));
         let at: Vec<_> = syncs.iter().map(|sync| sync.at.as_millis()).collect();
         assert_eq!(at, [500, 800]);

@@ -9,22 +9,26 @@ const PAGE_BYTES: u64 = 4096;
 
 /// Returns the resident set size of a process.
 pub fn resident_bytes(pid: u32) -> anyhow::Result<u64> {
-    let text = fs::read_to_string(format!("/proc/{pid}/statm")).with_context(|| format!("process {pid}"))?;
-    let pages: u64 = text.split_whitespace().nth(1).context("no resident set")?.parse()?;
+    let text = fs::read_to_string(format!("/proc/{pid}/statm"))
+        .with_context(|| format!("failed to read the memory usage of process {pid}"))?;
+    let pages: u64 = text.split_whitespace().nth(1).context("statm has no resident set size")?.parse()?;
     Ok(pages * PAGE_BYTES)
 }
 
 /// Returns the peak resident set size of a process.
 pub fn most_resident_bytes(pid: u32) -> anyhow::Result<u64> {
-    let text = fs::read_to_string(format!("/proc/{pid}/status")).with_context(|| format!("process {pid}"))?;
+    let text = fs::read_to_string(format!("/proc/{pid}/status"))
+        .with_context(|| format!("failed to read the status of process {pid}"))?;
     let most = text.lines().find_map(|line| line.strip_prefix("VmHWM:"));
-    let kilobytes = most.and_then(|most| most.split_whitespace().next()).context("no resident set")?;
+    let kilobytes =
+        most.and_then(|most| most.split_whitespace().next()).context("process status has no VmHWM value")?;
     Ok(kilobytes.parse::<u64>()? * 1024)
 }
 
 /// Returns the number of open file descriptors of a process, including sockets.
 pub fn open_files(pid: u32) -> anyhow::Result<u64> {
-    let open = fs::read_dir(format!("/proc/{pid}/fd")).with_context(|| format!("process {pid}"))?;
+    let open = fs::read_dir(format!("/proc/{pid}/fd"))
+        .with_context(|| format!("failed to list the open files of process {pid}"))?;
     Ok(open.count() as u64)
 }
 
@@ -45,7 +49,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn this_process_holds_something() -> anyhow::Result<()> {
+    fn measures_memory_and_open_files_of_current_process() -> anyhow::Result<()> {
         let pid = std::process::id();
         assert!(resident_bytes(pid)? > 1 << 20 && most_resident_bytes(pid)? > 1 << 20);
         let before = open_files(pid)?;

@@ -46,7 +46,7 @@ struct Ticks {
 
 impl Ticks {
     fn now() -> anyhow::Result<Self> {
-        let text = fs::read_to_string("/proc/stat").context("nothing says how busy the processors are")?;
+        let text = fs::read_to_string("/proc/stat").context("failed to read /proc/stat")?;
         // The fields are user, nice, system, idle, iowait, irq, softirq and steal; the first two
         // include guest time. Nice time counts as idle, because such processes yield the CPU.
         let ticks = text.lines().next().unwrap_or_default().split_whitespace().skip(1).take(8);

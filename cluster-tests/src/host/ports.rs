@@ -22,13 +22,13 @@ impl PortBlock {
                 return Ok(Self { first, _claim: claim });
             }
         }
-        bail!("no {} free ports in a row within {:?}", limits::PORTS_PER_BLOCK, limits::PORTS)
+        bail!("no block of {} consecutive free ports in {:?}", limits::PORTS_PER_BLOCK, limits::PORTS)
     }
 
     /// Returns the port at `offset` in the block.
     pub(crate) fn port(&self, offset: u16) -> anyhow::Result<u16> {
         if offset >= limits::PORTS_PER_BLOCK {
-            bail!("a cluster has {} ports; port {offset} is asked for", limits::PORTS_PER_BLOCK);
+            bail!("a cluster has {} ports, so offset {offset} is out of range", limits::PORTS_PER_BLOCK);
         }
         Ok(self.first + offset)
     }

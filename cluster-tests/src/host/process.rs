@@ -70,7 +70,7 @@ impl Process {
     /// Sends a signal. Fails if the process has exited.
     pub fn signal(&mut self, signal: Signal) -> anyhow::Result<()> {
         if let Some(status) = self.ended()? {
-            bail!("{} has ended already: {status}\n{}", self.name, self.log_tail());
+            bail!("{} has already exited: {status}\n{}", self.name, self.log_tail());
         }
         kill_process(self.id()?, signal).with_context(|| format!("cannot send {signal:?} to {}", self.name))
     }
@@ -80,12 +80,13 @@ impl Process {
     pub fn pause(&mut self) -> anyhow::Result<()> {
         self.signal(Signal::STOP)?;
         let stands = WaitIdOptions::STOPPED | WaitIdOptions::EXITED | WaitIdOptions::NOWAIT;
-        waitid(WaitId::Pid(self.id()?), stands).with_context(|| format!("{} does not stand", self.name))?;
+        waitid(WaitId::Pid(self.id()?), stands)
+            .with_context(|| format!("failed to wait for {} to stop", self.name))?;
         Ok(())
     }
 
     fn id(&self) -> anyhow::Result<Pid> {
-        i32::try_from(self.pid()).ok().and_then(Pid::from_raw).context("no such process id")
+        i32::try_from(self.pid()).ok().and_then(Pid::from_raw).context("invalid process id")
     }
 
     /// Returns the exit status if the process has exited.
@@ -105,7 +106,7 @@ impl Process {
         let what = format!("{} ends", self.name);
         wait_until(&what, max_wait, async || match self.ended()? {
             Some(status) => Ok(status),
-            None => bail!("it still runs\n{}", self.log_tail()),
+            None => bail!("process is still running\n{}", self.log_tail()),
         })
         .await
     }

@@ -24,7 +24,7 @@ impl Scratch {
         let folder = tempfile::Builder::new()
             .prefix(&format!("rollcall-{name}-"))
             .tempdir()
-            .context("cannot make a temporary folder")?;
+            .context("cannot create a temporary directory")?;
         Ok(Self { path: folder.keep(), discarded: AtomicBool::new(false) })
     }
 
@@ -35,7 +35,7 @@ impl Scratch {
     /// Creates a subdirectory and returns its path.
     pub fn folder(&self, name: &str) -> anyhow::Result<PathBuf> {
         let path = self.path.join(name);
-        fs::create_dir_all(&path).with_context(|| format!("cannot make {}", path.display()))?;
+        fs::create_dir_all(&path).with_context(|| format!("cannot create {}", path.display()))?;
         Ok(path)
     }
 

@@ -202,7 +202,7 @@ mod tests {
     }
 
     #[test]
-    fn a_slow_fsync_is_a_stall() {
+    fn slow_fsync_is_measured_as_stall() {
         let slow_fsync = || {
             thread::sleep(STALL);
             Ok(())
@@ -212,7 +212,7 @@ mod tests {
     }
 
     #[test]
-    fn waiting_for_a_cpu_is_measured_in_this_process_and_tracked_children() -> io::Result<()> {
+    fn cpu_wait_is_measured_for_self_and_tracked_children() -> io::Result<()> {
         if !Path::new("/proc/self/schedstat").exists() {
             not_run("the kernel has no scheduler statistics");
             return Ok(());

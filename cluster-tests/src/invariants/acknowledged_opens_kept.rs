@@ -32,7 +32,7 @@ mod tests {
     }
 
     #[test]
-    fn a_lost_row_an_older_row_and_a_row_without_a_device_are_found() {
+    fn detects_missing_stale_and_orphaned_sessions() {
         assert_eq!(acknowledged_opens_kept(&[seen(Some(1), Some(1)), seen(None, None)]), []);
         for wrong in [seen(Some(2), None), seen(Some(2), Some(1)), seen(None, Some(1))] {
             assert_eq!(acknowledged_opens_kept(&[wrong]).len(), 1);

@@ -29,7 +29,7 @@ mod tests {
     use crate::invariants::testing::{ms, observation};
 
     #[test]
-    fn an_open_that_one_node_alone_made_durable_is_found() {
+    fn detects_open_synced_by_only_one_node() {
         let opens = [observation(10, 20, Observation::Opened(1))];
         let sync = |node: &str, at| SyncRecord { node: node.into(), at: ms(at) };
         let well = [sync("n1", 12), sync("n2", 18)];

@@ -34,16 +34,20 @@ mod tests {
     };
 
     #[test]
-    fn the_called_device_and_one_of_the_group_may_answer() {
+    fn accepts_reply_from_named_device_or_group_member() {
         let named = call("a", Some(answered()));
         let grouped = CallRecord { device_id: String::new(), ..call("b", Some(answered())) };
         let calls = [named, grouped];
         assert_eq!(answers_fit_their_calls(&calls, &[execution("b", 1, 0, 1)]), []);
-        assert_eq!(answers_fit_their_calls(&calls, &[]).len(), 1, "no device of the group ran it");
+        assert_eq!(
+            answers_fit_their_calls(&calls, &[]).len(),
+            1,
+            "a reply that no group member executed should be a violation"
+        );
     }
 
     #[test]
-    fn another_device_and_another_answer_are_found() {
+    fn detects_reply_with_wrong_device_or_payload() {
         let other = CallRecord { device_id: "e".into(), ..call("a", Some(answered())) };
         assert_eq!(answers_fit_their_calls(&[other], &[]).len(), 1);
         let mixed_up = CallRecord { content: Content::of(b"others"), ..call("a", Some(answered())) };

@@ -36,20 +36,20 @@ mod tests {
     use crate::invariants::testing::{call, execution, lost};
 
     #[test]
-    fn one_execution_of_each_call_is_well() {
+    fn accepts_one_execution_per_call() {
         let calls = [call("a", Some(lost())), call("b", Some(lost()))];
         assert_eq!(at_most_once(&calls, &[execution("a", 1, 0, 1), execution("b", 1, 0, 1)]), []);
     }
 
     #[test]
-    fn a_second_execution_is_found() {
+    fn detects_duplicate_execution() {
         let calls = [call("a", Some(lost()))];
         let found = at_most_once(&calls, &[execution("a", 1, 0, 1), execution("a", 2, 5, 6)]);
         assert_eq!(found.len(), 1, "{found:?}");
     }
 
     #[test]
-    fn an_idempotent_call_may_run_in_two_processes_but_not_twice_in_one() {
+    fn idempotent_call_may_run_once_per_process() {
         let calls = [CallRecord { idempotent: true, ..call("a", Some(lost())) }];
         let elsewhere = Execution { device_id: "other".into(), ..execution("a", 1, 5, 6) };
         assert_eq!(at_most_once(&calls, &[execution("a", 1, 0, 1), elsewhere.clone()]), []);

@@ -35,7 +35,7 @@ mod tests {
     };
 
     #[test]
-    fn every_way_to_end_is_an_end() {
+    fn accepts_replied_refused_and_lost_calls() {
         let calls = [
             call("a", Some(answered())),
             call("b", Some(refused(CallOutcome::Unknown))),
@@ -45,14 +45,14 @@ mod tests {
     }
 
     #[test]
-    fn a_silent_call_is_found() {
+    fn detects_call_without_result() {
         let found = calls_accounted(&[call("a", Some(answered())), call("b", None)]);
         assert_eq!(found.len(), 1, "{found:?}");
         assert!(found[0].what.starts_with("b "), "{found:?}");
     }
 
     #[test]
-    fn a_name_used_twice_is_found() {
+    fn detects_duplicate_request_id() {
         let found = calls_accounted(&[call("a", Some(answered())), call("a", Some(answered()))]);
         assert_eq!(found.len(), 1, "{found:?}");
     }

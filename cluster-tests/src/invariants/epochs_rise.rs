@@ -36,25 +36,25 @@ mod tests {
     use crate::invariants::testing::observation;
 
     #[test]
-    fn rising_and_resumed_epochs_are_well() {
+    fn accepts_increasing_and_resumed_epochs() {
         let owners = [1, 4, 4, 9].map(|epoch| observation(epoch, epoch, Observation::Opened(epoch)));
         assert_eq!(epochs_rise(&owners), []);
     }
 
     #[test]
-    fn a_falling_epoch_is_found() {
+    fn detects_decreasing_epoch() {
         let owners = [observation(0, 1, Observation::Opened(7)), observation(2, 3, Observation::Opened(6))];
         assert_eq!(epochs_rise(&owners).len(), 1);
     }
 
     #[test]
-    fn opens_that_overlap_may_be_told_in_any_order() {
+    fn accepts_concurrent_opens_in_any_order() {
         let owners = [observation(0, 5, Observation::Opened(7)), observation(2, 6, Observation::Opened(6))];
         assert_eq!(epochs_rise(&owners), []);
     }
 
     #[test]
-    fn one_epoch_for_two_devices_is_found() {
+    fn detects_epoch_shared_by_two_devices() {
         let other = OwnershipRecord { device_id: "e".into(), ..observation(2, 3, Observation::Opened(7)) };
         assert_eq!(epochs_rise(&[observation(0, 1, Observation::Opened(7)), other]).len(), 1);
     }

@@ -83,7 +83,7 @@ mod tests {
     }
 
     #[test]
-    fn a_forward_to_a_fenced_node_is_found_and_a_call_of_its_own_is_not() {
+    fn detects_forwarded_call_but_accepts_permitted_local_call() {
         let own = call("a", Some(answered()));
         let forwarded = CallRecord { through: "n2".into(), ..own.clone() };
         let serves_nobody = FencedNode { serves_own: false, ..fenced(0) };
@@ -94,7 +94,7 @@ mod tests {
     }
 
     #[test]
-    fn a_forward_that_ran_is_found_though_its_answer_was_lost() {
+    fn detects_executed_forward_whose_reply_was_lost() {
         // The node replied under epoch 1 before it was fenced.
         let before = call("a", Some(answered()));
         let silent = CallRecord { through: "n2".into(), sent_at: ms(50), ..call("b", Some(lost())) };

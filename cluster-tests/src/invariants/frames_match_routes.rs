@@ -42,7 +42,7 @@ mod tests {
     }
 
     #[test]
-    fn a_call_by_its_route_is_well_and_so_is_one_while_the_route_changed() {
+    fn accepts_call_with_matching_or_changing_route() {
         let calls = [call("a", Some(answered()))];
         assert_eq!(frames_match_routes(&calls, &[observation(0, 1), observation(20, 1)]), []);
         assert_eq!(frames_match_routes(&calls, &[observation(0, 0), observation(20, 1)]), []);
@@ -50,7 +50,7 @@ mod tests {
     }
 
     #[test]
-    fn an_answer_under_another_epoch_than_the_route_is_found() {
+    fn detects_reply_epoch_that_differs_from_route() {
         let calls = [call("a", Some(answered()))];
         assert_eq!(frames_match_routes(&calls, &[observation(0, 0), observation(20, 0)]).len(), 1);
         let twice = [calls.clone(), calls].concat();

@@ -39,20 +39,20 @@ mod tests {
     use crate::invariants::testing::{answered, call, execution, lost, refused};
 
     #[test]
-    fn unknown_may_be_either() {
+    fn accepts_unknown_outcome_with_or_without_execution() {
         let calls = [call("a", Some(refused(CallOutcome::Unknown))), call("b", Some(lost()))];
         assert_eq!(honest_outcomes(&calls, &[execution("a", 1, 0, 1)]), []);
     }
 
     #[test]
-    fn not_executed_after_an_execution_is_found() {
+    fn detects_executed_call_reported_as_not_executed() {
         let calls = [call("a", Some(refused(CallOutcome::NotExecuted)))];
         assert_eq!(honest_outcomes(&calls, &[]), []);
         assert_eq!(honest_outcomes(&calls, &[execution("a", 1, 0, 1)]).len(), 1);
     }
 
     #[test]
-    fn of_two_sendings_of_one_call_either_may_have_run() {
+    fn either_attempt_of_retried_call_may_have_executed() {
         let not_executed = || call("a", Some(refused(CallOutcome::NotExecuted)));
         let runs = [execution("a", 1, 0, 1)];
         assert_eq!(honest_outcomes(&[not_executed(), call("a", Some(answered()))], &runs), []);
@@ -60,7 +60,7 @@ mod tests {
     }
 
     #[test]
-    fn an_answer_that_no_handler_gave_is_found() {
+    fn detects_reply_without_execution() {
         for ending in [answered(), refused(CallOutcome::Executed)] {
             let calls = [call("a", Some(ending))];
             assert_eq!(honest_outcomes(&calls, &[execution("a", 1, 0, 1)]), []);

@@ -31,7 +31,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn another_cluster_and_its_devices_are_found() {
+    fn detects_foreign_cluster_id_and_devices() {
         let own = NodeReport {
             by: "n1".into(),
             of: "ours".into(),

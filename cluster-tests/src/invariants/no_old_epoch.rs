@@ -37,19 +37,19 @@ mod tests {
     use crate::invariants::testing::{execution, observation};
 
     #[test]
-    fn a_call_under_the_newest_epoch_is_well() {
+    fn accepts_call_under_newest_epoch() {
         let owners = [observation(0, 1, Observation::Opened(5)), observation(2, 3, Observation::Opened(9))];
         assert_eq!(no_old_epoch(&[execution("a", 9, 900, 901)], &owners), []);
     }
 
     #[test]
-    fn a_call_under_an_old_one_is_found() {
+    fn detects_call_under_superseded_epoch() {
         let owners = [observation(0, 1, Observation::Opened(5)), observation(2, 3, Observation::Opened(9))];
         assert_eq!(no_old_epoch(&[execution("a", 5, 900, 901)], &owners).len(), 1);
     }
 
     #[test]
-    fn a_handler_may_start_while_the_newer_session_is_being_told() {
+    fn accepts_old_epoch_while_new_session_propagates() {
         let owners = [observation(0, 1, Observation::Opened(5)), observation(2, 300, Observation::Opened(9))];
         assert_eq!(no_old_epoch(&[execution("a", 5, 320, 321)], &owners), []);
     }

@@ -37,7 +37,7 @@ mod tests {
     }
 
     #[test]
-    fn a_voter_may_go_before_another_comes_or_give_its_place_to_it() {
+    fn accepts_single_voter_removal_addition_or_swap() {
         let well = log(&[
             &[&[1, 2, 3]],
             &[&[1, 2, 3], &[1, 2]],
@@ -52,10 +52,14 @@ mod tests {
     }
 
     #[test]
-    fn two_changes_at_once_are_found() {
+    fn detects_concurrent_voter_changes() {
         assert_eq!(one_voter_change_at_a_time(&log(&[&[&[1, 2, 3]], &[&[1, 2, 3], &[1, 4, 5]]])).len(), 1);
         assert_eq!(one_voter_change_at_a_time(&log(&[&[&[1, 2, 3]], &[&[1]]])).len(), 1);
         let second = log(&[&[&[1, 2, 3]], &[&[1, 2, 3], &[1, 2]], &[&[1, 2], &[1, 2, 4]]]);
-        assert_eq!(one_voter_change_at_a_time(&second).len(), 1, "the first has not ended");
+        assert_eq!(
+            one_voter_change_at_a_time(&second).len(),
+            1,
+            "starting a change before the previous one ends should be a violation"
+        );
     }
 }

@@ -73,7 +73,7 @@ mod tests {
     }
 
     #[test]
-    fn a_call_that_the_node_did_not_count_is_found_and_so_is_one_that_it_counted_otherwise() {
+    fn detects_uncounted_and_miscounted_calls() {
         let elsewhere = CallRecord { through: "n2".into(), ..call("c", Some(answered())) };
         let calls = [call("a", Some(answered())), call("b", Some(refused(CallOutcome::Unknown))), elsewhere];
         assert_eq!(outcomes_counted("n1", &calls, &page(7, 0), &page(8, 1)), []);

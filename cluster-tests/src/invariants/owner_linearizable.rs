@@ -129,7 +129,7 @@ mod tests {
     use crate::invariants::testing::observation;
 
     #[test]
-    fn opens_and_reads_in_order_are_well() {
+    fn accepts_ordered_opens_and_reads() {
         let history = [
             observation(0, 2, Observation::Opened(3)),
             observation(3, 4, Observation::Read(Some(3))),
@@ -141,7 +141,7 @@ mod tests {
     }
 
     #[test]
-    fn a_read_of_an_older_owner_after_a_newer_one_is_found() {
+    fn detects_older_owner_read_after_newer_owner() {
         let history = [
             observation(0, 2, Observation::Opened(3)),
             observation(3, 4, Observation::Opened(8)),
@@ -152,7 +152,7 @@ mod tests {
     }
 
     #[test]
-    fn a_stale_read_after_an_acknowledged_open_is_found() {
+    fn detects_stale_read_after_acknowledged_open() {
         let history = [
             observation(0, 2, Observation::Opened(3)),
             observation(3, 4, Observation::Opened(8)),
@@ -162,7 +162,7 @@ mod tests {
     }
 
     #[test]
-    fn a_session_that_had_ended_and_is_back_is_found() {
+    fn detects_ended_session_that_reappears() {
         let history = [
             observation(0, 2, Observation::Opened(3)),
             observation(3, 4, Observation::Read(None)),
@@ -172,7 +172,7 @@ mod tests {
     }
 
     #[test]
-    fn a_session_that_is_there_after_its_acknowledged_close_is_found() {
+    fn detects_session_read_after_acknowledged_close() {
         let (opened, closed) =
             (observation(0, 2, Observation::Opened(3)), observation(3, 5, Observation::Closed(3)));
         let read =
@@ -182,14 +182,14 @@ mod tests {
     }
 
     #[test]
-    fn a_late_close_leaves_the_newer_session() {
+    fn late_close_does_not_end_newer_session() {
         let opened = [observation(0, 1, Observation::Opened(3)), observation(2, 3, Observation::Opened(8))];
         let late = [observation(4, 5, Observation::Closed(3)), observation(6, 7, Observation::Read(Some(8)))];
         assert_eq!(owner_linearizable(&[opened, late].concat()), []);
     }
 
     #[test]
-    fn an_open_whose_answer_was_lost_may_have_happened_or_not() {
+    fn unacknowledged_open_may_or_may_not_take_effect() {
         let lost = observation(0, 9, Observation::MaybeOpened);
         let told = observation(1, 2, Observation::Opened(3));
         assert_eq!(
@@ -198,11 +198,15 @@ mod tests {
         );
         let seen = observation(3, 4, Observation::Read(Some(8)));
         assert_eq!(owner_linearizable(&[lost, told.clone(), seen.clone()]), []);
-        assert_eq!(owner_linearizable(&[told, seen]).len(), 1, "nobody asked for 8");
+        assert_eq!(
+            owner_linearizable(&[told, seen]).len(),
+            1,
+            "reading epoch 8 without a matching open should be a violation"
+        );
     }
 
     #[test]
-    fn devices_are_judged_apart() {
+    fn devices_are_checked_independently() {
         let other = OwnershipRecord { device_id: "e".into(), ..observation(0, 1, Observation::Opened(9)) };
         assert_eq!(owner_linearizable(&[other, observation(3, 4, Observation::Opened(5))]), []);
     }

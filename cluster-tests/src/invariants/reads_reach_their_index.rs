@@ -46,19 +46,19 @@ mod tests {
     use crate::invariants::testing::replica_sight;
 
     #[test]
-    fn an_answer_of_an_older_index_than_asked_for_is_found() {
+    fn detects_read_below_min_index() {
         let well = ReplicaRead { min_index: 7, index: 7, ..replica_sight("n1", 0, 1) };
         assert_eq!(reads_reach_their_index(std::slice::from_ref(&well)), []);
         assert_eq!(reads_reach_their_index(&[ReplicaRead { index: 6, ..well }]).len(), 1);
     }
 
     #[test]
-    fn an_older_session_under_a_newer_index_is_found() {
+    fn detects_older_session_at_newer_index() {
         let at = |by, at, epoch, index| ReplicaRead { index, ..replica_sight(by, at, epoch) };
         let shown = [at("n1", 0, 5, 10), at("n1", 1, 5, 12)];
         let and = |observation| reads_reach_their_index(&[&shown[..], &[observation]].concat());
         assert_eq!(and(at("n2", 2, 5, 12)), []);
-        assert_eq!(and(at("n2", 2, 3, 11)), [], "the other may have seen what came a moment later");
+        assert_eq!(and(at("n2", 2, 3, 11)), [], "an older session at a lower index should be accepted");
         assert_eq!(and(at("n2", 2, 3, 12)).len(), 1);
     }
 }

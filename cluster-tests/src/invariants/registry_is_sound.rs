@@ -57,21 +57,29 @@ mod tests {
     }
 
     #[test]
-    fn a_state_that_no_log_leads_to_is_found() {
+    fn detects_unreachable_registry_state() {
         assert_eq!(registry_is_sound("n1", &state(0, 3, &[(1, 1), (2, 2)])), []);
         assert_eq!(
             registry_is_sound("n1", &state(0, 2, &[(1, 1), (2, 2)])).len(),
             1,
-            "2 will be given twice"
+            "a next node id that is already in use should be a violation"
         );
     }
 
     #[test]
-    fn a_level_that_fell_and_an_id_that_was_given_again_are_found() {
+    fn detects_lowered_feature_level_and_reused_node_id() {
         let before = state(1, 4, &[(1, 1), (3, 3)]);
         assert_eq!(ids_and_levels_rise(&before, &state(2, 5, &[(1, 1), (4, 4)])), []);
         assert_eq!(ids_and_levels_rise(&before, &state(0, 4, &[(1, 1), (3, 3)])).len(), 1);
-        assert_eq!(ids_and_levels_rise(&before, &state(1, 4, &[(1, 1), (2, 4)])).len(), 1, "2 was removed");
-        assert_eq!(ids_and_levels_rise(&before, &state(1, 4, &[(1, 1), (3, 4)])).len(), 1, "3 is another's");
+        assert_eq!(
+            ids_and_levels_rise(&before, &state(1, 4, &[(1, 1), (2, 4)])).len(),
+            1,
+            "reusing the removed id 2 should be a violation"
+        );
+        assert_eq!(
+            ids_and_levels_rise(&before, &state(1, 4, &[(1, 1), (3, 4)])).len(),
+            1,
+            "reassigning id 3 to another node should be a violation"
+        );
     }
 }

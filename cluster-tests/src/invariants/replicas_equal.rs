@@ -38,7 +38,7 @@ mod tests {
     }
 
     #[test]
-    fn replicas_of_different_indexes_may_differ() {
+    fn replicas_at_different_indexes_may_differ() {
         assert_eq!(
             replicas_equal(&[replica("n1", 5, "a"), replica("n2", 6, "b"), replica("n3", 5, "a")]),
             []
@@ -46,7 +46,7 @@ mod tests {
     }
 
     #[test]
-    fn replicas_of_one_index_that_differ_are_found() {
+    fn detects_differing_replicas_at_same_index() {
         let found = replicas_equal(&[replica("n1", 5, "a"), replica("n2", 5, "b"), replica("n3", 5, "a")]);
         assert_eq!(found.len(), 1, "{found:?}");
     }

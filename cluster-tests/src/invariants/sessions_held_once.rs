@@ -33,7 +33,7 @@ mod tests {
     }
 
     #[test]
-    fn a_session_that_two_nodes_hold_is_found_and_so_is_one_that_nobody_holds() {
+    fn detects_session_with_two_holders_or_none() {
         assert_eq!(sessions_held_once(&[page("n1", 2, 1, 5), page("n2", 2, 0, 5)]), []);
         assert_eq!(sessions_held_once(&[page("n1", 3, 1, 5), page("n2", 2, 0, 5)]).len(), 2);
         assert_eq!(sessions_held_once(&[page("n1", 2, 0, 5), page("n2", 2, 0, 5)]).len(), 2);

@@ -36,7 +36,7 @@ mod tests {
     }
 
     #[test]
-    fn whatever_is_left_behind_is_found() {
+    fn detects_each_nonzero_pending_gauge() {
         for gauge in PENDING_CALLS {
             assert_eq!(tables_empty("n1", &page(gauge, 0)), []);
             assert_eq!(tables_empty("n1", &page(gauge, 2)).len(), 1, "{gauge}");
@@ -44,7 +44,7 @@ mod tests {
     }
 
     #[test]
-    fn a_gauge_that_is_not_published_says_nothing() {
+    fn missing_gauge_is_a_violation() {
         assert_eq!(tables_empty("n1", "up 1\n").len(), PENDING_CALLS.len());
     }
 }

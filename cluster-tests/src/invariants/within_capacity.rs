@@ -39,12 +39,12 @@ mod tests {
     use crate::invariants::testing::execution;
 
     #[test]
-    fn one_after_the_other_is_one_at_a_time() {
+    fn consecutive_executions_fit_capacity_of_one() {
         assert_eq!(within_capacity(&[execution("a", 1, 0, 5), execution("b", 1, 5, 9)], 1), []);
     }
 
     #[test]
-    fn one_too_many_is_found() {
+    fn detects_executions_above_capacity() {
         let runs = [execution("a", 1, 0, 5), execution("b", 1, 4, 9)];
         assert_eq!(within_capacity(&runs, 2), []);
         assert_eq!(within_capacity(&runs, 1).len(), 1);

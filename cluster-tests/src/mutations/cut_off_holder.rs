@@ -73,10 +73,10 @@ async fn renewal(testbed: &MutationTestBed, node: &Node) -> anyhow::Result<Durat
     wait_until(&format!("the lease of {} is renewed", node.name), SPREAD_TIMEOUT, async || {
         let at = testbed.journal.now();
         let examined = api.examine_node(ExamineNodeRequest::default()).await?.into_inner();
-        let left: Duration = examined.lease_remaining.context("it has no lease")?.try_into()?;
+        let left: Duration = examined.lease_remaining.context("the node has no lease")?.try_into()?;
         let before = last.replace((at, left));
-        let (before, less) = before.context("it is the first look")?;
-        ensure!(left > less, "{left:?} are left after {less:?}");
+        let (before, less) = before.context("no earlier sample to compare with")?;
+        ensure!(left > less, "remaining lease is {left:?}, previously {less:?}");
         Ok(before)
     })
     .await

@@ -24,17 +24,17 @@ async fn run_once(testbed: &MutationTestBed) -> anyhow::Result<RunReport> {
     let (_, former, next) = testbed.cluster.leader_and_two_others().await?;
     let before = sessions(&former).await?;
     let device = testbed.attach(&former).await?;
-    wait_until("the former holder counts the session", SPREAD_TIMEOUT, async || {
+    wait_until("the previous holder counts the session", SPREAD_TIMEOUT, async || {
         let now = sessions(&former).await?;
-        ensure!(now > before, "it has {now} sessions");
+        ensure!(now > before, "the node has {now} sessions");
         Ok(())
     })
     .await?;
     testbed.fault(&former, &[Failpoint::BatchesHeld]).await?;
     device.detach().await;
-    wait_until("the former holder has ended the session", SPREAD_TIMEOUT, async || {
+    wait_until("the previous holder has ended the session", SPREAD_TIMEOUT, async || {
         let now = sessions(&former).await?;
-        ensure!(now <= before, "it has {now} sessions");
+        ensure!(now <= before, "the node has {now} sessions");
         Ok(())
     })
     .await?;

@@ -72,13 +72,13 @@ mod tests {
     use super::*;
 
     #[test]
-    fn the_document_says_which_invariant_catches_which_mutation() {
+    fn readme_contains_current_mutation_table() {
         let document = include_str!("../../README.md");
-        assert!(document.contains(&table()), "README.md is to contain:\n{}", table());
+        assert!(document.contains(&table()), "README.md should contain:\n{}", table());
     }
 
     #[test]
-    fn every_protection_that_can_be_switched_off_is_missed_by_somebody() {
+    fn every_protection_failpoint_has_a_mutation() {
         let off = Failpoint::ALL.into_iter().filter(|switch| switch.is_protection_off());
         for switch in off {
             assert!(MUTATIONS.iter().any(|mutation| mutation.switch == switch), "{switch:?}");

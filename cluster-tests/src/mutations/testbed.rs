@@ -66,7 +66,7 @@ impl MutationTestBed {
                 Validity::Valid | Validity::Inconclusive(_) => return Ok(outcome.violations),
             }
         }
-        bail!("{}: the fault never had an effect; the last time: {last}", mutation.description)
+        bail!("{}: the fault never took effect; last attempt: {last}", mutation.description)
     }
 
     /// Enables `faults` on one node, in addition to the mutation.
@@ -116,7 +116,7 @@ impl MutationTestBed {
 
     /// Waits until the call's handler has started.
     pub async fn runs(&self, request_id: &str) -> anyhow::Result<()> {
-        wait_until(&format!("{request_id} runs"), SPREAD_TIMEOUT, async || {
+        wait_until(&format!("the handler of {request_id} has started"), SPREAD_TIMEOUT, async || {
             let executions = self.journal.executions();
             ensure!(executions.iter().any(|execution| execution.request_id == request_id));
             Ok(())

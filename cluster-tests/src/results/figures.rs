@@ -52,7 +52,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn a_command_writes_its_own_section_and_leaves_the_others() {
+    fn writing_section_preserves_other_sections() {
         let first = with_section("", "Soak", "one\n\n### more\n");
         let both = with_section(&first, "Calls", "two");
         assert_eq!(both, format!("{HEAD}\n## Soak\n\none\n\n### more\n\n## Calls\n\ntwo\n"));
@@ -61,7 +61,7 @@ mod tests {
     }
 
     #[test]
-    fn another_file_is_replaced() {
+    fn file_with_unknown_header_is_replaced() {
         assert_eq!(
             with_section("# Old\n\n## Old\n\nfigures\n", "Soak", "one"),
             with_section("", "Soak", "one")

@@ -47,7 +47,7 @@ impl Provenance {
         let changes = said("git", &["status", "--porcelain", "--", ":!bench/results.md"], root)?;
         let hash = |binaries: &Binaries| {
             let said = said("sha256sum", &["-b", &binaries.rollcall.to_string_lossy()], root)?;
-            said.split_whitespace().next().map(str::to_owned).context("no hash")
+            said.split_whitespace().next().map(str::to_owned).context("sha256sum printed no hash")
         };
         let (program, profile) = (std::env::current_exe()?, profile()?);
         let program = program.file_name().unwrap_or_default().to_string_lossy();
@@ -89,8 +89,8 @@ impl Provenance {
 pub fn check_origin(text: &str) -> anyhow::Result<()> {
     check_facts(text, &ORIGIN)?;
     let says = |line: &str| text.lines().any(|said| said == line);
-    ensure!(says("- tree: clean"), "the tree was not clean");
-    ensure!(says("- profile: release") || says("- profile: dist"), "it was no release build");
+    ensure!(says("- tree: clean"), "results are not from a clean working tree");
+    ensure!(says("- profile: release") || says("- profile: dist"), "results are not from a release build");
     let is_hash = |line: &&str| {
         let hash = line.split_once(": sha256 ").map(|(_, hash)| hash);
         hash.is_some_and(|hash| hash.len() == 64 && hash.bytes().all(|byte| byte.is_ascii_hexdigit()))
@@ -106,7 +106,7 @@ pub fn check_origin(text: &str) -> anyhow::Result<()> {
 pub(crate) fn check_facts(text: &str, facts: &[&str]) -> anyhow::Result<()> {
     for fact in facts {
         let said = text.lines().find_map(|line| line.strip_prefix(fact));
-        ensure!(said.is_some_and(|said| !said.trim().is_empty()), "it does not say {fact:?}");
+        ensure!(said.is_some_and(|said| !said.trim().is_empty()), "section has no value for {fact:?}");
     }
     Ok(())
 }

@@ -187,7 +187,7 @@ mod tests {
     }
 
     #[test]
-    fn a_p99_needs_a_hundred_samples() -> anyhow::Result<()> {
+    fn p99_requires_100_samples() -> anyhow::Result<()> {
         let (mut run_stats, scenario) = (RunStats::default(), scenario(2)?);
         for took in 1..=99 {
             run_stats.add(scenario, took, &outcome(Validity::Valid, took));
@@ -203,7 +203,7 @@ mod tests {
     }
 
     #[test]
-    fn inconclusive_runs_are_not_enough() -> anyhow::Result<()> {
+    fn inconclusive_runs_do_not_count_as_valid() -> anyhow::Result<()> {
         let (mut run_stats, scenario) = (RunStats::default(), scenario(2)?);
         assert_eq!(run_stats.result(&[scenario]), TortureResult::Incomplete);
         run_stats.add(scenario, 1, &outcome(Validity::Inconclusive("no election".into()), 10));
@@ -219,7 +219,7 @@ mod tests {
     }
 
     #[test]
-    fn a_target_that_is_missed_or_was_never_measured_is_wrong() -> anyhow::Result<()> {
+    fn missed_or_unmeasured_target_fails_the_session() -> anyhow::Result<()> {
         let scenario = scenario(2)?;
         for (wrong, missed) in [
             (outcome(Validity::Valid, 9_000), "connect pause: 9.0s of 1.5s"),

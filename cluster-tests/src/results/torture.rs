@@ -160,12 +160,12 @@ mod tests {
     }
 
     #[test]
-    fn a_written_section_is_accepted() -> anyhow::Result<()> {
+    fn generated_section_is_accepted() -> anyhow::Result<()> {
         check_section(&written(&provenance()))
     }
 
     #[test]
-    fn each_scenario_needs_as_many_valid_runs_as_the_matrix_wants() {
+    fn each_scenario_requires_minimum_number_of_valid_runs() {
         let wanted = |scenario: &Scenario| match scenario.number {
             2 => 100,
             10..=13 => 5,
@@ -177,7 +177,7 @@ mod tests {
     }
 
     #[test]
-    fn a_section_without_one_of_its_facts_is_rejected() {
+    fn section_with_missing_or_invalid_fact_is_rejected() {
         let whole = written(&provenance());
         for fact in ORIGIN.iter().chain(&FACTS) {
             let without: Vec<_> = whole.lines().filter(|line| !line.starts_with(*fact)).collect();
@@ -190,17 +190,21 @@ mod tests {
     }
 
     #[test]
-    fn a_section_that_leaves_a_scenario_out_is_rejected() {
+    fn section_with_missing_scenario_is_rejected() {
         let whole = written(&provenance());
         for scenario in &SCENARIOS[..SCENARIOS.len() - 1] {
             let begin = format!("| {} |", scenario.number);
             let without: Vec<_> = whole.lines().filter(|line| !line.starts_with(&begin)).collect();
-            assert!(check_section(&without.join("\n")).is_err(), "scenario {}", scenario.number);
+            assert!(
+                check_section(&without.join("\n")).is_err(),
+                "a section without scenario {} should be rejected",
+                scenario.number
+            );
         }
     }
 
     #[test]
-    fn a_run_that_shows_too_little_says_so() -> anyhow::Result<()> {
+    fn verdict_reports_too_few_runs_and_missed_targets() -> anyhow::Result<()> {
         let (mut run_stats, scenarios) = (RunStats::default(), [scenario(11)?]);
         assert_eq!(verdict(&run_stats, &scenarios), "scenario 11: 0 of 5 valid runs");
         let took = |seconds| {
@@ -218,7 +222,7 @@ mod tests {
     }
 
     #[test]
-    fn the_table_claims_nothing_that_was_not_measured() -> anyhow::Result<()> {
+    fn table_reports_only_measured_results() -> anyhow::Result<()> {
         let says = |scenario: &Scenario, outcomes: &[RunReport]| {
             let mut run_stats = RunStats::default();
             outcomes.iter().for_each(|outcome| run_stats.add(scenario, 1, outcome));
@@ -241,12 +245,12 @@ mod tests {
     }
 
     #[test]
-    fn a_section_of_a_changed_tree_is_rejected() {
+    fn section_from_dirty_tree_is_rejected() {
         assert!(check_section(&written(&Provenance { clean: false, ..provenance() })).is_err());
     }
 
     #[test]
-    fn the_current_figures_come_from_torture() -> anyhow::Result<()> {
+    fn committed_torture_results_are_valid() -> anyhow::Result<()> {
         current_section(HEADING)?.map_or(Ok(()), |text| check_section(&text))
     }
 }

@@ -39,14 +39,18 @@ mod tests {
     use super::Trend;
 
     #[test]
-    fn what_grows_in_the_last_third_is_not_flat() {
+    fn growth_in_last_third_is_not_flat() {
         let is_flat = |mebibytes: &[u64]| {
             let bytes: Vec<u64> = mebibytes.iter().map(|size| size << 20).collect();
             Trend::of(&bytes).map(|trend| trend.is_flat())
         };
         assert_eq!(is_flat(&[90, 100, 300, 310, 290, 305]), Some(true));
         assert_eq!(is_flat(&[90, 100, 300, 310, 330, 360]), Some(false));
-        assert_eq!(is_flat(&[1, 1, 1, 1, 2, 3]), Some(true), "a few bytes are no growth");
-        assert_eq!(is_flat(&[1, 2]), None, "too short to tell");
+        assert_eq!(
+            is_flat(&[1, 1, 1, 1, 2, 3]),
+            Some(true),
+            "a small absolute increase should count as flat"
+        );
+        assert_eq!(is_flat(&[1, 2]), None, "two samples should be too few for a trend");
     }
 }

@@ -81,7 +81,7 @@ mod tests {
     use crate::history::{CallOutcome, Content};
 
     #[test]
-    fn the_holders_own_answer_and_a_busy_device_do_not_show_that_it_is_lost() {
+    fn holder_reply_and_busy_device_do_not_indicate_loss() {
         let answered = |node: &str| Ending::Replied {
             device_id: "d".into(),
             node: node.into(),

@@ -89,5 +89,5 @@ pub const SCENARIOS: &[Scenario] = &[
 /// Looks up a scenario by number.
 pub fn scenario(number: u8) -> anyhow::Result<&'static Scenario> {
     let found = SCENARIOS.iter().find(|scenario| scenario.number == number);
-    found.ok_or_else(|| anyhow::anyhow!("scenario {number} cannot be played"))
+    found.ok_or_else(|| anyhow::anyhow!("unknown scenario {number}"))
 }

@@ -29,7 +29,7 @@ impl TestBeds {
     async fn on(&mut self, environment: Environment, seed: u64) -> anyhow::Result<Option<TestBed>> {
         match self.set.take() {
             Some((same, testbed)) if same == environment => return Ok(Some(testbed)),
-            Some((_, other)) => other.finish().await.context("the former test bed was not healthy")?,
+            Some((_, other)) => other.finish().await.context("the previous test bed was unhealthy")?,
             None => {}
         }
         TestBed::set(environment, seed).await

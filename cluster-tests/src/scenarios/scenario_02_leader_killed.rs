@@ -41,7 +41,7 @@ async fn run_once(testbed: &mut TestBed) -> anyhow::Result<RunReport> {
     let acknowledged = newcomers.leave();
     let pause = connect_pause(&through[0], since, &format!("probe-{killed_at:?}")).await?;
     let until = testbed.journal.now();
-    let term = wait_until("another one leads", HEAL_TIMEOUT, async || {
+    let term = wait_until("a new leader is elected", HEAL_TIMEOUT, async || {
         let now = through[0].api()?.cluster().await?;
         ensure!(now.term > before.term && now.leader != leader.name && !now.leader.is_empty(), "{now:?}");
         Ok(now.term)

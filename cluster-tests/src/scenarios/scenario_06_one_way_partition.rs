@@ -58,7 +58,7 @@ async fn run_once(testbed: &mut TestBed) -> anyhow::Result<RunReport> {
     // The fault is fully in effect only after all `iptables` commands have finished.
     let (silent_at, fenced_from) = (testbed.journal.now(), testbed.background.journal.now() + LEASE_TTL);
     let open_loop = open_loop_calls(testbed, &others, &moving)?;
-    let given_up = wait_until("the others give it up", HEAL_TIMEOUT, async || {
+    let given_up = wait_until("the partitioned node is marked down", HEAL_TIMEOUT, async || {
         let nodes = others[0].api()?.nodes().await?;
         let seen = nodes.iter().find(|node| node.name == mute.name).map(|node| node.state());
         ensure!(seen == Some(NodeState::Down), "{} is {seen:?}", mute.name);

@@ -50,7 +50,7 @@ async fn run_once(testbed: &mut TestBed) -> anyhow::Result<RunReport> {
 /// Runs the variant in which two of the three nodes are killed.
 async fn one_left(testbed: &mut TestBed) -> anyhow::Result<RunReport> {
     let running = testbed.cluster.running();
-    let Some(last) = running.choose(&mut testbed.rng).cloned() else { bail!("no node runs") };
+    let Some(last) = running.choose(&mut testbed.rng).cloned() else { bail!("no node is running") };
     let own = testbed.devices_on(&last.name);
     ensure!(!own.is_empty(), "{} holds no device", last.name);
     let load = testbed.load(LoadPlan::new(vec![last.clone()], own)).await?;
@@ -142,7 +142,7 @@ impl Leaderless {
     /// connects in turn, until their leases have long expired.
     async fn watch(nodes: &[Arc<Node>], lost_at: Duration) -> anyhow::Result<Self> {
         let since = Instant::now();
-        wait_until("all know that there is no quorum", HEAL_TIMEOUT, async || {
+        wait_until("all nodes report that there is no quorum", HEAL_TIMEOUT, async || {
             for node in nodes {
                 let cluster = node.api()?.cluster().await?;
                 ensure!(!cluster.has_quorum, "{}: {cluster:?}", node.name);
@@ -153,7 +153,7 @@ impl Leaderless {
         let mut seen = Self { known: since.elapsed(), connects: 0, violations: Vec::new() };
         // The first node to detect the loss is briefly not ready, because the peers that it queried
         // had not detected it yet.
-        wait_until("all are endpoints", SPREAD_TIMEOUT, async || {
+        wait_until("all nodes are ready endpoints", SPREAD_TIMEOUT, async || {
             for node in nodes {
                 is_endpoint(node).await?;
             }

@@ -51,12 +51,12 @@ async fn run_once(testbed: &mut TestBed) -> anyhow::Result<RunReport> {
     sleeper.pause()?;
     let open_loop = open_loop_calls(testbed, &through, &moving)?;
     testbed.background.leaves_behind(&sleeper, &through[0]).await?;
-    wait_until("its lease has lapsed and its devices are elsewhere", HEAL_TIMEOUT, async || {
+    wait_until("the paused node is marked down and its devices have reattached", HEAL_TIMEOUT, async || {
         let nodes = through[0].api()?.nodes().await?;
         let seen = nodes.iter().find(|node| node.name == sleeper.name).map(|node| node.state());
         ensure!(seen == Some(NodeState::Down), "{} is {seen:?}", sleeper.name);
         let back = testbed.back_after(&moving, paused_at).len();
-        ensure!(back == moving.len(), "{back} of {}", moving.len());
+        ensure!(back == moving.len(), "only {back} of {} devices have reattached", moving.len());
         Ok(())
     })
     .await?;
@@ -70,10 +70,10 @@ async fn run_once(testbed: &mut TestBed) -> anyhow::Result<RunReport> {
     if testbed.environment() == Environment::Fenced {
         testbed.background.call_through_home(&sleeper)?;
     }
-    let waiting = wait_until("calls wait for it", SPREAD_TIMEOUT, async || {
+    let waiting = wait_until("calls are queued at the paused node", SPREAD_TIMEOUT, async || {
         let mut calls = testbed.journal.calls();
         calls.retain(|call| call.through == sleeper.name && call.ended.is_none());
-        ensure!(!calls.is_empty(), "no call came");
+        ensure!(!calls.is_empty(), "no call is pending");
         Ok(calls.len())
     })
     .await?;

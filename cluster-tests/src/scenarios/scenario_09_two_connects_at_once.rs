@@ -53,21 +53,22 @@ async fn run_once(testbed: &mut TestBed) -> anyhow::Result<RunReport> {
     tokio::time::sleep(apart).await;
     let other = twin(1);
 
-    let (winner, loser) = wait_until("one has won and the other has lost", HEAL_TIMEOUT, async || {
-        let lost = |device: &TestDevice| {
-            matches!(device.state(), AgentState::Refused { code: CloseCode::Superseded, .. })
-        };
-        ensure!(lost(&one) != lost(&other), "they are {:?} and {:?}", one.state(), other.state());
-        let (winner, loser) = if lost(&one) { (&other, &one) } else { (&one, &other) };
-        ensure!(winner.state().is_attached(), "the winner is {:?}", winner.state());
-        Ok((winner, loser))
-    })
-    .await?;
+    let (winner, loser) =
+        wait_until("one connection is attached and the other is superseded", HEAL_TIMEOUT, async || {
+            let lost = |device: &TestDevice| {
+                matches!(device.state(), AgentState::Refused { code: CloseCode::Superseded, .. })
+            };
+            ensure!(lost(&one) != lost(&other), "agent states are {:?} and {:?}", one.state(), other.state());
+            let (winner, loser) = if lost(&one) { (&other, &one) } else { (&one, &other) };
+            ensure!(winner.state().is_attached(), "the winner is {:?}", winner.state());
+            Ok((winner, loser))
+        })
+        .await?;
     let told_at = testbed.journal.now();
     let (node, epoch) = winner.attached(HEAL_TIMEOUT).await?;
     let counted = loser.started();
     // Once calls in flight to the loser have ended, every call must reach the winner.
-    wait_until("calls find the winner through every node", HEAL_TIMEOUT, async || {
+    wait_until("calls through every node reach the winning connection", HEAL_TIMEOUT, async || {
         for through in &nodes {
             let answer = through.api()?.echo(GROUP, &name).await?;
             ensure!(answer.epoch == epoch && answer.node == node, "{answer:?}");
@@ -96,6 +97,6 @@ async fn run_once(testbed: &mut TestBed) -> anyhow::Result<RunReport> {
     tokio::join!(first.shutdown(), second.shutdown());
     violations.extend(testbed.check(load).await);
     let answered = testbed.journal.calls().iter().any(|call| call.device_id == name);
-    ensure!(answered, "nobody called the twin");
+    ensure!(answered, "no call was sent to the duplicated device");
     Ok(RunReport::new(validity, violations).measured("loser told", [told]))
 }

@@ -75,7 +75,8 @@ async fn run_once(testbed: &mut TestBed) -> anyhow::Result<RunReport> {
 /// Returns the number of log fsyncs on `node` that took longer than 250 ms.
 async fn slow_syncs_of(node: &Node) -> anyhow::Result<f64> {
     let page = node.metrics().await?;
-    let find = |selector| Series::find(&page, selector).with_context(|| format!("no metric {selector}"));
+    let find =
+        |selector| Series::find(&page, selector).with_context(|| format!("metric {selector} is missing"));
     Ok(find("rollcall_storage_fsync_seconds_count")?
         - find(r#"rollcall_storage_fsync_seconds_bucket{le="0.25"}"#)?)
 }

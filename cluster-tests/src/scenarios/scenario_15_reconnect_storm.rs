@@ -108,15 +108,15 @@ async fn wave(testbed: &TestBed, proxy: &Proxy, storm: &[TestDevice]) -> anyhow:
     let attached = || storm.iter().filter(|device| device.state().is_attached()).count();
     let cut_at = testbed.journal.now();
     proxy.set(ProxyMode::Reset);
-    wait_until("all have lost their connection", HEAL_TIMEOUT, async || {
-        ensure!(attached() == 0, "{} are still attached", attached());
+    wait_until("all devices are disconnected", HEAL_TIMEOUT, async || {
+        ensure!(attached() == 0, "{} devices are still attached", attached());
         Ok(())
     })
     .await?;
     proxy.set(ProxyMode::Forward);
     let open_at = testbed.journal.now();
-    wait_until("all are back", 3 * HEAL_TIMEOUT, async || {
-        ensure!(attached() == STORM, "{} of {STORM}", attached());
+    wait_until("all devices have reattached", 3 * HEAL_TIMEOUT, async || {
+        ensure!(attached() == STORM, "only {} of {STORM} devices are attached", attached());
         Ok(())
     })
     .await?;

@@ -84,7 +84,8 @@ async fn run_once(testbed: &mut TestBed) -> anyhow::Result<RunReport> {
     let until = testbed.journal.now();
     let long_ones = device.running();
     let mut violations = Vec::new();
-    let stopped = timeout(HEAL_TIMEOUT, large_callers.stop()).await.context("a large reply never came");
+    let stopped =
+        timeout(HEAL_TIMEOUT, large_callers.stop()).await.context("timed out waiting for a large reply");
     if let Err(error) = stopped.and_then(|calls| calls) {
         violations.push(Violation::of("no_call_fails", format!("{error:#}")));
     }

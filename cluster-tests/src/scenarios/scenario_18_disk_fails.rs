@@ -33,8 +33,9 @@ pub(super) const SCENARIO: Scenario = Scenario {
 async fn run_once(testbed: &mut TestBed) -> anyhow::Result<RunReport> {
     let full = testbed.small_disk()?.0;
     let others = testbed.others(&full);
-    let failing = others.choose(&mut testbed.rng).context("it runs alone")?.clone();
-    let well = others.iter().find(|node| node.name != failing.name).context("there are two nodes")?.clone();
+    let failing = others.choose(&mut testbed.rng).context("no second node is running")?.clone();
+    let well =
+        others.iter().find(|node| node.name != failing.name).context("no third node is running")?.clone();
     let own = testbed.devices_on(&well.name);
     let load = testbed.load(LoadPlan::new(vec![well.clone()], own)).await?;
     let mut violations = Vec::new();
@@ -62,7 +63,7 @@ async fn run_once(testbed: &mut TestBed) -> anyhow::Result<RunReport> {
     let met = ended_after(&calls, from);
     violations.extend(failures(&met));
     let meanwhile = met.iter().filter(|call| call.sent_at < until).count();
-    ensure!(!acknowledged.is_empty(), "nothing was written to the disks that fail");
+    ensure!(!acknowledged.is_empty(), "no write was acknowledged while the disks were failing");
     let validity = Validity::when(meanwhile >= 10, || format!("only {meanwhile} calls met the fault"));
     Ok(RunReport::new(validity, violations)
         .measured("full disk: stopped after", [stopped_full])
@@ -80,7 +81,7 @@ async fn stops(
 ) -> anyhow::Result<(Vec<String>, Duration)> {
     let since = Instant::now();
     let (begun, mut acknowledged) = (testbed.journal.now(), Vec::new());
-    let status = wait_until("the node whose disk fails stops", HEAL_TIMEOUT, async || {
+    let status = wait_until("the node with the failing disk has exited", HEAL_TIMEOUT, async || {
         let name = format!("after-{begun:?}-{}", acknowledged.len());
         let device = DeviceBuilder::new(&name, "records").start(&[well.device_url()]);
         let attached = device.attached(HEAL_TIMEOUT).await;

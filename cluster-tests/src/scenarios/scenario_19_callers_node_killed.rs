@@ -41,14 +41,14 @@ async fn run_once(testbed: &mut TestBed) -> anyhow::Result<RunReport> {
         .iter()
         .map(|sleep_call| testbed.send(&killed, sleep_call.clone()))
         .collect::<Result<Vec<_>, _>>()?;
-    wait_until("they run", crate::SPREAD_TIMEOUT, async || {
+    wait_until("all handlers have started", crate::SPREAD_TIMEOUT, async || {
         let executions = testbed.journal.executions();
         let runs = |id: &str| executions.iter().any(|execution| execution.request_id == id);
         sleep_calls
             .iter()
             .all(|sleep_call| runs(&sleep_call.request_id))
             .then_some(())
-            .context("not all of them")
+            .context("some handlers have not started")
     })
     .await?;
     let killed_at = testbed.journal.now();

@@ -53,7 +53,7 @@ async fn run_once(testbed: &mut TestBed) -> anyhow::Result<RunReport> {
 
     sleeper.pause()?;
     let goodbye = tokio::spawn(leaver.leave());
-    wait_until("its lease has lapsed", HEAL_TIMEOUT, async || {
+    wait_until("the paused node is marked down", HEAL_TIMEOUT, async || {
         let nodes = others[0].api()?.nodes().await?;
         let seen = nodes.iter().find(|node| node.name == sleeper.name).map(|node| node.state());
         ensure!(seen == Some(NodeState::Down), "{} is {seen:?}", sleeper.name);
@@ -63,16 +63,18 @@ async fn run_once(testbed: &mut TestBed) -> anyhow::Result<RunReport> {
     // Another instance of the second device attaches to a different node.
     let heir = DeviceBuilder::new(&moves, GROUP).attach(&[others[0].device_url()]).await?;
     let (heirs_node, heirs_epoch) = heir.attached(SPREAD_TIMEOUT).await?;
-    ensure!(heirs_epoch > second.epoch, "epoch {heirs_epoch} after {}", second.epoch);
+    ensure!(heirs_epoch > second.epoch, "new epoch {heirs_epoch} should be greater than {}", second.epoch);
     let since = Instant::now();
     sleeper.resume()?;
     testbed.cluster.settled(HEAL_TIMEOUT).await?;
-    let announced = wait_until("the stream that lives is announced again", HEAL_TIMEOUT, async || {
-        let session = others[0].api()?.device(&stays).await?.session.context("no session")?;
-        ensure!(session.node == sleeper.name && session.epoch > first.epoch, "{session:?}");
-        Ok(since.elapsed())
-    })
-    .await;
+    let announced =
+        wait_until("the session of the surviving stream is reannounced", HEAL_TIMEOUT, async || {
+            let session =
+                others[0].api()?.device(&stays).await?.session.context("the device has no session")?;
+            ensure!(session.node == sleeper.name && session.epoch > first.epoch, "{session:?}");
+            Ok(since.elapsed())
+        })
+        .await;
     tokio::time::sleep(WATCHED).await;
 
     let (announced, mut violations) = match announced {

@@ -34,12 +34,12 @@ pub(super) const SCENARIO: Scenario = Scenario {
 
 async fn run_once(testbed: &mut TestBed) -> anyhow::Result<RunReport> {
     let running = testbed.cluster.running();
-    let Some(last) = running.choose(&mut testbed.rng).cloned() else { bail!("no node runs") };
+    let Some(last) = running.choose(&mut testbed.rng).cloned() else { bail!("no node is running") };
     let own = testbed.devices_on(&last.name);
     let load = testbed.load(LoadPlan::new(vec![last.clone()], own.clone())).await?;
     let lost = testbed.others(&last);
     lost.iter().try_for_each(|node| node.kill9())?;
-    wait_until("it knows that there is no quorum", HEAL_TIMEOUT, async || {
+    wait_until("the remaining node reports that there is no quorum", HEAL_TIMEOUT, async || {
         let cluster = last.api()?.cluster().await?;
         ensure!(!cluster.has_quorum, "{cluster:?}");
         Ok(())

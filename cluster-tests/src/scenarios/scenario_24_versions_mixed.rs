@@ -34,9 +34,9 @@ async fn run_once(testbed: &mut TestBed) -> anyhow::Result<RunReport> {
     nodes.shuffle(&mut testbed.rng);
     // Leave at least one node on the previous version, or the level would rise.
     let upgraded = nodes[..testbed.rng.random_range(1..nodes.len())].to_vec();
-    wait_until("the level of the version before is reached", HEAL_TIMEOUT, async || {
+    wait_until("the cluster is at the previous version's feature level", HEAL_TIMEOUT, async || {
         let level = level(&nodes[0]).await?;
-        ensure!(level == LEVEL_BEFORE, "it is {level}");
+        ensure!(level == LEVEL_BEFORE, "feature level is {level}");
         Ok(())
     })
     .await?;
@@ -77,14 +77,14 @@ async fn level(node: &Node) -> anyhow::Result<u32> {
 /// Waits until every node reports that exactly the `upgraded` nodes support the newest feature
 /// level.
 async fn mixed(nodes: &[Arc<Node>], upgraded: &[Arc<Node>]) -> anyhow::Result<()> {
-    wait_until("every node sees two versions", HEAL_TIMEOUT, async || {
+    wait_until("every node reports the mixed versions", HEAL_TIMEOUT, async || {
         for by in nodes {
             let seen = by.api()?.nodes().await?;
             for node in nodes {
                 let known = seen.iter().find(|seen| seen.name == node.name).context("a node is missing")?;
                 let newest = known.feature_level == FeatureLevel::NEWEST.0;
                 let is_upgraded = upgraded.iter().any(|upgraded| upgraded.name == node.name);
-                ensure!(newest == is_upgraded, "{} sees {known:?}", by.name);
+                ensure!(newest == is_upgraded, "{} reports {known:?}", by.name);
             }
         }
         Ok(())

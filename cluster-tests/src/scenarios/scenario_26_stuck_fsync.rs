@@ -54,13 +54,13 @@ async fn run_once(testbed: &mut TestBed) -> anyhow::Result<RunReport> {
         tokio::time::sleep(PAUSE).await;
     }
     let until = testbed.journal.now();
-    let now = wait_until("the others have a leader that is well", HEAL_TIMEOUT, async || {
+    let now = wait_until("the other nodes have a quorum and a leader", HEAL_TIMEOUT, async || {
         let now = through[0].api()?.cluster().await?;
         ensure!(now.has_quorum && !now.leader.is_empty(), "{now:?}");
         Ok(now)
     })
     .await?;
-    let readiness = wait_until("the node says that its disk hangs", HEAL_TIMEOUT, async || {
+    let readiness = wait_until("the node reports a stalled disk write", HEAL_TIMEOUT, async || {
         let (status, said) = stuck.get("/readyz").await?;
         ensure!(status == 503 && said.contains("a disk write has been stalled"), "{status}: {said}");
         Ok(())

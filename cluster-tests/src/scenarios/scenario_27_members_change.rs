@@ -145,7 +145,7 @@ async fn replace_running(node: &Arc<Node>, by: &Node) -> anyhow::Result<()> {
 async fn remove(node: &Node, by: &Node) -> anyhow::Result<()> {
     run_cli(by, &["nodes", "remove", &node.name]).await?;
     let status = node.ended(HEAL_TIMEOUT).await?;
-    ensure!(status.success(), "{} was removed and ended with {status}", node.name);
+    ensure!(status.success(), "removed node {} exited with {status}", node.name);
     Ok(())
 }
 
@@ -158,7 +158,7 @@ async fn drain_while_cut_off(
     by: &Node,
 ) -> anyhow::Result<()> {
     cut_off.switch(&[Failpoint::RaftCut, Failpoint::LinksCut]).await?;
-    wait_until("it knows that it is cut off", HEAL_TIMEOUT, async || {
+    wait_until("the partitioned node reports that it is not ready", HEAL_TIMEOUT, async || {
         let (status, body) = cut_off.get("/readyz").await?;
         ensure!(status != 200, "{body}");
         Ok(())
@@ -166,17 +166,21 @@ async fn drain_while_cut_off(
     .await?;
     let name = format!("drain-{:?}", testbed.journal.now());
     let mut drain = by.start_cli(&name, &["drain", &drained.name], testbed.cluster.scratch()).await?;
-    wait_until("the drain waits", SPREAD_TIMEOUT, async || {
+    wait_until("the drain is waiting for the partitioned node", SPREAD_TIMEOUT, async || {
         ensure!(drain.output().contains(&format!("is waiting: {}", cut_off.name)), "{}", drain.output());
         Ok(())
     })
     .await?;
     tokio::time::sleep(WAITING).await;
-    ensure!(drained.is_running() && drain.ended()?.is_none(), "it did not wait: {}", drain.output());
+    ensure!(
+        drained.is_running() && drain.ended()?.is_none(),
+        "drain should wait for a quorum: {}",
+        drain.output()
+    );
     cut_off.switch(&[]).await?;
     let status = drain.wait(HEAL_TIMEOUT).await?;
-    ensure!(status.success(), "the drain ended with {status}: {}", drain.output());
+    ensure!(status.success(), "drain command exited with {status}: {}", drain.output());
     let status = drained.ended(HEAL_TIMEOUT).await?;
-    ensure!(status.success(), "{} drained and ended with {status}", drained.name);
+    ensure!(status.success(), "drained node {} exited with {status}", drained.name);
     drained.start()
 }

@@ -51,7 +51,7 @@ async fn run_once(testbed: &mut TestBed) -> anyhow::Result<RunReport> {
             waiting.push(there.store(sleep(device, Duration::from_millis(1))).await?);
         }
     }
-    wait_until("the long commands run", SPREAD_TIMEOUT, async || {
+    wait_until("the long commands are running", SPREAD_TIMEOUT, async || {
         for id in &running {
             let command = here.get(id).await?;
             ensure!(command.state() == CommandState::Running, "{command:?}");

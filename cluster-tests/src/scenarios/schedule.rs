@@ -120,22 +120,26 @@ mod tests {
     }
 
     #[test]
-    fn every_scenario_gets_its_runs_before_any_gets_more() {
+    fn every_scenario_reaches_required_runs_before_extra_runs() {
         let scenarios: Vec<_> = SCENARIOS.iter().collect();
         let (mut run_stats, mut schedule) = (RunStats::default(), Schedule::new(&scenarios));
         let all: u32 = scenarios.iter().map(|scenario| scenario.valid_runs_wanted).sum();
         for _ in 0..all {
-            let next_run = schedule.next(&run_stats, HOUR).expect("there is time");
+            let next_run = schedule.next(&run_stats, HOUR).expect("a run should fit in the remaining time");
             let is_last = run_stats.scenario_stats(next_run.scenario.number).valid + 1
                 == next_run.scenario.valid_runs_wanted;
-            assert_eq!(next_run.is_unhurried, is_last, "scenario {}", next_run.scenario.number);
+            assert_eq!(
+                next_run.is_unhurried, is_last,
+                "only the last run of scenario {} should be unhurried",
+                next_run.scenario.number
+            );
             add_valid(&mut run_stats, next_run.scenario);
         }
         for scenario in &scenarios {
             assert_eq!(
                 run_stats.scenario_stats(scenario.number).valid,
                 scenario.valid_runs_wanted,
-                "scenario {}",
+                "wrong number of valid runs for scenario {}",
                 scenario.number
             );
         }
@@ -147,12 +151,12 @@ mod tests {
     }
 
     #[test]
-    fn the_environments_of_a_scenario_take_turns() -> anyhow::Result<()> {
+    fn scenario_alternates_between_environments() -> anyhow::Result<()> {
         let scenarios = [scenario(6)?];
         let (mut run_stats, mut schedule) = (RunStats::default(), Schedule::new(&scenarios));
         let mut on = BTreeMap::<u8, u32>::new();
         while run_stats.scenario_stats(6).valid < scenarios[0].valid_runs_wanted {
-            let next_run = schedule.next(&run_stats, HOUR).expect("there is time");
+            let next_run = schedule.next(&run_stats, HOUR).expect("a run should fit in the remaining time");
             *on.entry(next_run.environment as u8).or_default() += 1;
             add_valid(&mut run_stats, next_run.scenario);
         }
@@ -161,7 +165,7 @@ mod tests {
     }
 
     #[test]
-    fn a_scenario_that_would_not_end_in_time_does_not_begin() -> anyhow::Result<()> {
+    fn scenario_exceeding_remaining_time_is_skipped() -> anyhow::Result<()> {
         let scenarios = [scenario(1)?, scenario(2)?];
         let (run_stats, mut schedule) = (RunStats::default(), Schedule::new(&scenarios));
         schedule.took(scenarios[0], Duration::from_secs(30));
@@ -174,11 +178,11 @@ mod tests {
     }
 
     #[test]
-    fn a_scenario_without_effect_starves_nobody() -> anyhow::Result<()> {
+    fn inconclusive_scenario_does_not_starve_others() -> anyhow::Result<()> {
         let scenarios = [scenario(11)?, scenario(12)?];
         let (mut run_stats, mut schedule) = (RunStats::default(), Schedule::new(&scenarios));
         while run_stats.scenario_stats(12).valid < scenarios[1].valid_runs_wanted {
-            let next_run = schedule.next(&run_stats, HOUR).expect("there is time");
+            let next_run = schedule.next(&run_stats, HOUR).expect("a run should fit in the remaining time");
             match next_run.scenario.number {
                 12 => add_valid(&mut run_stats, next_run.scenario),
                 _ => run_stats.add(

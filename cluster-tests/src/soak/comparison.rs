@@ -80,7 +80,7 @@ mod tests {
     }
 
     #[test]
-    fn what_returns_to_its_base_line_has_not_grown() {
+    fn usage_within_tolerance_of_baseline_is_not_growth() {
         let before = usage([200 << 20, 80 << 20, 60, 150, 0, 80 << 20, 1 << 20]);
         assert_eq!(grown(&before, &before), []);
         let nearly = usage([220 << 20, 90 << 20, 62, 160, 0, 100 << 20, 20 << 20]);
@@ -90,7 +90,7 @@ mod tests {
     }
 
     #[test]
-    fn whatever_grows_is_named() {
+    fn growth_of_each_resource_is_reported() {
         let before = usage([200 << 20, 80 << 20, 60, 150, 0, 80 << 20, 1 << 20]);
         let leaks = [300 << 20, 150 << 20, 400, 1_000, 1, 500 << 20, 1 << 30];
         for (targets, leak) in leaks.into_iter().enumerate() {
@@ -101,13 +101,13 @@ mod tests {
     }
 
     #[test]
-    fn what_was_left_behind_before_is_no_excuse() {
+    fn pending_work_is_reported_even_if_in_baseline() {
         let left = usage([0, 0, 0, 0, 3, 0, 0]);
         assert_eq!(grown(&left, &left), [Resource::Pending]);
     }
 
     #[test]
-    fn a_heap_that_is_not_said_is_not_compared() {
+    fn unreported_heap_size_is_not_compared() {
         let without = usage([200 << 20, 0, 60, 150, 0, 80 << 20, 1 << 20]);
         let compared = compare(&without, &without, HOUR);
         assert!(compared.iter().all(|one| one.resource != Resource::Heap));

@@ -24,13 +24,14 @@ pub(super) async fn idle_usage(
     cluster.settled(TIMEOUT).await?;
     lead(cluster, leader).await?;
     // Ignore a timeout, because the report lists any work that is still pending.
-    let _ = wait_until("nothing is pending", PENDING_TIMEOUT, async || {
+    let _ = wait_until("no node has pending work", PENDING_TIMEOUT, async || {
         let usage = look(cluster).await?;
         ensure!(usage.iter().all(|usage| usage.pending.is_empty()), "{usage:?}");
         Ok(())
     })
     .await;
-    let mut least = wait_until("every node can be looked at", TIMEOUT, async || look(cluster).await).await?;
+    let mut least =
+        wait_until("every node's usage is sampled", TIMEOUT, async || look(cluster).await).await?;
     let until = Instant::now() + quiet;
     while Instant::now() < until {
         sleep(LOOK_EVERY).await;
@@ -52,13 +53,17 @@ async fn look(cluster: &Cluster) -> anyhow::Result<Vec<NodeUsage>> {
 /// Transfers leadership to `leader`. The leader has more connections, so it must be the same node
 /// in both measurements.
 async fn lead(cluster: &Cluster, leader: &Arc<Node>) -> anyhow::Result<()> {
-    wait_until(&format!("{} leads", leader.name), TIMEOUT, async || {
+    wait_until(&format!("{} is the leader", leader.name), TIMEOUT, async || {
         let leads = cluster.leader(TIMEOUT).await?;
         if leads.name != leader.name {
             let request = TransferLeadershipRequest { to: leader.name.clone() };
             leads.api()?.cluster.transfer_leadership(request).await?;
         }
-        ensure!(cluster.leader(TIMEOUT).await?.name == leader.name, "{} led", leads.name);
+        ensure!(
+            cluster.leader(TIMEOUT).await?.name == leader.name,
+            "leadership has not moved from {}",
+            leads.name
+        );
         Ok(())
     })
     .await

@@ -102,7 +102,7 @@ mod tests {
     }
 
     #[test]
-    fn a_written_section_is_accepted_and_one_without_a_fact_is_not() -> anyhow::Result<()> {
+    fn section_is_accepted_only_if_complete_and_clean() -> anyhow::Result<()> {
         let whole = section(&soaked(101), &provenance());
         check_section(&whole)?;
         for fact in ORIGIN.iter().chain(&FACTS) {
@@ -114,7 +114,7 @@ mod tests {
     }
 
     #[test]
-    fn what_grew_or_never_happened_is_no_success() {
+    fn verdict_reports_growth_and_missing_churn_events() {
         assert!(soaked(120).verdict().starts_with("everything returned"));
         assert_eq!(soaked(121).verdict(), "n1: tasks: 100, then 121");
         let mut idle = soaked(100);
@@ -125,7 +125,7 @@ mod tests {
     }
 
     #[test]
-    fn the_current_figures_come_from_soak() -> anyhow::Result<()> {
+    fn committed_soak_results_are_valid() -> anyhow::Result<()> {
         current_section(HEADING)?.map_or(Ok(()), |text| check_section(&text))
     }
 }

@@ -226,7 +226,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn a_node_is_lost_every_five_minutes_and_twice_at_least() {
+    fn node_loss_occurs_every_five_minutes_and_at_least_twice() {
         let seconds = |length| -> Vec<u64> {
             losses(Duration::from_secs(length)).into_iter().map(|at| at.as_secs()).collect()
         };

@@ -93,7 +93,11 @@ impl NodeUsage {
         let heap = cfg!(feature = "jemalloc").then_some(&HEAP);
         for name in gauges.clone().chain(&[TASKS]).chain(heap) {
             // A renamed gauge would otherwise silently read as zero.
-            ensure!(Series::of_page(&page).any(|series| series.name == *name), "{} has no {name}", node.name);
+            ensure!(
+                Series::of_page(&page).any(|series| series.name == *name),
+                "{} does not export the metric {name}",
+                node.name
+            );
         }
         let gauge = |name: &str| Series::sum(&page, name) as u64;
         let above_zero = gauges.map(|name| (name, gauge(name))).filter(|(_, value)| *value > 0);
@@ -135,7 +139,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn resources_have_the_order_of_their_values() {
+    fn resource_order_matches_discriminants() {
         for (place, resource) in Resource::ALL.into_iter().enumerate() {
             assert_eq!(resource as usize, place, "{resource}");
         }

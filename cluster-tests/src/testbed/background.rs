@@ -113,9 +113,12 @@ impl BackgroundTraffic {
     /// is running.
     pub async fn crowds(&self, home: &Node, through: &Node) -> anyhow::Result<()> {
         let names = self.send_late(home, through.api()?)?;
-        wait_until("one of them runs", SPREAD_TIMEOUT, async || {
+        wait_until("one of the long calls has started", SPREAD_TIMEOUT, async || {
             let executions = self.journal.executions();
-            ensure!(executions.iter().any(|execution| names.contains(&execution.request_id)), "none does");
+            ensure!(
+                executions.iter().any(|execution| names.contains(&execution.request_id)),
+                "no handler has started"
+            );
             Ok(())
         })
         .await
@@ -129,7 +132,7 @@ impl BackgroundTraffic {
         sleep(ON_ITS_WAY).await;
         let calls = self.journal.calls();
         let waits = calls.iter().any(|call| names.contains(&call.request_id) && call.ended.is_none());
-        ensure!(waits, "{} was not called any more when {} was lost", device.device_id, lost.name);
+        ensure!(waits, "no call to {} was in flight when {} was lost", device.device_id, lost.name);
         self.late.lock().left_behind.extend(names);
         self.opens_anew(lost, to).await
     }
@@ -139,12 +142,12 @@ impl BackgroundTraffic {
     pub async fn opens_anew(&self, home: &Node, to: &Arc<Node>) -> anyhow::Result<()> {
         let (device, since) = (self.device_of(home)?, self.journal.now());
         device.moves_to(to).await;
-        wait_until("it has opened anew", SPREAD_TIMEOUT, async || {
+        wait_until("the device has opened a new session", SPREAD_TIMEOUT, async || {
             let opened = self.journal.owners().into_iter().any(|record| {
                 let newer = matches!(record.observation, Observation::Opened(_)) && record.from > since;
                 newer && record.device_id == device.device_id
             });
-            ensure!(opened, "{} does not let {} in", to.name, device.device_id);
+            ensure!(opened, "{} has not admitted {}", to.name, device.device_id);
             Ok(())
         })
         .await
@@ -162,7 +165,7 @@ impl BackgroundTraffic {
             let calls = self.journal.calls();
             let sent = calls.into_iter().filter(|call| names.contains(&call.request_id));
             let ended: Vec<_> = sent.filter_map(|call| Some(call.ended?.1)).collect();
-            ensure!(ended.len() == names.len(), "{} of {}", ended.len(), names.len());
+            ensure!(ended.len() == names.len(), "only {} of {} calls have ended", ended.len(), names.len());
             Ok(ended)
         })
         .await
@@ -203,7 +206,7 @@ impl BackgroundTraffic {
 
     fn device_of(&self, node: &Node) -> anyhow::Result<&ReattachingDevice> {
         let device = self.devices.iter().find(|device| device.home == node.name);
-        device.with_context(|| format!("{} had no device of its own", node.name))
+        device.with_context(|| format!("{} has no background device", node.name))
     }
 
     fn caller(&self, device: &ReattachingDevice, entry_points: Vec<Api>) -> Caller {

@@ -37,7 +37,7 @@ impl TestBed {
     async fn check_records(&self) -> Vec<Violation> {
         let mut last = Vec::new();
         // A device that has just moved may receive its epoch before the last replica applies it.
-        let agreed = wait_until("devices and rows agree", SPREAD_TIMEOUT, async || {
+        let agreed = wait_until("the registry's sessions match the devices", SPREAD_TIMEOUT, async || {
             last = self.seen().await?;
             ensure!(invariants::acknowledged_opens_kept(&last).is_empty(), "{last:?}");
             Ok(())
@@ -77,14 +77,14 @@ impl TestBed {
     /// that share an index.
     async fn check_replicas(&self) -> Vec<Violation> {
         let mut all = Vec::new();
-        let level = wait_until("all replicas are at one index", HEAL_TIMEOUT, async || {
+        let level = wait_until("all replicas are at the same index", HEAL_TIMEOUT, async || {
             let mut now = BTreeMap::new();
             for node in self.cluster.running() {
                 let replica = replica(&node).await?;
                 now.insert(replica.index, replica.node.clone());
                 all.push(replica);
             }
-            ensure!(now.len() == 1, "they are at {now:?}");
+            ensure!(now.len() == 1, "replica indexes differ: {now:?}");
             Ok(())
         })
         .await;
@@ -99,6 +99,6 @@ async fn replica(node: &Node) -> anyhow::Result<Replica> {
     let mut cluster = node.api()?.cluster;
     let mut parts = cluster.save_snapshot(SaveSnapshotRequest { stale: true }).await?.into_inner();
     let manifest = parts.message().await?.and_then(|part| part.manifest);
-    let manifest = manifest.with_context(|| format!("{} gives no manifest", node.name))?;
+    let manifest = manifest.with_context(|| format!("{} returned no manifest", node.name))?;
     Ok(Replica { node: node.name.clone(), index: manifest.index, hash: manifest.sha256 })
 }

@@ -20,7 +20,9 @@ pub async fn connect(node: &Node, since: Instant, name: &str) -> anyhow::Result<
         tries += 1;
         let device_id = format!("{name}-{tries}");
         let profile = RawProfile::new(&device_id, "probes");
-        let (device, _) = RawDevice::attached(&node.device_url(), &profile).await.context("refused")?;
+        let (device, _) = RawDevice::attached(&node.device_url(), &profile)
+            .await
+            .context("failed to attach the probe device")?;
         let pause = since.elapsed();
         device.leave().await;
         Ok((pause, device_id))

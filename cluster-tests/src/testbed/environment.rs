@@ -8,7 +8,7 @@ use crate::ClusterPlan;
 pub(crate) const LEVEL_BEFORE: u32 = FeatureLevel::NEWEST.0 - 1;
 /// `LEVEL_BEFORE` as a flag value.
 const LEVEL_BEFORE_FLAG: &str = "6";
-const _: () = assert!(LEVEL_BEFORE == 6, "the flag says another level");
+const _: () = assert!(LEVEL_BEFORE == 6, "LEVEL_BEFORE_FLAG should match LEVEL_BEFORE");
 
 /// The cluster that a scenario runs on.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Hash)]

@@ -109,7 +109,7 @@ impl Load {
     }
 
     pub(super) async fn warmed_up(self) -> anyhow::Result<Self> {
-        wait_until("calls are answered through every node", SPREAD_TIMEOUT, async || {
+        wait_until("calls succeed through every node", SPREAD_TIMEOUT, async || {
             let calls = self.journal.calls();
             let entry_points = match self.plan.entry_points {
                 KnownNodes::OneNode => self.plan.through.iter().map(|node| node.name.as_str()).collect(),
@@ -119,7 +119,7 @@ impl Load {
                 let answered = calls.iter().filter(|call| {
                     call.through == entry_point && call.ending().is_some_and(Ending::is_reply)
                 });
-                ensure!(answered.count() >= 3, "few are through {entry_point}");
+                ensure!(answered.count() >= 3, "too few replies through {entry_point}");
             }
             Ok(())
         })

@@ -11,12 +11,12 @@ use crate::{
 
 /// Waits until no running node lists a connected device.
 pub(super) async fn nobody_left(cluster: &Cluster) -> anyhow::Result<()> {
-    wait_until("no session is left of those who went", HEAL_TIMEOUT, async || {
+    wait_until("no node lists a connected device", HEAL_TIMEOUT, async || {
         for node in cluster.running() {
             let request = ListDevicesRequest { connected_only: true, ..Default::default() };
             let listed = node.api()?.registry.list_devices(request).await?.into_inner().devices;
             let names: Vec<_> = listed.into_iter().map(|device| device.device_id).collect();
-            ensure!(names.is_empty(), "{} still has {names:?}", node.name);
+            ensure!(names.is_empty(), "{} still lists {names:?}", node.name);
         }
         Ok(())
     })
@@ -27,18 +27,22 @@ pub(super) async fn nobody_left(cluster: &Cluster) -> anyhow::Result<()> {
 /// violations that remain at the timeout.
 pub(crate) async fn pending_tables(cluster: &Cluster) -> Vec<Violation> {
     let mut last = Vec::new();
-    let emptied = wait_until("nothing is pending", SPREAD_TIMEOUT, async || {
-        last.clear();
-        let mut pages = Vec::new();
-        for node in cluster.running() {
-            let page = node.metrics().await?;
-            last.extend(tables_empty(&node.name, &page));
-            pages.push((node.name.clone(), page));
-        }
-        last.extend(sessions_held_once(&pages));
-        ensure!(last.is_empty(), "{last:?}");
-        Ok(())
-    })
+    let emptied = wait_until(
+        "no calls are pending and the held sessions match the registry",
+        SPREAD_TIMEOUT,
+        async || {
+            last.clear();
+            let mut pages = Vec::new();
+            for node in cluster.running() {
+                let page = node.metrics().await?;
+                last.extend(tables_empty(&node.name, &page));
+                pages.push((node.name.clone(), page));
+            }
+            last.extend(sessions_held_once(&pages));
+            ensure!(last.is_empty(), "{last:?}");
+            Ok(())
+        },
+    )
     .await;
     match emptied {
         Err(error) if last.is_empty() => vec![Violation::of("tables_empty", format!("{error:#}"))],

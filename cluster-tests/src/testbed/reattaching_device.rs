@@ -36,12 +36,12 @@ impl ReattachingDevice {
         nodes: Vec<Arc<Node>>,
         journal: &Arc<Journal>,
     ) -> anyhow::Result<Self> {
-        let home = nodes.first().context("no node runs")?.clone();
+        let home = nodes.first().context("no node is running")?.clone();
         // An attach that is cancelled in favour of another may still take effect.
         journal.saw(&device_id, journal.now(), Observation::MaybeOpened);
         let reattacher = Reattacher { device_id: device_id.clone(), group, nodes, journal: journal.clone() };
         let device =
-            reattacher.open(&home).await.with_context(|| format!("{} does not let it in", home.name))?;
+            reattacher.open(&home).await.with_context(|| format!("failed to attach to {}", home.name))?;
         let (moves, orders) = mpsc::channel(1);
         tokio::spawn(reattacher.keep(device, orders));
         Ok(Self { device_id, home: home.name.clone(), moves })

@@ -36,13 +36,13 @@ impl TestBed {
         let copy = self.cluster.scratch().path().join("judged-log");
         let voters = by.voters(&copy).await?;
         fs::remove_dir_all(&copy)?;
-        ensure!(voters.len() > 1, "the log of {} has no change of the voters: {voters:?}", by.name);
+        ensure!(voters.len() > 1, "the Raft log of {} has no voter change: {voters:?}", by.name);
         Ok(invariants::one_voter_change_at_a_time(&voters))
     }
 
     /// Returns the name and registry state of the first running node.
     pub(super) async fn registry(&self) -> anyhow::Result<(String, State)> {
-        let node = self.cluster.running().into_iter().next().context("no node runs")?;
+        let node = self.cluster.running().into_iter().next().context("no node is running")?;
         let mut cluster = node.api()?.cluster;
         let mut parts = cluster.save_snapshot(SaveSnapshotRequest { stale: true }).await?.into_inner();
         let path = self.cluster.scratch().path().join("judged.backup");

@@ -119,7 +119,7 @@ impl TestBed {
 
     /// Picks an element by the seed, so that consecutive seeds cycle through `of`.
     pub fn in_turn<T: Copy, const N: usize>(&self, of: [T; N]) -> T {
-        const { assert!(N > 0, "one of nothing") };
+        const { assert!(N > 0, "cannot pick from an empty array") };
         of[(self.seed % N as u64) as usize]
     }
 
@@ -153,7 +153,7 @@ impl TestBed {
 
     /// Returns the virtual network. Fails if the environment has none.
     pub fn network(&self) -> anyhow::Result<&Network> {
-        self.cluster.network().context("the nodes have no network of their own")
+        self.cluster.network().context("this environment has no virtual network")
     }
 
     /// Returns the IP addresses of `nodes`.
@@ -182,7 +182,7 @@ impl TestBed {
             let request_id = format!("nap-{}-{}-{number}-{device}", self.run, through.name);
             sleep_calls.push(self.send(through, sleep_call(device, request_id, length))?);
         }
-        wait_until("the naps run", SPREAD_TIMEOUT, async || {
+        wait_until("the sleep calls are running", SPREAD_TIMEOUT, async || {
             let executions = self.journal.executions();
             for device in devices {
                 let runs = executions.iter().any(|execution| {
@@ -190,7 +190,7 @@ impl TestBed {
                         && execution.device_id == *device
                         && execution.ended_at.is_none()
                 });
-                ensure!(runs, "{device} does not nap");
+                ensure!(runs, "{device} is not running a sleep call");
             }
             Ok(())
         })
@@ -222,7 +222,7 @@ impl TestBed {
     pub async fn all_back(&self, devices: &[String], since: Duration) -> anyhow::Result<()> {
         wait_until("the devices are attached again", HEAL_TIMEOUT, async || {
             let back = self.back_after(devices, since).len();
-            ensure!(back == devices.len(), "{back} of {}", devices.len());
+            ensure!(back == devices.len(), "only {back} of {} devices have reattached", devices.len());
             Ok(())
         })
         .await

@@ -135,7 +135,7 @@ mod tests {
     const DELAY: Duration = Duration::from_millis(1);
 
     #[tokio::test]
-    async fn an_open_loop_does_not_wait_for_earlier_calls() -> anyhow::Result<()> {
+    async fn open_loop_does_not_wait_for_earlier_calls() -> anyhow::Result<()> {
         let all_started = Arc::new(Barrier::new(3));
         let call = |number, _due| {
             let all_started = Arc::clone(&all_started);
@@ -152,7 +152,7 @@ mod tests {
     }
 
     #[tokio::test(start_paused = true)]
-    async fn a_closed_loop_finishes_the_calls_in_flight() -> anyhow::Result<()> {
+    async fn closed_loop_finishes_in_flight_calls_on_stop() -> anyhow::Result<()> {
         let mut callers = ClosedLoop::default();
         callers.spawn_fn(Duration::ZERO, async |_| {
             sleep(10 * DELAY).await;
@@ -165,7 +165,7 @@ mod tests {
     }
 
     #[tokio::test(start_paused = true)]
-    async fn a_closed_loop_reports_a_failed_call() {
+    async fn closed_loop_reports_failed_call() {
         let mut callers = ClosedLoop::default();
         callers.spawn_fn(DELAY, async |_| Ok(()));
         callers.spawn_fn(DELAY, async |number| {

@@ -76,7 +76,7 @@ impl Proxy {
         if let Some(bytes) = options.recv_buffer_bytes {
             socket.set_recv_buffer_size(bytes)?;
         }
-        socket.bind((Ipv4Addr::LOCALHOST, 0).into()).context("no free port for a proxy")?;
+        socket.bind((Ipv4Addr::LOCALHOST, 0).into()).context("failed to bind a port for the proxy")?;
         let listener = socket.listen(BACKLOG)?;
         let address = listener.local_addr()?;
         let mode = watch::Sender::new(ProxyMode::Forward);
@@ -210,7 +210,7 @@ mod tests {
     }
 
     #[tokio::test]
-    async fn a_stall_holds_bytes_back_and_loses_none() -> anyhow::Result<()> {
+    async fn stall_delays_bytes_without_losing_them() -> anyhow::Result<()> {
         let (proxy, mut client, mut server) = connected().await?;
         proxy.set(ProxyMode::Stall);
         client.write_u8(1).await?;
@@ -225,7 +225,7 @@ mod tests {
     }
 
     #[tokio::test]
-    async fn a_throttle_delays_each_piece_and_forwards_the_close_last() -> anyhow::Result<()> {
+    async fn throttle_delays_each_chunk_and_forwards_close_last() -> anyhow::Result<()> {
         let (proxy, mut client, mut server) = connected().await?;
         proxy.set(ProxyMode::Throttle { bytes: 2, interval: MOMENT });
         let begun = Instant::now();
@@ -239,7 +239,7 @@ mod tests {
     }
 
     #[tokio::test]
-    async fn a_reset_breaks_open_and_new_connections() -> anyhow::Result<()> {
+    async fn reset_breaks_open_and_new_connections() -> anyhow::Result<()> {
         let (proxy, client, server) = connected().await?;
         proxy.set(ProxyMode::Reset);
         for stream in [Ok(client), Ok(server), TcpStream::connect(proxy.address()).await] {

@@ -51,14 +51,14 @@ async fn soak(cli: Cli) -> anyhow::Result<ExitCode> {
         Some(_) => Some(Provenance::look(built, None, seed)?),
         None => None,
     };
-    let churn = Duration::try_from_secs_f64(cli.minutes * 60.0).context("--minutes")?;
+    let churn = Duration::try_from_secs_f64(cli.minutes * 60.0).context("invalid value for --minutes")?;
     eprintln!("seed {seed}; progress goes to {}", cli.progress.display());
     // Take no cluster slot, so that tests can still use both.
     let soaked = Soak::lasting(churn, seed, cli.progress).run(cluster_plan().beside_another()).await?;
     println!("{}", report(&soaked));
     if let (Some(file), Some(from)) = (&cli.results, &from) {
         let section = section(&soaked, from);
-        check_section(&section).context("these results are not written")?;
+        check_section(&section).context("refusing to write the results")?;
         write_section(file, HEADING, &section)?;
     }
     println!("{}", soaked.verdict());

@@ -91,7 +91,8 @@ async fn torture(cli: Cli) -> anyhow::Result<ExitCode> {
         None => None,
     };
     let begun = Instant::now();
-    let end = begun + Duration::try_from_secs_f64(cli.minutes * 60.0).context("--minutes")?;
+    let end =
+        begun + Duration::try_from_secs_f64(cli.minutes * 60.0).context("invalid value for --minutes")?;
     let (mut run_stats, mut testbeds, mut schedule) =
         (RunStats::default(), TestBeds::default(), Schedule::new(&scenarios));
     for _ in 0..cli.runs.unwrap_or(u64::MAX) {
@@ -134,7 +135,7 @@ async fn torture(cli: Cli) -> anyhow::Result<ExitCode> {
     println!("{}\n{}", table(&run_stats, &scenarios), verdict(&run_stats, &scenarios));
     if let (Some(file), Some(from)) = (&cli.results, &from) {
         let section = section(&run_stats, &scenarios, from, begun.elapsed());
-        check_section(&section).context("these results are not written")?;
+        check_section(&section).context("refusing to write the results")?;
         write_section(file, HEADING, &section)?;
     }
     ended?;
@@ -205,7 +206,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn the_former_name_of_the_environment_works() -> anyhow::Result<()> {
+    fn ground_is_an_alias_of_environment() -> anyhow::Result<()> {
         for flag in ["--environment", "--ground"] {
             let cli = Cli::try_parse_from(["torture", "--scenario", "5", flag, "OwnNetworkFenced"])?;
             assert_eq!(cli.environment, Some(Environment::OwnNetworkFenced));

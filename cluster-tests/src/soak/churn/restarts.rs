@@ -22,7 +22,7 @@ pub(in crate::soak) async fn restart_node(
         targets.tally.add(ChurnEvent::Killed);
     } else {
         let status = lost.stop_within(TIMEOUT).await?;
-        ensure!(status.success(), "{} did not stop as it should: {status}", lost.name);
+        ensure!(status.success(), "{} did not exit cleanly: {status}", lost.name);
         lost.start()?;
         targets.tally.add(ChurnEvent::Restarted);
     }

@@ -76,7 +76,7 @@ impl Targets {
             let registry = registry.clone();
             async move {
                 // A busy node occasionally refuses a request.
-                wait_until("a record is made and deleted", TIMEOUT, async || {
+                wait_until("a record is created and deleted", TIMEOUT, async || {
                     records::make_and_delete(registry.clone(), number as u64).await
                 })
                 .await
@@ -89,6 +89,6 @@ impl Targets {
     /// Deletes the records left by the administrator task, which would never expire.
     pub(in crate::soak) async fn tidy_up(&self) -> anyhow::Result<()> {
         let api = self.survivor().api()?;
-        wait_until("no record is left", TIMEOUT, async || records::delete_all(&api).await).await
+        wait_until("all records are deleted", TIMEOUT, async || records::delete_all(&api).await).await
     }
 }
