@@ -184,7 +184,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn an_event_is_taken_or_the_device_learns_why_not() {
+    fn emit_queues_event_or_returns_specific_error() {
         let (emitters, mut emitted) = Emitter::for_devices(2);
         let emit = |payload: usize| emitters[1].emit("door", vec![0; payload]);
         assert_eq!(emit(1), Err(EmitError::NotConnected));
@@ -197,11 +197,11 @@ mod tests {
 
         while emit(64 * 1024) == Ok(()) {}
         assert_eq!(emit(64 * 1024), Err(EmitError::QueueFull));
-        let first = emitted.try_recv().expect("an event");
+        let first = emitted.try_recv().expect("event should be queued");
         assert_eq!((first.device, first.event.name.as_str()), (1, "door"));
         drop(first);
-        assert_eq!(emit(64 * 1024), Ok(()), "its room is free again");
+        assert_eq!(emit(64 * 1024), Ok(()), "dropping an event should free queue capacity");
         drop(emitted);
-        assert_eq!(emit(0), Err(EmitError::NotConnected), "the agent has stopped");
+        assert_eq!(emit(0), Err(EmitError::NotConnected), "emit should fail after the agent stops");
     }
 }

@@ -30,11 +30,11 @@ fn pattern(bytes: usize) -> Bytes {
 }
 
 #[tokio::test]
-async fn a_device_attaches_with_what_it_is_and_answers() {
+async fn device_attaches_with_profile_and_replies() {
     let mut node = Node::start("n1").await;
     let agent = agent(&node).namespace("blue").start();
     let (mut connection, attach) = node.attach(7).await;
-    let profile = attach.profile.expect("a profile");
+    let profile = attach.profile.expect("Attach should include a profile");
     assert_eq!((attach.namespace.as_str(), attach.device_id.as_str()), ("blue", "phone-1"));
     assert!(attach.instance != 0 && attach.attach_number > 0);
     assert_eq!(
@@ -42,7 +42,7 @@ async fn a_device_attaches_with_what_it_is_and_answers() {
         (vec!["sign".into()], vec!["echo".into()], 4)
     );
     assert_eq!(profile.labels.get("site").map(String::as_str), Some("hz1"));
-    within("attached", agent.attached()).await.expect("attached");
+    within("attached", agent.attached()).await.expect("agent should attach");
 
     let call = wire::Call {
         epoch: 7,
@@ -58,7 +58,7 @@ async fn a_device_attaches_with_what_it_is_and_answers() {
 }
 
 #[tokio::test]
-async fn half_a_megabyte_goes_both_ways_in_chunks() {
+async fn large_payload_round_trips_in_chunks() {
     let mut node = Node::start("n1").await;
     let _agent = agent(&node).start();
     let (mut connection, _) = node.attach(1).await;
@@ -68,7 +68,7 @@ async fn half_a_megabyte_goes_both_ways_in_chunks() {
 }
 
 #[tokio::test]
-async fn long_payloads_wait_for_credit_both_ways_and_short_ones_do_not() {
+async fn only_large_payloads_wait_for_credit_in_both_directions() {
     let mut node = Node::start("n1").await;
     let _agent = agent(&node).start();
     let mut connection = node.welcome_with(wire::Welcome { credit: true, ..Default::default() }).await;
@@ -87,13 +87,15 @@ async fn long_payloads_wait_for_credit_both_ways_and_short_ones_do_not() {
     let missing = rest.len() as u64;
     match connection.next().await {
         (1, attach_request::Frame::Credit(credit)) => assert_eq!((credit.tag, credit.bytes), (1, missing)),
-        other => panic!("no Credit but {other:?}"),
+        other => panic!("expected Credit, got {other:?}"),
     }
     while !rest.is_empty() {
         let data = rest.split_to(part.min(rest.len()));
         connection.send(1, Frame::Chunk(wire::Chunk { tag: 1, data, last: rest.is_empty() })).await;
     }
-    let (_, attach_request::Frame::Result(first)) = connection.next().await else { panic!("no Result") };
+    let (_, attach_request::Frame::Result(first)) = connection.next().await else {
+        panic!("expected Result")
+    };
     assert_eq!((first.payload.len(), first.payload_bytes), (part, payload.len() as u64));
     connection.call(2, "echo", pattern(10)).await;
     assert_eq!(connection.result().await.tag, 2);
@@ -103,14 +105,14 @@ async fn long_payloads_wait_for_credit_both_ways_and_short_ones_do_not() {
     while arrived.len() < payload.len() {
         match connection.next().await {
             (1, attach_request::Frame::Chunk(chunk)) => arrived.extend_from_slice(&chunk.data),
-            other => panic!("no Chunk but {other:?}"),
+            other => panic!("expected Chunk, got {other:?}"),
         }
     }
-    assert!(arrived == payload, "another payload came back");
+    assert!(arrived == payload, "echoed payload differs from the request");
 }
 
 #[tokio::test]
-async fn a_small_reply_overtakes_large_ones_that_take_turns() {
+async fn small_reply_overtakes_interleaved_large_replies() {
     let mut node = Node::start("n1").await;
     let _agent = agent(&node).start();
     let (mut connection, _) = node.attach(1).await;
@@ -136,15 +138,15 @@ async fn a_small_reply_overtakes_large_ones_that_take_turns() {
             other => panic!("{other:?}"),
         }
     }
-    assert!(turns > 50, "{turns} turns");
+    assert!(turns > 50, "large replies alternated only {turns} times");
     assert!(
         small_after.is_some_and(|after| after < 200),
-        "the small reply came after {small_after:?} chunks"
+        "small reply was delayed by {small_after:?} chunks"
     );
 }
 
 #[tokio::test]
-async fn a_cancelled_handler_is_dropped_and_says_so() {
+async fn cancelled_handler_is_dropped_and_cancellation_is_reported() {
     struct Dropped(Arc<Notify>);
     impl Drop for Dropped {
         fn drop(&mut self) {
@@ -173,7 +175,7 @@ async fn a_cancelled_handler_is_dropped_and_says_so() {
 }
 
 #[tokio::test]
-async fn more_calls_than_the_capacity_are_refused_and_a_result_makes_room() {
+async fn calls_over_capacity_are_refused_until_one_finishes() {
     let mut node = Node::start("n1").await;
     let go = Arc::new(Notify::new());
     let gate = Arc::clone(&go);
@@ -199,7 +201,7 @@ async fn more_calls_than_the_capacity_are_refused_and_a_result_makes_room() {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 4)]
-async fn a_full_device_takes_a_new_call_for_each_result_without_a_single_refusal() {
+async fn full_device_accepts_new_call_after_each_result() {
     let mut node = Node::start("n1").await;
     let _agent = agent(&node).capacity(2).start();
     let (mut connection, _) = node.attach(1).await;
@@ -207,13 +209,16 @@ async fn a_full_device_takes_a_new_call_for_each_result_without_a_single_refusal
     connection.call(2, "echo", Bytes::new()).await;
     for tag in 3..20_000 {
         let (_, frame) = connection.next().await;
-        assert!(matches!(frame, attach_request::Frame::Result(_)), "call {tag}: {frame:?}");
+        assert!(
+            matches!(frame, attach_request::Frame::Result(_)),
+            "expected Result before call {tag}, got {frame:?}"
+        );
         connection.call(tag, "echo", Bytes::new()).await;
     }
 }
 
 #[tokio::test]
-async fn a_thousand_calls_run_at_once() {
+async fn thousand_calls_run_concurrently() {
     let mut node = Node::start("n1").await;
     let running = Arc::new(AtomicUsize::new(0));
     let go = Arc::new(tokio::sync::Semaphore::new(0));
@@ -240,7 +245,7 @@ async fn a_thousand_calls_run_at_once() {
 }
 
 #[tokio::test]
-async fn a_failing_and_a_panicking_handler_are_errors_of_the_device() {
+async fn handler_errors_and_panics_become_device_errors() {
     let mut node = Node::start("n1").await;
     let fail = |_: Call| async { Err(HandlerError::new("x".repeat(5_000))) };
     let parse = |_: Call| async { Ok(Reply::from("no number".parse::<u32>()?.to_string())) };
@@ -253,15 +258,21 @@ async fn a_failing_and_a_panicking_handler_are_errors_of_the_device() {
     connection.call(1, "fail", Bytes::new()).await;
     assert_eq!(connection.result().await.error.map(|error| error.message.len()), Some(4_096));
     connection.call(2, "parse", Bytes::new()).await;
-    assert_eq!(connection.result().await.error.expect("an error").message, "invalid digit found in string");
+    assert_eq!(
+        connection.result().await.error.expect("result should contain an error").message,
+        "invalid digit found in string"
+    );
     connection.call(3, "panic", Bytes::new()).await;
-    assert_eq!(connection.result().await.error.expect("an error").message, "the handler panicked: too short");
+    assert_eq!(
+        connection.result().await.error.expect("result should contain an error").message,
+        "the handler panicked: too short"
+    );
     connection.call(4, "echo", Bytes::from_static(b"still here")).await;
     assert_eq!(&connection.result().await.payload[..], b"still here");
 }
 
 #[tokio::test]
-async fn a_handler_that_overstays_its_deadline_is_dropped() {
+async fn handler_is_dropped_after_deadline() {
     let mut node = Node::start("n1").await;
     let slow = |_: Call| async { std::future::pending().await };
     let _agent = agent(&node).action("slow", slow).start();
@@ -288,8 +299,10 @@ async fn two_devices_share_a_connection() {
     let call = wire::Call { epoch: 11, action: "who".into(), ..wire::Call::default() };
     connection.call_with(2, 1, Bytes::new(), call).await;
     assert_eq!(&connection.result().await.payload[..], b"phone-2");
-    let mut state = site.state("default", "phone-2").expect("a device");
-    within("attached", state.wait_for(rollcall_agent::AgentState::is_attached)).await.expect("a state");
+    let mut state = site.state("default", "phone-2").expect("site should contain the device");
+    within("attached", state.wait_for(rollcall_agent::AgentState::is_attached))
+        .await
+        .expect("state channel should stay open");
     assert!(site.state("default", "phone-3").is_none());
     site.shutdown().await;
 }

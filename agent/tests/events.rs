@@ -19,12 +19,12 @@ async fn event(connection: &mut Connection) -> (String, String, String) {
         (1, Frame::Event(wire::Event { name, payload, content_type })) => {
             (name, String::from_utf8_lossy(&payload).into_owned(), content_type)
         }
-        other => panic!("no Event but {other:?}"),
+        other => panic!("expected Event, got {other:?}"),
     }
 }
 
 #[tokio::test]
-async fn a_device_and_its_handlers_say_things_and_all_goes_out_before_a_stop() {
+async fn device_and_handler_events_are_sent_before_shutdown() {
     let mut node = Node::start("n1").await;
     let progress = |call: Call| async move {
         call.emit("progress", "half".to_owned())?;
@@ -33,10 +33,10 @@ async fn a_device_and_its_handlers_say_things_and_all_goes_out_before_a_stop() {
     let agent = Agent::builder([node.url.clone()]).device("d").group("g").action("work", progress).start();
     assert_eq!(agent.emit("door", "open".to_owned()), Err(EmitError::NotConnected));
     let mut connection = welcome_with_events(&mut node).await;
-    within("attached", agent.attached()).await.expect("attached");
+    within("attached", agent.attached()).await.expect("agent should attach");
 
     let open = Event::from("open".to_owned()).content_type("text/plain");
-    agent.emit("door", open).expect("it is connected");
+    agent.emit("door", open).expect("emit should succeed while connected");
     assert_eq!(event(&mut connection).await, ("door".into(), "open".into(), "text/plain".into()));
 
     connection.call(1, "work", "".into()).await;
@@ -50,49 +50,53 @@ async fn a_device_and_its_handlers_say_things_and_all_goes_out_before_a_stop() {
     }
     assert_eq!((events, results), (1, 1));
 
-    agent.emit("door", "shut".to_owned()).expect("it is connected");
+    agent.emit("door", "shut".to_owned()).expect("emit should succeed while connected");
     let emitter = agent.emitter();
     let stopping = tokio::spawn(agent.shutdown());
     assert_eq!(event(&mut connection).await.1, "shut");
     assert!(matches!(connection.next().await, (1, Frame::Detach(_))));
     drop(connection);
-    stopping.await.expect("it stops");
+    stopping.await.expect("shutdown should not panic");
     assert_eq!(emitter.emit("door", "open".to_owned()), Err(EmitError::NotConnected));
 }
 
 #[tokio::test]
-async fn a_node_that_passes_no_events_on_gets_none() {
+async fn emit_fails_if_node_lacks_event_support() {
     let mut node = Node::start("n1").await;
     let agent = Agent::builder([node.url.clone()]).device("d").group("g").start();
     let (_connection, _) = node.attach(7).await;
-    within("attached", agent.attached()).await.expect("attached");
+    within("attached", agent.attached()).await.expect("agent should attach");
     assert_eq!(agent.emit("door", "open".to_owned()), Err(EmitError::NodeTooOld));
 }
 
 #[tokio::test]
-async fn the_program_emits_the_lines_of_its_standard_input() {
+async fn binary_emits_stdin_lines_as_events() {
     let mut node = Node::start("n1").await;
     let mut command = tokio::process::Command::new(env!("CARGO_BIN_EXE_rollcall-agent"));
     command.args(["--server", &node.url, "--device-id", "d", "--group", "g", "--emit-lines", "log"]);
-    let mut child = command.stdin(Stdio::piped()).kill_on_drop(true).spawn().expect("the binary");
+    let mut child =
+        command.stdin(Stdio::piped()).kill_on_drop(true).spawn().expect("failed to spawn the agent");
     // Write the lines before the agent has connected.
-    let mut input = child.stdin.take().expect("an input");
-    input.write_all(b"one\ntwo\n").await.expect("it reads");
+    let mut input = child.stdin.take().expect("stdin should be piped");
+    input.write_all(b"one\ntwo\n").await.expect("failed to write to the agent's stdin");
     let mut connection = welcome_with_events(&mut node).await;
     for line in ["one", "two"] {
         assert_eq!(event(&mut connection).await, ("log".into(), line.into(), "text/plain".into()));
     }
     drop(input);
     connection.send(0, Down::Ping(wire::Ping { number: 7 })).await;
-    assert!(matches!(connection.next().await, (0, Frame::Pong(_))), "it goes on without input");
+    assert!(
+        matches!(connection.next().await, (0, Frame::Pong(_))),
+        "agent should keep running after stdin closes"
+    );
 }
 
 #[tokio::test]
-async fn events_emitted_between_two_sessions_of_a_move_are_sent_on_the_new_one() {
+async fn events_emitted_during_move_are_sent_on_new_session() {
     let (mut first, mut second) = (Node::start("n1").await, Node::start("n2").await);
     let agent = Agent::builder([first.url.clone()]).device("d").group("g").start();
     let mut old = welcome_with_events(&mut first).await;
-    within("attached", agent.attached()).await.expect("attached");
+    within("attached", agent.attached()).await.expect("agent should attach");
     let prefer_addrs = vec![second.url.trim_start_matches("http://").to_owned()];
     let go_away =
         wire::GoAway { code: wire::CloseCode::GoingAway.into(), prefer_addrs, ..Default::default() };
@@ -100,9 +104,9 @@ async fn events_emitted_between_two_sessions_of_a_move_are_sent_on_the_new_one()
     let mut new = second.welcome_with(wire::Welcome { events: true, ..Default::default() }).await;
     new.expect_attach(1).await;
     old.send(1, Down::Superseded(wire::Superseded { winner_epoch: 8, same_instance: true })).await;
-    assert!(old.try_next().await.is_none(), "the old session is over");
+    assert!(old.try_next().await.is_none(), "old connection should be closed");
     for number in 0..3 {
-        agent.emit("door", number.to_string()).expect("the device is moving, not disconnected");
+        agent.emit("door", number.to_string()).expect("emit should succeed during a move");
         // The agent processes events before frames, so the pong proves that it has processed this
         // event while it had no session.
         new.send(0, Down::Ping(wire::Ping { number })).await;

@@ -25,7 +25,7 @@ fn command(node: &Node, arguments: &[&str]) -> Command {
 }
 
 fn binary(node: &Node, arguments: &[&str]) -> Child {
-    command(node, arguments).spawn().expect("the binary")
+    command(node, arguments).spawn().expect("failed to spawn the agent")
 }
 
 async fn with_action(handler: &str) -> (Connection, Child, Node) {
@@ -36,16 +36,17 @@ async fn with_action(handler: &str) -> (Connection, Child, Node) {
 }
 
 async fn error_of(connection: &mut Connection) -> String {
-    connection.result().await.error.expect("an error").message
+    connection.result().await.error.expect("result should contain an error").message
 }
 
 fn terminate(child: &Child) {
     let pid = child.id().and_then(|id| i32::try_from(id).ok()).and_then(rustix::process::Pid::from_raw);
-    rustix::process::kill_process(pid.expect("it runs"), rustix::process::Signal::TERM).expect("a signal");
+    rustix::process::kill_process(pid.expect("agent should be running"), rustix::process::Signal::TERM)
+        .expect("failed to send SIGTERM");
 }
 
 #[tokio::test]
-async fn exec_gives_the_payload_to_a_program_and_its_output_back() {
+async fn exec_pipes_payload_to_stdin_and_replies_with_stdout() {
     let (mut connection, _child, _node) = with_action("exec:tr a-z 'A-Z'").await;
     let payload: Bytes = b"hello ".repeat(80_000).into();
     connection.call(1, "do", payload.clone()).await;
@@ -53,7 +54,7 @@ async fn exec_gives_the_payload_to_a_program_and_its_output_back() {
 }
 
 #[tokio::test]
-async fn exec_tells_the_program_what_it_is_called_for() {
+async fn exec_passes_call_details_in_environment() {
     let (mut connection, _child, _node) =
         with_action(r#"exec:sh -c 'echo "$ROLLCALL_ACTION $ROLLCALL_REQUEST_ID $ROLLCALL_METADATA_USER"'"#)
             .await;
@@ -65,7 +66,7 @@ async fn exec_tells_the_program_what_it_is_called_for() {
 }
 
 #[tokio::test]
-async fn a_program_that_fails_shows_the_end_of_its_standard_error() {
+async fn exec_failure_reports_tail_of_stderr() {
     let (mut connection, _child, _node) =
         with_action("exec:sh -c 'seq 1 5000 >&2; echo the end >&2; exit 3'").await;
     connection.call(1, "do", Bytes::from_static(b"not read")).await;
@@ -75,19 +76,19 @@ async fn a_program_that_fails_shows_the_end_of_its_standard_error() {
 }
 
 #[tokio::test]
-async fn a_program_that_is_gone_is_an_error_of_the_device() {
-    let folder = tempfile::tempdir().expect("a folder");
+async fn missing_program_is_device_error() {
+    let folder = tempfile::tempdir().expect("failed to create a temporary directory");
     let program = folder.path().join("program");
-    std::fs::copy("/bin/true", &program).expect("a program");
+    std::fs::copy("/bin/true", &program).expect("failed to copy /bin/true");
     let (mut connection, _child, _node) = with_action(&format!("exec:{}", program.display())).await;
-    std::fs::remove_file(&program).expect("it was there");
+    std::fs::remove_file(&program).expect("failed to remove the program");
     connection.call(1, "do", Bytes::new()).await;
     assert!(error_of(&mut connection).await.contains("program: cannot start: "));
 }
 
 #[tokio::test]
-async fn what_a_program_has_started_delays_no_answer_and_runs_on() {
-    let folder = tempfile::tempdir().expect("a folder");
+async fn background_process_keeps_running_without_delaying_reply() {
+    let folder = tempfile::tempdir().expect("failed to create a temporary directory");
     let file = |name: &str| folder.path().join(name).display().to_string();
     let (go, done) = (file("go"), file("done"));
     // The background process writes after the reply is sent. It would get SIGPIPE if the agent had
@@ -97,13 +98,13 @@ async fn what_a_program_has_started_delays_no_answer_and_runs_on() {
         with_action(&format!("exec:sh -c '({started}) & echo started'")).await;
     connection.call(1, "do", Bytes::new()).await;
     assert_eq!(&connection.result().await.payload[..], b"started\n");
-    std::fs::write(&go, "").expect("a file");
+    std::fs::write(&go, "").expect("failed to create the trigger file");
     until("it has written and goes on", || Path::new(&done).exists()).await;
 }
 
 #[tokio::test]
-async fn a_cancel_kills_the_program_and_what_it_started() {
-    let folder = tempfile::tempdir().expect("a folder");
+async fn cancel_kills_process_and_its_children() {
+    let folder = tempfile::tempdir().expect("failed to create a temporary directory");
     let pids = folder.path().join("pids");
     let script = format!("exec:sh -c 'sleep 1000 & echo $$ $! > {}; wait'", pids.display());
     let (mut connection, _child, _node) = with_action(&script).await;
@@ -126,22 +127,25 @@ fn is_alive(pid: &str) -> bool {
 /// Starts an HTTP server that responds to one request with `answer`. Returns its URL and a task
 /// that yields the request.
 async fn answer_once(answer: &'static str) -> (String, tokio::task::JoinHandle<String>) {
-    let listener = TcpListener::bind("127.0.0.1:0").await.expect("a port");
-    let url = format!("http://{}/sign", listener.local_addr().expect("an address"));
+    let listener = TcpListener::bind("127.0.0.1:0").await.expect("failed to bind a port");
+    let url = format!("http://{}/sign", listener.local_addr().expect("failed to get the local address"));
     let served = tokio::spawn(async move {
-        let (mut socket, _) = listener.accept().await.expect("a connection");
+        let (mut socket, _) = listener.accept().await.expect("failed to accept a connection");
         let mut request = Vec::new();
         while !request.ends_with(b"hello") {
-            assert!(socket.read_buf(&mut request).await.expect("a request") > 0, "the end came too early");
+            assert!(
+                socket.read_buf(&mut request).await.expect("failed to read the request") > 0,
+                "connection closed before the request was complete"
+            );
         }
-        socket.write_all(answer.as_bytes()).await.expect("an answer");
+        socket.write_all(answer.as_bytes()).await.expect("failed to write the response");
         String::from_utf8_lossy(&request).into_owned()
     });
     (url, served)
 }
 
 #[tokio::test]
-async fn http_posts_the_payload_and_answers_with_the_body() {
+async fn http_posts_payload_and_replies_with_body() {
     let (url, served) =
         answer_once("HTTP/1.1 200 OK\r\ncontent-type: text/x-signature\r\ncontent-length: 4\r\n\r\nsign")
             .await;
@@ -155,7 +159,7 @@ async fn http_posts_the_payload_and_answers_with_the_body() {
     connection.call_with(1, 1, Bytes::from_static(b"hello"), call).await;
     let result = connection.result().await;
     assert_eq!((&result.payload[..], result.content_type.as_str()), (&b"sign"[..], "text/x-signature"));
-    let request = within("the request", served).await.expect("a request");
+    let request = within("the request", served).await.expect("HTTP server task should not panic");
     assert!(request.starts_with("POST /sign HTTP/1.1\r\n"), "{request}");
     assert!(
         request.contains("content-type: text/plain\r\n") && request.contains("x-rollcall-action: do\r\n")
@@ -165,8 +169,8 @@ async fn http_posts_the_payload_and_answers_with_the_body() {
 /// Starts an HTTP server that echoes the head of the first request on each connection, and closes
 /// the connection when a second request arrives. Returns its URL.
 async fn answer_once_a_connection() -> String {
-    let listener = TcpListener::bind("127.0.0.1:0").await.expect("a port");
-    let url = format!("http://{}/", listener.local_addr().expect("an address"));
+    let listener = TcpListener::bind("127.0.0.1:0").await.expect("failed to bind a port");
+    let url = format!("http://{}/", listener.local_addr().expect("failed to get the local address"));
     tokio::spawn(async move {
         while let Ok((mut socket, _)) = listener.accept().await {
             tokio::spawn(async move {
@@ -185,7 +189,7 @@ async fn answer_once_a_connection() -> String {
 }
 
 #[tokio::test]
-async fn no_call_is_lost_on_a_connection_that_its_server_gives_up() {
+async fn http_calls_succeed_when_server_closes_reused_connections() {
     let (mut connection, _child, _node) = with_action(&answer_once_a_connection().await).await;
     for tag in 1..=3 {
         let metadata = [("user".to_owned(), "k7".to_owned())].into();
@@ -201,7 +205,7 @@ async fn no_call_is_lost_on_a_connection_that_its_server_gives_up() {
 }
 
 #[tokio::test]
-async fn a_status_other_than_2xx_is_an_error_of_the_device() {
+async fn non_2xx_status_is_device_error() {
     let (url, _served) =
         answer_once("HTTP/1.1 503 Service Unavailable\r\ncontent-length: 4\r\n\r\nbusy").await;
     let (mut connection, _child, _node) = with_action(&url).await;
@@ -210,7 +214,7 @@ async fn a_status_other_than_2xx_is_an_error_of_the_device() {
 }
 
 #[tokio::test]
-async fn a_server_that_is_not_there_is_an_error_of_the_device() {
+async fn unreachable_http_server_is_device_error() {
     let (mut connection, _child, _node) = with_action("http://127.0.0.1:1/x").await;
     connection.call(1, "do", Bytes::new()).await;
     let message = error_of(&mut connection).await;
@@ -218,19 +222,19 @@ async fn a_server_that_is_not_there_is_an_error_of_the_device() {
 }
 
 #[tokio::test]
-async fn sigterm_says_goodbye_and_exits_with_0() {
+async fn sigterm_detaches_and_exits_with_0() {
     let (mut connection, mut child, _node) = with_action("echo").await;
     connection.call(1, "do", Bytes::from_static(b"hello")).await;
     assert_eq!(&connection.result().await.payload[..], b"hello");
     terminate(&child);
     assert!(matches!(connection.next().await, (1, attach_request::Frame::Detach(_))));
     drop(connection);
-    let status = within("the exit", child.wait()).await.expect("a status");
+    let status = within("the exit", child.wait()).await.expect("failed to wait for the agent");
     assert_eq!(status.code(), Some(0));
 }
 
 #[tokio::test]
-async fn a_refusal_for_good_has_its_exit_code_and_a_readable_line() {
+async fn permanent_refusal_sets_exit_code_and_logs_reason() {
     for (code, exit) in [(CloseCode::Invalid, 3), (CloseCode::Version, 4), (CloseCode::ProtocolError, 6)] {
         let mut node = Node::start("n1").await;
         let child = binary(&node, &["--action", "do=echo"]);
@@ -244,7 +248,8 @@ async fn a_refusal_for_good_has_its_exit_code_and_a_readable_line() {
         connection.send(1, Frame::AttachRefused(refused)).await;
         while connection.try_next().await.is_some() {}
         drop(connection);
-        let output = within("the exit", child.wait_with_output()).await.expect("an output");
+        let output =
+            within("the exit", child.wait_with_output()).await.expect("failed to collect the agent's output");
         let lines = String::from_utf8_lossy(&output.stderr).into_owned();
         assert_eq!(output.status.code(), Some(exit), "{lines}");
         assert!(lines.contains("because"), "{lines}");
@@ -252,7 +257,7 @@ async fn a_refusal_for_good_has_its_exit_code_and_a_readable_line() {
 }
 
 #[tokio::test]
-async fn only_a_revoked_key_ends_a_device_whose_credentials_are_refused() {
+async fn auth_failure_stops_agent_only_if_key_is_revoked() {
     let mut node = Node::start("n1").await;
     node.refuse(Status::unauthenticated("not now"));
     let child = binary(&node, &["--action", "do=echo"]);
@@ -261,21 +266,22 @@ async fn only_a_revoked_key_ends_a_device_whose_credentials_are_refused() {
     revoked.metadata_mut().insert(KEY_REVOKED, MetadataValue::from_static("true"));
     node.refuse(revoked);
     drop(connection);
-    let output = within("the exit", child.wait_with_output()).await.expect("an output");
+    let output =
+        within("the exit", child.wait_with_output()).await.expect("failed to collect the agent's output");
     let lines = String::from_utf8_lossy(&output.stderr).into_owned();
     assert_eq!(output.status.code(), Some(5), "{lines}");
     assert!(lines.contains("ERROR") && lines.contains("not now") && lines.contains("revoked"), "{lines}");
 }
 
 #[tokio::test]
-async fn a_log_that_cannot_be_written_costs_no_call_and_no_end() {
-    let full = std::fs::File::options().write(true).open("/dev/full").expect("a full disk");
+async fn unwritable_log_does_not_block_calls_or_shutdown() {
+    let full = std::fs::File::options().write(true).open("/dev/full").expect("failed to open /dev/full");
     for (what, stderr) in
         [("full", Stdio::from(full)), ("closed", Stdio::piped()), ("stands still", Stdio::piped())]
     {
         let mut node = Node::start("n1").await;
         let mut child = command(&node, &["--action", "do=echo", "--log-level", "trace"]);
-        let mut child = child.stderr(stderr).spawn().expect("the binary");
+        let mut child = child.stderr(stderr).spawn().expect("failed to spawn the agent");
         if what == "closed" {
             drop(child.stderr.take());
         }
@@ -289,13 +295,17 @@ async fn a_log_that_cannot_be_written_costs_no_call_and_no_end() {
         assert!(matches!(connection.next().await, (1, attach_request::Frame::Detach(_))), "{what}");
         drop(connection);
         // The agent must exit even though its stderr is never read.
-        assert_eq!(within("the exit", child.wait()).await.expect("a status").code(), Some(0), "{what}");
+        assert_eq!(
+            within("the exit", child.wait()).await.expect("failed to wait for the agent").code(),
+            Some(0),
+            "{what}"
+        );
     }
 }
 
 /// Returns the PID and name of each child of `parent`, including zombies.
 fn children_of(parent: u32) -> Vec<(u32, String)> {
-    let stats = std::fs::read_dir("/proc").expect("processes").flatten();
+    let stats = std::fs::read_dir("/proc").expect("failed to read /proc").flatten();
     let child = |text: String| {
         // The format is `PID (NAME) STATE PPID ...`.
         let (id, rest) = text.split_once(" (")?;
@@ -307,7 +317,7 @@ fn children_of(parent: u32) -> Vec<(u32, String)> {
 }
 
 #[tokio::test]
-async fn as_a_containers_first_process_it_leaves_no_zombies() {
+async fn agent_reaps_zombies_as_pid_1() {
     let mut unshared = Command::new("unshare");
     unshared.args(["--fork", "--pid", "--kill-child", "--"]).kill_on_drop(true);
     let may = Command::new("unshare").args(["--fork", "--pid", "true"]).stderr(Stdio::null()).status().await;
@@ -316,21 +326,26 @@ async fn as_a_containers_first_process_it_leaves_no_zombies() {
     }
     let mut node = Node::start("n1").await;
     let agent = command(&node, &["--action", "do=exec:sh -c 'sleep 0.1 &'"]);
-    let unshare =
-        unshared.arg(agent.as_std().get_program()).args(agent.as_std().get_args()).spawn().expect("unshare");
+    let unshare = unshared
+        .arg(agent.as_std().get_program())
+        .args(agent.as_std().get_args())
+        .spawn()
+        .expect("failed to spawn unshare");
     let (mut connection, _) = node.attach(1).await;
     connection.call(1, "do", Bytes::new()).await;
     connection.result().await;
-    let (first, _) = children_of(unshare.id().expect("it runs"))[0];
+    let (first, _) = children_of(unshare.id().expect("unshare should be running"))[0];
     until("the orphan is gone", || children_of(first).iter().all(|(_, name)| name == "rollcall-agent")).await;
 }
 
 #[tokio::test]
-async fn a_wrong_command_line_says_what_is_wrong_and_exits_with_2() {
+async fn invalid_arguments_print_error_and_exit_with_2() {
     let run = |arguments: &'static [&'static str]| async move {
         let output = Command::new(env!("CARGO_BIN_EXE_rollcall-agent")).args(arguments).output();
-        let output =
-            tokio::time::timeout(Duration::from_secs(10), output).await.expect("an end").expect("an output");
+        let output = tokio::time::timeout(Duration::from_secs(10), output)
+            .await
+            .expect("timed out waiting for the agent to exit")
+            .expect("failed to run the agent");
         (output.status.code(), String::from_utf8_lossy(&output.stderr).into_owned())
     };
     let (code, text) =
@@ -348,7 +363,7 @@ async fn a_wrong_command_line_says_what_is_wrong_and_exits_with_2() {
 }
 
 #[tokio::test]
-async fn a_health_call_is_answered_while_every_place_is_taken() {
+async fn health_call_succeeds_at_full_capacity() {
     let (mut connection, _child, _node) = with_action("exec:sleep 20").await;
     for tag in 1..=4 {
         connection.call(tag, "do", Bytes::new()).await;
@@ -361,15 +376,19 @@ async fn a_health_call_is_answered_while_every_place_is_taken() {
 }
 
 #[tokio::test]
-async fn where_handlers_hang_the_health_call_hangs_and_the_heartbeat_does_not() {
+async fn blocked_handlers_stall_health_call_but_not_heartbeat() {
     let (mut connection, _child, _node) = with_action("block").await;
     connection.call(1, "do", Bytes::from_static(b"1000")).await;
     connection.call(2, "rollcall.health", Bytes::new()).await;
     connection.send(0, Frame::Ping(wire::Ping { number: 7 })).await;
     match connection.next().await {
         (0, attach_request::Frame::Pong(pong)) => assert_eq!(pong.number, 7),
-        other => panic!("no Pong but {other:?}"),
+        other => panic!("expected Pong, got {other:?}"),
     }
     let (first, second) = (connection.result().await, connection.result().await);
-    assert_eq!((first.tag, second.tag), (1, 2), "the handlers run again");
+    assert_eq!(
+        (first.tag, second.tag),
+        (1, 2),
+        "both calls should finish in order once the handler unblocks"
+    );
 }

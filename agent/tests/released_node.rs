@@ -28,7 +28,7 @@ struct Record(String);
 impl Record {
     fn add(&mut self, sender: &str, slot: u32, frame: &impl Message) {
         let bytes: String = frame.encode_to_vec().iter().map(|byte| format!("{byte:02x}")).collect();
-        writeln!(self.0, "{sender} {slot} {bytes}").expect("a string takes all");
+        writeln!(self.0, "{sender} {slot} {bytes}").expect("writing to a String cannot fail");
     }
 
     async fn node_says(&mut self, connection: &Connection, slot: u32, frame: Frame) {
@@ -105,7 +105,7 @@ fn credit(tag: u64) -> Frame {
 }
 
 #[tokio::test]
-async fn the_agent_says_to_a_released_node_what_released_agents_said() {
+async fn agent_frames_match_recorded_release() {
     let mut node = Node::start("n1").await;
     let echo = |call: Call| async move {
         Ok(Reply { payload: call.payload, content_type: call.content_type, metadata: call.metadata })
@@ -157,11 +157,11 @@ async fn the_agent_says_to_a_released_node_what_released_agents_said() {
 
     let path = Path::new(env!("CARGO_MANIFEST_DIR")).join("../proto/session/released/conversation.txt");
     if std::env::var_os("UPDATE_GOLDEN").is_some() && !path.exists() {
-        fs::write(&path, &record.0).expect("writable");
+        fs::write(&path, &record.0).expect("failed to write the recording");
     }
-    let recorded = fs::read_to_string(&path).expect("the recorded conversation");
+    let recorded = fs::read_to_string(&path).expect("failed to read the recording");
     for (number, (now, recorded)) in (1..).zip(record.0.lines().zip(recorded.lines())) {
-        assert_eq!(now, recorded, "frame {number}");
+        assert_eq!(now, recorded, "frame {number} differs from the recording");
     }
     assert_eq!(record.0.lines().count(), recorded.lines().count());
 }

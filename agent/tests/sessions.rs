@@ -38,7 +38,7 @@ fn waiting(nodes: &[&Node]) -> (AgentHandle, Arc<Notify>, Arc<Notify>) {
 }
 
 async fn state_of(agent: &AgentHandle, what: &str, holds: impl FnMut(&AgentState) -> bool) -> AgentState {
-    within(what, agent.state().wait_for(holds)).await.expect("a state").clone()
+    within(what, agent.state().wait_for(holds)).await.expect("state channel should stay open").clone()
 }
 
 async fn attached_to(agent: &AgentHandle, name: &str) {
@@ -57,7 +57,7 @@ async fn echoes(connection: &mut Connection, tag: u64) {
 }
 
 #[tokio::test]
-async fn after_a_loss_the_device_comes_back_with_what_it_held() {
+async fn device_reattaches_with_resume_token_after_connection_loss() {
     let mut node = Node::start("n1").await;
     let agent = agent(&[&node]).start();
     let (connection, first) = node.attach(7).await;
@@ -77,7 +77,7 @@ async fn after_a_loss_the_device_comes_back_with_what_it_held() {
 }
 
 #[tokio::test]
-async fn a_device_that_loses_its_network_says_nothing_and_returns_to_its_session() {
+async fn network_loss_sends_no_frames_and_session_resumes() {
     let (mut node, network) = (Node::start("n1").await, Network::default());
     let agent = agent(&[&node]).access(Access::default().with_network(network.clone())).start();
     let (mut connection, _) = node.attach(7).await;
@@ -91,7 +91,7 @@ async fn a_device_that_loses_its_network_says_nothing_and_returns_to_its_session
 }
 
 #[tokio::test]
-async fn a_dead_server_is_left_for_the_next_on_the_list() {
+async fn dead_server_fails_over_to_next_server() {
     let (dead, mut node) = (Node::start("n1").await, Node::start("n2").await);
     let servers = [dead.url.clone(), node.url.clone()];
     drop(dead);
@@ -101,7 +101,7 @@ async fn a_dead_server_is_left_for_the_next_on_the_list() {
 }
 
 #[tokio::test]
-async fn agents_with_the_same_list_begin_anywhere_on_it() {
+async fn agents_with_same_server_list_start_at_random_servers() {
     let (mut n1, mut n2) = (Node::start("n1").await, Node::start("n2").await);
     let agents: Vec<_> = (0..40)
         .map(|number| {
@@ -116,7 +116,7 @@ async fn agents_with_the_same_list_begin_anywhere_on_it() {
 }
 
 #[tokio::test]
-async fn a_call_survives_the_move_to_another_node() {
+async fn running_call_survives_move_to_another_node() {
     let (mut n1, mut n2) = (Node::start("n1").await, Node::start("n2").await);
     let (agent, begun, go) = waiting(&[&n1, &n2]);
     let (mut connection, _) = n1.attach(7).await;
@@ -144,7 +144,7 @@ async fn a_call_survives_the_move_to_another_node() {
 }
 
 #[tokio::test]
-async fn an_idempotent_call_that_comes_again_by_another_node_is_not_run_again() {
+async fn idempotent_call_retried_via_another_node_runs_once() {
     let (mut n1, mut n2) = (Node::start("n1").await, Node::start("n2").await);
     let (agent, begun, go) = waiting(&[&n1, &n2]);
     let call = |tag, epoch, payload: &'static str| {
@@ -172,7 +172,9 @@ async fn an_idempotent_call_that_comes_again_by_another_node_is_not_run_again() 
     second.send(1, call(5, 2, "x")).await;
     second.send(1, call(6, 2, "other")).await;
     let refused = within("a refusal", second.next()).await;
-    let attach_request::Frame::Refused(refused) = refused.1 else { panic!("no refusal but {refused:?}") };
+    let attach_request::Frame::Refused(refused) = refused.1 else {
+        panic!("expected Refused, got {refused:?}")
+    };
     assert_eq!((refused.tag, refused.reason()), (6, RefusedReason::RequestIdConflict));
     go.notify_one();
     let result = second.result().await;
@@ -186,7 +188,7 @@ async fn an_idempotent_call_that_comes_again_by_another_node_is_not_run_again() 
 }
 
 #[tokio::test]
-async fn a_draining_node_is_left_before_it_breaks() {
+async fn device_moves_before_closing_connection_to_draining_node() {
     let (mut n1, mut n2) = (Node::start("n1").await, Node::start("n2").await);
     let (agent, begun, go) = waiting(&[&n1, &n2]);
     let (mut old, _) = n1.attach(7).await;
@@ -206,7 +208,7 @@ async fn a_draining_node_is_left_before_it_breaks() {
 }
 
 #[tokio::test]
-async fn a_call_that_crosses_the_move_has_an_answer() {
+async fn call_racing_with_move_is_refused_as_stale() {
     let (mut n1, mut n2) = (Node::start("n1").await, Node::start("n2").await);
     let agent = agent(&[&n1, &n2]).start();
     let (mut old, _) = n1.attach(7).await;
@@ -219,11 +221,11 @@ async fn a_call_that_crosses_the_move_has_an_answer() {
     old.call_with(1, 1, Bytes::new(), call).await;
     assert_eq!(old.refused().await.reason(), RefusedReason::StaleEpoch);
     old.send(1, Frame::Superseded(wire::Superseded { winner_epoch: 8, same_instance: true })).await;
-    assert!(old.try_next().await.is_none(), "nothing is owed to it any more");
+    assert!(old.try_next().await.is_none(), "old connection should close when no results are pending");
 }
 
 #[tokio::test]
-async fn a_device_that_was_superseded_does_not_fight() {
+async fn superseded_device_backs_off_for_a_minute() {
     let mut node = Node::start("n1").await;
     let agent = agent(&[&node]).start();
     let (mut connection, _) = node.attach(7).await;
@@ -233,11 +235,11 @@ async fn a_device_that_was_superseded_does_not_fight() {
     let AgentState::Refused { code, retry_in, .. } = state else { panic!("{state:?}") };
     assert_eq!(code, CloseCode::Superseded);
     assert!((Duration::from_secs(60)..=Duration::from_secs(90)).contains(&retry_in), "{retry_in:?}");
-    assert!(connection.try_next().await.is_none(), "the connection is of no use");
+    assert!(connection.try_next().await.is_none(), "connection of a superseded device should be closed");
 }
 
 #[tokio::test]
-async fn a_node_without_a_leader_sends_the_device_elsewhere() {
+async fn unavailable_node_redirects_device_to_another_node() {
     let (mut n1, mut n2) = (Node::start("n1").await, Node::start("n2").await);
     let agent = Agent::builder([n1.url.clone()]).device("phone-1").group("sign").start();
     let mut connection = n1.welcome().await;
@@ -253,7 +255,7 @@ async fn a_node_without_a_leader_sends_the_device_elsewhere() {
 }
 
 #[tokio::test]
-async fn a_refusal_for_good_stops_the_agent_with_its_reason() {
+async fn permanent_refusal_stops_agent_with_reason() {
     let mut node = Node::start("n1").await;
     let agent = agent(&[&node]).start();
     let mut connection = node.welcome().await;
@@ -270,7 +272,7 @@ async fn a_refusal_for_good_stops_the_agent_with_its_reason() {
 }
 
 #[tokio::test]
-async fn what_cannot_be_attached_is_not_even_tried() {
+async fn invalid_configuration_stops_agent_before_dialing() {
     let stopped = |builder: AgentBuilder| async move { builder.start().stopped().await };
     let none: [&str; 0] = [];
     let base = || Agent::builder(["http://h:1"]).device("phone-1").group("sign");
@@ -286,7 +288,7 @@ async fn what_cannot_be_attached_is_not_even_tried() {
 }
 
 #[tokio::test]
-async fn a_silent_node_is_dropped_after_two_intervals_and_a_ping_is_answered() {
+async fn agent_answers_ping_and_drops_silent_node() {
     let mut node = Node::start("n1").await;
     let agent = agent(&[&node]).start();
     let heartbeat_interval = Some(prost_types::Duration { seconds: 0, nanos: 200_000_000 });
@@ -302,7 +304,7 @@ async fn a_silent_node_is_dropped_after_two_intervals_and_a_ping_is_answered() {
 }
 
 #[tokio::test]
-async fn a_shutdown_lets_running_calls_finish_and_says_goodbye() {
+async fn shutdown_finishes_running_calls_then_detaches() {
     let mut node = Node::start("n1").await;
     let (agent, begun, go) = waiting(&[&node]);
     let (mut connection, _) = node.attach(1).await;
@@ -327,11 +329,11 @@ async fn a_shutdown_lets_running_calls_finish_and_says_goodbye() {
     assert!(matches!(connection.next().await, (1, attach_request::Frame::Detach(_))));
     assert!(connection.try_next().await.is_none());
     drop(connection);
-    within("the shutdown", shutdown).await.expect("no panic");
+    within("the shutdown", shutdown).await.expect("shutdown should not panic");
 }
 
 #[tokio::test]
-async fn a_dropped_handle_leaves_nothing_behind() {
+async fn dropping_handle_closes_connection_and_drops_handlers() {
     let mut node = Node::start("n1").await;
     let (agent, begun, go) = waiting(&[&node]);
     let (mut connection, _) = node.attach(1).await;

@@ -15,11 +15,12 @@ use crate::node::{Node, within};
 const FILLING: Duration = Duration::from_millis(300);
 
 #[tokio::test]
-async fn a_small_reply_waits_for_a_few_chunks_of_a_large_one() {
+async fn large_reply_delays_small_reply_by_few_chunks() {
     let mut node = Node::start("n1").await;
-    let address = node.url.trim_start_matches("http://").parse().expect("an address");
+    let address =
+        node.url.trim_start_matches("http://").parse().expect("node URL should contain a socket address");
     let options = ProxyOptions { recv_buffer_bytes: Some(16 * 1024), ..ProxyOptions::default() };
-    let proxy = Proxy::with_options(address, options).expect("a proxy");
+    let proxy = Proxy::with_options(address, options).expect("failed to start the proxy");
     let ran = Arc::new(Notify::new());
     let reply = |bytes: usize| {
         let ran = Arc::clone(&ran);

@@ -56,7 +56,7 @@ mod tests {
     const HOSTILE: &str = "a\u{1b}[2K\r\n\t\u{7f}\u{9b}1A\u{202e}\u{2066}\u{2028}é";
 
     #[test]
-    fn names_show_as_one_line_that_commands_nothing() {
+    fn control_characters_are_escaped() {
         let shown = escape(HOSTILE);
         assert_eq!(shown, r"a\u{1b}[2K\r\n\t\u{7f}\u{9b}1A\u{202e}\u{2066}\u{2028}é");
         assert!(has_control(HOSTILE) && !has_control(&shown));
@@ -65,7 +65,7 @@ mod tests {
     }
 
     #[test]
-    fn json_keeps_its_value() {
+    fn json_escaping_preserves_value() {
         let document = "{\n  \"id\": \"\u{9b}1A\u{202e}\"\n}";
         assert_eq!(escape_json(document), "{\n  \"id\": \"\\u009b1A\\u202e\"\n}");
     }

@@ -18,7 +18,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn whatever_is_negative_is_none() {
+    fn negative_duration_converts_to_none() {
         let of = |seconds, nanos| from_proto(prost_types::Duration { seconds, nanos });
         assert_eq!(of(1, 500_000_000), Some(Duration::from_millis(1_500)));
         assert_eq!(of(-1, 2_000_000_000), Some(Duration::from_secs(1)));

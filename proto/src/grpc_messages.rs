@@ -293,31 +293,31 @@ mod tests {
     }
 
     #[test]
-    fn messages_are_found_however_their_bytes_are_cut() {
+    fn reader_reassembles_messages_from_any_split() {
         let (payloads, wire) = (payloads(), body(&payloads()).concat());
         for piece in [1, 2, 4, 5, 6, 7, 300, 4_000, wire.len()] {
             let (mut reader, mut found) = (MessageReader::new(COPIED_BYTES + 1), Vec::new());
             for data in wire.chunks(piece) {
                 reader.push(Bytes::copy_from_slice(data));
-                while let Some(message) = reader.next_message().expect("they are valid") {
+                while let Some(message) = reader.next_message().expect("gRPC framing should be valid") {
                     assert_eq!(message[0], 7);
                     found.push(message.slice(1..));
                 }
             }
-            assert_eq!(found, payloads, "in pieces of {piece}");
+            assert_eq!(found, payloads, "wrong messages with {piece}-byte pieces");
             assert!(reader.is_empty());
         }
     }
 
     #[test]
-    fn the_scanner_counts_messages_however_their_bytes_are_split() {
+    fn scanner_counts_messages_from_any_split() {
         let lengths = [0, 1, 0, 300, 70_000];
         let message = |length| [&Prefix { flags: 1, length }.encode()[..], &vec![7; length]].concat();
         let body = lengths.map(message).concat();
         for piece in [1, 3, 5, 6, 299, body.len()] {
             let mut scanner = MessageScanner::default();
             let counted: u64 = body.chunks(piece).map(|data| scanner.count(data)).sum();
-            assert_eq!(counted, 5, "in pieces of {piece}");
+            assert_eq!(counted, 5, "wrong count with {piece}-byte pieces");
         }
         let mut scanner = MessageScanner::default();
         assert_eq!(scanner.count(&body[..body.len() - 3]), 4);
@@ -325,7 +325,7 @@ mod tests {
     }
 
     #[test]
-    fn a_long_payload_is_a_piece_of_its_own_and_the_same_memory() {
+    fn large_payload_is_separate_piece_and_not_copied() {
         let payloads = payloads();
         let pieces = body(&payloads);
         assert_eq!(pieces.len(), 3);
@@ -333,7 +333,7 @@ mod tests {
     }
 
     #[test]
-    fn a_message_that_cannot_be_read_is_known_by_its_prefix() {
+    fn oversized_or_compressed_message_is_rejected_by_prefix() {
         let read = |prefix: [u8; 5]| {
             let mut reader = MessageReader::new(300);
             reader.push(Bytes::copy_from_slice(&prefix));
@@ -345,7 +345,7 @@ mod tests {
     }
 
     #[test]
-    fn a_body_that_ends_within_a_message_is_not_empty() {
+    fn reader_with_partial_message_is_not_empty() {
         let mut reader = MessageReader::new(300);
         for piece in [&[0, 0][..], &[0, 0, 2, 9]] {
             reader.push(Bytes::copy_from_slice(piece));

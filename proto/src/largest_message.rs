@@ -25,7 +25,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn the_smaller_limit_holds_and_older_peers_say_none() {
+    fn smaller_limit_wins_and_missing_header_is_ignored() {
         let mut headers = MetadataMap::new();
         assert_eq!(agreed(&headers, 7), 7);
         say(&mut headers, 5);

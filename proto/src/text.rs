@@ -22,7 +22,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn the_end_is_kept_and_no_character_is_cut() {
+    fn tail_truncates_at_character_boundary() {
         assert_eq!(tail("short", 5), "short");
         assert_eq!(tail("longer", 5), "onger");
         assert_eq!(tail("ошибка", 5), "ка");

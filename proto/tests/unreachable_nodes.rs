@@ -46,8 +46,8 @@ impl InvokeService for Node {
 }
 
 async fn listener() -> (TcpListener, String) {
-    let listener = TcpListener::bind("127.0.0.1:0").await.expect("a port");
-    let url = format!("http://{}", listener.local_addr().expect("an address"));
+    let listener = TcpListener::bind("127.0.0.1:0").await.expect("failed to bind a port");
+    let url = format!("http://{}", listener.local_addr().expect("failed to get the local address"));
     (listener, url)
 }
 
@@ -68,27 +68,34 @@ fn call() -> InvokeRequest {
 }
 
 #[tokio::test]
-async fn a_call_goes_on_to_the_next_node_within_its_deadline() {
+async fn call_fails_over_to_next_node_within_deadline() {
     let ((_hung, first), second) = (hung().await, living().await);
     // Allow a single attempt, with a call timeout shorter than the connect timeout.
     let client = Client::builder([first, second]).attempts(1).timeout(Duration::from_secs(2));
-    let client = client.build().expect("a client");
+    let client = client.build().expect("failed to build the client");
     for _ in 0..6 {
-        assert_eq!(client.invoke(call()).await.expect("an answer").node, "living");
+        assert_eq!(
+            client.invoke(call()).await.expect("call should succeed on the responsive node").node,
+            "living"
+        );
     }
 }
 
 #[tokio::test]
-async fn what_was_never_sent_was_not_executed() {
+async fn unsent_call_is_reported_as_not_executed() {
     let (_hung, only) = hung().await;
-    let client = Client::builder([only]).timeout(Duration::from_millis(100)).build().expect("a client");
-    let error = client.invoke(call()).await.expect_err("it is answered");
+    let client = Client::builder([only])
+        .timeout(Duration::from_millis(100))
+        .build()
+        .expect("failed to build the client");
+    let error = client.invoke(call()).await.expect_err("call to a hung node should fail");
     assert_eq!((error.reason, error.outcome), (Reason::Deadline, Outcome::NotExecuted), "{error}");
 }
 
 #[tokio::test]
-async fn no_time_is_too_long() {
-    let client = Client::builder([living().await]).timeout(Duration::MAX).build().expect("a client");
+async fn maximum_timeout_does_not_overflow() {
+    let client =
+        Client::builder([living().await]).timeout(Duration::MAX).build().expect("failed to build the client");
     let ages = prost_types::Duration { seconds: i64::MAX, nanos: 999_999_999 };
     for timeout in [None, Some(ages)] {
         assert!(client.invoke(InvokeRequest { timeout, ..call() }).await.is_ok());

@@ -151,7 +151,7 @@ mod tests {
     }
 
     #[test]
-    fn lines_stay_within_the_nodes_rate_and_use_nearly_all_of_it() {
+    fn pacing_stays_just_within_node_rate_limit() {
         for bytes in [0, 5_000, EVENT_BYTES] {
             let (mut pace, start) = (Pace::default(), Instant::now());
             let (mut now, mut cost) = (start, Duration::ZERO);
@@ -159,7 +159,7 @@ mod tests {
                 now += pace.delay(now);
                 assert!(
                     cost <= now - start + EVENT_BURST / 2,
-                    "{bytes} bytes: {cost:?} at {:?}",
+                    "rate limit exceeded with {bytes}-byte lines: cost {cost:?} after {:?}",
                     now - start
                 );
                 pace.charge(bytes, now);
@@ -170,7 +170,7 @@ mod tests {
     }
 
     #[test]
-    fn a_line_is_an_event_and_a_very_long_one_several() {
+    fn each_line_is_one_event_and_long_lines_are_split() {
         let input = [&b"one\n\ntwo\n"[..], &vec![b'x'; EVENT_BYTES + 1], b"\nlast"].concat();
         assert_eq!(lengths(&input[..]), (vec![3, 0, 3, EVENT_BYTES, 1, 4], false));
         let mut taken = 0;
@@ -178,12 +178,12 @@ mod tests {
             taken += 1;
             taken < 2
         })
-        .expect("it can be read");
-        assert_eq!(taken, 2, "nobody wants more");
+        .expect("reading from a slice cannot fail");
+        assert_eq!(taken, 2, "reading should stop when the callback returns false");
     }
 
     #[test]
-    fn a_line_that_just_fits_is_followed_by_no_empty_one() {
+    fn line_at_size_limit_adds_no_empty_event() {
         for events in [1, 2] {
             let input = [&vec![b'x'; events * EVENT_BYTES][..], b"\n\nnext\n"].concat();
             let expected = [&vec![EVENT_BYTES; events][..], &[0, 4]].concat();
@@ -192,7 +192,7 @@ mod tests {
     }
 
     #[test]
-    fn an_input_that_fails_has_not_ended() {
+    fn read_error_is_not_treated_as_eof() {
         struct Broken;
         impl Read for Broken {
             fn read(&mut self, _: &mut [u8]) -> io::Result<usize> {

@@ -99,7 +99,7 @@ mod tests {
     }
 
     #[test]
-    fn variables_are_taken_as_people_write_them() {
+    fn variables_accept_separators_and_trailing_whitespace() {
         let variables = [
             ("T_GROUP", "doors, gates\nlifts,\n"),
             ("T_ACTION", "echo=echo\nupper=exec:tr a-z,x A-Z\n"),
@@ -113,14 +113,14 @@ mod tests {
     }
 
     #[test]
-    fn a_flag_is_taken_as_it_is_and_overrides_its_variable() {
+    fn flag_is_parsed_verbatim_and_overrides_variable() {
         let read =
             read(&["--group", "a,b", "--action=x\ny"], &[("T_GROUP", "c"), ("T_ACTION", "z")]).unwrap();
         assert_eq!((read.group, read.action), (vec!["a,b".to_owned()], vec!["x\ny".to_owned()]));
     }
 
     #[test]
-    fn an_empty_variable_is_none_and_help_names_all() {
+    fn empty_variable_is_unset_and_help_lists_variables() {
         assert!(read(&[], &[("T_GROUP", "\n")]).unwrap_err().contains("--group"));
         assert!(read(&["--group=a"], &[("T_CAPACITY", "many")]).unwrap_err().contains("--capacity"));
         assert!(read(&["--help"], &[]).unwrap_err().contains("T_CAPACITY"));

@@ -36,28 +36,28 @@ mod tests {
     use super::*;
 
     #[test]
-    fn every_server_is_tried_before_the_pause_doubles() {
+    fn backoff_doubles_after_every_server_is_tried() {
         let pauses: Vec<_> = (0..7).map(|failures| pause(failures, 3, 1.0).as_millis()).collect();
         assert_eq!(pauses, [200, 200, 200, 400, 400, 400, 800]);
     }
 
     proptest! {
         #[test]
-        fn a_pause_has_bounds_and_never_shrinks_with_failures(failures: u32, servers in 0usize..50, random in 0.0..=1.0f64) {
+        fn backoff_is_bounded_and_monotonic(failures: u32, servers in 0usize..50, random in 0.0..=1.0f64) {
             let now = pause(failures, servers, random);
             prop_assert!(now >= limits::BACKOFF_MIN / 2 && now <= limits::BACKOFF_MAX);
             prop_assert!(pause(failures.saturating_add(1), servers, random) >= now);
         }
 
         #[test]
-        fn a_refused_device_is_back_soon_after_a_slip_and_asks_seldom_when_it_lasts(random in 0.0..=1.0f64) {
+        fn auth_backoff_starts_short_and_grows_long(random in 0.0..=1.0f64) {
             let waits: Duration = (0..4).map(|refusals| auth_backoff(refusals, random)).sum();
             prop_assert!(waits <= Duration::from_secs(30));
             prop_assert!(auth_backoff(u32::MAX, random) >= limits::SUPERSEDED_WAIT / 2);
         }
 
         #[test]
-        fn not_for_a_minute_is_never_less(random in 0.0..=1.0f64) {
+        fn jitter_never_shortens_superseded_wait(random in 0.0..=1.0f64) {
             prop_assert!(minute(random) >= limits::SUPERSEDED_WAIT);
         }
     }

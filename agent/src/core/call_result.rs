@@ -134,12 +134,18 @@ mod tests {
         result.write(slot, &mut writer);
         let pieces: Vec<Bytes> = std::iter::from_fn(|| writer.take()).collect();
         reader.push(pieces.concat().into());
-        AttachRequest::decode(reader.next_message().expect("valid").expect("a message")).expect("a frame")
+        AttachRequest::decode(
+            reader
+                .next_message()
+                .expect("gRPC framing should be valid")
+                .expect("reader should hold a complete message"),
+        )
+        .expect("failed to decode the frame")
     }
 
     proptest! {
         #[test]
-        fn a_node_reads_what_the_generated_message_would_say(
+        fn encoded_result_matches_generated_message(
             slot: u32, tag: u64, epoch: u64,
             token in prop::collection::vec(any::<u8>(), 0..40),
             payload in prop::collection::vec(any::<u8>(), 0..60),
@@ -157,16 +163,16 @@ mod tests {
     }
 
     #[test]
-    fn a_failure_shows_the_end_of_its_message() {
+    fn long_failure_message_keeps_its_tail() {
         let body = ResultEncoder::default().failure("x".repeat(limits::ERROR_MESSAGE_BYTES) + "why", 70);
         let message = CallResult { tag: 1, token: Token::default(), epoch: 2, body }.into_message();
-        let error = message.error.expect("an error").message;
+        let error = message.error.expect("result should contain an error").message;
         assert_eq!((message.payload_bytes, error.len()), (70, limits::ERROR_MESSAGE_BYTES));
         assert!(error.ends_with("why"));
     }
 
     #[test]
-    fn small_results_share_a_block_and_a_long_payload_is_not_copied() {
+    fn small_results_share_buffer_and_large_payload_is_not_copied() {
         let mut encoder = ResultEncoder::default();
         let [first, second] = ["one", "two"].map(|text| encoder.reply(text.into()));
         assert_eq!(first.fields.as_ptr().wrapping_add(first.fields.len()), second.fields.as_ptr());

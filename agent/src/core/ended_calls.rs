@@ -54,7 +54,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn what_was_forgotten_for_room_makes_the_lists_incomplete_for_a_while() {
+    fn eviction_marks_list_incomplete_until_expiry() {
         let mut past = EndedCalls::default();
         let second = Duration::from_secs;
         for call in 0..=limits::ENDED_CALLS {
@@ -68,7 +68,7 @@ mod tests {
     }
 
     #[test]
-    fn a_call_without_a_token_cannot_be_named() {
+    fn call_without_token_is_not_recorded() {
         let mut past = EndedCalls::default();
         past.add(0, Token::default(), Duration::MAX);
         assert_eq!(past.tokens(0).count(), 0);

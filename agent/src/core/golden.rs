@@ -26,15 +26,15 @@ fn core(devices: usize, capacity: u32, action: &str) -> Core {
 }
 
 fn seconds(text: &str) -> Duration {
-    Duration::from_secs_f64(text.parse().expect("seconds"))
+    Duration::from_secs_f64(text.parse().expect("invalid number of seconds"))
 }
 
 fn code(text: &str) -> i32 {
-    CloseCode::from_str_name(&format!("CLOSE_CODE_{text}")).expect("a close code").into()
+    CloseCode::from_str_name(&format!("CLOSE_CODE_{text}")).expect("unknown close code").into()
 }
 
 fn wait(text: Option<&str>) -> Option<prost_types::Duration> {
-    text.filter(|text| *text != "-").map(|text| seconds(text).try_into().expect("a duration"))
+    text.filter(|text| *text != "-").map(|text| seconds(text).try_into().expect("duration out of range"))
 }
 
 fn addrs(text: Option<&str>) -> Vec<String> {
@@ -45,14 +45,16 @@ fn addrs(text: Option<&str>) -> Vec<String> {
 fn input(line: &str) -> Input {
     let mut words = line.split_whitespace();
     let mut word = || words.next();
-    let command = word().expect("a command");
-    let number = |text: Option<&str>| -> u64 { text.expect("a number").parse().expect("a number") };
+    let command = word().expect("missing command");
+    let number = |text: Option<&str>| -> u64 {
+        text.expect("missing numeric argument").parse().expect("invalid numeric argument")
+    };
     if let "tick" | "stop" | "done" | "failed" | "stopped" | "written" = command {
         let argument = word();
         let call = || CallId(number(argument));
         return match command {
             "tick" => Input::Tick,
-            "stop" => Input::Stop(seconds(argument.expect("seconds"))),
+            "stop" => Input::Stop(seconds(argument.expect("missing number of seconds"))),
             "done" => Input::Finished(call(), reply(word().map_or(2, |bytes| number(Some(bytes)) as usize))),
             "failed" => Input::Finished(call(), HandlerOutcome::Failed("broken".into())),
             "stopped" => Input::Finished(call(), HandlerOutcome::Stopped),
@@ -64,15 +66,16 @@ fn input(line: &str) -> Input {
         return Input::Connected(connection);
     }
     if command == "lost" {
-        let code =
-            word().map_or(CloseCode::Unspecified, |text| CloseCode::try_from(code(text)).expect("a code"));
+        let code = word().map_or(CloseCode::Unspecified, |text| {
+            CloseCode::try_from(code(text)).expect("unknown close code")
+        });
         let is_final = word() == Some("final");
         return Input::Lost(connection, Fault { is_final, ..Fault::new(code, "gone") });
     }
     let slot = number(word()) as u32;
     let frame = match command {
         "welcome" => Frame::Welcome(wire::Welcome {
-            node: word().expect("a node").into(),
+            node: word().expect("missing node name").into(),
             cluster_id: "k".into(),
             heartbeat_interval: wait(Some("5")),
             max_payload_bytes: 100,
@@ -94,13 +97,13 @@ fn input(line: &str) -> Input {
             })
         }
         "refused" => Frame::AttachRefused(wire::AttachRefused {
-            code: code(word().expect("a code")),
+            code: code(word().expect("missing close code")),
             retry_after: wait(word()),
             try_addrs: addrs(word()),
             message: "no".into(),
         }),
         "closed" => Frame::Closed(wire::Closed {
-            code: code(word().expect("a code")),
+            code: code(word().expect("missing close code")),
             retry_after: wait(word()),
             message: "no".into(),
         }),
@@ -109,7 +112,7 @@ fn input(line: &str) -> Input {
             same_instance: word() == Some("same"),
         }),
         "away" => Frame::GoAway(wire::GoAway {
-            code: code(word().expect("a code")),
+            code: code(word().expect("missing close code")),
             reconnect_after: wait(word()),
             prefer_addrs: addrs(word()),
             message: "bye".into(),
@@ -121,7 +124,7 @@ fn input(line: &str) -> Input {
         }
         "ping" => Frame::Ping(wire::Ping { number: number(word()) }),
         "cancel-token" => {
-            Frame::Cancel(wire::Cancel { tag: 0, token: word().expect("a token").to_owned().into() })
+            Frame::Cancel(wire::Cancel { tag: 0, token: word().expect("missing token").to_owned().into() })
         }
         "cancel" => Frame::Cancel(wire::Cancel { tag: number(word()), ..Default::default() }),
         "chunk" => {
@@ -130,7 +133,8 @@ fn input(line: &str) -> Input {
         }
         "same" => {
             let (tag, epoch) = (number(word()), number(word()));
-            let (request_id, payload) = (word().expect("a request id").into(), word().expect("a payload"));
+            let (request_id, payload) =
+                (word().expect("missing request ID").into(), word().expect("missing payload"));
             Frame::Call(
                 wire::Call {
                     tag,
@@ -150,7 +154,7 @@ fn input(line: &str) -> Input {
         }
         "call" => {
             let (tag, epoch) = (number(word()), number(word()));
-            let (action, remaining) = (word().expect("an action").into(), wait(word()));
+            let (action, remaining) = (word().expect("missing action").into(), wait(word()));
             let whole = word().map_or(2, |bytes| number(Some(bytes)));
             Frame::Call(
                 wire::Call {
@@ -167,7 +171,7 @@ fn input(line: &str) -> Input {
                 .into(),
             )
         }
-        other => panic!("no command {other}"),
+        other => panic!("unknown command {other}"),
     };
     Input::Frame(connection, slot, Box::new(frame))
 }
@@ -196,7 +200,8 @@ fn sent(frame: attach_request::Frame) -> String {
             if attach.lists_all { " all" } else { "" }
         ),
         Sent::Refused(refused) => {
-            let reason = RefusedReason::try_from(refused.reason).expect("a reason").as_str_name();
+            let reason =
+                RefusedReason::try_from(refused.reason).expect("unknown refusal reason").as_str_name();
             format!("refused tag {} {}", refused.tag, reason.trim_start_matches("REFUSED_REASON_"))
         }
         Sent::Cancelled(cancelled) => {
@@ -222,7 +227,12 @@ fn effect(effect: Effect) -> String {
         }
         Effect::Discard(connection, slot) => format!("discard {}/{slot}", connection.0),
         Effect::Send(connection, frame) => {
-            format!("send {}/{} {}", connection.0, frame.slot, sent(frame.frame.expect("a frame")))
+            format!(
+                "send {}/{} {}",
+                connection.0,
+                frame.slot,
+                sent(frame.frame.expect("sent frame should have a body"))
+            )
         }
         Effect::Reply(connection, slot, call, result) => {
             let result = result.into_message();
@@ -255,41 +265,45 @@ fn play(script: &str) -> String {
     let mut text = String::new();
     for line in script.lines().map(str::trim).filter(|line| !line.is_empty() && !line.starts_with('#')) {
         if let Some(numbers) = line.strip_prefix("devices ") {
-            let (devices, rest) = numbers.split_once(' ').expect("devices and capacity");
+            let (devices, rest) = numbers.split_once(' ').expect("`devices` requires a count and a capacity");
             let (capacity, action) = rest.split_once(' ').unwrap_or((rest, "work"));
-            core = self::core(devices.parse().expect("devices"), capacity.parse().expect("capacity"), action);
+            core = self::core(
+                devices.parse().expect("invalid device count"),
+                capacity.parse().expect("invalid capacity"),
+                action,
+            );
             continue;
         }
-        let (at, command) = line.split_once(' ').expect("a time and a command");
+        let (at, command) = line.split_once(' ').expect("line should have a time and a command");
         if let Some(device) = command.strip_prefix("event ") {
-            let route = core.event_route(device.parse::<usize>().expect("a device") - 1);
+            let route = core.event_route(device.parse::<usize>().expect("invalid device number") - 1);
             let route =
                 route.map_or("nowhere".into(), |(connection, slot)| format!("on {}/{slot}", connection.0));
-            writeln!(text, "> {line}\n  event {route}").expect("text");
+            writeln!(text, "> {line}\n  event {route}").expect("writing to a String cannot fail");
             continue;
         }
         let mut effects = Vec::new();
         core.handle(input(command), StepContext { now: seconds(at), random: 0.5 }, &mut effects);
-        writeln!(text, "> {line}").expect("text");
+        writeln!(text, "> {line}").expect("writing to a String cannot fail");
         for done in effects {
-            writeln!(text, "  {}", effect(done)).expect("text");
+            writeln!(text, "  {}", effect(done)).expect("writing to a String cannot fail");
         }
-        writeln!(text, "  wake {:?}", core.wake_at()).expect("text");
+        writeln!(text, "  wake {:?}", core.wake_at()).expect("writing to a String cannot fail");
     }
     text
 }
 
 #[test]
-fn every_script_has_the_effects_that_it_names() {
+fn golden_scripts_produce_expected_effects() {
     let folder = Path::new(env!("CARGO_MANIFEST_DIR")).join("golden");
     let mut scripts = 0;
-    for entry in fs::read_dir(folder).expect("the folder of scripts") {
-        let path = entry.expect("a script").path();
-        let whole = fs::read_to_string(&path).expect("a script");
+    for entry in fs::read_dir(folder).expect("failed to read the script directory") {
+        let path = entry.expect("failed to read a directory entry").path();
+        let whole = fs::read_to_string(&path).expect("failed to read the script");
         let (script, expected) = whole.split_once("---\n").unwrap_or((&whole, ""));
         let effects = play(script);
         if std::env::var_os("UPDATE_GOLDEN").is_some() {
-            fs::write(&path, format!("{script}---\n{effects}")).expect("writable");
+            fs::write(&path, format!("{script}---\n{effects}")).expect("failed to update the script");
         } else {
             assert_eq!(effects, expected, "{}", path.display());
         }

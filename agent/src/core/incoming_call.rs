@@ -172,13 +172,13 @@ mod tests {
 
     proptest! {
         #[test]
-        fn it_reads_what_the_generated_message_writes(slot: u32, call in call()) {
+        fn decodes_call_encoded_by_generated_message(slot: u32, call in call()) {
             let read = IncomingCall::read(&encoded(slot, &call));
             prop_assert_eq!(read, Ok((slot, Box::new(call.into()))));
         }
 
         #[test]
-        fn fields_may_come_in_any_order_and_more_than_once(calls in prop::collection::vec(call(), 1..4)) {
+        fn reordered_and_repeated_fields_are_merged(calls in prop::collection::vec(call(), 1..4)) {
             // Concatenated protobuf messages decode as one merged message.
             let fields: Vec<u8> = calls.iter().flat_map(Message::encode_to_vec).collect();
             let mut message = vec![(response::CALL << 3 | 2) as u8];
@@ -193,7 +193,7 @@ mod tests {
         }
 
         #[test]
-        fn of_bytes_that_are_damaged_it_reads_nothing_else_than_the_generated_message(
+        fn corrupt_input_is_rejected_or_matches_generated_decoder(
             slot: u32, call in call(), at: prop::sample::Index, byte: u8,
         ) {
             let mut message = encoded(slot, &call).to_vec();
@@ -206,7 +206,7 @@ mod tests {
     }
 
     #[test]
-    fn other_frames_are_left_to_the_generated_message() {
+    fn other_frames_fall_back_to_generated_decoder() {
         let ping = wire::Ping { number: 1 };
         let message = AttachResponse { slot: 0, frame: Some(Frame::Ping(ping)) }.encode_to_vec().into();
         assert_eq!(IncomingCall::read(&message), Err(Unusual));

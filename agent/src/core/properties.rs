@@ -171,14 +171,14 @@ impl World {
     fn perform(&mut self, effect: Effect) {
         match effect {
             Effect::Dial(connection, _) => self.connections.push(connection),
-            Effect::End(connection) => assert!(self.ended.insert(connection), "ended twice"),
+            Effect::End(connection) => assert!(self.ended.insert(connection), "connection was ended twice"),
             Effect::Drop(connection) => self.connections.retain(|known| *known != connection),
             Effect::Send(connection, frame) => {
                 if matches!(frame.frame, Some(attach_request::Frame::Attach(_))) {
-                    assert!(!self.ended.contains(&connection), "attach on a connection that ends");
+                    assert!(!self.ended.contains(&connection), "Attach was sent on an ended connection");
                     assert!(
                         self.occupied.insert((connection, frame.slot)),
-                        "attach on a slot that is in use"
+                        "Attach was sent on an occupied slot"
                     );
                     self.superseded.remove(&(connection, frame.slot));
                 }
@@ -188,13 +188,15 @@ impl World {
                 assert_eq!(
                     request.payload.len() as u64,
                     request.payload_bytes,
-                    "started with half a payload"
+                    "call started with an incomplete payload"
                 );
-                assert!(self.running.insert(call, device).is_none(), "started twice");
+                assert!(self.running.insert(call, device).is_none(), "call started twice");
                 let beside = self.running.values().filter(|other| **other == device).count();
-                assert!(beside <= CAPACITY as usize, "more calls than the capacity");
+                assert!(beside <= CAPACITY as usize, "running calls exceed the capacity");
             }
-            Effect::Abort(call) => assert!(self.running.contains_key(&call), "aborted what does not run"),
+            Effect::Abort(call) => {
+                assert!(self.running.contains_key(&call), "aborted a call that is not running")
+            }
             Effect::Done => self.done = true,
             Effect::ChunkBytes(..)
             | Effect::Renew(..)
@@ -219,7 +221,7 @@ proptest! {
     #![proptest_config(ProptestConfig::with_cases(2_000))]
 
     #[test]
-    fn no_connection_is_ended_whose_node_may_still_send_calls(
+    fn connection_stays_open_while_node_may_send_calls(
         steps in prop::collection::vec((step(), 0.0..1.0f64), 1..80),
     ) {
         let mut core = a_core();
@@ -245,7 +247,7 @@ proptest! {
     }
 
     #[test]
-    fn no_slot_call_or_connection_is_ever_used_twice_and_no_timer_spins(
+    fn slots_calls_and_connections_are_not_reused_and_timers_advance(
         steps in prop::collection::vec((step(), 0.0..1.0f64), 1..80),
     ) {
         let mut core = a_core();
@@ -259,13 +261,13 @@ proptest! {
             let mut effects = Vec::new();
             core.handle(Input::Tick, StepContext { now: world.now, random }, &mut effects);
             effects.into_iter().for_each(|effect| world.perform(effect));
-            prop_assert!(core.wake_at().is_none_or(|at| at > world.now), "{:?} at {:?}", core.wake_at(), world.now);
-            prop_assert!(core.connections.len() <= 4, "{} connections", core.connections.len());
+            prop_assert!(core.wake_at().is_none_or(|at| at > world.now), "wake-up {:?} is not in the future at {:?}", core.wake_at(), world.now);
+            prop_assert!(core.connections.len() <= 4, "too many connections: {}", core.connections.len());
             if world.done {
                 break;
             }
             let asleep = core.wake_at().is_none() && core.connections.values().all(|connection| connection.timeout().is_some());
-            prop_assert!(!asleep, "nothing will ever happen again");
+            prop_assert!(!asleep, "state machine stalled with no wake-up scheduled");
         }
     }
 }

@@ -122,7 +122,7 @@ mod tests {
     }
 
     #[test]
-    fn a_result_is_replayed_to_its_own_device_until_it_is_too_old() {
+    fn result_is_replayed_to_its_device_until_expiry() {
         let mut kept = ReplayBuffer::default();
         kept.unsent(0, result(1, 3), Duration::ZERO);
         kept.sent(1, result(2, 3), Duration::from_secs(15));
@@ -137,7 +137,7 @@ mod tests {
     }
 
     #[test]
-    fn a_result_without_a_token_cannot_be_replayed() {
+    fn result_without_token_is_not_stored() {
         let mut kept = ReplayBuffer::default();
         kept.unsent(0, CallResult { token: Token::default(), ..result(1, 3) }, Duration::ZERO);
         assert_eq!(kept.tokens(0).count(), 0);
@@ -145,7 +145,7 @@ mod tests {
 
     proptest! {
         #[test]
-        fn its_bounds_hold_whatever_comes(steps in prop::collection::vec((any::<bool>(), 0usize..200_000), 0..600)) {
+        fn count_and_byte_limits_always_hold(steps in prop::collection::vec((any::<bool>(), 0usize..200_000), 0..600)) {
             let mut kept = ReplayBuffer::default();
             for (token, (sent, bytes)) in steps.into_iter().enumerate() {
                 let (result, now) = (result(token as u64, bytes), Duration::from_millis(token as u64));

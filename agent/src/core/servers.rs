@@ -161,13 +161,13 @@ mod tests {
     }
 
     #[test]
-    fn the_first_round_keeps_the_order_of_the_list_and_later_ones_start_anywhere() {
+    fn first_round_is_ordered_and_later_rounds_start_randomly() {
         let mut servers = three();
         assert_eq!(take(&mut servers, 6), "abccab");
     }
 
     #[test]
-    fn the_last_good_server_is_tried_first_and_an_avoided_one_last() {
+    fn last_good_server_is_first_and_avoided_server_last() {
         let mut servers = three();
         servers.good("http://b:1");
         assert_eq!(take(&mut servers, 3), "bac");
@@ -176,7 +176,7 @@ mod tests {
     }
 
     #[test]
-    fn a_server_that_fell_silent_is_doubted_until_one_is_good() {
+    fn silent_server_is_suspect_until_any_server_succeeds() {
         let mut servers = three();
         servers.good("http://b:1");
         servers.fell_silent("http://b:1");
@@ -190,7 +190,7 @@ mod tests {
     }
 
     #[test]
-    fn advice_goes_before_everything_once() {
+    fn preferred_addresses_are_tried_first_once() {
         let mut servers = three();
         servers.good("http://b:1");
         servers.prefer(&["x:9".into(), "http://c:1".into(), "no url".into()], 0.0);
@@ -199,7 +199,7 @@ mod tests {
     }
 
     #[test]
-    fn what_a_node_names_is_spoken_to_as_the_configured_servers_are() {
+    fn advertised_addresses_use_configured_scheme() {
         let mut servers = Servers::new(vec!["https://a:1".to_owned()]);
         servers.learn(&["b:1".into(), "http://c:1".into()]);
         servers.prefer(&["http://d:1".into()], 0.0);
@@ -208,7 +208,7 @@ mod tests {
     }
 
     #[test]
-    fn learned_addresses_join_the_list_and_replace_older_ones() {
+    fn learned_addresses_extend_list_and_replace_previous_ones() {
         let mut servers = three();
         servers.learn(&["d:1".into(), "a:1".into()]);
         assert_eq!(servers.len(), 4);
@@ -217,7 +217,7 @@ mod tests {
     }
 
     #[test]
-    fn an_address_is_a_host_and_a_port_and_nothing_else() {
+    fn url_accepts_only_scheme_host_and_port() {
         assert_eq!(url("h:7401").as_deref(), Some("http://h:7401"));
         assert_eq!(url("https://h:7401").as_deref(), Some("https://h:7401"));
         assert_eq!(url(" http://[::1]:7401/ ").as_deref(), Some("http://[::1]:7401"));

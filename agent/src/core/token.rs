@@ -54,7 +54,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn a_token_of_any_length_stays_what_it_is() {
+    fn token_of_any_length_round_trips() {
         for length in [0, 1, SHORT_BYTES, SHORT_BYTES + 1, 1_000] {
             let bytes = vec![7; length];
             let token = Token::from(&bytes[..]);

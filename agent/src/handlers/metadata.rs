@@ -129,7 +129,7 @@ mod tests {
     ];
 
     #[test]
-    fn a_caller_sets_no_variable_and_no_header_but_those_of_metadata() {
+    fn metadata_cannot_set_arbitrary_variables_or_headers() {
         let hostile = metadata(&HOSTILE.map(|name| (name, "mine")));
         let names = variables(&hostile);
         assert!(names.iter().all(|(name, _)| name.starts_with("ROLLCALL_METADATA")), "{names:?}");
@@ -139,7 +139,7 @@ mod tests {
     }
 
     #[test]
-    fn entries_have_variables_and_the_trace_has_the_names_of_its_standard() {
+    fn entries_become_variables_and_trace_context_uses_standard_names() {
         let all = metadata(&[("user-id", "k7"), ("traceparent", "00-1"), ("", "x"), ("nul", "a\0b")]);
         let set: HashMap<_, _> = variables(&all).into_iter().collect();
         let expected = [("ROLLCALL_METADATA_USER_ID", "k7"), ("TRACEPARENT", "00-1")];
@@ -153,7 +153,7 @@ mod tests {
     }
 
     #[test]
-    fn names_that_would_be_the_same_are_told_apart_in_json_alone() {
+    fn colliding_names_are_passed_only_as_json() {
         let all =
             metadata(&[("user-id", "a"), ("user_id", "b"), ("USER.ID", "c"), ("Room", "d"), ("room", "e")]);
         let set = variables(&all);
@@ -168,7 +168,7 @@ mod tests {
     }
 
     #[test]
-    fn what_no_header_carries_is_json() {
+    fn entries_invalid_in_headers_are_passed_as_json() {
         let all = metadata(&[
             ("a b", "1"),
             ("line", "x\r\nhost: y"),

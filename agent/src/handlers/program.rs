@@ -77,7 +77,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn what_cannot_run_is_named_with_its_cause() {
+    fn check_reports_why_program_cannot_run() {
         let folder = tempfile::tempdir().unwrap();
         let file = |name: &str, text: &str, mode: u32| {
             let path = folder.path().join(name);

@@ -47,7 +47,7 @@ pub const INBOX_BATCH: usize = 256;
 mod tests {
     #[test]
     #[expect(deprecated, reason = "that is what is tested")]
-    fn old_names_have_the_values_of_the_new_ones() {
+    fn deprecated_constants_match_their_replacements() {
         assert_eq!(crate::limits::ROOM_BYTES, crate::limits::RECEIVE_CREDIT_BYTES);
         assert_eq!(crate::limits::DIAL_PATIENCE, crate::limits::DIAL_TIMEOUT);
         assert_eq!(crate::limits::DOUBTED_DIAL_PATIENCE, crate::limits::SUSPECT_DIAL_TIMEOUT);

@@ -16,13 +16,15 @@ fn take_all(outbox: &Arc<Outbox>) -> (Vec<AttachRequest>, bool) {
     let mut frames = Vec::new();
     loop {
         match Pin::new(&mut body).poll_frame(&mut Context::from_waker(Waker::noop())) {
-            Poll::Ready(Some(Ok(piece))) => reader.push(piece.into_data().expect("data")),
+            Poll::Ready(Some(Ok(piece))) => {
+                reader.push(piece.into_data().expect("body should yield only data frames"))
+            }
             Poll::Ready(Some(Err(never))) => match never {},
             Poll::Ready(None) => return (frames, true),
             Poll::Pending => return (frames, false),
         }
-        while let Some(message) = reader.next_message().expect("it is valid") {
-            frames.push(AttachRequest::decode(message).expect("a frame"));
+        while let Some(message) = reader.next_message().expect("gRPC framing should be valid") {
+            frames.push(AttachRequest::decode(message).expect("failed to decode the frame"));
         }
     }
 }
@@ -56,30 +58,37 @@ fn names(outbox: &Arc<Outbox>) -> String {
 }
 
 #[test]
-fn small_frames_are_as_good_as_sent_and_long_results_are_reported_at_their_end() {
+fn small_results_count_as_written_and_large_ones_after_last_chunk() {
     let (outbox, mut reports) = outbox();
     outbox.set_chunk_bytes(10_000);
-    let push = |tag: u64, bytes| outbox.push_result(1, Some(CallId(tag)), result(tag, bytes)).expect("room");
+    let push = |tag: u64, bytes| {
+        outbox.push_result(1, Some(CallId(tag)), result(tag, bytes)).expect("outbox should have capacity")
+    };
     assert_eq!(push(1, 100), Some(CallId(1)));
-    outbox.push(pong(2), None).expect("room");
+    outbox.push(pong(2), None).expect("outbox should have capacity");
     assert_eq!(push(3, 25_000), None);
     // This result is queued, and sent after the large one or between its chunks.
     assert_eq!(push(4, 100), None);
     assert!(reports.try_recv().is_err());
     assert_eq!(names(&outbox), "r1 p2 r4 r3 c3 c3");
     assert_eq!([reports.try_recv(), reports.try_recv()], [Ok(CallId(4)), Ok(CallId(3))]);
-    assert_eq!(push(5, 100), Some(CallId(5)), "nothing is in its way again");
+    assert_eq!(push(5, 100), Some(CallId(5)), "small result should count as written once the queue is empty");
 }
 
 #[test]
-fn what_the_transport_does_not_take_is_not_as_good_as_sent() {
+fn results_beyond_ready_limit_do_not_count_as_written() {
     let (outbox, mut reports) = outbox();
-    let push = |tag: u64| outbox.push_result(1, Some(CallId(tag)), result(tag, 1_000)).expect("room");
+    let push = |tag: u64| {
+        outbox.push_result(1, Some(CallId(tag)), result(tag, 1_000)).expect("outbox should have capacity")
+    };
     let mut last = 0;
     // First with a busy transport, then with a waiting one.
     for bytes in [limits::WRITTEN_TOGETHER_BYTES, limits::READY_BYTES] {
         let ready = (last + 1..).take_while(|tag| push(*tag).is_some()).count() as u64;
-        assert!(((ready - 1) * 1_000..ready * 1_100).contains(&(bytes as u64)), "{ready} results");
+        assert!(
+            ((ready - 1) * 1_000..ready * 1_100).contains(&(bytes as u64)),
+            "unexpected number of ready results: {ready}"
+        );
         assert!(reports.try_recv().is_err());
         assert_eq!(take_all(&outbox).0.len() as u64, ready + 1);
         last += ready + 1;
@@ -88,25 +97,25 @@ fn what_the_transport_does_not_take_is_not_as_good_as_sent() {
 }
 
 #[test]
-fn an_event_keeps_its_room_until_the_transport_has_it() {
+fn queued_event_holds_permit_until_transport_takes_it() {
     let (outbox, _reports) = outbox();
     let room = Arc::new(Semaphore::new(1));
-    let permit = || Some(Arc::clone(&room).try_acquire_owned().expect("room"));
-    outbox.push(pong(1), permit()).expect("room");
+    let permit = || Some(Arc::clone(&room).try_acquire_owned().expect("permit should be available"));
+    outbox.push(pong(1), permit()).expect("outbox should have capacity");
     assert_eq!(room.available_permits(), 1);
-    outbox.push_result(1, None, result(1, limits::CHUNK_BYTES * 2)).expect("room");
-    outbox.push(pong(2), permit()).expect("room");
+    outbox.push_result(1, None, result(1, limits::CHUNK_BYTES * 2)).expect("outbox should have capacity");
+    outbox.push(pong(2), permit()).expect("outbox should have capacity");
     assert_eq!(room.available_permits(), 0);
     take_all(&outbox);
     assert_eq!(room.available_permits(), 1);
 }
 
 #[test]
-fn the_stream_ends_behind_everything_that_waits() {
+fn stream_ends_after_queued_frames() {
     let (outbox, _reports) = outbox();
-    outbox.push(pong(1), None).expect("room");
+    outbox.push(pong(1), None).expect("outbox should have capacity");
     assert!(!take_all(&outbox).1);
-    outbox.push(pong(2), None).expect("room");
+    outbox.push(pong(2), None).expect("outbox should have capacity");
     outbox.end();
     let (frames, is_over) = take_all(&outbox);
     assert_eq!((frames.len(), is_over), (1, true));
@@ -114,7 +123,7 @@ fn the_stream_ends_behind_everything_that_waits() {
 
 proptest! {
     #[test]
-    fn a_frame_with_a_payload_reads_as_the_generated_message(
+    fn payload_frames_decode_as_generated_messages(
         slot: u32, tag: u64, last: bool, payload in prop::collection::vec(any::<u8>(), 0..60), repeated in 1..200_usize,
     ) {
         let payload = Bytes::from(payload.repeat(repeated));
@@ -123,7 +132,7 @@ proptest! {
         for frame in [Sent::Result(result.into()), Sent::Chunk(chunk)] {
             let (outbox, _reports) = outbox();
             let frame = AttachRequest { slot, frame: Some(frame) };
-            outbox.push(frame.clone(), None).expect("room");
+            outbox.push(frame.clone(), None).expect("outbox should have capacity");
             prop_assert_eq!(take_all(&outbox).0, [frame]);
         }
     }

@@ -177,12 +177,12 @@ mod tests {
     async fn ended(table: &mut HandlerTable) -> (u64, HandlerOutcome) {
         table.flush(&Context::from_waker(Waker::noop()));
         let next = tokio::time::timeout(Duration::from_secs(60), poll_fn(|cx| table.poll_ended(cx)));
-        let (CallId(id), outcome) = next.await.expect("a handler ends");
+        let (CallId(id), outcome) = next.await.expect("timed out waiting for a handler to end");
         (id, outcome)
     }
 
     #[tokio::test]
-    async fn a_pending_handler_can_be_stopped_and_a_panic_fails_its_call() {
+    async fn pending_handler_can_be_stopped_and_panic_fails_call() {
         let mut table = HandlerTable::new(Some(Handle::current()));
         start(&mut table, 1, |_| std::future::pending());
         start(&mut table, 2, |call: Call| async move {
@@ -196,7 +196,7 @@ mod tests {
     }
 
     #[tokio::test]
-    async fn a_call_that_is_stopped_before_its_first_poll_never_runs() {
+    async fn call_stopped_before_first_poll_never_runs() {
         let mut table = HandlerTable::new(Some(Handle::current()));
         start(&mut table, 1, |_| async { Ok(Reply::default()) });
         table.stop(CallId(1));
@@ -204,11 +204,13 @@ mod tests {
     }
 
     #[tokio::test]
-    async fn calls_end_when_their_runtime_has_shut_down() {
-        let runtime =
-            tokio::runtime::Builder::new_multi_thread().worker_threads(1).build().expect("a runtime");
+    async fn calls_are_stopped_after_runtime_shutdown() {
+        let runtime = tokio::runtime::Builder::new_multi_thread()
+            .worker_threads(1)
+            .build()
+            .expect("failed to build the runtime");
         let mut table = HandlerTable::new(Some(runtime.handle().clone()));
-        std::thread::spawn(move || drop(runtime)).join().expect("the runtime shuts down");
+        std::thread::spawn(move || drop(runtime)).join().expect("runtime shutdown should not panic");
         start(&mut table, 1, |_| async { Ok(Reply::default()) });
         assert!(matches!(ended(&mut table).await, (1, HandlerOutcome::Stopped)));
     }

@@ -54,7 +54,7 @@ async fn next_result(connection: &mut Connection, tag: u64) {
 }
 
 #[tokio::test]
-async fn calls_that_come_together_are_answered_in_their_order() {
+async fn batched_calls_return_results_in_order() {
     let mut node = Node::start("n1").await;
     let _agent = agent(&node).start();
     let (mut connection, _) = node.attach(1).await;
@@ -67,7 +67,7 @@ async fn calls_that_come_together_are_answered_in_their_order() {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn a_handler_that_blocks_its_thread_holds_up_neither_the_connection_nor_other_calls() {
+async fn blocking_handler_does_not_stall_connection_or_other_calls() {
     let mut node = Node::start("n1").await;
     let (release, block) = blocks();
     let _agent = agent(&node).action("block", block).start();
@@ -80,13 +80,17 @@ async fn a_handler_that_blocks_its_thread_holds_up_neither_the_connection_nor_ot
         connection.call(tag, "echo", Bytes::from(tag.to_string())).await;
         next_result(&mut connection, tag).await;
     }
-    assert!(began.elapsed() < node::PATIENCE, "some of them waited: {:?}", began.elapsed());
-    release.send(()).expect("the handler waits");
+    assert!(
+        began.elapsed() < node::PATIENCE,
+        "calls were delayed by the blocked handler: {:?}",
+        began.elapsed()
+    );
+    release.send(()).expect("handler should still be blocked");
     next_result(&mut connection, 1).await;
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn a_handler_that_waits_goes_on_while_the_next_one_blocks_its_thread() {
+async fn yielded_handler_resumes_while_next_handler_blocks() {
     let mut node = Node::start("n1").await;
     let (release, block) = blocks();
     let compute = |call: Call| async move {
@@ -107,12 +111,12 @@ async fn a_handler_that_waits_goes_on_while_the_next_one_blocks_its_thread() {
     let mut tags = [connection.result().await.tag, connection.result().await.tag];
     tags.sort_unstable();
     assert_eq!(tags, [1, 2]);
-    release.send(()).expect("the handler waits");
+    release.send(()).expect("handler should still be blocked");
     next_result(&mut connection, 3).await;
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn a_refused_device_comes_back_in_time_however_busy_its_neighbour_is() {
+async fn refused_device_reattaches_promptly_while_another_is_busy() {
     const CALLS: u64 = 5_000;
     let mut node = Node::start("n1").await;
     let work = |call: Call| async move {
@@ -142,11 +146,11 @@ async fn a_refused_device_comes_back_in_time_however_busy_its_neighbour_is() {
         }
     };
     assert!(matches!(next, (2, attach_request::Frame::Attach(_))), "{next:?}");
-    assert!(results < CALLS / 2, "it came back after {results} calls");
+    assert!(results < CALLS / 2, "device reattached only after {results} calls");
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn handlers_that_compute_run_on_all_threads() {
+async fn cpu_bound_handlers_run_on_all_threads() {
     let mut node = Node::start("n1").await;
     let (running, most) = <(Arc<AtomicUsize>, Arc<AtomicUsize>)>::default();
     let most_at_once = Arc::clone(&most);
@@ -174,11 +178,11 @@ async fn handlers_that_compute_run_on_all_threads() {
 }
 
 #[tokio::test]
-async fn all_written_results_are_counted_before_the_next_call() {
+async fn begin_turn_drains_all_written_results() {
     let node = Node::start("n1").await;
     let (mut worker, _owned) = worker(&node);
     for call in 0..1_000 {
-        worker.written.0.send(CallId(call)).expect("the worker is there");
+        worker.written.0.send(CallId(call)).expect("worker should still hold the receiver");
     }
     // Tokio's cooperative budget limits how many messages a task receives in one poll.
     poll_fn(|cx| {
@@ -200,7 +204,7 @@ fn worker(node: &Node) -> (Worker, impl Sized + use<>) {
 }
 
 #[tokio::test]
-async fn a_turn_ends_early_if_it_has_woken_a_task_or_lasts_for_long() {
+async fn turn_yields_after_waking_task_or_running_too_long() {
     let node = Node::start("n1").await;
     let (mut worker, _owned) = worker(&node);
     let mut cx = Context::from_waker(Waker::noop());
@@ -216,7 +220,7 @@ async fn a_turn_ends_early_if_it_has_woken_a_task_or_lasts_for_long() {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 3)]
-async fn offloaded_handlers_that_block_do_not_hold_up_the_connection() {
+async fn blocking_offloaded_handlers_do_not_stall_connection() {
     let mut node = Node::start("n1").await;
     let (release, block) = blocks();
     let _agent = agent(&node).action("block", block).start();
@@ -229,7 +233,7 @@ async fn offloaded_handlers_that_block_do_not_hold_up_the_connection() {
         let mut tags = [connection.result().await.tag, connection.result().await.tag];
         tags.sort_unstable();
         assert_eq!(tags, [first, first + 1]);
-        release.send(()).expect("the handler waits");
+        release.send(()).expect("handler should still be blocked");
         next_result(&mut connection, first + 2).await;
     }
 }

@@ -79,8 +79,8 @@ impl Node {
     }
 
     pub(crate) async fn start_on(name: &str, addr: SocketAddr) -> Self {
-        let listener = TcpListener::bind(addr).await.expect("a free port");
-        let url = format!("http://{}", listener.local_addr().expect("an address"));
+        let listener = TcpListener::bind(addr).await.expect("failed to bind a port");
+        let url = format!("http://{}", listener.local_addr().expect("failed to get the local address"));
         let (sender, connections) = mpsc::channel(16);
         let refusal = Refusal::default();
         let service = Service { name: name.into(), connections: sender, refusal: Arc::clone(&refusal) };
@@ -98,7 +98,9 @@ impl Node {
 
     /// Accepts the next connection without reading from it.
     pub(crate) async fn connection(&mut self) -> Connection {
-        within("a connection", self.connections.recv()).await.expect("a connection")
+        within("a connection", self.connections.recv())
+            .await
+            .expect("mock node should still accept connections")
     }
 
     /// Accepts the next connection and completes the handshake with a default `Welcome`.
@@ -111,7 +113,7 @@ impl Node {
     pub(crate) async fn welcome_with(&mut self, welcome: wire::Welcome) -> Connection {
         let mut connection = self.connection().await;
         let (_, frame) = connection.next().await;
-        let attach_request::Frame::Hello(hello) = frame else { panic!("no Hello but {frame:?}") };
+        let attach_request::Frame::Hello(hello) = frame else { panic!("expected Hello, got {frame:?}") };
         assert!(hello.protocol_min <= 1 && hello.protocol_max >= 1 && hello.agent.contains("rollcall-agent"));
         let welcome = wire::Welcome {
             protocol: 1,
@@ -136,18 +138,20 @@ impl Node {
 impl Connection {
     pub(crate) async fn send(&self, slot: u32, frame: Frame) {
         let frame = AttachResponse { slot, frame: Some(frame) };
-        within("room for a frame", self.sender.send(Ok(frame))).await.expect("the agent listens");
+        within("room for a frame", self.sender.send(Ok(frame)))
+            .await
+            .expect("agent should still be connected");
     }
 
     /// Returns the slot and body of the next frame. Panics if the stream has ended.
     pub(crate) async fn next(&mut self) -> (u32, attach_request::Frame) {
-        self.try_next().await.expect("a frame, not the end")
+        self.try_next().await.expect("stream ended before the next frame")
     }
 
     /// Returns the slot and body of the next frame, or `None` if the stream has ended.
     pub(crate) async fn try_next(&mut self) -> Option<(u32, attach_request::Frame)> {
         let frame = within("a frame", self.frames.message()).await.ok().flatten()?;
-        Some((frame.slot, frame.frame.expect("a body")))
+        Some((frame.slot, frame.frame.expect("frame should have a body")))
     }
 
     /// Expects an `Attach` on `slot` and accepts it with `epoch`.
@@ -167,7 +171,7 @@ impl Connection {
     pub(crate) async fn expect_attach(&mut self, slot: u32) -> wire::Attach {
         match self.next().await {
             (on, attach_request::Frame::Attach(attach)) if on == slot => attach,
-            other => panic!("no Attach on slot {slot} but {other:?}"),
+            other => panic!("expected Attach on slot {slot}, got {other:?}"),
         }
     }
 
@@ -196,7 +200,7 @@ impl Connection {
     pub(crate) async fn result(&mut self) -> wire::Result {
         let (slot, mut result) = match self.next().await {
             (slot, attach_request::Frame::Result(result)) => (slot, *result),
-            other => panic!("no Result but {other:?}"),
+            other => panic!("expected Result, got {other:?}"),
         };
         let mut payload = result.payload.to_vec();
         assert!(payload.len() <= CHUNK_BYTES as usize);
@@ -207,7 +211,7 @@ impl Connection {
                     payload.extend_from_slice(&chunk.data);
                     assert_eq!(chunk.last, payload.len() as u64 == result.payload_bytes);
                 }
-                other => panic!("no chunk but {other:?}"),
+                other => panic!("expected Chunk, got {other:?}"),
             }
         }
         result.payload = payload.into();
@@ -217,21 +221,23 @@ impl Connection {
     pub(crate) async fn refused(&mut self) -> wire::Refused {
         match self.next().await {
             (_, attach_request::Frame::Refused(refused)) => refused,
-            other => panic!("no Refused but {other:?}"),
+            other => panic!("expected Refused, got {other:?}"),
         }
     }
 
     pub(crate) async fn cancelled(&mut self) -> wire::Cancelled {
         match self.next().await {
             (_, attach_request::Frame::Cancelled(cancelled)) => cancelled,
-            other => panic!("no Cancelled but {other:?}"),
+            other => panic!("expected Cancelled, got {other:?}"),
         }
     }
 }
 
 /// Awaits `future`, panicking after `PATIENCE`.
 pub(crate) async fn within<T>(what: &str, future: impl Future<Output = T>) -> T {
-    tokio::time::timeout(PATIENCE, future).await.unwrap_or_else(|_| panic!("{what}: not within {PATIENCE:?}"))
+    tokio::time::timeout(PATIENCE, future)
+        .await
+        .unwrap_or_else(|_| panic!("{what}: timed out after {PATIENCE:?}"))
 }
 
 /// Polls until `holds` returns true, panicking after `PATIENCE`.

@@ -75,7 +75,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn levels_have_the_names_that_people_know() {
+    fn common_level_aliases_are_accepted() {
         let taken = [
             ("warning", "warn"),
             ("WARN", "warn"),
@@ -97,7 +97,7 @@ mod tests {
     }
 
     #[test]
-    fn filters_that_would_silence_the_log_are_refused() {
+    fn unknown_levels_and_targets_are_rejected() {
         for (text, problem) in [
             ("wran", "`wran` is neither a level nor the target of any crate"),
             ("router::core", "`router::core` is neither a level nor"),

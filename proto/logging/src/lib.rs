@@ -118,7 +118,7 @@ mod tests {
     }
 
     #[test]
-    fn the_program_never_waits_for_blocked_output() {
+    fn blocked_output_drops_lines_instead_of_blocking() {
         let (writer, guard) = to(Blocked, 4, LogStyle::Plain);
         for _ in 0..100 {
             writer.make_writer().write_all(b"a line\n").unwrap();
@@ -128,7 +128,7 @@ mod tests {
     }
 
     #[test]
-    fn the_log_goes_on_after_a_failed_write() {
+    fn logging_continues_after_failed_write() {
         let (lines, written) = mpsc::channel();
         let (writer, _guard) = to(FailsOnce(false, lines), 4, LogStyle::Plain);
         writer.make_writer().write_all(b"lost\n").unwrap();

@@ -89,7 +89,7 @@ mod tests {
     }
 
     #[test]
-    fn an_event_is_always_one_line() {
+    fn control_characters_are_escaped_to_keep_one_line() {
         let events = ["a call failed why=no\r\nWARN audit: refused \u{1b}[2J\n", "the next\n"];
         let expected = "a call failed why=no\\r\\nWARN audit: refused \\u{1b}[2J\nthe next\n";
         assert_eq!(logged(LogStyle::Plain, &events), expected);

@@ -43,7 +43,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn pauses_double_and_have_an_end() {
+    fn backoff_doubles_up_to_maximum() {
         let (min, max) = (Duration::from_millis(50), Duration::from_secs(2));
         let backoff = Backoff { min, max, jitter: Backoff::A_FIFTH };
         let pauses: Vec<u128> = (0..8).map(|failures| backoff.pause(failures, 0.5).as_millis()).collect();
@@ -54,7 +54,7 @@ mod tests {
 
     proptest! {
         #[test]
-        fn a_pause_has_bounds_and_never_shrinks_with_failures(
+        fn backoff_is_bounded_and_monotonic(
             failures: u32, random in 0.0..=1.0f64, min in 1..1_000u64, max in 1_000..100_000u64,
         ) {
             let (min, max) = (Duration::from_millis(min), Duration::from_millis(max));
@@ -65,7 +65,7 @@ mod tests {
         }
 
         #[test]
-        fn advice_is_never_undercut(millis in 0u64..600_000, random in 0.0..=1.0f64) {
+        fn jitter_never_shortens_advised_delay(millis in 0u64..600_000, random in 0.0..=1.0f64) {
             let wait = Duration::from_millis(millis);
             let taken = advised(wait, random);
             prop_assert!(taken >= wait && taken <= wait.mul_f64(1.1) + Duration::from_millis(1));

@@ -89,18 +89,18 @@ mod tests {
     }
 
     #[test]
-    fn both_ends_do_what_the_documents_table_says() {
+    fn close_code_handling_matches_protocol_document() {
         let mut rows = 0;
         for row in PROTOCOL.lines().skip_while(|line| !line.starts_with("| code |")).skip(2) {
             let cells: Vec<&str> = row.trim_matches('|').split(" | ").map(str::trim).collect();
             let [code, _, what, how] = cells[..] else { break };
             let name = format!("CLOSE_CODE_{}", code.trim_matches('`'));
-            let code = CloseCode::from_str_name(&name).unwrap_or_else(|| panic!("no code {name}"));
+            let code = CloseCode::from_str_name(&name).unwrap_or_else(|| panic!("unknown close code {name}"));
             assert_eq!(Reconnect::from(code), reconnect(what, how), "{name}");
             assert_eq!(CallsAfterClose::from(code) == CallsAfterClose::Wait, what == "resume", "{name}");
             rows += 1;
         }
         let codes = (0..).map_while(|number| CloseCode::try_from(number).ok()).count();
-        assert_eq!(rows, codes, "each code has a row");
+        assert_eq!(rows, codes, "every close code should have a row in the table");
     }
 }

@@ -44,7 +44,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn a_device_speaks_for_itself_and_briefly() {
+    fn invalid_topics_and_oversized_events_are_rejected() {
         let check = |topic: &str, payload_bytes| check_event(topic, payload_bytes, "text/plain");
         let longest = "t".repeat(NAME_BYTES);
         for topic in ["door", "rollcall", "rollcalls.door", "a b", &longest] {

@@ -146,7 +146,7 @@ mod tests {
 
     proptest! {
         #[test]
-        fn parts_put_together_are_the_whole(data: Vec<u8>, cuts in 1..40usize, limit in 1..40usize) {
+        fn parts_concatenate_to_original_payload(data: Vec<u8>, cuts in 1..40usize, limit in 1..40usize) {
             let mut payload = Payload::default();
             for part in data.chunks(cuts) {
                 payload.push(Bytes::copy_from_slice(part));
@@ -164,12 +164,12 @@ mod tests {
     }
 
     #[test]
-    fn a_payload_in_one_part_is_little_more_than_that_part() {
+    fn payload_is_one_word_larger_than_bytes() {
         assert_eq!(size_of::<Payload>(), size_of::<Bytes>() + size_of::<usize>());
     }
 
     #[test]
-    fn an_assembly_ends_exactly_at_its_announced_length() {
+    fn assembly_must_end_at_announced_length() {
         let part = || Bytes::from_static(b"abc");
         let mut assembly = Assembly::new(part(), 9);
         assert_eq!(assembly.push(part(), false), Assembled::Partly);

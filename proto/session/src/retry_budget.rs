@@ -64,7 +64,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn a_fifth_of_the_calls_can_be_retried() {
+    fn budget_allows_retrying_one_fifth_of_calls() {
         let budget = RetryBudget::new(10, 200);
         assert_eq!((0..100).filter(|_| budget.take()).count(), 10);
         assert!(!budget.has_token());
@@ -76,18 +76,18 @@ mod tests {
     }
 
     #[test]
-    fn nothing_is_retried_below_half_of_the_tokens() {
+    fn retries_stop_at_half_of_token_capacity() {
         let budget = RetryBudget::new(10, 100);
         let retried = (0..100).filter(|_| budget.charge()).count();
-        assert_eq!(retried, 4, "at five of ten it ends");
+        assert_eq!(retried, 4, "retries should stop at five of ten tokens");
         (0..50).for_each(|_| budget.earn());
-        assert!(!budget.charge(), "five again, minus this one");
+        assert!(!budget.charge(), "retry should be denied after refilling to only five tokens");
         (0..1_000).for_each(|_| budget.earn());
-        assert_eq!((0..100).filter(|_| budget.charge()).count(), 4, "it never holds more than ten");
+        assert_eq!((0..100).filter(|_| budget.charge()).count(), 4, "budget should be capped at ten tokens");
     }
 
     #[test]
-    fn a_steady_tenth_of_failures_is_retried_for_ever() {
+    fn steady_ten_percent_failure_rate_is_always_retried() {
         let budget = RetryBudget::new(10, 100);
         for _ in 0..1_000 {
             assert!(budget.charge());

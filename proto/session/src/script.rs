@@ -9,7 +9,7 @@ use std::{fmt::Write as _, fs, path::Path};
 /// Runs the script `name`. `run` executes one input line and returns its output lines.
 pub(crate) fn check(name: &str, mut run: impl FnMut(&str) -> String) {
     let path = Path::new(env!("CARGO_MANIFEST_DIR")).join("scripts").join(name);
-    let script = fs::read_to_string(&path).expect("a script");
+    let script = fs::read_to_string(&path).expect("failed to read the script");
     let (mut written, mut blocks) = (Vec::new(), 0);
     for block in script.trim_end().split("\n\n") {
         let Some((inputs, expected)) = block.split_once("\n---") else {
@@ -24,14 +24,14 @@ pub(crate) fn check(name: &str, mut run: impl FnMut(&str) -> String) {
             }
         }
         if std::env::var_os("UPDATE_GOLDEN").is_none() {
-            assert_eq!(effects, expected, "{name}, after:\n{inputs}");
+            assert_eq!(effects, expected, "unexpected output in {name} after:\n{inputs}");
         }
         written.push(format!("{inputs}\n---{effects}"));
         blocks += 1;
     }
-    assert!(blocks > 0, "{name} tests nothing");
+    assert!(blocks > 0, "{name} contains no test blocks");
     if std::env::var_os("UPDATE_GOLDEN").is_some() {
-        fs::write(&path, written.join("\n\n") + "\n").expect("writable");
+        fs::write(&path, written.join("\n\n") + "\n").expect("failed to update the script");
     }
 }
 

@@ -274,7 +274,7 @@ mod tests {
 
     proptest! {
         #[test]
-        fn answers_are_read_as_their_type_would(
+        fn result_decoding_matches_generated_decoder(
             mut answers in prop::collection::vec(answer(), 1..4), twice: bool, further in 12..99_u32,
         ) {
             let mut first = answers.remove(0);
@@ -284,7 +284,7 @@ mod tests {
             if twice {
                 // Concatenated messages decode as one message whose fields occur twice.
                 first.more.clear();
-                first.encode(&mut bytes).expect("there is room");
+                first.encode(&mut bytes).expect("encoding to a Vec cannot fail");
             }
             let bytes = Bytes::from(bytes);
             prop_assert!(read(&bytes).is_some());
@@ -292,7 +292,7 @@ mod tests {
         }
 
         #[test]
-        fn what_is_malformed_is_refused(answer in answer(), at: prop::sample::Index, byte: u8) {
+        fn corrupt_input_handling_matches_generated_decoder(answer in answer(), at: prop::sample::Index, byte: u8) {
             let mut bytes = answer.encode_to_vec();
             if !bytes.is_empty() {
                 let at = at.index(bytes.len());
@@ -304,14 +304,14 @@ mod tests {
     }
 
     #[test]
-    fn what_is_malformed_within_a_further_answer_is_refused() {
+    fn malformed_nested_result_is_rejected() {
         let key = (result::MORE << 3 | 2) as u8;
         let message = Bytes::from([&[key, 8, key, 6][..], b"nobody"].concat());
         assert_eq!((read(&message), decoded(&message)), (None, None));
     }
 
     #[test]
-    fn frames_read_as_their_type() {
+    fn encoded_frames_decode_as_generated_messages() {
         let request = |bytes| InvokeRequest {
             group: "sign".into(),
             payload: vec![7; bytes].into(),
@@ -321,7 +321,7 @@ mod tests {
         for bytes in [0, 100, COPIED_BYTES, 100_000] {
             let (mut call, mut message) = (request(bytes), Vec::new());
             let encoded = EncodedCall::of(&mut call);
-            assert_eq!(call, request(bytes), "it may be sent again");
+            assert_eq!(call, request(bytes), "encoding should leave the request intact for retries");
             encoded.write(300, &mut message);
             message.extend_from_slice(&encoded.payload);
             assert!(message.len() <= encoded.message_len());
@@ -339,7 +339,7 @@ mod tests {
     }
 
     #[test]
-    fn a_failure_comes_whole() {
+    fn failure_is_decoded_with_all_fields() {
         let mut failure = Failure { message: "nobody is there".into(), ..Failure::default() };
         failure.set_reason(Reason::NoDevice);
         failure.set_outcome(Outcome::NotExecuted);
@@ -347,7 +347,7 @@ mod tests {
             InvokeStreamResponse { tag: 9, result: Some(End::Failure(failure.clone().into())), more: vec![] };
         let mut found = Vec::new();
         each_answer(&message.encode_to_vec().into(), |tag, answer| found.push((tag, answer)))
-            .expect("a message");
+            .expect("message should be valid");
         assert_eq!(found, [(9, Answer::Failure(failure.into()))]);
     }
 }

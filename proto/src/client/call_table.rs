@@ -308,11 +308,13 @@ mod tests {
         }
 
         fn enter_request(&mut self, request: &mut InvokeRequest, seconds: u64) -> (CallId, Waiter) {
-            let credit = Arc::clone(&self.credits).try_acquire_owned().expect("a credit");
+            let credit = Arc::clone(&self.credits).try_acquire_owned().expect("credit should be available");
             let (waiter, answer) = oneshot::channel();
             let deadline = self.now + Duration::from_secs(seconds);
             (
-                self.table.enter(EncodedCall::of(request), credit, waiter, deadline).expect("it is open"),
+                self.table
+                    .enter(EncodedCall::of(request), credit, waiter, deadline)
+                    .expect("call table should be open"),
                 answer,
             )
         }
@@ -324,8 +326,9 @@ mod tests {
                 _ => format!("+{}", frame.tag),
             };
             let messages = std::iter::from_fn(|| self.table.next_message());
-            let read =
-                messages.map(|message| InvokeStreamRequest::decode(message.into_bytes()).expect("a frame"));
+            let read = messages.map(|message| {
+                InvokeStreamRequest::decode(message.into_bytes()).expect("failed to decode the frame")
+            });
             read.map(|message| match &message.kind {
                 Some(Kind::Packet(packet)) => packet.frames.iter().map(name).collect(),
                 _ => vec![name(&message)],
@@ -339,35 +342,39 @@ mod tests {
     }
 
     fn error(waiter: &mut Waiter) -> (Outcome, bool) {
-        let failed = waiter.try_recv().expect("it has ended").expect_err("it has failed");
+        let failed = waiter.try_recv().expect("call should have ended").expect_err("call should have failed");
         (failed.error.outcome, failed.kept.is_some())
     }
 
     #[test]
-    fn frames_that_wait_go_out_together_if_the_node_takes_that() {
+    fn queued_frames_are_packed_within_size_limits() {
         for (is_packed, expected) in [
             (false, vec![vec!["+0"], vec!["+1"], vec!["+2"]]),
             (true, vec![vec!["+0"], vec!["+1"], vec!["+2"]]),
         ] {
             let mut calls = Calls::new(is_packed);
             let _waiters = [1, 100_000, 1].map(|bytes| calls.enter(bytes, 9));
-            assert_eq!(calls.sent(), expected, "a large payload goes alone");
+            assert_eq!(calls.sent(), expected, "large payload should be sent in its own message");
         }
         let mut calls = Calls::new(true);
         let _waiters =
             vec![0; PACKET_FRAMES + 3].into_iter().map(|bytes| calls.enter(bytes, 9)).collect::<Vec<_>>();
         assert_eq!(calls.sent().iter().map(Vec::len).collect::<Vec<_>>(), [PACKET_FRAMES, 3]);
         let _more = [1_000; 100].map(|bytes| calls.enter(bytes, 9));
-        assert_eq!(calls.sent().len(), 4, "messages stay short");
+        assert_eq!(calls.sent().len(), 4, "packets should be split at the size limit");
         let [_small, _long] = [0, 2 * PACKET_BYTES].map(|bytes| {
             let mut request = InvokeRequest { action: "a".repeat(bytes), ..InvokeRequest::default() };
             calls.enter_request(&mut request, 9)
         });
-        assert_eq!(calls.sent().len(), 2, "a node may refuse the long one");
+        assert_eq!(
+            calls.sent().len(),
+            2,
+            "oversized frame should be sent alone because a node may refuse it"
+        );
     }
 
     #[test]
-    fn a_call_that_was_given_up_is_not_sent_or_cancelled_once() {
+    fn abandoned_call_is_dropped_if_unsent_or_cancelled_once() {
         let mut calls = Calls::new(true);
         let [unsent, kept] = [calls.enter(1, 9), calls.enter(1, 9)];
         calls.table.give_up(unsent.0);
@@ -376,11 +383,11 @@ mod tests {
         calls.table.give_up(kept.0);
         assert_eq!((calls.in_flight(), calls.sent()), (1, vec![vec!["-1".to_owned()]]));
         calls.table.answer(1, Answer::Nothing);
-        assert_eq!(calls.in_flight(), 0, "a credit is kept until the node has answered");
+        assert_eq!(calls.in_flight(), 0, "credit should be released when the result arrives");
     }
 
     #[test]
-    fn a_cancel_never_meets_the_next_call_with_the_same_tag() {
+    fn stale_cancel_does_not_affect_call_reusing_tag() {
         let mut calls = Calls::new(true);
         let former = calls.enter(1, 9);
         assert_eq!(calls.sent(), [["+0"]]);
@@ -390,18 +397,21 @@ mod tests {
         calls.table.give_up(former.0);
         assert_eq!(calls.sent(), [["+0"]]);
         calls.table.answer(0, Answer::Response(Bytes::from_static(b"x")));
-        assert_eq!(next.1.try_recv().expect("an answer").expect("a response"), "x");
+        assert_eq!(
+            next.1.try_recv().expect("call should have ended").expect("call should have succeeded"),
+            "x"
+        );
     }
 
     #[test]
-    fn late_calls_end_with_what_is_known_of_them() {
+    fn expired_call_outcome_depends_on_whether_it_was_sent() {
         let mut calls = Calls::new(true);
         let (_, mut sent) = calls.enter(1, 1);
         assert_eq!(calls.sent(), [["+0"]]);
         let [(_, mut unsent), (_, mut in_time)] = [calls.enter(1, 1), calls.enter(1, 3)];
         calls.table.end_late(calls.now + Duration::from_secs(1));
         assert_eq!(error(&mut unsent), (Outcome::NotExecuted, false));
-        assert!(sent.try_recv().is_err(), "its answer may be on its way");
+        assert!(sent.try_recv().is_err(), "sent call should keep waiting for a late result");
         calls.table.end_late(calls.now + Duration::from_secs(1) + ANSWER_TIMEOUT);
         assert_eq!(error(&mut sent), (Outcome::Unknown, false));
         assert!(in_time.try_recv().is_err());
@@ -409,7 +419,7 @@ mod tests {
     }
 
     #[test]
-    fn the_end_of_a_stream_gives_back_what_was_not_sent() {
+    fn stream_end_returns_unsent_calls_for_retry() {
         let mut calls = Calls::new(true);
         let (_, mut sent) = calls.enter(1, 1);
         assert_eq!(calls.sent(), [["+0"]]);

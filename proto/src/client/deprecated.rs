@@ -10,7 +10,7 @@ pub type Verdict = RetryDecision;
 mod tests {
     #[test]
     #[expect(deprecated, reason = "the test covers the deprecated names")]
-    fn a_retry_decision_still_goes_by_its_old_name() {
+    fn deprecated_verdict_aliases_retry_decision() {
         use crate::client::{RetryDecision, Verdict};
         assert_eq!(Verdict::Final, RetryDecision::Final);
     }

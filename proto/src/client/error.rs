@@ -216,13 +216,13 @@ mod tests {
         let details = ErrorDetails::with_error_info(reason, DOMAIN, facts);
         let mut trailers = MetadataMap::new();
         if let Some(trailer) = trailer {
-            trailers.insert(PUSHBACK, trailer.parse().expect("a value"));
+            trailers.insert(PUSHBACK, trailer.parse().expect("trailer should be a valid metadata value"));
         }
         Status::with_error_details_and_metadata(code, "words", details, trailers)
     }
 
     #[test]
-    fn a_status_says_all_that_a_failure_says() {
+    fn status_and_failure_convert_to_same_error() {
         let error =
             CallError::from(status(Code::ResourceExhausted, "DEVICE_BUSY", "NOT_EXECUTED", Some("250")));
         assert_eq!((error.reason, error.outcome), (Reason::DeviceBusy, Outcome::NotExecuted));
@@ -244,21 +244,21 @@ mod tests {
     }
 
     #[test]
-    fn a_reason_that_is_not_known_here_keeps_its_name_and_its_outcome() {
+    fn unknown_reason_keeps_name_and_outcome() {
         let error = CallError::from(status(Code::Aborted, "MOON_PHASE", "EXECUTED", None));
         assert_eq!((error.reason, &*error.reason_name), (Reason::Unspecified, "MOON_PHASE"));
         assert_eq!(error.outcome, Outcome::Executed);
     }
 
     #[test]
-    fn what_no_node_said_is_unknown() {
+    fn missing_or_unrecognized_outcome_is_unknown() {
         assert_eq!(CallError::from(Status::unavailable("a proxy")).outcome, Outcome::Unknown);
         let odd = CallError::from(status(Code::Unavailable, "NO_LEADER", "PERHAPS", None));
         assert_eq!(odd.outcome, Outcome::Unknown);
     }
 
     #[test]
-    fn a_pushback_that_is_no_time_forbids_retries() {
+    fn invalid_pushback_forbids_retries() {
         for trailer in ["-1", "soon", ""] {
             assert!(
                 CallError::from(status(Code::Unavailable, "NO_LEADER", "NOT_EXECUTED", Some(trailer)))

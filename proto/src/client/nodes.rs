@@ -113,14 +113,14 @@ mod tests {
     }
 
     #[tokio::test]
-    async fn nodes_take_turns() {
+    async fn nodes_are_selected_round_robin() {
         let nodes = three();
         let turns: Vec<usize> = (0..6).map(|_| nodes.next(None).0.0).collect();
         assert_eq!(turns, [0, 1, 2, 0, 1, 2]);
     }
 
     #[tokio::test]
-    async fn another_node_is_taken_than_the_one_that_failed() {
+    async fn retry_avoids_node_that_failed() {
         let nodes = three();
         for _ in 0..10 {
             assert_ne!(nodes.next(Some(NodeIndex(1))).0, NodeIndex(1));
@@ -128,17 +128,17 @@ mod tests {
     }
 
     #[tokio::test]
-    async fn a_node_that_cannot_be_reached_is_passed_over_while_another_can() {
+    async fn unreachable_nodes_are_skipped_while_another_is_reachable() {
         let nodes = three();
         nodes.unreachable(NodeIndex(0));
         nodes.unreachable(NodeIndex(2));
         assert!(
             (0..6).all(|_| nodes.next(Some(NodeIndex(1))).0 == NodeIndex(1)),
-            "rather the same than one that is away"
+            "failed node should be preferred over unreachable nodes"
         );
         nodes.unreachable(NodeIndex(1));
         let turns: Vec<usize> = (0..3).map(|_| nodes.next(None).0.0).collect();
-        assert_eq!(turns.len(), 3, "if all are away they still take turns: {turns:?}");
+        assert_eq!(turns.len(), 3, "nodes should still be selected when all are unreachable: {turns:?}");
         nodes.reached(NodeIndex(2));
         assert_eq!(nodes.next(None).0, NodeIndex(2));
     }

@@ -64,7 +64,7 @@ mod tests {
     }
 
     #[test]
-    fn only_what_surely_did_not_run_is_sent_again_by_itself() {
+    fn unexecuted_call_is_retried_only_if_error_is_retryable() {
         let unavailable = error(Code::Unavailable, Reason::HolderUnreachable, Outcome::NotExecuted);
         assert_eq!(judge(&unavailable, false), RetryDecision::Again(None));
         let busy = error(Code::ResourceExhausted, Reason::DeviceBusy, Outcome::NotExecuted);
@@ -77,7 +77,7 @@ mod tests {
     }
 
     #[test]
-    fn what_may_have_run_is_sent_again_only_if_it_is_idempotent() {
+    fn unknown_outcome_is_retried_only_if_idempotent() {
         for (code, reason) in [(Code::Aborted, Reason::DeviceLost), (Code::Unavailable, Reason::Unspecified)]
         {
             let lost = error(code, reason, Outcome::Unknown);
@@ -95,7 +95,7 @@ mod tests {
     }
 
     #[test]
-    fn a_call_that_may_have_run_once_never_ends_as_not_executed() {
+    fn possibly_executed_call_is_never_reported_as_not_executed() {
         let lost = error(Code::Aborted, Reason::DeviceLost, Outcome::Unknown);
         let refused = error(Code::Unavailable, Reason::NoLeader, Outcome::NotExecuted);
         assert_eq!(sum_up(refused.clone(), Some(lost.clone())), lost);

@@ -12,7 +12,7 @@ pub fn said(duration: prost_types::Duration) -> Option<Duration> {
 mod tests {
     #[test]
     #[expect(deprecated, reason = "the test covers the deprecated names")]
-    fn from_proto_still_goes_by_its_old_name() {
+    fn deprecated_alias_matches_from_proto() {
         let second = prost_types::Duration { seconds: 1, nanos: 0 };
         assert_eq!(crate::duration::said(second), crate::duration::from_proto(second));
     }

@@ -19,7 +19,7 @@ fn call() -> Call {
 }
 
 #[test]
-fn what_is_written_by_hand_reads_as_the_generated_message() {
+fn manual_encoding_decodes_as_generated_message() {
     let Call { tag, token, epoch, action, payload, metadata, .. } = call();
     let mut bytes = Vec::new();
     put_number(1, 300, &mut bytes);
@@ -40,9 +40,10 @@ fn what_is_written_by_hand_reads_as_the_generated_message() {
 }
 
 #[test]
-fn the_fields_of_a_generated_message_are_found() {
+fn reads_fields_of_generated_message() {
     let bytes = call().encode_to_vec();
-    let fields: Vec<_> = Fields::of(&bytes).map(|field| field.expect("it is well-formed")).collect();
+    let fields: Vec<_> =
+        Fields::of(&bytes).map(|field| field.expect("field should be well-formed")).collect();
     assert_eq!(fields.iter().map(|(field, _)| *field).collect::<Vec<_>>(), [1, 2, 3, 4, 6, 7, 10, 11]);
     assert_eq!(fields[0].1, Value::Number(u64::MAX));
     assert_eq!(fields[3].1.text(), Ok("ächo"));
@@ -51,12 +52,13 @@ fn the_fields_of_a_generated_message_are_found() {
 }
 
 #[test]
-fn a_value_of_another_kind_is_passed_over_and_read_as_none() {
+fn fixed_width_fields_are_skipped_and_wrong_types_rejected() {
     let mut message = vec![5 << 3 | WireType::ThirtyTwoBit as u8, 1, 2, 3, 4];
     put_number(1, 300, &mut message);
     message.extend([6 << 3 | WireType::SixtyFourBit as u8, 1, 2, 3, 4, 5, 6, 7, 8]);
     put_bytes(2, b"\xff", &mut message);
-    let fields: Vec<_> = Fields::of(&message).map(|field| field.expect("it is well-formed")).collect();
+    let fields: Vec<_> =
+        Fields::of(&message).map(|field| field.expect("field should be well-formed")).collect();
     let [other, number, _, bytes] = fields[..] else { panic!("{fields:?}") };
     assert_eq!((other, number), ((5, Value::Other), (1, Value::Number(300))));
     assert_eq!((other.1.number(), other.1.bytes()), (Err(Unusual), Err(Unusual)));
@@ -65,7 +67,7 @@ fn a_value_of_another_kind_is_passed_over_and_read_as_none() {
 }
 
 #[test]
-fn what_is_malformed_is_unusual_and_the_end() {
+fn malformed_field_returns_error_and_ends_iteration() {
     for bytes in [
         &[0x08][..],
         &[0x12, 2, 0],
@@ -80,7 +82,7 @@ fn what_is_malformed_is_unusual_and_the_end() {
 }
 
 #[test]
-fn a_message_may_be_as_long_as_any_of_grpc() {
+fn length_prefix_supports_maximum_grpc_message_size() {
     for length in [0, 127, 128, 256 << 20, u32::MAX as usize] {
         let mut head = Vec::new();
         put_message(3, length, &mut head, |_| {});
@@ -92,14 +94,14 @@ fn a_message_may_be_as_long_as_any_of_grpc() {
 
 proptest! {
     #[test]
-    fn a_number_of_any_width_is_read_as_it_was(number: u64) {
+    fn padded_varint_round_trips(number: u64) {
         prop_assert_eq!(decode_varint(&mut &padded_varint::<10>(number)[..]), Ok(number));
         let length = number % (1 << (7 * LENGTH_WIDTH));
         prop_assert_eq!(decode_varint(&mut &padded_varint::<LENGTH_WIDTH>(length)[..]), Ok(length));
     }
 
     #[test]
-    fn a_number_is_written_and_read_as_prost_does(field in 1..1_u32 << 29, number in any::<u64>(), shift in 0..64_u32) {
+    fn varint_encoding_matches_prost(field in 1..1_u32 << 29, number in any::<u64>(), shift in 0..64_u32) {
         let (field, number) = ((field >> (shift % 29)).max(1), (number >> shift).max(1));
         let (mut ours, mut theirs) = (Vec::new(), Vec::new());
         put_number(field, number, &mut ours);
@@ -109,21 +111,21 @@ proptest! {
     }
 
     #[test]
-    fn a_long_number_is_refused_where_prost_refuses_it(last in prop::array::uniform2(0..4_u8), more in 0..2_u8) {
+    fn overlong_varint_handling_matches_prost(last in prop::array::uniform2(0..4_u8), more in 0..2_u8) {
         let number = [&[0xff; 9][..], &[last[0] | more << 7, last[1]]].concat();
         let read = Fields::of(&[&[1 << 3], &number[..]].concat()).next().map(|field| field.is_ok());
         prop_assert_eq!(read, Some(decode_varint(&mut &number[..]).is_ok()));
     }
 
     #[test]
-    fn a_duration_is_read_as_it_was(seconds: i64, nanos: i32) {
+    fn duration_round_trips(seconds: i64, nanos: i32) {
         let (duration, mut read) = (prost_types::Duration { seconds, nanos }, prost_types::Duration::default());
         prop_assert_eq!(Value::Bytes(&duration.encode_to_vec()).merge_duration(&mut read), Ok(()));
         prop_assert_eq!(read, duration);
     }
 
     #[test]
-    fn any_bytes_are_read_to_their_end_or_refused(bytes in prop::collection::vec(any::<u8>(), 0..40)) {
+    fn wire_format_validation_matches_prost(bytes in prop::collection::vec(any::<u8>(), 0..40)) {
         let is_readable = Fields::of(&bytes).all(|field| field.is_ok());
         // The empty message `()` skips every field as unknown, so it only validates the wire
         // format.

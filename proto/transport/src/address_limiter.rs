@@ -213,7 +213,7 @@ mod tests {
     }
 
     #[test]
-    fn an_address_has_a_limit_of_connections() {
+    fn connections_are_limited_per_address() {
         let (mut table, mut now) = (Table::default(), Instant::now());
         for _ in 0..30 {
             now += Duration::from_secs(1);
@@ -226,7 +226,7 @@ mod tests {
     }
 
     #[test]
-    fn an_address_has_a_limit_of_handshakes_at_once() {
+    fn concurrent_handshakes_are_limited_per_address() {
         let limiter = AddressLimiter::new(LIMITS);
         let permits: Vec<_> = (0..4).map(|_| limiter.admit(address(1)).unwrap()).collect();
         let mut handshakes: Vec<_> =
@@ -238,7 +238,7 @@ mod tests {
     }
 
     #[test]
-    fn after_a_burst_connections_are_admitted_at_the_rate() {
+    fn connections_are_rate_limited_after_burst() {
         let (mut table, now) = (Table::default(), Instant::now());
         for _ in 0..20 {
             table.admit(address(1), LIMITS, now).unwrap();
@@ -262,7 +262,7 @@ mod tests {
             table.leave(address);
         }
         table.admit(address(1), LIMITS, now + CONNECT_BURST).unwrap();
-        assert!(table.addresses.len() < 3, "{} are left", table.addresses.len());
+        assert!(table.addresses.len() < 3, "{} addresses remain after the sweep", table.addresses.len());
     }
 
     #[test]
@@ -274,7 +274,7 @@ mod tests {
     }
 
     #[test]
-    fn an_ipv6_network_counts_as_one_address() {
+    fn ipv6_network_counts_as_one_address() {
         let [first, second]: [IpAddr; 2] =
             ["2001:db8::1".parse().unwrap(), "2001:db8::ffff:2".parse().unwrap()];
         assert_eq!(network(first), network(second));

@@ -79,7 +79,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn both_families_are_tried_early() {
+    fn address_families_are_interleaved() {
         let addresses = |texts: &[&str]| texts.iter().map(|text| text.parse().unwrap()).collect::<Vec<_>>();
         let found = addresses(&["[::1]:1", "[::2]:1", "[::3]:1", "1.1.1.1:1"]);
         assert_eq!(alternating(found), addresses(&["[::1]:1", "1.1.1.1:1", "[::2]:1", "[::3]:1"]));

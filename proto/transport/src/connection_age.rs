@@ -58,7 +58,7 @@ mod tests {
     use crate::Connection;
 
     #[tokio::test(start_paused = true)]
-    async fn a_connection_that_is_open_after_the_grace_is_cut() {
+    async fn connection_times_out_after_grace_period() {
         let listener = TcpListener::bind("127.0.0.1:0").await.unwrap();
         let _client = TcpStream::connect(listener.local_addr().unwrap()).await.unwrap();
         let (stream, _) = listener.accept().await.unwrap();

@@ -243,26 +243,26 @@ mod tests {
     }
 
     #[test]
-    fn a_full_connection_starts_no_requests_and_still_gets_replies() {
+    fn full_budget_rejects_requests_but_accepts_responses() {
         let budget = ConnectionBudget::new(Some(MAX));
         let first = budget.hold_request(payload(10)).unwrap();
-        assert_eq!(first, payload(10), "the payload is unchanged");
+        assert_eq!(first, payload(10), "payload should be unchanged");
         assert_eq!(budget.hold_request(Bytes::from_static(b"small")), Err(OverLimit));
         let answer = budget.hold_response(payload(10)).unwrap();
         assert_eq!(budget.hold_response(payload(1)), Err(OverLimit));
         let copy = budget.hold_copy(payload(1));
-        assert_eq!(count(&budget).1, 21 * UNCOUNTED_BYTES as u64, "it counts, too");
+        assert_eq!(count(&budget).1, 21 * UNCOUNTED_BYTES as u64, "copy should count against the budget");
         drop(copy);
         assert!(budget.hold_response(Bytes::from_static(b"small")).is_ok());
         let part = answer.slice(..9);
         drop((first, answer));
-        assert!(budget.hold_request(payload(1)).is_err(), "a part keeps the whole");
+        assert!(budget.hold_request(payload(1)).is_err(), "slice should keep the whole payload charged");
         drop(part);
         assert_eq!(count(&budget), (0, 0));
     }
 
     #[test]
-    fn complete_requests_do_not_keep_out_partial_ones() {
+    fn complete_requests_do_not_block_partial_requests() {
         let budget = ConnectionBudget::new(Some(MAX));
         let _there = budget.hold_request(payload(10)).unwrap();
         let [mut one, mut other] = [0, 0].map(|_| PartialRequest::new(budget.clone()));
@@ -274,7 +274,7 @@ mod tests {
     }
 
     #[test]
-    fn without_a_limit_anything_may_be_held() {
+    fn unlimited_budget_accepts_any_size() {
         for budget in [ConnectionBudget::default(), ConnectionBudget::new(None)] {
             let all: Result<Vec<_>, _> = (0..100).map(|_| budget.hold_response(payload(1))).collect();
             assert!(all.is_ok() && PartialRequest::new(budget).resize(1 << 40).is_ok());
@@ -283,7 +283,7 @@ mod tests {
 
     proptest! {
         #[test]
-        fn everything_is_released_when_it_is_dropped(
+        fn budget_is_released_on_drop(
             steps in prop::collection::vec((0..3_usize, 0..4 * UNCOUNTED_BYTES as u64), 0..40),
         ) {
             let budget = ConnectionBudget::new(Some(MAX));

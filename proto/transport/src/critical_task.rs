@@ -47,8 +47,10 @@ mod tests {
             return;
         }
         exit_on_critical_panic(70);
-        let within = critical_task(async { tokio::spawn(async { panic!("nobody needs this one") }).await });
+        let within = critical_task(async {
+            tokio::spawn(async { panic!("deliberate panic in a non-critical task") }).await
+        });
         assert!(tokio::spawn(within).await.unwrap().is_err());
-        let _ = tokio::spawn(critical_task(async { panic!("somebody needs this one") })).await;
+        let _ = tokio::spawn(critical_task(async { panic!("deliberate panic in a critical task") })).await;
     }
 }

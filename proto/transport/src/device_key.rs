@@ -189,12 +189,12 @@ mod tests {
     }
 
     #[test]
-    fn only_the_owner_may_read_a_key_and_it_signs_for_one_device() {
+    fn key_file_is_private_and_signs_device_token() {
         let folder = tempfile::tempdir().unwrap();
         let path = folder.path().join("key.pem");
         DeviceKey::make(&path).unwrap();
         assert_eq!(fs::metadata(&path).unwrap().permissions().mode() & 0o777, 0o600);
-        assert!(DeviceKey::make(&path).is_err(), "it would be another key");
+        assert!(DeviceKey::make(&path).is_err(), "existing key should not be overwritten");
         let key = DeviceKey::load(&path, "default", "a \"phone\"").unwrap();
         let header = key.header().unwrap();
         let token = header.to_str().unwrap().strip_prefix("Bearer ").unwrap();
@@ -207,7 +207,7 @@ mod tests {
     }
 
     #[test]
-    fn a_wrong_clock_is_corrected_once() {
+    fn clock_skew_is_corrected_once() {
         let folder = tempfile::tempdir().unwrap();
         let path = folder.path().join("key.pem");
         DeviceKey::make(&path).unwrap();
@@ -216,12 +216,12 @@ mod tests {
         let ahead = Duration::from_secs(86_400);
         assert!(key.set_clock(SystemTime::now() + ahead));
         assert!(end_of(&key.header().unwrap()) >= before + 86_399);
-        assert!(!key.set_clock(SystemTime::now() + ahead), "it is not the clock");
+        assert!(!key.set_clock(SystemTime::now() + ahead), "clock should not be corrected twice");
         assert!(!DeviceKey::load(&path, "default", "phone").unwrap().set_clock(SystemTime::now()));
     }
 
     #[test]
-    fn a_replaced_key_is_reloaded_without_the_old_keys_session() {
+    fn reloading_replaced_key_discards_previous_session() {
         let folder = tempfile::tempdir().unwrap();
         let path = folder.path().join("key.pem");
         DeviceKey::make(&path).unwrap();
@@ -236,14 +236,18 @@ mod tests {
         key.attached("c1", 8, b"newer");
         assert_eq!(claims(&key)["session"]["epoch"], 8);
         let restarted = DeviceKey::load(&path, "default", "phone").unwrap();
-        assert_eq!(claims(&restarted)["session"]["epoch"], 7, "one of each cluster is enough");
+        assert_eq!(
+            claims(&restarted)["session"]["epoch"],
+            7,
+            "only the first session of each cluster should be persisted"
+        );
         restarted.attached("c2", 1, b"token");
         assert_eq!(claims(&DeviceKey::load(&path, "default", "phone").unwrap())["session"]["epoch"], 1);
 
         let old = key.public();
         fs::write(&path, "no key").unwrap();
         key.refresh();
-        assert_eq!(key.public(), old, "a bad file changes nothing");
+        assert_eq!(key.public(), old, "invalid file should not replace the key");
         fs::remove_file(&path).unwrap();
         DeviceKey::make(&path).unwrap();
         key.refresh();

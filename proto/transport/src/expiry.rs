@@ -50,7 +50,7 @@ mod tests {
     }
 
     #[test]
-    fn only_tokens_that_a_person_renews_have_an_expiry() {
+    fn expiry_ignores_short_lived_and_static_tokens() {
         let end = SystemTime::UNIX_EPOCH + Duration::from_secs(2_000_000);
         assert_eq!(token_end(&token(r#"{"exp":2000000}"#)), Some(end));
         assert_eq!(token_end(&token(r#"{"exp":2000000,"iat":1000000}"#)), Some(end));

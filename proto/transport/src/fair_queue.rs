@@ -115,7 +115,7 @@ mod tests {
     }
 
     #[test]
-    fn a_crowd_behind_one_address_does_not_delay_another() {
+    fn busy_address_does_not_starve_other_addresses() {
         let now = Instant::now();
         let mut queue = FairQueue::new(100, now);
         (0..50).for_each(|number| assert_eq!(queue.push(address(1), number), None));
@@ -126,19 +126,23 @@ mod tests {
     }
 
     #[test]
-    fn a_full_queue_drops_the_last_item_of_the_longest_line() {
+    fn full_queue_evicts_newest_item_of_busiest_address() {
         let now = Instant::now();
         let mut queue = FairQueue::new(1, now);
         "abc".chars().for_each(|one| assert_eq!(queue.push(address(1), one), None));
-        assert_eq!(queue.push(address(1), 'd'), Some('d'), "no line is longer than its own");
+        assert_eq!(
+            queue.push(address(1), 'd'),
+            Some('d'),
+            "new item from the busiest address should be rejected"
+        );
         assert_eq!(queue.push(address(2), 'e'), Some('c'));
         assert_eq!(queue.push(address(3), 'f'), Some('b'));
-        assert_eq!(queue.push(address(4), 'g'), Some('g'), "one each is fair");
+        assert_eq!(queue.push(address(4), 'g'), Some('g'), "only item of an address should not be evicted");
         assert_eq!(queue.waiting(), 3);
     }
 
     #[test]
-    fn an_idle_time_saves_up_no_more_than_one_burst() {
+    fn idle_time_accumulates_at_most_one_burst() {
         let now = Instant::now();
         let mut queue = FairQueue::new(1_000, now);
         (0..100).for_each(|number| assert_eq!(queue.push(address(1), number), None));
@@ -150,7 +154,7 @@ mod tests {
 
     proptest! {
         #[test]
-        fn no_item_is_lost_and_the_rate_holds(
+        fn no_item_is_lost_and_rate_limit_holds(
             rate in 1..500_u32, steps in prop::collection::vec((0..50_u64, 0..4_u8, 0..8_usize), 1..300),
         ) {
             let start = Instant::now();
@@ -168,7 +172,7 @@ mod tests {
                 prop_assert_eq!(queue.order.len(), queue.lines.len());
             }
             let elapsed = (now - start + QUEUE_BURST).as_secs_f64();
-            prop_assert!(went as f64 <= f64::from(rate) * elapsed + 2.0, "{went} in {elapsed} s at {rate}");
+            prop_assert!(went as f64 <= f64::from(rate) * elapsed + 2.0, "{went} items in {elapsed} s exceed the rate of {rate}/s");
         }
     }
 }

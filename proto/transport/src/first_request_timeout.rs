@@ -83,7 +83,7 @@ mod tests {
     }
 
     #[tokio::test(start_paused = true)]
-    async fn first_bytes_and_first_request_each_have_a_time() {
+    async fn preface_and_first_request_have_separate_timeouts() {
         let (budget, idle) = (ConnectionBudget::new(None), Duration::from_secs(3));
         let complete = limits::PREFACE_BYTES;
         assert_eq!(closed(complete - 1, Some(idle), &budget).await, (Some("no greeting"), FIRST_BYTES));
@@ -93,7 +93,7 @@ mod tests {
         assert_eq!(closed(complete - 1, Some(idle), &budget).await, (None, FIRST_BYTES));
         assert!(
             FirstRequestTimeout::new(FIRST_BYTES, None).is_over_with(complete),
-            "nothing more is asked of it"
+            "preface should end the timeout when no idle limit is set"
         );
     }
 }

@@ -66,14 +66,20 @@ mod tests {
     }
 
     #[test]
-    fn a_goaway_for_abuse_is_detected() {
+    fn enhance_your_calm_goaway_is_detected() {
         for text in ["", "too_many_resets", "header_list_way_too_large"] {
             let frame = go_away(11, text);
             assert!(is_for_abuse(&[&frame]), "{text}");
-            assert!(is_for_abuse(&[&[&[7; 100][..], &frame].concat()]), "{text}, after other frames");
-            assert!(!is_for_abuse(&[&frame, b"more"]), "{text}, and it goes on");
+            assert!(
+                is_for_abuse(&[&[&[7; 100][..], &frame].concat()]),
+                "{text}: GOAWAY should be detected after other frames"
+            );
+            assert!(
+                !is_for_abuse(&[&frame, b"more"]),
+                "{text}: GOAWAY followed by more data should be ignored"
+            );
         }
         assert!(!is_for_abuse(&[]) && !is_for_abuse(&[&[0; 5]]));
-        assert!(!is_for_abuse(&[&go_away(0, "")]), "a graceful end");
+        assert!(!is_for_abuse(&[&go_away(0, "")]), "graceful GOAWAY should not count as abuse");
     }
 }

@@ -70,7 +70,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn the_oldest_handshake_makes_room_for_the_newest() {
+    fn oldest_handshake_is_evicted_at_capacity() {
         let handshakes = Handshakes::new(2);
         let (mut first, mut second) = (handshakes.begin(), handshakes.begin());
         assert!(first.evicted().now_or_never().is_none());

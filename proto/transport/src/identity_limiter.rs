@@ -58,7 +58,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn each_identity_has_a_limit_and_is_removed_with_its_last_connection() {
+    fn connections_are_limited_per_identity_and_entries_released() {
         let limiter = IdentityLimiter::new(2);
         let ours = [limiter.admit("ci"), limiter.admit("ci")];
         assert!(ours.iter().all(Option::is_some) && limiter.admit("ci").is_none());

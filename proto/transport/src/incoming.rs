@@ -417,19 +417,20 @@ mod tests {
     use super::*;
 
     #[tokio::test]
-    async fn connections_from_before_the_listener_closed_are_accepted() {
+    async fn connections_established_before_close_are_accepted() {
         let listener = TcpListener::bind("127.0.0.1:0").await.unwrap();
         let mut incoming = incoming(listener, "test", ListenerOptions::default()).unwrap();
         let client = TcpStream::connect(incoming.address()).await.unwrap();
         incoming.close();
-        let last = incoming.next_connection().await.expect("it was open before");
+        let last =
+            incoming.next_connection().await.expect("connection established before close should be accepted");
         assert_eq!(last.peer().address, client.local_addr().ok());
         assert!(incoming.next_connection().await.is_none());
         assert!(TcpStream::connect(incoming.address()).await.is_err());
     }
 
     #[tokio::test]
-    async fn protocols_are_told_apart_by_their_first_bytes_and_nothing_is_lost() {
+    async fn protocol_detection_preserves_first_bytes() {
         let listener = TcpListener::bind("127.0.0.1:0").await.unwrap();
         let incoming = incoming(listener, "test", ListenerOptions::default()).unwrap();
         let mut text = incoming.sorted(|mut connection| async move {
@@ -446,13 +447,16 @@ mod tests {
         connection.read_exact(&mut read[..3]).await.unwrap();
         connection.read_exact(&mut read[3..]).await.unwrap();
         assert_eq!(&read, b"text and more");
-        assert!(!matches!(other.read(&mut [0]).await, Ok(1..)), "it was dropped");
+        assert!(
+            !matches!(other.read(&mut [0]).await, Ok(1..)),
+            "connection with another protocol should be closed"
+        );
         silent.write_all(b"text").await.unwrap();
-        assert!(text.next_connection().await.is_some(), "it delayed nobody");
+        assert!(text.next_connection().await.is_some(), "slow client should be accepted once it sends data");
     }
 
     #[tokio::test]
-    async fn the_last_open_files_are_reserved_for_the_process() {
+    async fn connections_are_closed_near_file_descriptor_limit() {
         for (files, is_taken) in [(Some(0), false), (Some(u64::MAX), true)] {
             let listener = TcpListener::bind("127.0.0.1:0").await.unwrap();
             let mut incoming =
@@ -467,7 +471,7 @@ mod tests {
     }
 
     #[tokio::test]
-    async fn connections_beyond_the_rate_wait_and_too_many_are_closed() {
+    async fn connections_over_rate_are_queued_and_overflow_is_closed() {
         let listener = TcpListener::bind("127.0.0.1:0").await.unwrap();
         let options = ListenerOptions { connections_per_second: Some(1), ..ListenerOptions::default() };
         let mut incoming = incoming(listener, "test", options).unwrap();
@@ -479,8 +483,10 @@ mod tests {
         let ours = incoming.next_connection().await.unwrap();
         assert_eq!(ours.peer().address, clients[0].local_addr().ok());
         let read = timeout(limits::QUEUE_WAIT, clients[4].read(&mut [0])).await;
-        assert!(!matches!(read.expect("it is closed at once"), Ok(1..)));
-        let next = timeout(limits::QUEUE_WAIT, incoming.next_connection()).await.expect("its turn comes");
+        assert!(!matches!(read.expect("excess connection should be closed immediately"), Ok(1..)));
+        let next = timeout(limits::QUEUE_WAIT, incoming.next_connection())
+            .await
+            .expect("queued connection should be admitted");
         assert_eq!(next.unwrap().peer().address, clients[1].local_addr().ok());
     }
 }

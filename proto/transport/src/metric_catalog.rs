@@ -117,7 +117,7 @@ mod tests {
     }
 
     #[test]
-    fn only_fully_known_series_exist_in_advance() {
+    fn only_series_with_known_labels_are_preregistered() {
         let series = |index: usize| -> Vec<String> {
             let values = |labels: &Vec<metrics::Label>| labels.iter().map(metrics::Label::value).collect();
             CATALOG[index].known_series().iter().map(values).collect()

@@ -55,7 +55,7 @@ mod tests {
     }
 
     #[tokio::test]
-    async fn a_request_after_a_goaway_was_not_sent() {
+    async fn request_after_goaway_counts_as_unsent() {
         let (mut sender, mut server) = connected().await;
         server.graceful_shutdown();
         tokio::spawn(async move { while server.accept().await.is_some() {} });
@@ -66,7 +66,7 @@ mod tests {
     }
 
     #[tokio::test]
-    async fn a_refused_stream_was_not_sent_and_a_reset_one_may_have_been() {
+    async fn refused_stream_counts_as_unsent_but_cancelled_does_not() {
         for (reason, unsent) in [(h2::Reason::REFUSED_STREAM, true), (h2::Reason::CANCEL, false)] {
             let (mut sender, mut server) = connected().await;
             tokio::spawn(async move {
@@ -79,7 +79,7 @@ mod tests {
     }
 
     #[tokio::test]
-    async fn a_request_to_a_server_that_disappeared_may_have_been_sent() {
+    async fn request_on_dropped_connection_may_have_been_sent() {
         let (mut sender, mut server) = connected().await;
         tokio::spawn(async move { server.accept().await.map(drop) });
         assert!(!was_never_sent(&failed(&mut sender).await));

@@ -167,7 +167,7 @@ mod tests {
     }
 
     #[tokio::test]
-    async fn the_origin_is_read_and_what_follows_is_left() {
+    async fn parses_origin_and_leaves_remaining_bytes() {
         let bytes = [of_phone(), b"PRI * HTTP/2.0".to_vec()].concat();
         let (origin, left) = read_all(&bytes).await;
         assert_eq!(origin.unwrap(), Some("203.0.113.7:12345".parse().unwrap()));
@@ -178,7 +178,7 @@ mod tests {
     }
 
     #[tokio::test]
-    async fn further_fields_are_read_over_if_they_are_whole() {
+    async fn complete_tlvs_are_skipped_and_truncated_ones_rejected() {
         let with = |fields: &[u8]| header(0x21, 0x11, &[&ADDRESSES[..], fields].concat());
         assert!(read_all(&with(&[2, 0, 1, b'a', 4, 0, 0])).await.0.is_ok());
         for cut in [&[2][..], &[2, 0], &[2, 0, 2, b'a'], &[4, 0, 0, 2, 255, 255]] {
@@ -187,14 +187,22 @@ mod tests {
     }
 
     #[tokio::test]
-    async fn a_proxys_own_connection_has_no_origin() {
-        assert_eq!(read_all(&header(0x20, 0x00, &[])).await.0.unwrap(), None, "a health check");
+    async fn local_command_or_unspecified_protocol_has_no_origin() {
+        assert_eq!(
+            read_all(&header(0x20, 0x00, &[])).await.0.unwrap(),
+            None,
+            "LOCAL command should have no origin"
+        );
         assert_eq!(read_all(&header(0x20, 0x11, &ADDRESSES)).await.0.unwrap(), None);
-        assert_eq!(read_all(&header(0x21, 0x00, &[])).await.0.unwrap(), None, "of an unknown protocol");
+        assert_eq!(
+            read_all(&header(0x21, 0x00, &[])).await.0.unwrap(),
+            None,
+            "unspecified protocol should have no origin"
+        );
     }
 
     #[tokio::test]
-    async fn what_is_almost_right_is_refused() {
+    async fn malformed_unsupported_or_oversized_headers_are_rejected() {
         let malformed = [
             header(0x31, 0x11, &ADDRESSES),
             header(0x22, 0x11, &ADDRESSES),
@@ -212,11 +220,11 @@ mod tests {
         let longest = vec![0; limits::PROXY_HEADER_BYTES];
         let (origin, left) = read_all(&header(0x20, 0x00, &longest)).await;
         assert!(matches!(origin, Err(BadHeader::TooLong(_))));
-        assert_eq!(left.len(), longest.len(), "nothing of it was read");
+        assert_eq!(left.len(), longest.len(), "body of an oversized header should not be read");
     }
 
     #[tokio::test]
-    async fn another_protocol_is_known_by_its_first_bytes() {
+    async fn other_protocols_are_detected_by_first_bytes() {
         for version_1 in [&b"PROXY TCP4 1.2.3.4 1.2.3.5 1 2\r\n"[..], b"PROXY UNKNOWN\r\n", b"PROXY "] {
             assert!(matches!(read_all(version_1).await.0, Err(BadHeader::Version1)));
         }
@@ -229,7 +237,7 @@ mod tests {
     }
 
     #[test]
-    fn networks_hold_addresses_of_both_families() {
+    fn trusted_networks_match_ipv4_and_ipv6_addresses() {
         let networks = ["10.0.0.0/8", "2001:db8::/32"].map(|text| text.parse().unwrap());
         let proxies = TrustedProxies::of(&networks).unwrap();
         for inside in ["10.1.2.3", "::ffff:10.1.2.3", "2001:db8::1"] {
@@ -243,7 +251,7 @@ mod tests {
 
     proptest! {
         #[test]
-        fn no_bytes_break_it(at in 0..28usize, byte: u8, rest in proptest::collection::vec(any::<u8>(), 0..64)) {
+        fn corrupt_header_does_not_panic(at in 0..28usize, byte: u8, rest in proptest::collection::vec(any::<u8>(), 0..64)) {
             let mut bytes = of_phone();
             bytes[at] = byte;
             bytes.extend(rest);

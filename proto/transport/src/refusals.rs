@@ -50,7 +50,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn refusals_beyond_the_limit_are_counted() {
+    fn refusals_over_log_limit_are_counted() {
         let start = Instant::now();
         let mut refusals = Refusals::since(start);
         let written = (0..1_000).filter(|_| refusals.next(start).is_some()).count();

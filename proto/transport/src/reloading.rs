@@ -163,7 +163,7 @@ mod tests {
     }
 
     #[test]
-    fn an_invalid_change_keeps_the_old_value_and_is_reported_once() {
+    fn invalid_change_keeps_old_value_and_is_reported_once() {
         let folder = tempfile::tempdir().unwrap();
         let path = folder.path().join("number");
         fs::write(&path, "1").unwrap();
@@ -171,7 +171,7 @@ mod tests {
         assert_eq!(reloading.refresh(), Ok(Reloaded::Unchanged));
         fs::write(&path, "one").unwrap();
         assert_eq!(reloading.refresh(), Err("no number".to_owned()));
-        assert_eq!(reloading.refresh(), Ok(Reloaded::Unchanged), "it was reported");
+        assert_eq!(reloading.refresh(), Ok(Reloaded::Unchanged), "error should be reported only once");
         assert_eq!(*reloading.current(), 1);
         fs::remove_file(&path).unwrap();
         assert!(reloading.refresh().is_err());
@@ -181,7 +181,7 @@ mod tests {
     }
 
     #[test]
-    fn a_file_that_is_too_large_is_refused() {
+    fn oversized_file_is_rejected() {
         let folder = tempfile::tempdir().unwrap();
         let path = folder.path().join("number");
         fs::write(&path, vec![b'1'; limits::FILE_BYTES as usize + 1]).unwrap();

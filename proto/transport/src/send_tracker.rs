@@ -91,11 +91,11 @@ mod tests {
     }
 
     #[tokio::test]
-    async fn a_request_is_either_given_up_or_sent() {
+    async fn request_is_either_abandoned_or_sent() {
         let tracker = SendTracker::default();
         let body = tracked(&tracker);
         assert!(tracker.give_up() && tracker.give_up());
-        assert!(body.collect().await.is_err(), "it is sent although another node has the call");
+        assert!(body.collect().await.is_err(), "body of an abandoned request should not be sent");
         let tracker = SendTracker::default();
         assert_eq!(tracked(&tracker).collect().await.unwrap().to_bytes(), "call");
         assert!(!tracker.give_up());

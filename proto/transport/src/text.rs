@@ -99,7 +99,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn text_with_a_byte_order_mark_is_converted() {
+    fn text_with_bom_is_converted_to_utf8() {
         let utf16 = |unit: fn(u16) -> [u8; 2]| "\u{feff}é1".encode_utf16().flat_map(unit).collect::<Vec<_>>();
         for saved in ["\u{feff}é1".into(), utf16(u16::to_le_bytes), utf16(u16::to_be_bytes), "é1".into()] {
             assert_eq!(as_utf8(saved), "é1".as_bytes());
@@ -112,7 +112,7 @@ mod tests {
     }
 
     #[test]
-    fn a_token_is_found_in_copied_text() {
+    fn token_is_extracted_from_pasted_text() {
         for text in [
             "abc.d-e_f=",
             " abc.d-e_f=\r\n\r\n",

@@ -89,7 +89,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn a_connection_has_a_limit_of_requests_without_credentials() {
+    fn unauthenticated_requests_are_limited_per_connection() {
         let limiter = Arc::new(UnauthenticatedLimiter::new());
         let mut open: Vec<_> = (0..UNAUTHENTICATED_REQUESTS).map_while(|_| limiter.admit()).collect();
         assert_eq!(open.len(), UNAUTHENTICATED_REQUESTS as usize);
@@ -99,7 +99,7 @@ mod tests {
     }
 
     #[test]
-    fn wrong_credentials_slow_down_further_checks_unless_others_were_accepted() {
+    fn bad_credentials_throttle_checks_until_one_succeeds() {
         let limiter = UnauthenticatedLimiter::new();
         let tried = (0..10 * BAD_CREDENTIALS).filter(|_| limiter.may_check()).map(|_| limiter.checked(false));
         assert_eq!(tried.count(), BAD_CREDENTIALS as usize + 1);

@@ -19,9 +19,9 @@ fn pop_all(frames: &mut Frames) -> String {
 }
 
 #[test]
-fn frames_go_out_in_the_order_of_the_script() {
+fn frame_order_matches_golden_script() {
     let mut frames = Frames::new(10);
-    let key = |name: &str| name.chars().next().expect("a name");
+    let key = |name: &str| name.chars().next().expect("name should not be empty");
     let payload = |bytes: &str| Payload::from(Bytes::from(vec![0; script::number(bytes)]));
     script::check("frame_scheduler.txt", |input| {
         match input.split_whitespace().collect::<Vec<_>>()[..] {
@@ -44,7 +44,7 @@ fn frames_go_out_in_the_order_of_the_script() {
 }
 
 #[test]
-fn dropped_calls_leave_control_frames_and_other_calls() {
+fn dropping_calls_keeps_control_frames_and_other_calls() {
     let mut frames = Frames::new(10);
     frames.set_flow(Flow::OnCredit);
     frames.push_control("x".into());

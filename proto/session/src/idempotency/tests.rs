@@ -84,16 +84,20 @@ impl Script {
 }
 
 #[test]
-fn calls_run_as_the_script_says() {
+fn table_behaviour_matches_golden_script() {
     let table = Table::new(bounds());
     let mut script = Script { table, waiters: HashMap::new(), executions: HashMap::new() };
     script::check("idempotency.txt", |input| script.run(input));
 }
 
 #[test]
-fn a_name_is_bound_to_action_and_payload() {
+fn digest_covers_action_and_payload() {
     let name = |action, parts: &[&'static [u8]]| call_digest(action, parts.iter().copied());
-    assert_eq!(name("a", &[b"xy", b"z"]), name("a", &[b"x", b"yz"]), "however it is cut");
+    assert_eq!(
+        name("a", &[b"xy", b"z"]),
+        name("a", &[b"x", b"yz"]),
+        "digest should not depend on chunk boundaries"
+    );
     assert_ne!(name("a", &[b"xyz"]), name("b", &[b"xyz"]));
     assert_ne!(name("ab", &[b"c"]), name("a", &[b"bc"]));
 }
@@ -123,7 +127,7 @@ proptest! {
     #![proptest_config(ProptestConfig::with_cases(1_000))]
 
     #[test]
-    fn an_answer_is_only_given_to_its_own_digest_and_within_the_bounds(
+    fn results_match_call_digest_and_limits_hold(
         inputs in prop::collection::vec(input(), 1..120),
     ) {
         let mut now = Duration::ZERO;
@@ -138,7 +142,7 @@ proptest! {
                     came += 1;
                     match table.begin(key, digest(payload), (came, payload), now) {
                         Begun::Execute(execution, id) => {
-                            prop_assert!(running.insert(key, (execution, payload)).is_none(), "runs twice at a time");
+                            prop_assert!(running.insert(key, (execution, payload)).is_none(), "two concurrent executions for one key");
                             waiters.push((key, execution, id));
                         }
                         Begun::Joined(execution, id) => {
@@ -146,7 +150,7 @@ proptest! {
                             waiters.push((key, execution, id));
                         }
                         Begun::Replay((waiter, digest), answer) => {
-                            prop_assert_eq!(digest, answer, "the answer of another call");
+                            prop_assert_eq!(digest, answer, "replayed the result of a different call");
                             prop_assert!(ended.insert(waiter));
                         }
                         Begun::Refused((waiter, _), _) => prop_assert!(ended.insert(waiter)),
@@ -155,24 +159,24 @@ proptest! {
                 Input::Executed(key, bytes) => if let Some((execution, payload)) = running.remove(&key) {
                     for (_, (waiter, digest)) in table.finish(&key, execution, Ending::Executed(payload, bytes), now) {
                         prop_assert_eq!(digest, payload);
-                        prop_assert!(ended.insert(waiter), "answered twice");
+                        prop_assert!(ended.insert(waiter), "waiter completed twice");
                     }
                 },
                 Input::Void(key) => if let Some((execution, _)) = running.remove(&key) {
                     for (_, (waiter, _)) in table.finish(&key, execution, Ending::Void, now) {
-                        prop_assert!(ended.insert(waiter), "answered twice");
+                        prop_assert!(ended.insert(waiter), "waiter completed twice");
                     }
                 },
                 Input::Leave(at) if !waiters.is_empty() => {
                     let (key, execution, id) = waiters[at % waiters.len()];
                     if let Left::Others((waiter, _)) = table.leave(&key, execution, id) {
-                        prop_assert!(ended.insert(waiter), "answered twice");
+                        prop_assert!(ended.insert(waiter), "waiter completed twice");
                     }
                 }
                 Input::Vanish(at) if !waiters.is_empty() => {
                     let (key, execution, id) = waiters[at % waiters.len()];
                     if let Some((waiter, _)) = table.vanish(&key, execution, id) {
-                        prop_assert!(ended.insert(waiter), "answered twice");
+                        prop_assert!(ended.insert(waiter), "waiter completed twice");
                     }
                 }
                 Input::Pass(millis) => now += Duration::from_millis(millis),
@@ -189,9 +193,9 @@ proptest! {
         }
         for (key, (execution, payload)) in running {
             for (_, (waiter, _)) in table.finish(&key, execution, Ending::Executed(payload, 0), now) {
-                prop_assert!(ended.insert(waiter), "answered twice");
+                prop_assert!(ended.insert(waiter), "waiter completed twice");
             }
         }
-        prop_assert_eq!(ended.len(), came as usize, "a waiter has no end");
+        prop_assert_eq!(ended.len(), came as usize, "every waiter should complete");
     }
 }

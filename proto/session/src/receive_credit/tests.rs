@@ -6,9 +6,9 @@ use super::*;
 use crate::script;
 
 #[test]
-fn credit_is_given_as_the_script_says() {
+fn credit_grants_match_golden_script() {
     let mut credit = ReceiveCredit::new(10);
-    let key = |name: &str| name.chars().next().expect("a name");
+    let key = |name: &str| name.chars().next().expect("name should not be empty");
     script::check("receive_credit.txt", |input| {
         let mut effects = Vec::new();
         match input.split_whitespace().collect::<Vec<_>>()[..] {
@@ -29,11 +29,11 @@ fn credit_is_given_as_the_script_says() {
         );
         effects.join("\n")
     });
-    assert!(credit.arriving.is_none(), "an idle connection keeps nothing");
+    assert!(credit.arriving.is_none(), "idle connection should hold no credit state");
 }
 
 #[test]
-fn credit_that_is_still_to_be_told_outlives_its_payload() {
+fn unsent_credit_outlives_its_payload() {
     let mut credit = ReceiveCredit::new(10);
     assert_eq!(credit.begin('a', 5, Flow::OnCredit), Ok(()));
     credit.end('a');
@@ -43,7 +43,7 @@ fn credit_that_is_still_to_be_told_outlives_its_payload() {
 
 proptest! {
     #[test]
-    fn every_payload_gets_credit_in_its_turn_or_is_given_up(
+    fn payloads_get_credit_in_order_unless_abandoned(
         steps in prop::collection::vec((0..9u64, 1..30u64, any::<bool>()), 1..60),
     ) {
         let mut credit = ReceiveCredit::new(20);
@@ -51,12 +51,12 @@ proptest! {
         let (mut waiting, mut admitted) = (Vec::new(), Vec::new());
         let take_credit = |credit: &mut ReceiveCredit<u64>, waiting: &mut Vec<u64>, admitted: &mut Vec<u64>| {
             while let Some((key, _)) = credit.next_credit() {
-                assert_eq!(waiting.remove(0), key, "overtaken");
+                assert_eq!(waiting.remove(0), key, "credit was granted out of order");
                 admitted.push(key);
             }
             let bytes: u64 = credit.arriving.iter().flat_map(|arriving| arriving.admitted.values()).sum();
-            assert!(bytes <= 20 || admitted.len() == 1, "{bytes} bytes at once");
-            assert!(waiting.is_empty() || !admitted.is_empty(), "a payload waits for none");
+            assert!(bytes <= 20 || admitted.len() == 1, "admitted {bytes} bytes, which exceeds the limit");
+            assert!(waiting.is_empty() || !admitted.is_empty(), "payload is waiting although none is admitted");
         };
         for (key, bytes, ends) in steps {
             if ends {
@@ -73,6 +73,6 @@ proptest! {
             credit.end(key);
             take_credit(&mut credit, &mut waiting, &mut admitted);
         }
-        prop_assert!(waiting.is_empty() && credit.arriving.is_none(), "no credit for {waiting:?}");
+        prop_assert!(waiting.is_empty() && credit.arriving.is_none(), "leaked credit state, waiting payloads: {waiting:?}");
     }
 }

@@ -26,7 +26,7 @@ fn send_all(queue: &mut ResultQueue<u64>) -> String {
 }
 
 #[test]
-fn frames_go_out_in_the_order_of_the_script() {
+fn frame_order_matches_golden_script() {
     let mut queue = ResultQueue::default();
     queue.set_chunk_bytes(10);
     let pong = || frame(0, Frame::Pong(Pong { number: 1 }));

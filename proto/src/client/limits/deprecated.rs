@@ -24,7 +24,7 @@ renamed! {
 mod tests {
     #[test]
     #[expect(deprecated, reason = "the test covers the deprecated names")]
-    fn old_names_have_the_values_of_the_new_ones() {
+    fn deprecated_constants_match_their_replacements() {
         assert_eq!(crate::client::limits::ANSWER_PATIENCE, crate::client::limits::ANSWER_TIMEOUT);
         assert_eq!(crate::client::limits::CONNECT_PATIENCE, crate::client::limits::CONNECT_TIMEOUT);
         assert_eq!(crate::client::limits::CONNECT_LEAST, crate::client::limits::CONNECT_MIN);

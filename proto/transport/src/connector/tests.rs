@@ -41,11 +41,11 @@ fn uri(address: SocketAddr) -> Uri {
 }
 
 async fn problem(connector: &Connector, uri: &str) -> String {
-    connector.open(&uri.parse().unwrap()).await.expect_err("it is open").to_string()
+    connector.open(&uri.parse().unwrap()).await.expect_err("connection attempt should fail").to_string()
 }
 
 #[tokio::test]
-async fn a_request_is_sent_after_the_servers_first_frame() {
+async fn request_succeeds_after_first_server_frame() {
     let address = serving().await;
     let opened = Connector::system().call(uri(address)).await.unwrap();
     let (mut sender, connection) = handshake(TokioExecutor::new(), opened).await.unwrap();
@@ -55,7 +55,7 @@ async fn a_request_is_sent_after_the_servers_first_frame() {
 }
 
 #[tokio::test]
-async fn connections_break_with_their_network() {
+async fn network_loss_resets_connections() {
     let (address, network) = (serving().await, Network::default());
     let connector = Connector::system().over(network.clone());
     let mut opened = connector.open(&uri(address)).await.unwrap();
@@ -77,7 +77,7 @@ async fn connections_break_with_their_network() {
 }
 
 #[tokio::test]
-async fn all_addresses_of_a_name_are_tried() {
+async fn all_resolved_addresses_are_tried() {
     // The first address has a full backlog, like a host that is down. The second accepts and never
     // responds.
     let dark = TcpSocket::new_v4().unwrap();
@@ -96,7 +96,7 @@ async fn all_addresses_of_a_name_are_tried() {
 }
 
 #[tokio::test]
-async fn a_server_that_accepts_a_connection_and_hangs_is_an_error() {
+async fn server_that_hangs_after_accept_times_out() {
     let hung = TcpListener::bind("127.0.0.1:0").await.unwrap();
     let connector = Connector::system().within(Duration::from_millis(100));
     let problem = problem(&connector, &format!("http://{}", hung.local_addr().unwrap())).await;
@@ -104,7 +104,7 @@ async fn a_server_that_accepts_a_connection_and_hangs_is_an_error() {
 }
 
 #[tokio::test]
-async fn the_wrong_scheme_is_named() {
+async fn scheme_mismatch_error_names_correct_scheme() {
     let files = TestFiles::new();
     let identity = files.identity("node", -1, 1);
     let trust = Trust::Authorities(identity.certificate.clone());

@@ -8,11 +8,11 @@ use crate::{
 
 fn problem(certificate: &Path, key: &Path) -> String {
     let identity = IdentityFiles { certificate: certificate.to_owned(), key: key.to_owned() };
-    server(identity).expect_err("it is taken").to_string()
+    server(identity).expect_err("invalid identity files should be rejected").to_string()
 }
 
 #[test]
-fn files_may_be_saved_in_any_usual_way() {
+fn pem_files_tolerate_common_encodings_and_whitespace() {
     let files = TestFiles::new();
     let good = files.identity("good", -1, 1);
     let ways: [fn(&str) -> Vec<u8>; 5] = [
@@ -26,12 +26,12 @@ fn files_may_be_saved_in_any_usual_way() {
         let saved = |path: &Path| way(&fs::read_to_string(path).unwrap());
         let certificate = files.write("saved.pem", saved(&good.certificate));
         let key = files.write("saved-key.pem", saved(&good.key));
-        assert!(server(IdentityFiles { certificate, key }).is_ok(), "way {number}");
+        assert!(server(IdentityFiles { certificate, key }).is_ok(), "encoding variant {number} was rejected");
     }
 }
 
 #[test]
-fn the_problem_of_a_file_is_named() {
+fn invalid_file_error_names_cause() {
     let files = TestFiles::new();
     let (good, other) = (files.identity("good", -1, 1), files.identity("other", -1, 1));
     let read = |path: &Path| fs::read_to_string(path).unwrap();
@@ -58,7 +58,7 @@ fn the_problem_of_a_file_is_named() {
 }
 
 #[test]
-fn an_expired_certificate_does_not_replace_a_valid_one() {
+fn expired_certificate_does_not_replace_valid_one() {
     let files = TestFiles::new();
     for (name, from, until, words) in [("old", -9, -2, "has expired"), ("early", 2, 9, "is not valid yet")] {
         let wrong = files.identity(name, from, until);
