@@ -61,7 +61,9 @@ async fn once_on(scenario: &Scenario, environment: Environment) -> anyhow::Resul
             continue;
         }
         let Some(outcome) = outcome? else {
-            not_run(format!("scenario {number} needs {environment:?}, and it is not permitted here"));
+            not_run(format!(
+                "scenario {number} needs {environment:?}, which is not permitted on this machine"
+            ));
             return Ok(());
         };
         let mut found: Vec<_> = outcome.violations.iter().map(ToString::to_string).collect();
@@ -76,7 +78,7 @@ async fn once_on(scenario: &Scenario, environment: Environment) -> anyhow::Resul
         }
         ensure!(
             found.is_empty(),
-            "scenario {number} on {environment:?} with seed {seed}:\n{}",
+            "scenario {number} failed on {environment:?} with seed {seed}:\n{}",
             found.join("\n")
         );
         for Count { name, counted, of } in outcome.counts {
@@ -95,156 +97,156 @@ async fn once_on(scenario: &Scenario, environment: Environment) -> anyhow::Resul
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn a_killed_follower_costs_no_call_and_no_session() -> anyhow::Result<()> {
+async fn follower_crash_loses_no_calls_or_sessions() -> anyhow::Result<()> {
     once(1).await
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn a_killed_leader_costs_no_call() -> anyhow::Result<()> {
+async fn leader_crash_fails_no_calls() -> anyhow::Result<()> {
     once(2).await
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn a_killed_holder_is_told_typed_and_its_devices_come_back() -> anyhow::Result<()> {
+async fn holder_crash_returns_typed_errors_and_devices_reconnect() -> anyhow::Result<()> {
     once(3).await
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn a_killed_leader_that_holds_devices_is_both_at_once() -> anyhow::Result<()> {
+async fn cluster_recovers_from_crash_of_leader_holding_devices() -> anyhow::Result<()> {
     once(4).await
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn a_holder_in_a_minority_loses_its_devices_to_the_majority() -> anyhow::Result<()> {
+async fn devices_move_from_minority_partition_to_majority() -> anyhow::Result<()> {
     once(5).await
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn a_node_that_nobody_hears_costs_at_most_one_extra_election() -> anyhow::Result<()> {
+async fn one_way_partition_causes_at_most_one_extra_election() -> anyhow::Result<()> {
     once(6).await
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn without_a_quorum_connects_are_refused_and_own_devices_served() -> anyhow::Result<()> {
+async fn quorum_loss_rejects_connects_but_serves_local_devices() -> anyhow::Result<()> {
     once(7).await
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn a_holder_that_slept_beyond_its_lease_changes_nothing_when_it_wakes() -> anyhow::Result<()> {
+async fn holder_paused_past_its_lease_changes_nothing_on_resume() -> anyhow::Result<()> {
     once(8).await
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn of_two_connects_at_once_one_wins_and_gets_the_calls() -> anyhow::Result<()> {
+async fn concurrent_connects_have_one_winner_that_receives_calls() -> anyhow::Result<()> {
     once(9).await
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn a_rolling_restart_under_load_fails_no_idempotent_call() -> anyhow::Result<()> {
+async fn rolling_restart_under_load_fails_no_idempotent_calls() -> anyhow::Result<()> {
     once(10).await
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn all_killed_at_once_recover_by_themselves() -> anyhow::Result<()> {
+async fn cluster_recovers_automatically_after_all_nodes_crash() -> anyhow::Result<()> {
     once(11).await
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn a_lost_disk_is_refused_and_replaced_by_one_command() -> anyhow::Result<()> {
+async fn node_with_lost_disk_is_rejected_until_replaced() -> anyhow::Result<()> {
     once(12).await
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn a_disk_that_was_set_back_is_found_out_and_nothing_is_lost() -> anyhow::Result<()> {
+async fn disk_rollback_is_detected_without_data_loss() -> anyhow::Result<()> {
     once(13).await
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn a_leader_with_a_slow_disk_costs_no_lease_and_no_call() -> anyhow::Result<()> {
+async fn slow_leader_disk_loses_no_leases_or_calls() -> anyhow::Result<()> {
     once(14).await
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn a_reconnect_storm_costs_no_call_no_election_and_no_lease() -> anyhow::Result<()> {
+async fn reconnect_storm_causes_no_failed_calls_elections_or_lease_expiry() -> anyhow::Result<()> {
     once(15).await
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn a_device_that_never_answers_fails_only_its_own_calls() -> anyhow::Result<()> {
+async fn unresponsive_device_fails_only_its_own_calls() -> anyhow::Result<()> {
     once(16).await
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn small_calls_go_on_beside_large_and_long_ones() -> anyhow::Result<()> {
+async fn large_and_long_calls_do_not_block_small_calls() -> anyhow::Result<()> {
     once(17).await
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn a_full_disk_and_a_failing_one_stop_their_nodes_and_lose_nothing() -> anyhow::Result<()> {
+async fn full_or_failing_disk_stops_node_without_data_loss() -> anyhow::Result<()> {
     once(18).await
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn a_call_whose_node_was_killed_is_joined_through_another() -> anyhow::Result<()> {
+async fn call_is_rejoined_through_another_node_after_origin_crash() -> anyhow::Result<()> {
     once(19).await
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn a_host_that_is_silent_is_noticed_and_its_devices_move() -> anyhow::Result<()> {
+async fn unresponsive_host_is_detected_and_its_devices_move() -> anyhow::Result<()> {
     once(20).await
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn a_link_that_is_down_fails_its_calls_typed_and_no_session() -> anyhow::Result<()> {
+async fn link_failure_returns_typed_errors_and_keeps_sessions() -> anyhow::Result<()> {
     once(21).await
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn a_node_that_returns_announces_live_streams_and_steals_none() -> anyhow::Result<()> {
+async fn returning_node_announces_live_streams_without_stealing_sessions() -> anyhow::Result<()> {
     once(22).await
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn a_drain_without_quorum_finishes_calls_and_exits() -> anyhow::Result<()> {
+async fn drain_without_quorum_finishes_calls_and_exits() -> anyhow::Result<()> {
     once(23).await
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn nodes_of_two_versions_work_together_and_the_way_back_is_open() -> anyhow::Result<()> {
+async fn mixed_version_cluster_works_and_can_roll_back() -> anyhow::Result<()> {
     once(24).await
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn a_restored_cluster_and_the_old_one_hear_nothing_of_each_other() -> anyhow::Result<()> {
+async fn restored_cluster_is_isolated_from_original() -> anyhow::Result<()> {
     once(25).await
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn a_disk_that_is_stuck_costs_no_change_and_no_call_elsewhere() -> anyhow::Result<()> {
+async fn stuck_disk_blocks_no_writes_or_calls_on_other_nodes() -> anyhow::Result<()> {
     once(26).await
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn members_come_go_and_change_places_and_nobody_else_notices() -> anyhow::Result<()> {
+async fn membership_changes_do_not_disrupt_clients() -> anyhow::Result<()> {
     once(27).await
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn a_node_that_loses_packets_keeps_its_lease() -> anyhow::Result<()> {
+async fn node_with_packet_loss_keeps_its_lease() -> anyhow::Result<()> {
     once(28).await
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn commands_outlive_their_holder_and_run_once() -> anyhow::Result<()> {
+async fn commands_survive_holder_loss_and_run_once() -> anyhow::Result<()> {
     once(29).await
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn subscribers_of_events_lose_nothing_by_the_loss_of_others() -> anyhow::Result<()> {
+async fn event_subscribers_miss_no_events_when_other_nodes_fail() -> anyhow::Result<()> {
     once(30).await
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn a_lost_zone_costs_no_quorum_and_its_devices_come_back_elsewhere() -> anyhow::Result<()> {
+async fn zone_loss_keeps_quorum_and_devices_reconnect_elsewhere() -> anyhow::Result<()> {
     once(31).await
 }

@@ -23,7 +23,7 @@ async fn movable_devices(cluster: &Cluster) -> anyhow::Result<Vec<TestDevice>> {
         servers.rotate_left(number);
         let device = DeviceBuilder::new(&format!("d-{}", node.name), "movable").attach(&servers).await?;
         let (holder, _) = device.attached(SPREAD_TIMEOUT).await?;
-        ensure!(holder == node.name, "{} began on {holder}", device.device_id);
+        ensure!(holder == node.name, "{} first attached to the wrong node: {holder}", device.device_id);
         devices.push(device);
     }
     cluster.caught_up(SPREAD_TIMEOUT).await?;
@@ -56,7 +56,7 @@ async fn lose_and_regain(cluster: &Cluster, devices: &[TestDevice], lost: &Arc<N
     }
     all_callable(cluster, devices).await?;
     let moved = others[0].api()?.echo("movable", &format!("d-{}", lost.name)).await?;
-    ensure!(moved.node != lost.name, "held by the dead: {moved:?}");
+    ensure!(moved.node != lost.name, "device is still held by the killed node: {moved:?}");
     let late = DeviceBuilder::new(&format!("while-{}-was-down", lost.name), "movable")
         .attach(&[others[0].device_url()])
         .await?;
@@ -65,14 +65,18 @@ async fn lose_and_regain(cluster: &Cluster, devices: &[TestDevice], lost: &Arc<N
     cluster.settled(HEAL_TIMEOUT).await?;
     cluster.caught_up(HEAL_TIMEOUT).await?;
     let seen = lost.api()?.device(&late.device_id).await?;
-    ensure!(seen.session.is_some_and(|session| session.node == others[0].name), "{} missed it", lost.name);
+    ensure!(
+        seen.session.is_some_and(|session| session.node == others[0].name),
+        "{} missed the session that opened while it was down",
+        lost.name
+    );
     all_callable(cluster, devices).await?;
     late.shutdown().await;
     Ok(())
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn a_killed_follower_is_survived_and_comes_back() -> anyhow::Result<()> {
+async fn cluster_survives_follower_crash_and_restart() -> anyhow::Result<()> {
     let cluster = Cluster::start(3).await?;
     let devices = movable_devices(&cluster).await?;
     let (_, follower, _) = cluster.leader_and_two_others().await?;
@@ -81,7 +85,7 @@ async fn a_killed_follower_is_survived_and_comes_back() -> anyhow::Result<()> {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn a_killed_leader_is_survived_and_comes_back() -> anyhow::Result<()> {
+async fn cluster_survives_leader_crash_and_restart() -> anyhow::Result<()> {
     let cluster = Cluster::start(3).await?;
     let devices = movable_devices(&cluster).await?;
     let leader = cluster.leader(SPREAD_TIMEOUT).await?;
@@ -90,7 +94,7 @@ async fn a_killed_leader_is_survived_and_comes_back() -> anyhow::Result<()> {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn all_three_killed_come_back_with_their_devices() -> anyhow::Result<()> {
+async fn devices_and_records_survive_crash_of_all_nodes() -> anyhow::Result<()> {
     let cluster = Cluster::start(3).await?;
     let devices = movable_devices(&cluster).await?;
     // The record of a disconnected device must survive the restart too.
@@ -114,7 +118,7 @@ async fn all_three_killed_come_back_with_their_devices() -> anyhow::Result<()> {
     for node in &cluster.nodes {
         let api = node.api()?;
         let after = api.cluster().await?;
-        ensure!(after.cluster_id == before.cluster_id, "another cluster: {after:?}");
+        ensure!(after.cluster_id == before.cluster_id, "cluster ID changed after the restart: {after:?}");
         let record = api.device("gone").await?;
         ensure!(record.groups == ["records"] && record.labels["site"] == "hz1", "{record:?}");
         ensure!(record.session.is_none(), "{record:?}");
@@ -125,13 +129,13 @@ async fn all_three_killed_come_back_with_their_devices() -> anyhow::Result<()> {
     all_callable(&cluster, &devices).await?;
     for (device, before) in devices.iter().zip(epochs) {
         let (_, epoch) = device.attached(SPREAD_TIMEOUT).await?;
-        ensure!(epoch > before, "{}: epoch {epoch} after {before}", device.device_id);
+        ensure!(epoch > before, "{}: epoch {epoch} should be greater than {before}", device.device_id);
     }
     cluster.finish().await
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn with_the_leader_stopped_calls_on_the_others_still_work() -> anyhow::Result<()> {
+async fn paused_leader_does_not_block_calls_between_followers() -> anyhow::Result<()> {
     retry_if_stalled(call_without_the_leader).await
 }
 
@@ -146,7 +150,7 @@ async fn call_without_the_leader() -> anyhow::Result<()> {
         let begun = Instant::now();
         let answer = api.echo("movable", &format!("d-{}", holder.name)).await?;
         ensure!(answer.node == holder.name, "{answer:?}");
-        ensure!(begun.elapsed() < Duration::from_millis(500), "it took {:?}", begun.elapsed());
+        ensure!(begun.elapsed() < Duration::from_millis(500), "call was too slow: {:?}", begun.elapsed());
     }
     // Calls to the dead leader's devices fail promptly with the right error instead of hanging.
     let request = InvokeRequest { device_id: format!("d-{}", leader.name), ..call("movable", "echo") };
@@ -159,13 +163,13 @@ async fn call_without_the_leader() -> anyhow::Result<()> {
         .await
         {
             Ok(answer) => Ok(answer),
-            Err(_) => bail!("still silent after {:?}", begun.elapsed()),
+            Err(_) => bail!("call is still pending after {:?}", begun.elapsed()),
         })
         .await?;
     let refused = refusal(answer)?;
     ensure!(
         ["HOLDER_UNREACHABLE", "NOT_CONNECTED"].contains(&refused.reason.as_str()),
-        "the holder sleeps, and the answer is {refused:?}"
+        "unexpected error for a call to the paused holder: {refused:?}"
     );
     leader.resume()?;
     cluster.settled(HEAL_TIMEOUT).await?;
@@ -174,7 +178,7 @@ async fn call_without_the_leader() -> anyhow::Result<()> {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn a_node_alone_still_serves_its_own_devices() -> anyhow::Result<()> {
+async fn node_without_quorum_serves_local_devices() -> anyhow::Result<()> {
     let cluster = Cluster::start(3).await?;
     let last = cluster.node("n2")?;
     let _device = DeviceBuilder::new("own", "own").attach(&[last.device_url()]).await?;
@@ -191,7 +195,7 @@ async fn a_node_alone_still_serves_its_own_devices() -> anyhow::Result<()> {
     }
     cluster.node("n1")?.start()?;
     cluster.settled(HEAL_TIMEOUT).await?;
-    wait_until("the device is callable from the node that came back", HEAL_TIMEOUT, async || {
+    wait_until("the device is callable through the restarted node", HEAL_TIMEOUT, async || {
         cluster.node("n1")?.api()?.echo("own", "own").await
     })
     .await?;
@@ -199,12 +203,12 @@ async fn a_node_alone_still_serves_its_own_devices() -> anyhow::Result<()> {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn a_node_that_is_asked_to_stop_sends_its_devices_elsewhere() -> anyhow::Result<()> {
+async fn graceful_stop_moves_devices_to_other_nodes() -> anyhow::Result<()> {
     let cluster = Cluster::start(3).await?;
     let devices = movable_devices(&cluster).await?;
     let leaving = cluster.node("n3")?;
     let status = leaving.stop().await?;
-    ensure!(status.success(), "it ended with {status}");
+    ensure!(status.success(), "node exited with {status}");
     all_callable(&cluster, &devices).await?;
     leaving.start()?;
     cluster.settled(HEAL_TIMEOUT).await?;
@@ -213,7 +217,7 @@ async fn a_node_that_is_asked_to_stop_sends_its_devices_elsewhere() -> anyhow::R
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn the_late_close_of_a_node_that_slept_changes_nothing() -> anyhow::Result<()> {
+async fn stale_close_from_resumed_node_is_ignored() -> anyhow::Result<()> {
     let cluster = Cluster::start(3).await?;
     let (_, sleeper, awake) = cluster.leader_and_two_others().await?;
     for round in 0..5 {
@@ -224,7 +228,7 @@ async fn the_late_close_of_a_node_that_slept_changes_nothing() -> anyhow::Result
         sleeper.pause()?;
         let new = DeviceBuilder::new(&device_id, "movable").attach(&[awake.device_url()]).await?;
         let (_, epoch) = new.attached(SPREAD_TIMEOUT).await?;
-        ensure!(epoch > first.epoch, "{epoch} after {}", first.epoch);
+        ensure!(epoch > first.epoch, "epoch {epoch} should be greater than {}", first.epoch);
         // When it resumes, the node first reads the detach of the old session, before it has
         // applied the new one.
         old.send(1, Up::Detach(Detach { reason: "over".into() }))?;
@@ -237,7 +241,11 @@ async fn the_late_close_of_a_node_that_slept_changes_nothing() -> anyhow::Result
         for node in cluster.running() {
             let seen = node.api()?.device(&device_id).await?.session;
             let at = seen.as_ref().map(|session| (session.node.clone(), session.epoch));
-            ensure!(at == Some((awake.name.clone(), epoch)), "{} sees {device_id} at {at:?}", node.name);
+            ensure!(
+                at == Some((awake.name.clone(), epoch)),
+                "{} reports the wrong session for {device_id}: {at:?}",
+                node.name
+            );
             node.api()?.echo("movable", &device_id).await?;
         }
     }

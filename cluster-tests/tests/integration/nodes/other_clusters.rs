@@ -37,7 +37,7 @@ async fn a_member_of_another_cluster_cannot_come_in() -> anyhow::Result<()> {
     let scratch = Scratch::new("stranger")?;
     let mut process = Cli::new().await?.start("stranger", &arguments, &scratch)?;
     // It must either refuse to start or remain a member of its own cluster.
-    wait_until("the stranger has made up its mind", HEAL_TIMEOUT, async || {
+    wait_until("the foreign node has exited or serves its own cluster", HEAL_TIMEOUT, async || {
         if process.ended()?.is_some() {
             return Ok(());
         }
@@ -56,7 +56,7 @@ async fn a_member_of_another_cluster_cannot_come_in() -> anyhow::Result<()> {
     }
     ensure!(no_cross_talk(&said).is_empty(), "{:#?}", no_cross_talk(&said));
     let after = ours.nodes[0].api()?.nodes().await?;
-    ensure!(after.len() == before, "we now have {after:?}");
+    ensure!(after.len() == before, "membership changed: {after:?}");
     ours.settled(SPREAD_TIMEOUT).await?;
     ours.nodes[2].api()?.echo("ours", "ours").await?;
     drop(process);
@@ -75,10 +75,13 @@ async fn a_stranger_at_the_address_of_a_lost_node_is_not_taken_for_it() -> anyho
     let ours_id = ours.nodes[0].api()?.cluster().await?.cluster_id;
     let number = stranger.api()?.nodes().await?[0].node_id;
     let ours_by_number = ours.nodes[0].api()?.nodes().await?;
-    let namesake =
-        ours_by_number.iter().find(|node| node.node_id == number).context("ours has no such id")?;
+    let namesake = ours_by_number
+        .iter()
+        .find(|node| node.node_id == number)
+        .context("no member has the foreign node's ID")?;
     let lost = ours.node(&namesake.name)?;
-    let other = ours.nodes.iter().find(|node| node.name != lost.name).context("no other node")?;
+    let other =
+        ours.nodes.iter().find(|node| node.name != lost.name).context("cluster should have another node")?;
     let _device = DeviceBuilder::new("ours", "ours").attach(&[other.device_url()]).await?;
     ours.caught_up(SPREAD_TIMEOUT).await?;
     stranger.kill9()?;
@@ -92,7 +95,7 @@ async fn a_stranger_at_the_address_of_a_lost_node_is_not_taken_for_it() -> anyho
     let scratch = Scratch::new("stranger")?;
     let mut process = Cli::new().await?.start("stranger", &arguments, &scratch)?;
     let theirs_here = lost.api()?;
-    wait_until("the stranger serves at our address, or has refused to", HEAL_TIMEOUT, async || {
+    wait_until("the foreign node serves at the member's address or has exited", HEAL_TIMEOUT, async || {
         if process.ended()?.is_some() {
             return Ok(());
         }

@@ -67,20 +67,36 @@ impl Records {
             disabled: true,
             ..Default::default()
         };
-        let device = registry.create_device(device).await?.into_inner().device.context("no device")?;
+        let device = registry
+            .create_device(device)
+            .await?
+            .into_inner()
+            .device
+            .context("response should contain the device")?;
         let max_timeout = Some(prost_types::Duration { seconds: 25, nanos: 0 });
         let policy = SetGroupPolicyRequest {
             policy: Some(GroupPolicy { group: GROUP.to_owned(), max_timeout, ..Default::default() }),
             update_mask: Some(prost_types::FieldMask { paths: vec!["max_timeout".to_owned()] }),
         };
-        let policy = registry.set_group_policy(policy).await?.into_inner().policy.context("no policy")?;
+        let policy = registry
+            .set_group_policy(policy)
+            .await?
+            .into_inner()
+            .policy
+            .context("response should contain the policy")?;
         Ok(Self::new(device, policy))
     }
 
     async fn read(node: &Node) -> anyhow::Result<Self> {
         let mut api = node.api()?;
         let asked = GetGroupPolicyRequest { group: GROUP.to_owned(), ..Default::default() };
-        let policy = api.registry.get_group_policy(asked).await?.into_inner().policy.context("no policy")?;
+        let policy = api
+            .registry
+            .get_group_policy(asked)
+            .await?
+            .into_inner()
+            .policy
+            .context("response should contain the policy")?;
         Ok(Self::new(api.device(REGISTERED).await?, policy))
     }
 
@@ -88,7 +104,7 @@ impl Records {
         wait_until("each node has the records", HEAL_TIMEOUT, async || {
             for node in &cluster.nodes {
                 let read = Self::read(node).await?;
-                ensure!(read == *self, "{} has {read:?}, not {self:?}", node.name);
+                ensure!(read == *self, "{} has {read:?}, expected {self:?}", node.name);
             }
             Ok(())
         })
@@ -104,14 +120,18 @@ async fn all_answer(cluster: &Cluster, devices: &[(String, Process)]) -> anyhow:
         let client = Client::builder([node.api_url()]).access(access.clone()).attempts(1).build()?;
         let stream = client.stream(1).await?;
         for (device, _) in devices {
-            wait_until("the device is there", HEAL_TIMEOUT, async || api.echo(GROUP, device).await).await?;
+            wait_until("the device is callable", HEAL_TIMEOUT, async || api.echo(GROUP, device).await)
+                .await?;
             for bytes in PAYLOAD_BYTES {
                 let payload: Bytes = (0..bytes).map(|at| (at % 251) as u8).collect();
                 let request = InvokeRequest { device_id: device.clone(), payload, ..call(GROUP, "echo") };
                 let answers = [client.invoke(request.clone()).await, stream.call(request.clone()).await];
                 for answer in answers {
                     let way = format!("{bytes} bytes to {device} through {}", node.name);
-                    ensure!(answer.context(way.clone())?.payload == request.payload, "{way}: another echo");
+                    ensure!(
+                        answer.context(way.clone())?.payload == request.payload,
+                        "{way}: reply differs from the request payload"
+                    );
                 }
             }
         }
@@ -121,7 +141,7 @@ async fn all_answer(cluster: &Cluster, devices: &[(String, Process)]) -> anyhow:
 
 #[tokio::test(flavor = "multi_thread")]
 #[ignore = "it builds a released commit"]
-async fn released_nodes_and_agents_work_with_these_at_each_step_of_an_upgrade() -> anyhow::Result<()> {
+async fn rolling_upgrade_stays_compatible_with_released_nodes_and_agents() -> anyhow::Result<()> {
     let release = std::env::var(RELEASE_VARIABLE).unwrap_or_else(|_| FIRST_RELEASE.to_owned());
     let (old, new) = (&binaries_of(&release)?, binaries().await?);
     let cluster = ClusterPlan::of(3).secured().prepare().await?;
@@ -141,30 +161,40 @@ async fn released_nodes_and_agents_work_with_these_at_each_step_of_an_upgrade() 
     let level = founded.feature_level;
     ensure!(
         release != FIRST_RELEASE || level == FIRST_LEVEL,
-        "programs of level {level} are not the old ones"
+        "unexpected feature level {level} for the first release"
     );
     for (step, (node, programs)) in [(0, new), (0, old), (0, new), (1, new), (2, new)].into_iter().enumerate()
     {
         let node = &cluster.nodes[node];
-        all_answer(&cluster, &devices).await.with_context(|| format!("before step {step}"))?;
-        records.are_on_all_nodes(&cluster).await.with_context(|| format!("before step {step}"))?;
+        all_answer(&cluster, &devices).await.with_context(|| format!("calls failed before step {step}"))?;
+        records
+            .are_on_all_nodes(&cluster)
+            .await
+            .with_context(|| format!("record check failed before step {step}"))?;
         let now = node.api()?.cluster().await?.feature_level;
-        ensure!(now == level, "level {now} before step {step}, while a node is old");
+        ensure!(
+            now == level,
+            "feature level changed to {now} before step {step}, while a node still runs the old release"
+        );
         ensure!(node.stop().await?.success(), "{} did not stop cleanly", node.name);
         node.start_program(&programs.rollcall, &[])?;
         cluster.settled(FORM_TIMEOUT).await?;
     }
-    wait_until("the same cluster has the newest level", HEAL_TIMEOUT, async || {
-        let now = cluster.nodes[0].api()?.cluster().await?;
-        ensure!(
-            now.cluster_id == founded.cluster_id && now.feature_level == FeatureLevel::NEWEST.0,
-            "{now:?}"
-        );
-        Ok(())
-    })
+    wait_until(
+        "the cluster reaches the newest feature level with its ID unchanged",
+        HEAL_TIMEOUT,
+        async || {
+            let now = cluster.nodes[0].api()?.cluster().await?;
+            ensure!(
+                now.cluster_id == founded.cluster_id && now.feature_level == FeatureLevel::NEWEST.0,
+                "{now:?}"
+            );
+            Ok(())
+        },
+    )
     .await?;
-    all_answer(&cluster, &devices).await.context("after the upgrade")?;
-    records.are_on_all_nodes(&cluster).await.context("after the upgrade")?;
+    all_answer(&cluster, &devices).await.context("calls failed after the upgrade")?;
+    records.are_on_all_nodes(&cluster).await.context("record check failed after the upgrade")?;
     drop(devices);
     cluster.finish().await
 }

@@ -33,7 +33,7 @@ async fn known(cluster: &Cluster, node: &str) -> anyhow::Result<Vec<String>> {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn replicas_agree_after_all_were_killed_in_the_middle_of_changes() -> anyhow::Result<()> {
+async fn replicas_agree_after_all_nodes_crash_during_writes() -> anyhow::Result<()> {
     let cluster = Cluster::start(3).await?;
     for round in 0..6 {
         let mut churn = JoinSet::new();
@@ -53,7 +53,12 @@ async fn replicas_agree_after_all_were_killed_in_the_middle_of_changes() -> anyh
             for node in ["n2", "n3"] {
                 let other = known(&cluster, node).await?;
                 let differing = first.iter().zip(&other).find(|(one, other)| one != other);
-                ensure!(first == other, "n1 knows {}, {node} {}: {differing:?}", first.len(), other.len());
+                ensure!(
+                    first == other,
+                    "replicas differ: n1 has {} devices, {node} has {}, first difference: {differing:?}",
+                    first.len(),
+                    other.len()
+                );
             }
             Ok(())
         })
@@ -86,7 +91,7 @@ async fn all_of(node: &Node, group: &str) -> anyhow::Result<BTreeSet<String>> {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn ten_thousand_acknowledged_opens_outlive_the_death_of_all_nodes() -> anyhow::Result<()> {
+async fn acknowledged_attaches_survive_crash_of_all_nodes() -> anyhow::Result<()> {
     let cluster = ClusterPlan::of(3).flag("connect-rate", "10000").start().await?;
     let opening = (0..CONNECTIONS).map(|connection| {
         let url = cluster.nodes[connection % cluster.nodes.len()].device_url();
@@ -94,7 +99,10 @@ async fn ten_thousand_acknowledged_opens_outlive_the_death_of_all_nodes() -> any
         async move {
             let profiles: Vec<_> = names.map(|name| RawProfile::new(&name, "many")).collect();
             let mut device = RawDevice::handshake(&url).await?;
-            device.attach_all(&profiles).await.with_context(|| format!("connection {connection}"))?;
+            device
+                .attach_all(&profiles)
+                .await
+                .with_context(|| format!("failed to attach the devices of connection {connection}"))?;
             anyhow::Ok((device, profiles))
         }
     });
@@ -110,7 +118,7 @@ async fn ten_thousand_acknowledged_opens_outlive_the_death_of_all_nodes() -> any
     for node in &cluster.nodes {
         let known = all_of(node, "many").await?;
         let lost = acknowledged.difference(&known);
-        ensure!(known == acknowledged, "{} lacks {}", node.name, lost.count());
+        ensure!(known == acknowledged, "{} is missing {} acknowledged devices", node.name, lost.count());
     }
     cluster.finish().await
 }

@@ -29,7 +29,7 @@ async fn fill_log(node: &Node) -> anyhow::Result<()> {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn a_newcomer_gets_a_snapshot_while_devices_come_and_go() -> anyhow::Result<()> {
+async fn new_node_installs_snapshot_during_device_churn() -> anyhow::Result<()> {
     let mut cluster = ClusterPlan::of(3).start().await?;
     let leader = cluster.leader(HEAL_TIMEOUT).await?;
     fill_log(&leader).await?;
@@ -53,9 +53,9 @@ async fn a_newcomer_gets_a_snapshot_while_devices_come_and_go() -> anyhow::Resul
     }
     cluster.caught_up(SPREAD_TIMEOUT).await?;
     newcomer.api()?.device("record-0").await?;
-    wait_until("it has installed a snapshot", SPREAD_TIMEOUT, async || {
+    wait_until("the new node has installed a snapshot", SPREAD_TIMEOUT, async || {
         let installed = metric(&newcomer, "rollcall_snapshots_installed_total").await?;
-        ensure!(installed >= 1.0, "{installed}: it was sent every entry");
+        ensure!(installed >= 1.0, "expected at least one installed snapshot, got {installed}");
         Ok(())
     })
     .await?;

@@ -8,7 +8,7 @@ use rollcall_cluster_tests::{
 };
 
 #[tokio::test(flavor = "multi_thread")]
-async fn after_twenty_seconds_of_churn_nodes_hold_no_more_than_before() -> anyhow::Result<()> {
+async fn resource_usage_does_not_grow_under_churn() -> anyhow::Result<()> {
     let (scratch, seed) = (Scratch::new("soak")?, rand::random::<u32>().into());
     eprintln!("seed {seed}");
     let soaked = Soak::brief(seed, scratch.path().join("progress.tsv")).run(cluster_plan()).await?;
@@ -16,6 +16,6 @@ async fn after_twenty_seconds_of_churn_nodes_hold_no_more_than_before() -> anyho
     ensure!(soaked.grown().is_empty(), "{}", soaked.verdict());
     // Short-lived devices may spread evenly on their own, so none may have been moved.
     let missing: Vec<_> = soaked.missing().into_iter().filter(|what| *what != ChurnEvent::Moved).collect();
-    ensure!(missing.is_empty(), "it never came to {missing:?}");
+    ensure!(missing.is_empty(), "churn events never occurred: {missing:?}");
     scratch.discard()
 }

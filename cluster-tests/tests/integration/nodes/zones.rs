@@ -11,7 +11,7 @@ use rollcall_cluster_tests::{
 const IN_A_ROW: usize = 20;
 
 #[tokio::test(flavor = "multi_thread")]
-async fn voters_spread_over_the_zones_and_calls_stay_in_them() -> anyhow::Result<()> {
+async fn voters_span_zones_and_calls_prefer_local_zone() -> anyhow::Result<()> {
     let cluster = ClusterPlan::of(3).zones(&["a", "a", "b", "c"]).start().await?;
     let (one, two, three, four) =
         (cluster.node("n1")?, cluster.node("n2")?, cluster.node("n3")?, cluster.node("n4")?);
@@ -27,9 +27,12 @@ async fn voters_spread_over_the_zones_and_calls_stay_in_them() -> anyhow::Result
     .await?;
     let voters = three.voters(&cluster.scratch().path().join("judged-log")).await?;
     let found = one_voter_change_at_a_time(&voters);
-    ensure!(found.is_empty() && voters.len() > 1, "{found:?} in {voters:?}");
+    ensure!(
+        found.is_empty() && voters.len() > 1,
+        "voters should change, one at a time: found {found:?} in {voters:?}"
+    );
     let mut sets = voters.iter().flat_map(|record| &record.sets).skip_while(|set| set.len() < 3);
-    ensure!(sets.all(|set| set.len() >= 3), "the cluster could not do without a node meanwhile: {voters:?}");
+    ensure!(sets.all(|set| set.len() >= 3), "voter set shrank below three during rebalancing: {voters:?}");
     let listed = four.cli(&["nodes", "list"]).await?;
     ensure!(listed.stdout.lines().next().is_some_and(|header| header.contains("ZONE")), "{listed:?}");
 
@@ -40,7 +43,7 @@ async fn voters_spread_over_the_zones_and_calls_stay_in_them() -> anyhow::Result
     wait_until("calls through n1 stay in its zone", SPREAD_TIMEOUT, async || {
         for _ in 0..IN_A_ROW {
             let answer = api.call(call("zoned", "echo")).await?;
-            ensure!(answer.device_id == "near", "{} has answered", answer.device_id);
+            ensure!(answer.device_id == "near", "call was routed to {} in another zone", answer.device_id);
         }
         Ok(())
     })
@@ -51,8 +54,8 @@ async fn voters_spread_over_the_zones_and_calls_stay_in_them() -> anyhow::Result
     let long = tokio::spawn(async move { busy.call(sleep_for("zoned", 2_000)).await });
     near.runs(1).await?;
     let answer = api.call(call("zoned", "echo")).await?;
-    ensure!(answer.device_id != "near", "it waited for a busy device");
-    ensure!(long.await??.device_id == "near", "the long call went elsewhere");
+    ensure!(answer.device_id != "near", "call waited for the busy device instead of using another zone");
+    ensure!(long.await??.device_id == "near", "long call should run on the device in the local zone");
 
     near.shutdown().await;
     far.shutdown().await;

@@ -75,7 +75,7 @@ async fn churn(servers: &[String], stop: &AtomicBool) -> anyhow::Result<usize> {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn a_backup_saved_under_load_becomes_a_cluster_of_its_own_beside_the_old_one() -> anyhow::Result<()> {
+async fn backup_saved_under_load_restores_as_independent_cluster() -> anyhow::Result<()> {
     const DEVICES: usize = 12;
     let old = Cluster::start(3).await?;
     let cli = Cli::new().await?;
@@ -93,17 +93,23 @@ async fn a_backup_saved_under_load_becomes_a_cluster_of_its_own_beside_the_old_o
         Ok(both)
     };
     let (rounds, (saved, again)) = tokio::try_join!(churn(&servers, &stop), saving)?;
-    ensure!(rounds > 0, "nothing churned");
-    ensure!(again["index"].as_u64() >= saved["index"].as_u64(), "{saved} then {again}");
+    ensure!(rounds > 0, "no sessions opened or closed during the backup");
+    ensure!(
+        again["index"].as_u64() >= saved["index"].as_u64(),
+        "second backup is older than the first: {saved}, then {again}"
+    );
     ensure!(saved["cluster_id"] == before.cluster_id && saved["saved_by"] == follower.name, "{saved}");
-    ensure!(saved["index"].as_u64() >= Some(before.applied_index), "it lacks what was acknowledged: {saved}");
+    ensure!(
+        saved["index"].as_u64() >= Some(before.applied_index),
+        "backup is missing acknowledged entries: {saved}"
+    );
     ensure!(saved["sessions"].as_u64() >= Some(DEVICES as u64), "{saved}");
     ensure!(saved["voters"].as_array().is_some_and(|voters| voters.len() == 3), "{saved}");
     let inspected =
         cli.run(&["snapshot", "inspect", &file.display().to_string(), "--output", "json"]).await?;
-    ensure!(inspected.json()? == again, "{inspected:?} is not {again}");
+    ensure!(inspected.json()? == again, "inspect output {inspected:?} differs from save output {again}");
     let leftovers = std::fs::read_dir(scratch.path())?.count();
-    ensure!(leftovers == 1, "{leftovers} files were left where one was saved");
+    ensure!(leftovers == 1, "expected only the backup file, found {leftovers} files");
     let given = epochs(&old.nodes[0].api()?, DEVICES).await?;
 
     // The new cluster runs at the same time as the old one, with the same node names.
@@ -111,17 +117,20 @@ async fn a_backup_saved_under_load_becomes_a_cluster_of_its_own_beside_the_old_o
     let founder = new.node("n1")?;
     let restored = restore(&cli, &file, &founder.data_dir, "n1").await?.json()?;
     ensure!(restored["cluster_id"] != before.cluster_id, "{restored}");
-    ensure!(restored["node_id"].as_u64() > Some(3), "a node id is given again: {restored}");
+    ensure!(restored["node_id"].as_u64() > Some(3), "node ID was reused: {restored}");
     founder.start()?;
     new.settled(FORM_TIMEOUT).await?;
     let api = founder.api()?;
     let cluster = api.cluster().await?;
     ensure!(restored["cluster_id"] == cluster.cluster_id, "{cluster:?}");
-    ensure!(again["devices"] == cluster.devices && cluster.sessions == 0, "{again} became {cluster:?}");
+    ensure!(
+        again["devices"] == cluster.devices && cluster.sessions == 0,
+        "backup {again} should restore all devices and no sessions, got {cluster:?}"
+    );
     for number in 0..DEVICES {
         let device = api.device(&device_name(number)).await?;
         ensure!(device.groups == [GROUP] && device.labels["site"] == "hz1", "{device:?}");
-        ensure!(device.session.is_none(), "{device:?} has a session nobody opened here");
+        ensure!(device.session.is_none(), "restored device should have no session: {device:?}");
     }
 
     // More nodes join it with empty data directories.
@@ -129,14 +138,14 @@ async fn a_backup_saved_under_load_becomes_a_cluster_of_its_own_beside_the_old_o
         new.add_node()?.start()?;
     }
     new.settled(FORM_TIMEOUT).await?;
-    wait_until("all three vote", HEAL_TIMEOUT, async || {
+    wait_until("all three nodes are voters", HEAL_TIMEOUT, async || {
         let cluster = api.cluster().await?;
         ensure!(cluster.voters == 3, "{cluster:?}");
         Ok(())
     })
     .await?;
     let nodes = new.nodes[2].api()?.nodes().await?;
-    ensure!(nodes.iter().all(|node| node.node_id > 3), "a node id is given again: {nodes:?}");
+    ensure!(nodes.iter().all(|node| node.node_id > 3), "node ID was reused: {nodes:?}");
 
     // A node of the old cluster that tries to join with its data is rejected, and changes nothing.
     let lost = old.node(&other.name)?;
@@ -144,7 +153,7 @@ async fn a_backup_saved_under_load_becomes_a_cluster_of_its_own_beside_the_old_o
     let refused = run_with_join(&cli, &lost, &founder.peer_addr()).await?;
     ensure!(refused.code == Some(1), "{refused:?}");
     ensure!(refused.stderr.contains(&cluster.cluster_id), "{refused:?}");
-    ensure!(founder.api()?.nodes().await?.len() == 3, "the stranger was taken in");
+    ensure!(founder.api()?.nodes().await?.len() == 3, "node of the old cluster was admitted");
     lost.start()?;
     old.settled(HEAL_TIMEOUT).await?;
 
@@ -154,7 +163,7 @@ async fn a_backup_saved_under_load_becomes_a_cluster_of_its_own_beside_the_old_o
     let devices = attach_all(&new, DEVICES).await?;
     new.caught_up(SPREAD_TIMEOUT).await?;
     for (name, epoch) in epochs(&new.nodes[1].api()?, DEVICES).await? {
-        ensure!(epoch > given[&name], "{name} got {epoch} after {}", given[&name]);
+        ensure!(epoch > given[&name], "{name}: epoch {epoch} should be greater than {}", given[&name]);
         new.nodes[2].api()?.echo(GROUP, &name).await?;
     }
     let still = old.nodes[0].api()?.cluster().await?;
@@ -164,7 +173,7 @@ async fn a_backup_saved_under_load_becomes_a_cluster_of_its_own_beside_the_old_o
     old.nodes[1].api()?.echo("old", "late").await?;
     ensure!(
         new.nodes[0].api()?.device("late").await.is_err(),
-        "a device of the old cluster is known in the new one"
+        "device of the old cluster leaked into the new cluster"
     );
 
     detach_all(devices).await;
@@ -179,7 +188,7 @@ async fn run_with_join(cli: &Cli, node: &Node, join: &str) -> anyhow::Result<Cli
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn a_restore_refuses_what_it_must_not_touch() -> anyhow::Result<()> {
+async fn restore_rejects_used_directory_and_corrupt_backup() -> anyhow::Result<()> {
     let cluster = Cluster::start(1).await?;
     let cli = Cli::new().await?;
     let scratch = Scratch::new("backup")?;
@@ -209,7 +218,7 @@ async fn a_restore_refuses_what_it_must_not_touch() -> anyhow::Result<()> {
         let folder = scratch.path().join(format!("from-{name}"));
         let refused = restore(&cli, &damaged, &folder, "n1").await?;
         ensure!(refused.code == Some(4), "{name}: {refused:?}");
-        ensure!(!folder.exists(), "{name}: something was made of a damaged backup");
+        ensure!(!folder.exists(), "{name}: restoring a corrupt backup created a data directory");
     }
     detach_all(devices).await;
     scratch.discard()?;
@@ -217,7 +226,7 @@ async fn a_restore_refuses_what_it_must_not_touch() -> anyhow::Result<()> {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn a_survivor_of_a_lost_quorum_becomes_a_cluster_that_others_join_anew() -> anyhow::Result<()> {
+async fn recovery_after_quorum_loss_creates_joinable_cluster() -> anyhow::Result<()> {
     const DEVICES: usize = 6;
     let cluster = Cluster::start(3).await?;
     let cli = Cli::new().await?;
@@ -257,23 +266,27 @@ async fn a_survivor_of_a_lost_quorum_becomes_a_cluster_that_others_join_anew() -
     let unasked = ask(&cli, &recover(&[])[..], "no\n").await?;
     ensure!(unasked.code == Some(1) && unasked.stderr.contains("nothing was changed"), "{unasked:?}");
     for told in ["n1, n3", "last log entry", "committed", &before.cluster_id] {
-        ensure!(unasked.stderr.contains(told), "it does not say {told:?}: {unasked:?}");
+        ensure!(unasked.stderr.contains(told), "confirmation prompt does not mention {told:?}: {unasked:?}");
     }
     let recovered = ask(&cli, &recover(&[]), "yes\n").await?.json()?;
     ensure!(recovered["cluster_id"] != before.cluster_id && recovered["devices"] == DEVICES, "{recovered}");
-    ensure!(recovered["node_id"].as_u64() > Some(3), "a node id is given again: {recovered}");
-    let archive = PathBuf::from(recovered["archive"].as_str().context("no archive")?);
-    ensure!(archive.join("log").is_dir() && archive.join("identity").is_file(), "nothing is in {archive:?}");
+    ensure!(recovered["node_id"].as_u64() > Some(3), "node ID was reused: {recovered}");
+    let archive =
+        PathBuf::from(recovered["archive"].as_str().context("output should contain the archive path")?);
+    ensure!(
+        archive.join("log").is_dir() && archive.join("identity").is_file(),
+        "archive {archive:?} is missing the log or the identity file"
+    );
 
     survivor.start()?;
     let api = survivor.api()?;
-    wait_until("the survivor leads", FORM_TIMEOUT, async || {
+    wait_until("the survivor is the leader", FORM_TIMEOUT, async || {
         let cluster = api.cluster().await?;
         ensure!(cluster.has_quorum && cluster.leader == "n2" && cluster.voters == 1, "{cluster:?}");
         Ok(())
     })
     .await?;
-    ensure!(api.cluster().await?.sessions == 0, "sessions outlived their cluster");
+    ensure!(api.cluster().await?.sessions == 0, "recovered cluster should have no sessions");
     let devices = {
         let servers = [survivor.device_url()];
         try_join_all(
@@ -282,7 +295,7 @@ async fn a_survivor_of_a_lost_quorum_becomes_a_cluster_that_others_join_anew() -
         .await?
     };
     for (name, epoch) in epochs(&api, DEVICES).await? {
-        ensure!(epoch > given[&name], "{name} got {epoch} after {}", given[&name]);
+        ensure!(epoch > given[&name], "{name}: epoch {epoch} should be greater than {}", given[&name]);
         api.echo(GROUP, &name).await?;
     }
 
@@ -297,7 +310,7 @@ async fn a_survivor_of_a_lost_quorum_becomes_a_cluster_that_others_join_anew() -
         node.start()?;
     }
     cluster.settled(HEAL_TIMEOUT).await?;
-    wait_until("all three vote", HEAL_TIMEOUT, async || {
+    wait_until("all three nodes are voters", HEAL_TIMEOUT, async || {
         let cluster = api.cluster().await?;
         ensure!(cluster.voters == 3, "{cluster:?}");
         Ok(())
@@ -313,7 +326,7 @@ async fn a_survivor_of_a_lost_quorum_becomes_a_cluster_that_others_join_anew() -
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn a_survivor_that_waits_for_its_quorum_is_told_to_go_on_alone() -> anyhow::Result<()> {
+async fn recovery_at_next_start_runs_exactly_once() -> anyhow::Result<()> {
     let cluster = Cluster::start(3).await?;
     let cli = Cli::new().await?;
     let device = DeviceBuilder::new("kept", GROUP).attach(&cluster.device_urls()).await?;
@@ -324,7 +337,7 @@ async fn a_survivor_that_waits_for_its_quorum_is_told_to_go_on_alone() -> anyhow
     cluster.nodes.iter().try_for_each(|node| node.kill9())?;
     let survivor = cluster.node("n2")?;
     survivor.start()?;
-    wait_until("it waits", HEAL_TIMEOUT, async || {
+    wait_until("the survivor reports that it is not ready", HEAL_TIMEOUT, async || {
         let (status, said) = survivor.get("/readyz").await?;
         ensure!(status == 503, "{said}");
         Ok(())
@@ -343,7 +356,7 @@ async fn a_survivor_that_waits_for_its_quorum_is_told_to_go_on_alone() -> anyhow
 
     survivor.start()?;
     let api = survivor.api()?;
-    wait_until("it leads", FORM_TIMEOUT, async || {
+    wait_until("the survivor has a quorum as the only voter", FORM_TIMEOUT, async || {
         let cluster = api.cluster().await?;
         ensure!(cluster.has_quorum && cluster.voters == 1 && cluster.devices == 1, "{cluster:?}");
         Ok(())
@@ -361,7 +374,7 @@ async fn a_survivor_that_waits_for_its_quorum_is_told_to_go_on_alone() -> anyhow
     survivor.kill9()?;
     survivor.start()?;
     cluster.settled(FORM_TIMEOUT).await?;
-    ensure!(api.cluster().await?.cluster_id == founded, "it has made another cluster");
+    ensure!(api.cluster().await?.cluster_id == founded, "second restart ran the recovery again");
     cluster.finish().await
 }
 

@@ -6,7 +6,7 @@ use rollcall_cluster_tests::{Cli, ClusterPlan, DeviceBuilder, SPREAD_TIMEOUT, Sc
 static CLUSTER: SharedCluster = SharedCluster::new(|| ClusterPlan::of(3));
 
 #[tokio::test(flavor = "multi_thread")]
-async fn invoke_prints_the_answer() -> anyhow::Result<()> {
+async fn invoke_prints_reply() -> anyhow::Result<()> {
     let cluster = CLUSTER.acquire().await?;
     let _device = DeviceBuilder::new("cli", "cli").attach(&[cluster.nodes[0].device_url()]).await?;
     cluster.caught_up(SPREAD_TIMEOUT).await?;
@@ -24,7 +24,7 @@ async fn invoke_prints_the_answer() -> anyhow::Result<()> {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn invoke_reads_a_file_and_writes_bytes_untouched() -> anyhow::Result<()> {
+async fn invoke_reads_payload_file_and_prints_reply_unchanged() -> anyhow::Result<()> {
     let cluster = CLUSTER.acquire().await?;
     let _device = DeviceBuilder::new("file", "file").attach(&[cluster.nodes[0].device_url()]).await?;
     cluster.caught_up(SPREAD_TIMEOUT).await?;
@@ -34,13 +34,13 @@ async fn invoke_reads_a_file_and_writes_bytes_untouched() -> anyhow::Result<()> 
     std::fs::write(&path, &text)?;
     let file = format!("@{}", path.display());
     let answer = cluster.nodes[2].cli(&["invoke", "file", "echo", &file]).await?;
-    ensure!(answer.stdout == text, "{} bytes came back", answer.stdout.len());
+    ensure!(answer.stdout == text, "output differs from the payload (got {} bytes)", answer.stdout.len());
     scratch.discard()?;
     cluster.finish().await
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn a_refusal_is_said_on_stderr_with_a_code_for_scripts() -> anyhow::Result<()> {
+async fn errors_go_to_stderr_with_distinct_exit_codes() -> anyhow::Result<()> {
     let cluster = CLUSTER.acquire().await?;
     let (cli, node) = (Cli::new().await?, &cluster.nodes[0]);
     let nobody = node.cli(&["invoke", "nobody", "echo"]).await?;
@@ -54,7 +54,7 @@ async fn a_refusal_is_said_on_stderr_with_a_code_for_scripts() -> anyhow::Result
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn looking_around_works_for_people_and_programs() -> anyhow::Result<()> {
+async fn read_commands_print_text_and_json() -> anyhow::Result<()> {
     let cluster = CLUSTER.acquire().await?;
     let _device = DeviceBuilder::new("seen", "looked-at").attach(&[cluster.nodes[2].device_url()]).await?;
     cluster.caught_up(SPREAD_TIMEOUT).await?;
@@ -84,7 +84,7 @@ async fn looking_around_works_for_people_and_programs() -> anyhow::Result<()> {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn what_prints_until_ctrl_c_ends_once_nobody_reads_it() -> anyhow::Result<()> {
+async fn streaming_commands_exit_when_stdout_is_closed() -> anyhow::Result<()> {
     let cluster = CLUSTER.acquire().await?;
     for line in [
         "events",
@@ -98,7 +98,7 @@ async fn what_prints_until_ctrl_c_ends_once_nobody_reads_it() -> anyhow::Result<
     ] {
         let arguments: Vec<&str> = line.split(' ').collect();
         let code = cluster.nodes[0].cli_unread(&arguments).await?;
-        ensure!(code == Some(0), "{line} has ended with {code:?}");
+        ensure!(code == Some(0), "`{line}` exited with {code:?}");
     }
     cluster.finish().await
 }

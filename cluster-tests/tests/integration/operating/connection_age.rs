@@ -44,18 +44,27 @@ async fn ended(node: &rollcall_cluster_tests::Node) -> anyhow::Result<u64> {
 async fn renewed(cluster: &Cluster, more: u64) -> anyhow::Result<()> {
     let all = cluster.nodes.iter().map(async |node| {
         let before = ended(node).await?;
-        wait_until("connections are ended by their age", 2 * HEAL_TIMEOUT, async || {
-            let now = ended(node).await?;
-            ensure!(now >= before + more, "{} of {more} at {}", now - before, node.name);
-            Ok(())
-        })
+        wait_until(
+            "the node has closed enough connections at their maximum age",
+            2 * HEAL_TIMEOUT,
+            async || {
+                let now = ended(node).await?;
+                ensure!(
+                    now >= before + more,
+                    "only {} of {more} connections were closed on {}",
+                    now - before,
+                    node.name
+                );
+                Ok(())
+            },
+        )
         .await
     });
     try_join_all(all).await.map(drop)
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn connections_are_renewed_under_callers_in_rust_without_a_failed_call() -> anyhow::Result<()> {
+async fn max_connection_age_fails_no_rust_client_calls() -> anyhow::Result<()> {
     retry_if_stalled(renew_under_callers_in_rust).await
 }
 
@@ -69,30 +78,30 @@ async fn renew_under_callers_in_rust() -> anyhow::Result<()> {
         let client = client.clone();
         callers.spawn_fn(Duration::ZERO, move |_| {
             let client = client.clone();
-            async move { client.invoke(short()).await.map(drop).context("a call failed") }
+            async move { client.invoke(short()).await.map(drop).context("unary call failed") }
         });
     }
     for stream in streams.iter().flat_map(|stream| vec![stream.clone(); 10]) {
         callers.spawn_fn(Duration::ZERO, move |_| {
             let stream = stream.clone();
-            async move { stream.call(short()).await.map(drop).context("a call of a stream failed") }
+            async move { stream.call(short()).await.map(drop).context("call on a stream failed") }
         });
     }
     let renewed = renewed(&cluster, RENEWALS).await;
     let calls = usize::try_from(callers.stop().await?.iter().sum::<u64>())?;
     renewed?;
-    ensure!(device.started() == calls, "{} handlers for {calls} calls", device.started());
+    ensure!(device.started() == calls, "{} handlers ran for {calls} calls", device.started());
     cluster.finish().await
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn connections_are_renewed_under_a_caller_in_python_without_a_failed_call() -> anyhow::Result<()> {
+async fn max_connection_age_fails_no_python_client_calls() -> anyhow::Result<()> {
     retry_if_stalled(renew_under_a_caller_in_python).await
 }
 
 async fn renew_under_a_caller_in_python() -> anyhow::Result<()> {
     let Some(python) = python_with_grpc().await else {
-        not_run("no python with grpcio 1.83, grpcio-reflection and grpcio-status");
+        not_run("Python with grpcio 1.83, grpcio-reflection and grpcio-status is not installed");
         return Ok(());
     };
     let (cluster, _device) = young().await?;
@@ -117,7 +126,7 @@ async fn renew_under_a_caller_in_python() -> anyhow::Result<()> {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn a_watch_ends_with_its_connection_and_says_why() -> anyhow::Result<()> {
+async fn watch_ends_with_unavailable_at_max_connection_age() -> anyhow::Result<()> {
     let (cluster, _device) = young().await?;
     let mut client = RegistryServiceClient::connect(cluster.nodes[1].api_url()).await?;
     let request = WatchDevicesRequest { group: "aged".into(), ..Default::default() };
@@ -126,12 +135,13 @@ async fn a_watch_ends_with_its_connection_and_says_why() -> anyhow::Result<()> {
         loop {
             match changes.message().await {
                 Ok(Some(_)) => {}
-                Ok(None) => anyhow::bail!("it ended without a word"),
+                Ok(None) => anyhow::bail!("watch ended without an error status"),
                 Err(status) => return Ok(status),
             }
         }
     };
-    let status = tokio::time::timeout(HEAL_TIMEOUT, end).await.context("it goes on")??;
+    let status =
+        tokio::time::timeout(HEAL_TIMEOUT, end).await.context("watch should end with its connection")??;
     ensure!(status.code() == Code::Unavailable && status.message().contains("age"), "{status:?}");
     cluster.finish().await
 }

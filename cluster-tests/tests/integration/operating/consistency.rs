@@ -26,20 +26,20 @@ async fn create(node: &Node, device_id: &str) -> anyhow::Result<u64> {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn what_was_written_through_one_node_is_read_through_any_other() -> anyhow::Result<()> {
+async fn min_index_and_linearizable_reads_see_writes_on_all_nodes() -> anyhow::Result<()> {
     let (cluster, journal) = (Cluster::start(3).await?, Journal::default());
     for round in 0..15 {
         let device_id = format!("pad-{round}");
         let index = create(&cluster.nodes[round % 3], &device_id).await?;
         for node in &cluster.nodes {
             let seen = read_replica(&node.api()?, &journal, &device_id, index).await;
-            seen.with_context(|| format!("{} with min_index {index}", node.name))?;
+            seen.with_context(|| format!("read on {} with min_index {index} failed", node.name))?;
         }
         let device_id = format!("tab-{round}");
         create(&cluster.nodes[round % 3], &device_id).await?;
         for node in &cluster.nodes {
             let seen = read(node, &device_id, Consistency::Linearizable, 0).await?;
-            seen.with_context(|| format!("{} linearizably", node.name))?;
+            seen.with_context(|| format!("linearizable read on {} failed", node.name))?;
         }
     }
     let older = reads_reach_their_index(&journal.replicas());
@@ -48,7 +48,7 @@ async fn what_was_written_through_one_node_is_read_through_any_other() -> anyhow
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn without_a_quorum_only_reads_that_need_none_are_answered() -> anyhow::Result<()> {
+async fn only_local_reads_succeed_without_quorum() -> anyhow::Result<()> {
     let cluster = Cluster::start(3).await?;
     let last = cluster.node("n2")?;
     let index = create(&last, "pad").await?;
@@ -60,9 +60,13 @@ async fn without_a_quorum_only_reads_that_need_none_are_answered() -> anyhow::Re
     })
     .await?;
     ensure!(refused.reason == "NO_LEADER", "{refused:?}");
-    let local = read(&last, "pad", Consistency::Local, 0).await?.context("a local read")?;
+    let local = read(&last, "pad", Consistency::Local, 0)
+        .await?
+        .context("local read should succeed without a quorum")?;
     ensure!(local.index >= index);
-    read(&last, "pad", Consistency::Local, local.index).await?.context("what it has")?;
+    read(&last, "pad", Consistency::Local, local.index)
+        .await?
+        .context("read at an applied index should succeed without a quorum")?;
     let ahead = refusal(read(&last, "pad", Consistency::Local, local.index + 1_000).await?)?;
     ensure!(ahead.reason == "REPLICA_BEHIND", "{ahead:?}");
     cluster.finish().await

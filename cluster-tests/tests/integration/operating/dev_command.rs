@@ -5,23 +5,27 @@ use rollcall_cluster_tests::{Cli, FORM_TIMEOUT, STOP_TIMEOUT, Scratch, wait_unti
 use rustix::process::Signal;
 
 #[tokio::test(flavor = "multi_thread")]
-async fn the_check_shows_a_working_cluster_and_ends() -> anyhow::Result<()> {
+async fn dev_check_shows_working_cluster_and_exits() -> anyhow::Result<()> {
     let ran = Cli::new().await?.run(&["dev", "--check"]).await?;
     ensure!(ran.code == Some(0), "{ran:?}");
     for part in ["leader", "voter", "demo-1", "n1 → n2 → demo-2", "n2 → n3 → demo-3", "n3 → n1 → demo-1"]
     {
         ensure!(ran.stdout.contains(part), "{part:?} is missing in:\n{}", ran.stdout);
     }
-    ensure!(!ran.stdout.contains('\x1b'), "colours without a terminal:\n{}", ran.stdout);
+    ensure!(
+        !ran.stdout.contains('\x1b'),
+        "output contains color codes although stdout is not a terminal:\n{}",
+        ran.stdout
+    );
     Ok(())
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn dev_stays_up_tells_of_a_killed_node_and_stops_cleanly() -> anyhow::Result<()> {
+async fn dev_reports_killed_node_and_stops_cleanly() -> anyhow::Result<()> {
     let scratch = Scratch::new("dev")?;
     let mut dev = Cli::new().await?.start("dev", &["dev"], &scratch)?;
-    wait_until("dev has shown everything", FORM_TIMEOUT, async || {
-        ensure!(dev.output().contains("Ctrl-C stops everything"), "it said:\n{}", dev.output());
+    wait_until("`rollcall dev` has printed its instructions", FORM_TIMEOUT, async || {
+        ensure!(dev.output().contains("Ctrl-C stops everything"), "output so far:\n{}", dev.output());
         Ok(())
     })
     .await?;
@@ -31,23 +35,34 @@ async fn dev_stays_up_tells_of_a_killed_node_and_stops_cleanly() -> anyhow::Resu
     {
         ensure!(shown.contains(part), "{part:?} is missing in:\n{shown}");
     }
-    let command = shown.lines().find_map(|line| line.trim().strip_prefix("kill -9 ")).context("no pid")?;
-    let pid = rustix::process::Pid::from_raw(command.parse()?).context("no pid")?;
+    let command = shown
+        .lines()
+        .find_map(|line| line.trim().strip_prefix("kill -9 "))
+        .context("output should contain a `kill -9` command")?;
+    let pid = rustix::process::Pid::from_raw(command.parse()?).context("PID should not be zero")?;
     rustix::process::kill_process(pid, Signal::KILL)?;
-    wait_until("dev tells that n2 ended and where its device is now", FORM_TIMEOUT, async || {
-        let said = dev.output();
-        let told = said.split_once("has exited").context("it does not say that a node ended")?.1.to_owned();
-        ensure!(told.contains("demo-2 is attached to"), "since then it said:\n{told}");
-        Ok(())
-    })
+    wait_until(
+        "`rollcall dev` reports the exit of n2 and the new holder of its device",
+        FORM_TIMEOUT,
+        async || {
+            let said = dev.output();
+            let told = said
+                .split_once("has exited")
+                .context("output does not report that a node exited")?
+                .1
+                .to_owned();
+            ensure!(told.contains("demo-2 is attached to"), "output since the node exited:\n{told}");
+            Ok(())
+        },
+    )
     .await?;
     dev.signal(Signal::INT)?;
     let status = dev.wait(STOP_TIMEOUT).await?;
-    ensure!(status.success(), "it ended with {status}:\n{}", dev.output());
+    ensure!(status.success(), "`rollcall dev` exited with {status}:\n{}", dev.output());
     for line in shown.lines().filter(|line| line.contains("(pid ")) {
         for pid in line.split("(pid ").skip(1).filter_map(|rest| rest.split(')').next()?.parse().ok()) {
-            let Some(pid) = rustix::process::Pid::from_raw(pid) else { bail!("no pid in {line}") };
-            ensure!(rustix::process::test_kill_process(pid).is_err(), "process {pid:?} still runs");
+            let Some(pid) = rustix::process::Pid::from_raw(pid) else { bail!("invalid PID in {line}") };
+            ensure!(rustix::process::test_kill_process(pid).is_err(), "process {pid:?} is still running");
         }
     }
     scratch.discard()

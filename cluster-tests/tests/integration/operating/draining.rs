@@ -19,14 +19,14 @@ use tokio::{net::TcpStream, task::JoinHandle};
 fn keep_calling(client: Client, stream: CallStream) -> JoinHandle<anyhow::Result<()>> {
     tokio::spawn(async move {
         loop {
-            client.invoke(call("drained", "echo")).await.context("a call failed")?;
-            stream.call(call("drained", "echo")).await.context("a call of a stream failed")?;
+            client.invoke(call("drained", "echo")).await.context("unary call failed")?;
+            stream.call(call("drained", "echo")).await.context("call on a stream failed")?;
         }
     })
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn a_draining_node_says_so_and_gets_no_new_work() -> anyhow::Result<()> {
+async fn draining_node_notifies_peers_and_receives_no_new_calls() -> anyhow::Result<()> {
     retry_if_stalled(drain_under_calls).await
 }
 
@@ -47,18 +47,25 @@ async fn drain_under_calls() -> anyhow::Result<()> {
     let stream = client.stream(10).await?;
     let (streamed, alone) = (stream.clone(), through.clone());
     let by_the_leaving = [
-        tokio::spawn(async move { near.call(alone).await.context("a call through the leaving node") }),
-        tokio::spawn(async move { streamed.call(through).await.context("a call of a stream through it") }),
+        tokio::spawn(
+            async move { near.call(alone).await.context("unary call through the draining node failed") },
+        ),
+        tokio::spawn(async move {
+            streamed.call(through).await.context("call on a stream through the draining node failed")
+        }),
     ];
     busy.runs(3).await?;
     let mut calling = keep_calling(client, stream);
 
     let checks = async {
-        wait_until("the others see it drain", SPREAD_TIMEOUT, async || {
+        wait_until("the other nodes report the node as draining", SPREAD_TIMEOUT, async || {
             for node in [&third, &other] {
                 let nodes = node.api()?.nodes().await?;
-                let seen = nodes.iter().find(|seen| seen.name == leaving.name).context("it is no member")?;
-                ensure!(seen.state() == NodeState::Draining, "{} sees {seen:?}", node.name);
+                let seen = nodes
+                    .iter()
+                    .find(|seen| seen.name == leaving.name)
+                    .context("draining node should still be a member")?;
+                ensure!(seen.state() == NodeState::Draining, "{} reports {seen:?}", node.name);
             }
             Ok(())
         })
@@ -67,12 +74,15 @@ async fn drain_under_calls() -> anyhow::Result<()> {
         ensure!(listed.stdout.contains("draining"), "{listed:?}");
         for _ in 0..20 {
             let answer = third.api()?.call(call("drained", "echo")).await?;
-            ensure!(answer.node == other.name, "new work for {}", answer.node);
+            ensure!(answer.node == other.name, "new call was routed to {}", answer.node);
         }
         let leaving_api = (leaving.addresses.host, leaving.addresses.api);
-        ensure!(TcpStream::connect(leaving_api).await.is_err(), "it still lets callers in");
-        ensure!(busy.running() >= 3, "the calls in flight have ended early, so nothing was shown");
-        let answer = running.await?.context("a call in flight is let finish")?;
+        ensure!(
+            TcpStream::connect(leaving_api).await.is_err(),
+            "draining node still accepts API connections"
+        );
+        ensure!(busy.running() >= 3, "in-flight calls ended too early for the test to be conclusive");
+        let answer = running.await?.context("in-flight call should complete during the drain")?;
         ensure!(answer.device_id == "busy");
         for running in by_the_leaving {
             ensure!(running.await??.device_id == "busy");
@@ -82,7 +92,7 @@ async fn drain_under_calls() -> anyhow::Result<()> {
     let (status, told) = tokio::join!(leaving.stop(), checks);
     told?;
     let status = status?;
-    ensure!(status.success(), "it ended with {status}");
+    ensure!(status.success(), "node exited with {status}");
     if let Some(failed) = (&mut calling).now_or_never() {
         failed??;
     }
@@ -95,7 +105,7 @@ async fn drain_under_calls() -> anyhow::Result<()> {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn a_node_that_drains_without_a_quorum_still_ends_within_its_grace() -> anyhow::Result<()> {
+async fn drain_without_quorum_finishes_within_grace_period() -> anyhow::Result<()> {
     let grace = Duration::from_secs(15);
     let cluster = ClusterPlan::of(3).flag("drain-grace", "15s").start().await?;
     let last = cluster.node("n2")?;
@@ -110,13 +120,17 @@ async fn a_node_that_drains_without_a_quorum_still_ends_within_its_grace() -> an
     device.runs(1).await?;
     let asked = Instant::now();
     let status = last.stop().await?;
-    ensure!(status.success() && asked.elapsed() < grace, "{status} after {:?}", asked.elapsed());
-    running.await?.context("a call in flight is let finish")?;
+    ensure!(
+        status.success() && asked.elapsed() < grace,
+        "node exited with {status} after {:?}",
+        asked.elapsed()
+    );
+    running.await?.context("in-flight call should complete during the drain")?;
     cluster.finish().await
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn a_node_that_stops_closes_its_sessions_by_few_entries() -> anyhow::Result<()> {
+async fn stopping_node_closes_sessions_in_batches() -> anyhow::Result<()> {
     const DEVICES: usize = 50;
     let cluster = ClusterPlan::of(3).start().await?;
     let (leader, leaving, _) = cluster.leader_and_two_others().await?;
@@ -131,15 +145,15 @@ async fn a_node_that_stops_closes_its_sessions_by_few_entries() -> anyhow::Resul
     let api = leader.api()?;
     let before = api.cluster().await?.applied_index;
     let status = leaving.stop().await?;
-    ensure!(status.success(), "it ended with {status}");
-    wait_until("all its sessions are closed", HEAL_TIMEOUT, async || {
+    ensure!(status.success(), "node exited with {status}");
+    wait_until("all sessions of the stopped node are closed", HEAL_TIMEOUT, async || {
         let nodes = api.nodes().await?;
         ensure!(nodes.iter().all(|node| node.sessions == 0), "{nodes:?}");
         Ok(())
     })
     .await?;
     let entries = api.cluster().await?.applied_index - before;
-    ensure!(entries < DEVICES as u64 / 2, "{entries} entries for {DEVICES} devices");
+    ensure!(entries < DEVICES as u64 / 2, "used {entries} Raft entries to close {DEVICES} sessions");
     drop(devices);
     cluster.finish().await
 }

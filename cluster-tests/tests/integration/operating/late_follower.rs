@@ -32,29 +32,36 @@ async fn create(node: &Node, device_id: &str, group: &str) -> anyhow::Result<()>
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn it_disconnects_new_sessions_and_sends_and_cancels_new_commands() -> anyhow::Result<()> {
+async fn lagging_follower_acts_on_new_sessions_devices_and_commands() -> anyhow::Result<()> {
     let (cluster, leader, late) = start(ClusterPlan::of(3)).await?;
     let (mut registry, commands) = (late.api()?.registry, CommandClient::of(&late)?);
 
     let device = DeviceBuilder::new("phone", "phones").attach(&[leader.device_url()]).await?;
     let request = DisconnectDeviceRequest { device_id: "phone".into(), ..Default::default() };
-    registry.disconnect_device(request).await.context("a new session")?;
+    registry.disconnect_device(request).await.context("failed to disconnect a new session")?;
     device.shutdown().await;
 
     create(&leader, "pad-1", "pads").await?;
-    commands.store(command_to("pad-1", "pads", "echo")).await.context("a new device")?;
+    commands
+        .store(command_to("pad-1", "pads", "echo"))
+        .await
+        .context("failed to send a command to a new device")?;
     create(&leader, "pad-2", "pads").await?;
     let sent = commands.send(command_to("", "pads", "echo")).await?;
-    ensure!(sent.commands == 2, "a group with a new device: {sent:?}");
+    ensure!(sent.commands == 2, "group command should include the new device: {sent:?}");
 
     let command = CommandClient::of(&leader)?.store(command_to("pad-1", "pads", "echo")).await?;
-    let cancelled = commands.cancel(&command).await.context("a new command")?.context("no command")?;
+    let cancelled = commands
+        .cancel(&command)
+        .await
+        .context("failed to cancel a new command")?
+        .context("response should contain the command")?;
     ensure!(cancelled.state() == CommandState::Cancelled, "{cancelled:?}");
     cluster.finish().await
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn it_revokes_new_tokens_replaces_new_rules_and_knows_whose_a_device_is() -> anyhow::Result<()> {
+async fn lagging_follower_acts_on_new_tokens_groups_and_rules() -> anyhow::Result<()> {
     let (cluster, leader, late) =
         start(ClusterPlan::of(3).secured().access(&rules_with_warden(), &[])).await?;
     let (mut first, mut second) = (leader.api()?, late.api()?);
@@ -62,9 +69,9 @@ async fn it_revokes_new_tokens_replaces_new_rules_and_knows_whose_a_device_is() 
     let invite =
         InviteDeviceRequest { device_id: "phone".into(), groups: vec!["bank".into()], ..Default::default() };
     let invited = first.registry.invite_device(invite).await?.into_inner();
-    let token_id = invited.enrolment.context("no enrolment")?.token_id;
+    let token_id = invited.enrolment.context("response should contain the enrolment")?.token_id;
     let revoke = RevokeEnrolmentRequest { token_id, ..Default::default() };
-    second.registry.revoke_enrolment(revoke).await.context("a new token")?;
+    second.registry.revoke_enrolment(revoke).await.context("failed to revoke a new token")?;
 
     let certificates = cluster.certificates()?;
     certificates.forge("warden", &ForgedCertificate::client("warden"))?;
@@ -75,7 +82,9 @@ async fn it_revokes_new_tokens_replaces_new_rules_and_knows_whose_a_device_is() 
     };
     create(&leader, "moves", "bank").await?;
     create(&leader, "stays", "bank").await?;
-    delete("stays").await.context("a new device of the warden's group")?;
+    delete("stays")
+        .await
+        .context("group administrator should be able to delete a new device in the group")?;
     let update = UpdateDeviceRequest {
         device_id: "moves".into(),
         groups: vec!["shop".into()],
@@ -85,16 +94,19 @@ async fn it_revokes_new_tokens_replaces_new_rules_and_knows_whose_a_device_is() 
     first.registry.update_device(update).await?;
     let deleted = delete("moves").await;
     let is_denied = deleted.as_ref().is_err_and(|status| status.code() == Code::PermissionDenied);
-    ensure!(is_denied, "a device that has just left the warden's group: {deleted:?}");
+    ensure!(
+        is_denied,
+        "deleting a device that just left the administrator's group should be denied: {deleted:?}"
+    );
 
     let rules = || SetAccessRulesRequest { text: rules_with_warden(), ..Default::default() };
     first.cluster.set_access_rules(rules()).await?;
-    second.cluster.set_access_rules(rules()).await.context("new rules")?;
+    second.cluster.set_access_rules(rules()).await.context("failed to replace newly stored rules")?;
     cluster.finish().await
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn it_checks_a_field_of_a_policy_against_new_other_ones() -> anyhow::Result<()> {
+async fn lagging_follower_validates_update_against_latest_policy() -> anyhow::Result<()> {
     let (cluster, leader, late) = start(ClusterPlan::of(3)).await?;
     let seconds = |seconds| Duration::from_secs(seconds).try_into().ok();
     let set = async |node: &Node, field: &str, policy: GroupPolicy| {
@@ -107,13 +119,14 @@ async fn it_checks_a_field_of_a_policy_against_new_other_ones() -> anyhow::Resul
     set(&late, "max_timeout", GroupPolicy { max_timeout: seconds(5), ..Default::default() }).await?;
     set(&leader, "max_timeout", GroupPolicy { max_timeout: seconds(20), ..Default::default() }).await?;
     let longer = GroupPolicy { default_timeout: seconds(10), ..Default::default() };
-    let stored = set(&late, "default_timeout", longer).await?.context("no policy")?;
+    let stored =
+        set(&late, "default_timeout", longer).await?.context("response should contain the policy")?;
     ensure!((stored.default_timeout, stored.max_timeout) == (seconds(10), seconds(20)), "{stored:?}");
     cluster.finish().await
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn it_waits_for_an_election() -> anyhow::Result<()> {
+async fn write_through_lagging_follower_waits_for_election() -> anyhow::Result<()> {
     retry_if_stalled(async || {
         let (cluster, leader, late) = start(ClusterPlan::of(3)).await?;
         create(&leader, "pad", "pads").await?;

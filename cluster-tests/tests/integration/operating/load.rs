@@ -20,7 +20,7 @@ fn sum(table: &Value, key: &str) -> u64 {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn a_rate_is_kept_and_every_call_is_accounted_for() -> anyhow::Result<()> {
+async fn bench_holds_rate_and_counts_every_call() -> anyhow::Result<()> {
     retry_if_stalled(keep_a_rate).await
 }
 
@@ -36,7 +36,7 @@ async fn keep_a_rate() -> anyhow::Result<()> {
         let report = cluster.nodes[0].cli(&bench).await?.json()?;
         let summary = &report["summary"];
         ensure!(summary["calls"] == 200 && summary["answered"] == 200, "{transport}: {report}");
-        ensure!(device.started() - before == 200, "the device knows of {} calls", device.started() - before);
+        ensure!(device.started() - before == 200, "device received {} calls", device.started() - before);
         let moments = &report["calls"]["moments"]["parts"];
         ensure!(sum(moments, "answered") == 200, "{transport}: {report}");
         for figure in ["p99_ms", "p99_in_cluster_ms", "p99_at_device_ms"] {
@@ -47,7 +47,7 @@ async fn keep_a_rate() -> anyhow::Result<()> {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn a_missed_expectation_has_an_exit_code_of_its_own() -> anyhow::Result<()> {
+async fn unmet_expectation_has_distinct_exit_code() -> anyhow::Result<()> {
     let cluster = CLUSTER.acquire().await?;
     let bench = ["bench", "nobody-is-here", "echo", "--rate", "50", "--duration", "1s"];
     let node = &cluster.nodes[1];
@@ -60,7 +60,7 @@ async fn a_missed_expectation_has_an_exit_code_of_its_own() -> anyhow::Result<()
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn simulated_devices_answer_and_come_back() -> anyhow::Result<()> {
+async fn simulated_devices_reply_and_reconnect() -> anyhow::Result<()> {
     let cluster = CLUSTER.acquire().await?;
     let scratch = Scratch::new("load")?;
     let page = scratch.path().join("report.html").display().to_string();
@@ -81,12 +81,15 @@ async fn simulated_devices_answer_and_come_back() -> anyhow::Result<()> {
         "{json}"
     );
     ensure!(report.stderr.contains(": a local development cluster"), "{}", report.stderr);
-    ensure!(std::fs::read_to_string(&page)?.contains("<svg"), "no curves");
+    ensure!(std::fs::read_to_string(&page)?.contains("<svg"), "HTML report should contain charts");
 
     let alone = ["bench", "sleepy", "show", "--rate", "0", "--duration", "2s", "--output", "json"];
     let phones = ["--devices", "4", "--device-connections", "4", "--online", "300ms", "--offline", "100ms"];
     let report = cluster.nodes[0].cli(&[&alone[..], &phones, &servers].concat()).await?.json()?;
-    ensure!(report["devices"]["departures"].as_u64() >= Some(4), "they never leave: {report}");
+    ensure!(
+        report["devices"]["departures"].as_u64() >= Some(4),
+        "too few simulated devices disconnected: {report}"
+    );
 
     // Devices that briefly lose their network still reply to their in-flight calls.
     let bench = ["bench", "mobile", "show", "--rate", "50", "--duration", "3s", "--output", "json"];
@@ -94,16 +97,19 @@ async fn simulated_devices_answer_and_come_back() -> anyhow::Result<()> {
     let losses = ["--online", "500ms..1500ms", "--offline", "100ms", "--network-loss-percent", "100"];
     let report = cluster.nodes[0].cli(&[&bench[..], &phones, &losses, &servers].concat()).await?.json()?;
     let (simulated, summary) = (&report["devices"], &report["summary"]);
-    ensure!(simulated["network_losses"].as_u64() >= Some(4), "they keep their network: {report}");
+    ensure!(
+        simulated["network_losses"].as_u64() >= Some(4),
+        "too few network losses were simulated: {report}"
+    );
     ensure!(simulated["network_losses"] == simulated["departures"], "{report}");
-    ensure!(!report["calls"]["failures"].to_string().contains("\"UNKNOWN\""), "calls are lost: {report}");
+    ensure!(!report["calls"]["failures"].to_string().contains("\"UNKNOWN\""), "calls were lost: {report}");
     ensure!(summary["answered"].as_u64() > Some(50), "{report}");
     scratch.discard()?;
     cluster.finish().await
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn machines_that_join_begin_together_and_have_one_report() -> anyhow::Result<()> {
+async fn joined_generators_start_together_and_share_one_report() -> anyhow::Result<()> {
     retry_if_stalled(measure_together).await
 }
 
@@ -120,8 +126,8 @@ async fn measure_together() -> anyhow::Result<()> {
     let (one, other) = tokio::try_join!(measure(&cluster.nodes[0], "40"), measure(&cluster.nodes[1], "60"))?;
     ensure!(one["callers"] == 2 && one["load"].as_array().map(Vec::len) == Some(2), "{one}");
     ensure!(one["seconds"] == 2.0 && one["summary"]["answered"] == 200, "{one}");
-    ensure!(device.started() == 200, "the device knows of {} calls", device.started());
-    ensure!(one["calls"] == other["calls"], "they differ: {one}\n{other}");
+    ensure!(device.started() == 200, "device received {} calls", device.started());
+    ensure!(one["calls"] == other["calls"], "reports differ: {one}\n{other}");
 
     let silent = ["bench", "joined", "echo", "--join", "2", "--rate", "0", "--devices", "1"];
     let refused = cluster.nodes[0].cli(&silent).await?;
@@ -131,7 +137,7 @@ async fn measure_together() -> anyhow::Result<()> {
     let scratch = Scratch::new("alone")?;
     let alone = ["bench", "joined", "echo", "--join", "2", "--device-addr", &servers];
     let mut alone = cluster.nodes[0].start_cli("alone", &alone, &scratch).await?;
-    wait_until("it is there", SPREAD_TIMEOUT, async || {
+    wait_until("the generator is waiting for the other one to join", SPREAD_TIMEOUT, async || {
         ensure!(alone.output().contains("1 of 2 machines have joined"), "{}", alone.output());
         Ok(())
     })
@@ -143,7 +149,7 @@ async fn measure_together() -> anyhow::Result<()> {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn recorded_calls_are_made_again() -> anyhow::Result<()> {
+async fn bench_replays_recorded_calls() -> anyhow::Result<()> {
     let cluster = CLUSTER.acquire().await?;
     let device = DeviceBuilder::new("recorded-1", "recorded").capacity(100);
     let device = device.attach(&[cluster.nodes[0].device_url()]).await?;
@@ -154,7 +160,7 @@ async fn recorded_calls_are_made_again() -> anyhow::Result<()> {
     std::fs::write(&policy, format!("[[policies]]\ngroup = \"recorded\"\nrules = [{rule}]\n"))?;
     let applied = node.cli(&["groups", "policy", "apply", &policy]).await?;
     ensure!(applied.code == Some(0), "{applied:?}");
-    let record = wait_until("calls are kept", SPREAD_TIMEOUT, async || {
+    let record = wait_until("a call is recorded", SPREAD_TIMEOUT, async || {
         let called = node.cli(&["invoke", "recorded", "echo", "hello"]).await?;
         ensure!(called.code == Some(0), "{called:?}");
         let kept = node.cli(&["calls", "tail", "recorded"]).await?;
@@ -168,14 +174,14 @@ async fn recorded_calls_are_made_again() -> anyhow::Result<()> {
     let replay = ["bench", "--replay", &file, "--speed", "2", "--output", "json"];
     let report = node.cli(&replay).await?.json()?;
     ensure!(report["summary"]["answered"] == calls, "{report}");
-    ensure!(device.started() - before == calls, "the device knows of {} calls", device.started() - before);
+    ensure!(device.started() - before == calls, "device received {} calls", device.started() - before);
     ensure!(report["calls"]["sent_bytes"] == 5 * calls, "payloads are missing: {report}");
     scratch.discard()?;
     cluster.finish().await
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn an_interrupt_ends_with_a_report() -> anyhow::Result<()> {
+async fn interrupted_bench_prints_report() -> anyhow::Result<()> {
     let cluster = CLUSTER.acquire().await?;
     let device = DeviceBuilder::new("endless-1", "endless").capacity(100);
     let device = device.attach(&[cluster.nodes[0].device_url()]).await?;
@@ -193,9 +199,9 @@ async fn an_interrupt_ends_with_a_report() -> anyhow::Result<()> {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn much_load_wants_a_word_where_others_may_suffer() -> anyhow::Result<()> {
+async fn risky_load_on_non_development_cluster_requires_confirmation() -> anyhow::Result<()> {
     let secured = SecuredCluster::open().await?;
-    let node = secured.cluster.nodes.first().context("a node")?;
+    let node = secured.cluster.nodes.first().context("cluster should have a node")?;
     let refused = node.cli(&["bench", "sign", "echo", "--rate", "1001"]).await?;
     ensure!(refused.code == Some(2) && refused.stderr.contains("add --yes"), "{refused:?}");
     ensure!(
@@ -227,6 +233,6 @@ async fn much_load_wants_a_word_where_others_may_suffer() -> anyhow::Result<()> 
     let url = format!("http://{}", nobody.local_addr()?);
     let unread = Cli::new().await?.run(&["bench", "--file", "/absent.toml", "--addr", &url]).await?;
     ensure!(unread.code == Some(2) && unread.stderr.contains("/absent.toml"), "{unread:?}");
-    ensure!(nobody.accept().is_err(), "it has connected");
+    ensure!(nobody.accept().is_err(), "bench connected before reporting the missing file");
     secured.cluster.finish().await
 }

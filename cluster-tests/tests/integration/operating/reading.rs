@@ -37,7 +37,7 @@ async fn attach_many(cluster: &Cluster, group: &str, count: u32) -> anyhow::Resu
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn devices_are_listed_page_by_page_through_every_node() -> anyhow::Result<()> {
+async fn device_list_is_paginated_on_every_node() -> anyhow::Result<()> {
     let cluster = CLUSTER.acquire().await?;
     let _connection = attach_many(&cluster, "paged", 25).await?;
     let expected: Vec<_> = (1..=25).map(|slot| format!("paged-{slot:03}")).collect();
@@ -48,7 +48,10 @@ async fn devices_are_listed_page_by_page_through_every_node() -> anyhow::Result<
             let request =
                 ListDevicesRequest { group: "paged".into(), page_size: 10, page_token, ..Default::default() };
             let page = api.registry.list_devices(request).await?.into_inner();
-            ensure!(page.index > 0 && !page.cluster_id.is_empty(), "no index or cluster: {page:?}");
+            ensure!(
+                page.index > 0 && !page.cluster_id.is_empty(),
+                "page is missing the index or cluster ID: {page:?}"
+            );
             sizes.push(page.devices.len());
             seen.extend(page.devices.into_iter().map(|device| device.device_id));
             page_token = page.next_page_token;
@@ -63,7 +66,7 @@ async fn devices_are_listed_page_by_page_through_every_node() -> anyhow::Result<
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn filters_choose_among_devices() -> anyhow::Result<()> {
+async fn device_list_filters_by_group_node_and_label() -> anyhow::Result<()> {
     let cluster = CLUSTER.acquire().await?;
     let _one = DeviceBuilder::new("f-1", "filtered")
         .label("site", "a")
@@ -85,13 +88,13 @@ async fn filters_choose_among_devices() -> anyhow::Result<()> {
     for (request, expected) in asked {
         let page = cluster.nodes[2].api()?.registry.list_devices(request.clone()).await?.into_inner();
         let seen: Vec<_> = page.devices.iter().map(|device| device.device_id.as_str()).collect();
-        ensure!(seen == expected, "{request:?} gave {seen:?}");
+        ensure!(seen == expected, "{request:?} returned {seen:?}");
     }
     cluster.finish().await
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn an_oversized_page_is_cut_and_a_negative_one_refused() -> anyhow::Result<()> {
+async fn oversized_page_size_is_accepted_and_negative_is_rejected() -> anyhow::Result<()> {
     let cluster = CLUSTER.acquire().await?;
     let mut registry = cluster.nodes[0].api()?.registry;
     registry.list_devices(ListDevicesRequest { page_size: 1_001, ..Default::default() }).await?;
@@ -114,7 +117,7 @@ async fn groups_are_listed_with_their_counts() -> anyhow::Result<()> {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn a_read_may_ask_for_what_was_just_acknowledged() -> anyhow::Result<()> {
+async fn linearizable_read_sees_acknowledged_attach() -> anyhow::Result<()> {
     let cluster = CLUSTER.acquire().await?;
     for round in 0..10 {
         let device_id = format!("fresh-{round}");
@@ -128,7 +131,7 @@ async fn a_read_may_ask_for_what_was_just_acknowledged() -> anyhow::Result<()> {
             };
             let seen =
                 node.api()?.registry.get_device(request).await?.into_inner().device.unwrap_or_default();
-            ensure!(seen.session.is_some(), "{} does not see {device_id}: {seen:?}", node.name);
+            ensure!(seen.session.is_some(), "{} has no session for {device_id}: {seen:?}", node.name);
         }
         device.shutdown().await;
     }
@@ -136,7 +139,7 @@ async fn a_read_may_ask_for_what_was_just_acknowledged() -> anyhow::Result<()> {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn a_call_by_a_minimal_index_sees_what_happened_up_to_it() -> anyhow::Result<()> {
+async fn call_with_min_index_sees_earlier_attach() -> anyhow::Result<()> {
     let cluster = CLUSTER.acquire().await?;
     let _device = DeviceBuilder::new("indexed", "indexed").attach(&[cluster.nodes[0].device_url()]).await?;
     let request = GetDeviceRequest { device_id: "indexed".into(), ..Default::default() };
@@ -161,7 +164,7 @@ async fn a_call_by_a_minimal_index_sees_what_happened_up_to_it() -> anyhow::Resu
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn an_unknown_device_is_not_found() -> anyhow::Result<()> {
+async fn unknown_device_returns_not_found() -> anyhow::Result<()> {
     let cluster = CLUSTER.acquire().await?;
     let request = GetDeviceRequest { device_id: "none-such".into(), ..Default::default() };
     let answer = cluster.nodes[0].api()?.registry.get_device(request).await;
@@ -170,12 +173,13 @@ async fn an_unknown_device_is_not_found() -> anyhow::Result<()> {
 }
 
 async fn next_change(changes: &mut Streaming<WatchDevicesResponse>) -> anyhow::Result<WatchDevicesResponse> {
-    let change = timeout(SPREAD_TIMEOUT, changes.message()).await.context("no change comes")??;
-    change.context("the watch ended")
+    let change =
+        timeout(SPREAD_TIMEOUT, changes.message()).await.context("timed out waiting for a change")??;
+    change.context("watch ended unexpectedly")
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn a_watch_tells_every_change_and_goes_on_from_its_cursor() -> anyhow::Result<()> {
+async fn watch_delivers_every_change_and_resumes_from_cursor() -> anyhow::Result<()> {
     let cluster = CLUSTER.acquire().await?;
     let request = WatchDevicesRequest { group: "watched".into(), ..Default::default() };
     let mut changes = cluster.nodes[1].api()?.registry.watch_devices(request.clone()).await?.into_inner();
@@ -213,12 +217,12 @@ async fn a_watch_tells_every_change_and_goes_on_from_its_cursor() -> anyhow::Res
     let cursors = |changes: &[WatchDevicesResponse]| -> Vec<_> {
         changes.iter().map(|change| (change.kind(), change.cursor.clone())).collect()
     };
-    ensure!(cursors(&again) == cursors(&told[2..]), "gaps or duplicates: {again:?}");
+    ensure!(cursors(&again) == cursors(&told[2..]), "resumed watch has gaps or duplicates: {again:?}");
     cluster.finish().await
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn a_cursor_of_another_cluster_is_refused() -> anyhow::Result<()> {
+async fn cursor_from_another_cluster_is_rejected() -> anyhow::Result<()> {
     let cluster = CLUSTER.acquire().await?;
     let cursor =
         rollcall_proto::api::WatchCursor { cluster_id: "f".repeat(32), index: 1, ..Default::default() };
@@ -233,13 +237,13 @@ async fn a_cursor_of_another_cluster_is_refused() -> anyhow::Result<()> {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn a_route_is_explained_up_to_where_it_breaks() -> anyhow::Result<()> {
+async fn explain_route_reports_steps_up_to_first_failure() -> anyhow::Result<()> {
     let cluster = CLUSTER.acquire().await?;
     let _device =
         DeviceBuilder::new("explained", "explained").attach(&[cluster.nodes[1].device_url()]).await?;
     cluster.caught_up(SPREAD_TIMEOUT).await?;
     let explain = |device_id: &str| ExplainRouteRequest { device_id: device_id.into(), ..Default::default() };
-    let route = wait_until("n1 explains the way", SPREAD_TIMEOUT, async || {
+    let route = wait_until("n1 reports the device as reachable", SPREAD_TIMEOUT, async || {
         let route = cluster.nodes[0].api()?.registry.explain_route(explain("explained")).await?.into_inner();
         ensure!(route.reachable, "{route:?}");
         Ok(route)
@@ -252,7 +256,7 @@ async fn a_route_is_explained_up_to_where_it_breaks() -> anyhow::Result<()> {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn nodes_are_listed_in_the_order_of_their_names() -> anyhow::Result<()> {
+async fn nodes_are_listed_in_name_order() -> anyhow::Result<()> {
     let cluster = CLUSTER.acquire().await?;
     let (mut names, mut page_token) = (Vec::new(), String::new());
     loop {
@@ -269,14 +273,18 @@ async fn nodes_are_listed_in_the_order_of_their_names() -> anyhow::Result<()> {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn health_answers_over_grpc_and_http() -> anyhow::Result<()> {
+async fn health_is_served_over_grpc_and_http() -> anyhow::Result<()> {
     let cluster = CLUSTER.acquire().await?;
     for node in &cluster.nodes {
         let mut health = HealthClient::new(node.api()?.channel);
         for service in ["", "rollcall.v1.InvokeService"] {
             let request = HealthCheckRequest { service: service.into() };
             let status = health.check(request).await?.into_inner().status();
-            ensure!(status == ServingStatus::Serving, "{} of {service:?} is {status:?}", node.name);
+            ensure!(
+                status == ServingStatus::Serving,
+                "{} reports service {service:?} as {status:?}",
+                node.name
+            );
         }
         let unknown = health.check(HealthCheckRequest { service: "none.such".into() }).await;
         ensure!(unknown.as_ref().is_err_and(|status| status.code() == Code::NotFound), "{unknown:?}");
@@ -284,13 +292,13 @@ async fn health_answers_over_grpc_and_http() -> anyhow::Result<()> {
             let (status, body) = node.get(path).await?;
             ensure!(status == 200, "{} {path}: {status} {body}", node.name);
         }
-        ensure!(node.get("/none-such").await?.0 == 404, "an unknown path is there");
+        ensure!(node.get("/none-such").await?.0 == 404, "unknown path should return 404");
     }
     cluster.finish().await
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn metrics_are_there_and_count_calls() -> anyhow::Result<()> {
+async fn metrics_include_calls_without_device_id_labels() -> anyhow::Result<()> {
     let cluster = CLUSTER.acquire().await?;
     let _device = DeviceBuilder::new("measured", "measured").attach(&[cluster.nodes[0].device_url()]).await?;
     cluster.caught_up(SPREAD_TIMEOUT).await?;
@@ -302,12 +310,12 @@ async fn metrics_are_there_and_count_calls() -> anyhow::Result<()> {
     }
     let handled = r#"grpc_method="Invoke""#;
     ensure!(body.contains(handled), "{handled} is missing in:\n{body}");
-    ensure!(!body.contains("device_id="), "device ids are labels:\n{body}");
+    ensure!(!body.contains("device_id="), "device IDs should not be used as labels:\n{body}");
     cluster.finish().await
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn reflection_names_the_public_services() -> anyhow::Result<()> {
+async fn reflection_lists_only_public_services() -> anyhow::Result<()> {
     let cluster = CLUSTER.acquire().await?;
     let mut client = ServerReflectionClient::new(cluster.nodes[0].api()?.channel);
     let list = MessageRequest::ListServices(String::new());
@@ -319,6 +327,9 @@ async fn reflection_names_the_public_services() -> anyhow::Result<()> {
     for name in ["InvokeService", "RegistryService", "ClusterService"] {
         ensure!(services.contains(&format!("rollcall.v1.{name}")), "{name} is missing in {services:?}");
     }
-    ensure!(!services.iter().any(|name| name.contains("peer")), "internals are shown: {services:?}");
+    ensure!(
+        !services.iter().any(|name| name.contains("peer")),
+        "internal services are exposed: {services:?}"
+    );
     cluster.finish().await
 }

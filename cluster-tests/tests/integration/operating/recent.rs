@@ -11,24 +11,24 @@ use serde_json::json;
 use super::reading::CLUSTER;
 
 #[tokio::test(flavor = "multi_thread")]
-async fn every_node_tells_how_a_device_is_and_why_it_left() -> anyhow::Result<()> {
+async fn remote_node_reports_device_status_and_disconnect_reason() -> anyhow::Result<()> {
     let cluster = CLUSTER.acquire().await?;
     let (asked, caller, holder) = (&cluster.nodes[0], &cluster.nodes[1], &cluster.nodes[2]);
     let device = DeviceBuilder::new("Told-1", "told").capacity(4).attach(&[holder.device_url()]).await?;
     cluster.caught_up(SPREAD_TIMEOUT).await?;
     let fails =
         InvokeRequest { payload: "no paper".into(), request_id: "r-1".into(), ..call("told", "fail") };
-    ensure!(caller.api()?.call(fails).await.is_err(), "it did not fail");
+    ensure!(caller.api()?.call(fails).await.is_err(), "call to the `fail` action should fail");
 
     let mut registry = asked.api()?.registry;
     let question = || GetDeviceStatusRequest { device_id: "Told-1".into(), ..Default::default() };
     let told = registry.get_device_status(question()).await?.into_inner();
-    let session = told.session.as_ref().context("its holder does not tell")?;
+    let session = told.session.as_ref().context("status should include the session from the holder")?;
     let is_as_it_is = (&*session.node, session.state(), session.capacity) == ("n3", SessionState::Ready, 4);
     ensure!(is_as_it_is && session.remote_addr.starts_with("127.0.0.1:"), "{told:?}");
     ensure!(session.connect_time.is_some() && session.heard_time.is_some(), "{told:?}");
     ensure!(told.unanswered.is_empty() && told.last_end.is_none() && told.takeovers == 0, "{told:?}");
-    let failed = told.failed_calls.first().context("its failed call is forgotten")?;
+    let failed = told.failed_calls.first().context("status should include the failed call")?;
     let failure = failed.failure.clone().unwrap_or_default();
     ensure!((&*failed.action, &*failed.request_id, &*failed.node) == ("fail", "r-1", "n2"), "{failed:?}");
     ensure!((failure.reason(), &*failure.message) == (Reason::DeviceError, "no paper"), "{failed:?}");
@@ -42,7 +42,7 @@ async fn every_node_tells_how_a_device_is_and_why_it_left() -> anyhow::Result<()
     }
 
     device.shutdown().await;
-    let gone = wait_until("the cluster knows why it left", SPREAD_TIMEOUT, async || {
+    let gone = wait_until("the status includes the disconnect reason", SPREAD_TIMEOUT, async || {
         let told = registry.get_device_status(question()).await?.into_inner();
         ensure!(told.session.is_none() && told.last_end.is_some(), "{told:?}");
         Ok(told)
@@ -51,7 +51,7 @@ async fn every_node_tells_how_a_device_is_and_why_it_left() -> anyhow::Result<()
     let end = gone.last_end.clone().unwrap_or_default();
     ensure!((end.reason(), &*end.node) == (DisconnectReason::Left, "n3"), "{gone:?}");
     let list = ["devices", "list", "--disconnected", "--id-contains", "told-", "--output", "json"];
-    wait_until("its record shows that it is gone", SPREAD_TIMEOUT, async || {
+    wait_until("the device is listed as disconnected", SPREAD_TIMEOUT, async || {
         let list = asked.cli(&list).await?.json()?;
         ensure!(list["devices"][0]["device_id"] == "Told-1", "{list}");
         ensure!(list["devices"][0]["disconnect_time"].is_string(), "{list}");
@@ -62,12 +62,12 @@ async fn every_node_tells_how_a_device_is_and_why_it_left() -> anyhow::Result<()
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn every_node_tells_what_all_of_them_did_lately_and_who_asks() -> anyhow::Result<()> {
+async fn node_reports_cluster_activity_and_caller_identity() -> anyhow::Result<()> {
     let cluster = CLUSTER.acquire().await?;
     let nobody = cluster.nodes[1].api()?.call(call("nobody", "echo")).await;
     ensure!(nobody.is_err(), "{nobody:?}");
     let mut api = cluster.nodes[0].api()?.cluster;
-    wait_until("the interval with the failed call is over", HEAL_TIMEOUT, async || {
+    wait_until("the activity report includes the failed call", HEAL_TIMEOUT, async || {
         let activity = api.get_activity(GetActivityRequest::default()).await?.into_inner();
         let names: Vec<_> = activity.nodes.iter().map(|node| node.node.as_str()).collect();
         ensure!(names == ["n1", "n2", "n3"], "{activity:?}");

@@ -10,7 +10,7 @@ use rollcall_cluster_tests::{
 use rollcall_registry::faults::Failpoint;
 
 #[tokio::test(flavor = "multi_thread")]
-async fn a_start_warns_of_what_will_hurt_and_goes_on() -> anyhow::Result<()> {
+async fn startup_warns_about_risky_configuration_and_continues() -> anyhow::Result<()> {
     let cluster = ClusterPlan::of(1).secured().prepare().await?;
     let (node, certificates) = (cluster.node("n1")?, cluster.certificates()?);
     fs::set_permissions(certificates.identity("n1").key, fs::Permissions::from_mode(0o644))?;
@@ -26,7 +26,7 @@ async fn a_start_warns_of_what_will_hurt_and_goes_on() -> anyhow::Result<()> {
         "all local users can read this secret",
         "joined the cluster; serving callers and devices",
     ] {
-        wait_until(&format!("it says: {warning}"), HEAL_TIMEOUT, async || {
+        wait_until(&format!("the node logs: {warning}"), HEAL_TIMEOUT, async || {
             ensure!(careless.output().contains(warning), "{}", careless.log_tail());
             Ok(())
         })
@@ -37,13 +37,13 @@ async fn a_start_warns_of_what_will_hurt_and_goes_on() -> anyhow::Result<()> {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn a_start_warns_of_a_disk_whose_flushes_take_long() -> anyhow::Result<()> {
+async fn startup_warns_about_slow_fsync() -> anyhow::Result<()> {
     let cluster = ClusterPlan::of(1).with_faults().start().await?;
     let node = cluster.node("n1")?;
     node.switch(&[Failpoint::SyncsSlow]).await?;
     node.stop().await?;
     node.start()?;
-    wait_until("it says so", HEAL_TIMEOUT, async || {
+    wait_until("the node logs the slow fsync warning", HEAL_TIMEOUT, async || {
         let log = node.output()?;
         ensure!(log.contains("fsync is slow"), "{log}");
         Ok(())
@@ -54,7 +54,7 @@ async fn a_start_warns_of_a_disk_whose_flushes_take_long() -> anyhow::Result<()>
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn failed_calls_are_logged_at_a_rate_and_counted_by_group() -> anyhow::Result<()> {
+async fn failed_calls_are_logged_with_rate_limit_and_counted_by_group() -> anyhow::Result<()> {
     let cluster = ClusterPlan::of(1).flag("access-log-rate", "2").start().await?;
     let node = cluster.node("n1")?;
     let device = DeviceBuilder::new("here", "there").attach(&[node.device_url()]).await?;
@@ -73,7 +73,11 @@ async fn failed_calls_are_logged_at_a_rate_and_counted_by_group() -> anyhow::Res
     device.shutdown().await;
     let output = node.stop_for_log().await?;
     let logged: Vec<&str> = output.lines().filter(|line| line.contains("rollcall_access")).collect();
-    ensure!((2..20).contains(&logged.len()), "{} lines: {output}", logged.len());
+    ensure!(
+        (2..20).contains(&logged.len()),
+        "unexpected number of access log lines ({}): {output}",
+        logged.len()
+    );
     ensure!(
         logged[0].contains("group=\"nowhere\"") && logged[0].contains("reason=\"NO_DEVICE\""),
         "{}",
@@ -90,49 +94,52 @@ async fn node_id(of: &Node, name: &str) -> anyhow::Result<Option<u64>> {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn a_learner_that_stays_away_is_removed_and_may_come_back_as_new() -> anyhow::Result<()> {
+async fn absent_learner_is_removed_and_rejoins_with_new_id() -> anyhow::Result<()> {
     let mut cluster = ClusterPlan::of(3).flag("learner-ttl", "12s").start().await?;
     let learner = cluster.add_node()?;
     learner.start()?;
     cluster.settled(HEAL_TIMEOUT).await?;
     let one = cluster.node("n1")?;
-    let before = node_id(&one, "n4").await?.context("it is no member")?;
+    let before = node_id(&one, "n4").await?.context("learner should be a member")?;
     // The restart takes less than the TTL, so the node remains a member.
     ensure!(learner.stop().await?.success());
     learner.start()?;
     cluster.settled(HEAL_TIMEOUT).await?;
-    ensure!(node_id(&one, "n4").await? == Some(before), "a restart made another node of it");
+    ensure!(node_id(&one, "n4").await? == Some(before), "restart within the TTL changed the node ID");
 
     learner.kill9()?;
-    wait_until("it is removed", HEAL_TIMEOUT, async || {
+    wait_until("the learner is removed", HEAL_TIMEOUT, async || {
         ensure!(node_id(&one, "n4").await?.is_none());
         Ok(())
     })
     .await?;
     learner.start()?;
-    ensure!(learner.ended(HEAL_TIMEOUT).await?.success(), "it learns that it was removed");
+    ensure!(learner.ended(HEAL_TIMEOUT).await?.success(), "removed learner should exit cleanly");
     learner.start()?;
     cluster.settled(HEAL_TIMEOUT).await?;
-    ensure!(node_id(&one, "n4").await?.is_some_and(|id| id > before), "it has not joined anew");
+    ensure!(
+        node_id(&one, "n4").await?.is_some_and(|id| id > before),
+        "learner should rejoin with a new node ID"
+    );
     cluster.finish().await
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn a_learner_that_is_told_to_stop_leaves_and_a_voter_stays() -> anyhow::Result<()> {
+async fn leave_on_stop_removes_learners_but_not_voters() -> anyhow::Result<()> {
     let mut cluster = ClusterPlan::of(3).flag("leave-on-stop", "learners").start().await?;
     let learner = cluster.add_node()?;
     learner.start()?;
     cluster.settled(HEAL_TIMEOUT).await?;
     let one = cluster.node("n1")?;
     let device = DeviceBuilder::new("kept", "kept").attach(&[learner.device_url(), one.device_url()]).await?;
-    let before = node_id(&one, "n4").await?.context("it is no member")?;
+    let before = node_id(&one, "n4").await?.context("learner should be a member")?;
     ensure!(learner.stop().await?.success(), "{}", learner.output()?);
-    wait_until("it is no member any more", HEAL_TIMEOUT, async || {
-        ensure!(node_id(&one, "n4").await?.is_none(), "it stopped and is a member still");
+    wait_until("the learner has left the cluster", HEAL_TIMEOUT, async || {
+        ensure!(node_id(&one, "n4").await?.is_none(), "stopped learner is still a member");
         Ok(())
     })
     .await?;
-    wait_until("its device is on another node", HEAL_TIMEOUT, async || {
+    wait_until("the learner's device has moved to another node", HEAL_TIMEOUT, async || {
         one.api()?.call(call("kept", "echo")).await?;
         Ok(())
     })
@@ -140,21 +147,24 @@ async fn a_learner_that_is_told_to_stop_leaves_and_a_voter_stays() -> anyhow::Re
     for _ in 0..2 {
         learner.start()?;
         cluster.settled(HEAL_TIMEOUT).await?;
-        ensure!(node_id(&one, "n4").await?.is_some_and(|id| id > before), "it has not joined anew");
+        ensure!(
+            node_id(&one, "n4").await?.is_some_and(|id| id > before),
+            "learner should rejoin with a new node ID"
+        );
         ensure!(learner.stop().await?.success(), "{}", learner.output()?);
     }
     let archived = std::fs::read_dir(&learner.data_dir)?
         .filter_map(Result::ok)
         .any(|entry| entry.file_name().to_string_lossy().starts_with("removed-"));
-    ensure!(!archived, "what nobody needs was kept");
+    ensure!(!archived, "data of a learner that left should not be archived");
 
     let voter = cluster.node("n2")?;
     let before = node_id(&one, "n2").await?;
     ensure!(voter.stop().await?.success());
-    ensure!(node_id(&one, "n2").await? == before, "a voter left");
+    ensure!(node_id(&one, "n2").await? == before, "stopped voter should remain a member");
     voter.start()?;
     cluster.settled(HEAL_TIMEOUT).await?;
-    ensure!(node_id(&one, "n2").await? == before, "a voter came back as another node");
+    ensure!(node_id(&one, "n2").await? == before, "restart changed the voter's node ID");
     device.shutdown().await;
     cluster.finish().await
 }

@@ -17,7 +17,7 @@ async fn watch(
 ) -> anyhow::Result<(Streaming<WatchDevicesResponse>, Option<WatchCursor>)> {
     let request = WatchDevicesRequest { group: "lost".into(), after, ..Default::default() };
     let mut changes = node.api()?.registry.watch_devices(request).await?.into_inner();
-    let first = changes.message().await?.context("the watch begins with its cursor")?;
+    let first = changes.message().await?.context("watch should begin with a cursor")?;
     Ok((changes, first.cursor))
 }
 
@@ -29,16 +29,20 @@ async fn ends(
     let mut seen = Vec::new();
     while seen.len() < wanted {
         let change = tokio::time::timeout(HEAL_TIMEOUT, changes.message()).await;
-        let change = change.with_context(|| format!("only {} of {wanted} ended", seen.len()))??;
-        let change = change.context("the watch ended")?;
+        let change =
+            change.with_context(|| format!("received only {} of {wanted} disconnects", seen.len()))??;
+        let change = change.context("watch ended unexpectedly")?;
         ensure!(change.kind() == DeviceEventKind::Disconnected, "{change:?}");
-        seen.push((change.device.context("a device")?.device_id, change.cursor.context("a cursor")?));
+        seen.push((
+            change.device.context("change should contain a device")?.device_id,
+            change.cursor.context("change should contain a cursor")?,
+        ));
     }
     Ok(seen)
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn a_killed_nodes_devices_are_each_told_once_whoever_is_asked() -> anyhow::Result<()> {
+async fn node_crash_disconnects_are_delivered_once_by_every_node() -> anyhow::Result<()> {
     let cluster = Cluster::start(3).await?;
     let (_, lost, other) = cluster.leader_and_two_others().await?;
     let mut devices: Vec<TestDevice> = Vec::new();
@@ -53,20 +57,31 @@ async fn a_killed_nodes_devices_are_each_told_once_whoever_is_asked() -> anyhow:
     let names: Vec<_> = seen.iter().map(|(device_id, _)| device_id.clone()).collect();
     let expected: Vec<_> = (0..DEVICES).map(|number| format!("d-{number:02}")).collect();
     ensure!(names == expected, "{names:?}");
-    ensure!(seen.iter().all(|(_, cursor)| cursor.index == seen[0].1.index), "one entry: {seen:?}");
+    ensure!(
+        seen.iter().all(|(_, cursor)| cursor.index == seen[0].1.index),
+        "all disconnects should come from one Raft entry: {seen:?}"
+    );
 
     cluster.caught_up(SPREAD_TIMEOUT).await?;
     for node in cluster.running() {
         for at in [0, 1, DEVICES / 2, DEVICES - 2] {
             let (mut changes, _) = watch(&node, Some(seen[at].1.clone())).await?;
             let rest = ends(&mut changes, DEVICES - at - 1).await?;
-            ensure!(rest == seen[at + 1..], "{} goes on after {at} with {rest:?}", node.name);
+            ensure!(
+                rest == seen[at + 1..],
+                "{} resumed after change {at} with the wrong changes: {rest:?}",
+                node.name
+            );
         }
         let (mut changes, _) = watch(&node, seen.last().map(|(_, cursor)| cursor.clone())).await?;
         let more = tokio::time::timeout(Duration::from_millis(300), changes.message()).await;
-        ensure!(more.is_err(), "{} tells more: {more:?}", node.name);
+        ensure!(more.is_err(), "{} sent an extra change: {more:?}", node.name);
         let (mut changes, _) = watch(&node, start.clone()).await?;
-        ensure!(ends(&mut changes, DEVICES).await? == seen, "{} from the start", node.name);
+        ensure!(
+            ends(&mut changes, DEVICES).await? == seen,
+            "{} sent different changes from the initial cursor",
+            node.name
+        );
     }
     cluster.finish().await
 }

@@ -34,7 +34,7 @@ async fn what_is_not_allowed_is_denied_whether_it_exists_or_not() -> anyhow::Res
         words.push(refused(&answer, Code::PermissionDenied).context(what)?);
     }
     words.dedup();
-    ensure!(words.len() == 1, "refusals differ: {words:?}");
+    ensure!(words.len() == 1, "error messages differ: {words:?}");
     let others = DeviceBuilder::new("phone-2", "bank")
         .access(secured.cluster.certificates()?.access(Some("harness"))?);
     let others = others.attach(&secured.devices()).await?;
@@ -44,16 +44,22 @@ async fn what_is_not_allowed_is_denied_whether_it_exists_or_not() -> anyhow::Res
     let told = |answer: &Result<(), Status>| {
         answer.as_ref().err().map(|status| (status.code(), status.message().replace("phone-3", "phone-2")))
     };
-    ensure!(told(&theirs).is_some() && told(&theirs) == told(&nobodys), "{theirs:?}, but {nobodys:?}");
+    ensure!(
+        told(&theirs).is_some() && told(&theirs) == told(&nobodys),
+        "forbidden and unknown devices should fail identically: {theirs:?} vs. {nobodys:?}"
+    );
     let api = secured.api(&secured.token("shop", SHOP)?)?;
     let mut registry = api.registry.clone();
     let listed = ListDevicesRequest { group: "sign".into(), ..Default::default() };
-    ensure!(registry.list_devices(listed).await?.into_inner().devices.len() == 1, "its own group");
+    ensure!(
+        registry.list_devices(listed).await?.into_inner().devices.len() == 1,
+        "caller should be able to list its own group"
+    );
     let all = registry.list_devices(ListDevicesRequest::default()).await.map(drop);
-    refused(&all, Code::PermissionDenied).context("a list of everything")?;
+    refused(&all, Code::PermissionDenied).context("listing all devices should be denied")?;
     let create = CreateDeviceRequest { device_id: "mine".into(), ..Default::default() };
     let created = registry.create_device(create).await.map(drop);
-    refused(&created, Code::PermissionDenied).context("an act of an administrator")?;
+    refused(&created, Code::PermissionDenied).context("creating a device should be denied")?;
     let caller = api.cluster.clone().who_am_i(WhoAmIRequest {}).await?.into_inner();
     ensure!(
         (&*caller.name, caller.open) == ("token:shop", false) && caller.roles == ["callers"],
@@ -63,22 +69,31 @@ async fn what_is_not_allowed_is_denied_whether_it_exists_or_not() -> anyhow::Res
     ensure!(may("/Invoke") && may("/GetDeviceStatus") && !may("/CreateDevice"), "{caller:?}");
     let unknown =
         secured.api(&secured.token("unknown", "unknown")?)?.cluster.who_am_i(WhoAmIRequest {}).await;
-    refused(&unknown.map(drop), Code::Unauthenticated).context("a token of nobody")?;
+    refused(&unknown.map(drop), Code::Unauthenticated).context("unknown token should be rejected")?;
     let hidden = GetDeviceRequest { device_id: "phone-9".into(), ..Default::default() };
     refused(&registry.get_device(hidden).await.map(drop), Code::NotFound)?;
     let get = GetDeviceRequest { device_id: "phone-1".into(), ..Default::default() };
-    ensure!(registry.get_device(get).await.is_ok(), "its own group's device");
+    ensure!(
+        registry.get_device(get).await.is_ok(),
+        "caller should be able to read a device in its own group"
+    );
     let status = |device: &str| GetDeviceStatusRequest { device_id: device.into(), ..Default::default() };
     let fails =
         InvokeRequest { payload: "a secret".into(), request_id: "r-1".into(), ..call("sign", "fail") };
-    ensure!(secured.cluster.nodes[0].api()?.call(fails).await.is_err(), "it did not fail");
+    ensure!(
+        secured.cluster.nodes[0].api()?.call(fails).await.is_err(),
+        "call to the `fail` action should fail"
+    );
     let seen = registry.get_device_status(status("phone-1")).await?.into_inner();
     ensure!(seen.session.is_some() && seen.failed_calls.len() == 1, "{seen:?}");
-    ensure!(!format!("{seen:?}").contains("a secret"), "it may not call this action: {seen:?}");
+    ensure!(
+        !format!("{seen:?}").contains("a secret"),
+        "status leaks the error of an action that the caller may not invoke: {seen:?}"
+    );
     refused(&registry.get_device_status(status("phone-2")).await.map(drop), Code::NotFound)?;
     let removed =
         api.cluster.clone().remove_node(rollcall_proto::api::RemoveNodeRequest { name: "n1".into() }).await;
-    refused(&removed.map(drop), Code::PermissionDenied).context("the cluster itself")?;
+    refused(&removed.map(drop), Code::PermissionDenied).context("removing a node should be denied")?;
     // Operators have this permission, and the audit log records the request.
     secured.cluster.nodes[0].api()?.registry.clone().list_devices(ListDevicesRequest::default()).await?;
     let create = CreateDeviceRequest { device_id: "theirs".into(), ..Default::default() };
@@ -138,7 +153,7 @@ async fn who_administers_a_group_changes_its_devices_and_no_others() -> anyhow::
     let said = denied.iter().map(|(what, answer)| refused(answer, Code::PermissionDenied).context(*what));
     let mut words = said.collect::<anyhow::Result<Vec<_>>>()?;
     words.dedup();
-    ensure!(words.len() == 1, "refusals differ: {words:?}");
+    ensure!(words.len() == 1, "error messages differ: {words:?}");
     others.shutdown().await;
     own.shutdown().await;
     secured.cluster.finish().await
@@ -157,15 +172,22 @@ async fn a_device_is_who_its_credentials_say() -> anyhow::Result<()> {
     }
     let nobody = DeviceBuilder::new("phone-2", "sign").access(secured.cluster.certificates()?.access(None)?);
     let nobody = nobody.start(&secured.devices());
-    is_refused(&nobody, CloseCode::Unauthenticated).await.context("without credentials")?;
+    is_refused(&nobody, CloseCode::Unauthenticated)
+        .await
+        .context("device without credentials should be rejected")?;
     let caller =
         DeviceBuilder::new("alice", "sign").access(secured.token("alice", &secured.issuer.sign(&claims()))?);
     let caller = caller.start(&secured.devices());
-    is_refused(&caller, CloseCode::Forbidden).await.context("a caller")?;
+    is_refused(&caller, CloseCode::Forbidden)
+        .await
+        .context("caller credentials should not allow attaching")?;
     // None of these attempts has affected the real device.
     let before = own.attached(SPREAD_TIMEOUT).await?;
-    secured.answer(SHOP, call("sign", "echo")).await?.context("the true device")?;
-    ensure!(own.attached(SPREAD_TIMEOUT).await? == before, "it was disturbed");
+    secured
+        .answer(SHOP, call("sign", "echo"))
+        .await?
+        .context("legitimate device should still be callable")?;
+    ensure!(own.attached(SPREAD_TIMEOUT).await? == before, "legitimate device lost its session");
     own.shutdown().await;
     secured.cluster.finish().await
 }
@@ -176,10 +198,10 @@ async fn too_many(ask: impl AsyncFn() -> Result<(), Status>) -> anyhow::Result<(
         let Err(status) = ask().await else { continue };
         let refused = refusal::<()>(Err(status))?;
         ensure!(refused.brief() == (Code::ResourceExhausted, "RATE_LIMITED", "NOT_EXECUTED"), "{refused:?}");
-        ensure!(refused.retry_info, "nobody says when: {refused:?}");
+        ensure!(refused.retry_info, "rate limit error should include retry info: {refused:?}");
         return Ok(());
     }
-    anyhow::bail!("a thousand were answered")
+    anyhow::bail!("none of 1000 requests was rate limited")
 }
 
 #[tokio::test(flavor = "multi_thread")]
@@ -189,18 +211,25 @@ async fn who_calls_too_fast_is_told_to_wait_and_others_are_not() -> anyhow::Resu
     let device = secured.device_builder("phone-1", "sign", "phone-1")?.attach(&secured.devices()).await?;
     let hasty = secured.api(&secured.token("shop", SHOP)?)?;
     let all = || BroadcastRequest { group: "sign".into(), action: "echo".into(), ..Default::default() };
-    too_many(async || hasty.call(call("sign", "echo")).await.map(drop)).await.context("calls")?;
-    too_many(async || hasty.invoke.clone().broadcast(all()).await.map(drop)).await.context("broadcasts")?;
+    too_many(async || hasty.call(call("sign", "echo")).await.map(drop))
+        .await
+        .context("calls should be rate limited")?;
+    too_many(async || hasty.invoke.clone().broadcast(all()).await.map(drop))
+        .await
+        .context("broadcasts should be rate limited")?;
     let device_of_group = || GetDeviceRequest { device_id: "phone-1".into(), ..Default::default() };
     too_many(async || hasty.registry.clone().get_device(device_of_group()).await.map(drop))
         .await
-        .context("reads")?;
-    secured.answer(&secured.issuer.sign(&claims()), call("sign", "echo")).await?.context("another caller")?;
+        .context("reads should be rate limited")?;
+    secured
+        .answer(&secured.issuer.sign(&claims()), call("sign", "echo"))
+        .await?
+        .context("other callers should not be rate limited")?;
     let limited =
         metric(&secured.cluster.nodes[0], r#"rollcall_calls_rate_limited_total{limit="caller_rate"}"#)
             .await?;
-    ensure!(limited > 0.0, "it is not counted");
-    wait_until("the hasty one is heard again", SPREAD_TIMEOUT, async || {
+    ensure!(limited > 0.0, "rate-limited calls should be counted");
+    wait_until("the rate-limited caller is admitted again", SPREAD_TIMEOUT, async || {
         Ok(hasty.call(call("sign", "echo")).await.map(drop)?)
     })
     .await?;
@@ -209,7 +238,7 @@ async fn who_calls_too_fast_is_told_to_wait_and_others_are_not() -> anyhow::Resu
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn the_administrator_of_a_previous_group_cannot_take_a_device_back() -> anyhow::Result<()> {
+async fn previous_group_administrator_cannot_reclaim_device() -> anyhow::Result<()> {
     let rules = format!(
         r#"
         [[tokens]]
@@ -244,21 +273,27 @@ async fn the_administrator_of_a_previous_group_cannot_take_a_device_back() -> an
         Ok(request)
     };
     operator.create_device(CreateDeviceRequest { device_id: "board".into(), ..Default::default() }).await?;
-    wait_until("the cluster has its newest feature level", SPREAD_TIMEOUT, async || {
+    wait_until("the cluster reaches the newest feature level", SPREAD_TIMEOUT, async || {
         let known = cluster.nodes[0].api()?.cluster.clone().get_cluster(GetClusterRequest::default()).await?;
-        ensure!(known.into_inner().feature_level == FeatureLevel::NEWEST.0, "it has an older one");
+        ensure!(
+            known.into_inner().feature_level == FeatureLevel::NEWEST.0,
+            "feature level is not the newest yet"
+        );
         Ok(())
     })
     .await?;
     for round in 0..30 {
         operator.update_device(assign("old")).await?;
-        previous.update_device(take_back()?).await.context("while the device is in its group")?;
+        previous
+            .update_device(take_back()?)
+            .await
+            .context("update should succeed while the device is in the administrator's group")?;
         let (handed_over, _either) =
             tokio::join!(operator.update_device(assign("new")), previous.update_device(take_back()?));
         handed_over?;
         let get = GetDeviceRequest { device_id: "board".into(), ..Default::default() };
         let groups = operator.get_device(get).await?.into_inner().device.unwrap_or_default().groups;
-        ensure!(groups == ["new"], "in round {round} the device ended in {groups:?}");
+        ensure!(groups == ["new"], "round {round}: device ended up in groups {groups:?}");
     }
     cluster.finish().await
 }

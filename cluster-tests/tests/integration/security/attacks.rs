@@ -35,8 +35,9 @@ async fn attack(name: &str, attack: impl AsyncFn(u16) -> anyhow::Result<()>) -> 
     let background = BackgroundCaller::begin(&cluster, name).await?;
     let at = cluster.nodes[0].addresses;
     let listeners = [("services", at.api), ("devices", at.device), ("peers", at.peer), ("pages", at.http)];
-    let attacks = listeners
-        .map(async |(whose, port)| attack(port).await.with_context(|| format!("the listener for {whose}")));
+    let attacks = listeners.map(async |(whose, port)| {
+        attack(port).await.with_context(|| format!("check failed on the {whose} listener"))
+    });
     try_join_all(attacks).await?;
     background.makes_progress().await?;
     background.end().await?;
@@ -48,7 +49,7 @@ async fn goes_too_far(port: u16, frames: &[u8]) -> anyhow::Result<()> {
     let mut raw = RawHttp2::handshake(port).await?;
     raw.flood(frames, 1).await;
     let reason = raw.dismissed(TIMEOUT).await?;
-    ensure!(reason == CALM, "for another reason: {reason}");
+    ensure!(reason == CALM, "connection closed for an unexpected reason: {reason}");
     Ok(())
 }
 
@@ -146,12 +147,12 @@ async fn frames_and_messages_that_are_too_large_are_refused() -> anyhow::Result<
         // A frame above the maximum size.
         let mut raw = RawHttp2::handshake(port).await?;
         raw.flood(&frame(Kind::Data, 0, 1, &vec![0; 1 << 20]), 1).await;
-        raw.ended(TIMEOUT).await.context("a large frame")?;
+        raw.ended(TIMEOUT).await.context("oversized frame should close the connection")?;
         // A message with a declared length of 4 GiB.
         let mut raw = RawHttp2::handshake(port).await?;
         let message = frame(Kind::Data, 0, 1, &[0, 0xff, 0xff, 0xff, 0xff, 1, 2, 3]);
         raw.flood(&[frame(Kind::Headers, END_HEADERS, 1, &headers(INVOKE)), message].concat(), 1).await;
-        wait_for(&mut raw).await.context("a large message")
+        wait_for(&mut raw).await.context("oversized message should be rejected")
     })
     .await
 }
@@ -179,7 +180,7 @@ async fn says_nothing() -> anyhow::Result<()> {
         for mut stream in silent {
             let mut said = Vec::new();
             let ended = timeout(TIMEOUT, stream.read_to_end(&mut said)).await;
-            ended.context("it was kept")?.ok();
+            ended.context("stalled connection was not closed")?.ok();
         }
         slow.ended(TIMEOUT).await.map(drop)
     })
@@ -193,7 +194,7 @@ async fn takes_nothing() -> anyhow::Result<()> {
     let question = b"GET /metrics HTTP/1.1\r\nhost: here\r\n\r\n".repeat(100);
     // Write until the node stops reading too.
     while let Ok(asked) = timeout(Duration::from_secs(2), greedy.write_all(&question)).await {
-        asked.context("it was cut off before it stopped reading")?;
+        asked.context("connection closed before the node stopped reading")?;
     }
     let cut = r#"rollcall_connections_cut_total{listener="pages",why="takes nothing"}"#;
     counted(node, cut, TIMEOUT).await?;
@@ -244,7 +245,7 @@ async fn all_are_cut(connections: Vec<TcpStream>) -> anyhow::Result<()> {
     for mut stream in connections {
         let mut said = Vec::new();
         let ended = timeout(TIMEOUT, stream.read_to_end(&mut said)).await;
-        ended.context("it was kept")?.ok();
+        ended.context("half-open connection was not closed")?.ok();
     }
     Ok(())
 }

@@ -42,14 +42,14 @@ impl Bystander {
         let name = &self.device.device_id;
         for node in &cluster.nodes {
             let reply = node.api()?.echo(name, name).await?;
-            ensure!(reply.epoch == self.epoch, "the bystander lost its session: {reply:?}");
+            ensure!(reply.epoch == self.epoch, "unrelated device lost its session: {reply:?}");
         }
         Ok(())
     }
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn a_payload_too_large_is_refused_by_its_name() -> anyhow::Result<()> {
+async fn oversized_payload_fails_with_payload_too_large() -> anyhow::Result<()> {
     retry_if_stalled(send_oversized_payloads).await
 }
 
@@ -59,18 +59,26 @@ async fn send_oversized_payloads() -> anyhow::Result<()> {
     for bytes in [16 * 1024 * 1024 + 1, 40 * 1024 * 1024] {
         let request = InvokeRequest { payload: vec![0; bytes].into(), ..call("too-large", "echo") };
         let refused = refusal(cluster.nodes[1].api()?.call(request).await)
-            .with_context(|| format!("a payload of {bytes} bytes"))?;
+            .with_context(|| format!("payload of {bytes} bytes should be rejected"))?;
         ensure!(refused.brief() == (Code::OutOfRange, "PAYLOAD_TOO_LARGE", "NOT_EXECUTED"), "{refused:?}");
     }
     let most = InvokeRequest { payload: vec![7; 16 * 1024 * 1024].into(), ..call("too-large", "echo") };
-    let answer = cluster.nodes[1].api()?.call(most).await.context("exactly the most that is allowed")?;
-    ensure!(answer.payload.len() == 16 * 1024 * 1024, "{} bytes came back", answer.payload.len());
+    let answer = cluster.nodes[1]
+        .api()?
+        .call(most)
+        .await
+        .context("payload of exactly the maximum size should be accepted")?;
+    ensure!(
+        answer.payload.len() == 16 * 1024 * 1024,
+        "reply has the wrong length: {} bytes",
+        answer.payload.len()
+    );
     bystander.is_untouched(&cluster).await?;
     cluster.finish().await
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn a_reply_too_large_fails_its_call_alone() -> anyhow::Result<()> {
+async fn oversized_reply_fails_only_its_call() -> anyhow::Result<()> {
     retry_if_stalled(request_an_oversized_reply).await
 }
 
@@ -86,7 +94,7 @@ async fn request_an_oversized_reply() -> anyhow::Result<()> {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn a_device_frame_too_large_ends_that_connection_alone() -> anyhow::Result<()> {
+async fn oversized_device_frame_closes_only_its_connection() -> anyhow::Result<()> {
     retry_if_stalled(send_an_oversized_frame).await
 }
 
@@ -96,13 +104,13 @@ async fn send_an_oversized_frame() -> anyhow::Result<()> {
     let mut device = RawDevice::handshake(&cluster.nodes[0].device_url()).await?;
     let huge = Event { name: "huge".into(), payload: vec![0; 64 * 1024 * 1024].into(), ..Event::default() };
     device.send(1, Up::Event(huge))?;
-    device.recv_all().await.context("the connection with the huge frame")?;
+    device.recv_all().await.context("oversized frame should close the connection")?;
     bystander.is_untouched(&cluster).await?;
     cluster.finish().await
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn a_device_that_breaks_the_protocol_is_told_so() -> anyhow::Result<()> {
+async fn protocol_violation_is_reported_to_device() -> anyhow::Result<()> {
     retry_if_stalled(break_the_protocol).await
 }
 
@@ -120,16 +128,17 @@ async fn break_the_protocol() -> anyhow::Result<()> {
         let mut device =
             if after_hello { RawDevice::handshake(&url).await? } else { RawDevice::connect(&url).await? };
         device.send(0, frame.clone())?;
-        let (frames, status) = device.recv_all().await.with_context(|| format!("after {frame:?}"))?;
+        let (frames, status) =
+            device.recv_all().await.with_context(|| format!("connection should close after {frame:?}"))?;
         let told = frames.iter().any(|frame| matches!(frame, Down::GoAway(_) | Down::Closed(_)));
-        ensure!(told || status.is_some(), "after {frame:?} it was told nothing: {frames:?}");
+        ensure!(told || status.is_some(), "device received no error after {frame:?}: {frames:?}");
     }
     bystander.is_untouched(&cluster).await?;
     cluster.finish().await
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn garbage_on_every_port_harms_nobody() -> anyhow::Result<()> {
+async fn garbage_on_any_port_does_not_affect_other_clients() -> anyhow::Result<()> {
     retry_if_stalled(send_garbage).await
 }
 
@@ -175,7 +184,7 @@ async fn throw(port: u16, bytes: &[u8]) -> anyhow::Result<()> {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn an_unknown_flag_or_setting_is_named() -> anyhow::Result<()> {
+async fn unknown_flag_or_setting_is_named_in_error() -> anyhow::Result<()> {
     let cli = Cli::new().await?;
     let flag = cli.run(&["serve", "--nmae", "n1"]).await?;
     ensure!(flag.code == Some(2) && flag.stderr.contains("--nmae"), "{flag:?}");
@@ -188,7 +197,7 @@ async fn an_unknown_flag_or_setting_is_named() -> anyhow::Result<()> {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn a_data_folder_in_use_is_refused() -> anyhow::Result<()> {
+async fn data_directory_in_use_is_rejected() -> anyhow::Result<()> {
     retry_if_stalled(reuse_a_data_directory).await
 }
 
@@ -203,16 +212,19 @@ async fn reuse_a_data_directory() -> anyhow::Result<()> {
     let arguments = first.arguments_with(&ports)?;
     let mut second = Cli::new().await?.start("second", &arguments, &scratch)?;
     let status = second.wait(SPREAD_TIMEOUT).await?;
-    ensure!(!status.success(), "it ended with {status}");
+    ensure!(!status.success(), "second process should fail, but exited with {status}");
     let said = second.output();
-    ensure!(said.contains("in use") && said.contains(&*first.data_dir.to_string_lossy()), "it said:\n{said}");
+    ensure!(
+        said.contains("in use") && said.contains(&*first.data_dir.to_string_lossy()),
+        "error should name the data directory in use:\n{said}"
+    );
     bystander.is_untouched(&cluster).await?;
     scratch.discard()?;
     cluster.finish().await
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn a_taken_port_is_named() -> anyhow::Result<()> {
+async fn port_in_use_is_named_in_error() -> anyhow::Result<()> {
     retry_if_stalled(reuse_the_ports).await
 }
 
@@ -225,9 +237,9 @@ async fn reuse_the_ports() -> anyhow::Result<()> {
     let mut second = Cli::new().await?.start("second", &arguments, &scratch)?;
     let status = second.wait(SPREAD_TIMEOUT).await?;
     let said = second.output();
-    ensure!(!status.success(), "it ended with {status}:\n{said}");
+    ensure!(!status.success(), "second process should fail, but exited with {status}:\n{said}");
     let named = ports(first).iter().any(|port| said.contains(&port.to_string()));
-    ensure!(named && said.contains("in use"), "it said:\n{said}");
+    ensure!(named && said.contains("in use"), "error should name the port in use:\n{said}");
     bystander.is_untouched(&cluster).await?;
     scratch.discard()?;
     cluster.finish().await

@@ -40,7 +40,7 @@ impl EnrolmentCluster {
         let path = self.cluster.scratch().path().join(name);
         let file = path.display().to_string();
         let make = ["enrol", "token", device, "--group", "sign", "--ttl", ttl, "--out", &file];
-        let node = self.cluster.nodes.first().context("no node")?;
+        let node = self.cluster.nodes.first().context("cluster should have a node")?;
         let said = node.cli(&[&make[..], &["--output", "json"]].concat()).await?.json()?;
         Ok((path, said))
     }
@@ -73,7 +73,7 @@ fn refused(enrolled: Result<Access, EnrolError>) -> anyhow::Result<()> {
 async fn is_forbidden(device: &TestDevice) -> anyhow::Result<()> {
     wait_until("the device is refused", SPREAD_TIMEOUT, async || match device.state() {
         AgentState::Refused { code: CloseCode::Forbidden, .. } => Ok(()),
-        other => anyhow::bail!("it is {other:?}"),
+        other => anyhow::bail!("agent state is {other:?}"),
     })
     .await
 }
@@ -82,11 +82,15 @@ async fn is_forbidden(device: &TestDevice) -> anyhow::Result<()> {
 async fn a_one_time_token_gives_one_device_a_key_and_nobody_else_is_that_device() -> anyhow::Result<()> {
     let secured = EnrolmentCluster::open(3).await?;
     let (token, made) = secured.token("phone-1", "phone-1.token", "1h").await?;
-    refused(secured.enrol("phone-2", "two", &token).await).context("another device's id")?;
+    refused(secured.enrol("phone-2", "two", &token).await)
+        .context("token should be rejected for another device ID")?;
     let own = secured.enrol("phone-1", "one", &token).await?;
-    refused(secured.enrol("phone-1", "thief", &token).await).context("a second time")?;
+    refused(secured.enrol("phone-1", "thief", &token).await)
+        .context("token should be rejected on second use")?;
     let again = secured.enrolment("phone-1", "one", &token);
-    enrol(&[], Access::default(), &again).await.context("it has its key, and needs nobody")?;
+    enrol(&[], Access::default(), &again)
+        .await
+        .context("enrolled device should reuse its key without contacting a node")?;
 
     let urls = secured.cluster.device_urls();
     let device = DeviceBuilder::new("phone-1", "sign").access(own.clone()).attach(&urls).await?;
@@ -99,29 +103,34 @@ async fn a_one_time_token_gives_one_device_a_key_and_nobody_else_is_that_device(
         [("phone-1", "sign", &anybody), ("phone-2", "sign", &own), ("phone-1", "bank", &own)]
     {
         let impostor = DeviceBuilder::new(id, group).access(access.clone()).start(&urls);
-        is_forbidden(&impostor).await.with_context(|| format!("{id} of {group}"))?;
+        is_forbidden(&impostor)
+            .await
+            .with_context(|| format!("impostor {id} in group {group} should be rejected"))?;
         impostor.shutdown().await;
     }
-    ensure!(device.attached(SPREAD_TIMEOUT).await? == session, "the true one was disturbed");
+    ensure!(device.attached(SPREAD_TIMEOUT).await? == session, "enrolled device lost its session");
 
     // Deleting the record does not revoke the key.
     let node = &secured.cluster.nodes[1];
     let deleted = node.cli(&["devices", "delete", "phone-1", "--output", "json"]).await?.json()?;
     ensure!(deleted["has_key"] == true, "{deleted}");
-    wait_until("it has come again", HEAL_TIMEOUT, async || {
-        ensure!(device.attached(SPREAD_TIMEOUT).await? != session, "it has not");
+    wait_until("the device has reattached", HEAL_TIMEOUT, async || {
+        ensure!(device.attached(SPREAD_TIMEOUT).await? != session, "device still has its previous session");
         Ok(())
     })
     .await?;
 
     let list = node.cli(&["enrol", "list", "--output", "json"]).await?.json()?;
-    let [only] = &list["enrolments"].as_array().context("no list")?[..] else { anyhow::bail!("{list}") };
+    let [only] = &list["enrolments"].as_array().context("output should contain a list of enrolments")?[..]
+    else {
+        anyhow::bail!("{list}")
+    };
     ensure!(only["device_id"] == "phone-1" && only["token_id"] == made["token_id"], "{list}");
     let revoked = node.cli(&["enrol", "revoke", "phone-1"]).await?;
     ensure!(revoked.code == Some(0), "{revoked:?}");
-    wait_until("the session has ended for good", HEAL_TIMEOUT, async || match device.state() {
+    wait_until("the agent has stopped as unauthenticated", HEAL_TIMEOUT, async || match device.state() {
         AgentState::Stopped(reason) if reason.to_string().contains("UNAUTHENTICATED") => Ok(()),
-        other => anyhow::bail!("it is {other:?}"),
+        other => anyhow::bail!("agent state is {other:?}"),
     })
     .await?;
     let revoked = node.cli(&["enrol", "revoke", "phone-1"]).await?;
@@ -129,7 +138,10 @@ async fn a_one_time_token_gives_one_device_a_key_and_nobody_else_is_that_device(
     device.shutdown().await;
     let log = secured.cluster.nodes[2].stop_for_log().await?;
     let secret = fs::read_to_string(&token)?;
-    ensure!(log.contains("audit") && !log.contains(secret.trim()), "no record, or it tells the secret");
+    ensure!(
+        log.contains("audit") && !log.contains(secret.trim()),
+        "log should contain an audit record but not the token"
+    );
     secured.cluster.finish().await
 }
 
@@ -153,9 +165,11 @@ async fn who_administers_another_group_takes_no_device_by_its_absence() -> anyho
             CreateDeviceRequest { device_id: device_id.into(), groups: groups(), ..Default::default() };
         registry.clone().create_device(wanted).await.map(drop)
     };
-    invite("phone-2").await.context("a device of nobody")?;
-    denied(&invite("phone-1").await, Code::PermissionDenied).context("another key for it")?;
-    denied(&create("phone-1").await, Code::PermissionDenied).context("another group for it")?;
+    invite("phone-2").await.context("inviting an unclaimed device should succeed")?;
+    denied(&invite("phone-1").await, Code::PermissionDenied)
+        .context("inviting an enrolled device should be denied")?;
+    denied(&create("phone-1").await, Code::PermissionDenied)
+        .context("creating an enrolled device in another group should be denied")?;
     secured.cluster.finish().await
 }
 
@@ -165,30 +179,31 @@ async fn a_one_time_token_ends_by_its_time_or_when_it_is_taken_back() -> anyhow:
     let node = &secured.cluster.nodes[0];
     let begun = SystemTime::now();
     let (short, _) = secured.token("phone-1", "short.token", "1s").await?;
-    wait_until("the token has ended", SPREAD_TIMEOUT, async || {
-        ensure!(begun.elapsed()?.as_secs() >= 2, "not yet");
+    wait_until("the token has expired", SPREAD_TIMEOUT, async || {
+        ensure!(begun.elapsed()?.as_secs() >= 2, "token has not expired yet");
         Ok(())
     })
     .await?;
-    refused(secured.enrol("phone-1", "late", &short).await).context("too late")?;
+    refused(secured.enrol("phone-1", "late", &short).await).context("expired token should be rejected")?;
     let (taken, made) = secured.token("phone-1", "taken.token", "1h").await?;
-    let name = made["token_id"].as_str().context("no name")?;
+    let name = made["token_id"].as_str().context("output should contain the token ID")?;
     let revoked = node.cli(&["enrol", "revoke", "--token", name]).await?;
     ensure!(revoked.code == Some(0), "{revoked:?}");
-    refused(secured.enrol("phone-1", "late", &taken).await).context("taken back")?;
+    refused(secured.enrol("phone-1", "late", &taken).await).context("revoked token should be rejected")?;
 
     // A wildcard token cannot replace a device's key, but a token for that specific device can.
     let (first, _) = secured.token("phone-*", "first.token", "1h").await?;
     secured.enrol("phone-1", "one", &first).await?;
     let (second, _) = secured.token("phone-*", "second.token", "1h").await?;
-    refused(secured.enrol("phone-1", "two", &second).await).context("it has a key")?;
+    refused(secured.enrol("phone-1", "two", &second).await)
+        .context("wildcard token should not replace an existing key")?;
     let (replaced, _) = secured.token("phone-1", "replaced.token", "1h").await?;
     secured.enrol("phone-1", "two", &replaced).await?;
     secured.cluster.finish().await
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn the_agent_enrols_at_its_first_start_and_comes_back_by_its_key() -> anyhow::Result<()> {
+async fn agent_enrols_on_first_start_and_reconnects_with_key() -> anyhow::Result<()> {
     let secured = EnrolmentCluster::open(1).await?;
     let (token, _) = secured.token("phone-1", "phone-1.token", "1h").await?;
     let file = |path: PathBuf| path.display().to_string();
@@ -202,31 +217,31 @@ async fn the_agent_enrols_at_its_first_start_and_comes_back_by_its_key() -> anyh
         Process::spawn("agent", &binaries().await?.agent, &flags, &scratch.join("agent.log"))
     };
     let answers = async || {
-        wait_until("it answers", SPREAD_TIMEOUT, async || {
+        wait_until("the agent replies", SPREAD_TIMEOUT, async || {
             Ok(secured.cluster.nodes[0].api()?.call(call("sign", "echo")).await?)
         })
         .await
     };
     let ended = start(&[]).await?.wait(STOP_TIMEOUT).await?;
-    ensure!(ended.code() == Some(2), "without key or token it ends with {ended}");
+    ensure!(ended.code() == Some(2), "agent without a key or token exited with {ended}");
     // The token also replaces a key that the cluster has no record of, as after restoring a backup.
     fs::create_dir(&folder)?;
     DeviceKey::make(&Path::new(&folder).join("device-key.pem"))?;
     let mut agent = start(&["--enrol-token-file", &file(token.clone())]).await?;
-    answers().await.context("enrolled")?;
+    answers().await.context("agent should be callable after enrolling")?;
     agent.signal(rustix::process::Signal::TERM)?;
     agent.wait(STOP_TIMEOUT).await?;
     fs::remove_file(token)?;
     let mut agent = start(&[]).await?;
-    answers().await.context("by its key alone")?;
+    answers().await.context("agent should reconnect with only its key")?;
     let revoked = secured.cluster.nodes[0].cli(&["enrol", "revoke", "phone-1"]).await?;
     ensure!(revoked.code == Some(0), "{revoked:?}");
     let ended = agent.wait(HEAL_TIMEOUT).await?;
-    ensure!(ended.code() == Some(5), "it ends with {ended}");
+    ensure!(ended.code() == Some(5), "revoked agent exited with {ended}");
     let ended = start(&[]).await?.wait(HEAL_TIMEOUT).await?;
-    ensure!(ended.code() == Some(5), "started again, it ends with {ended}");
+    ensure!(ended.code() == Some(5), "revoked agent exited with {ended} after a restart");
     let (token, _) = secured.token("phone-1", "again.token", "1h").await?;
     let _agent = start(&["--enrol-token-file", &file(token)]).await?;
-    answers().await.context("by a new token")?;
+    answers().await.context("agent should enrol again with a new token")?;
     secured.cluster.finish().await
 }

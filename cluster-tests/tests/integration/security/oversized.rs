@@ -27,9 +27,9 @@ async fn credentials_longer_than_headers_may_be_are_refused() -> anyhow::Result<
         request.metadata_mut().insert("authorization", format!("Bearer {}", "x".repeat(bytes)).parse()?);
         anyhow::Ok(api.invoke.clone().invoke(request).await)
     };
-    shown(28 * KILOBYTE).await?.context("that much is allowed, and nobody asks for it here")?;
-    ensure!(shown(33 * KILOBYTE).await?.is_err(), "the node has read more than it said it would");
-    shown(0).await?.context("the connection goes on")?;
+    shown(28 * KILOBYTE).await?.context("credentials below the header limit should be accepted")?;
+    ensure!(shown(33 * KILOBYTE).await?.is_err(), "node accepted headers above its advertised limit");
+    shown(0).await?.context("connection should remain usable")?;
     background.end().await?;
     cluster.finish().await
 }
@@ -58,7 +58,8 @@ async fn fields_of_requests_that_are_too_large_are_named() -> anyhow::Result<()>
     }
     let text = "#".repeat(64 * KILOBYTE + 1);
     let rules = SetAccessRulesRequest { text, ..Default::default() };
-    let refused = refusal(api.cluster.clone().set_access_rules(rules).await).context("rules of access")?;
+    let refused = refusal(api.cluster.clone().set_access_rules(rules).await)
+        .context("oversized access rules should be rejected")?;
     ensure!(refused.code == Code::InvalidArgument, "{refused:?}");
     background.end().await?;
     cluster.finish().await
@@ -92,12 +93,15 @@ async fn a_device_that_says_too_much_of_itself_is_refused() -> anyhow::Result<()
     attaches.push(attach(&long, right()));
     for (attach, slot) in attaches.into_iter().zip(1..) {
         device.send(slot, Up::Attach(attach))?;
-        match device.recv().await?.with_context(|| format!("attach {slot}"))? {
+        match device.recv().await?.with_context(|| format!("connection closed during attach {slot}"))? {
             (_, Down::AttachRefused(refused)) if refused.code() == CloseCode::Invalid => {}
-            (_, answer) => anyhow::bail!("attach {slot}: {answer:?}"),
+            (_, answer) => anyhow::bail!("attach {slot} should be rejected as invalid, got {answer:?}"),
         }
     }
-    device.attach(100, &RawProfile::new("large", "large")).await.context("the connection goes on")?;
+    device
+        .attach(100, &RawProfile::new("large", "large"))
+        .await
+        .context("connection should remain usable")?;
     background.end().await?;
     cluster.finish().await
 }
@@ -113,7 +117,10 @@ async fn a_token_without_an_end_renews_nothing_and_costs_nothing() -> anyhow::Re
     let mut device = RawDevice::handshake(&cluster.nodes[0].device_url()).await?;
     device.attach(1, &RawProfile::new("first", "large")).await?;
     device.send(0, Up::Credentials(Credentials { token: "x".repeat(8 * KILOBYTE * KILOBYTE) }))?;
-    device.attach(2, &RawProfile::new("second", "large")).await.context("it is who it was")?;
+    device
+        .attach(2, &RawProfile::new("second", "large"))
+        .await
+        .context("connection should keep its previous identity")?;
     background.end().await?;
     scratch.discard()?;
     cluster.finish().await

@@ -61,7 +61,10 @@ async fn is_taken(mut stream: TcpStream, bytes: &[u8]) -> anyhow::Result<bool> {
             }
         }
     };
-    Ok(timeout(HEAL_TIMEOUT, acknowledged).await.context("it neither answers nor closes")?.is_ok())
+    Ok(timeout(HEAL_TIMEOUT, acknowledged)
+        .await
+        .context("node neither responded nor closed the connection")?
+        .is_ok())
 }
 
 async fn turned_away(node: &Node, why: &str) -> anyhow::Result<()> {
@@ -70,7 +73,7 @@ async fn turned_away(node: &Node, why: &str) -> anyhow::Result<()> {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn a_device_behind_a_balancer_is_recorded_by_its_own_address() -> anyhow::Result<()> {
+async fn audit_log_records_client_address_behind_proxy() -> anyhow::Result<()> {
     let plan = ClusterPlan::of(1).flag("device-trusted-proxies", "127.0.0.2/32").secured();
     let cluster = plan.access(RULES, &[]).start().await?;
     let node = cluster.node("n1")?;
@@ -82,7 +85,7 @@ async fn a_device_behind_a_balancer_is_recorded_by_its_own_address() -> anyhow::
     // allows it to attach.
     let stranger = DeviceBuilder::new("phone", "phones").access(certificates.access(Some("harness"))?);
     let stranger = stranger.start(&[balancer.url().replace("http:", "https:")]);
-    wait_until("the refusal is recorded", HEAL_TIMEOUT, async || {
+    wait_until("the rejection appears in the audit log", HEAL_TIMEOUT, async || {
         let said = node.output()?;
         let recorded = |line: &str| line.contains("audit") && line.contains("203.0.113.7:12345");
         ensure!(said.lines().any(recorded), "{said}");
@@ -94,22 +97,31 @@ async fn a_device_behind_a_balancer_is_recorded_by_its_own_address() -> anyhow::
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn a_balancer_must_speak_the_protocol_and_nobody_else_may() -> anyhow::Result<()> {
+async fn proxy_header_is_required_from_trusted_proxies_and_rejected_from_others() -> anyhow::Result<()> {
     let cluster = behind_balancers(&[]).await?;
     let node = cluster.node("n1")?;
     let listener = node.device_socket();
     let greeting = [header([203, 0, 113, 7]), PREFACE.to_vec()].concat();
 
-    ensure!(is_taken(dial(listener).await?, &greeting).await?, "a balancer with a header");
-    ensure!(!is_taken(dial(listener).await?, PREFACE).await?, "a balancer without one");
+    ensure!(
+        is_taken(dial(listener).await?, &greeting).await?,
+        "trusted proxy with a header should be accepted"
+    );
+    ensure!(
+        !is_taken(dial(listener).await?, PREFACE).await?,
+        "trusted proxy without a header should be rejected"
+    );
     turned_away(&node, "proxy header").await?;
     let version_1 = [b"PROXY TCP4 203.0.113.7 10.0.0.1 12345 7401\r\n", PREFACE].concat();
-    ensure!(!is_taken(dial(listener).await?, &version_1).await?, "a balancer with version 1");
+    ensure!(!is_taken(dial(listener).await?, &version_1).await?, "version 1 header should be rejected");
     let health_check = [SIGNATURE, &[0x20, 0, 0, 0], PREFACE].concat();
-    ensure!(is_taken(dial(listener).await?, &health_check).await?, "a balancer's own connection");
+    ensure!(
+        is_taken(dial(listener).await?, &health_check).await?,
+        "proxy's own health check should be accepted"
+    );
 
     let stranger = TcpStream::connect(listener).await?;
-    ensure!(!is_taken(stranger, &greeting).await?, "a stranger who claims another address");
+    ensure!(!is_taken(stranger, &greeting).await?, "header from an untrusted address should be rejected");
     let device = DeviceBuilder::new("direct", "phones").attach(&[node.device_url()]).await?;
     node.logged("sent no PROXY protocol header").await?;
     device.shutdown().await;
@@ -117,7 +129,7 @@ async fn a_balancer_must_speak_the_protocol_and_nobody_else_may() -> anyhow::Res
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn limits_count_the_address_that_a_balancer_says() -> anyhow::Result<()> {
+async fn address_limits_use_client_address_from_proxy_header() -> anyhow::Result<()> {
     let cluster = behind_balancers(&[("address-connections", "2")]).await?;
     let node = cluster.node("n1")?;
     let listener = node.device_socket();
@@ -126,8 +138,9 @@ async fn limits_count_the_address_that_a_balancer_says() -> anyhow::Result<()> {
         let mut stream = dial(listener).await?;
         stream.write_all(&[header([203, 0, 113, origin]), PREFACE.to_vec()].concat()).await?;
         let mut answer = [0; 9];
-        let read =
-            timeout(HEAL_TIMEOUT, stream.read_exact(&mut answer)).await.context("no answer and no end")?;
+        let read = timeout(HEAL_TIMEOUT, stream.read_exact(&mut answer))
+            .await
+            .context("node neither responded nor closed the connection")?;
         ensure!(read.is_ok() == may_enter, "203.0.113.{origin}: {read:?}");
         open.push(stream);
     }

@@ -48,9 +48,9 @@ async fn taken_over(cluster: &Cluster, time: f64, all_are_told: bool) -> anyhow:
         for listener in ["services", "peers"] {
             let series =
                 format!(r#"rollcall_certificate_reloads_total{{listener="{listener}",result="done"}}"#);
-            wait_until("what is new is taken over", HEAL_TIMEOUT, async || {
+            wait_until("the node has reloaded its certificates", HEAL_TIMEOUT, async || {
                 let times = metric(node, &series).await?;
-                ensure!(times >= time, "{} has done so {times} times", node.name);
+                ensure!(times >= time, "{} has reloaded only {times} times", node.name);
                 Ok(())
             })
             .await?;
@@ -67,9 +67,9 @@ async fn callers_came_again(cluster: &Cluster, wanted: f64) -> anyhow::Result<()
         before.push(metric(node, RETIRED).await?);
     }
     for (node, before) in cluster.nodes.iter().zip(before) {
-        wait_until("callers have come again", HEAL_TIMEOUT, async || {
+        wait_until("the callers have reconnected", HEAL_TIMEOUT, async || {
             let times = metric(node, RETIRED).await? - before;
-            ensure!(times >= wanted, "{times} connections were replaced at {}", node.name);
+            ensure!(times >= wanted, "only {times} connections were replaced on {}", node.name);
             Ok(())
         })
         .await?;
@@ -87,7 +87,7 @@ async fn replace_authorities(cluster: &Cluster, new: &Certificates, names: &[&st
         fs::write(&beside, both)?;
         fs::rename(beside, ours.file(name))?;
     }
-    taken_over(cluster, 1.0, true).await.context("both authorities")?;
+    taken_over(cluster, 1.0, true).await.context("failed to trust both CAs")?;
     // Callers trust both CAs once they have reloaded their own files.
     callers_came_again(cluster, 2.0).await?;
     for name in names {
@@ -99,17 +99,16 @@ async fn replace_authorities(cluster: &Cluster, new: &Certificates, names: &[&st
     // and one after.
     try_join(taken_over(cluster, 2.0, false), callers_came_again(cluster, 3.0))
         .await
-        .context("certificates")?;
+        .context("failed to switch to the new certificates")?;
     for name in AUTHORITIES {
         fs::rename(new.file(name), ours.file(name))?;
     }
-    taken_over(cluster, 3.0, true).await.context("the new authorities alone")?;
+    taken_over(cluster, 3.0, true).await.context("failed to remove the old CAs")?;
     callers_came_again(cluster, 1.0).await
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn certificates_and_their_authorities_are_renewed_under_load_and_nothing_is_dropped()
--> anyhow::Result<()> {
+async fn certificate_and_ca_rotation_under_load_fails_no_calls() -> anyhow::Result<()> {
     retry_if_stalled(renew_under_load).await
 }
 
@@ -126,7 +125,7 @@ async fn renew_under_load() -> anyhow::Result<()> {
         AgentProcess::start_with(scratch, &servers, "phone", "phones", &["echo=echo"], &files).await?;
     for node in &cluster.nodes {
         let api = node.api()?;
-        wait_until("the device answers", SPREAD_TIMEOUT, async || api.echo("phones", "phone").await).await?;
+        wait_until("the device replies", SPREAD_TIMEOUT, async || api.echo("phones", "phone").await).await?;
     }
     let names = ["n1", "n2", "n3", "harness", "phone"];
     let new = Certificates::make(&scratch.folder("new")?, &names[..3], &names[3..]).await?;
@@ -136,9 +135,9 @@ async fn renew_under_load() -> anyhow::Result<()> {
         replace_authorities(&cluster, &new, &names).await?;
         // The CA of the device's certificate is no longer trusted, so the node asks the device to
         // reconnect.
-        wait_until("the device has come by its new certificate", HEAL_TIMEOUT, async || {
+        wait_until("the device has reconnected with its new certificate", HEAL_TIMEOUT, async || {
             let times = agent.process.output().matches(" attached namespace=").count();
-            ensure!(times == 2, "it has attached {times} times");
+            ensure!(times == 2, "device has attached {times} times");
             Ok(())
         })
         .await
@@ -147,28 +146,28 @@ async fn renew_under_load() -> anyhow::Result<()> {
     // Report a failed call first, because its error is more informative than a test timeout.
     let calls = load.stop().await?.into_iter().min().unwrap_or_default();
     replaced?;
-    ensure!(calls > 10, "somebody made {calls} calls: that is no load");
+    ensure!(calls > 10, "too little load: one caller made only {calls} calls");
 
     let former = Api::at("n1", &cluster.nodes[0].api_url(), &ours.access(Some("former"))?)?;
-    assert!(former.cluster().await.is_err(), "the old authority still opens the door");
+    assert!(former.cluster().await.is_err(), "certificate from the old CA is still accepted");
     let restarted = &cluster.nodes[2];
     ensure!(restarted.stop().await?.success());
     restarted.start()?;
-    cluster.settled(HEAL_TIMEOUT).await.context("with the new authority alone")?;
+    cluster.settled(HEAL_TIMEOUT).await.context("restarted node should rejoin with only the new CA")?;
     cluster.finish().await
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn a_bad_certificate_leaves_the_old_one() -> anyhow::Result<()> {
+async fn invalid_certificate_file_keeps_previous_certificate() -> anyhow::Result<()> {
     let cluster = CLUSTER.acquire().await?;
     let (node, certificates) = (&cluster.nodes[0], cluster.certificates()?);
     let good = fs::read(certificates.file("n1.pem"))?;
     fs::write(certificates.file("n1.pem"), "no certificate")?;
     node.hang_up()?;
     let failed = r#"rollcall_certificate_reloads_total{listener="services",result="failed"}"#;
-    wait_until("the bad file is noticed", HEAL_TIMEOUT, async || {
+    wait_until("the failed reload is counted", HEAL_TIMEOUT, async || {
         let times = metric(node, failed).await?;
-        ensure!(times >= 1.0, "it is not");
+        ensure!(times >= 1.0, "no reload has failed yet");
         Ok(())
     })
     .await?;
@@ -181,7 +180,7 @@ async fn a_bad_certificate_leaves_the_old_one() -> anyhow::Result<()> {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn a_node_whose_certificate_file_is_broken_leaves_in_its_turn() -> anyhow::Result<()> {
+async fn prestop_works_with_invalid_certificate_file() -> anyhow::Result<()> {
     let cluster = CLUSTER.acquire().await?;
     let (node, certificates) = (&cluster.nodes[1], cluster.certificates()?);
     let settings = cluster.scratch().path().join("n2.toml");

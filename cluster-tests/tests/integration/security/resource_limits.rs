@@ -76,7 +76,9 @@ async fn an_address_opens_connections_no_faster_than_it_may() -> anyhow::Result<
     counted(node, turned, HEAL_TIMEOUT).await?;
     background.makes_progress().await?;
     let late = DeviceBuilder::new("late", "late").start(&cluster.device_urls());
-    late.attached(HEAL_TIMEOUT).await.context("what it may open comes back with time")?;
+    late.attached(HEAL_TIMEOUT)
+        .await
+        .context("address should be admitted again once its rate limit refills")?;
     late.shutdown().await;
     background.end().await?;
     cluster.finish().await
@@ -105,12 +107,12 @@ async fn an_identity_has_no_more_connections_than_it_may() -> anyhow::Result<()>
     let refused = r#"rollcall_access_refused_total{why="too many connections"}"#;
     counted(node, refused, HEAL_TIMEOUT).await?;
     let attached = || fleet.iter().filter(|one| matches!(one.state(), AgentState::Attached { .. })).count();
-    wait_until("as many are there as may be", HEAL_TIMEOUT, async || {
-        ensure!(attached() == 20, "{} are", attached());
+    wait_until("the maximum number of devices is attached", HEAL_TIMEOUT, async || {
+        ensure!(attached() == 20, "{} devices are attached", attached());
         Ok(())
     })
     .await?;
-    modest.echo("identity", "identity").await.context("somebody else")?;
+    modest.echo("identity", "identity").await.context("other identities should be unaffected")?;
     background.end().await?;
     for device in fleet {
         device.shutdown().await;
@@ -135,10 +137,10 @@ async fn a_caller_has_no_more_calls_in_flight_than_it_may() -> anyhow::Result<()
     device.runs(10).await?;
     let refused = refusal(greedy.call(call("slow", "echo")).await)?;
     ensure!(refused.brief() == (Code::ResourceExhausted, "RATE_LIMITED", "NOT_EXECUTED"), "{refused:?}");
-    modest.echo("slow", "slow").await.context("somebody else")?;
+    modest.echo("slow", "slow").await.context("other callers should be unaffected")?;
     counted(node, r#"rollcall_calls_rate_limited_total{limit="caller_in_flight"}"#, SPREAD_TIMEOUT).await?;
     asleep.shutdown().await;
-    wait_until("what was given up makes room", SPREAD_TIMEOUT, async || {
+    wait_until("the cancelled calls no longer count against the limit", SPREAD_TIMEOUT, async || {
         greedy.echo("slow", "slow").await.map(drop)
     })
     .await?;
@@ -164,7 +166,7 @@ async fn a_group_is_called_no_faster_than_its_rate_by_all_callers_together() -> 
                     return Ok(());
                 }
             }
-            anyhow::bail!("all calls were taken")
+            anyhow::bail!("no call was rate limited")
         });
     }
     crowd.join_all().await.into_iter().collect::<anyhow::Result<()>>()?;
@@ -182,7 +184,7 @@ async fn a_connection_carries_no_more_devices_than_it_may() -> anyhow::Result<()
     let mut site = RawDevice::handshake(&node.device_url()).await?;
     let profile = |slot: u32| RawProfile::new(&format!("slot-{slot}"), "site");
     for slot in 1..=MAX {
-        site.attach(slot, &profile(slot)).await.with_context(|| format!("device {slot}"))?;
+        site.attach(slot, &profile(slot)).await.with_context(|| format!("failed to attach device {slot}"))?;
     }
     let refused = site.refused(MAX + 1, &profile(MAX + 1)).await?;
     ensure!(matches!(refused, Down::AttachRefused(_)), "{refused:?}");
@@ -224,7 +226,7 @@ async fn wait_in_a_crowd() -> anyhow::Result<()> {
     let (url, device) = (node.device_url(), RawProfile::new("far", "far"));
     let attaching = RawDevice::attached_from(Some(elsewhere), &url, &device);
     let attached = tokio::time::timeout(Duration::from_secs(2), attaching).await;
-    attached.context("somebody else waits for the crowd")??;
+    attached.context("device from another address was delayed by the burst")??;
     let turned = r#"rollcall_connections_turned_away_total{listener="devices",why="too many wait"}"#;
     counted(node, turned, SPREAD_TIMEOUT).await?;
     background.makes_progress().await?;
@@ -279,14 +281,17 @@ async fn a_caller_that_reads_no_answers_is_given_no_more() -> anyhow::Result<()>
     let mut stream = RawHttp2::handshake(node.addresses.api).await?;
     stream.flood(&frame(Kind::Headers, END_HEADERS, 1, &headers(STREAM)), 1).await;
     for number in 0..50 {
-        ensure!(unary.flood(&asked_by_itself(number), 1).await, "the connection is gone");
+        ensure!(unary.flood(&asked_by_itself(number), 1).await, "connection for unary calls was closed");
         let kind = Some(invoke_stream_request::Kind::Call(for_a_megabyte().into()));
         let asked = grpc_message(&InvokeStreamRequest { tag: number.into(), kind });
-        ensure!(stream.flood(&frame(Kind::Data, 0, 1, &asked), 1).await, "the stream's connection is gone");
+        ensure!(
+            stream.flood(&frame(Kind::Data, 0, 1, &asked), 1).await,
+            "connection for the stream was closed"
+        );
     }
     exceeded(node, "answer").await?;
     let mut number = 50;
-    wait_until("nothing more is begun", SPREAD_TIMEOUT, async || {
+    wait_until("the node starts no more calls", SPREAD_TIMEOUT, async || {
         unary.flood(&asked_by_itself(number), 1).await;
         number += 1;
         exceeded(node, "call").await

@@ -23,30 +23,33 @@ use tonic::Code;
 
 async fn loses_its_session(device: &TestDevice) -> anyhow::Result<()> {
     wait_until("the device has lost its session", HEAL_TIMEOUT, async || {
-        ensure!(!device.state().is_attached(), "it is {:?}", device.state());
+        ensure!(!device.state().is_attached(), "agent state is {:?}", device.state());
         Ok(())
     })
     .await
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn what_is_revoked_ends_at_once() -> anyhow::Result<()> {
+async fn revoked_permissions_take_effect_on_reload() -> anyhow::Result<()> {
     let secured = SecuredCluster::open().await?;
     let own = secured.device_builder("phone-1", "sign", "phone-1")?.attach(&secured.devices()).await?;
-    secured.answer(SHOP, call("sign", "echo")).await?.context("before")?;
+    secured.answer(SHOP, call("sign", "echo")).await?.context("call should succeed before the revocation")?;
     // An invalid rules file is ignored.
     secured.replace_rules("[[roles]]\nname = 7")?;
-    wait_until("the bad file is noticed", HEAL_TIMEOUT, async || {
+    wait_until("the failed reload is counted", HEAL_TIMEOUT, async || {
         let failed =
             metric(&secured.cluster.nodes[0], r#"rollcall_access_reloads_total{result="failed"}"#).await?;
-        ensure!(failed == 1.0, "not yet");
+        ensure!(failed == 1.0, "expected exactly one failed reload");
         Ok(())
     })
     .await?;
-    secured.answer(SHOP, call("sign", "echo")).await?.context("with a bad file")?;
+    secured
+        .answer(SHOP, call("sign", "echo"))
+        .await?
+        .context("invalid rules file should leave the previous rules in effect")?;
     // Remove the token's role and the phones' permission to attach.
     secured.replace_rules(&rules("kiosk").replace("certificate:phone-*", "certificate:tablet-*"))?;
-    wait_until("the token's permission is gone", HEAL_TIMEOUT, async || {
+    wait_until("the token's permission is revoked", HEAL_TIMEOUT, async || {
         let answer = secured.answer(SHOP, call("sign", "echo")).await?;
         refused(&answer, Code::PermissionDenied).map(drop)
     })
@@ -62,12 +65,12 @@ async fn one_of_many_is_revoked_and_the_others_stay() -> anyhow::Result<()> {
     let stolen = secured.device_builder("phone-1", "sign", "phone-1")?.attach(&secured.devices()).await?;
     let other = secured.device_builder("phone-2", "sign", "phone-2")?.attach(&secured.devices()).await?;
     let before = other.attached(SPREAD_TIMEOUT).await?;
-    secured.answer(SHOP, call("sign", "echo")).await?.context("before")?;
+    secured.answer(SHOP, call("sign", "echo")).await?.context("call should succeed before the revocation")?;
     secured.replace_rules(&format!(r#"revoked = ["certificate:phone-1", "token:s*"]{}"#, rules("shop")))?;
     loses_its_session(&stolen).await?;
     is_refused(&stolen, CloseCode::Unauthenticated).await?;
     refused(&secured.answer(SHOP, call("sign", "echo")).await?, Code::Unauthenticated)?;
-    ensure!(other.attached(SPREAD_TIMEOUT).await? == before, "the other one was disturbed");
+    ensure!(other.attached(SPREAD_TIMEOUT).await? == before, "unrevoked device lost its session");
     other.shutdown().await;
     secured.cluster.finish().await
 }
@@ -84,7 +87,7 @@ async fn an_authority_that_is_withdrawn_vouches_for_no_open_connection() -> anyh
     let others = Certificates::make(&secured.cluster.scratch().path().join("others"), &[], &["x"]).await?;
     fs::copy(others.file("client-ca.pem"), &trusted)?;
     secured.cluster.nodes[0].hang_up()?;
-    wait_until("the caller is nobody", HEAL_TIMEOUT, async || {
+    wait_until("the caller is rejected as unauthenticated", HEAL_TIMEOUT, async || {
         let answer = caller.call(call("sign", "echo")).await.map(drop);
         refused(&answer, Code::Unauthenticated).map(drop)
     })
@@ -92,7 +95,7 @@ async fn an_authority_that_is_withdrawn_vouches_for_no_open_connection() -> anyh
     loses_its_session(&device).await?;
     fs::write(&trusted, ours)?;
     secured.cluster.nodes[0].hang_up()?;
-    device.attached(HEAL_TIMEOUT).await.context("with its authority it comes back")?;
+    device.attached(HEAL_TIMEOUT).await.context("device should reattach once its CA is trusted again")?;
     device.shutdown().await;
     secured.cluster.finish().await
 }
@@ -114,7 +117,7 @@ async fn outlive_a_certificate() -> anyhow::Result<()> {
     let forgotten = secured.device_builder("phone-1", "sign", "phone-1")?.attach(&secured.devices()).await?;
     let renewed = secured.device_builder("phone-2", "sign", "phone-2")?.attach(&secured.devices()).await?;
     let caller = secured.api(&certificates.access(Some("watcher"))?)?;
-    caller.call(call("sign", "echo")).await.context("while it holds")?;
+    caller.call(call("sign", "echo")).await.context("call should succeed while the certificate is valid")?;
     let watch = WatchDevicesRequest { group: "sign".into(), ..Default::default() };
     let mut watch = caller.registry.clone().watch_devices(watch).await?.into_inner();
     // The device loads this certificate when it is asked to reconnect.
@@ -128,25 +131,33 @@ async fn outlive_a_certificate() -> anyhow::Result<()> {
             }
         }
     };
-    let ended = timeout(lasts + PROMISED, end).await.context("the watch goes on")?;
+    let ended =
+        timeout(lasts + PROMISED, end).await.context("watch should end when the certificate expires")?;
     refused(&ended, Code::Unauthenticated)?;
     // Certificate expiry has a resolution of one second.
     let held = begun.elapsed() + Duration::from_secs(1);
-    ensure!(held >= lasts, "it ended before its certificate, after {held:?}");
+    ensure!(held >= lasts, "watch ended after {held:?}, before the certificate expired");
     let expired = caller.call(call("sign", "echo")).await.map(drop);
     assert!(expired.is_err(), "an expired certificate was accepted");
     refused(&expired, Code::Unauthenticated)?;
     loses_its_session(&forgotten).await?;
     renewed.attached(SPREAD_TIMEOUT).await?;
-    ensure!(renewed.stats().lost == before.lost, "it was cut: {:?}", renewed.stats());
-    secured.answer(SHOP, call("sign", "echo")).await?.context("the renewed one answers")?;
+    ensure!(
+        renewed.stats().lost == before.lost,
+        "device with a renewed certificate lost its connection: {:?}",
+        renewed.stats()
+    );
+    secured
+        .answer(SHOP, call("sign", "echo"))
+        .await?
+        .context("device with a renewed certificate should be callable")?;
     forgotten.shutdown().await;
     renewed.shutdown().await;
     secured.cluster.finish().await
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn the_next_call_of_an_open_stream_is_judged_by_the_new_rules() -> anyhow::Result<()> {
+async fn new_rules_apply_to_next_call_on_open_stream() -> anyhow::Result<()> {
     let secured = SecuredCluster::open().await?;
     let device = secured.device_builder("phone-1", "sign", "phone-1")?.attach(&secured.devices()).await?;
     let mut api = secured.api(&secured.token("stream", SHOP)?)?;
@@ -160,7 +171,7 @@ async fn the_next_call_of_an_open_stream_is_judged_by_the_new_rules() -> anyhow:
     let first = answers.message().await?.and_then(|answer| answer.result);
     ensure!(matches!(first, Some(StreamResult::Response(_))), "{first:?}");
     secured.replace_rules(&rules("kiosk"))?;
-    wait_until("the rules have changed", HEAL_TIMEOUT, async || {
+    wait_until("the new rules are in effect", HEAL_TIMEOUT, async || {
         let answer = secured.answer(SHOP, call("sign", "echo")).await?;
         refused(&answer, Code::PermissionDenied).map(drop)
     })
@@ -173,7 +184,7 @@ async fn the_next_call_of_an_open_stream_is_judged_by_the_new_rules() -> anyhow:
                 matches!(&answer.result, Some(StreamResult::Failure(it)) if it.message.contains("permitted"));
             ensure!(denied, "{answer:?}");
         }
-        Ok(None) => anyhow::bail!("it ended without a word"),
+        Ok(None) => anyhow::bail!("stream ended without an error status"),
         Err(status) => ensure!(status.code() == Code::Unauthenticated, "{status:?}"),
     }
     device.shutdown().await;
@@ -181,7 +192,7 @@ async fn the_next_call_of_an_open_stream_is_judged_by_the_new_rules() -> anyhow:
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn a_device_whose_permissions_change_comes_again_before_it_is_cut() -> anyhow::Result<()> {
+async fn device_reconnects_gracefully_when_permissions_change() -> anyhow::Result<()> {
     retry_if_stalled(change_permissions).await
 }
 
@@ -192,13 +203,16 @@ async fn change_permissions() -> anyhow::Result<()> {
     secured.replace_rules(
         &rules("shop").replace(r#"groups = ["sign"], devices"#, r#"groups = ["sign", "print"], devices"#),
     )?;
-    wait_until("it has attached again", HEAL_TIMEOUT, async || {
+    wait_until("the device has reattached", HEAL_TIMEOUT, async || {
         ensure!(device.stats().attached > before.attached, "{:?}", device.stats());
         Ok(())
     })
     .await?;
-    ensure!(device.stats().lost == before.lost, "its connection was cut: {:?}", device.stats());
-    secured.answer(SHOP, call("sign", "echo")).await?.context("it answers")?;
+    ensure!(device.stats().lost == before.lost, "device lost its connection: {:?}", device.stats());
+    secured
+        .answer(SHOP, call("sign", "echo"))
+        .await?
+        .context("device should be callable after reattaching")?;
     device.shutdown().await;
     secured.cluster.finish().await
 }

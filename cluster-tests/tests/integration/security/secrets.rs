@@ -37,7 +37,7 @@ const SIGNED: &str = "eyJ";
 /// Returns the first line of key material in the file at `path`.
 fn key(path: &Path) -> anyhow::Result<String> {
     let text = fs::read_to_string(path).with_context(|| path.display().to_string())?;
-    text.lines().nth(1).map(str::to_owned).context("no key")
+    text.lines().nth(1).map(str::to_owned).context("file should contain key material")
 }
 
 #[tokio::test(flavor = "multi_thread")]
@@ -78,21 +78,21 @@ async fn no_secret_is_in_a_log_a_metric_or_a_printed_setting() -> anyhow::Result
     let print = [&["config".to_owned(), "print".to_owned()], &node.arguments()[1..]].concat();
     let printed = Cli::new().await?.run(&print).await?;
     ensure!(printed.code == Some(0) && printed.stdout.contains("n1-key.pem"), "{printed:?}");
-    let log = wait_until("the log tells all of it", SPREAD_TIMEOUT, async || {
+    let log = wait_until("the log contains all expected lines", SPREAD_TIMEOUT, async || {
         let log = node.output()?;
         for expected in ["TRACE", "recv DATA", "device attached"] {
-            ensure!(log.contains(expected), "no {expected}");
+            ensure!(log.contains(expected), "log does not contain {expected}");
         }
         Ok(log)
     })
     .await?;
     let dropped = metric(node, "rollcall_log_lines_dropped_total").await?;
-    ensure!(dropped == 0.0, "{dropped} lines were left out of the log: they may have had a secret");
+    ensure!(dropped == 0.0, "{dropped} log lines were dropped and could not be checked for secrets");
     let metrics = node.metrics().await?;
     for (what, text) in [("the log", log), ("a metric", metrics), ("the settings", printed.stdout)] {
         for (number, secret) in secrets.iter().enumerate() {
             let line = text.lines().find(|line| line.contains(secret));
-            ensure!(line.is_none(), "secret {number} is in {what}: {line:?}");
+            ensure!(line.is_none(), "secret {number} leaked into {what}: {line:?}");
         }
     }
     device.shutdown().await;
@@ -108,7 +108,7 @@ fn mode(path: &Path) -> anyhow::Result<u32> {
 async fn keys_and_data_are_their_owners_alone_and_a_crash_leaves_neither() -> anyhow::Result<()> {
     let cluster = CLUSTER.acquire().await?;
     let (node, certificates) = (&cluster.nodes[0], cluster.certificates()?);
-    ensure!(mode(&node.data_dir)? == 0o700, "others may look into the data folder");
+    ensure!(mode(&node.data_dir)? == 0o700, "data directory should have mode 0700");
     for path in [
         node.data_dir.join("identity"),
         certificates.file("ca-key.pem"),
@@ -116,12 +116,12 @@ async fn keys_and_data_are_their_owners_alone_and_a_crash_leaves_neither() -> an
         certificates.file("n1-key.pem"),
         certificates.file("harness-key.pem"),
     ] {
-        ensure!(mode(&path)? == 0o600, "others may read {}", path.display());
+        ensure!(mode(&path)? == 0o600, "{} should have mode 0600", path.display());
     }
     let limits = fs::read_to_string(format!("/proc/{}/limits", node.pid()?))?;
     let core = limits.lines().find_map(|line| line.strip_prefix("Max core file size"));
-    let core = core.context("no limit is told")?.split_whitespace().next();
-    ensure!(core == Some("0"), "a crash leaves a core file of {core:?}");
+    let core = core.context("process limits should include the core file size")?.split_whitespace().next();
+    ensure!(core == Some("0"), "core file size limit should be 0, got {core:?}");
     cluster.finish().await
 }
 
@@ -133,6 +133,6 @@ async fn a_data_folder_has_one_process() -> anyhow::Result<()> {
     let second = node.arguments_with(&ports.map(|port| (port, "127.0.0.1:0")))?;
     let ran = Cli::new().await?.run(&second).await?;
     ensure!(ran.code == Some(1) && ran.stderr.contains("in use by another process"), "{ran:?}");
-    node.api()?.cluster().await.context("the first goes on")?;
+    node.api()?.cluster().await.context("first process should keep serving")?;
     cluster.finish().await
 }

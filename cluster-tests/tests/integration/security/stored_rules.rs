@@ -52,32 +52,36 @@ async fn shop_may_call(cluster: &Cluster, may: bool) -> anyhow::Result<()> {
     fs::write(&token, SHOP)?;
     let ca = Some(cluster.certificates()?.file("ca.pem"));
     let access = Access::load(AccessFiles { ca, identity: None, token: Some(token) })?;
-    wait_until(&format!("the shop may call: {may}"), HEAL_TIMEOUT, async || {
-        for node in &cluster.nodes {
-            let answer = Api::at(&node.name, &node.api_url(), &access)?.call(call("sign", "echo")).await;
-            let is_so = match &answer {
-                Ok(_) => may,
-                Err(status) => !may && status.code() == Code::PermissionDenied,
-            };
-            ensure!(is_so, "{} says {answer:?}", node.name);
-        }
-        Ok(())
-    })
+    wait_until(
+        &format!("every node enforces the rules for the shop token (allowed: {may})"),
+        HEAL_TIMEOUT,
+        async || {
+            for node in &cluster.nodes {
+                let answer = Api::at(&node.name, &node.api_url(), &access)?.call(call("sign", "echo")).await;
+                let is_so = match &answer {
+                    Ok(_) => may,
+                    Err(status) => !may && status.code() == Code::PermissionDenied,
+                };
+                ensure!(is_so, "{} returned {answer:?}", node.name);
+            }
+            Ok(())
+        },
+    )
     .await
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn rules_that_are_stored_hold_on_every_node_until_they_are_cleared() -> anyhow::Result<()> {
+async fn stored_rules_apply_on_every_node_until_cleared() -> anyhow::Result<()> {
     let plan = ClusterPlan::of(3).secured().access(&rules("nothing"), &[]);
     let cluster = plan.start().await?;
-    let [one, two, three] = &cluster.nodes[..] else { anyhow::bail!("three nodes") };
+    let [one, two, three] = &cluster.nodes[..] else { anyhow::bail!("cluster should have three nodes") };
     let access = cluster.certificates()?.access(Some("harness"))?;
     let device = DeviceBuilder::new("phone", "sign").access(access).attach(&cluster.device_urls()).await?;
     shop_may_call(&cluster, false).await?;
 
     let file = rules_file(&cluster, &rules("sign"))?;
     let stored = one.cli(&["access", "set", &file, "--output", "json"]).await?.json()?;
-    let etag = stored["etag"].as_str().context("no etag")?.to_owned();
+    let etag = stored["etag"].as_str().context("output should contain an etag")?.to_owned();
     shop_may_call(&cluster, true).await?;
     let shown = three.cli(&["access", "get", "--output", "json"]).await?.json()?;
     ensure!(shown["text"] == rules("sign") && shown["etag"] == etag.as_str(), "{shown}");
@@ -97,7 +101,7 @@ async fn rules_that_are_stored_hold_on_every_node_until_they_are_cleared() -> an
     shop_may_call(&cluster, true).await?;
 
     // A restarted node has the stored rules.
-    ensure!(three.stop().await?.success(), "it did not stop cleanly");
+    ensure!(three.stop().await?.success(), "node did not stop cleanly");
     three.start()?;
     cluster.settled(FORM_TIMEOUT).await?;
     shop_may_call(&cluster, true).await?;
@@ -110,7 +114,7 @@ async fn rules_that_are_stored_hold_on_every_node_until_they_are_cleared() -> an
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn a_node_that_anybody_may_use_stores_no_rules() -> anyhow::Result<()> {
+async fn node_without_access_control_refuses_to_store_rules() -> anyhow::Result<()> {
     let cluster = ClusterPlan::of(1).start().await?;
     let node = &cluster.nodes[0];
     let file = rules_file(&cluster, &rules("sign"))?;
@@ -118,7 +122,8 @@ async fn a_node_that_anybody_may_use_stores_no_rules() -> anyhow::Result<()> {
         let refused = node.cli(words).await?;
         ensure!(refused.code == Some(1) && refused.stderr.contains("ACCESS_IS_OPEN"), "{refused:?}");
     }
-    let answer = node.api()?.call(call("nobody", "echo")).await.expect_err("nobody is there");
+    let answer =
+        node.api()?.call(call("nobody", "echo")).await.expect_err("call to an empty group should fail");
     ensure!(answer.code() != Code::PermissionDenied, "{answer:?}");
     cluster.finish().await
 }
@@ -152,7 +157,7 @@ async fn store(through: &Api, rules: String) -> anyhow::Result<()> {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn every_node_obeys_new_rules_within_a_second() -> anyhow::Result<()> {
+async fn new_rules_apply_on_every_node_within_one_second() -> anyhow::Result<()> {
     let scratch = Scratch::new("rules")?;
     let cluster = ruled(3, &scratch, &for_anybody("sign")).await?;
     let apis: Vec<_> = cluster.nodes.iter().map(|node| node.api()).collect::<anyhow::Result<_>>()?;
@@ -160,12 +165,12 @@ async fn every_node_obeys_new_rules_within_a_second() -> anyhow::Result<()> {
     for (through, may) in apis.iter().cycle().zip([false, true, false, true, false]) {
         store(through, for_anybody(if may { "sign" } else { "other" })).await?;
         let stored = Instant::now();
-        wait_until("every node obeys", HEAL_TIMEOUT, async || {
+        wait_until("every node enforces the new rules", HEAL_TIMEOUT, async || {
             for api in &apis {
                 // No device is connected, but only an authorized caller receives that error.
                 let answer = api.call(call("sign", "echo")).await;
                 let is_denied = answer.is_err_and(|status| status.code() == Code::PermissionDenied);
-                ensure!(is_denied != may, "{} does not", api.node);
+                ensure!(is_denied != may, "{} still enforces the previous rules", api.node);
             }
             Ok(())
         })
@@ -174,7 +179,7 @@ async fn every_node_obeys_new_rules_within_a_second() -> anyhow::Result<()> {
     }
     // Use the median, because other load on the machine distorts individual samples.
     took.sort();
-    ensure!(took[2] <= Duration::from_secs(1), "they took {took:?}");
+    ensure!(took[2] <= Duration::from_secs(1), "median propagation time exceeds one second: {took:?}");
     scratch.discard()?;
     cluster.finish().await
 }
@@ -184,7 +189,7 @@ fn is_forbidden(heard: &Down) -> bool {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn an_attach_on_an_open_connection_is_judged_by_the_rules_of_now() -> anyhow::Result<()> {
+async fn attach_on_open_connection_uses_current_rules() -> anyhow::Result<()> {
     retry_if_stalled(attach_on_an_open_connection).await
 }
 
@@ -195,7 +200,7 @@ async fn attach_on_an_open_connection() -> anyhow::Result<()> {
     let mut open = RawDevice::handshake(&url).await?;
     open.attach(1, &RawProfile::new("first", "sign")).await?;
     store(&cluster.nodes[0].api()?, for_anybody("other")).await?;
-    wait_until("newcomers are refused", SPREAD_TIMEOUT, async || {
+    wait_until("attaches on new connections are rejected", SPREAD_TIMEOUT, async || {
         let device = RawProfile::new(&format!("late-{:x}", rand::random::<u32>()), "sign");
         let heard = RawDevice::handshake(&url).await?.refused(1, &device).await?;
         ensure!(is_forbidden(&heard), "{heard:?}");
@@ -205,7 +210,7 @@ async fn attach_on_an_open_connection() -> anyhow::Result<()> {
     // The connection receives a GOAWAY within seconds, and remains usable until it closes.
     let mut heard = open.refused(2, &RawProfile::new("second", "sign")).await?;
     if matches!(heard, Down::GoAway(_)) {
-        heard = open.recv().await?.context("it ended without an answer")?.1;
+        heard = open.recv().await?.context("connection closed without a response to the attach")?.1;
     }
     assert!(!matches!(heard, Down::Attached(_)), "the previous rules still apply");
     ensure!(is_forbidden(&heard), "{heard:?}");

@@ -43,24 +43,29 @@ async fn a_cluster_speaks_by_tls_alone() -> anyhow::Result<()> {
     let device = DeviceBuilder::new("phone", "phones").access(certificates.access(Some("harness"))?);
     let device = device.attach(&[node.device_url()]).await?;
     for node in &cluster.nodes {
-        wait_until("the call arrives", SPREAD_TIMEOUT, async || node.api()?.echo("phones", "phone").await)
-            .await?;
+        wait_until("the device is callable", SPREAD_TIMEOUT, async || {
+            node.api()?.echo("phones", "phone").await
+        })
+        .await?;
     }
     for port in [node.addresses.api, node.addresses.device, node.addresses.peer, node.addresses.http] {
-        ensure!(refuses_plain_text(node, port).await?, "port {port} of {} answers plain text", node.name);
+        ensure!(refuses_plain_text(node, port).await?, "port {port} of {} accepts plaintext", node.name);
     }
     let now = std::time::SystemTime::now().duration_since(std::time::UNIX_EPOCH)?.as_secs_f64();
     for listener in ["services", "pages", "peers"] {
         let series = format!(r#"rollcall_certificate_expiry_timestamp_seconds{{listener="{listener}"}}"#);
         let days = (metric(node, &series).await? - now) / DAY_S;
-        ensure!((29.0..=30.0).contains(&days), "the certificate of {listener} ends in {days} days");
+        ensure!(
+            (29.0..=30.0).contains(&days),
+            "certificate of the {listener} listener expires in {days} days, expected about 30"
+        );
     }
     let (cli, ca) = (Cli::new().await?, certificates.file("ca.pem").display().to_string());
     let list = ["nodes", "list", "--addr", &node.api_url()];
     let trusting = cli.run(&[&list[..], &["--ca", &ca]].concat()).await?;
     ensure!(trusting.code == Some(0) && trusting.stdout.contains("n3"), "{trusting:?}");
     let doubting = cli.run(&list).await?;
-    ensure!(doubting.code == Some(3), "a command trusted whom it does not know: {doubting:?}");
+    ensure!(doubting.code == Some(3), "CLI should reject a certificate from an unknown CA: {doubting:?}");
     device.shutdown().await;
     cluster.finish().await
 }
@@ -72,7 +77,7 @@ async fn refuses_plain_text(node: &Node, port: u16) -> anyhow::Result<bool> {
     stream.write_all(b"PRI * HTTP/2.0\r\n\r\nSM\r\n\r\n\0\0\0\x04\0\0\0\0\0").await?;
     let mut said = Vec::new();
     let ended = timeout(MOMENT, stream.read_to_end(&mut said)).await;
-    ended.with_context(|| format!("port {port} keeps a connection that speaks no TLS"))?.ok();
+    ended.with_context(|| format!("port {port} did not close a plaintext connection"))?.ok();
     // A TLS alert has seven bytes, an HTTP/2 frame at least nine.
     Ok(said.len() <= 7)
 }
@@ -86,9 +91,9 @@ async fn the_newest_version_that_both_speak_is_taken_and_no_old_one() -> anyhow:
     let at = cluster.nodes[0].addresses;
     for port in [at.api, at.device, at.peer, at.http] {
         let chosen = async |offered: &[u16]| version_for((at.host, port).into(), offered).await;
-        ensure!(chosen(&[TLS_1_2, TLS_1_3]).await? == Some(TLS_1_3), "port {port} prefers an older one");
-        ensure!(chosen(&[TLS_1_2]).await? == Some(TLS_1_2), "port {port} refuses 1.2");
-        ensure!(chosen(&[TLS_1_1]).await?.is_none(), "port {port} takes 1.1");
+        ensure!(chosen(&[TLS_1_2, TLS_1_3]).await? == Some(TLS_1_3), "port {port} should prefer TLS 1.3");
+        ensure!(chosen(&[TLS_1_2]).await? == Some(TLS_1_2), "port {port} should accept TLS 1.2");
+        ensure!(chosen(&[TLS_1_1]).await?.is_none(), "port {port} should reject TLS 1.1");
     }
     cluster.finish().await
 }
@@ -104,7 +109,7 @@ async fn who_is_no_node_of_this_cluster_is_refused_at_the_peer_port() -> anyhow:
         ours.forge("careless", &ForgedCertificate { authority: "ca", ..ForgedCertificate::client("phone") })?;
     let ca = ours.file("ca.pem");
     let member = describe(node, &ca, Some(ours.identity("n2")), None).await;
-    ensure!(member.is_ok(), "a node is refused: {member:?}");
+    ensure!(member.is_ok(), "cluster member was rejected: {member:?}");
     let failed = r#"rollcall_tls_handshakes_total{listener="peers",result="failed"}"#;
     let before = metric(node, failed).await?;
     for (who, identity) in [
@@ -114,14 +119,14 @@ async fn who_is_no_node_of_this_cluster_is_refused_at_the_peer_port() -> anyhow:
         ("a device of the nodes' own authority", Some(careless)),
     ] {
         let refused = describe(node, &ca, identity, None).await;
-        ensure!(refused.is_err(), "{who} was let in: {refused:?}");
+        ensure!(refused.is_err(), "{who} was admitted: {refused:?}");
     }
     // In the other direction, a node rejects an untrusted server at a peer's address.
     let doubting = describe(node, &theirs.file("ca.pem"), Some(theirs.identity("n1")), None).await;
-    ensure!(doubting.is_err(), "a stranger's certificate was trusted: {doubting:?}");
-    wait_until("the refusals are counted", SPREAD_TIMEOUT, async || {
+    ensure!(doubting.is_err(), "certificate from an unknown CA was trusted: {doubting:?}");
+    wait_until("the failed handshakes are counted", SPREAD_TIMEOUT, async || {
         let failed = metric(node, failed).await? - before;
-        ensure!(failed >= 4.0, "only {failed} are");
+        ensure!(failed >= 4.0, "only {failed} failed handshakes were counted");
         Ok(())
     })
     .await?;
@@ -146,7 +151,7 @@ async fn describe(
         let answer = peer(node, ca, identity).await?.describe(question).await?;
         anyhow::Ok(answer.into_inner().name)
     };
-    timeout(MOMENT, asked).await.context("no answer")?
+    timeout(MOMENT, asked).await.context("describe request timed out")?
 }
 
 /// Connects to a node's peer port.
@@ -172,7 +177,10 @@ async fn a_nodes_certificate_administers_nothing() -> anyhow::Result<()> {
     let removed = ours.forge("removed", &ForgedCertificate::node("n9", &["n9"]))?;
     let port = peer_port(node, &ours.file("ca.pem"), Some(removed)).await?;
     let mut administration = ClusterServiceClient::new(port);
-    administration.get_cluster(GetClusterRequest {}).await.context("what nodes ask each other")?;
+    administration
+        .get_cluster(GetClusterRequest {})
+        .await
+        .context("node certificate should allow GetCluster")?;
     let refusals = [
         administration.remove_node(RemoveNodeRequest { name: "n3".into() }).await.map(drop),
         administration.drain_node(DrainNodeRequest::default()).await.map(drop),
@@ -194,7 +202,7 @@ async fn a_node_that_says_it_is_of_another_cluster_is_refused_and_noted() -> any
     for (name, value) in [("rollcall-cluster-id", "0123"), ("rollcall-source-id", "99")] {
         request.metadata_mut().insert(name, value.parse()?);
     }
-    let answer = timeout(MOMENT, peer.beat(request)).await.context("no answer")?.map(drop);
+    let answer = timeout(MOMENT, peer.beat(request)).await.context("heartbeat request timed out")?.map(drop);
     refused(&answer, Code::FailedPrecondition)?;
     noted(node, &["speak with this cluster", "127.0.0.1", "another cluster's node"]).await?;
     cluster.finish().await
@@ -205,13 +213,16 @@ async fn nobody_speaks_as_a_node_whose_certificate_he_does_not_have() -> anyhow:
     let cluster = CLUSTER.acquire().await?;
     let (node, ours) = (&cluster.nodes[0], cluster.certificates()?);
     let members = node.api()?.nodes().await?;
-    let victim = members.iter().find(|member| member.name == "n2").context("there is no n2")?.node_id;
+    let victim = members.iter().find(|member| member.name == "n2").context("n2 should be a member")?.node_id;
     let ca = ours.file("ca.pem");
     let itself = describe(node, &ca, Some(ours.identity("n2")), Some(victim)).await;
-    ensure!(itself.is_ok(), "the node itself is refused: {itself:?}");
+    ensure!(itself.is_ok(), "n2 was rejected with its own certificate: {itself:?}");
     // A server and client certificate from our CA, issued for another host name.
     let other = ours.forge("other-node", &ForgedCertificate::node("n9", &["n9", "elsewhere.test"]))?;
-    let error = describe(node, &ca, Some(other), Some(victim)).await.err().context("it was let in")?;
+    let error = describe(node, &ca, Some(other), Some(victim))
+        .await
+        .err()
+        .context("impersonating node was admitted")?;
     let code = error.downcast_ref::<Status>().map(Status::code);
     ensure!(code == Some(Code::PermissionDenied), "{error:#}");
     noted(node, &["be the node n2", "n9,elsewhere.test", "127.0.0.1", "another node's certificate"]).await?;
@@ -238,10 +249,12 @@ async fn a_node_tells_nothing_to_another_host_that_answers_at_a_peers_address() 
         .await?;
     // No handshake has completed so far, but one does once the certificate names the right host.
     let untrusted = timeout(Duration::ZERO, impostor.next_connection()).await;
-    ensure!(untrusted.is_err(), "the handshake was ended");
+    ensure!(untrusted.is_err(), "handshake completed despite the wrong host name");
     ours.forge("impostor", &ForgedCertificate::node("n1", &["127.0.0.1"]))?;
     tls.refresh()?;
-    timeout(HEAL_TIMEOUT, impostor.next_connection()).await.context("nobody comes any more")?;
+    timeout(HEAL_TIMEOUT, impostor.next_connection())
+        .await
+        .context("node should connect once the certificate names the right host")?;
     cluster.finish().await
 }
 
@@ -255,7 +268,10 @@ async fn a_wrong_client_certificate_is_refused_and_none_is_welcome() -> anyhow::
     let scratch = Scratch::new("strangers")?;
     let theirs = Certificates::make(&scratch.folder("theirs")?, &[], &["phone"]).await?;
     fs::copy(ours.file("ca.pem"), theirs.file("ca.pem"))?;
-    ensure!(asked(&theirs.access(Some("phone"))?).await.is_err(), "another authority's client was let in");
+    ensure!(
+        asked(&theirs.access(Some("phone"))?).await.is_err(),
+        "client certificate from an unknown CA was accepted"
+    );
     noted(node, &["refused", "127.0.0.1", r#"what="services""#, "certificate"]).await?;
     scratch.discard()?;
     cluster.finish().await
@@ -266,7 +282,10 @@ async fn nothing_is_plain_by_accident() -> anyhow::Result<()> {
     let scratch = Scratch::new("accident")?;
     let (cli, folder) = (Cli::new().await?, scratch.folder("data")?.display().to_string());
     let bare = cli.run(&["serve", "--data-dir", &folder, "--bootstrap-expect", "1"]).await?;
-    ensure!(bare.code == Some(1) && bare.stderr.contains("TLS is not configured"), "it started: {bare:?}");
+    ensure!(
+        bare.code == Some(1) && bare.stderr.contains("TLS is not configured"),
+        "node should refuse to start without TLS: {bare:?}"
+    );
     let certificates = Certificates::make(&scratch.folder("certificates")?, &["n1"], &[]).await?;
     let flags = certificates.flags("n1");
     let flags: Vec<&str> = flags.iter().map(String::as_str).collect();
@@ -275,12 +294,15 @@ async fn nothing_is_plain_by_accident() -> anyhow::Result<()> {
     let open = cli.run(&[&serve[..], &flags, &local].concat()).await?;
     ensure!(
         open.code == Some(1) && open.stderr.contains("no access rules are configured"),
-        "it started: {open:?}"
+        "node should refuse to start without access rules: {open:?}"
     );
     // The other nodes would dial a name that is not in this node's certificate.
     let elsewhere = [&serve[..], &flags, &["--advertise-peer-addr", "elsewhere:7402"]].concat();
     let misnamed = cli.run(&elsewhere).await?;
-    ensure!(misnamed.code == Some(1) && misnamed.stderr.contains("elsewhere"), "it started: {misnamed:?}");
+    ensure!(
+        misnamed.code == Some(1) && misnamed.stderr.contains("elsewhere"),
+        "node should refuse to advertise a name that is not in its certificate: {misnamed:?}"
+    );
 
     // Each deliberately insecure setting produces its own log line.
     let ports = ["api", "device", "peer", "http"].map(|port| format!("--{port}-addr=127.0.0.1:0"));
@@ -291,13 +313,13 @@ async fn nothing_is_plain_by_accident() -> anyhow::Result<()> {
         .chain(["--insecure".into()])
         .collect();
     let trial = cli.start("trial", &trial, &scratch)?;
-    wait_until("it says how open it is", SPREAD_TIMEOUT, async || {
+    wait_until("the node has logged each insecure setting", SPREAD_TIMEOUT, async || {
         let log = trial.output();
         for what in
             ["the API, device and HTTP listeners", "traffic between nodes", "access control is disabled"]
         {
             let is_said = |line: &str| ["WARN", "INSECURE", what].iter().all(|part| line.contains(part));
-            ensure!(log.lines().any(is_said), "not that {what}: {log}");
+            ensure!(log.lines().any(is_said), "missing warning about {what}: {log}");
         }
         Ok(())
     })

@@ -20,8 +20,8 @@ use tonic::{Code, Status};
 
 /// Returns `token` with the signature of `other`.
 fn with_signature_of(token: &str, other: &str) -> anyhow::Result<String> {
-    let (signed, _) = token.rsplit_once('.').context("no signature")?;
-    let (_, signature) = other.rsplit_once('.').context("no signature")?;
+    let (signed, _) = token.rsplit_once('.').context("token should have a signature")?;
+    let (_, signature) = other.rsplit_once('.').context("token should have a signature")?;
     Ok(format!("{signed}.{signature}"))
 }
 
@@ -88,23 +88,30 @@ async fn a_token_that_does_not_hold_is_refused_like_none() -> anyhow::Result<()>
     }
     let stranger = secured.api(&secured.cluster.certificates()?.access(None)?)?;
     let nothing = stranger.call(echo.clone()).await.map(drop);
-    let words = refused(&nothing, Code::Unauthenticated).context("no credentials")?;
+    let words =
+        refused(&nothing, Code::Unauthenticated).context("call without credentials should be rejected")?;
     let nothing = refusal(nothing)?;
     ensure!(nothing.brief() == (Code::Unauthenticated, "UNAUTHENTICATED", "NOT_EXECUTED"), "{nothing:?}");
     for (kind, good, bad) in all {
         for (what, token) in good {
             let answer = secured.answer(&token, echo.clone()).await?;
-            ensure!(answer.is_ok(), "{kind}, {what}: it is refused: {answer:?}");
+            ensure!(answer.is_ok(), "{kind}, {what}: valid token was rejected: {answer:?}");
         }
         for (what, token) in bad {
             let answer = secured.answer(&token, echo.clone()).await?;
             let said = refused(&answer, Code::Unauthenticated).with_context(|| format!("{kind}, {what}"))?;
-            ensure!(said == words && refusal(answer)? == nothing, "{kind}, {what}: it is told more: {said}");
+            ensure!(
+                said == words && refusal(answer)? == nothing,
+                "{kind}, {what}: error differs from the one for missing credentials: {said}"
+            );
         }
     }
     device.shutdown().await;
     let log = secured.cluster.nodes[0].stop_for_log().await?;
-    ensure!(log.contains("audit") && !log.contains(SHOP), "the record is missing, or tells the secret");
+    ensure!(
+        log.contains("audit") && !log.contains(SHOP),
+        "log should contain an audit record but not the token"
+    );
     secured.cluster.finish().await
 }
 
@@ -138,23 +145,29 @@ async fn what_lasts_ends_with_its_credentials_unless_they_are_renewed() -> anyho
             }
         }
     });
-    let ended = ended.await.context("the watch goes on")?.map(drop);
+    let ended = ended.await.context("watch should end when the token expires")?.map(drop);
     refused(&ended, Code::Unauthenticated)?;
     wait_until("the device has lost its session", Duration::from_secs(60), async || {
-        ensure!(!forgotten.state().is_attached(), "it is {:?}", forgotten.state());
+        ensure!(!forgotten.state().is_attached(), "agent state is {:?}", forgotten.state());
         Ok(())
     })
     .await?;
     is_refused(&forgotten, CloseCode::Unauthenticated).await?;
     is_refused(&narrowed, CloseCode::Forbidden).await?;
-    ensure!(renewed.attached(SPREAD_TIMEOUT).await? == before, "the renewed one was cut");
-    secured.answer(SHOP, call("sign", "echo")).await?.context("the renewed one")?;
+    ensure!(
+        renewed.attached(SPREAD_TIMEOUT).await? == before,
+        "device with a renewed token lost its session"
+    );
+    secured
+        .answer(SHOP, call("sign", "echo"))
+        .await?
+        .context("device with a renewed token should be callable")?;
     renewed.shutdown().await;
     secured.cluster.finish().await
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn an_agent_reads_its_token_again_before_it_ends_and_when_it_comes_again() -> anyhow::Result<()> {
+async fn agent_reloads_token_before_expiry_and_on_reconnect() -> anyhow::Result<()> {
     let secured = SecuredCluster::open().await?;
     let (node, scratch) = (&secured.cluster.nodes[0], secured.cluster.scratch());
     let way = Proxy::to(node.device_socket())?;
@@ -171,12 +184,12 @@ async fn an_agent_reads_its_token_again_before_it_ends_and_when_it_comes_again()
         AgentProcess::start_with(scratch, &servers, "phone-1", "sign", &["echo=echo"], &files).await?;
     let answers = async || {
         let answer = secured.answer(SHOP, call("sign", "echo")).await?;
-        answer.context("nobody answers")
+        answer.context("call to the agent failed")
     };
-    wait_until("the agent answers", SPREAD_TIMEOUT, async || answers().await).await?;
+    wait_until("the agent replies", SPREAD_TIMEOUT, async || answers().await).await?;
     let attaches = || agent.process.output().matches(" attached namespace=").count();
-    wait_until("the agent logs it", SPREAD_TIMEOUT, async || {
-        ensure!(attaches() == 1, "it has attached {} times", attaches());
+    wait_until("the agent logs the attach", SPREAD_TIMEOUT, async || {
+        ensure!(attaches() == 1, "agent has attached {} times", attaches());
         Ok(())
     })
     .await?;
@@ -187,30 +200,34 @@ async fn an_agent_reads_its_token_again_before_it_ends_and_when_it_comes_again()
     let other =
         DeviceBuilder::new("phone-2", "sign").access(secured.token("phone-2", &token("phone-2", end))?);
     let other = other.attach(&secured.devices()).await?;
-    wait_until("the old token has ended", HEAL_TIMEOUT, async || {
+    wait_until("the old token has expired", HEAL_TIMEOUT, async || {
         ensure!(!other.state().is_attached(), "{:?}", other.state());
         refused(&secured.answer(&old, call("sign", "echo")).await?, Code::Unauthenticated).map(drop)
     })
     .await?;
-    answers().await.context("it has shown its new one in time")?;
-    ensure!(attaches() == 1, "it had to come again");
+    answers().await.context("agent should present its new token before the old one expires")?;
+    ensure!(attaches() == 1, "agent should renew its token without reattaching");
 
     way.set(ProxyMode::Reset);
-    wait_until("the agent has lost its way", HEAL_TIMEOUT, async || {
-        ensure!(agent.process.output().contains("no connection; trying again"), "it has not");
+    wait_until("the agent has lost its connection", HEAL_TIMEOUT, async || {
+        ensure!(
+            agent.process.output().contains("no connection; trying again"),
+            "agent has not logged a lost connection"
+        );
         Ok(())
     })
     .await?;
     way.set(ProxyMode::Forward);
-    wait_until("the agent is back, by its new token", HEAL_TIMEOUT, async || answers().await).await?;
+    wait_until("the agent has reconnected with its new token", HEAL_TIMEOUT, async || answers().await)
+        .await?;
     let log = agent.process.output();
-    ensure!([old, new].iter().all(|token| !log.contains(token)), "its log tells the secret");
+    ensure!([old, new].iter().all(|token| !log.contains(token)), "token leaked into the agent's log");
     other.shutdown().await;
     secured.cluster.finish().await
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn callers_read_their_token_again_when_it_changes() -> anyhow::Result<()> {
+async fn callers_reload_changed_token_file() -> anyhow::Result<()> {
     let secured = SecuredCluster::open().await?;
     let device = secured.device_builder("phone-1", "sign", "phone-1")?.attach(&secured.devices()).await?;
     // The client reuses one connection, while the CLI opens a new one each time.
@@ -223,7 +240,7 @@ async fn callers_read_their_token_again_when_it_changes() -> anyhow::Result<()> 
     let ran = cli.run(&get).await?;
     ensure!(ran.code == Some(1) && ran.stderr.contains("UNAUTHENTICATED"), "{ran:?}");
     fs::write(&file, SHOP)?;
-    wait_until("the new token is shown", SPREAD_TIMEOUT, async || {
+    wait_until("the caller presents the new token", SPREAD_TIMEOUT, async || {
         Ok(caller.call(call("sign", "echo")).await.map(drop)?)
     })
     .await?;
@@ -234,27 +251,27 @@ async fn callers_read_their_token_again_when_it_changes() -> anyhow::Result<()> 
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn keys_are_fetched_again_when_a_token_names_a_new_one() -> anyhow::Result<()> {
+async fn unknown_key_id_triggers_key_set_refetch() -> anyhow::Result<()> {
     let (first, second) = (TokenIssuer::new()?, TokenIssuer::new()?);
     let keys = KeyServer::start(&first.key_set()).await?;
     let (old, new) = (first.sign(&claims()), second.sign(&claims()));
     let secured = SecuredCluster::with(ClusterPlan::of(1), &keys.url(), first).await?;
     let device = secured.device_builder("phone-1", "sign", "phone-1")?.attach(&secured.devices()).await?;
     let lets_in = async |token: &str| {
-        wait_until("the token is taken", HEAL_TIMEOUT, async || {
+        wait_until("the token is accepted", HEAL_TIMEOUT, async || {
             Ok(secured.answer(token, call("sign", "echo")).await??)
         })
         .await
     };
-    lets_in(&old).await.context("keys that were fetched at the start")?;
+    lets_in(&old).await.context("keys fetched at startup should be accepted")?;
     let answer = secured.answer(&new, call("sign", "echo")).await?;
-    refused(&answer, Code::Unauthenticated).context("a key that is not published")?;
+    refused(&answer, Code::Unauthenticated).context("unpublished key should be rejected")?;
     keys.change("no key set at all");
     refused(&secured.answer(&new, call("sign", "echo")).await?, Code::Unauthenticated)?;
-    lets_in(&old).await.context("a bad answer changes nothing")?;
+    lets_in(&old).await.context("invalid key set should leave the previous keys in effect")?;
     keys.change(&second.key_set());
-    lets_in(&new).await.context("a key that is new")?;
-    wait_until("the old key is nobody's", HEAL_TIMEOUT, async || {
+    lets_in(&new).await.context("newly published key should be accepted")?;
+    wait_until("the old key is rejected", HEAL_TIMEOUT, async || {
         refused(&secured.answer(&old, call("sign", "echo")).await?, Code::Unauthenticated).map(drop)
     })
     .await?;
@@ -286,17 +303,20 @@ async fn a_scan_fills_no_log_and_each_refusal_is_counted() -> anyhow::Result<()>
         refused(answer, Code::Unauthenticated)?;
     }
     let mut made = answers.len() as u64;
-    wait_until("all are accounted for", SPREAD_TIMEOUT, async || {
+    wait_until("every rejection is logged or counted as suppressed", SPREAD_TIMEOUT, async || {
         // The next line that is logged reports the number of suppressed lines.
         refused(&knock().await, Code::Unauthenticated)?;
         made += 1;
         let (written, left_out) = noted(&secured.cluster.nodes[0].output()?);
-        ensure!(written + left_out == made, "{written} lines and {left_out} left out, of {made}");
+        ensure!(
+            written + left_out == made,
+            "{written} logged and {left_out} suppressed, expected {made} in total"
+        );
         Ok(())
     })
     .await?;
     let (written, _) = noted(&secured.cluster.nodes[0].output()?);
     let most = RATE * (begun.elapsed().as_secs_f64() + 1.0);
-    ensure!(written as f64 <= most, "{written} lines, {most} at most");
+    ensure!(written as f64 <= most, "logged {written} lines, expected at most {most}");
     secured.cluster.finish().await
 }

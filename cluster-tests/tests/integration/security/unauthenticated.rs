@@ -26,12 +26,12 @@ async fn a_connection_watches_health_a_hundred_times_at_most() -> anyhow::Result
     let watch = async || health.clone().watch(HealthCheckRequest::default()).await;
     let watches = join_all((0..WATCHES).map(|_| watch())).await;
     let (open, refusals): (Vec<_>, Vec<_>) = watches.into_iter().partition(Result::is_ok);
-    ensure!(open.len() == 100, "{} are open", open.len());
+    ensure!(open.len() == 100, "{} watches are open, expected 100", open.len());
     for refusal in refusals {
         refused(&refusal.map(drop), Code::ResourceExhausted)?;
     }
     drop(open);
-    wait_until("there is room again", SPREAD_TIMEOUT, async || Ok(watch().await.map(drop)?)).await?;
+    wait_until("a new watch is accepted", SPREAD_TIMEOUT, async || Ok(watch().await.map(drop)?)).await?;
     background.end().await?;
     cluster.finish().await
 }
@@ -43,7 +43,7 @@ async fn who_enrols_has_no_room_for_megabytes() -> anyhow::Result<()> {
     let channel = Endpoint::from_shared(cluster.nodes[0].device_url())?.connect().await?;
     let request = EnrolRequest { token: "x".repeat(1024 * 1024), ..Default::default() };
     let answer = DeviceServiceClient::new(channel).enrol(request).await.map(drop);
-    let status = answer.err().context("it was read")?;
+    let status = answer.err().context("oversized request was accepted")?;
     ensure!(status.code() == Code::OutOfRange, "{status:?}");
     background.end().await?;
     cluster.finish().await
@@ -61,10 +61,10 @@ async fn who_shows_many_tokens_that_are_wrong_has_few_of_them_looked_at() -> any
         words.push(refused(&answer, Code::Unauthenticated)?);
     }
     words.dedup();
-    ensure!(words.len() == 1, "he learns when nobody looks: {words:?}");
+    ensure!(words.len() == 1, "error messages reveal when verification is skipped: {words:?}");
     let node = &secured.cluster.nodes[0];
     counted(node, r#"rollcall_access_refused_total{why="too many bad ones"}"#, HEAL_TIMEOUT).await?;
-    secured.answer(SHOP, call("sign", "echo")).await?.context("somebody else")?;
+    secured.answer(SHOP, call("sign", "echo")).await?.context("other callers should be unaffected")?;
     device.shutdown().await;
     secured.cluster.finish().await
 }

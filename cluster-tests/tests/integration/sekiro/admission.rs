@@ -30,7 +30,7 @@ allow = [{ may = ["invoke", "read"], groups = ["open"], actions = ["*"] }]
 "#;
 
 #[tokio::test(flavor = "multi_thread")]
-async fn unchanged_scripts_come_in_only_where_the_rules_let_anyone() -> anyhow::Result<()> {
+async fn clients_without_credentials_are_admitted_only_by_anyone_rules() -> anyhow::Result<()> {
     retry_if_stalled(connect_under_access_rules).await
 }
 
@@ -40,12 +40,15 @@ async fn connect_under_access_rules() -> anyhow::Result<()> {
     let plan = plan.flag("sekiro-addr", "127.0.0.1:0").variable("ROLLCALL_SEKIRO_PLAIN_TEXT", "true");
     let cluster = plan.start().await?;
     let here = address(&cluster.nodes[0])?;
-    ensure!(version_for(here.parse()?, &[0x0304]).await? == Some(0x0304), "it speaks no TLS");
+    ensure!(
+        version_for(here.parse()?, &[0x0304]).await? == Some(0x0304),
+        "listener should also accept TLS 1.3"
+    );
 
     let _closed = Phone::register(&here, "closed", "phone-1").await?;
     let mut phone = Phone::register(&here, "open", "phone-1").await?;
     let list = "/business/clientQueue?group=open&sekiro_token=the-token-of-shop";
-    wait_until("the device is there", SPREAD_TIMEOUT, async || {
+    wait_until("the device is listed", SPREAD_TIMEOUT, async || {
         let clients = get(&here, list).await?;
         ensure!(clients == r#"{"data":["phone-1"],"ok":true,"status":0}"#, "{clients}");
         Ok(())
@@ -79,8 +82,11 @@ async fn connect_under_access_rules() -> anyhow::Result<()> {
             http(&here, request, body),
         );
         let called = called?;
-        ensure!(called == r#"{"group":"open","action":"a"}"#, "devices get no tokens: {called}");
-        ensure!(answered?.text().contains(r#""data":1"#), "no answer");
+        ensure!(
+            called == r#"{"group":"open","action":"a"}"#,
+            "token should be stripped from the device's parameters: {called}"
+        );
+        ensure!(answered?.text().contains(r#""data":1"#), "caller did not receive the reply");
     }
 
     // Sekiro's Python caller sends its token at the end of its first call, however large that call
@@ -90,14 +96,23 @@ async fn connect_under_access_rules() -> anyhow::Result<()> {
     caller.next().await?;
     let large = format!(r#"{{"group":"open","text":"{}""#, "x".repeat(200_000));
     caller.send(&packet(0x31, 1, &[], format!("{large}}}").as_bytes())).await?;
-    ensure!(String::from_utf8_lossy(&caller.next().await?).contains("not permitted"), "without a token");
+    ensure!(
+        String::from_utf8_lossy(&caller.next().await?).contains("not permitted"),
+        "call without a token should be denied"
+    );
     let with_token = format!(r#"{large},"sekiro_token":"the-token-of-shop"}}"#);
     caller.send(&packet(0x31, 2, &[], with_token.as_bytes())).await?;
-    ensure!(phone.called().await?.parameters == format!("{large}}}"), "the device got other parameters");
+    ensure!(phone.called().await?.parameters == format!("{large}}}"), "device received the wrong parameters");
 
     let refused = Page::register(&here, "/register?group=open&clientId=tab&sekiro_token=another").await;
-    ensure!(refused.is_err_and(|error| error.to_string().contains(" 401 ")), "a wrong token");
+    ensure!(
+        refused.is_err_and(|error| error.to_string().contains(" 401 ")),
+        "wrong token should be rejected with 401"
+    );
     let nameless = Page::register(&here, "/register?group=open").await;
-    ensure!(nameless.is_err_and(|error| error.to_string().contains(" 400 ")), "without a name");
+    ensure!(
+        nameless.is_err_and(|error| error.to_string().contains(" 400 ")),
+        "registration without a client ID should be rejected with 400"
+    );
     cluster.finish().await
 }

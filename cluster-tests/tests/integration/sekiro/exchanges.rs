@@ -38,7 +38,7 @@ fn is(what: &str, seen: &str, expected: &str) -> anyhow::Result<()> {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn every_exchange_is_as_with_sekiro() -> anyhow::Result<()> {
+async fn exchanges_match_sekiro_byte_for_byte() -> anyhow::Result<()> {
     retry_if_stalled(run_every_exchange).await
 }
 
@@ -74,7 +74,7 @@ async fn run_every_exchange() -> anyhow::Result<()> {
         },
         http(here, "GET /business/invoke?action=echo&group=demo&param=hi", ""),
     );
-    ensure!(called? == hex(CALL), "another call");
+    ensure!(called? == hex(CALL), "call packet differs from Sekiro's");
     let answered = answered?;
     is("an answer", &answered.text(), r#"{"clientId":"phone-1","message":null,"status":0,"data":"hi"}"#)?;
     is("its type", answered.header("content-type"), "application/json;charset=utf8;")?;
@@ -101,7 +101,7 @@ async fn run_every_exchange() -> anyhow::Result<()> {
     let path = "/business/invoke?group=demo&action=a&invoke_timeout=1500";
     let late = get(here, path).await?;
     is("silence", &late, r#"{"clientId":"phone-1","message":"timeout","ok":false,"seq":4,"status":-1}"#)?;
-    ensure!(phone.called().await?.number == 4, "another number");
+    ensure!(phone.called().await?.number == 4, "unexpected sequence number");
     let text = http(here, "POST /business/invoke\r\ncontent-type: text/plain", "group=demo").await?;
     let only = "sekiro framework only support contentType:application/x-www-form-urlencoded | application/json, now is: text/plain";
     is("another type", &text.text(), only)?;
@@ -109,14 +109,14 @@ async fn run_every_exchange() -> anyhow::Result<()> {
 
     let mut caller = Phone::connect(here).await?;
     caller.send(&hex(CALLER)).await?;
-    ensure!(caller.next().await? == hex(CALLER_ACCEPTED), "it is not accepted");
+    ensure!(caller.next().await? == hex(CALLER_ACCEPTED), "caller should receive the acceptance packet");
     caller.send(&hex(INVOKE)).await?;
     let called = phone.called().await?;
     ensure!(called.number == 5 && called.parameters == r#"{"group":"demo","action":"echo"}"#, "{called:?}");
     phone.send(&changed(ANSWER, 13, &[0, 0, 0, 5])).await?;
     ensure!(
         caller.next().await? == changed(ANSWER, 12, &[0x23]),
-        "the same packet, under the caller's number"
+        "caller should receive the reply packet with its own sequence number"
     );
 
     pages(&there, here).await?;

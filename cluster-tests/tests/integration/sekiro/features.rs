@@ -22,7 +22,7 @@ use super::{
 };
 
 #[tokio::test(flavor = "multi_thread")]
-async fn old_and_new_callers_and_devices_reach_each_other() -> anyhow::Result<()> {
+async fn sekiro_and_rollcall_clients_interoperate() -> anyhow::Result<()> {
     retry_if_stalled(mix_old_and_new_clients).await
 }
 
@@ -102,7 +102,7 @@ async fn new_callers(cluster: &SharedClusterGuard, addresses: &[String]) -> anyh
         api.call(request),
         get(&addresses[1], "/business/invoke?group=old&action=a"),
     );
-    ensure!(dropped? == 5, "another number");
+    ensure!(dropped? == 5, "unexpected sequence number");
     let refused = refusal(new)?;
     ensure!(refused.reason == "DEVICE_LOST" && refused.outcome == "UNKNOWN", "{refused:?}");
     let old = old?;
@@ -175,7 +175,7 @@ async fn parts(addresses: &[String]) -> anyhow::Result<()> {
     );
     sent?;
     let expected = json!({"clientId": "tab", "text": "中文".repeat(4_000)}).to_string();
-    ensure!(answered? == expected, "the parts were not joined");
+    ensure!(answered? == expected, "multipart reply was not reassembled");
     Ok(())
 }
 
@@ -223,7 +223,7 @@ async fn two_with_one_id(addresses: &[String]) -> anyhow::Result<()> {
         }
     });
     done?;
-    ensure!(body?.contains("older"), "another one");
+    ensure!(body?.contains("older"), "reply should come from the older connection");
     Ok(())
 }
 
@@ -257,11 +257,11 @@ async fn the_web_client(addresses: &[String]) -> anyhow::Result<()> {
     const SOCKETS: &str = "--experimental-websocket";
     let has_sockets = "process.exit(typeof WebSocket === 'function' ? 0 : 1)";
     let Some(node) = tool("node") else {
-        not_run("no Node.js");
+        not_run("Node.js is not installed");
         return Ok(());
     };
     if !Command::new(&node).args([SOCKETS, "--eval", has_sockets]).status().await?.success() {
-        not_run("a Node.js without WebSocket");
+        not_run("Node.js has no WebSocket support");
         return Ok(());
     }
     let script = r#"

@@ -117,7 +117,7 @@ async fn closed_pages(here: &str, node: &Node) -> anyhow::Result<()> {
     );
     let (code, reason) = closed?;
     ensure!(code == 1009 && reason.contains("max_payload"), "{code} {reason}");
-    ensure!(answered?.contains("lose connection"), "the caller got another failure");
+    ensure!(answered?.contains("lose connection"), "caller should receive a lost-connection error");
     logs(node, "a reply exceeds `max_payload`").await?;
 
     let mut page = Page::register(here, "/register?group=web&clientId=deaf").await?;

@@ -24,13 +24,13 @@ const CALLS_PER_SECOND: f64 = 50.0;
 const GROUP: &str = "crowd";
 
 #[tokio::test(flavor = "multi_thread")]
-async fn no_answer_is_lost_or_mixed_up() -> anyhow::Result<()> {
+async fn replies_are_not_lost_or_misrouted_under_load() -> anyhow::Result<()> {
     retry_if_stalled(async || call_for(Duration::from_secs(3)).await).await
 }
 
 #[tokio::test(flavor = "multi_thread")]
 #[ignore = "it takes a minute"]
-async fn no_answer_is_lost_or_mixed_up_in_a_minute() -> anyhow::Result<()> {
+async fn replies_are_not_lost_or_misrouted_under_sustained_load() -> anyhow::Result<()> {
     retry_if_stalled(async || call_for(Duration::from_secs(60)).await).await
 }
 
@@ -58,7 +58,7 @@ async fn old_call(addresses: Arc<[String]>, number: usize) -> anyhow::Result<()>
     let answered: Value = serde_json::from_str(&answered).with_context(|| answered.clone())?;
     // Pages reply with the bare parameters.
     let echoed = answered.get("data").unwrap_or(&answered);
-    ensure!(echoed["mark"].is_string(), "{mark} got {answered}");
+    ensure!(echoed["mark"].is_string(), "call {mark} received an unexpected reply: {answered}");
     // Panic to prevent a retry, because a stall cannot explain a reply to the wrong call.
     assert_eq!(echoed["mark"], mark.as_str(), "{answered}");
     Ok(())
@@ -71,7 +71,10 @@ async fn new_call(api: Api, number: usize) -> anyhow::Result<()> {
     let request = InvokeRequest { payload, device_id, ..call(GROUP, "echo") };
     let answered = api.call(request).await.with_context(|| mark.clone())?;
     let echoed: Value = serde_json::from_slice(&answered.payload)?;
-    assert!(echoed["mark"] == mark.as_str() && echoed["of"] == old, "{mark} got {answered:?}");
+    assert!(
+        echoed["mark"] == mark.as_str() && echoed["of"] == old,
+        "call {mark} received the wrong reply: {answered:?}"
+    );
     Ok(())
 }
 
@@ -106,11 +109,11 @@ async fn devices(
             });
         }
     }
-    wait_until("all devices are there", SPREAD_TIMEOUT, async || {
+    wait_until("every node lists all devices", SPREAD_TIMEOUT, async || {
         for address in addresses {
             let list = get(address, &format!("/business/clientQueue?group={GROUP}")).await?;
             let count = list.matches("\",\"").count() + 1;
-            ensure!(count == PHONES + PAGES + AGENTS, "{count} devices");
+            ensure!(count == PHONES + PAGES + AGENTS, "node lists {count} devices");
         }
         Ok(())
     })

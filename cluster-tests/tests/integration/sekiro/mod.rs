@@ -29,7 +29,10 @@ static CLUSTER: SharedCluster = SharedCluster::new(|| {
 /// Returns the address of the node's Sekiro listener.
 fn address(node: &Node) -> anyhow::Result<String> {
     let log = node.output()?;
-    let bound = log.lines().rfind(|line| line.contains("ports are bound")).context("no ports are bound")?;
+    let bound = log
+        .lines()
+        .rfind(|line| line.contains("ports are bound"))
+        .context("node has not logged its bound ports")?;
     let (_, address) = bound.split_once(" sekiro=").context(bound.to_owned())?;
     Ok(address.split(' ').next().unwrap_or_default().to_owned())
 }
@@ -70,10 +73,13 @@ async fn http(address: &str, request: &str, body: &str) -> anyhow::Result<Respon
         stream.read_to_end(&mut read).await?;
         anyhow::Ok(read)
     };
-    let read = timeout(SPREAD_TIMEOUT, ask).await.with_context(|| format!("no answer to {line}"))??;
-    let end = read.windows(4).position(|four| four == b"\r\n\r\n").context("no headers")?;
+    let read = timeout(SPREAD_TIMEOUT, ask).await.with_context(|| format!("request timed out: {line}"))??;
+    let end = read
+        .windows(4)
+        .position(|four| four == b"\r\n\r\n")
+        .context("response has no complete header block")?;
     let headers = String::from_utf8_lossy(&read[..end]).into_owned();
-    let status = headers.split(' ').nth(1).context("no status")?.parse()?;
+    let status = headers.split(' ').nth(1).context("response has no status code")?.parse()?;
     Ok(Response { status, headers, body: read[end + 4..].to_vec() })
 }
 
@@ -86,7 +92,7 @@ async fn get(address: &str, path: &str) -> anyhow::Result<String> {
 
 /// Waits until the node lists exactly the `expected` clients in `group`.
 async fn clients_are(address: &str, group: &str, expected: &[&str]) -> anyhow::Result<()> {
-    wait_until("the node knows the clients", SPREAD_TIMEOUT, async || {
+    wait_until("the node lists the expected clients", SPREAD_TIMEOUT, async || {
         let list = get(address, &format!("/business/clientQueue?group={group}")).await?;
         let list: Value = serde_json::from_str(&list)?;
         ensure!(list["data"] == serde_json::to_value(expected)?, "{list}");

@@ -35,8 +35,9 @@ impl Page {
     /// Returns the next text message.
     pub(super) async fn next(&mut self) -> anyhow::Result<String> {
         loop {
-            let message = timeout(SPREAD_TIMEOUT, self.0.next()).await.context("no message comes")?;
-            match message.context("it was closed")?? {
+            let message =
+                timeout(SPREAD_TIMEOUT, self.0.next()).await.context("timed out waiting for a message")?;
+            match message.context("WebSocket closed unexpectedly")?? {
                 Message::Text(text) => return Ok(text.to_string()),
                 Message::Ping(_) | Message::Pong(_) => {}
                 other => bail!("{other:?}"),
@@ -47,8 +48,10 @@ impl Page {
     /// Waits for the node to close the connection, and returns the close code and reason.
     pub(super) async fn closed(&mut self) -> anyhow::Result<(u16, String)> {
         loop {
-            let message = timeout(SPREAD_TIMEOUT, self.0.next()).await.context("it stays open")?;
-            if let Message::Close(frame) = message.context("it was closed without a frame")?? {
+            let message = timeout(SPREAD_TIMEOUT, self.0.next())
+                .await
+                .context("timed out waiting for the WebSocket to close")?;
+            if let Message::Close(frame) = message.context("WebSocket closed without a close frame")?? {
                 let frame = frame.context("the close frame has no reason")?;
                 return Ok((frame.code.into(), frame.reason.to_string()));
             }
@@ -58,6 +61,6 @@ impl Page {
     /// Returns the sequence number and parameters of the next call.
     pub(super) async fn called(&mut self) -> anyhow::Result<(i64, Value)> {
         let call: Value = serde_json::from_str(&self.next().await?)?;
-        Ok((call["__sekiro_seq__"].as_i64().context("no number")?, call))
+        Ok((call["__sekiro_seq__"].as_i64().context("call has no sequence number")?, call))
     }
 }

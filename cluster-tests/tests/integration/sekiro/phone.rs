@@ -77,7 +77,8 @@ impl Phone {
     /// Returns the next packet, echoing and skipping heartbeats.
     pub(super) async fn next(&mut self) -> anyhow::Result<Vec<u8>> {
         loop {
-            let packet = timeout(SPREAD_TIMEOUT, self.read()).await.context("no packet comes")??;
+            let packet =
+                timeout(SPREAD_TIMEOUT, self.read()).await.context("timed out waiting for a packet")??;
             if packet != hex(HEARTBEAT) {
                 return Ok(packet);
             }
@@ -91,7 +92,8 @@ impl Phone {
         if self.heartbeats > 0 {
             return Ok(());
         }
-        let packet = timeout(SPREAD_TIMEOUT, self.read()).await.context("no heartbeat comes")??;
+        let packet =
+            timeout(SPREAD_TIMEOUT, self.read()).await.context("timed out waiting for a heartbeat")??;
         ensure!(packet == hex(HEARTBEAT), "{packet:?}");
         self.send(&packet).await
     }

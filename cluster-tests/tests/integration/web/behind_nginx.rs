@@ -27,13 +27,13 @@ const INSTALL: &str = include_str!("../../../../docs/operating/install.md");
 const LENGTH: usize = 3_000_000;
 
 #[tokio::test(flavor = "multi_thread")]
-async fn calls_and_devices_come_through_nginx_as_documented() -> anyhow::Result<()> {
+async fn documented_nginx_config_proxies_callers_and_devices() -> anyhow::Result<()> {
     retry_if_stalled(call_through_nginx).await
 }
 
 async fn call_through_nginx() -> anyhow::Result<()> {
     let (Some(nginx), Some(node_js), Some(_)) = (tool("nginx"), tool("node"), tool("curl")) else {
-        not_run("nginx, Node.js and curl are not all there");
+        not_run("nginx, Node.js or curl is not installed");
         return Ok(());
     };
     let (cluster, scratch) = (CLUSTER.acquire().await?, Scratch::new("nginx")?);
@@ -92,7 +92,7 @@ async fn call_through_nginx() -> anyhow::Result<()> {
         program.as_ref(),
     ];
     let web = Process::spawn("node", "env".as_ref(), &arguments, &log)?;
-    wait_until("the device by WebSocket answers", HEAL_TIMEOUT, async || {
+    wait_until("the WebSocket device replies", HEAL_TIMEOUT, async || {
         let answer = curl::call(&outside, "behind/name?device_id=web-behind", &trusted).await?;
         ensure!(answer.status == 200, "{}; {}", answer.text(), web.log_tail());
         Ok(())
@@ -103,13 +103,17 @@ async fn call_through_nginx() -> anyhow::Result<()> {
         ["-H", "rollcall-meta-a_b: 1", "-H", "rollcall-meta-c.d: 1", "-H", "rollcall-meta-%c3%b6: 1"];
     let names =
         curl::call(&outside, "behind/names?device_id=web-behind", &[&trusted[..], &headers].concat()).await?;
-    ensure!(names.text() == r#""a_b,c.d,ö""#, "the handler received the metadata {}", names.text());
+    ensure!(names.text() == r#""a_b,c.d,ö""#, "handler received unexpected metadata: {}", names.text());
     let echo = Agent::builder([cluster.nodes[0].device_url()]).device("echo-behind").group("behind");
     let echo = echo.action("echo", Echo).start();
     let note = format!("rollcall-meta-note: {}", "x".repeat(8_000));
     let path = "behind/echo?device_id=echo-behind&connect_wait=20s";
     let long = curl::call(&outside, path, &[&trusted[..], &["-H", &note]].concat()).await?;
-    ensure!(long.header("rollcall-meta-note").len() == 8_000, "long metadata got the status {}", long.status);
+    ensure!(
+        long.header("rollcall-meta-note").len() == 8_000,
+        "long metadata was not echoed (status {})",
+        long.status
+    );
     echo.shutdown().await;
     works_with_default_settings(&format!("http://127.0.0.1:{plain_port}")).await?;
 
@@ -122,7 +126,11 @@ async fn call_through_nginx() -> anyhow::Result<()> {
 async fn works_with_default_settings(url: &str) -> anyhow::Result<()> {
     let list = ["-H", "rollcall-metadata: a_b=1,c.d=1,userId=1,%C3%B6=1"];
     let names = curl::call(url, "behind/names?device_id=web-behind", &list).await?;
-    ensure!(names.text() == r#""a_b,c.d,userId,ö""#, "the handler received the metadata {}", names.text());
+    ensure!(
+        names.text() == r#""a_b,c.d,userId,ö""#,
+        "handler received unexpected metadata: {}",
+        names.text()
+    );
 
     let mut watch = Command::new("curl");
     watch.args([
@@ -135,14 +143,18 @@ async fn works_with_default_settings(url: &str) -> anyhow::Result<()> {
     ]);
     watch.arg(format!("{url}/rollcall.v1.RegistryService/WatchDevices"));
     let mut watch = watch.stdout(Stdio::piped()).kill_on_drop(true).spawn()?;
-    let mut lines = BufReader::new(watch.stdout.take().context("no stdout")?).lines();
-    let first = timeout(HEAL_TIMEOUT, lines.next_line()).await.context("nginx buffers the stream")??;
-    ensure!(first.as_ref().is_some_and(|line| line.contains("cursor")), "the stream began with {first:?}");
+    let mut lines = BufReader::new(watch.stdout.take().context("stdout should be piped")?).lines();
+    let first =
+        timeout(HEAL_TIMEOUT, lines.next_line()).await.context("nginx should not buffer the stream")??;
+    ensure!(
+        first.as_ref().is_some_and(|line| line.contains("cursor")),
+        "stream should begin with a cursor, got {first:?}"
+    );
     Ok(())
 }
 
 /// Returns the nginx `server` block from the page about load balancers.
 fn documented() -> anyhow::Result<&'static str> {
     let block = INSTALL.split_once("```nginx\n").and_then(|(_, rest)| rest.split_once("```"));
-    Ok(block.context("the page has no configuration for nginx")?.0)
+    Ok(block.context("install.md should contain an nginx configuration block")?.0)
 }

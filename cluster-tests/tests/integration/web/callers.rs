@@ -6,9 +6,9 @@ use rollcall_cluster_tests::{DeviceBuilder, SPREAD_TIMEOUT, not_run, tool, wait_
 use super::{CLUSTER, curl};
 
 #[tokio::test(flavor = "multi_thread")]
-async fn a_curl_that_hangs_up_cancels_its_call_at_the_device() -> anyhow::Result<()> {
+async fn http_caller_disconnect_cancels_call_on_device() -> anyhow::Result<()> {
     if tool("curl").is_none() {
-        not_run("no curl");
+        not_run("curl is not installed");
         return Ok(());
     }
     let cluster = CLUSTER.acquire().await?;
@@ -21,7 +21,7 @@ async fn a_curl_that_hangs_up_cancels_its_call_at_the_device() -> anyhow::Result
             curl::command(&node.api_url(), "sleepers/sleep?timeout=60s", &["--data", "60000"]).spawn()?;
         device.runs(1).await?;
         waiting.kill().await?;
-        wait_until("the device is told", SPREAD_TIMEOUT, async || {
+        wait_until("the device has cancelled the handler", SPREAD_TIMEOUT, async || {
             let dropped = device.dropped();
             ensure!(dropped == cancelled, "{dropped} of {cancelled} calls were cancelled");
             Ok(())

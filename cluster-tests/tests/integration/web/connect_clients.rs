@@ -20,9 +20,9 @@ const PLAY: &str = include_str!("pages/connect.js");
 const DESCRIPTORS: &str = "api.binpb";
 
 #[tokio::test(flavor = "multi_thread")]
-async fn stock_connect_clients_call_and_read_errors_and_streams() -> anyhow::Result<()> {
+async fn stock_connect_clients_handle_calls_errors_and_streams() -> anyhow::Result<()> {
     let Some(packages) = npm_packages("@connectrpc") else {
-        not_run("npm has not installed the clients of Connect");
+        not_run("the @connectrpc npm packages are not installed");
         return Ok(());
     };
     let (cluster, scratch) = (CLUSTER.acquire().await?, Scratch::new("connect")?);
@@ -35,10 +35,10 @@ async fn stock_connect_clients_call_and_read_errors_and_streams() -> anyhow::Res
 
     for version in ["1.1", "2"] {
         let seen = in_node_js(&packages, scratch.path(), &url, version).await?;
-        ensure!(seen == expected(), "by HTTP/{version}: {seen}");
+        ensure!(seen == expected(), "unexpected results over HTTP/{version}: {seen}");
     }
     match Browser::start().await? {
-        None => not_run("no chromium"),
+        None => not_run("Chromium is not installed"),
         Some(browser) => {
             let folders = [("pages", PAGES.as_ref()), ("npm", packages.as_ref()), ("protos", scratch.path())];
             let site = WebSite::serve(&folders).await?;
@@ -49,7 +49,7 @@ async fn stock_connect_clients_call_and_read_errors_and_streams() -> anyhow::Res
             })
             .await?;
             let seen = page.eval(&format!("window.play('{url}', '/protos/{DESCRIPTORS}')")).await?;
-            ensure!(seen == expected(), "in a page: {seen}; {}", page.log());
+            ensure!(seen == expected(), "unexpected results in the browser: {seen}; {}", page.log());
             browser.finish().await?;
         }
     }
@@ -59,9 +59,9 @@ async fn stock_connect_clients_call_and_read_errors_and_streams() -> anyhow::Res
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn the_connect_client_for_python_works_with_its_default_compression() -> anyhow::Result<()> {
+async fn python_connect_client_works_with_default_compression() -> anyhow::Result<()> {
     let Some(python) = python_with("import connectrpc, google.protobuf").await else {
-        not_run("no python with connectrpc and protobuf");
+        not_run("Python with connectrpc and protobuf is not installed");
         return Ok(());
     };
     let program = concat!(env!("CARGO_MANIFEST_DIR"), "/python/connect_caller.py");
@@ -73,7 +73,7 @@ async fn the_connect_client_for_python_works_with_its_default_compression() -> a
     });
     with_device("connect-python", async |url, descriptors| {
         let seen = json_output(Command::new(python).args([program, url]).arg(descriptors)).await?;
-        ensure!(seen == json!([expected, expected]), "in protobuf and in JSON: {seen}");
+        ensure!(seen == json!([expected, expected]), "unexpected results for protobuf and JSON: {seen}");
         Ok(())
     })
     .await
@@ -82,7 +82,7 @@ async fn the_connect_client_for_python_works_with_its_default_compression() -> a
 #[tokio::test(flavor = "multi_thread")]
 async fn grpc_js_works_with_and_without_gzip() -> anyhow::Result<()> {
     let Some(packages) = npm_packages("@grpc") else {
-        not_run("npm has not installed @grpc/grpc-js");
+        not_run("the @grpc/grpc-js npm package is not installed");
         return Ok(());
     };
     let expected = json!({
@@ -96,7 +96,7 @@ async fn grpc_js_works_with_and_without_gzip() -> anyhow::Result<()> {
             node.args(["--input-type=module", "--eval", include_str!("grpc_js.mjs")]).current_dir(&packages);
             node.arg(url.trim_start_matches("http://")).arg(descriptors).arg(compression);
             let seen = json_output(&mut node).await?;
-            ensure!(seen == expected, "with compression algorithm {compression}: {seen}");
+            ensure!(seen == expected, "unexpected results with compression algorithm {compression}: {seen}");
         }
         Ok(())
     })

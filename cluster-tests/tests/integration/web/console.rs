@@ -42,9 +42,9 @@ fn rules() -> String {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn an_operator_finds_devices_calls_them_and_steers_a_group() -> anyhow::Result<()> {
+async fn operator_can_find_and_call_devices_and_manage_groups() -> anyhow::Result<()> {
     let Some(browser) = Browser::start().await? else {
-        not_run("no chromium");
+        not_run("Chromium is not installed");
         return Ok(());
     };
     let scratch = Scratch::new("console")?;
@@ -61,7 +61,7 @@ async fn an_operator_finds_devices_calls_them_and_steers_a_group() -> anyhow::Re
     console.says("Connected to").await?;
     let buttons =
         console.page.eval("document.querySelectorAll('button, a.button, [href*=call]').length").await?;
-    ensure!(buttons == 0, "a reader sees {buttons} buttons");
+    ensure!(buttons == 0, "read-only user should see no buttons, found {buttons}");
 
     // With the operator's token, the same page offers the operator's actions.
     console.go("#/access").await?;
@@ -148,10 +148,10 @@ impl Console {
 
     /// Waits until the page contains `text`.
     async fn says(&self, text: &str) -> anyhow::Result<()> {
-        wait_until(&format!("the page says {text:?}"), HEAL_TIMEOUT, async || {
+        wait_until(&format!("the page contains {text:?}"), HEAL_TIMEOUT, async || {
             let said = self.page.eval("document.body.innerText").await?;
-            let said = said.as_str().context("no text")?;
-            ensure!(said.contains(text), "it says:\n{said}\n{}", self.page.log());
+            let said = said.as_str().context("page text should be a string")?;
+            ensure!(said.contains(text), "page text:\n{said}\n{}", self.page.log());
             Ok(())
         })
         .await
@@ -175,7 +175,7 @@ impl Console {
     async fn soon(&self, expression: &str) -> anyhow::Result<()> {
         wait_until(expression, HEAL_TIMEOUT, async || {
             let value = self.page.eval(expression).await?;
-            ensure!(value == true, "it is {value}; {}", self.page.log());
+            ensure!(value == true, "expression evaluated to {value}; {}", self.page.log());
             Ok(())
         })
         .await
@@ -185,12 +185,12 @@ impl Console {
     /// token.
     async fn curl_works(&self, scratch: &Scratch) -> anyhow::Result<()> {
         if tool("curl").is_none() {
-            not_run("no curl");
+            not_run("curl is not installed");
             return Ok(());
         }
         fs::write(scratch.path().join("my.token"), OPERATOR)?;
         let command = self.page.eval("document.querySelector('.code pre').textContent").await?;
-        let command = command.as_str().context("no command")?;
+        let command = command.as_str().context("page should show a curl command")?;
         let ran = Command::new("sh").args(["-c", command]).current_dir(scratch.path()).output().await?;
         ensure!(ran.stdout == PAYLOAD.as_bytes(), "{command}\n{ran:?}");
         Ok(())

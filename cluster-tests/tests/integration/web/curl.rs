@@ -44,13 +44,16 @@ pub(super) async fn call(node: &str, action: &str, more: &[&str]) -> anyhow::Res
 
 /// Parses the response from the output of `curl`.
 pub(super) fn answer(output: Output) -> anyhow::Result<CurlResponse> {
-    ensure!(output.status.success(), "curl: {}", String::from_utf8_lossy(&output.stderr));
+    ensure!(output.status.success(), "curl failed: {}", String::from_utf8_lossy(&output.stderr));
     let mut rest = output.stdout.as_slice();
     loop {
-        let end = rest.windows(4).position(|four| four == b"\r\n\r\n").context("no headers")?;
+        let end = rest
+            .windows(4)
+            .position(|four| four == b"\r\n\r\n")
+            .context("response has no complete header block")?;
         let headers = String::from_utf8_lossy(&rest[..end]).into_owned();
         rest = &rest[end + 4..];
-        let status = headers.split(' ').nth(1).context("no status")?.parse()?;
+        let status = headers.split(' ').nth(1).context("response has no status code")?.parse()?;
         // Skip the `100 Continue` that may precede the response to a large request.
         if status != 100 {
             return Ok(CurlResponse { status, headers, body: rest.to_vec() });

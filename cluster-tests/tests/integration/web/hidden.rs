@@ -12,14 +12,14 @@ use super::{Web, curl, was_never_lost};
 const PAUSE: Duration = Duration::from_secs(15);
 
 #[tokio::test(flavor = "multi_thread")]
-async fn a_hidden_tab_stays_callable() -> anyhow::Result<()> {
+async fn hidden_tab_stays_callable() -> anyhow::Result<()> {
     retry_if_stalled(async || stays_callable("hidden-tab", 1).await).await
 }
 
 /// After five minutes, Chromium runs the timers of a hidden page only once a minute.
 #[tokio::test(flavor = "multi_thread")]
 #[ignore = "it takes ten minutes"]
-async fn a_hidden_tab_stays_callable_for_ten_minutes() -> anyhow::Result<()> {
+async fn hidden_tab_stays_callable_for_ten_minutes() -> anyhow::Result<()> {
     retry_if_stalled(async || stays_callable("long-hidden-tab", 40).await).await
 }
 
@@ -32,7 +32,7 @@ async fn stays_callable(device_id: &str, pauses: u32) -> anyhow::Result<()> {
         let action = format!("pages/visibility?device_id={device_id}");
         let answer = curl::call(&web.cluster.nodes[1].api_url(), &action, &[]).await?;
         ensure!(answer.status == 200, "{} {}; {}", answer.status, answer.text(), page.log());
-        ensure!(answer.text() == r#""hidden""#, "the tab is {}", answer.text());
+        ensure!(answer.text() == r#""hidden""#, "tab should be hidden, but is {}", answer.text());
         was_never_lost(&page).await?;
     }
     web.finish().await

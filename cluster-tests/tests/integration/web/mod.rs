@@ -30,7 +30,7 @@ const PACKAGE: &str = concat!(env!("CARGO_MANIFEST_DIR"), "/../agent/js");
 /// because a session survives a reconnect.
 async fn was_never_lost(page: &Page) -> anyhow::Result<()> {
     let losses = page.eval("window.losses").await?;
-    ensure!(losses == 0, "it has lost its connection {losses} times; {}", page.log());
+    ensure!(losses == 0, "page lost its connection {losses} times; {}", page.log());
     Ok(())
 }
 
@@ -45,7 +45,7 @@ impl Web {
     /// Returns `None` if no browser is installed.
     async fn open() -> anyhow::Result<Option<Self>> {
         let Some(browser) = Browser::start().await? else {
-            not_run("no chromium");
+            not_run("Chromium is not installed");
             return Ok(None);
         };
         let site =
@@ -62,9 +62,9 @@ impl Web {
     /// Like [`Self::open_device`], but waits until every node has the device in its registry.
     async fn device(&self, device_id: &str, url: &str) -> anyhow::Result<Page> {
         let page = self.open_device(self.site.origin(), device_id, url).await?;
-        wait_until("the page is a device", HEAL_TIMEOUT, async || {
+        wait_until("the page has attached as a device", HEAL_TIMEOUT, async || {
             let state = page.eval("window.device?.state.name").await?;
-            ensure!(state == "attached", "it is {state}; {}", page.log());
+            ensure!(state == "attached", "device state is {state}; {}", page.log());
             Ok(())
         })
         .await?;

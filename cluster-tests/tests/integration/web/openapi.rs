@@ -7,7 +7,7 @@ use tokio::process::Command;
 #[tokio::test(flavor = "multi_thread")]
 async fn responses_conform_to_the_openapi_description() -> anyhow::Result<()> {
     let Some(python) = python_with("import schemathesis").await else {
-        not_run("no python with schemathesis");
+        not_run("Python with schemathesis is not installed");
         return Ok(());
     };
     // Cap the timeout, because generated calls may request one of several years.

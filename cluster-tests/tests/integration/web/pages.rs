@@ -9,13 +9,15 @@ use tokio::process::Command;
 use super::{Web, curl};
 
 #[tokio::test(flavor = "multi_thread")]
-async fn a_page_answers_through_every_node_and_a_reload_ends_its_call() -> anyhow::Result<()> {
+async fn page_is_callable_through_other_nodes_and_reload_fails_pending_call() -> anyhow::Result<()> {
     retry_if_stalled(call_and_reload_a_page).await
 }
 
 async fn call_and_reload_a_page() -> anyhow::Result<()> {
     let Some(web) = Web::open().await? else { return Ok(()) };
-    let [holder, other, third] = web.cluster.nodes.as_slice() else { anyhow::bail!("three nodes") };
+    let [holder, other, third] = web.cluster.nodes.as_slice() else {
+        anyhow::bail!("cluster should have three nodes")
+    };
     let page = web.device("tab-1", &holder.device_url()).await?;
     let title = page.eval("document.title").await?;
     let title_of_page = "pages/title?device_id=tab-1";
@@ -24,7 +26,7 @@ async fn call_and_reload_a_page() -> anyhow::Result<()> {
     ensure!(answer.status == 200 && serde_json::from_slice::<Value>(&answer.body)? == title, "{answer:?}");
     ensure!(answer.header("rollcall-device-id") == "tab-1", "{answer:?}");
     match tool("grpcurl") {
-        None => not_run("no grpcurl"),
+        None => not_run("grpcurl is not installed"),
         Some(grpcurl) => {
             let request = json!({"group": "pages", "action": "title", "device_id": "tab-1"}).to_string();
             let address = third.api_url().replace("http://", "");
@@ -32,15 +34,16 @@ async fn call_and_reload_a_page() -> anyhow::Result<()> {
             let ran = Command::new(grpcurl).args(arguments).output().await?;
             ensure!(ran.status.success(), "{}", String::from_utf8_lossy(&ran.stderr));
             let answer: Value = serde_json::from_slice(&ran.stdout)?;
-            let payload = STANDARD.decode(answer["payload"].as_str().context("no payload")?)?;
+            let payload =
+                STANDARD.decode(answer["payload"].as_str().context("reply should contain a payload")?)?;
             ensure!(serde_json::from_slice::<Value>(&payload)? == title, "{answer}");
         }
     }
 
     let in_flight =
         curl::command(&other.api_url(), "pages/never?device_id=tab-1&timeout=60s", &[]).spawn()?;
-    wait_until("the handler runs", SPREAD_TIMEOUT, async || {
-        ensure!(page.eval("window.started").await? == 1, "it does not");
+    wait_until("the handler has started", SPREAD_TIMEOUT, async || {
+        ensure!(page.eval("window.started").await? == 1, "handler has not started");
         Ok(())
     })
     .await?;
@@ -49,7 +52,7 @@ async fn call_and_reload_a_page() -> anyhow::Result<()> {
     // The node cannot determine whether the page executed the call.
     ensure!(answer.status == 424 && answer.header("rollcall-outcome") == "UNKNOWN", "{answer:?}");
     ensure!(serde_json::from_slice::<Value>(&answer.body)?["outcome"] == "UNKNOWN", "{}", answer.text());
-    wait_until("the page is back", HEAL_TIMEOUT, async || {
+    wait_until("the reloaded page is callable", HEAL_TIMEOUT, async || {
         let answer = curl::call(&other.api_url(), title_of_page, &[]).await?;
         ensure!(answer.status == 200, "{} {}", answer.status, answer.text());
         Ok(())
@@ -72,10 +75,10 @@ async fn a_page_of_a_foreign_origin_can_neither_call_nor_be_a_device() -> anyhow
     let call = format!("fetch('{url}', {{method: 'POST', mode: 'no-cors', body: 'x'}}).then(() => 'sent')");
     ensure!(foreign.eval(&call).await? == "sent", "{}", foreign.log());
     ensure!(foreign.statuses("/v1/groups/") == [403], "{:?}", foreign.statuses("/v1/groups/"));
-    ensure!(device.eval("window.started").await? == 0, "the device was called");
+    ensure!(device.eval("window.started").await? == 0, "call from a disallowed origin reached the device");
     wait_until("the foreign page is refused as a device", SPREAD_TIMEOUT, async || {
         let state = foreign.eval("window.device?.state").await?;
-        ensure!(state["code"] == "FORBIDDEN", "it is {state}");
+        ensure!(state["code"] == "FORBIDDEN", "device state is {state}");
         Ok(())
     })
     .await?;

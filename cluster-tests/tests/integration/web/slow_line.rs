@@ -13,20 +13,22 @@ const LENGTH: usize = 16 * 1024 * 1024;
 const DELAY: Duration = Duration::from_millis(80);
 
 #[tokio::test(flavor = "multi_thread")]
-async fn a_page_on_a_slow_line_sends_16_mb_and_keeps_its_connection() -> anyhow::Result<()> {
+async fn large_reply_over_slow_network_keeps_page_connected() -> anyhow::Result<()> {
     retry_if_stalled(reply_over_a_slow_line).await
 }
 
 async fn reply_over_a_slow_line() -> anyhow::Result<()> {
     let Some(web) = Web::open().await? else { return Ok(()) };
-    let [holder, other, ..] = web.cluster.nodes.as_slice() else { anyhow::bail!("three nodes") };
+    let [holder, other, ..] = web.cluster.nodes.as_slice() else {
+        anyhow::bail!("cluster should have at least two nodes")
+    };
     let line = Proxy::to(holder.device_socket())?;
     let page = web.device("slow-tab", &line.url()).await?;
     line.set(ProxyMode::Delay(DELAY));
     let json = ["--header", "content-type: application/json", "--data", &LENGTH.to_string()];
     let answer = curl::call(&other.api_url(), "pages/blob?device_id=slow-tab&timeout=120s", &json).await?;
     ensure!(answer.status == 200, "{} {}; {}", answer.status, answer.text(), page.log());
-    ensure!(answer.body.len() == LENGTH, "{} of {LENGTH} bytes came", answer.body.len());
+    ensure!(answer.body.len() == LENGTH, "received {} of {LENGTH} bytes", answer.body.len());
     was_never_lost(&page).await?;
     web.finish().await
 }
