@@ -105,7 +105,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn a_rarer_heartbeat_has_a_window_that_its_device_can_use() {
+    fn resume_window_meets_minimum_for_any_heartbeat_interval() {
         let config = RouterConfig::default();
         for seconds in [1, 5, 20, 60] {
             let heartbeat = Duration::from_secs(seconds);

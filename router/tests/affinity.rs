@@ -18,7 +18,7 @@ fn keyed(key: &str) -> Call {
 }
 
 #[tokio::test]
-async fn a_key_leads_to_the_same_device_from_every_node() {
+async fn key_routes_to_same_device_from_every_node() {
     let cluster = Cluster::start(3).await;
     for id in 1..=3 {
         for device in 0..3 {
@@ -31,7 +31,11 @@ async fn a_key_leads_to_the_same_device_from_every_node() {
         let home = reply(invoke(cluster.router(1), keyed(&key))).await.device_id;
         for from in 1..=3 {
             let again = reply(invoke(cluster.router(from), keyed(&key))).await;
-            assert_eq!((&again.device_id, again.attempts), (&home, 1), "{key} from {from}");
+            assert_eq!(
+                (&again.device_id, again.attempts),
+                (&home, 1),
+                "{key} from node {from} should reach its preferred device on the first attempt"
+            );
         }
         chosen.insert(home);
     }
@@ -39,7 +43,7 @@ async fn a_key_leads_to_the_same_device_from_every_node() {
 }
 
 #[tokio::test]
-async fn while_a_keys_device_has_no_room_the_next_one_answers() {
+async fn call_overflows_to_next_device_when_preferred_one_is_full() {
     let cluster = Cluster::start(2).await;
     let mut one = Agent::attached(cluster.router(2), "d1", 1).await;
     let mut two = Agent::attached(cluster.router(2), "d2", 1).await;
@@ -52,7 +56,7 @@ async fn while_a_keys_device_has_no_room_the_next_one_answers() {
     let received = free.next_call().await;
     let third = invoke(cluster.router(1), keyed("k"));
     // The third call is refused by both devices and then queues at its preferred one.
-    wait_until("the third call waits", || cluster.router(2).device_calls() == 3).await;
+    wait_until("the third call is queued", || cluster.router(2).device_calls() == 3).await;
     free.answer(1, &received, Bytes::new()).await;
     assert_eq!(reply(second).await.attempts, 2);
     let (home, received) = busy;
@@ -60,14 +64,14 @@ async fn while_a_keys_device_has_no_room_the_next_one_answers() {
     let home_name = reply(first).await.device_id;
     let received = tokio::select! {
         received = home.next_call() => received,
-        _ = free.next_call() => panic!("it waits where its key belongs"),
+        _ = free.next_call() => panic!("third call should queue at its preferred device"),
     };
     home.answer(1, &received, Bytes::new()).await;
     assert_eq!(reply(third).await.device_id, home_name);
 }
 
 #[tokio::test]
-async fn a_key_says_too_that_nobody_is_there() {
+async fn keyed_call_reports_missing_device_or_action() {
     let cluster = Cluster::start(1).await;
     assert_eq!(failure(invoke(cluster.router(1), keyed("k"))).await.reason, Reason::NoDevice);
     let _agent = Agent::attached(cluster.router(1), "d", 1).await;

@@ -44,7 +44,7 @@ type Results = BTreeMap<String, Result<Reply, Failure>>;
 
 async fn next(started: &mut RunningBroadcast) -> BroadcastEvent {
     let event = timeout(Duration::from_secs(20), started.events.recv()).await;
-    event.expect("an event in time").expect("the summary comes last")
+    event.expect("timed out waiting for a broadcast event").expect("broadcast ended without a summary")
 }
 
 /// Collects all results and the summary, and checks that the summary's counts match them.
@@ -53,12 +53,15 @@ async fn all(mut started: RunningBroadcast) -> (Results, Summary) {
     let summary = loop {
         match next(&mut started).await {
             BroadcastEvent::Result { device_id, result } => {
-                assert!(results.insert(device_id.to_string(), result).is_none(), "{device_id} twice");
+                assert!(
+                    results.insert(device_id.to_string(), result).is_none(),
+                    "duplicate result for {device_id}"
+                );
             }
             BroadcastEvent::Summary(summary) => break summary,
         }
     };
-    assert!(started.events.recv().await.is_none(), "something follows the summary");
+    assert!(started.events.recv().await.is_none(), "received an event after the summary");
     assert_eq!(summary.targets, u64::from(started.targets));
     assert_eq!(summary.targets, results.len() as u64);
     assert_eq!(summary.answered, results.values().filter(|result| result.is_ok()).count() as u64);
@@ -81,7 +84,7 @@ async fn site(router: &Router<FakeRegistrar>, name: &str, devices: u32) -> Agent
 }
 
 async fn next_call(agent: &mut Agent) -> (u32, device::Call) {
-    let frame = agent.next_frame().await.expect("the connection goes on");
+    let frame = agent.next_frame().await.expect("connection should stay open");
     match frame.frame {
         Some(Down::Call(call)) => (frame.slot, *call),
         other => panic!("expected a call, got {other:?}"),
@@ -89,18 +92,18 @@ async fn next_call(agent: &mut Agent) -> (u32, device::Call) {
 }
 
 #[tokio::test]
-async fn every_device_of_every_node_is_called_once() {
+async fn every_device_on_every_node_is_called_once() {
     let cluster = Cluster::start(3).await;
     for node in 1..=3 {
         site(cluster.router(node), &format!("n{node}"), 50).await.echo();
     }
     for from in 1..=3 {
-        let started = cluster.router(from).broadcast(to_group()).await.expect("it begins");
+        let started = cluster.router(from).broadcast(to_group()).await.expect("broadcast should start");
         assert_eq!((started.targets, started.index), (150, cluster.log.index()));
         let (results, summary) = all(started).await;
         assert_eq!((summary.answered, summary.reasons.len()), (150, 0));
         for (device, reply) in results {
-            let reply = reply.expect("an answer");
+            let reply = reply.expect("call should succeed");
             assert_eq!(reply.device_id, device);
             assert!(device.starts_with(reply.node.as_str()), "{device} is not held by {}", reply.node);
         }
@@ -109,28 +112,28 @@ async fn every_device_of_every_node_is_called_once() {
 }
 
 #[tokio::test]
-async fn who_does_not_read_stops_what_is_sent() {
+async fn slow_reader_applies_backpressure() {
     let cluster = Cluster::start(1).await;
     let mut agent = site(cluster.router(1), "d", 100).await;
     let broadcast = Broadcast { in_flight: 4, ..to_group() };
-    let started = cluster.router(1).broadcast(broadcast).await.expect("it begins");
+    let started = cluster.router(1).broadcast(broadcast).await.expect("broadcast should start");
     let mut called = 0;
     while let Ok((slot, call)) = timeout(Duration::from_millis(300), next_call(&mut agent)).await {
         called += 1;
         agent.answer(slot, &call, Bytes::new()).await;
     }
     let most = 4 + limits::BROADCAST_CHANNEL;
-    assert!((4..=most).contains(&called), "{called} devices were called, at most {most} may be");
+    assert!((4..=most).contains(&called), "{called} devices were called, expected 4 to {most}");
     agent.echo();
-    assert_eq!(all(started).await.1.answered, 100, "it goes on with its reader");
+    assert_eq!(all(started).await.1.answered, 100, "broadcast should resume when results are read");
 }
 
 #[tokio::test]
-async fn who_goes_stops_what_is_unsent_and_cancels_what_is_not() {
+async fn dropping_reader_stops_sending_and_cancels_running_calls() {
     let cluster = Cluster::start(2).await;
     let mut agent = site(cluster.router(2), "d", 20).await;
     let broadcast = Broadcast { in_flight: 3, ..to_group() };
-    let started = cluster.router(1).broadcast(broadcast).await.expect("it begins");
+    let started = cluster.router(1).broadcast(broadcast).await.expect("broadcast should start");
     let mut running = Vec::new();
     while running.len() < 3 {
         running.push(next_call(&mut agent).await.1.tag);
@@ -142,12 +145,12 @@ async fn who_goes_stops_what_is_unsent_and_cancels_what_is_not() {
             other => panic!("expected Cancel, got {other:?}"),
         }
     }
-    assert!(agent.hears_nothing().await, "nothing else is sent");
+    assert!(agent.hears_nothing().await, "no further frames should be sent");
     wait_until("no call is in flight", || cluster.router(1).calls_in_flight() == 0).await;
 }
 
 #[tokio::test]
-async fn a_device_that_moves_meanwhile_is_called_where_it_comes_up() {
+async fn device_that_moves_mid_broadcast_is_called_on_new_node() {
     let cluster = Cluster::start(3).await;
     let mut first = Agent::attached(cluster.router(1), "first", 1).await;
     let mut mover = Agent::connect(cluster.router(2)).await;
@@ -155,7 +158,7 @@ async fn a_device_that_moves_meanwhile_is_called_where_it_comes_up() {
     let (broadcast, router) = (Broadcast { in_flight: 1, ..to_group() }, cluster.router(1));
     // Both devices are listed as targets before the mover disconnects. The call order does not
     // matter.
-    let started = router.broadcast(broadcast).await.expect("it begins");
+    let started = router.broadcast(broadcast).await.expect("broadcast should start");
     drop(mover);
     let answers = tokio::spawn(all(started));
     let answered = tokio::spawn(async move {
@@ -163,7 +166,7 @@ async fn a_device_that_moves_meanwhile_is_called_where_it_comes_up() {
         first.answer(slot, &call, Bytes::new()).await;
         first
     });
-    wait_until("the mover has left", || cluster.router(2).device_count() == 0).await;
+    wait_until("the moving device has left node 2", || cluster.router(2).device_count() == 0).await;
     let mut moved = Agent::connect(cluster.router(3)).await;
     let again = device::Attach {
         cluster_id: before.cluster_id,
@@ -174,24 +177,24 @@ async fn a_device_that_moves_meanwhile_is_called_where_it_comes_up() {
     };
     moved.attach(1, again).await;
     let moved = moved.echo();
-    let (results, summary) = answers.await.expect("the task ends");
-    let first = answered.await.expect("the task ends");
+    let (results, summary) = answers.await.expect("collector task should not panic");
+    let first = answered.await.expect("agent task should not panic");
     // If the call was sent just as the mover disconnected, its resume report shows that it never
     // arrived.
-    let reply = results["mover"].as_ref().expect("it is called again");
+    let reply = results["mover"].as_ref().expect("call to the moved device should succeed");
     assert_eq!((reply.node.as_str(), summary.answered), ("n3", 2));
     drop((first, moved));
 }
 
 #[tokio::test]
-async fn what_may_have_run_is_not_called_again() {
+async fn call_that_may_have_run_is_not_retried() {
     let cluster = Cluster::with(2, |config| config.resume_window = Duration::from_millis(500)).await;
     let mut agent = Agent::attached(cluster.router(2), "d", 1).await;
-    let started = cluster.router(1).broadcast(to_group()).await.expect("it begins");
+    let started = cluster.router(1).broadcast(to_group()).await.expect("broadcast should start");
     next_call(&mut agent).await;
     cluster.stall(2, true);
     let (results, summary) = all(started).await;
-    let failure = results["d"].as_ref().expect_err("no answer");
+    let failure = results["d"].as_ref().expect_err("call over a stalled link should fail");
     assert_eq!((failure.reason, failure.outcome), (Reason::HolderUnreachable, Outcome::Unknown));
     assert_eq!((summary.failed, summary.reasons), ([0, 1, 0], vec![(Reason::HolderUnreachable, 1)]));
     cluster.stall(2, false);
@@ -205,21 +208,22 @@ async fn what_may_have_run_is_not_called_again() {
 }
 
 #[tokio::test]
-async fn a_device_without_the_action_has_its_result_too() {
+async fn device_without_action_yields_failure_result() {
     let cluster = Cluster::start(1).await;
     Agent::attached(cluster.router(1), "able", 1).await.echo();
     let mut other = Agent::connect(cluster.router(1)).await;
     let unable = device::Profile { actions: vec!["dance".into()], ..profile(1) };
     other.attach(1, attach("unable", 9, 1, unable)).await;
-    let (results, summary) = all(cluster.router(1).broadcast(to_group()).await.expect("it begins")).await;
+    let (results, summary) =
+        all(cluster.router(1).broadcast(to_group()).await.expect("broadcast should start")).await;
     assert!(results["able"].is_ok());
-    let failure = results["unable"].as_ref().expect_err("no such action");
+    let failure = results["unable"].as_ref().expect_err("call with an unknown action should fail");
     assert_eq!((failure.reason, failure.outcome), (Reason::ActionUnknown, Outcome::NotExecuted));
     assert_eq!(summary.failed, [1, 0, 0]);
 }
 
 #[tokio::test]
-async fn labels_choose_with_a_group_and_without() {
+async fn labels_select_devices_with_or_without_group() {
     let cluster = Cluster::start(2).await;
     for (device, site, group) in [("a", "hz", "g"), ("b", "sh", "g"), ("c", "hz", "other")] {
         let profile = device::Profile {
@@ -234,41 +238,48 @@ async fn labels_choose_with_a_group_and_without() {
     let labels = vec![("site".into(), "hz".into())];
     for (group, expected) in [("g", vec!["a"]), ("", vec!["a", "c"])] {
         let broadcast = Broadcast { group: group.into(), labels: labels.clone(), ..to_group() };
-        let (results, _) = all(cluster.router(1).broadcast(broadcast).await.expect("it begins")).await;
+        let (results, _) =
+            all(cluster.router(1).broadcast(broadcast).await.expect("broadcast should start")).await;
         assert_eq!(results.keys().collect::<Vec<_>>(), expected);
         assert!(results.values().all(Result::is_ok), "{results:?}");
     }
     let nobody = Broadcast { group: "nobody".into(), ..to_group() };
-    let failure = cluster.router(1).broadcast(nobody).await.expect_err("nobody is there");
+    let failure =
+        cluster.router(1).broadcast(nobody).await.expect_err("broadcast to an empty group should fail");
     assert_eq!((failure.reason, failure.outcome), (Reason::NoDevice, Outcome::NotExecuted));
 }
 
 #[tokio::test]
-async fn at_the_deadline_every_device_has_a_result() {
+async fn every_device_has_result_at_deadline() {
     let cluster = Cluster::start(1).await;
     site(cluster.router(1), "d", 100).await.echo();
     let broadcast = to_group();
     let deadline = broadcast.arrived + Duration::from_millis(300);
     let broadcast = Broadcast { rate_per_second: 50, deadline, ..broadcast };
-    let (_, summary) = all(cluster.router(1).broadcast(broadcast).await.expect("it begins")).await;
+    let (_, summary) =
+        all(cluster.router(1).broadcast(broadcast).await.expect("broadcast should start")).await;
     assert!(summary.answered >= 1 && summary.answered <= 30, "{summary:?}");
     assert_eq!(summary.reasons, [(Reason::Deadline, 100 - summary.answered)]);
 }
 
 #[tokio::test]
-async fn so_many_broadcasts_run_at_once_and_no_more() {
+async fn concurrent_broadcasts_are_limited() {
     let cluster = Cluster::start(1).await;
     let _agent = Agent::attached(cluster.router(1), "d", 1).await;
     let mut running = Vec::new();
     for _ in 0..limits::BROADCASTS {
-        running.push(cluster.router(1).broadcast(to_group()).await.expect("it begins"));
+        running.push(cluster.router(1).broadcast(to_group()).await.expect("broadcast should start"));
     }
-    let failure = cluster.router(1).broadcast(to_group()).await.expect_err("too many");
+    let failure = cluster
+        .router(1)
+        .broadcast(to_group())
+        .await
+        .expect_err("broadcast above the limit should be refused");
     assert_eq!((failure.reason, failure.retry_after.is_some()), (Reason::Overloaded, true));
     drop(running);
     let give_up = Instant::now() + Duration::from_secs(10);
     while let Err(failure) = cluster.router(1).broadcast(to_group()).await {
-        assert!(Instant::now() < give_up, "no place is given back: {failure}");
+        assert!(Instant::now() < give_up, "broadcast slot was not released: {failure}");
         tokio::time::sleep(Duration::from_millis(5)).await;
     }
 }

@@ -49,7 +49,7 @@ async fn end_result(agent: &mut Agent, tag: u64) {
 }
 
 #[tokio::test]
-async fn of_a_hundred_large_replies_a_few_come_at_a_time_and_small_ones_pass_them() {
+async fn credit_limits_concurrent_large_replies_without_blocking_small_ones() {
     let cluster = Cluster::start(1).await;
     let router = cluster.router(1);
     let mut agent = device(&cluster, 200).await;
@@ -62,12 +62,12 @@ async fn of_a_hundred_large_replies_a_few_come_at_a_time_and_small_ones_pass_the
         begin_result(&mut agent, call).await;
     }
     let rest = (LARGE - CHUNK_BYTES) as u64;
-    let at_once = usize::try_from(RECEIVE_CREDIT_BYTES / rest).expect("a few");
+    let at_once = usize::try_from(RECEIVE_CREDIT_BYTES / rest).expect("reply count should fit in usize");
     let mut granted = Vec::new();
     for _ in 0..at_once {
         granted.push(credit(&mut agent, rest).await);
     }
-    assert!(agent.hears_nothing().await, "there is room for {at_once}");
+    assert!(agent.hears_nothing().await, "only {at_once} replies should receive credit");
 
     // Other calls are not blocked, whether to this device or to another.
     let small = invoke(router, call_to("d"));
@@ -95,19 +95,19 @@ async fn credit(agent: &mut Agent, bytes: u64) -> u64 {
             assert_eq!(credit.bytes, bytes);
             credit.tag
         }
-        other => panic!("no credit, but {other:?}"),
+        other => panic!("expected Credit, got {other:?}"),
     }
 }
 
 #[tokio::test]
-async fn a_large_call_waits_for_the_device_and_delays_no_other() {
+async fn large_call_waits_for_credit_without_blocking_others() {
     let cluster = Cluster::start(1).await;
     let router = cluster.router(1);
     let mut agent = device(&cluster, 4).await;
     let payload = Bytes::from(vec![7; LARGE]);
     let late = Call { payload: payload.clone(), ..call_within("d", Duration::from_millis(300)) };
     let late = invoke(router, late);
-    let Down::Call(never) = agent.next().await else { panic!("no call") };
+    let Down::Call(never) = agent.next().await else { panic!("expected a call frame") };
     assert_eq!((never.payload.len(), never.payload_bytes), (CHUNK_BYTES, LARGE as u64));
     let small = invoke(router, call_to("d"));
     let received = agent.next_call().await;
@@ -116,16 +116,17 @@ async fn a_large_call_waits_for_the_device_and_delays_no_other() {
 
     // Without credit the call times out. Its capacity is freed when the agent acknowledges the
     // cancellation.
-    let failure = late.await.expect("the task ends").expect_err("it is late");
+    let failure =
+        late.await.expect("call task should not panic").expect_err("call without credit should time out");
     assert_eq!((failure.reason, failure.outcome), (Reason::Deadline, Outcome::Unknown));
     assert!(matches!(agent.next().await, Down::Cancel(cancel) if cancel.tag == never.tag));
     let cancelled = device::Cancelled { tag: never.tag, executed: false, ..Default::default() };
     let _ = agent.say(1, Up::Cancelled(cancelled)).await;
     let _ = agent.say(1, Up::Credit(device::Credit { tag: never.tag, bytes: 1, messages: 0 })).await;
-    assert!(agent.hears_nothing().await, "nothing is left of it");
+    assert!(agent.hears_nothing().await, "cancelled call should send no more chunks");
 
     let waiting = invoke(router, Call { payload: payload.clone(), ..call_to("d") });
-    let Down::Call(call) = agent.next().await else { panic!("no call") };
+    let Down::Call(call) = agent.next().await else { panic!("expected a call frame") };
     let mut arrived = HashMap::from([(call.tag, call.payload.to_vec())]);
     // Grant less than a chunk, then the rest.
     for bytes in [1_000, LARGE - CHUNK_BYTES - 1_000] {
@@ -133,18 +134,21 @@ async fn a_large_call_waits_for_the_device_and_delays_no_other() {
         let _ = agent.say(1, Up::Credit(credit)).await;
         let mut open = bytes;
         while open > 0 {
-            let Down::Chunk(chunk) = agent.next().await else { panic!("no chunk") };
+            let Down::Chunk(chunk) = agent.next().await else { panic!("expected a chunk frame") };
             open -= chunk.data.len();
-            arrived.get_mut(&chunk.tag).expect("of the call").extend_from_slice(&chunk.data);
+            arrived
+                .get_mut(&chunk.tag)
+                .expect("chunk should belong to the call")
+                .extend_from_slice(&chunk.data);
         }
     }
-    assert!(arrived[&call.tag] == payload, "another payload has arrived");
+    assert!(arrived[&call.tag] == payload, "received payload differs from the one sent");
     agent.answer(1, &call, Bytes::new()).await;
     reply(waiting).await;
 }
 
 #[tokio::test]
-async fn a_result_that_nobody_wants_is_sent_on_and_dropped() {
+async fn unwanted_result_receives_credit_and_is_discarded() {
     let cluster = Cluster::start(1).await;
     let mut agent = device(&cluster, 2).await;
     let stray = device::Call { tag: 77, epoch: 1, ..Default::default() };

@@ -25,7 +25,7 @@ fn wait_of(go_away: &GoAway) -> Duration {
 }
 
 #[tokio::test]
-async fn each_device_of_a_node_that_drains_is_given_a_time_of_its_own() {
+async fn drain_staggers_reconnect_delays() {
     let cluster = Cluster::with(2, |config| config.connects_per_second = 20).await;
     let mut agents = Vec::new();
     for device in 0..20 {
@@ -46,11 +46,11 @@ async fn each_device_of_a_node_that_drains_is_given_a_time_of_its_own() {
     }
     // Simulate the agents having moved to another node.
     agents.into_iter().for_each(Agent::finish);
-    drained.await.expect("the drain ends");
+    drained.await.expect("drain task should not panic");
 }
 
 #[tokio::test]
-async fn a_drain_leaves_those_alone_whose_time_has_not_come() {
+async fn drain_keeps_connections_open_until_their_delay_elapses() {
     let cluster = Cluster::with(1, |config| config.connects_per_second = 3).await;
     let mut agents = Vec::new();
     for device in 0..3 {
@@ -61,13 +61,17 @@ async fn a_drain_leaves_those_alone_whose_time_has_not_come() {
     for agent in &mut agents {
         let wait = wait_of(&asked(agent).await);
         while agent.next_frame().await.is_some() {}
-        assert!(began.elapsed() > wait, "cut after {:?}, asked to go after {wait:?}", began.elapsed());
+        assert!(
+            began.elapsed() > wait,
+            "disconnected after {:?}, before the delay of {wait:?}",
+            began.elapsed()
+        );
     }
-    drained.await.expect("the drain ends");
+    drained.await.expect("drain task should not panic");
 }
 
 #[tokio::test]
-async fn time_that_is_short_is_shared() {
+async fn short_grace_period_compresses_reconnect_delays() {
     let cluster = Cluster::with(1, |config| config.connects_per_second = 8).await;
     let mut agents = Vec::new();
     for device in 0..8 {
@@ -79,17 +83,17 @@ async fn time_that_is_short_is_shared() {
         let wait = wait_of(&asked(agent).await);
         assert!(wait <= grace / 2, "{wait:?}");
     }
-    drained.await.expect("the drain ends");
+    drained.await.expect("drain task should not panic");
 }
 
 #[tokio::test]
-async fn a_surplus_is_asked_to_move_at_a_rate_and_nobody_twice() {
+async fn rebalance_paces_moves_and_asks_each_device_once() {
     let cluster = Cluster::start(2).await;
     let mut agents = Vec::new();
     for device in 0..8 {
         agents.push(Agent::attached(cluster.router(1), &format!("d{device}"), 1).await);
     }
-    wait_until("all are counted", || cluster.router(1).balance().held == 8).await;
+    wait_until("all devices are counted", || cluster.router(1).balance().held == 8).await;
     let balance = cluster.router(1).balance();
     assert_eq!((balance.share, balance.surplus()), (4, 4));
     assert_eq!(cluster.router(2).balance().surplus(), 0);
@@ -110,19 +114,23 @@ async fn a_surplus_is_asked_to_move_at_a_rate_and_nobody_twice() {
     );
     // The devices still count until they leave, but none is asked twice.
     assert_eq!(cluster.router(1).device_count(), 8);
-    assert_eq!(cluster.router(1).rebalance(2).devices, 4, "the others, while nobody has gone");
+    assert_eq!(
+        cluster.router(1).rebalance(2).devices,
+        4,
+        "second rebalance should pick the remaining devices"
+    );
     assert_eq!(cluster.router(1).rebalance(2).devices, 0);
 }
 
 #[tokio::test]
-async fn a_connection_with_more_devices_than_are_to_go_stays() {
+async fn rebalance_skips_connection_with_more_devices_than_surplus() {
     let cluster = Cluster::start(2).await;
     let mut site = Agent::connect(cluster.router(1)).await;
     for slot in 1..=6 {
         site.attach(slot, attach(&format!("s{slot}"), 5, 1, profile(1))).await;
     }
     let mut alone = Agent::attached(cluster.router(1), "alone", 1).await;
-    wait_until("all are counted", || cluster.router(1).balance().held == 7).await;
+    wait_until("all devices are counted", || cluster.router(1).balance().held == 7).await;
     assert_eq!(cluster.router(1).balance().surplus(), 3);
     assert_eq!(cluster.router(1).rebalance(1_000).devices, 1);
     asked(&mut alone).await;
@@ -130,7 +138,7 @@ async fn a_connection_with_more_devices_than_are_to_go_stays() {
 }
 
 #[tokio::test]
-async fn a_node_that_has_slept_reads_before_it_judges() {
+async fn paused_node_does_not_time_out_heartbeats_on_wakeup() {
     let heartbeat = Duration::from_millis(400);
     let cluster = Cluster::with(1, |config| {
         config.heartbeat_interval = heartbeat;
@@ -147,13 +155,13 @@ async fn a_node_that_has_slept_reads_before_it_judges() {
     agent.answers_pings = false;
     match agent.next_frame().await.and_then(|frame| frame.frame) {
         Some(Down::Ping(_)) => {}
-        None => panic!("the connection was cut"),
+        None => panic!("connection was closed"),
         Some(other) => panic!("expected Ping, got {other:?}"),
     }
 }
 
 #[tokio::test]
-async fn a_device_that_is_silent_is_cut_by_a_node_that_was_awake() {
+async fn running_node_disconnects_silent_device() {
     let heartbeat = Duration::from_millis(400);
     let cluster = Cluster::with(1, |config| config.heartbeat_interval = heartbeat).await;
     let mut agent = Agent::attached(cluster.router(1), "d", 1).await;
@@ -165,6 +173,6 @@ async fn a_device_that_is_silent_is_cut_by_a_node_that_was_awake() {
             }
         }
     };
-    timeout(Duration::from_secs(30), cut).await.expect("it is cut");
-    wait_until("the session waits", || cluster.router(1).device_count() == 0).await;
+    timeout(Duration::from_secs(30), cut).await.expect("silent device should be disconnected");
+    wait_until("the session is detached", || cluster.router(1).device_count() == 0).await;
 }

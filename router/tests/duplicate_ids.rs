@@ -22,18 +22,22 @@ async fn comes(router: &Router<FakeRegistrar>, instance: u64, number: u64) -> Re
         Down::Attached(_) => Ok(agent),
         Down::AttachRefused(refused) => {
             assert_eq!(refused.code(), CloseCode::Superseded, "{refused:?}");
-            Err(refused.retry_after.expect("a time to come again").try_into().expect("a duration"))
+            Err(refused
+                .retry_after
+                .expect("refusal should include retry_after")
+                .try_into()
+                .expect("retry_after should be a valid duration"))
         }
-        other => panic!("expected an answer, got {other:?}"),
+        other => panic!("expected Attached or AttachRefused, got {other:?}"),
     }
 }
 
 /// Performs just enough takeovers to trigger the hold time, and returns the last agent.
 async fn contested(router: &Router<FakeRegistrar>) -> Agent {
     for instance in 1..=3 {
-        assert!(comes(router, instance, 1).await.is_ok(), "{instance} is let in");
+        assert!(comes(router, instance, 1).await.is_ok(), "instance {instance} should be admitted");
     }
-    comes(router, 4, 1).await.expect("the fourth is let in")
+    comes(router, 4, 1).await.expect("fourth instance should be admitted")
 }
 
 /// Runs a responsive agent that answers pings and calls until it is superseded.
@@ -50,40 +54,47 @@ fn is_there(mut agent: Agent) -> JoinHandle<()> {
 }
 
 #[tokio::test(start_paused = true)]
-async fn who_has_the_device_keeps_it_while_the_other_waits_for_its_turn() {
+async fn responsive_agent_keeps_contested_id_during_hold_time() {
     let cluster = Cluster::start(1).await;
     let router = cluster.router(1);
     let holder = is_there(contested(router).await);
-    let wait = comes(router, 5, 1).await.err().expect("it is one too many");
+    let wait = comes(router, 5, 1).await.err().expect("takeover during the hold time should be refused");
     assert!(wait <= Duration::from_secs(2), "{wait:?}");
-    let knocks = comes(router, 6, 1).await.err().expect("another one");
+    let knocks =
+        comes(router, 6, 1).await.err().expect("second takeover during the hold time should be refused");
     assert!(knocks <= wait);
-    assert_eq!(&router.invoke(call_to("d")).await.expect("an answer").payload[..], b"here");
+    assert_eq!(&router.invoke(call_to("d")).await.expect("call should succeed").payload[..], b"here");
     sleep(wait).await;
-    let next = comes(router, 5, 1).await.expect("its turn has come");
-    holder.await.expect("the former one is told");
+    let next = comes(router, 5, 1).await.expect("takeover after the hold time should be admitted");
+    holder.await.expect("superseded agent task should not panic");
     let holder = is_there(next);
-    let longer = comes(router, 7, 1).await.err().expect("a longer turn");
+    let longer =
+        comes(router, 7, 1).await.err().expect("takeover during the next hold time should be refused");
     assert!(longer > Duration::from_secs(2), "{longer:?}");
     holder.abort();
 }
 
 #[tokio::test(start_paused = true)]
-async fn a_process_that_does_not_answer_keeps_nobody_out() {
+async fn unresponsive_agent_does_not_block_takeover() {
     let cluster = Cluster::start(1).await;
     let router = cluster.router(1);
     // These agents never read their frames.
     let mut silent = vec![contested(router).await];
     for instance in 5..9 {
-        silent.push(comes(router, instance, 1).await.expect("the former one is dead"));
+        silent.push(
+            comes(router, instance, 1).await.expect("takeover from an unresponsive agent should be admitted"),
+        );
     }
 }
 
 #[tokio::test]
-async fn who_was_silent_hears_why_it_has_lost_the_device() {
+async fn unresponsive_agent_receives_reason_for_takeover() {
     let cluster = Cluster::start(2).await;
     let mut asleep = contested(cluster.router(2)).await;
-    assert!(comes(cluster.router(1), 5, 1).await.is_ok(), "the one that has it does not answer");
+    assert!(
+        comes(cluster.router(1), 5, 1).await.is_ok(),
+        "takeover from an unresponsive agent should be admitted"
+    );
     match asleep.next().await {
         Down::Closed(closed) => {
             assert_eq!(closed.code(), CloseCode::Superseded);
@@ -94,11 +105,11 @@ async fn who_was_silent_hears_why_it_has_lost_the_device() {
 }
 
 #[tokio::test(start_paused = true)]
-async fn a_process_that_comes_back_by_itself_never_waits() {
+async fn same_instance_reconnects_without_waiting() {
     let cluster = Cluster::start(1).await;
     let router = cluster.router(1);
     let mut former = vec![contested(router).await];
     for number in 2..6 {
-        former.push(comes(router, 4, number).await.expect("it is the same one"));
+        former.push(comes(router, 4, number).await.expect("same instance should be admitted"));
     }
 }

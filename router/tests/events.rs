@@ -54,7 +54,7 @@ fn event(topic: &str, payload: &'static str) -> Up {
 }
 
 #[tokio::test]
-async fn events_come_in_their_order_with_what_is_known_of_the_device() {
+async fn events_are_delivered_in_order_with_device_details() {
     let (cluster, heard) = cluster().await;
     let mut agent = Agent::connect(cluster.router(1)).await;
     let _ = agent.say(1, event("early", "nobody is attached")).await;
@@ -74,7 +74,7 @@ async fn events_come_in_their_order_with_what_is_known_of_the_device() {
 }
 
 #[tokio::test]
-async fn a_device_that_goes_mad_is_heard_at_its_rate_and_still_answers() {
+async fn flooding_device_is_rate_limited_and_still_serves_calls() {
     let (cluster, heard) = cluster().await;
     let mut agent = Agent::attached(cluster.router(1), "d", 4).await;
     let at_once = EVENTS_PER_SECOND as usize * EVENT_BURST.as_secs() as usize;
@@ -90,7 +90,7 @@ async fn a_device_that_goes_mad_is_heard_at_its_rate_and_still_answers() {
 }
 
 #[tokio::test]
-async fn a_device_is_told_whether_its_node_passes_events_on() {
+async fn welcome_reports_whether_node_forwards_events() {
     let (with, _) = cluster().await;
     let without = Cluster::start(1).await;
     for (cluster, expected) in [(&with, true), (&without, false)] {
@@ -104,7 +104,7 @@ async fn a_device_is_told_whether_its_node_passes_events_on() {
 }
 
 #[tokio::test]
-async fn every_event_above_the_rate_is_reported_as_dropped_under_its_topic() {
+async fn rate_limited_events_are_counted_as_dropped_per_topic() {
     const EACH: u64 = 1_500;
     for ends_session in [false, true] {
         let (cluster, heard) = cluster().await;
@@ -118,14 +118,14 @@ async fn every_event_above_the_rate_is_reported_as_dropped_under_its_topic() {
         for topic in ["door", "light"] {
             let is_complete =
                 || matches!(heard.of(topic), (delivered, dropped) if delivered + dropped == EACH);
-            wait_until("emitted = delivered + dropped", is_complete).await;
+            wait_until("every event is delivered or counted as dropped", is_complete).await;
             assert!(heard.of(topic).1 > 0);
         }
     }
 }
 
 #[tokio::test]
-async fn an_event_that_crosses_a_move_is_delivered() {
+async fn event_sent_during_move_is_delivered() {
     let (cluster, heard) = cluster().await;
     let mut old = Agent::connect(cluster.router(1)).await;
     let first = old.attach(1, attach("d", 1, 1, profile(4))).await;
@@ -138,7 +138,7 @@ async fn an_event_that_crosses_a_move_is_delivered() {
 }
 
 #[tokio::test]
-async fn an_event_of_a_device_that_was_just_disabled_is_only_counted() {
+async fn event_from_disabled_device_is_counted_as_dropped() {
     let (cluster, heard) = cluster().await;
     let mut agent = Agent::attached(cluster.router(1), "d", 4).await;
     cluster.disable("d");
@@ -149,7 +149,7 @@ async fn an_event_of_a_device_that_was_just_disabled_is_only_counted() {
 }
 
 #[tokio::test]
-async fn a_drain_reads_the_last_events_of_a_device_that_has_not_moved() {
+async fn drain_delivers_final_events_of_remaining_device() {
     let (cluster, heard) = cluster().await;
     let mut agent = Agent::attached(cluster.router(1), "d", 4).await;
     assert!(agent.say(1, event("door", "first")).await.is_continue());

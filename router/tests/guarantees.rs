@@ -255,7 +255,7 @@ impl Scene {
     async fn lose(&mut self) {
         if let Some(link) = self.links.pop() {
             drop(link.answers);
-            link.task.await.expect("no panic");
+            link.task.await.expect("agent task should not panic");
         }
     }
 
@@ -289,7 +289,7 @@ impl Scene {
             tokio::time::sleep(Duration::from_millis(5)).await;
         }
         for (request_id, call) in self.calls {
-            let ended = call.await.expect("no panic");
+            let ended = call.await.expect("call task should not panic");
             let executed = self.known.lock().executed.get(&request_id).copied().unwrap_or_default();
             let honest = match &ended {
                 Ok(_) => executed == 1,
@@ -313,11 +313,14 @@ impl Scene {
 }
 
 #[tokio::test]
-async fn every_call_ends_once_and_honestly_and_runs_once_at_most() {
+async fn calls_run_at_most_once_and_end_with_accurate_outcome() {
     // Generate the same scenarios on every run.
     let mut runner = TestRunner::deterministic();
     for _ in 0..SCENARIOS {
-        let steps = prop::collection::vec(step(), 5..60).new_tree(&mut runner).expect("steps").current();
+        let steps = prop::collection::vec(step(), 5..60)
+            .new_tree(&mut runner)
+            .expect("failed to generate a scenario")
+            .current();
         let mut scene = Scene::begin().await;
         for step in &steps {
             scene.play(*step).await;

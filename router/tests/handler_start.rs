@@ -19,7 +19,7 @@ async fn is_reported(start: &HandlerStart) -> bool {
 }
 
 #[tokio::test]
-async fn a_caller_that_asks_is_told_when_the_device_has_said_so() {
+async fn handler_start_is_reported_after_started_frame() {
     let cluster = Cluster::start(1).await;
     let mut agent = Agent::attached(cluster.router(1), "d", 4).await;
     for (idempotent, request_id) in [(false, "plain"), (true, "idempotent")] {
@@ -28,11 +28,14 @@ async fn a_caller_that_asks_is_told_when_the_device_has_said_so() {
         let call = Call { idempotent, request_id: request_id.into(), handler_start, ..call_to("d") };
         let pending = invoke(cluster.router(1), call);
         let received = agent.next_call().await;
-        assert!(received.report_start && !is_reported(&start).await, "{request_id}: too early");
+        assert!(
+            received.report_start && !is_reported(&start).await,
+            "{request_id}: start should be requested but not yet reported"
+        );
         let _ = agent.say(1, Up::Started(device::Started { tag: received.tag })).await;
         assert!(
             is_reported(&start).await && is_reported(&start).await,
-            "{request_id}: and again if asked again"
+            "{request_id}: start should be reported on every check"
         );
         agent.answer(1, &received, Bytes::new()).await;
         reply(pending).await;
@@ -40,7 +43,7 @@ async fn a_caller_that_asks_is_told_when_the_device_has_said_so() {
 }
 
 #[tokio::test]
-async fn who_does_not_ask_pays_nothing_and_a_start_that_nobody_waits_for_does_no_harm() {
+async fn start_report_is_opt_in_and_unsolicited_ones_are_ignored() {
     let cluster = Cluster::start(1).await;
     let mut agent = Agent::attached(cluster.router(1), "d", 4).await;
     let pending = invoke(cluster.router(1), call_to("d"));

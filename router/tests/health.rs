@@ -77,53 +77,60 @@ async fn one_second(cluster: &Cluster) -> Result<Reply, Failure> {
 /// Makes calls until the device is ejected, and returns that failure.
 async fn ejected(cluster: &Cluster) -> Failure {
     for _ in 0..60 {
-        match one_second(cluster).await.expect_err("the handlers hang") {
+        match one_second(cluster).await.expect_err("call to a hung handler should fail") {
             failure if failure.reason == Reason::DeviceEjected => return failure,
             failure => {
                 assert!([Reason::Deadline, Reason::QueueFull].contains(&failure.reason), "{failure:?}")
             }
         }
     }
-    panic!("it is never ejected");
+    panic!("device was never ejected");
 }
 
 #[tokio::test(start_paused = true)]
-async fn twenty_second_calls_under_one_second_deadlines_never_eject() {
+async fn slow_calls_that_time_out_do_not_eject_device() {
     let cluster = Cluster::start(1).await;
     let handlers = device(&cluster, "d", 2).await;
     for _ in 0..40 {
-        let failure = one_second(&cluster).await.expect_err("the call takes too long");
+        let failure = one_second(&cluster).await.expect_err("slow call should time out");
         assert_eq!((failure.reason, failure.outcome), (Reason::Deadline, Outcome::Unknown));
     }
-    assert!(handlers.health_calls.load(SeqCst) >= 2, "timeouts are looked into");
+    assert!(handlers.health_calls.load(SeqCst) >= 2, "timeouts should trigger health probes");
     handlers.quick.store(true, SeqCst);
     assert!(one_second(&cluster).await.is_ok());
 }
 
 #[tokio::test(start_paused = true)]
-async fn frozen_handlers_eject_and_are_let_back_when_they_thaw() {
+async fn frozen_device_is_ejected_and_readmitted_after_recovery() {
     let cluster = Cluster::start(1).await;
     let handlers = device(&cluster, "d", 4).await;
     handlers.frozen.store(true, SeqCst);
     let failure = ejected(&cluster).await;
     assert_eq!(failure.outcome, Outcome::NotExecuted);
     assert!(failure.retry_after.is_some() && failure.device_id.as_deref() == Some("d"), "{failure:?}");
-    let anyone = cluster.router(1).invoke(call()).await.expect_err("nobody else is there");
+    let anyone = cluster
+        .router(1)
+        .invoke(call())
+        .await
+        .expect_err("group call should fail when its only device is ejected");
     assert_eq!((anyone.reason, anyone.outcome), (Reason::DeviceEjected, Outcome::NotExecuted));
 
     tokio::time::sleep(Duration::from_secs(60)).await;
-    assert_eq!(one_second(&cluster).await.expect_err("it is kept out").reason, Reason::DeviceEjected);
+    assert_eq!(
+        one_second(&cluster).await.expect_err("device should still be ejected").reason,
+        Reason::DeviceEjected
+    );
     let asked = handlers.health_calls.load(SeqCst);
-    assert!((4..12).contains(&asked), "{asked} health calls in a minute: less and less often");
+    assert!((4..12).contains(&asked), "probes should back off, got {asked} in a minute");
 
     handlers.quick.store(true, SeqCst);
     handlers.frozen.store(false, SeqCst);
     tokio::time::sleep(Duration::from_secs(31)).await;
-    assert!(one_second(&cluster).await.is_ok(), "it is let back");
+    assert!(one_second(&cluster).await.is_ok(), "recovered device should be readmitted");
 }
 
 #[tokio::test(start_paused = true)]
-async fn a_group_goes_on_without_its_ejected_device() {
+async fn group_calls_skip_ejected_device() {
     let cluster = Cluster::start(1).await;
     let frozen = device(&cluster, "d", 4).await;
     frozen.frozen.store(true, SeqCst);
@@ -131,49 +138,55 @@ async fn a_group_goes_on_without_its_ejected_device() {
     let well = device(&cluster, "e", 1).await;
     well.quick.store(true, SeqCst);
     for _ in 0..20 {
-        let reply = cluster.router(1).invoke(call()).await.expect("the other one answers");
+        let reply = cluster.router(1).invoke(call()).await.expect("healthy device should serve the call");
         assert_eq!(reply.device_id, "e");
     }
     let key = |number: u32| Call { affinity_key: Some(format!("key-{number}")), ..call() };
     for number in 0..20 {
-        let reply =
-            cluster.router(1).invoke(key(number)).await.expect("the next one in the key's order answers");
+        let reply = cluster
+            .router(1)
+            .invoke(key(number))
+            .await
+            .expect("keyed call should fall back to the healthy device");
         assert_eq!(reply.device_id, "e");
     }
 }
 
 #[tokio::test(start_paused = true)]
-async fn an_agent_without_the_health_action_is_never_ejected() {
+async fn agent_without_health_action_is_never_ejected() {
     let cluster = Cluster::start(1).await;
     let handlers = device(&cluster, "d", 8).await;
     handlers.old.store(true, SeqCst);
     for _ in 0..20 {
-        assert_eq!(one_second(&cluster).await.expect_err("it hangs").reason, Reason::Deadline);
+        assert_eq!(one_second(&cluster).await.expect_err("call should time out").reason, Reason::Deadline);
     }
-    assert_eq!(handlers.health_calls.load(SeqCst), 1, "it is asked once");
+    assert_eq!(handlers.health_calls.load(SeqCst), 1, "agent should be probed only once");
 }
 
 #[tokio::test(start_paused = true)]
-async fn a_place_that_is_never_given_back_makes_suspect() {
+async fn unreleased_capacity_triggers_health_probe() {
     let cluster = Cluster::start(1).await;
     let handlers = device(&cluster, "d", 2).await;
     handlers.frozen.store(true, SeqCst);
-    assert_eq!(one_second(&cluster).await.expect_err("it hangs").reason, Reason::Deadline);
+    assert_eq!(one_second(&cluster).await.expect_err("call should time out").reason, Reason::Deadline);
     tokio::time::sleep(Duration::from_secs(12)).await;
     assert_eq!(
         handlers.health_calls.load(SeqCst).min(1),
         1,
-        "one timeout is enough if the place stays taken"
+        "one timeout should trigger a probe if its capacity is not released"
     );
-    assert_eq!(one_second(&cluster).await.expect_err("it is kept out").reason, Reason::DeviceEjected);
+    assert_eq!(
+        one_second(&cluster).await.expect_err("device should be ejected").reason,
+        Reason::DeviceEjected
+    );
 }
 
 #[tokio::test(start_paused = true)]
-async fn a_device_that_comes_back_is_given_a_rising_share_and_not_the_whole_backlog() {
+async fn reconnected_device_ramps_up_with_slow_start() {
     let cluster = Cluster::start(1).await;
     let gone = Agent::attached(cluster.router(1), "d", 20).await;
     drop(gone);
-    crate::testbed::wait_until("it is gone", || cluster.router(1).device_count() == 0).await;
+    crate::testbed::wait_until("the device is disconnected", || cluster.router(1).device_count() == 0).await;
     let handlers = Arc::new(Handlers::default());
     let mut agent = Agent::connect(cluster.router(1)).await;
     let attach = crate::testbed::agent::attach("d", 77, 1, crate::testbed::agent::profile(20));
@@ -185,10 +198,10 @@ async fn a_device_that_comes_back_is_given_a_rising_share_and_not_the_whole_back
         ended.into_iter().filter(|ended| matches!(ended, Err(f) if f.outcome == Outcome::Unknown)).count()
     };
     let first = burst().await;
-    assert_eq!(first, 2, "a tenth of its capacity runs at once");
+    assert_eq!(first, 2, "slow start should begin at a tenth of the capacity");
     tokio::time::sleep(Duration::from_secs(4)).await;
     let second = burst().await;
-    assert!((8..16).contains(&second), "{second} of 20 after five seconds");
+    assert!((8..16).contains(&second), "expected about half of 20 calls after five seconds, got {second}");
     tokio::time::sleep(Duration::from_secs(5)).await;
     assert_eq!(burst().await, 20);
 }

@@ -30,13 +30,13 @@ async fn in_flight(cluster: &Cluster, node: u64, calls: usize) {
 }
 
 #[tokio::test]
-async fn the_same_call_twice_is_executed_once_whichever_way_it_came() {
+async fn duplicate_calls_execute_once_from_any_origin() {
     let cluster = Cluster::start(3).await;
     let mut agent = Agent::attached(cluster.router(2), "d", 4).await;
     let first = invoke(cluster.router(1), named("r", "x"));
     let received = agent.next_call().await;
     let more: Vec<_> = (1..=3).map(|node| invoke(cluster.router(node), named("r", "x"))).collect();
-    assert!(agent.hears_nothing().await, "it runs already");
+    assert!(agent.hears_nothing().await, "duplicate of a running call should not reach the device");
     agent.answer(1, &received, Bytes::from_static(b"y")).await;
     assert_eq!(&reply(first).await.payload[..], b"y");
     for waiting in more {
@@ -44,11 +44,11 @@ async fn the_same_call_twice_is_executed_once_whichever_way_it_came() {
     }
     let replayed = reply(invoke(cluster.router(3), named("r", "x"))).await;
     assert_eq!((&replayed.payload[..], replayed.epoch.0), (&b"y"[..], received.epoch));
-    assert!(agent.hears_nothing().await, "it ran already");
+    assert!(agent.hears_nothing().await, "duplicate of a finished call should not reach the device");
 }
 
 #[tokio::test]
-async fn a_request_id_belongs_to_its_payload() {
+async fn reused_request_id_with_different_payload_conflicts() {
     let cluster = Cluster::start(2).await;
     let mut agent = Agent::attached(cluster.router(2), "d", 4).await;
     let first = invoke(cluster.router(1), named("r", "x"));
@@ -65,7 +65,7 @@ async fn a_request_id_belongs_to_its_payload() {
 }
 
 #[tokio::test]
-async fn calls_that_are_not_idempotent_are_calls_of_their_own() {
+async fn non_idempotent_calls_are_not_deduplicated() {
     let cluster = Cluster::start(1).await;
     let mut agent = Agent::attached(cluster.router(1), "d", 4).await;
     let calls: Vec<_> = (0..2).map(|_| invoke(cluster.router(1), call_to("d"))).collect();
@@ -79,7 +79,7 @@ async fn calls_that_are_not_idempotent_are_calls_of_their_own() {
 }
 
 #[tokio::test]
-async fn the_handler_runs_on_while_anybody_waits() {
+async fn handler_is_cancelled_only_after_last_caller_leaves() {
     let cluster = Cluster::start(1).await;
     let mut agent = Agent::attached(cluster.router(1), "d", 4).await;
     let first = invoke(cluster.router(1), named("r", "x"));
@@ -88,7 +88,7 @@ async fn the_handler_runs_on_while_anybody_waits() {
     in_flight(&cluster, 1, 2).await;
     assert!(agent.hears_nothing().await);
     first.abort();
-    assert!(agent.hears_nothing().await, "one still waits");
+    assert!(agent.hears_nothing().await, "handler should not be cancelled while a caller waits");
     second.abort();
     match agent.next().await {
         Down::Cancel(cancel) => assert_eq!(cancel.tag, received.tag),
@@ -97,7 +97,7 @@ async fn the_handler_runs_on_while_anybody_waits() {
 }
 
 #[tokio::test]
-async fn a_call_whose_link_broke_finds_its_own_execution() {
+async fn retry_after_link_failure_joins_running_execution() {
     let cluster = Cluster::start(3).await;
     let mut agent = Agent::attached(cluster.router(2), "d", 4).await;
     let waiting = invoke(cluster.router(1), named("r", "x"));
@@ -106,14 +106,14 @@ async fn a_call_whose_link_broke_finds_its_own_execution() {
     wait_until("the link is down", || cluster.router(1).link(NodeId(2)).is_some_and(|link| !link.up)).await;
     cluster.mend(2);
     wait_until("the link is up", || cluster.router(1).link(NodeId(2)).is_some_and(|link| link.up)).await;
-    assert!(agent.hears_nothing().await, "neither a Cancel nor the call again");
+    assert!(agent.hears_nothing().await, "device should receive neither a Cancel nor a duplicate call");
     agent.answer(1, &received, Bytes::from_static(b"y")).await;
     let reply = reply(waiting).await;
     assert_eq!((&reply.payload[..], reply.attempts), (&b"y"[..], 2));
 }
 
 #[tokio::test]
-async fn what_the_callers_node_took_with_it_is_found_through_another_one() {
+async fn retry_through_another_origin_joins_running_execution() {
     let cluster = Cluster::start(3).await;
     let mut agent = Agent::attached(cluster.router(2), "d", 4).await;
     let lost = invoke(cluster.router(1), named("r", "x"));
@@ -125,13 +125,13 @@ async fn what_the_callers_node_took_with_it_is_found_through_another_one() {
     cluster.mend(2);
     wait_until("the link is up", || cluster.router(3).link(NodeId(2)).is_some_and(|link| link.up)).await;
     let again = invoke(cluster.router(3), named("r", "x"));
-    assert!(agent.hears_nothing().await, "it runs already");
+    assert!(agent.hears_nothing().await, "duplicate of a running call should not reach the device");
     agent.answer(1, &received, Bytes::from_static(b"y")).await;
     assert_eq!(&reply(again).await.payload[..], b"y");
 }
 
 #[tokio::test]
-async fn a_call_of_a_lost_session_is_tried_again_in_the_next_one() {
+async fn call_from_lost_session_is_retried_in_next_session() {
     let cluster = Cluster::start(2).await;
     let mut agent = Agent::connect(cluster.router(2)).await;
     agent.attach(1, attach("d", 5, 1, profile(1))).await;
@@ -149,7 +149,7 @@ async fn a_call_of_a_lost_session_is_tried_again_in_the_next_one() {
 }
 
 #[tokio::test]
-async fn a_groups_call_is_tried_again_on_another_device() {
+async fn group_call_is_retried_on_another_device() {
     let cluster = Cluster::start(2).await;
     let mut first = Agent::attached(cluster.router(1), "d1", 1).await;
     let waiting = invoke(cluster.router(1), Call { idempotent: true, ..call() });
@@ -162,7 +162,7 @@ async fn a_groups_call_is_tried_again_on_another_device() {
 }
 
 #[tokio::test(start_paused = true)]
-async fn a_device_that_does_not_come_back_leaves_the_outcome_unknown() {
+async fn outcome_is_unknown_if_device_never_reconnects() {
     let cluster = Cluster::start(1).await;
     let mut agent = Agent::attached(cluster.router(1), "d", 1).await;
     let waiting =

@@ -39,7 +39,7 @@ async fn attached_again(agent: &mut Agent) -> Attached {
 }
 
 #[tokio::test]
-async fn a_stream_that_answers_goes_on_under_a_newer_epoch() {
+async fn responsive_session_continues_under_new_epoch() {
     let cluster = Cluster::start(1).await;
     let mut agent = Agent::connect(cluster.router(1)).await;
     let first = agent.attach(1, attach("d", 5, 1, profile(2))).await;
@@ -53,18 +53,29 @@ async fn a_stream_that_answers_goes_on_under_a_newer_epoch() {
     assert_ne!(again.resume_token, first.resume_token);
     wait_until("the device is held again", || holder(&cluster, "d") == Some(NodeId(1))).await;
     agent.answer(1, &call, Bytes::from_static(b"from before")).await;
-    let reply = running.await.expect("the task ends").expect("its result passes");
+    let reply = running
+        .await
+        .expect("call task should not panic")
+        .expect("call from the previous epoch should succeed");
     assert_eq!(&reply.payload[..], b"from before");
     let after = invoke(cluster.router(1), call_to("d"));
     let call = agent.next_call().await;
     assert_eq!(call.epoch, again.epoch);
     agent.answer(1, &call, Bytes::new()).await;
-    assert_eq!(after.await.expect("the task ends").expect("it is callable").epoch.0, again.epoch);
-    assert!(agent.hears_nothing().await, "nothing closes it afterwards");
+    assert_eq!(
+        after
+            .await
+            .expect("call task should not panic")
+            .expect("call under the new epoch should succeed")
+            .epoch
+            .0,
+        again.epoch
+    );
+    assert!(agent.hears_nothing().await, "session should stay open");
 }
 
 #[tokio::test]
-async fn a_call_that_waited_under_the_old_epoch_is_sent_under_the_new_one_only_after_another_look() {
+async fn queued_call_is_rerouted_after_epoch_change() {
     let cluster = Cluster::start(1).await;
     let mut agent = Agent::connect(cluster.router(1)).await;
     agent.attach(1, attach("d", 5, 1, profile(1))).await;
@@ -76,15 +87,16 @@ async fn a_call_that_waited_under_the_old_epoch_is_sent_under_the_new_one_only_a
     cluster.up(1, 2);
     attached_again(&mut agent).await;
     agent.answer(1, &first, Bytes::new()).await;
-    running.await.expect("the task ends").expect("the device had it");
+    running.await.expect("call task should not panic").expect("running call should succeed");
     let moved = agent.next_call().await;
     agent.answer(1, &moved, Bytes::new()).await;
-    let reply = queued.await.expect("the task ends").expect("it is tried again");
+    let reply =
+        queued.await.expect("call task should not panic").expect("queued call should succeed on retry");
     assert_eq!((reply.attempts, reply.epoch.0), (2, moved.epoch));
 }
 
 #[tokio::test]
-async fn a_device_that_moved_meanwhile_stays_where_it_is() {
+async fn device_that_moved_during_lease_loss_stays_on_new_node() {
     let cluster = Cluster::start(2).await;
     let mut old = Agent::connect(cluster.router(1)).await;
     old.attach(1, attach("d", 5, 1, profile(1))).await;
@@ -104,7 +116,7 @@ async fn a_device_that_moved_meanwhile_stays_where_it_is() {
 }
 
 #[tokio::test]
-async fn a_stream_that_its_own_device_left_for_another_node_and_then_left_that_is_not_revived() {
+async fn old_session_is_not_revived_after_device_moves_and_detaches() {
     let cluster = Cluster::start(2).await;
     let mut old = Agent::connect(cluster.router(1)).await;
     old.attach(1, attach("d", 5, 1, profile(1))).await;
@@ -112,14 +124,14 @@ async fn a_stream_that_its_own_device_left_for_another_node_and_then_left_that_i
     let mut new = Agent::connect(cluster.router(2)).await;
     new.attach(1, attach("d", 5, 2, profile(1))).await;
     let _ = new.say(1, Up::Detach(Default::default())).await;
-    wait_until("nobody holds it", || holder(&cluster, "d").is_none()).await;
+    wait_until("the device has no holder", || holder(&cluster, "d").is_none()).await;
     cluster.up(1, 2);
     assert!(matches!(old.next().await, Down::Superseded(notice) if notice.same_instance));
     assert_eq!(holder(&cluster, "d"), None);
 }
 
 #[tokio::test(start_paused = true)]
-async fn a_stream_that_does_not_answer_gets_no_calls_until_it_does() {
+async fn session_is_announced_only_after_device_responds() {
     let cluster = Cluster::start(1).await;
     let mut agent = Agent::attached(cluster.router(1), "d", 1).await;
     // Long enough for the device to no longer count as recently active, but shorter than the
@@ -128,14 +140,14 @@ async fn a_stream_that_does_not_answer_gets_no_calls_until_it_does() {
     cluster.down(1);
     cluster.up(1, 2);
     tokio::time::sleep(Duration::from_secs(2)).await;
-    assert_eq!(holder(&cluster, "d"), None, "it has not answered");
+    assert_eq!(holder(&cluster, "d"), None, "device should have no holder until it responds");
     assert_eq!(cluster.router(1).device_count(), 1);
     assert!(attached_again(&mut agent).await.resumed);
     assert_eq!(holder(&cluster, "d"), Some(NodeId(1)));
 }
 
 #[tokio::test]
-async fn an_announcement_that_meets_no_leader_is_made_again() {
+async fn announcement_is_retried_after_no_leader_error() {
     let cluster = Cluster::start(1).await;
     let mut agent = Agent::attached(cluster.router(1), "d", 1).await;
     let no_leader = ChangeError::NoLeader { retry_after: Duration::from_secs(1) };
@@ -148,7 +160,7 @@ async fn an_announcement_that_meets_no_leader_is_made_again() {
 }
 
 #[tokio::test]
-async fn an_attach_of_the_device_itself_wins_over_the_announcement_of_its_old_stream() {
+async fn new_attach_supersedes_announcement_of_old_session() {
     let cluster = Cluster::start(1).await;
     let mut old = Agent::connect(cluster.router(1)).await;
     old.attach(1, attach("d", 5, 1, profile(1))).await;
@@ -157,7 +169,7 @@ async fn an_attach_of_the_device_itself_wins_over_the_announcement_of_its_old_st
     cluster.up(1, 2);
     let mut new = Agent::connect(cluster.router(1)).await;
     assert!(new.say(1, Up::Attach(attach("d", 5, 2, profile(1)))).await.is_continue());
-    assert!(old.hears_nothing().await, "it answers the ping, and waits for its announcement");
+    assert!(old.hears_nothing().await, "old stream should receive nothing while its announcement is pending");
     drop(gate);
     let newest = attached_again(&mut new).await;
     let mut superseded = None;
@@ -173,11 +185,11 @@ async fn an_attach_of_the_device_itself_wins_over_the_announcement_of_its_old_st
     let waiting = invoke(cluster.router(1), call_to("d"));
     let call = new.next_call().await;
     new.answer(1, &call, Bytes::new()).await;
-    waiting.await.expect("the task ends").expect("the newest stream has it");
+    waiting.await.expect("call task should not panic").expect("newest session should serve the call");
 }
 
 #[tokio::test]
-async fn a_device_that_was_disabled_meanwhile_gets_a_close_frame() {
+async fn device_disabled_during_lease_loss_gets_close_frame() {
     let cluster = Cluster::start(1).await;
     let mut agent = Agent::attached(cluster.router(1), "d", 1).await;
     *cluster.registrar(1).refuse.lock() =
@@ -190,6 +202,9 @@ async fn a_device_that_was_disabled_meanwhile_gets_a_close_frame() {
         Down::Closed(closed) => assert_eq!(closed.code(), CloseCode::Forbidden),
         other => panic!("expected Closed, got {other:?}"),
     }
-    let failure = running.await.expect("the task ends").expect_err("its session is over");
+    let failure = running
+        .await
+        .expect("call task should not panic")
+        .expect_err("call should fail when its session closes");
     assert_eq!(failure.outcome, Outcome::Unknown);
 }

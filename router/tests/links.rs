@@ -27,14 +27,14 @@ use crate::testbed::{
 };
 
 #[tokio::test]
-async fn a_call_is_forwarded_to_the_node_that_holds_the_device() {
+async fn call_is_forwarded_to_holder() {
     let cluster = Cluster::start(3).await;
     let mut agent = Agent::attached(cluster.router(2), "d", 1).await;
     for (from, sent) in [(1, call_to("d")), (3, call())] {
         let waiting = invoke(cluster.router(from), Call { payload: Bytes::from_static(b"x"), ..sent });
         let received = agent.next_call().await;
         assert_eq!(&received.payload[..], b"x");
-        assert_eq!(received.token[..8], from.to_be_bytes(), "the token names the origin");
+        assert_eq!(received.token[..8], from.to_be_bytes(), "token should identify the origin");
         agent.answer(1, &received, Bytes::from_static(b"y")).await;
         let reply = reply(waiting).await;
         assert_eq!((&reply.payload[..], reply.node.as_str(), reply.attempts), (&b"y"[..], "n2", 1));
@@ -43,7 +43,7 @@ async fn a_call_is_forwarded_to_the_node_that_holds_the_device() {
 }
 
 #[tokio::test]
-async fn half_a_megabyte_travels_both_ways() {
+async fn large_payloads_round_trip_over_link() {
     let cluster = Cluster::start(2).await;
     let _agent = Agent::attached(cluster.router(2), "d", 4).await.echo();
     let payload = Bytes::from((0..500_000u32).map(|at| (at / 7) as u8).collect::<Vec<_>>());
@@ -56,7 +56,7 @@ async fn half_a_megabyte_travels_both_ways() {
 }
 
 #[tokio::test]
-async fn a_large_reply_does_not_delay_small_ones() {
+async fn large_reply_does_not_delay_small_ones() {
     let cluster = Cluster::start(2).await;
     let _agent = Agent::attached(cluster.router(2), "d", 64).await.echo();
     let payload = Bytes::from(vec![1; 16 * 1024 * 1024]);
@@ -67,11 +67,11 @@ async fn a_large_reply_does_not_delay_small_ones() {
         overtook += 1;
     }
     assert_eq!(reply(large).await.payload, payload);
-    assert!(overtook > 3, "only {overtook} small calls were answered meanwhile");
+    assert!(overtook > 3, "only {overtook} small calls completed during the large call");
 }
 
 #[tokio::test]
-async fn large_payloads_beyond_a_links_room_wait_for_each_other_only() {
+async fn payloads_waiting_for_link_credit_do_not_block_small_calls() {
     let cluster = Cluster::with(2, |config| config.links_per_peer = 1).await;
     let _agent = Agent::attached(cluster.router(2), "d", 64).await.echo();
     let payload = Bytes::from(vec![1; 16 * 1024 * 1024]);
@@ -79,17 +79,17 @@ async fn large_payloads_beyond_a_links_room_wait_for_each_other_only() {
     let large = || invoke(cluster.router(1), Call { payload: payload.clone(), ..call_to("d") });
     let mut calls: Vec<_> = (0..count).map(|_| large()).collect();
     reply(invoke(cluster.router(1), call_to("d"))).await;
-    assert!(!calls.iter().all(JoinHandle::is_finished), "a small call overtook large ones");
+    assert!(!calls.iter().all(JoinHandle::is_finished), "small call should overtake the large ones");
     // Cancelling one call releases its credit to the others.
     calls.swap_remove(0).abort();
     for call in calls {
         assert_eq!(reply(call).await.payload.len(), payload.len());
     }
-    wait_until("no call is left", || cluster.router(1).calls_in_flight() == 0).await;
+    wait_until("no call is in flight", || cluster.router(1).calls_in_flight() == 0).await;
 }
 
 #[tokio::test]
-async fn a_thousand_calls_are_in_flight_to_one_agent() {
+async fn one_agent_handles_thousand_concurrent_calls() {
     let cluster = Cluster::start(2).await;
     let mut agent = Agent::attached(cluster.router(2), "d", 1_000).await;
     let calls: Vec<_> = (0..1_000).map(|_| invoke(cluster.router(1), call_to("d"))).collect();
@@ -107,7 +107,7 @@ async fn a_thousand_calls_are_in_flight_to_one_agent() {
 }
 
 #[tokio::test]
-async fn cancel_and_deadline_reach_the_device() {
+async fn cancellation_and_deadline_propagate_to_device() {
     let cluster = Cluster::start(2).await;
     let mut agent = Agent::attached(cluster.router(2), "d", 1).await;
     let dropped = invoke(cluster.router(1), call_to("d"));
@@ -118,22 +118,22 @@ async fn cancel_and_deadline_reach_the_device() {
     let make = |call| failure(invoke(cluster.router(1), call));
     let (_, late) = late_at(Stage::Queue, "d", make).await;
     assert_eq!(late.outcome, Outcome::NotExecuted);
-    assert_eq!(late.node.as_deref(), Some("n2"), "the holder knew where the time ran out");
+    assert_eq!(late.node.as_deref(), Some("n2"), "timeout should be reported by the holder");
     agent.answer(1, &received, Bytes::new()).await;
     let cancelled = agent.hang();
     let (payload, late) = late_at(Stage::Device, "d", make).await;
     assert_eq!(late.outcome, Outcome::Unknown);
-    wait_until("the device hears of it", || cancelled.lock().contains(&payload)).await;
+    wait_until("the device receives the cancellation", || cancelled.lock().contains(&payload)).await;
     let remembered = cluster.router(1).failed_calls(&DeviceKey::new("", "d"));
     let is_late = |call: &FailedCall| call.failure.reason == Reason::Deadline;
     assert!(
         !remembered.is_empty() && remembered.iter().all(is_late),
-        "the first caller left: {remembered:?}"
+        "only timeouts should be recorded as failed calls: {remembered:?}"
     );
 }
 
 #[tokio::test]
-async fn a_fenced_holder_refuses_forwarded_calls_and_serves_its_own() {
+async fn fenced_holder_refuses_forwarded_calls_but_serves_local_ones() {
     let cluster = Cluster::start(2).await;
     let _agent = Agent::attached(cluster.router(2), "d", 1).await.echo();
     cluster.registrar(2).leased.store(false, Ordering::Relaxed);
@@ -143,23 +143,23 @@ async fn a_fenced_holder_refuses_forwarded_calls_and_serves_its_own() {
 }
 
 #[tokio::test]
-async fn what_waits_for_room_while_the_lease_lapses_is_not_delivered() {
+async fn queued_call_is_not_delivered_after_lease_expires() {
     let cluster = Cluster::start(2).await;
     let mut agent = Agent::attached(cluster.router(2), "d", 1).await;
     let runs = invoke(cluster.router(1), call_to("d"));
     let received = agent.next_call().await;
     let waits = invoke(cluster.router(1), call_to("d"));
-    wait_until("the second one waits", || cluster.router(2).device_calls() == 2).await;
+    wait_until("the second call is queued", || cluster.router(2).device_calls() == 2).await;
     cluster.registrar(2).leased.store(false, Ordering::Relaxed);
     agent.answer(1, &received, Bytes::new()).await;
     reply(runs).await;
     let (failed, silent) = tokio::join!(failure(waits), agent.hears_nothing());
-    assert!(silent, "the device was given it");
+    assert!(silent, "queued call was delivered without a lease");
     assert_eq!((failed.reason, failed.outcome), (Reason::HolderFenced, Outcome::NotExecuted));
 }
 
 #[tokio::test]
-async fn a_stale_route_is_followed_once_to_the_newer_epoch() {
+async fn stale_route_is_retried_once_with_newer_epoch() {
     let cluster = Cluster::start(3).await;
     let mut old = Agent::connect(cluster.router(2)).await;
     old.attach(1, attach("d", 5, 1, profile(1))).await;
@@ -177,7 +177,7 @@ async fn a_stale_route_is_followed_once_to_the_newer_epoch() {
 }
 
 #[tokio::test]
-async fn a_route_that_stays_stale_fails_as_such() {
+async fn persistently_stale_route_fails_as_not_executed() {
     let cluster = Cluster::start(3).await;
     let mut old = Agent::connect(cluster.router(2)).await;
     old.attach(1, attach("d", 5, 1, profile(1))).await;
@@ -190,7 +190,7 @@ async fn a_route_that_stays_stale_fails_as_such() {
 }
 
 #[tokio::test]
-async fn a_call_that_waits_for_its_device_outlasts_a_stale_route() {
+async fn call_with_connect_wait_survives_stale_route() {
     let cluster = Cluster::start(3).await;
     let mut old = Agent::connect(cluster.router(2)).await;
     old.attach(1, attach("d", 5, 1, profile(1))).await;
@@ -206,7 +206,7 @@ async fn a_call_that_waits_for_its_device_outlasts_a_stale_route() {
 }
 
 #[tokio::test]
-async fn a_second_try_at_the_holder_still_asks_for_the_labels() {
+async fn retry_at_holder_still_applies_label_selector() {
     let cluster = Cluster::start(2).await;
     let mut other = Agent::attached(cluster.router(2), "other", 4).await;
     let mut labelled = Agent::connect(cluster.router(2)).await;
@@ -215,7 +215,7 @@ async fn a_second_try_at_the_holder_still_asks_for_the_labels() {
     // Keep the first node from seeing that the device has left.
     cluster.log.hold_back(0);
     let _ = labelled.say(1, Up::Detach(device::Detach::default())).await;
-    wait_until("it has left", || cluster.router(2).device_count() == 1).await;
+    wait_until("the labelled device is detached", || cluster.router(2).device_count() == 1).await;
     // A pending attach makes the holder try the delivery a second time.
     let _gate = cluster.registrar(2).gate.lock().await;
     let mut third = Agent::connect(cluster.router(2)).await;
@@ -228,13 +228,13 @@ async fn a_second_try_at_the_holder_still_asks_for_the_labels() {
 }
 
 #[tokio::test]
-async fn a_replica_that_is_behind_waits_for_the_index_that_a_caller_names() {
+async fn lagging_replica_waits_for_min_index() {
     let cluster = Cluster::start(2).await;
     cluster.log.hold_back(0);
     let _agent = Agent::attached(cluster.router(2), "d", 1).await.echo();
     assert_eq!(failure(invoke(cluster.router(1), call_to("d"))).await.reason, Reason::NotConnected);
     let fresh = invoke(cluster.router(1), Call { min_index: cluster.log.index(), ..call_to("d") });
-    wait_until("the call waits", || cluster.router(1).calls_in_flight() == 1).await;
+    wait_until("the call is in flight", || cluster.router(1).calls_in_flight() == 1).await;
     cluster.log.catch_up(0);
     reply(fresh).await;
     let ahead = Call { min_index: LogIndex(1_000_000), ..call_within("d", Duration::from_millis(50)) };
@@ -243,7 +243,7 @@ async fn a_replica_that_is_behind_waits_for_the_index_that_a_caller_names() {
 }
 
 #[tokio::test]
-async fn a_groups_call_prefers_its_own_node_and_overflows_to_others() {
+async fn group_call_prefers_local_node_and_overflows_to_others() {
     // A stall of the test's thread silences the link, which then gets no calls. Only that starts
     // the test again.
     for _ in 0..3 {
@@ -251,7 +251,7 @@ async fn a_groups_call_prefers_its_own_node_and_overflows_to_others() {
             biased;
             () = stall(limits::LINK_SILENT - limits::LINK_HEARTBEAT) => {}
             done = timeout(Duration::from_secs(30), overflows_to_others()) => {
-                return done.expect("a call overflows to the other node");
+                return done.expect("overflow scenario timed out");
             }
         }
         let _ =
@@ -280,7 +280,7 @@ async fn overflows_to_others() {
     let second = invoke(cluster.router(1), call());
     let away = there.next_call().await;
     let third = invoke(cluster.router(1), call());
-    assert!(there.hears_nothing().await, "it has no room either");
+    assert!(there.hears_nothing().await, "third call should not reach the full remote device");
     there.answer(1, &away, Bytes::new()).await;
     assert_eq!(reply(second).await.node, "n2");
     here.answer(1, &at_home, Bytes::new()).await;
@@ -288,15 +288,19 @@ async fn overflows_to_others() {
     let queued = here.next_call().await;
     here.answer(1, &queued, Bytes::new()).await;
     let third = reply(third).await;
-    assert_eq!((third.node.as_str(), third.attempts), ("n1", 2), "no room anywhere: it waited at home");
+    assert_eq!(
+        (third.node.as_str(), third.attempts),
+        ("n1", 2),
+        "call should queue locally when all devices are full"
+    );
 }
 
 #[tokio::test]
-async fn a_link_of_another_cluster_or_for_another_node_is_refused() {
+async fn link_with_wrong_cluster_or_target_is_refused() {
     let cluster = Cluster::start(2).await;
     let address = cluster.address(2);
     let channel = tonic::transport::Endpoint::from_shared(format!("http://{address}")).expect("a URL");
-    let channel = channel.connect().await.expect("the node listens");
+    let channel = channel.connect().await.expect("failed to connect to the node");
     let ours = format!("{:032x}", 7);
     let theirs = format!("{:032x}", 8);
     for (cluster_id, target, accepted) in [(&ours, "2", true), (&theirs, "2", false), (&ours, "1", false)] {
@@ -306,7 +310,7 @@ async fn a_link_of_another_cluster_or_for_another_node_is_refused() {
             ("rollcall-source-id", "1"),
             ("rollcall-target-id", target),
         ] {
-            request.metadata_mut().insert(name, value.parse().expect("a value"));
+            request.metadata_mut().insert(name, value.parse().expect("metadata value should be valid"));
         }
         let opened = LinkServiceClient::new(channel.clone()).link(request).await;
         match opened {
@@ -320,7 +324,7 @@ async fn a_link_of_another_cluster_or_for_another_node_is_refused() {
 }
 
 #[tokio::test]
-async fn a_cut_link_takes_no_calls_and_those_that_run_are_answered_by_another_way() {
+async fn cut_link_refuses_new_calls_and_running_calls_still_complete() {
     let cluster = Cluster::start(2).await;
     let mut agent = Agent::attached(cluster.router(2), "d", 2).await;
     let executing = invoke(cluster.router(1), call_to("d"));
@@ -329,7 +333,7 @@ async fn a_cut_link_takes_no_calls_and_those_that_run_are_answered_by_another_wa
     wait_until("the link is down", || cluster.router(1).link(NodeId(2)).is_some_and(|link| !link.up)).await;
     let refused = failure(invoke(cluster.router(1), call_to("d"))).await;
     assert_eq!((refused.reason, refused.outcome), (Reason::HolderUnreachable, Outcome::NotExecuted));
-    assert!(agent.hears_nothing().await, "no Cancel");
+    assert!(agent.hears_nothing().await, "running call should not be cancelled");
     // The result returns as a late result, over the holder's own links to the origin.
     agent.answer(1, &received, Bytes::from_static(b"x")).await;
     assert_eq!(&reply(executing).await.payload[..], b"x");
@@ -343,7 +347,7 @@ async fn a_cut_link_takes_no_calls_and_those_that_run_are_answered_by_another_wa
 }
 
 #[tokio::test]
-async fn a_silent_peer_takes_no_new_calls_and_leaves_the_others_unknown() {
+async fn silent_peer_fails_new_calls_and_leaves_running_ones_unknown() {
     let cluster = Cluster::with(2, |config| config.resume_window = Duration::from_millis(500)).await;
     let mut agent = Agent::attached(cluster.router(2), "d", 2).await;
     let executing = invoke(cluster.router(1), call_to("d"));
@@ -359,7 +363,7 @@ async fn a_silent_peer_takes_no_new_calls_and_leaves_the_others_unknown() {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn calls_from_all_sides_end_exactly_once() {
+async fn concurrent_calls_from_all_nodes_end_exactly_once() {
     let cluster = Cluster::start(3).await;
     for id in 1..=3 {
         for device in 0..3 {
@@ -373,19 +377,19 @@ async fn calls_from_all_sides_end_exactly_once() {
     }
     let mut answered = 0;
     while let Some(ended) = calls.join_next().await {
-        match ended.expect("the task ends") {
+        match ended.expect("call task should not panic") {
             Ok(_) => answered += 1,
             Err(failure) => assert_eq!(failure.outcome, Outcome::NotExecuted, "{failure}"),
         }
     }
-    assert!(answered > 100, "{answered} of 3000");
+    assert!(answered > 100, "only {answered} of 3000 calls succeeded");
     for id in 1..=3 {
         assert_eq!(cluster.router(id).calls_in_flight(), 0);
     }
 }
 
 #[tokio::test]
-async fn time_that_a_link_has_cost_is_not_given_to_the_device() {
+async fn link_delay_is_deducted_from_remaining_time() {
     let cluster = Cluster::start(2).await;
     let mut agent = Agent::attached(cluster.router(2), "d", 64).await;
     let held_up = Duration::from_millis(400);
@@ -405,12 +409,12 @@ async fn time_that_a_link_has_cost_is_not_given_to_the_device() {
         tokio::select! {
             _ = &mut waiting => {}
             received = agent.next_call() => {
-                let remaining: Duration = received.remaining.expect("a time").try_into().expect("a duration");
+                let remaining: Duration = received.remaining.expect("call should include its remaining time").try_into().expect("remaining time should be a valid duration");
                 assert!(remaining <= Duration::from_secs(10) - held_up * 3 / 4, "{remaining:?}");
                 return;
             }
         }
         wait_until("the link is up", || cluster.router(1).link(NodeId(2)).is_some_and(|link| link.up)).await;
     }
-    panic!("the link was given up each time");
+    panic!("the stall broke the link in every attempt");
 }

@@ -29,11 +29,11 @@ fn of_site(site: &str) -> Call {
 
 async fn failure(cluster: &Cluster, call: Call) -> Failure {
     let within = tokio::time::timeout(Duration::from_millis(500), cluster.router(1).invoke(call)).await;
-    within.expect("it is refused at once").expect_err("the call fails")
+    within.expect("call should be refused immediately").expect_err("call should fail")
 }
 
 #[tokio::test]
-async fn calls_for_a_lost_site_are_shed_at_once_and_pass_as_its_devices_give_signs_of_life() {
+async fn calls_to_lost_site_are_shed_until_devices_respond() {
     let cluster = Cluster::start(1).await;
     let mut here = Vec::new();
     for number in 0..10 {
@@ -41,7 +41,7 @@ async fn calls_for_a_lost_site_are_shed_at_once_and_pass_as_its_devices_give_sig
     }
     agent_at(&cluster, "sh", "sh1", 1).await.echo();
     here.drain(..6).for_each(drop);
-    wait_until("six are gone", || cluster.router(1).device_count() == 5).await;
+    wait_until("six devices are disconnected", || cluster.router(1).device_count() == 5).await;
 
     let mut silent = cluster.router(1).invoke(call_within("hz-9", Duration::from_millis(50))).await;
     for _ in 0..50 {
@@ -50,15 +50,23 @@ async fn calls_for_a_lost_site_are_shed_at_once_and_pass_as_its_devices_give_sig
         }
         silent = cluster.router(1).invoke(call_within("hz-9", Duration::from_millis(50))).await;
     }
-    let silent = silent.expect_err("it gives no sign of life");
+    let silent = silent.expect_err("call to a silent device should fail");
     assert_eq!((silent.reason, silent.outcome), (Reason::SiteLost, Outcome::NotExecuted));
     assert!(silent.retry_after.is_some_and(|wait| wait >= Duration::from_secs(5)), "{silent:?}");
-    assert_eq!(failure(&cluster, call_to("hz-1")).await.reason, Reason::SiteLost, "it is gone with its site");
+    assert_eq!(
+        failure(&cluster, call_to("hz-1")).await.reason,
+        Reason::SiteLost,
+        "disconnected device should be reported as lost with its site"
+    );
     let patient = Call { connect_wait: Duration::from_secs(9), ..call_to("hz-1") };
-    assert_eq!(failure(&cluster, patient).await.reason, Reason::SiteLost, "nobody waits for a lost site");
+    assert_eq!(
+        failure(&cluster, patient).await.reason,
+        Reason::SiteLost,
+        "connect_wait should not apply to a lost site"
+    );
     assert_eq!(failure(&cluster, of_site("hz1")).await.reason, Reason::SiteLost);
     for _ in 0..20 {
-        let reply = cluster.router(1).invoke(call()).await.expect("the other site goes on");
+        let reply = cluster.router(1).invoke(call()).await.expect("other site should still serve calls");
         assert_eq!(reply.device_id, "sh");
     }
 
@@ -72,10 +80,18 @@ async fn calls_for_a_lost_site_are_shed_at_once_and_pass_as_its_devices_give_sig
         }
     })
     .await
-    .expect("a device that gives a sign of life is called again");
-    let reply = cluster.router(1).invoke(of_site("hz1")).await.expect("and so is its site");
+    .expect("responsive device should receive calls again");
+    let reply = cluster
+        .router(1)
+        .invoke(of_site("hz1"))
+        .await
+        .expect("responsive device should serve calls to its site");
     assert_eq!(reply.device_id, "hz-6");
-    assert_eq!(failure(&cluster, call_to("hz-7")).await.reason, Reason::SiteLost, "it is still silent");
+    assert_eq!(
+        failure(&cluster, call_to("hz-7")).await.reason,
+        Reason::SiteLost,
+        "calls to a silent device should still be shed"
+    );
 
     for number in 0..6 {
         agent_at(&cluster, &format!("hz-{number}"), "hz1", 2).await.echo();
@@ -84,7 +100,7 @@ async fn calls_for_a_lost_site_are_shed_at_once_and_pass_as_its_devices_give_sig
 }
 
 #[tokio::test]
-async fn a_device_of_a_lost_site_that_resumes_its_session_gets_calls_at_once() {
+async fn resumed_device_of_lost_site_gets_calls_immediately() {
     let cluster = Cluster::start(1).await;
     let mut here = Vec::new();
     for number in 0..10 {
@@ -93,7 +109,7 @@ async fn a_device_of_a_lost_site_that_resumes_its_session_gets_calls_at_once() {
     let mut agent = Agent::connect(cluster.router(1)).await;
     let first = agent.attach(1, attach("last", 5, 1, at("hz1"))).await;
     drop(here);
-    wait_until("the others are gone", || cluster.router(1).device_count() == 1).await;
+    wait_until("the other devices are disconnected", || cluster.router(1).device_count() == 1).await;
     let lost = |failure: Failure| failure.reason == Reason::SiteLost;
     while !cluster.router(1).invoke(call_within("last", Duration::from_millis(20))).await.is_err_and(lost) {}
     drop(agent);
@@ -111,7 +127,7 @@ async fn a_device_of_a_lost_site_that_resumes_its_session_gets_calls_at_once() {
 }
 
 #[tokio::test]
-async fn devices_that_detach_do_not_count_as_a_lost_site() {
+async fn detached_devices_do_not_count_as_site_loss() {
     let cluster = Cluster::start(1).await;
     let mut here = Vec::new();
     for number in 0..10 {
@@ -120,7 +136,7 @@ async fn devices_that_detach_do_not_count_as_a_lost_site() {
     for mut agent in here.drain(..8) {
         let _ = agent.say(1, Up::Detach(device::Detach::default())).await;
     }
-    wait_until("eight are gone", || cluster.router(1).device_count() == 2).await;
+    wait_until("eight devices are detached", || cluster.router(1).device_count() == 2).await;
     assert_eq!(failure(&cluster, call_to("hz-1")).await.reason, Reason::NotConnected);
     here.into_iter().for_each(|agent| drop(agent.echo()));
     assert!(cluster.router(1).invoke(call_to("hz-9")).await.is_ok());
@@ -136,12 +152,12 @@ async fn attempt(
     match agent.next().await {
         Down::Attached(_) => Ok(agent),
         Down::AttachRefused(refused) => Err(refused),
-        other => panic!("{device}: neither attached nor refused, but {other:?}"),
+        other => panic!("{device}: expected Attached or AttachRefused, got {other:?}"),
     }
 }
 
 #[tokio::test(start_paused = true)]
-async fn devices_that_come_back_together_are_spread_and_those_with_unfinished_calls_go_first() {
+async fn reconnect_storm_is_spread_and_unfinished_calls_have_priority() {
     let cluster = Cluster::with(1, |config| config.connects_per_second = 10).await;
     tokio::time::sleep(Duration::from_secs(5)).await;
     let (mut attached, mut waits) = (Vec::new(), Vec::new());
@@ -151,21 +167,37 @@ async fn devices_that_come_back_together_are_spread_and_those_with_unfinished_ca
             Ok(agent) => attached.push(agent),
             Err(refused) => {
                 assert_eq!(refused.code(), CloseCode::Overloaded);
-                waits.push(Duration::try_from(refused.retry_after.expect("advice")).expect("a duration"));
+                waits.push(
+                    Duration::try_from(refused.retry_after.expect("refusal should include retry_after"))
+                        .expect("retry_after should be a valid duration"),
+                );
             }
         }
     }
-    assert!((10..=20).contains(&attached.len()), "{} were let in at once", attached.len());
-    assert!(waits.windows(2).all(|pair| pair[1] > pair[0]), "each has a time of its own: {waits:?}");
+    assert!(
+        (10..=20).contains(&attached.len()),
+        "expected 10 to 20 immediate admissions, got {}",
+        attached.len()
+    );
+    assert!(
+        waits.windows(2).all(|pair| pair[1] > pair[0]),
+        "retry delays should be strictly increasing: {waits:?}"
+    );
     assert!(waits.last().is_some_and(|last| *last >= Duration::from_secs(3)), "{waits:?}");
 
     let unfinished = device::Attach {
         running: vec![Bytes::from_static(b"a call of before")],
         ..attach("busy", 7, 1, profile(1))
     };
-    attempt(&cluster, "busy", unfinished).await.map(drop).expect("it has unfinished calls");
+    attempt(&cluster, "busy", unfinished)
+        .await
+        .map(drop)
+        .expect("device with unfinished calls should be admitted");
 
     let last = waits.last().copied().unwrap_or_default();
     tokio::time::sleep(last).await;
-    attempt(&cluster, "d-59", attach("d-59", 1_059, 2, profile(1))).await.map(drop).expect("it came as told");
+    attempt(&cluster, "d-59", attach("d-59", 1_059, 2, profile(1)))
+        .await
+        .map(drop)
+        .expect("device should be admitted after its retry delay");
 }

@@ -59,23 +59,23 @@ impl Moving {
 }
 
 async fn ended(call: JoinHandle<Result<Reply, Failure>>) -> Result<Reply, Failure> {
-    call.await.expect("no panic")
+    call.await.expect("call task should not panic")
 }
 
 #[tokio::test]
-async fn a_groups_call_follows_its_only_device() {
+async fn group_call_follows_its_only_device_to_new_node() {
     let mut moving = Moving::begin().await;
     let router = moving.cluster.router(1).clone();
     let waiting = tokio::spawn(async move { router.invoke(call()).await });
     moving.refuse().await;
     moving.hear().await;
     moving.answer().await;
-    let reply = ended(waiting).await.expect("the call succeeds");
+    let reply = ended(waiting).await.expect("call should succeed");
     assert_eq!((&reply.payload[..], reply.node.as_str()), (&b"there"[..], "n2"));
 }
 
 #[tokio::test]
-async fn a_streams_call_follows_it_as_well() {
+async fn pipelined_call_follows_device_to_new_node() {
     let mut moving = Moving::begin().await;
     let mut pipeline = moving.cluster.router(1).pipeline();
     pipeline.start(1, call());
@@ -85,12 +85,12 @@ async fn a_streams_call_follows_it_as_well() {
         moving.answer().await;
     };
     let ((), ended) = tokio::join!(followed, poll_fn(|cx| pipeline.poll_ended(cx)));
-    let reply = ended.result.expect("the call succeeds");
+    let reply = ended.result.expect("call should succeed");
     assert_eq!((&reply.payload[..], reply.node.as_str()), (&b"there"[..], "n2"));
 }
 
 #[tokio::test]
-async fn a_move_of_which_a_node_never_hears_ends_the_call_unexecuted() {
+async fn call_is_not_executed_if_origin_never_sees_move() {
     let mut moving = Moving::begin().await;
     let router = moving.cluster.router(1).clone();
     let waiting = tokio::spawn(async move { router.invoke(call()).await });
@@ -99,7 +99,7 @@ async fn a_move_of_which_a_node_never_hears_ends_the_call_unexecuted() {
             moving.refuse().await;
         }
     });
-    let failure = ended(waiting).await.expect_err("the first node knows of no other way");
+    let failure = ended(waiting).await.expect_err("call should fail while the route stays stale");
     assert_eq!((failure.reason, failure.outcome), (Reason::StaleRoute, Outcome::NotExecuted));
     refusing.abort();
 }

@@ -20,7 +20,7 @@ fn invoke(cluster: &Cluster, epoch: u64) -> JoinHandle<Result<Reply, Failure>> {
 }
 
 #[tokio::test]
-async fn a_call_to_a_session_is_not_sent_to_the_next_one() {
+async fn pinned_call_is_not_retried_in_next_session() {
     let cluster = Cluster::start(1).await;
     let mut agent = Agent::connect(cluster.router(1)).await;
     let first = agent.attach(1, attach("d", 5, 1, profile(2))).await.epoch;
@@ -46,7 +46,7 @@ async fn a_call_to_a_session_is_not_sent_to_the_next_one() {
 }
 
 #[tokio::test]
-async fn a_call_to_a_session_waits_behind_a_full_queue_and_is_timed_by_its_caller() {
+async fn pinned_call_waits_behind_full_queue_and_uses_caller_timeout() {
     let cluster = Cluster::start(1).await;
     let mut agent = Agent::connect(cluster.router(1)).await;
     let epoch = Epoch(agent.attach(1, attach("d", 5, 1, profile(1))).await.epoch);
@@ -57,7 +57,7 @@ async fn a_call_to_a_session_waits_behind_a_full_queue_and_is_timed_by_its_calle
     let start = Arc::new(HandlerStart::with_time_limit(Duration::from_secs(3)));
     let call = Call { handler_start: Some(Arc::clone(&start)), ..call_to("d") };
     let mut waiting = Box::pin(cluster.router(1).invoke_session(epoch, Box::new(call)));
-    assert!(futures::poll!(&mut waiting).is_pending(), "it was refused");
+    assert!(futures::poll!(&mut waiting).is_pending(), "pinned call should queue instead of being refused");
     (1..40).for_each(|tag| others.cancel(tag));
     agent.answer(1, &running, Bytes::new()).await;
     let received = agent.next_call().await;
@@ -65,6 +65,6 @@ async fn a_call_to_a_session_waits_behind_a_full_queue_and_is_timed_by_its_calle
     start.sent().await;
 
     start.time_out();
-    let failed = waiting.await.expect_err("it has timed out");
+    let failed = waiting.await.expect_err("call should time out");
     assert_eq!((failed.reason, failed.outcome), (Reason::Deadline, Outcome::Unknown));
 }

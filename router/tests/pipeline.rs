@@ -27,11 +27,11 @@ use crate::testbed::{
 
 async fn ended(pipeline: &mut Pipeline<FakeRegistrar>) -> FinishedCall {
     let next = poll_fn(|cx| pipeline.poll_ended(cx));
-    tokio::time::timeout(Duration::from_secs(10), next).await.expect("a call ends")
+    tokio::time::timeout(Duration::from_secs(10), next).await.expect("timed out waiting for a call to end")
 }
 
 #[tokio::test]
-async fn answers_come_under_their_tags_whichever_node_holds_the_device() {
+async fn local_and_forwarded_replies_match_their_tags() {
     let cluster = Cluster::start(2).await;
     let _here = Agent::attached(cluster.router(1), "here", 8).await.echo();
     let _there = Agent::attached(cluster.router(2), "there", 8).await.echo();
@@ -45,7 +45,7 @@ async fn answers_come_under_their_tags_whichever_node_holds_the_device() {
     while !pipeline.is_empty() {
         let ended = ended(&mut pipeline).await;
         assert_eq!(ended.call.request_id, "r-1");
-        replies.insert(ended.tag, ended.result.expect("the call succeeds"));
+        replies.insert(ended.tag, ended.result.expect("call should succeed"));
     }
     for (tag, reply) in &replies {
         assert_eq!(reply.payload, vec![*tag as u8; 100_000]);
@@ -56,14 +56,14 @@ async fn answers_come_under_their_tags_whichever_node_holds_the_device() {
 }
 
 #[tokio::test]
-async fn nobody_there_is_answered_at_once() {
+async fn call_without_device_fails_immediately() {
     let cluster = Cluster::start(1).await;
     let mut pipeline = cluster.router(1).pipeline();
     pipeline.start(1, call());
     pipeline.start(2, call_to("d"));
     for (tag, reason) in [(1, Reason::NoDevice), (2, Reason::NotConnected)] {
         let ended = ended(&mut pipeline).await;
-        let failure = ended.result.expect_err("the call fails");
+        let failure = ended.result.expect_err("call should fail");
         assert_eq!((ended.tag, failure.reason, failure.outcome), (tag, reason, Outcome::NotExecuted));
         assert_eq!(failure.node.as_deref(), Some("n1"));
     }
@@ -71,7 +71,7 @@ async fn nobody_there_is_answered_at_once() {
 }
 
 #[tokio::test]
-async fn cancel_and_deadline_reach_the_device() {
+async fn cancellation_and_deadline_propagate_to_device() {
     for node in [1, 2] {
         let cluster = Cluster::start(2).await;
         let mut agent = Agent::attached(cluster.router(node), "d", 2).await;
@@ -80,7 +80,7 @@ async fn cancel_and_deadline_reach_the_device() {
         let first = agent.next_call().await;
         pipeline.cancel(1);
         let cancelled = ended(&mut pipeline).await;
-        let failure = cancelled.result.expect_err("it is cancelled");
+        let failure = cancelled.result.expect_err("cancelled call should fail");
         assert_eq!(
             (cancelled.tag, failure.reason, failure.outcome),
             (1, Reason::Cancelled, Outcome::Unknown)
@@ -91,24 +91,25 @@ async fn cancel_and_deadline_reach_the_device() {
             pipeline.start(2, call);
             let late = ended(&mut pipeline).await;
             assert_eq!(late.tag, 2);
-            late.result.expect_err("it is late")
+            late.result.expect_err("call should time out")
         });
         let (payload, late) = late.await;
         assert_eq!(late.outcome, Outcome::Unknown);
-        wait_until("the device hears of it", || cancelled_there.lock().contains(&payload)).await;
+        wait_until("the device receives the cancellation", || cancelled_there.lock().contains(&payload))
+            .await;
         assert_eq!((pipeline.len(), cluster.router(1).calls_in_flight()), (0, 0));
     }
 }
 
 #[tokio::test]
-async fn a_holder_that_says_nothing_is_not_waited_for() {
+async fn call_times_out_when_holder_is_silent() {
     let cluster = Cluster::start(2).await;
     let mut agent = Agent::attached(cluster.router(2), "d", 2).await;
     let mut pipeline = cluster.router(1).pipeline();
     pipeline.start(1, call_within("d", Duration::from_millis(200)));
     let _received = agent.next_call().await;
     cluster.stall(2, true);
-    let failure = ended(&mut pipeline).await.result.expect_err("it is late");
+    let failure = ended(&mut pipeline).await.result.expect_err("call should time out");
     assert_eq!((failure.reason, failure.stage), (Reason::Deadline, Some(Stage::Forward)));
     assert_eq!(cluster.router(1).calls_in_flight(), 0);
 }
@@ -124,7 +125,7 @@ impl Wake for Wakes {
 }
 
 #[tokio::test]
-async fn an_answer_that_has_come_counts_though_its_caller_looks_late() {
+async fn received_result_is_used_even_if_polled_late() {
     let cluster = Cluster::start(2).await;
     let mut agent = Agent::attached(cluster.router(2), "d", 2).await;
     let mut pipeline = cluster.router(1).pipeline();
@@ -137,13 +138,16 @@ async fn an_answer_that_has_come_counts_though_its_caller_looks_late() {
     let wakes = Arc::<Wakes>::default();
     let waker = Waker::from(Arc::clone(&wakes));
     assert!(pipeline.poll_ended(&mut Context::from_waker(&waker)).is_pending());
-    wait_until("the answer is there, and nobody waits for it any more", || wakes.0.load(Relaxed) == 2).await;
-    let failure = ended(&mut pipeline).await.result.expect_err("it is late");
+    wait_until("the holder's result has arrived and the wait for it has expired", || {
+        wakes.0.load(Relaxed) == 2
+    })
+    .await;
+    let failure = ended(&mut pipeline).await.result.expect_err("call should time out");
     assert_eq!((failure.reason, failure.stage), (Reason::Deadline, Some(Stage::Device)));
 }
 
 #[tokio::test]
-async fn what_one_node_cannot_take_goes_to_another() {
+async fn refused_call_is_rerouted_to_another_node() {
     let cluster = Cluster::start(2).await;
     let mut here = Agent::attached(cluster.router(1), "here", 1).await;
     let mut there = Agent::attached(cluster.router(2), "there", 1).await;
@@ -164,13 +168,13 @@ async fn what_one_node_cannot_take_goes_to_another() {
         here.answer(1, &again, Bytes::from_static(b"b")).await;
     };
     let ((), ended) = tokio::join!(taken, ended(&mut pipeline));
-    let reply = ended.result.expect("the call succeeds");
+    let reply = ended.result.expect("call should succeed");
     assert_eq!((&reply.payload[..], reply.node.as_str()), (&b"b"[..], "n1"));
-    assert!(reply.attempts >= 2, "it was routed {} times", reply.attempts);
+    assert!(reply.attempts >= 2, "expected at least 2 attempts, got {}", reply.attempts);
 }
 
 #[tokio::test]
-async fn calls_that_need_time_take_it() {
+async fn pipelined_calls_honor_connect_wait() {
     let cluster = Cluster::start(2).await;
     let mut pipeline = cluster.router(1).pipeline();
     pipeline.start(1, Call { connect_wait: Duration::from_secs(5), ..call_to("d") });
@@ -185,10 +189,10 @@ async fn calls_that_need_time_take_it() {
         ended(&mut pipeline)
     );
     assert_eq!(first.tag, 1);
-    first.result.expect("the call succeeds");
+    first.result.expect("call should succeed");
     pipeline.cancel(2);
     let second = ended(&mut pipeline).await;
-    assert_eq!(second.result.expect_err("it is cancelled").reason, Reason::Cancelled);
+    assert_eq!(second.result.expect_err("cancelled call should fail").reason, Reason::Cancelled);
     let nothing = poll_fn(|cx| pipeline.poll_ended(cx)).now_or_never();
     assert!(nothing.is_none());
     drop(agent);
@@ -196,7 +200,7 @@ async fn calls_that_need_time_take_it() {
 }
 
 #[tokio::test]
-async fn dropping_it_cancels_all_of_its_calls() {
+async fn dropping_pipeline_cancels_all_calls() {
     let cluster = Cluster::start(2).await;
     let mut agent = Agent::attached(cluster.router(2), "d", 2).await;
     let mut pipeline = cluster.router(1).pipeline();
@@ -214,7 +218,7 @@ async fn dropping_it_cancels_all_of_its_calls() {
 }
 
 #[tokio::test]
-async fn calls_wait_for_a_device_that_lost_its_connection_wherever_it_returns() {
+async fn calls_survive_device_reconnect_to_any_node() {
     for (before, after) in [(1, 1), (2, 2), (2, 1), (1, 2)] {
         let cluster = Cluster::start(2).await;
         let mut agent = Agent::connect(cluster.router(before)).await;
@@ -236,13 +240,13 @@ async fn calls_wait_for_a_device_that_lost_its_connection_wherever_it_returns() 
         assert_eq!((attached.resumed, attached.replay), (before == after, true));
         agent.answer(1, &device::Call { tag: 0, ..received }, Bytes::from_static(b"kept")).await;
         let ended = ended(&mut pipeline).await;
-        assert_eq!((ended.tag, &ended.result.expect("it is answered").payload[..]), (1, &b"kept"[..]));
+        assert_eq!((ended.tag, &ended.result.expect("call should succeed").payload[..]), (1, &b"kept"[..]));
         assert_eq!(cluster.router(1).calls_in_flight(), 0);
     }
 }
 
 #[tokio::test]
-async fn a_call_that_has_to_wait_is_not_counted_once_it_is_cancelled_or_dropped() {
+async fn waiting_call_is_not_counted_after_cancel_or_drop() {
     let cluster = Cluster::start(1).await;
     let waits = || Call { connect_wait: Duration::from_secs(5), ..call_to("never") };
     let mut pipeline = cluster.router(1).pipeline();

@@ -29,11 +29,11 @@ fn invoke(router: &Router<FakeRegistrar>, call: Call) -> JoinHandle<Result<Reply
 }
 
 async fn failure(call: JoinHandle<Result<Reply, Failure>>) -> Failure {
-    call.await.expect("the task ends").expect_err("the call fails")
+    call.await.expect("call task should not panic").expect_err("call should fail")
 }
 
 async fn reply(call: JoinHandle<Result<Reply, Failure>>) -> Reply {
-    call.await.expect("the task ends").expect("the call succeeds")
+    call.await.expect("call task should not panic").expect("call should succeed")
 }
 
 fn holder(cluster: &Cluster, seen_from: u64) -> Option<NodeId> {
@@ -73,7 +73,7 @@ async fn in_flight(cluster: &Cluster, node: u64, calls: usize) {
 }
 
 #[tokio::test]
-async fn a_call_outlives_its_devices_move_to_another_node() {
+async fn call_survives_device_move_to_another_node() {
     let cluster = Cluster::start(3).await;
     let (mut agent, first) = device(&cluster, 2, 4).await;
     let mut calls = Vec::new();
@@ -95,7 +95,10 @@ async fn a_call_outlives_its_devices_move_to_another_node() {
         replay(&mut agent, &received, b"x").await;
         let reply = reply(waiting).await;
         assert_eq!((&reply.payload[..], reply.node.as_str()), (&b"x"[..], "n3"));
-        assert_eq!(reply.epoch.0, first.epoch, "of the session that executed it");
+        assert_eq!(
+            reply.epoch.0, first.epoch,
+            "reply should have the epoch of the session that executed the call"
+        );
     }
     for node in 1..=3 {
         assert_eq!(cluster.router(node).calls_in_flight(), 0);
@@ -103,7 +106,7 @@ async fn a_call_outlives_its_devices_move_to_another_node() {
 }
 
 #[tokio::test]
-async fn a_long_result_finds_its_caller_by_another_node() {
+async fn long_result_reaches_caller_through_another_node() {
     let cluster = Cluster::start(3).await;
     let (mut agent, first) = device(&cluster, 2, 1).await;
     let waiting = invoke(cluster.router(1), call_to("d"));
@@ -119,7 +122,7 @@ async fn a_long_result_finds_its_caller_by_another_node() {
 }
 
 #[tokio::test]
-async fn a_call_outlives_the_node_that_held_its_device() {
+async fn call_survives_holder_failure() {
     let cluster = Cluster::start(3).await;
     let (mut agent, first) = device(&cluster, 2, 4).await;
     let named = invoke(cluster.router(1), call_to("d"));
@@ -130,7 +133,7 @@ async fn a_call_outlives_the_node_that_held_its_device() {
     agent.next_call().await;
     // The holder reports the picked device only for long-running calls.
     let told = || cluster.router(1).link(NodeId(2)).is_some_and(|link| link.picked == 1);
-    wait_until("the holder says which device has the group's call", told).await;
+    wait_until("the holder reports the device picked for the group call", told).await;
     cluster.cut(2);
     drop(agent);
     cluster.down(2);
@@ -151,7 +154,7 @@ async fn a_call_outlives_the_node_that_held_its_device() {
 }
 
 #[tokio::test]
-async fn an_attach_that_was_given_up_says_nothing_of_later_calls() {
+async fn abandoned_attach_does_not_settle_later_calls() {
     let cluster = Cluster::start(3).await;
     let (mut agent, first) = device(&cluster, 2, 1).await;
     agent.answers_pings = false;
@@ -169,7 +172,7 @@ async fn an_attach_that_was_given_up_says_nothing_of_later_calls() {
     wait_until("the link is down", || cluster.router(1).link(NodeId(2)).is_some_and(|link| !link.up)).await;
     // The abandoned attach now commits, before the third node has detected that the device is gone.
     drop(gate);
-    wait_until("the third node has it", || holder(&cluster, 1) == Some(NodeId(3))).await;
+    wait_until("node 3 holds the device", || holder(&cluster, 1) == Some(NodeId(3))).await;
     let mut agent = Agent::connect(cluster.router(3)).await;
     let mut attach = again(&first, 4, 1);
     attach.running = vec![received.token.clone()];
@@ -180,7 +183,7 @@ async fn an_attach_that_was_given_up_says_nothing_of_later_calls() {
 }
 
 #[tokio::test]
-async fn an_attach_says_nothing_of_calls_that_came_over_it() {
+async fn resume_report_does_not_settle_calls_sent_after_attach() {
     let cluster = Cluster::start(2).await;
     let (agent, first) = device(&cluster, 2, 1).await;
     drop(agent);
@@ -205,7 +208,7 @@ async fn an_attach_says_nothing_of_calls_that_came_over_it() {
 }
 
 #[tokio::test]
-async fn an_answer_is_taken_only_from_the_device_that_has_the_call() {
+async fn reply_from_wrong_device_is_ignored() {
     let cluster = Cluster::start(3).await;
     let (mut agent, first) = device(&cluster, 2, 1).await;
     let waiting = invoke(cluster.router(1), call_to("d"));
@@ -230,7 +233,7 @@ async fn an_answer_is_taken_only_from_the_device_that_has_the_call() {
 }
 
 #[tokio::test]
-async fn calls_of_former_sessions_take_up_the_devices_capacity() {
+async fn calls_from_previous_sessions_count_against_capacity() {
     let cluster = Cluster::start(2).await;
     let (mut agent, first) = device(&cluster, 2, 1).await;
     let former = invoke(cluster.router(1), call_to("d"));
@@ -241,7 +244,7 @@ async fn calls_of_former_sessions_take_up_the_devices_capacity() {
     attach.running = vec![received.token.clone()];
     agent.attach(1, attach).await;
     let next = invoke(cluster.router(2), call_to("d"));
-    assert!(agent.hears_nothing().await, "the device runs as much as it may");
+    assert!(agent.hears_nothing().await, "device at capacity should receive no call");
     replay(&mut agent, &received, b"x").await;
     reply(former).await;
     let received = agent.next_call().await;
@@ -250,7 +253,7 @@ async fn calls_of_former_sessions_take_up_the_devices_capacity() {
 }
 
 #[tokio::test]
-async fn a_place_that_a_former_call_took_ends_with_its_session() {
+async fn capacity_held_by_previous_call_is_released_with_session() {
     let cluster = Cluster::start(2).await;
     let (mut agent, first) = device(&cluster, 1, 2).await;
     let former = invoke(cluster.router(1), call_to("d"));
@@ -263,13 +266,17 @@ async fn a_place_that_a_former_call_took_ends_with_its_session() {
     let again = Call { idempotent: true, request_id: "again".into(), ..call() };
     let again = invoke(cluster.router(2), again);
     agent.next_call().await;
-    assert_eq!(cluster.router(2).device_calls(), 2, "the former call has its place");
+    assert_eq!(
+        cluster.router(2).device_calls(),
+        2,
+        "call from the previous session should count against capacity"
+    );
     // The session is superseded while it has a call that does not wait for a reconnect, and then
     // loses its connection.
     let mut next = Agent::connect(cluster.router(1)).await;
     next.attach(1, device::Attach { attach_number: 3, ..attach }).await;
     drop(agent);
-    wait_until("nothing is left of the session", || cluster.router(2).device_calls() == 0).await;
+    wait_until("the session has no calls left", || cluster.router(2).device_calls() == 0).await;
     let repeated = next.next_call().await;
     next.answer(1, &repeated, Bytes::new()).await;
     reply(again).await;
@@ -278,7 +285,7 @@ async fn a_place_that_a_former_call_took_ends_with_its_session() {
 }
 
 #[tokio::test]
-async fn a_result_that_was_kept_frees_no_place_of_what_the_device_still_runs() {
+async fn replayed_result_does_not_free_capacity_of_running_call() {
     let cluster = Cluster::start(2).await;
     let (mut agent, first) = device(&cluster, 2, 2).await;
     let (ends, ended) = (invoke(cluster.router(2), call_to("d")), agent.next_call().await);
@@ -292,7 +299,7 @@ async fn a_result_that_was_kept_frees_no_place_of_what_the_device_still_runs() {
     let waits = invoke(cluster.router(1), call_to("d"));
     replay(&mut agent, &ended, b"kept").await;
     reply(ends).await;
-    assert!(agent.hears_nothing().await, "its only place is taken");
+    assert!(agent.hears_nothing().await, "running call should still count against capacity");
     replay(&mut agent, &running, b"done").await;
     reply(runs).await;
     let received = agent.next_call().await;
@@ -301,7 +308,7 @@ async fn a_result_that_was_kept_frees_no_place_of_what_the_device_still_runs() {
 }
 
 #[tokio::test]
-async fn another_process_of_the_device_ends_the_calls_at_once() {
+async fn new_agent_instance_fails_pending_calls_immediately() {
     let cluster = Cluster::start(3).await;
     for node in [2, 3] {
         let (mut agent, _) = device(&cluster, 2, 2).await;
@@ -317,6 +324,6 @@ async fn another_process_of_the_device_ends_the_calls_at_once() {
             assert_eq!((failed.reason, failed.outcome), (Reason::DeviceLost, Outcome::Unknown));
         }
         other.finish();
-        wait_until("the device is gone", || holder(&cluster, 2).is_none()).await;
+        wait_until("the device has no holder", || holder(&cluster, 2).is_none()).await;
     }
 }

@@ -65,15 +65,17 @@ async fn refuse(pipeline: &mut Pipeline<FakeRegistrar>, calls: u64) {
         (first..first + 100).for_each(|tag| pipeline.start(tag, call()));
         for _ in 0..100 {
             let next = poll_fn(|cx| pipeline.poll_ended(cx));
-            let ended = tokio::time::timeout(Duration::from_secs(60), next).await.expect("it ends");
-            let failure = ended.result.expect_err("nobody is there");
+            let ended = tokio::time::timeout(Duration::from_secs(60), next)
+                .await
+                .expect("timed out waiting for a call to end");
+            let failure = ended.result.expect_err("call to an empty group should fail");
             assert_eq!((failure.reason, failure.outcome), (Reason::NoDevice, Outcome::NotExecuted));
         }
     }
 }
 
 #[tokio::test]
-async fn nothing_is_left_of_calls_to_an_empty_group() {
+async fn calls_to_empty_group_leak_nothing() {
     let cluster = Cluster::start(1).await;
     let lines = Arc::new(AtomicUsize::new(0));
     let _logged = tracing::subscriber::set_default(Lines(Arc::clone(&lines)));
@@ -85,8 +87,8 @@ async fn nothing_is_left_of_calls_to_an_empty_group() {
     let change = region.change();
 
     let kept = change.bytes_allocated.saturating_sub(change.bytes_deallocated);
-    assert!(kept <= ELSEWHERE_BYTES, "{kept} bytes are kept: {change:?}");
+    assert!(kept <= ELSEWHERE_BYTES, "leaked {kept} bytes: {change:?}");
     assert!(change.allocations <= ALLOCATIONS * REFUSALS as usize, "{change:?}");
     assert_eq!((pipeline.len(), cluster.router(1).calls_in_flight()), (0, 0));
-    assert_eq!(lines.load(Ordering::Relaxed), 0, "lines are logged");
+    assert_eq!(lines.load(Ordering::Relaxed), 0, "refusals should not be logged");
 }

@@ -17,7 +17,7 @@ async fn reply_with_headers(agent: &mut Agent, bytes: usize) {
 }
 
 #[tokio::test]
-async fn a_reply_with_oversized_headers_fails_only_its_own_call() {
+async fn oversized_reply_headers_fail_only_that_call() {
     let cluster = Cluster::start(2).await;
     let mut agent = Agent::attached(cluster.router(2), "d", 4).await;
     let call = invoke(cluster.router(1), call_to("d"));

@@ -25,7 +25,7 @@ fn connected(cluster: &Cluster, device: &str) -> bool {
 }
 
 #[tokio::test]
-async fn a_connection_ended_in_good_order_ends_its_calls_and_closes_the_session() {
+async fn graceful_close_ends_calls_and_session() {
     let cluster = Cluster::start(1).await;
     let mut agent = Agent::attached(cluster.router(1), "d", 1).await;
     let executing = invoke(cluster.router(1), call_to("d"));
@@ -43,7 +43,7 @@ async fn a_connection_ended_in_good_order_ends_its_calls_and_closes_the_session(
 }
 
 #[tokio::test]
-async fn superseded_by_another_instance_a_session_is_over_at_once() {
+async fn session_superseded_by_another_instance_ends_immediately() {
     let cluster = Cluster::start(1).await;
     let mut old = Agent::connect(cluster.router(1)).await;
     old.attach(1, attach("d", 5, 1, profile(1))).await;
@@ -61,7 +61,7 @@ async fn superseded_by_another_instance_a_session_is_over_at_once() {
     assert_eq!((failed.reason, failed.outcome), (Reason::DeviceLost, Outcome::Unknown));
     let _ = old.say(1, Up::Detach(device::Detach::default())).await;
     drop(old);
-    assert!(connected(&cluster, "d"), "a late close of the old session changes nothing");
+    assert!(connected(&cluster, "d"), "late close of the old session should not affect the new one");
     let waiting = invoke(cluster.router(1), call_to("d"));
     let received = new.next_call().await;
     assert_eq!(received.epoch, attached.epoch);
@@ -70,7 +70,7 @@ async fn superseded_by_another_instance_a_session_is_over_at_once() {
 }
 
 #[tokio::test]
-async fn superseded_by_the_same_instance_a_session_still_delivers_its_results() {
+async fn session_superseded_by_same_instance_still_delivers_results() {
     let cluster = Cluster::start(1).await;
     let mut old = Agent::connect(cluster.router(1)).await;
     old.attach(1, attach("d", 5, 1, profile(1))).await;
@@ -91,7 +91,7 @@ async fn superseded_by_the_same_instance_a_session_still_delivers_its_results() 
 }
 
 #[tokio::test]
-async fn an_older_attach_of_the_same_instance_is_refused() {
+async fn older_attach_from_same_instance_is_refused() {
     let cluster = Cluster::start(1).await;
     let mut agent = Agent::connect(cluster.router(1)).await;
     agent.attach(1, attach("d", 5, 2, profile(1))).await;
@@ -103,7 +103,7 @@ async fn an_older_attach_of_the_same_instance_is_refused() {
 }
 
 #[tokio::test]
-async fn a_session_closed_in_the_registry_gets_a_close_frame() {
+async fn session_closed_in_registry_gets_close_frame() {
     let cluster = Cluster::start(1).await;
     let mut agent = Agent::connect(cluster.router(1)).await;
     let attached = agent.attach(1, attach("d", 5, 1, profile(1))).await;
@@ -116,7 +116,7 @@ async fn a_session_closed_in_the_registry_gets_a_close_frame() {
 }
 
 #[tokio::test(start_paused = true)]
-async fn a_silent_connection_is_dropped_after_two_heartbeats() {
+async fn silent_connection_is_dropped_after_two_heartbeats() {
     let cluster = Cluster::start(1).await;
     let mut agent = Agent::attached(cluster.router(1), "d", 1).await;
     agent.answers_pings = false;
@@ -130,17 +130,17 @@ async fn a_silent_connection_is_dropped_after_two_heartbeats() {
         }
     };
     assert_eq!(code, CloseCode::Heartbeat);
-    assert!((1..=2).contains(&pings), "{pings}: the first comes at a moment of its connection's own");
+    assert!((1..=2).contains(&pings), "expected 1 or 2 pings, got {pings}");
     let silence = start.elapsed();
     assert!((HEARTBEAT_INTERVAL * 2..=HEARTBEAT_INTERVAL * 5 / 2).contains(&silence), "{silence:?}");
     assert!(agent.next_frame().await.is_none());
-    assert!(connected(&cluster, "d"), "it may come back");
+    assert!(connected(&cluster, "d"), "session should be retained during the resume window");
     tokio::time::sleep(RouterConfig::default().resume_window + Duration::from_secs(2)).await;
     assert!(!connected(&cluster, "d"));
 }
 
 #[tokio::test(start_paused = true)]
-async fn a_connection_that_does_not_read_is_cut_and_nobody_waits_for_it() {
+async fn non_reading_connection_is_closed_and_its_call_fails() {
     let cluster = Cluster::start(1).await;
     let mut agent = Agent::attached(cluster.router(1), "d", 1).await;
     let stuck = invoke(cluster.router(1), call_within("d", HEARTBEAT_INTERVAL * 6));
@@ -155,7 +155,7 @@ async fn a_connection_that_does_not_read_is_cut_and_nobody_waits_for_it() {
 }
 
 #[tokio::test]
-async fn a_frame_that_breaks_the_protocol_ends_the_connection() {
+async fn protocol_violation_closes_connection() {
     let cluster = Cluster::start(1).await;
     let mut agent = Agent::silent(cluster.router(1));
     assert!(agent.say(1, Up::Attach(attach("d", 5, 1, profile(1)))).await.is_break());
@@ -170,7 +170,7 @@ async fn a_frame_that_breaks_the_protocol_ends_the_connection() {
 }
 
 #[tokio::test]
-async fn a_connection_lost_during_its_attach_leaves_no_session() {
+async fn connection_lost_during_attach_leaves_no_session() {
     let cluster = Cluster::start(1).await;
     let gate = cluster.registrar(1).gate.lock().await;
     let mut agent = Agent::connect(cluster.router(1)).await;
@@ -178,13 +178,13 @@ async fn a_connection_lost_during_its_attach_leaves_no_session() {
     drop(agent);
     let before = cluster.log.index();
     drop(gate);
-    wait_until("the session was opened and closed", || cluster.log.index().0 >= before.0 + 2).await;
+    wait_until("the session is opened and closed", || cluster.log.index().0 >= before.0 + 2).await;
     assert!(!connected(&cluster, "d"));
     assert_eq!(cluster.router(1).device_count(), 0);
 }
 
 #[tokio::test]
-async fn a_drain_lets_calls_finish_and_then_closes() {
+async fn drain_lets_calls_finish_before_closing() {
     let cluster = Cluster::start(1).await;
     let mut agent = Agent::attached(cluster.router(1), "d", 1).await;
     let waiting = invoke(cluster.router(1), call_to("d"));
@@ -198,13 +198,13 @@ async fn a_drain_lets_calls_finish_and_then_closes() {
     );
     agent.answer(1, &received, Bytes::new()).await;
     reply(waiting).await;
-    drained.await.expect("the drain ends");
+    drained.await.expect("drain task should not panic");
     assert_eq!(failure(invoke(cluster.router(1), call_to("d"))).await.reason, Reason::ShuttingDown);
     assert!(!connected(&cluster, "d"));
 }
 
 #[tokio::test]
-async fn a_resume_that_was_overtaken_is_refused() {
+async fn outdated_resume_is_refused() {
     let cluster = Cluster::start(1).await;
     let mut agent = Agent::connect(cluster.router(1)).await;
     let first = agent.attach(1, attach("d", 5, 1, profile(1))).await;

@@ -21,7 +21,7 @@ use crate::testbed::{
 };
 
 #[tokio::test]
-async fn a_call_reaches_its_device_and_comes_back() {
+async fn call_reaches_device_and_returns_reply() {
     let cluster = Cluster::start(1).await;
     let mut agent = Agent::attached(cluster.router(1), "d", 1).await;
     let mut sent = call_to("d");
@@ -43,7 +43,7 @@ async fn a_call_reaches_its_device_and_comes_back() {
 }
 
 #[tokio::test]
-async fn refusals_come_at_once_and_say_why() {
+async fn refusals_are_immediate_and_report_reason() {
     let cluster = Cluster::start(1).await;
     let router = cluster.router(1);
     assert_eq!(failure(invoke(router, call())).await.reason, Reason::NoDevice);
@@ -61,7 +61,7 @@ async fn refusals_come_at_once_and_say_why() {
 }
 
 #[tokio::test]
-async fn a_caller_that_names_another_group_learns_nothing_of_a_device() {
+async fn device_state_is_hidden_from_callers_of_other_groups() {
     let cluster = Cluster::start(1).await;
     let router = cluster.router(1);
     let of_group =
@@ -74,20 +74,20 @@ async fn a_caller_that_names_another_group_learns_nothing_of_a_device() {
     assert_eq!((unknown.0, unknown.1), (Reason::NotConnected, Outcome::NotExecuted));
 
     let agent = Agent::attached(router, "d", 1).await;
-    assert_eq!(asked("d").await, unknown, "connected");
+    assert_eq!(asked("d").await, unknown, "connected device should appear unknown");
     agent.finish();
     cluster.await_away("d").await;
-    assert_eq!(asked("d").await, unknown, "away");
+    assert_eq!(asked("d").await, unknown, "disconnected device should appear unknown");
     let _agent = Agent::attached(router, "e", 1).await;
     cluster.disable("e");
-    assert_eq!(asked("e").await, unknown, "disabled");
+    assert_eq!(asked("e").await, unknown, "disabled device should appear unknown");
     // Only callers of the device's own group see that it is disabled.
     assert_eq!(failure(invoke(router, of_group("g", "e"))).await.reason, Reason::DeviceDisabled);
     assert_eq!(failure(invoke(router, of_group("g", "d"))).await.reason, Reason::NotConnected);
 }
 
 #[tokio::test]
-async fn a_handlers_error_counts_as_executed() {
+async fn handler_error_counts_as_executed() {
     let cluster = Cluster::start(1).await;
     let mut agent = Agent::attached(cluster.router(1), "d", 1).await;
     let waiting = invoke(cluster.router(1), call());
@@ -103,22 +103,22 @@ async fn a_handlers_error_counts_as_executed() {
 }
 
 #[tokio::test]
-async fn capacity_is_kept_and_the_queue_is_bounded() {
+async fn capacity_and_queue_limit_are_enforced() {
     let cluster = Cluster::with(1, |config| config.device_queue = 2).await;
     let mut agent = Agent::attached(cluster.router(1), "d", 2).await;
     let calls: Vec<_> = (0..4).map(|_| invoke(cluster.router(1), call_to("d"))).collect();
     let first = agent.next_call().await;
     let _second = agent.next_call().await;
-    assert!(agent.hears_nothing().await, "two places, two calls");
+    assert!(agent.hears_nothing().await, "device with capacity 2 should receive only two calls");
     assert_eq!(failure(invoke(cluster.router(1), call_to("d"))).await.reason, Reason::QueueFull);
     agent.answer(1, &first, Bytes::new()).await;
     let _third = agent.next_call().await;
-    assert!(agent.hears_nothing().await, "one place was freed, one call came");
+    assert!(agent.hears_nothing().await, "one reply should release only one queued call");
     drop(calls);
 }
 
 #[tokio::test]
-async fn a_dropped_call_is_cancelled_and_its_place_is_free_after_the_acknowledgement() {
+async fn dropped_call_holds_capacity_until_cancellation_is_acknowledged() {
     let cluster = Cluster::start(1).await;
     let mut agent = Agent::attached(cluster.router(1), "d", 1).await;
     let dropped = invoke(cluster.router(1), call_to("d"));
@@ -129,17 +129,17 @@ async fn a_dropped_call_is_cancelled_and_its_place_is_free_after_the_acknowledge
         other => panic!("expected Cancel, got {other:?}"),
     }
     let next = invoke(cluster.router(1), call_to("d"));
-    assert!(agent.hears_nothing().await, "the handler may still run");
+    assert!(agent.hears_nothing().await, "cancelled handler should still count against capacity");
     let cancelled = device::Cancelled { tag: received.tag, executed: true, ..Default::default() };
     let _ = agent.say(1, Up::Cancelled(cancelled)).await;
     let received = agent.next_call().await;
     agent.answer(1, &received, Bytes::new()).await;
     reply(next).await;
-    wait_until("nothing is in flight", || cluster.router(1).calls_in_flight() == 0).await;
+    wait_until("no call is in flight", || cluster.router(1).calls_in_flight() == 0).await;
 }
 
 #[tokio::test(start_paused = true)]
-async fn a_deadline_says_where_the_time_ran_out() {
+async fn deadline_failure_reports_stage() {
     let cluster = Cluster::start(1).await;
     let mut agent = Agent::attached(cluster.router(1), "d", 1).await;
     let on_device = invoke(cluster.router(1), call_within("d", Duration::from_secs(2)));
@@ -154,15 +154,19 @@ async fn a_deadline_says_where_the_time_ran_out() {
     assert_eq!((on_device.stage, on_device.outcome), (Some(Stage::Device), Outcome::Unknown));
     assert!(matches!(agent.next().await, Down::Cancel(_)));
     let unread = invoke(cluster.router(1), call_within("d", Duration::from_secs(1)));
-    assert_eq!(failure(unread).await.stage, Some(Stage::Queue), "the place is still taken");
+    assert_eq!(
+        failure(unread).await.stage,
+        Some(Stage::Queue),
+        "timed-out handler should still count against capacity"
+    );
     agent.answer(1, &received, Bytes::from_static(b"late")).await;
     let unwritten = failure(invoke(cluster.router(1), call_within("d", Duration::from_secs(1)))).await;
     assert_eq!((unwritten.stage, unwritten.outcome), (Some(Stage::Write), Outcome::NotExecuted));
-    assert!(agent.hears_nothing().await, "what came too late is not written");
+    assert!(agent.hears_nothing().await, "expired call should not be written");
 }
 
 #[tokio::test(start_paused = true)]
-async fn a_call_of_twenty_seconds_is_answered() {
+async fn twenty_second_call_succeeds() {
     let cluster = Cluster::start(1).await;
     let mut agent = Agent::attached(cluster.router(1), "d", 1).await;
     let waiting = invoke(cluster.router(1), call_within("d", Duration::from_secs(30)));
@@ -172,11 +176,11 @@ async fn a_call_of_twenty_seconds_is_answered() {
     assert!(asleep.is_err());
     agent.answer(1, &received, Bytes::from_static(b"slow")).await;
     let reply = reply(waiting).await;
-    assert!(reply.timings.device.expect("it was measured") >= Duration::from_secs(20));
+    assert!(reply.timings.device.expect("device time should be measured") >= Duration::from_secs(20));
 }
 
 #[tokio::test]
-async fn large_payloads_travel_in_chunks_both_ways_and_small_calls_overtake() {
+async fn large_payloads_are_chunked_both_ways_and_small_calls_overtake() {
     let cluster = Cluster::start(1).await;
     let mut agent = Agent::attached(cluster.router(1), "d", 2).await;
     let payload = Bytes::from((0..500_000u32).map(|at| at as u8).collect::<Vec<_>>());
@@ -209,7 +213,7 @@ async fn large_payloads_travel_in_chunks_both_ways_and_small_calls_overtake() {
 }
 
 #[tokio::test]
-async fn a_malformed_attach_is_refused_and_the_connection_goes_on() {
+async fn malformed_attach_is_refused_without_closing_connection() {
     let cluster = Cluster::start(1).await;
     let mut agent = Agent::connect(cluster.router(1)).await;
     let _ = agent.say(1, Up::Attach(attach("", 5, 1, profile(1)))).await;
@@ -224,7 +228,7 @@ async fn a_malformed_attach_is_refused_and_the_connection_goes_on() {
 }
 
 #[tokio::test]
-async fn a_refused_open_says_when_to_come_back() {
+async fn refused_open_includes_retry_after() {
     let cluster = Cluster::start(1).await;
     let retry_after = Duration::from_secs(3);
     *cluster.registrar(1).refuse.lock() = Some(rollcall_registry::ChangeError::NoLeader { retry_after });
@@ -240,7 +244,7 @@ async fn a_refused_open_says_when_to_come_back() {
 }
 
 #[tokio::test]
-async fn agents_refusals_are_not_executed() {
+async fn agent_refusals_count_as_not_executed() {
     let cluster = Cluster::start(1).await;
     let mut agent = Agent::attached(cluster.router(1), "d", 1).await;
     for (refusal, reason) in [
@@ -259,7 +263,7 @@ async fn agents_refusals_are_not_executed() {
 }
 
 #[tokio::test]
-async fn an_update_changes_what_the_device_offers() {
+async fn update_changes_device_profile() {
     let cluster = Cluster::start(1).await;
     let mut agent = Agent::attached(cluster.router(1), "d", 1).await;
     let mut changed = profile(1);
@@ -273,7 +277,7 @@ async fn an_update_changes_what_the_device_offers() {
 }
 
 #[tokio::test]
-async fn many_devices_share_a_connection_and_a_groups_calls() {
+async fn group_calls_spread_across_devices_on_one_connection() {
     let cluster = Cluster::start(1).await;
     let mut agent = Agent::connect(cluster.router(1)).await;
     for slot in 1..=4 {
@@ -282,7 +286,7 @@ async fn many_devices_share_a_connection_and_a_groups_calls() {
     let calls: Vec<_> = (0..8).map(|_| invoke(cluster.router(1), call())).collect();
     let mut taken = std::collections::BTreeMap::<u32, u32>::new();
     for _ in 0..8 {
-        let frame = agent.next_frame().await.expect("the connection goes on");
+        let frame = agent.next_frame().await.expect("connection should stay open");
         *taken.entry(frame.slot).or_default() += 1;
         if let Some(Down::Call(call)) = frame.frame
             && taken.values().sum::<u32>() > 4
@@ -290,16 +294,16 @@ async fn many_devices_share_a_connection_and_a_groups_calls() {
             agent.answer(frame.slot, &call, Bytes::new()).await;
         }
     }
-    assert_eq!(taken.into_values().collect::<Vec<_>>(), vec![2; 4], "each device got as many");
+    assert_eq!(taken.into_values().collect::<Vec<_>>(), vec![2; 4], "each device should receive two calls");
     drop(calls);
 }
 
 #[tokio::test]
-async fn a_call_waits_for_its_device_to_connect() {
+async fn call_waits_for_device_to_connect() {
     let cluster = Cluster::start(1).await;
     let patient = rollcall_router::Call { connect_wait: Duration::from_secs(5), ..call_to("d") };
     let waiting = invoke(cluster.router(1), patient);
-    wait_until("the call waits", || cluster.router(1).calls_in_flight() == 1).await;
+    wait_until("the call is in flight", || cluster.router(1).calls_in_flight() == 1).await;
     let mut agent = Agent::attached(cluster.router(1), "d", 1).await;
     let received = agent.next_call().await;
     agent.answer(1, &received, Bytes::new()).await;
@@ -310,7 +314,7 @@ async fn a_call_waits_for_its_device_to_connect() {
 }
 
 #[tokio::test]
-async fn the_next_session_of_a_slot_gets_nothing_of_the_former_one() {
+async fn reused_slot_receives_no_frames_from_previous_session() {
     let cluster = Cluster::start(1).await;
     let mut agent = Agent::connect(cluster.router(1)).await;
     let large = |byte| rollcall_router::Call { payload: vec![byte; 500_000].into(), ..call_to("d") };

@@ -20,10 +20,10 @@ const LONGEST: usize = 2_000;
 fn tell(target: &str, story: fn(&[u8]) -> usize, new: usize) {
     let corpus: PathBuf =
         [env!("CARGO_MANIFEST_DIR"), "../cluster-tests/fuzz/corpus", target].iter().collect();
-    for kept in fs::read_dir(corpus).expect("the target has a corpus") {
-        let kept = kept.expect("a file").path();
+    for kept in fs::read_dir(corpus).expect("failed to read the corpus directory") {
+        let kept = kept.expect("failed to read a corpus directory entry").path();
         println!("{}", kept.display());
-        story(&fs::read(kept).expect("a story"));
+        story(&fs::read(kept).expect("failed to read the corpus file"));
     }
     let mut rng = StdRng::seed_from_u64(SEED);
     let mut calls = 0;
@@ -33,20 +33,20 @@ fn tell(target: &str, story: fn(&[u8]) -> usize, new: usize) {
         rng.fill(&mut bytes[..]);
         calls += story(&bytes);
     }
-    assert!(calls >= new / 10, "{calls} calls in {new} stories");
+    assert!(calls >= new / 10, "only {calls} calls were delivered for {new} inputs");
 }
 
 #[test]
-fn a_hostile_agent_harms_nobody_but_itself() {
+fn router_tolerates_fuzzed_agent() {
     tell("device_stream", device_stream::device_stream, STORIES);
 }
 
 #[test]
-fn a_hostile_peer_that_calls_harms_nobody() {
+fn router_tolerates_fuzzed_origin() {
     tell("inbound_link", inbound_link::inbound_link, STORIES);
 }
 
 #[test]
-fn a_hostile_peer_that_answers_harms_nobody() {
+fn router_tolerates_fuzzed_holder() {
     tell("outbound_link", outbound_link::outbound_link, STORIES / 10);
 }

@@ -232,7 +232,7 @@ mod tests {
     use crate::model::call::Call;
 
     #[test]
-    fn a_call_in_the_table_is_small() {
+    fn search_and_call_stay_within_size_limits() {
         assert!(size_of::<Search>() <= 64, "{}", size_of::<Search>());
         assert!(size_of::<Call>() <= 400, "{}", size_of::<Call>());
     }

@@ -50,7 +50,7 @@ mod tests {
     use super::*;
 
     #[tokio::test(start_paused = true)]
-    async fn it_fires_at_the_earliest_deadline_and_forgets_the_others() {
+    async fn timer_fires_at_earliest_deadline_and_discards_others() {
         let (mut timer, start) = (DeadlineTimer::default(), Instant::now());
         let at = |seconds| start + Duration::from_secs(seconds);
         assert!(poll_fn(|cx| timer.poll_passed(cx)).now_or_never().is_none());

@@ -99,7 +99,7 @@ mod tests {
     }
 
     #[test]
-    fn each_reason_is_tried_again_where_the_table_says_so_and_nowhere_else() {
+    fn retry_decisions_match_table_for_every_reason() {
         for reason in Reason::ALL {
             let (elsewhere, idempotent) = tried_again(reason);
             let [not_executed, unknown, executed] =
@@ -117,7 +117,7 @@ mod tests {
 
     proptest! {
         #[test]
-        fn a_call_not_idempotent_is_executed_at_most_once_and_no_failure_forgets_what_may_have_run(
+        fn non_idempotent_call_runs_at_most_once_and_uncertainty_is_preserved(
             failures in prop::collection::vec(failure(), 1..12), idempotent: bool,
         ) {
             let repeatable = if idempotent { Repeatable::Yes } else { Repeatable::No };

@@ -105,7 +105,7 @@ mod tests {
     use crate::history::durations::DurationCounts;
 
     #[test]
-    fn each_interval_has_its_own_calls_and_a_pause_has_none() {
+    fn calls_are_counted_per_interval_and_skipped_intervals_are_empty() {
         let (counts, began) = (DurationCounts::default(), Instant::now());
         let mut log = ActivityLog::new(began);
         let end_of = |interval: u32| began + limits::ACTIVITY_INTERVAL * interval;
@@ -123,7 +123,7 @@ mod tests {
     }
 
     #[test]
-    fn the_ring_is_bounded_however_long_a_node_was_paused() {
+    fn ring_stays_bounded_after_long_pause() {
         let began = Instant::now();
         let mut log = ActivityLog::new(began);
         log.end_interval(began + Duration::from_secs(3_600), CallTotals::default(), 0);

@@ -163,7 +163,7 @@ mod tests {
     use crate::model::outcome::{Outcome, Stage};
 
     #[test]
-    fn what_the_log_says_of_a_session_does_not_hide_why_it_ended() {
+    fn registry_close_does_not_overwrite_specific_end_reason() {
         let (log, device) = (DeviceLog::default(), DeviceKey::new("", "d"));
         let end = |epoch, reason| SessionEnd {
             at: Instant::now(),
@@ -185,7 +185,7 @@ mod tests {
     }
 
     #[test]
-    fn the_last_failed_calls_are_kept_the_newest_first() {
+    fn recent_failed_calls_are_stored_newest_first() {
         let (log, device) = (DeviceLog::default(), DeviceKey::new("", "d"));
         for number in 0..limits::FAILED_CALLS + 3 {
             let mut failure = Failure::deadline(Stage::Device, Outcome::Unknown);

@@ -96,7 +96,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn a_bucket_is_never_wider_than_an_eighth() {
+    fn bucket_error_is_at_most_one_eighth() {
         assert_eq!(bucket_of(u32::MAX), BUCKETS - 1);
         assert_eq!(upper_end(BUCKETS - 1), u32::MAX);
         for micros in (0..100_000).chain((0..32).map(|bit| 1 << bit)).chain([u32::MAX - 1]) {
@@ -104,11 +104,11 @@ mod tests {
             assert!(upper >= micros && u64::from(upper) * 8 <= u64::from(micros) * 9, "{micros}: {upper}");
         }
         let steps = (1..100_000).map(|micros| bucket_of(micros) - bucket_of(micros - 1));
-        assert!(steps.into_iter().all(|step| step <= 1), "no bucket is left out");
+        assert!(steps.into_iter().all(|step| step <= 1), "buckets should be contiguous");
     }
 
     #[test]
-    fn the_p99_is_that_of_the_calls_since_the_last_reading() {
+    fn p99_covers_only_calls_since_previous_reading() {
         let counts = DurationCounts::default();
         assert_eq!(counts.read().p99_us(), 0);
         (0..1_000).for_each(|_| counts.count(Duration::from_secs(60)));

@@ -56,7 +56,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn entries_that_are_written_again_outlast_others() {
+    fn rewritten_entries_survive_eviction() {
         let mut map = RecentMap::new(8);
         for number in 0..100 {
             *map.write(number) = number;

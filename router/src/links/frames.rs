@@ -173,20 +173,21 @@ mod tests {
     use super::*;
 
     #[test]
-    fn a_packet_is_read_frame_by_frame() {
+    fn packet_is_decoded_frame_by_frame() {
         let beat = |number| {
             let kind = Some(call_frame::Kind::Beat(LinkBeat { number, ..LinkBeat::default() }));
             CallFrame { call_id: number, kind }
         };
         let packet = LinkRequest { frames: vec![beat(1), beat(2)], made_at_ms: 7 }.encode_to_vec();
-        let read = frames(&packet).map(|frame| CallFrame::decode(frame.expect("a frame")));
+        let read =
+            frames(&packet).map(|frame| CallFrame::decode(frame.expect("frame should be well-formed")));
         assert_eq!(read.collect::<Vec<_>>(), [Ok(beat(1)), Ok(beat(2))]);
         assert_eq!((made_at_ms(&packet), made_at_ms(&[])), (Ok(7), Ok(0)));
         assert_eq!(made_at_ms(&packet[1..]), Err(Malformed));
     }
 
     #[test]
-    fn chunks_are_the_messages_that_they_stand_for() {
+    fn chunk_encoding_matches_generated_message() {
         for last in [false, true] {
             let mut packet = Vec::new();
             write_chunk(300, field::CHUNK, b"part", last, &mut packet);
@@ -196,19 +197,23 @@ mod tests {
             let frame = ReplyFrame { call_id: 300, kind, group_calls: None };
             assert_eq!(LinkResponse::decode(&packet[..]), Ok(LinkResponse { frames: vec![frame] }));
             let packet = Bytes::from(packet);
-            let frame = frames(&packet).next().expect("a frame").expect("it can be read");
-            let RawFrame { call_id, kind, contents, .. } = RawFrame::read(frame).expect("a frame");
+            let frame = frames(&packet)
+                .next()
+                .expect("packet should contain a frame")
+                .expect("frame should be well-formed");
+            let RawFrame { call_id, kind, contents, .. } =
+                RawFrame::read(frame).expect("failed to parse the raw frame");
             assert_eq!((call_id, kind), (300, field::CHUNK));
             assert_eq!(read_chunk(&packet, contents), Ok((Bytes::from_static(b"part"), last)));
         }
     }
 
     #[test]
-    fn a_frame_of_two_kinds_is_left_to_its_message() {
+    fn ambiguous_frame_falls_back_to_generated_decoder() {
         let frame = |kind| CallFrame { call_id: 1, kind: Some(kind) }.encode_to_vec();
         let call = frame(call_frame::Kind::Call(Box::default()));
         let credit = frame(call_frame::Kind::CreditBytes(9));
-        let kind = |bytes: &[u8]| RawFrame::read(bytes).expect("it can be read").kind;
+        let kind = |bytes: &[u8]| RawFrame::read(bytes).expect("failed to parse the raw frame").kind;
         assert_eq!(kind(&call), field::CALL);
         assert_eq!(kind(&credit), 0);
         assert_eq!(kind(&[call.clone(), credit].concat()), 0);

@@ -44,14 +44,17 @@ mod tests {
     use super::*;
 
     #[test]
-    fn what_has_no_credit_yet_stays_within_the_bound() {
+    fn payloads_sent_without_credit_stay_within_limits() {
         let mut ahead = HeadStart::default();
         assert!(ahead.take(1, limits::LINK_HEAD_START_BYTES));
         assert!(!ahead.take(2, 1));
         ahead.end(2);
-        assert!(!ahead.take(2, 1), "it had no part in it");
+        assert!(!ahead.take(2, 1), "ending a call without a head start should free nothing");
         ahead.end(1);
-        assert!(!ahead.take(2, limits::LINK_HEAD_START_BYTES + 1), "a longer one asks first");
+        assert!(
+            !ahead.take(2, limits::LINK_HEAD_START_BYTES + 1),
+            "payload above the limit should wait for credit"
+        );
         for call_id in 0..limits::LINK_HEAD_STARTS as u64 {
             assert!(ahead.take(call_id, 1));
         }

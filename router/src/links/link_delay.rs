@@ -63,18 +63,26 @@ mod tests {
     }
 
     #[test]
-    fn a_packet_that_was_held_up_is_due_when_it_should_have_come() {
+    fn delayed_packet_is_backdated_to_expected_arrival() {
         let start = Instant::now();
         let mut link_delay = LinkDelay::new(start);
-        assert_eq!(link_delay.due(5_000, start + ms(10)), start + ms(10), "nothing to compare it with");
+        assert_eq!(
+            link_delay.due(5_000, start + ms(10)),
+            start + ms(10),
+            "first packet should not be backdated"
+        );
         assert_eq!(link_delay.due(5_100, start + ms(110)), start + ms(110));
         // Two seconds late, minus the allowances for drift and rounding.
         assert_eq!(link_delay.due(5_200, start + ms(2_210)), start + ms(210 + 210 + 2));
-        assert_eq!(link_delay.due(0, start + ms(2_300)), start + ms(2_300), "nobody said");
+        assert_eq!(
+            link_delay.due(0, start + ms(2_300)),
+            start + ms(2_300),
+            "packet without a timestamp should not be backdated"
+        );
     }
 
     #[test]
-    fn a_way_that_has_become_longer_is_the_usual_one_after_a_while() {
+    fn sustained_delay_becomes_new_baseline() {
         let start = Instant::now();
         let mut link_delay = LinkDelay::new(start);
         link_delay.due(1, start);
@@ -87,20 +95,24 @@ mod tests {
     }
 
     #[test]
-    fn a_clock_that_is_being_set_right_makes_no_packet_late() {
+    fn clock_slew_does_not_count_as_delay() {
         let start = Instant::now();
         for sender in [917, 1_083] {
             let mut link_delay = LinkDelay::new(start);
             for turn in 1..=600 {
                 let now = start + ms(turn * 200);
-                assert_eq!(link_delay.due(turn * 200 * sender / 1_000, now), now, "turn {turn} at {sender}");
+                assert_eq!(
+                    link_delay.due(turn * 200 * sender / 1_000, now),
+                    now,
+                    "packet {turn} was backdated at sender clock rate {sender}"
+                );
             }
         }
     }
 
     proptest! {
         #[test]
-        fn no_more_is_deducted_than_the_delay(
+        fn deduction_never_exceeds_actual_delay(
             delays_us in prop::collection::vec(0..3_000_000_u64, 1..50), clock_us in 1_000..1_000_000_000_u64,
         ) {
             let us = Duration::from_micros;
@@ -109,7 +121,7 @@ mod tests {
             for (turn, delay) in (0_u64..).zip(&delays_us) {
                 let now = start + us(turn * 100_000 + delay);
                 let late = now - link_delay.due((clock_us + turn * 100_000) / 1_000, now);
-                prop_assert!(late <= us(delay - least), "{late:?} of {delay} with {least} at least");
+                prop_assert!(late <= us(delay - least), "deducted {late:?} for a delay of {delay} us with a minimum of {least} us");
             }
         }
     }

@@ -167,7 +167,7 @@ mod tests {
     }
 
     #[tokio::test]
-    async fn packets_are_read_wherever_their_pieces_end() {
+    async fn packets_are_reassembled_across_data_frames() {
         let mut packets =
             incoming(vec![data(b"\0\0\0\0\x03one\0\0"), data(b"\0\0\x03t"), data(b"wo"), status("0")]);
         assert_eq!(packets.next().await, Ok(Bytes::from_static(b"one")));
@@ -176,7 +176,7 @@ mod tests {
     }
 
     #[tokio::test]
-    async fn a_failure_and_a_message_above_the_limit_end_the_link() {
+    async fn error_status_or_oversized_message_closes_link() {
         assert_eq!(incoming(vec![status("14")]).next().await, Err("transport error"));
         assert_eq!(
             incoming(vec![data(b"\0\0\x40\0\x01")]).next().await,

@@ -87,7 +87,7 @@ mod tests {
     use super::*;
 
     #[tokio::test]
-    async fn calls_stay_together_until_the_link_is_busy() {
+    async fn first_link_is_used_until_busy() {
         let peer = Peer::new(NodeId(1), NodeId(2), "n2".into(), String::new(), 2);
         let chosen = || peer.link().and_then(|link| peer.links.iter().position(|it| Arc::ptr_eq(it, link)));
         assert_eq!(chosen(), None);

@@ -195,7 +195,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn a_call_in_the_table_is_small() {
+    fn pending_call_stays_within_size_limit() {
         assert!(size_of::<PendingCall>() <= 152, "{}", size_of::<PendingCall>());
     }
 }

@@ -168,7 +168,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn a_question_survives_the_way() {
+    fn former_calls_query_round_trips() {
         let tokens = vec![CallToken { origin: NodeId(1), incarnation: Incarnation(2), call: 3 }];
         let (device, epoch, former_epoch) = (DeviceKey::new("n", "d"), Epoch(10), Epoch(9));
         let question = FormerCallsQuery { device, epoch, former_epoch, tokens, confirm: true };
@@ -176,17 +176,17 @@ mod tests {
     }
 
     #[test]
-    fn a_late_failure_survives_the_way() {
+    fn replayed_failure_round_trips() {
         let token = CallToken { origin: NodeId(1), incarnation: Incarnation(2), call: 3 };
         let (device, failure) = (DeviceKey::new("n", "d"), Failure::deadline(Stage::Write, Outcome::Unknown));
         let replay = failed_replay(token, &device, Epoch(9), failure.clone());
-        let there = replay_of(replay, Payload::default()).expect("it says something");
+        let there = replay_of(replay, Payload::default()).expect("replay should contain a result");
         assert_eq!((there.token, there.device, there.epoch), (token, device, Epoch(9)));
         assert_eq!(there.answer.err(), Some(failure));
     }
 
     #[test]
-    fn a_failure_survives_the_way() {
+    fn failure_round_trips() {
         let mut failure = Failure::deadline(Stage::Write, Outcome::NotExecuted).on_device("d").on_node("n");
         failure.retry_after = Some(Duration::from_millis(1_500));
         assert_eq!(failure_of_proto(failure_to_proto(failure.clone())), failure);

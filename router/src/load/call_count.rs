@@ -52,11 +52,11 @@ mod tests {
     use super::*;
 
     #[test]
-    fn a_call_that_stays_keeps_the_generations_from_changing_places_however_many_others_end() {
+    fn long_running_call_blocks_generation_swap() {
         let calls = CallCount::default();
         let (stays, before) = calls.enter();
         assert_eq!(before, 0);
-        assert!(calls.age(), "nothing was older");
+        assert!(calls.age(), "swap should succeed when the older generation is empty");
         for _ in 0..3 {
             let (goes, before) = calls.enter();
             assert_eq!((before, calls.total()), (1, 2));

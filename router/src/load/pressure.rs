@@ -125,7 +125,7 @@ mod tests {
     }
 
     #[test]
-    fn one_late_sample_refuses_nothing_and_lasting_lag_refuses_in_order() {
+    fn lag_spike_is_tolerated_and_sustained_lag_sheds_by_priority() {
         assert!(Work::Listing.is_taken_at(after([late(60_000)])));
         assert_eq!(after(vec![late(0); 100]), 0);
         let busy = after(vec![late(250); 100]);
@@ -135,19 +135,19 @@ mod tests {
     }
 
     #[test]
-    fn pressure_falls_when_the_lag_does() {
+    fn pressure_falls_when_lag_subsides() {
         let samples = vec![late(500); 50].into_iter().chain(vec![late(0); 200]);
         assert_eq!(after(samples), 0);
     }
 
     #[test]
-    fn a_full_queue_presses_at_once_and_a_half_full_one_does_not() {
+    fn full_queue_raises_pressure_immediately_unlike_half_full_queue() {
         let full = |fill| after([Sample { lag: Duration::ZERO, fill }]);
         assert_eq!((full(50), full(80), full(90), full(100)), (0, 0, 50, 100));
     }
 
     #[test]
-    fn a_longer_backlog_means_longer_advice() {
+    fn retry_after_grows_with_backlog() {
         assert_eq!(retry_after(0, 1_000), limits::MIN_RETRY_AFTER);
         assert_eq!(retry_after(5_000, 1_000), Duration::from_secs(5));
         assert_eq!(retry_after(u64::MAX, 0), limits::MAX_RETRY_AFTER);
@@ -156,7 +156,7 @@ mod tests {
 
     proptest! {
         #[test]
-        fn nothing_is_refused_while_less_important_work_is_taken(percent in 0..=100u32) {
+        fn lower_priority_work_is_shed_first(percent in 0..=100u32) {
             let order = [Work::Listing, Work::NewDevice, Work::Returning, Work::Unfinished, Work::Call];
             for pair in order.windows(2) {
                 prop_assert!(!pair[0].is_taken_at(percent) || pair[1].is_taken_at(percent));

@@ -49,7 +49,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn a_token_survives_the_way_to_the_device_and_back() {
+    fn token_round_trips_through_bytes() {
         let token = CallToken { origin: NodeId(1), incarnation: Incarnation(2), call: u64::MAX };
         assert_eq!(CallToken::from_bytes(&token.to_bytes()), Some(token));
         assert_eq!(CallToken::from_bytes(&token.to_bytes()[1..]), None);

@@ -67,7 +67,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn a_clone_keeps_what_it_had() {
+    fn insert_does_not_affect_earlier_clone() {
         let mut headers = Headers::new("text/plain".to_owned(), HashMap::new());
         let before = headers.clone();
         headers.insert("k".to_owned(), "v".to_owned());

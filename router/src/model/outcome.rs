@@ -220,7 +220,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn nothing_that_may_have_run_is_retried() {
+    fn call_that_may_have_run_is_not_retryable() {
         for reason in Reason::ALL {
             assert!(!Failure::new(reason, Outcome::Unknown, "").retryable());
             assert!(!Failure::new(reason, Outcome::Executed, "").retryable());
@@ -230,14 +230,14 @@ mod tests {
     }
 
     #[test]
-    fn a_rule_makes_no_failure_larger() {
+    fn rule_name_does_not_increase_message_size() {
         assert_eq!(size_of::<Message>(), size_of::<Cow<'static, str>>());
         let failure = Failure::not_executed(Reason::RateLimited, "too many").by_rule("few".into());
         assert_eq!((failure.rule(), &*failure.message), (Some("few"), "too many"));
     }
 
     #[test]
-    fn stages_keep_their_names() {
+    fn stage_names_round_trip() {
         for stage in [Stage::Queue, Stage::Forward, Stage::Write, Stage::Device] {
             assert_eq!(Stage::from_name(stage.as_str()), Some(stage));
         }

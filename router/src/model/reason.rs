@@ -232,7 +232,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn every_reason_has_its_proto_name() {
+    fn reason_names_match_proto_enum() {
         for reason in Reason::ALL {
             assert_eq!(format!("REASON_{reason}"), reason.to_proto().as_str_name());
             assert_eq!(Reason::from_proto(reason.to_proto()), reason);

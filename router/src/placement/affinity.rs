@@ -115,11 +115,12 @@ mod tests {
     }
 
     fn home<'a>(key: &str, devices: &'a [String]) -> &'a str {
-        &devices[walk(key, devices, 3).next(|_| Availability::Open).expect("a step").member]
+        &devices
+            [walk(key, devices, 3).next(|_| Availability::Open).expect("search should yield a device").member]
     }
 
     #[test]
-    fn the_scores_never_change() {
+    fn scores_are_stable() {
         assert_eq!(score("cart-7", "phone-1"), 0xc508_01f7_5371_2158);
         assert_ne!(score("ab", "c"), score("a", "bc"));
     }
@@ -129,14 +130,16 @@ mod tests {
         let devices = names(10);
         let mut counts = vec![0_u32; devices.len()];
         for key in 0..10_000 {
-            let step = walk(&format!("key-{key}"), &devices, 3).next(|_| Availability::Open).expect("a step");
+            let step = walk(&format!("key-{key}"), &devices, 3)
+                .next(|_| Availability::Open)
+                .expect("search should yield a device");
             counts[step.member] += 1;
         }
         assert!(counts.iter().all(|count| (900..1_100).contains(count)), "{counts:?}");
     }
 
     #[test]
-    fn a_call_that_finds_no_room_waits_at_home() {
+    fn call_without_free_capacity_queues_at_preferred_device() {
         let devices = names(5);
         let mut walk = walk("key", &devices, 3);
         let steps: Vec<_> = std::iter::from_fn(|| walk.next(|_| Availability::Open)).collect();
@@ -148,7 +151,7 @@ mod tests {
     }
 
     #[test]
-    fn the_only_device_is_asked_once() {
+    fn single_device_is_tried_once() {
         let devices = names(1);
         let mut walk = walk("key", &devices, 3);
         assert_eq!(walk.next(|_| Availability::Open), Some(Step { member: 0, queueing: Queueing::Allowed }));
@@ -157,7 +160,7 @@ mod tests {
 
     proptest! {
         #[test]
-        fn a_device_that_goes_takes_only_its_own_keys(count in 2..30usize, gone in 0..30usize, key: u64) {
+        fn removing_device_remaps_only_its_keys(count in 2..30usize, gone in 0..30usize, key: u64) {
             let (devices, key) = (names(count), key.to_string());
             let mut fewer = devices.clone();
             let gone = fewer.remove(gone % count);
@@ -168,7 +171,7 @@ mod tests {
         }
 
         #[test]
-        fn a_walk_ends_asks_only_who_can_be_asked_and_waits_last(
+        fn search_is_bounded_skips_unavailable_devices_and_queues_last(
             standings in prop::collection::vec(0..3u8, 0..20), attempts in 1..5u32, key: u64,
         ) {
             let availability = |member: usize| [Availability::Open, Availability::Busy, Availability::Away][usize::from(standings[member])];
@@ -181,7 +184,7 @@ mod tests {
             let Some((_, earlier)) = steps.split_last() else { return Ok(()) };
             for (at, step) in earlier.iter().enumerate() {
                 prop_assert_eq!((step.queueing, availability(step.member)), (Queueing::Forbidden, Availability::Open));
-                prop_assert!(earlier[..at].iter().all(|other| other.member != step.member), "asked twice");
+                prop_assert!(earlier[..at].iter().all(|other| other.member != step.member), "device was tried twice");
             }
         }
     }

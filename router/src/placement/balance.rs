@@ -72,24 +72,28 @@ mod tests {
     }
 
     #[test]
-    fn who_has_more_than_a_share_gives_the_rest_to_those_who_lack() {
+    fn surplus_moves_to_nodes_below_their_share() {
         assert_eq!(moves(&[500, 500, 0]), [vec![(3, 166)], vec![(3, 166)], vec![]]);
         assert_eq!(moves(&[900, 200, 100]), [vec![(3, 300), (2, 200)], vec![], vec![]]);
         assert_eq!(moves(&[3, 0, 0]), [vec![(2, 1), (3, 1)], vec![], vec![]]);
     }
 
     #[test]
-    fn who_is_near_the_share_gives_nothing() {
+    fn nodes_near_their_share_move_nothing() {
         assert_eq!(moves(&[100, 100, 100]), vec![vec![]; 3]);
-        assert_eq!(moves(&[105, 100, 95]), vec![vec![]; 3], "within the tolerance");
-        assert_eq!(moves(&[2, 1, 1]), vec![vec![]; 3], "one device more than the others is no surplus");
-        assert_eq!(moves(&[70]), [vec![]], "there is nobody to take them");
+        assert_eq!(
+            moves(&[105, 100, 95]),
+            vec![vec![]; 3],
+            "imbalance within the tolerance should move nothing"
+        );
+        assert_eq!(moves(&[2, 1, 1]), vec![vec![]; 3], "one extra device should not count as a surplus");
+        assert_eq!(moves(&[70]), [vec![]], "single node should move nothing");
         assert_eq!(Balance::of(NodeId(1), &[]), Balance::default());
     }
 
     proptest! {
         #[test]
-        fn after_the_moves_nobody_is_far_above_the_share(held in prop::collection::vec(0..10_000_u64, 1..8)) {
+        fn no_node_is_far_above_its_share_after_moves(held in prop::collection::vec(0..10_000_u64, 1..8)) {
             let nodes = nodes(&held);
             let mut after = held.clone();
             for (me, held) in &nodes {
@@ -104,7 +108,7 @@ mod tests {
             let share = held.iter().sum::<u64>().div_ceil(held.len() as u64);
             // Each pair of source and destination can add a rounding error of one.
             let most = share + share / 10 + held.len() as u64;
-            prop_assert!(after.iter().all(|held| *held <= most), "{held:?} became {after:?}");
+            prop_assert!(after.iter().all(|held| *held <= most), "still unbalanced: {held:?} became {after:?}");
         }
     }
 }

@@ -105,29 +105,29 @@ mod tests {
     }
 
     #[test]
-    fn the_smallest_share_of_capacity_wins() {
+    fn device_with_lowest_utilization_is_chosen() {
         assert_eq!(least_loaded(loads(&[(1, 2), (3, 10), (1, 3)]), 0), Some((1, Readiness::Ready)));
     }
 
     #[test]
-    fn an_idle_device_is_taken_at_once() {
+    fn first_idle_device_is_chosen() {
         assert_eq!(least_loaded(loads(&[(1, 9), (0, 1), (0, 9)]), 0), Some((1, Readiness::Ready)));
     }
 
     #[test]
-    fn of_busy_devices_the_least_overfull_is_named() {
+    fn least_overloaded_device_is_chosen_when_all_are_busy() {
         assert_eq!(least_loaded(loads(&[(5, 1), (2, 1), (3, 1)]), 0), Some((1, Readiness::Busy)));
         assert_eq!(least_loaded(loads(&[]), 0), None);
     }
 
     #[test]
-    fn a_device_that_is_led_back_gets_its_share_and_no_more_while_others_have_room() {
+    fn slow_start_limits_share_while_other_devices_have_capacity() {
         let idle = Load { calls: 0, capacity: 1, percent: 100, intake: Intake::Calls };
         let devices = [idle, Load { percent: 30, ..idle }];
         let mut turns = [0; 2];
         for turn in 0..1_000 {
             let order = (turn % 2..2).chain(0..turn % 2).map(|at| (at, devices[at]));
-            let (position, readiness) = least_loaded(order, turn).expect("there are devices");
+            let (position, readiness) = least_loaded(order, turn).expect("a device should be chosen");
             assert_eq!(readiness, Readiness::Ready);
             turns[position] += 1;
         }
@@ -137,7 +137,7 @@ mod tests {
     }
 
     #[test]
-    fn ejected_devices_are_taken_only_to_be_refused() {
+    fn ejected_device_is_chosen_only_as_last_resort() {
         let idle = Load { calls: 0, capacity: 1, percent: 100, intake: Intake::Calls };
         let (out, full) = (Load { intake: Intake::Nothing, ..idle }, Load { calls: 1, ..idle });
         assert_eq!(least_loaded([out, idle].into_iter().enumerate(), 0), Some((1, Readiness::Ready)));
@@ -147,9 +147,9 @@ mod tests {
 
     proptest! {
         #[test]
-        fn room_is_found_wherever_it_is(pairs in prop::collection::vec((0..4u32, 1..4u32), 1..200)) {
+        fn free_capacity_is_found_at_any_position(pairs in prop::collection::vec((0..4u32, 1..4u32), 1..200)) {
             let any = pairs.iter().any(|&(calls, capacity)| calls < capacity);
-            let (position, readiness) = least_loaded(loads(&pairs), 0).expect("there are devices");
+            let (position, readiness) = least_loaded(loads(&pairs), 0).expect("a device should be chosen");
             prop_assert_eq!(readiness == Readiness::Ready, any);
             let (calls, capacity) = pairs[position];
             prop_assert_eq!(calls < capacity, any);

@@ -55,7 +55,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn what_was_sent_since_the_last_word_counts_on_top_of_it() {
+    fn calls_sent_since_last_hint_add_to_estimate() {
         let now = Instant::now();
         let mut hint = LoadHint::default();
         hint.sent();
@@ -64,11 +64,11 @@ mod tests {
         assert_eq!(hint.estimate(now), 6);
         hint.ended();
         hint.heard(0, now);
-        assert_eq!(hint.estimate(now), 1, "own calls are never forgotten");
+        assert_eq!(hint.estimate(now), 1, "estimate should include this node's calls in flight");
     }
 
     #[test]
-    fn an_old_word_counts_no_more() {
+    fn stale_hint_is_ignored() {
         let now = Instant::now();
         let mut hint = LoadHint::default();
         hint.heard(1_000, now);

@@ -261,7 +261,7 @@ mod tests {
     const HIGH: u64 = u64::MAX;
 
     #[test]
-    fn the_less_loaded_of_the_two_is_taken() {
+    fn less_loaded_of_two_candidates_is_chosen() {
         let holders = [holder(1, 10, 9), holder(2, 10, 1)];
         let chosen = |draw, other| choose(without_own(&holders), draw, other);
         assert_eq!(chosen(LOW, HIGH), Placement::There(NodeId(2)));
@@ -270,19 +270,19 @@ mod tests {
     }
 
     #[test]
-    fn load_counts_by_share_of_capacity() {
+    fn load_is_relative_to_capacity() {
         let holders = [holder(1, 100, 20), holder(2, 10, 5)];
         assert_eq!(choose(without_own(&holders), LOW, HIGH), Placement::There(NodeId(1)));
     }
 
     #[test]
-    fn an_overloaded_node_is_spared_whatever_its_devices_have_to_do() {
+    fn overloaded_node_is_avoided_regardless_of_device_load() {
         let holders = [Holder { pressed: Overload::Yes, ..holder(1, 10, 0) }, holder(2, 10, 9)];
         assert_eq!(choose(without_own(&holders), LOW, HIGH), Placement::There(NodeId(2)));
     }
 
     #[test]
-    fn this_node_is_preferred_while_it_has_room_and_no_less_than_its_share() {
+    fn local_node_with_free_capacity_and_fair_share_is_preferred() {
         let holders = [holder(2, 10, 0), holder(3, 10, 0)];
         let own = Some(LocalDevices { capacity: 10, has_room: true });
         let input = PlacementInput { own, ..without_own(&holders) };
@@ -295,7 +295,7 @@ mod tests {
     }
 
     #[test]
-    fn a_node_with_few_devices_passes_on_what_would_be_more_than_their_share() {
+    fn node_with_few_devices_forwards_calls_above_its_share() {
         let holders = [holder(2, 30, 0)];
         let own = Some(LocalDevices { capacity: 10, has_room: true });
         let input = PlacementInput { own, nodes: 2, ..without_own(&holders) };
@@ -305,7 +305,7 @@ mod tests {
     }
 
     #[test]
-    fn a_call_stays_in_the_zone_while_a_node_there_has_room() {
+    fn call_stays_in_zone_with_free_capacity() {
         let chosen = |load, own, draw| {
             let holders = [near(2, 10, load), holder(3, 10, 0)];
             choose(PlacementInput { own, nodes: 4, near_nodes: 2, ..without_own(&holders) }, draw, draw)
@@ -314,7 +314,11 @@ mod tests {
         for draw in [LOW, HIGH / 2, HIGH] {
             assert_eq!(chosen(5, None, draw), Placement::There(NodeId(2)));
             assert_eq!(chosen(5, own(false), draw), Placement::There(NodeId(2)));
-            assert_eq!(chosen(5, own(true), draw), Placement::Here, "it has its share of the zone");
+            assert_eq!(
+                chosen(5, own(true), draw),
+                Placement::Here,
+                "node with its share of the zone's capacity should keep the call"
+            );
             assert_eq!(chosen(6, own(true), draw), Placement::Here);
         }
         assert_eq!(chosen(6, None, HIGH), Placement::There(NodeId(3)));
@@ -322,7 +326,7 @@ mod tests {
     }
 
     #[test]
-    fn a_node_with_few_devices_passes_calls_on_in_its_zone_alone() {
+    fn node_with_few_devices_forwards_only_within_its_zone() {
         let holders = [near(2, 30, 0), holder(3, 20, 0)];
         let own = Some(LocalDevices { capacity: 10, has_room: true });
         let input = PlacementInput { own, near_nodes: 2, ..without_own(&holders) };
@@ -333,7 +337,7 @@ mod tests {
     }
 
     #[test]
-    fn a_zone_with_few_devices_passes_on_what_would_be_more_than_their_share() {
+    fn zone_with_few_devices_forwards_calls_above_its_share() {
         let holders = [holder(2, 45, 0), holder(3, 45, 0)];
         let own = Some(LocalDevices { capacity: 10, has_room: true });
         // Three nodes in three zones. The first node's share is 30% of the calls that it receives.
@@ -346,7 +350,7 @@ mod tests {
     }
 
     #[test]
-    fn equal_devices_get_equally_many_calls_in_whatever_zone_they_are() {
+    fn equal_devices_get_equal_load_across_zones() {
         // Each node's device count and zone.
         for nodes in [[(18, 'a'), (34, 'b'), (48, 'c')], [(0, 'a'), (40, 'b'), (60, 'b')]] {
             let mut calls = [0_u64; 3];
@@ -366,7 +370,7 @@ mod tests {
                     match choose(input, draws.next(), 0) {
                         Placement::Here => calls[caller] += 1,
                         Placement::There(node) => calls[node.0 as usize] += 1,
-                        Placement::Nowhere => unreachable!("there are devices"),
+                        Placement::Nowhere => unreachable!("placement should find a node with devices"),
                     }
                 }
             }
@@ -379,7 +383,7 @@ mod tests {
 
     proptest! {
         #[test]
-        fn a_call_leaves_the_zone_only_if_no_node_there_has_room_or_its_devices_have_their_share(
+        fn call_leaves_zone_only_when_full_or_above_its_share(
             holders in prop::collection::vec((1..100u64, 0..100u64, any::<bool>()), 0..8), draw: u64, other: u64,
             own in prop::option::of((1..100u64, any::<bool>())), nodes in 1..10u64, again: bool,
         ) {
@@ -395,7 +399,7 @@ mod tests {
             match choose(input, draw, other) {
                 Placement::Here => prop_assert!(own.is_some()),
                 Placement::There(node) => {
-                    let chosen = holders.iter().find(|holder| holder.node == node).expect("a holder");
+                    let chosen = holders.iter().find(|holder| holder.node == node).expect("chosen node should be a holder");
                     prop_assert!(chosen.is_near || near == 0 || !has_share && !again, "{:?}", chosen);
                 }
                 Placement::Nowhere => prop_assert!(own.is_none() && holders.is_empty()),

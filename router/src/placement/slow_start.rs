@@ -45,13 +45,13 @@ mod tests {
     use super::*;
 
     #[test]
-    fn who_never_was_away_has_its_full_share() {
+    fn share_is_full_without_slow_start() {
         assert_eq!(SlowStart::default().of(7, Instant::now()), 7);
     }
 
     proptest! {
         #[test]
-        fn a_share_only_rises_starts_low_and_ends_full(whole in 0..100_000usize, early: u16, later: u16) {
+        fn share_rises_monotonically_from_one_tenth_to_full(whole in 0..100_000usize, early: u16, later: u16) {
             let now = Instant::now();
             let start = SlowStart::from(now);
             let at = |ms: u64| start.of(whole, now + Duration::from_millis(ms));

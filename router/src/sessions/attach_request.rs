@@ -144,27 +144,27 @@ mod tests {
     }
 
     #[test]
-    fn a_plain_attach_gets_the_defaults() {
-        let checked = check_attach(attach()).expect("it is well-formed");
+    fn minimal_attach_gets_defaults() {
+        let checked = check_attach(attach()).expect("attach should be valid");
         assert_eq!(checked.key, DeviceKey::new("default", "phone-1"));
         assert_eq!(checked.profile.capacity, 1);
     }
 
     #[test]
-    fn a_refusal_names_the_field() {
+    fn validation_error_names_invalid_field() {
         let broken = |change: fn(&mut device::Attach)| {
             let mut attach = attach();
             change(&mut attach);
-            check_attach(attach).expect_err("it is malformed")
+            check_attach(attach).expect_err("malformed attach should be rejected")
         };
         assert!(broken(|attach| attach.device_id.clear()).starts_with("device_id:"));
         assert!(broken(|attach| attach.instance = 0).starts_with("instance:"));
         assert!(broken(|attach| attach.namespace = "n".repeat(129)).starts_with("namespace:"));
         assert!(broken(|attach| attach.profile = None).starts_with("profile.groups:"));
         let profile = |change: fn(&mut device::Profile)| {
-            let mut profile = attach().profile.expect("it has one");
+            let mut profile = attach().profile.expect("attach should have a profile");
             change(&mut profile);
-            check_profile(profile).expect_err("it is malformed")
+            check_profile(profile).expect_err("malformed profile should be rejected")
         };
         assert!(profile(|profile| profile.groups = vec!["g".into(); 17]).starts_with("profile.groups:"));
         assert!(profile(|profile| profile.actions = vec![String::new()]).starts_with("profile.actions:"));

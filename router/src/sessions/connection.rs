@@ -364,7 +364,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn connections_that_follow_each_other_are_pinged_at_moments_of_their_own() {
+    fn consecutive_connections_get_evenly_spread_ping_offsets() {
         for herd in [1, 70_000] {
             let mut tenths = [0; 10];
             (herd..herd + 1_000).for_each(|id| tenths[(evenly(id) * 10.0) as usize % 10] += 1);

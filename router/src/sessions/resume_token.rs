@@ -54,7 +54,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn a_token_is_bound_to_everything_it_stands_for() {
+    fn token_depends_on_every_input() {
         let token = |key: u8, cluster, namespace, device, epoch| {
             resume_token(&[key; 32], ClusterId(cluster), &DeviceKey::new(namespace, device), Epoch(epoch))
         };

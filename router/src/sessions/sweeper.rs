@@ -77,7 +77,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn a_round_is_cut_into_small_steps_and_a_short_one_is_one_step() {
+    fn long_round_is_split_and_short_round_is_one_step() {
         let ms = Duration::from_millis;
         assert_eq!(round_of(ms(5_000)), Round { whole: ms(1_250), step: ms(1_250) / 62, steps: 62 });
         assert_eq!(round_of(ms(40)), Round { whole: ms(10), step: ms(10), steps: 1 });

@@ -94,7 +94,8 @@ struct Origin {
 
 impl Origin {
     async fn open(stage: &FuzzEnvironment) -> Self {
-        let cluster = stage.cluster.registrar(1).view().cluster_id().expect("a cluster").to_string();
+        let cluster =
+            stage.cluster.registrar(1).view().cluster_id().expect("cluster ID should be set").to_string();
         let (packets, sent) = mpsc::channel(64);
         let mut request = Request::new(ReceiverStream::new(sent));
         for (name, value) in [
@@ -102,11 +103,11 @@ impl Origin {
             ("rollcall-source-id", "2"),
             ("rollcall-target-id", "1"),
         ] {
-            request.metadata_mut().insert(name, value.parse().expect("a value"));
+            request.metadata_mut().insert(name, value.parse().expect("metadata value should be valid"));
         }
         // There is no network connection, but frames are still encoded and decoded.
         let opened = LinkServiceClient::new(stage.router().link_service()).link(request).await;
-        Self { packets, answers: opened.expect("the link opens").into_inner() }
+        Self { packets, answers: opened.expect("failed to open the link").into_inner() }
     }
 
     /// Sends a packet, opening a new link first if the router has closed this one.

@@ -52,15 +52,18 @@ const HOLDER: NodeId = NodeId(2);
 pub(crate) fn outbound_link(bytes: &[u8]) -> usize {
     play(async |stage: &mut FuzzEnvironment| {
         let mut script = Script::new(bytes);
-        let listener = TcpListener::bind("127.0.0.1:0").await.expect("a free port");
-        join(stage, listener.local_addr().expect("an address"));
+        let listener = TcpListener::bind("127.0.0.1:0").await.expect("failed to bind a loopback port");
+        join(stage, listener.local_addr().expect("failed to get the local address"));
         let (opened, mut links) = mpsc::channel(4);
         let server = tokio::spawn(serve(listener, Holder { opened }));
         // With a paused clock, the dial would time out before the handshake completes.
         resume();
-        let mut link = timeout(DIALLED, links.recv()).await.expect("the holder is dialled").expect("a link");
+        let mut link = timeout(DIALLED, links.recv())
+            .await
+            .expect("router should dial the holder")
+            .expect("holder should accept a link");
         let is_up = || stage.router().link(HOLDER).is_some_and(|link| link.up);
-        wait_until("the router has its link", is_up).await;
+        wait_until("the link is up", is_up).await;
         pause();
         for _ in 0..STEPS {
             if script.is_over() {
@@ -126,7 +129,7 @@ async fn serve(listener: TcpListener, holder: Holder) {
         std::io::Result::Ok(connection)
     });
     let served = Server::builder().add_service(LinkServiceServer::new(holder));
-    served.serve_with_incoming(incoming).await.expect("the server runs");
+    served.serve_with_incoming(incoming).await.expect("link server failed");
 }
 
 struct Holder {

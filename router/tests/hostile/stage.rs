@@ -50,14 +50,18 @@ pub(crate) fn play<T>(story: impl AsyncFnOnce(&mut FuzzEnvironment) -> T) -> T {
             told(panic);
         }));
     });
-    let runtime = Builder::new_current_thread().enable_all().start_paused(true).build().expect("a runtime");
+    let runtime = Builder::new_current_thread()
+        .enable_all()
+        .start_paused(true)
+        .build()
+        .expect("failed to build the runtime");
     let (told, registry) = runtime.block_on(async {
         let mut stage = FuzzEnvironment::set().await;
         let told = story(&mut stage).await;
         (told, stage.clear().await)
     });
     drop(runtime);
-    assert!(registry.upgrade().is_none(), "something of the router outlives it");
+    assert!(registry.upgrade().is_none(), "router state leaked after shutdown");
     assert!(!PANICKED.get(), "a task panicked");
     told
 }
@@ -105,16 +109,21 @@ impl FuzzEnvironment {
     async fn clear(self) -> Weak<FakeRegistrar> {
         let Self { cluster, calls } = self;
         for call in calls {
-            let ended = timeout(PATIENCE, call).await.expect("a call has an end");
-            drop(ended.expect("a call does not panic"));
+            let ended = timeout(PATIENCE, call).await.expect("every call should end");
+            drop(ended.expect("call task should not panic"));
         }
         let (router, until) = (cluster.router(1), Instant::now() + PATIENCE);
         let left = || (router.device_count(), router.device_calls(), router.calls_in_flight());
         while left() != (1, 0, 0) {
-            assert!(Instant::now() < until, "devices, their calls, callers that are left: {:?}", left());
+            assert!(
+                Instant::now() < until,
+                "leaked state (devices, device calls, calls in flight): {:?}",
+                left()
+            );
             sleep(Duration::from_millis(100)).await;
         }
-        let reply = router.invoke(call_to(BYSTANDER)).await.expect("the bystander is served");
+        let reply =
+            router.invoke(call_to(BYSTANDER)).await.expect("well-behaved device should still be served");
         assert_eq!(reply.device_id, BYSTANDER);
         // A session and its connection refer to each other until one of them is closed.
         router.drain(Duration::ZERO).await;

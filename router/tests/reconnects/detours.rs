@@ -8,7 +8,7 @@ async fn never_began(call: JoinHandle<Result<Reply, Failure>>) {
 }
 
 #[tokio::test]
-async fn an_answer_may_overtake_the_word_on_who_was_picked() {
+async fn reply_may_arrive_before_picked_device_report() {
     let cluster = Cluster::start(3).await;
     let (mut agent, first) = device(&cluster, 2, 2).await;
     let answered = invoke(cluster.router(1), call());
@@ -23,7 +23,10 @@ async fn an_answer_may_overtake_the_word_on_who_was_picked() {
     attach.finished = vec![received.token.clone()];
     agent.attach(1, attach).await;
     replay(&mut agent, &received, b"x").await;
-    assert!(cluster.router(1).link(NodeId(2)).is_some_and(|link| link.picked == 0), "it was quick enough");
+    assert!(
+        cluster.router(1).link(NodeId(2)).is_some_and(|link| link.picked == 0),
+        "holder should not have reported the picked device yet"
+    );
     assert_eq!(&reply(answered).await.payload[..], b"x");
     // The resume report omits the other call, so it was never started and is sent again.
     let received = agent.next_call().await;
@@ -32,7 +35,7 @@ async fn an_answer_may_overtake_the_word_on_who_was_picked() {
 }
 
 #[tokio::test]
-async fn a_device_that_is_lost_again_at_once_is_asked_again() {
+async fn device_is_queried_again_after_second_disconnect() {
     let cluster = Cluster::start(3).await;
     let (mut agent, first) = device(&cluster, 2, 1).await;
     let never = invoke(cluster.router(1), call_to("d"));
@@ -59,7 +62,7 @@ async fn a_device_that_is_lost_again_at_once_is_asked_again() {
 }
 
 #[tokio::test]
-async fn a_device_is_asked_by_its_newest_session_whatever_came_before() {
+async fn newest_session_settles_calls_after_abandoned_attach() {
     let cluster = Cluster::start(3).await;
     let (mut agent, first) = device(&cluster, 2, 1).await;
     let never = invoke(cluster.router(2), call_to("d"));
@@ -72,7 +75,7 @@ async fn a_device_is_asked_by_its_newest_session_whatever_came_before() {
     drop(given_up);
     let before = cluster.log.index();
     drop(gate);
-    wait_until("it came and went", || cluster.log.index().0 == before.0 + 2).await;
+    wait_until("the abandoned session is opened and closed", || cluster.log.index().0 == before.0 + 2).await;
     assert_eq!(holder(&cluster, 1), None);
     let mut agent = Agent::connect(cluster.router(1)).await;
     agent.attach(1, again(&first, 3, 1)).await;

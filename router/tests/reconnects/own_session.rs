@@ -3,7 +3,7 @@
 use super::*;
 
 #[tokio::test]
-async fn a_device_that_comes_back_goes_on_with_its_session_and_its_calls() {
+async fn reconnecting_device_resumes_session_and_calls() {
     let cluster = Cluster::start(2).await;
     let (mut agent, first) = device(&cluster, 2, 2).await;
     let here = invoke(cluster.router(2), call_to("d"));
@@ -28,7 +28,7 @@ async fn a_device_that_comes_back_goes_on_with_its_session_and_its_calls() {
     let second = agent.attach(1, attach).await;
     assert!(second.resumed && second.replay);
     assert_eq!((second.epoch, &second.resume_token), (first.epoch, &first.resume_token));
-    assert_eq!(cluster.log.index(), before, "nothing was committed");
+    assert_eq!(cluster.log.index(), before, "resuming should not commit a log entry");
     replay(&mut agent, &received_there, b"kept").await;
     assert_eq!(&reply(there).await.payload[..], b"kept");
     let received = agent.next_call().await;
@@ -44,7 +44,7 @@ async fn a_device_that_comes_back_goes_on_with_its_session_and_its_calls() {
 }
 
 #[tokio::test]
-async fn a_connection_is_forgotten_once_its_session_has_moved_to_another() {
+async fn old_connection_is_freed_after_session_resumes() {
     let Cluster { mut nodes, .. } = {
         let cluster = Cluster::start(1).await;
         let (agent, first) = device(&cluster, 1, 1).await;
@@ -57,11 +57,11 @@ async fn a_connection_is_forgotten_once_its_session_has_moved_to_another() {
     let TestNode { router, registrar, .. } = nodes.remove(0);
     drop(router);
     // Each connection keeps its node's sessions alive, and through them the registrar.
-    wait_until("nothing is left of the node", || Arc::strong_count(&registrar) == 1).await;
+    wait_until("all references to the node are dropped", || Arc::strong_count(&registrar) == 1).await;
 }
 
 #[tokio::test]
-async fn a_long_result_comes_back_in_chunks() {
+async fn long_result_is_replayed_in_chunks() {
     let cluster = Cluster::start(1).await;
     let (mut agent, first) = device(&cluster, 1, 1).await;
     let waiting = invoke(cluster.router(1), call_to("d"));
@@ -77,7 +77,7 @@ async fn a_long_result_comes_back_in_chunks() {
 }
 
 #[tokio::test]
-async fn a_short_result_may_come_between_the_parts_of_a_long_one() {
+async fn short_result_may_interleave_with_chunks_of_long_one() {
     let cluster = Cluster::start(1).await;
     let (mut agent, first) = device(&cluster, 1, 2).await;
     let waiting = [invoke(cluster.router(1), call_to("d")), invoke(cluster.router(1), call_to("d"))];
@@ -108,7 +108,7 @@ async fn a_short_result_may_come_between_the_parts_of_a_long_one() {
 }
 
 #[tokio::test]
-async fn what_a_returning_device_does_not_name_was_never_begun() {
+async fn call_missing_from_resume_report_is_not_executed() {
     let cluster = Cluster::start(1).await;
     let (mut agent, first) = device(&cluster, 1, 3).await;
     let mut calls = Vec::new();
@@ -122,19 +122,19 @@ async fn what_a_returning_device_does_not_name_was_never_begun() {
     attach.running = vec![calls[0].0.token.clone()];
     attach.gone = vec![calls[1].0.token.clone()];
     assert!(agent.attach(1, attach).await.resumed);
-    let (_, never) = calls.pop().expect("three calls");
+    let (_, never) = calls.pop().expect("third call should exist");
     let never = failure(never).await;
     assert_eq!((never.reason, never.outcome), (Reason::DeviceLost, Outcome::NotExecuted));
-    let (_, gone) = calls.pop().expect("two calls");
+    let (_, gone) = calls.pop().expect("second call should exist");
     let gone = failure(gone).await;
     assert_eq!((gone.reason, gone.outcome), (Reason::ReplyLost, Outcome::Executed));
-    let (received, running) = calls.pop().expect("a call");
+    let (received, running) = calls.pop().expect("first call should exist");
     replay(&mut agent, &received, b"x").await;
     reply(running).await;
 }
 
 #[tokio::test]
-async fn a_device_may_come_back_before_its_loss_is_noticed() {
+async fn device_can_resume_before_disconnect_is_detected() {
     let cluster = Cluster::start(1).await;
     let (mut old, first) = device(&cluster, 1, 1).await;
     let waiting = invoke(cluster.router(1), call_to("d"));
@@ -150,7 +150,7 @@ async fn a_device_may_come_back_before_its_loss_is_noticed() {
 }
 
 #[tokio::test]
-async fn a_caller_who_gives_up_meanwhile_stops_the_handler_after_the_return() {
+async fn call_cancelled_while_detached_stops_handler_after_resume() {
     let cluster = Cluster::start(2).await;
     let (mut agent, first) = device(&cluster, 2, 1).await;
     let waiting = invoke(cluster.router(1), call_to("d"));
@@ -167,7 +167,7 @@ async fn a_caller_who_gives_up_meanwhile_stops_the_handler_after_the_return() {
         other => panic!("expected Cancel, got {other:?}"),
     }
     let next = invoke(cluster.router(1), call_to("d"));
-    assert!(agent.hears_nothing().await, "the handler still has the place");
+    assert!(agent.hears_nothing().await, "cancelled handler should still count against capacity");
     let cancelled = device::Cancelled { tag: 0, executed: true, token: received.token };
     let _ = agent.say(1, Up::Cancelled(cancelled)).await;
     let received = agent.next_call().await;
@@ -176,7 +176,7 @@ async fn a_caller_who_gives_up_meanwhile_stops_the_handler_after_the_return() {
 }
 
 #[tokio::test(start_paused = true)]
-async fn a_device_that_stays_away_leaves_the_outcome_unknown() {
+async fn outcome_is_unknown_if_device_never_resumes() {
     let cluster = Cluster::start(1).await;
     let (mut agent, _) = device(&cluster, 1, 1).await;
     let executing = invoke(cluster.router(1), call_within("d", Duration::from_secs(60)));
@@ -187,8 +187,8 @@ async fn a_device_that_stays_away_leaves_the_outcome_unknown() {
     drop(agent);
     let queued = failure(queued).await;
     assert_eq!((queued.reason, queued.outcome), (Reason::DeviceLost, Outcome::NotExecuted));
-    assert!(lost.elapsed() < Duration::from_secs(1), "it surely was not sent");
-    assert_eq!(holder(&cluster, 1), Some(NodeId(1)), "it may come back");
+    assert!(lost.elapsed() < Duration::from_secs(1), "unsent call should fail immediately");
+    assert_eq!(holder(&cluster, 1), Some(NodeId(1)), "session should be retained during the resume window");
     let executing = failure(executing).await;
     assert_eq!((executing.reason, executing.outcome), (Reason::DeviceLost, Outcome::Unknown));
     assert!(lost.elapsed() >= RouterConfig::default().resume_window);
@@ -197,7 +197,7 @@ async fn a_device_that_stays_away_leaves_the_outcome_unknown() {
 }
 
 #[tokio::test(start_paused = true)]
-async fn a_token_of_another_device_or_session_resumes_nothing() {
+async fn foreign_resume_token_does_not_resume_session() {
     let cluster = Cluster::start(1).await;
     let mut thief = Agent::connect(cluster.router(1)).await;
     let foreign = thief.attach(1, attach("e", 5, 1, profile(1))).await;
@@ -217,7 +217,7 @@ async fn a_token_of_another_device_or_session_resumes_nothing() {
 }
 
 #[tokio::test]
-async fn a_device_that_offers_something_else_gets_a_new_session_and_keeps_its_calls() {
+async fn changed_profile_opens_new_session_and_keeps_calls() {
     let cluster = Cluster::start(1).await;
     let (mut agent, first) = device(&cluster, 1, 1).await;
     let waiting = invoke(cluster.router(1), call_to("d"));

@@ -23,7 +23,7 @@ pub(crate) struct Agent {
 
 /// Encodes `request` and decodes it again, as a transport would deliver it to the router.
 pub(crate) fn incoming(request: &AttachRequest) -> IncomingFrame {
-    IncomingFrame::decode(request.encode_to_vec().into()).expect("it is well-formed")
+    IncomingFrame::decode(request.encode_to_vec().into()).expect("encoded frame should decode")
 }
 
 /// Returns a profile with group `g`, action `echo` and the given `capacity`.
@@ -103,7 +103,8 @@ impl Agent {
     pub(crate) async fn next_frame(&mut self) -> Option<AttachResponse> {
         loop {
             let waited = tokio::time::timeout(Duration::from_secs(60), self.outgoing.recv());
-            let frame = waited.await.expect("a frame within a minute").map(OutgoingFrame::into_message)?;
+            let frame =
+                waited.await.expect("no frame received within a minute").map(OutgoingFrame::into_message)?;
             match &frame.frame {
                 Some(Down::Ping(ping)) if self.answers_pings => {
                     let pong = Up::Pong(device::Pong { number: ping.number });
@@ -116,8 +117,8 @@ impl Agent {
 
     /// Returns the body of the next frame. Panics if the stream has ended.
     pub(crate) async fn next(&mut self) -> Down {
-        let frame = self.next_frame().await.expect("the connection goes on");
-        frame.frame.expect("a frame has a kind")
+        let frame = self.next_frame().await.expect("connection should stay open");
+        frame.frame.expect("frame should have a body")
     }
 
     /// Returns the next call, with its chunks reassembled. Panics on any other frame.
@@ -206,10 +207,11 @@ impl Agent {
                     Some(Down::Chunk(chunk)) => (chunk.tag, chunk.data),
                     _ => continue,
                 };
-                let (call, payload) = arriving.get_mut(&tag).expect("a chunk follows its call");
+                let (call, payload) = arriving.get_mut(&tag).expect("chunk should follow its call");
                 payload.extend_from_slice(&part);
                 if payload.len() as u64 == call.payload_bytes {
-                    let (call, payload) = arriving.remove(&tag).expect("it is there");
+                    let (call, payload) =
+                        arriving.remove(&tag).expect("call should be in the reassembly map");
                     self.answer(frame.slot, &call, payload.into()).await;
                 }
             }

@@ -64,8 +64,11 @@ impl Cluster {
         let mut listeners = Vec::new();
         let mut proxies = Vec::new();
         for _ in 0..count {
-            let listener = TcpListener::bind("127.0.0.1:0").await.expect("a free port");
-            proxies.push(Proxy::to(listener.local_addr().expect("an address")).expect("a proxy"));
+            let listener = TcpListener::bind("127.0.0.1:0").await.expect("failed to bind a loopback port");
+            proxies.push(
+                Proxy::to(listener.local_addr().expect("failed to get the local address"))
+                    .expect("failed to start the proxy"),
+            );
             listeners.push(listener);
         }
         let addresses: Vec<SocketAddr> = proxies.iter().map(Proxy::address).collect();
@@ -182,7 +185,7 @@ fn serve(router: &Router<FakeRegistrar>, listener: TcpListener) {
     tokio::spawn(async move {
         let incoming = TcpListenerStream::new(listener);
         let mut server = tonic::transport::Server::builder().initial_connection_window_size(8 * 1024 * 1024);
-        server.add_service(service).serve_with_incoming(incoming).await.expect("the server runs");
+        server.add_service(service).serve_with_incoming(incoming).await.expect("link server failed");
     });
 }
 
@@ -203,7 +206,7 @@ fn member(id: u64, address: &SocketAddr) -> FoundingMember {
 pub(crate) async fn wait_until(what: &str, condition: impl Fn() -> bool) {
     let deadline = Instant::now() + Duration::from_secs(10);
     while !condition() {
-        assert!(Instant::now() < deadline, "waited in vain: {what}");
+        assert!(Instant::now() < deadline, "timed out waiting until {what}");
         tokio::time::sleep(Duration::from_millis(2)).await;
     }
 }

@@ -19,12 +19,12 @@ pub(crate) fn invoke(router: &Router<FakeRegistrar>, call: Call) -> PendingCall 
 
 /// Awaits `call` and returns its failure. Panics if it succeeds.
 pub(crate) async fn failure(call: PendingCall) -> Failure {
-    call.await.expect("the task ends").expect_err("the call fails")
+    call.await.expect("call task should not panic").expect_err("call should fail")
 }
 
 /// Awaits `call` and returns its reply. Panics if it fails.
 pub(crate) async fn reply(call: PendingCall) -> Reply {
-    call.await.expect("the task ends").expect("the call succeeds")
+    call.await.expect("call task should not panic").expect("call should succeed")
 }
 
 /// Calls `device` until a call times out at `stage`. Returns that call's unique payload and its
@@ -46,5 +46,5 @@ pub(crate) async fn late_at(
             return (payload, late);
         }
     }
-    panic!("no call ran out of time at the stage {stage:?}");
+    panic!("no call timed out at stage {stage:?}");
 }

@@ -126,7 +126,7 @@ impl Log {
                 None => result = Some(replica.apply(index, &command)),
             }
         }
-        (index, result.expect("a replica applies"))
+        (index, result.expect("at least one replica should apply the entry"))
     }
 }
 
@@ -179,7 +179,7 @@ impl Registrar for FakeRegistrar {
             Event::Opened { session, .. } => Some(session.epoch),
             _ => None,
         });
-        Ok(Opened { epoch: epoch.expect("an open opens"), index })
+        Ok(Opened { epoch: epoch.expect("successful open should emit an Opened event"), index })
     }
 
     async fn update(

@@ -57,7 +57,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn each_device_keeps_its_id() {
+    fn target_index_maps_to_device_id() {
         let mut targets = Targets::default();
         for id in ["a", "", "long-name", "ü"] {
             assert!(targets.add(id).is_continue());
@@ -69,7 +69,7 @@ mod tests {
     }
 
     #[test]
-    fn a_million_devices_take_24_bytes_each_and_no_more_are_taken() {
+    fn targets_take_24_bytes_each_and_overflow_at_limit() {
         let mut targets = Targets::default();
         for number in 0..limits::BROADCAST_TARGETS {
             assert!(targets.add(&format!("device-{number:013}")).is_continue());

@@ -88,7 +88,7 @@ mod tests {
     use crate::placement::nodes::Overload;
 
     #[test]
-    fn it_holds_for_a_moment_and_for_the_same_names_and_registry() {
+    fn cache_hit_requires_fresh_entry_with_same_query_and_index() {
         let (mut cache, now, mut lookups) = (GroupCache::default(), Instant::now(), 0);
         let query = GroupQuery { namespace: "default", group: "g", action: "a", labels: &[] };
         let labelled = GroupQuery { labels: &[("site", "hz1")], ..query };
@@ -100,7 +100,7 @@ mod tests {
                 let others = vec![Holder { node, capacity: 8, load: 0, pressed, is_near: false }];
                 Ok(GroupNodes { own: None, others, peers_up: 1 })
             });
-            let nodes = nodes.expect("it is found");
+            let nodes = nodes.expect("group lookup should succeed");
             nodes.sent(NodeId(2));
             nodes.others[0].load - 1
         };

@@ -238,7 +238,7 @@ mod tests {
     /// Asserts that `bytes` decodes to `message`. The media type and metadata are compared as
     /// `Headers`.
     fn assert_same(bytes: &[u8], message: &ForwardCall) {
-        let mut read = ForwardedCall::read(bytes).expect("a call");
+        let mut read = ForwardedCall::read(bytes).expect("failed to decode the call");
         assert_eq!(read.headers(), Headers::new(message.content_type.clone(), message.metadata.clone()));
         read.metadata.clear();
         assert_eq!(read, understood(message));
@@ -246,17 +246,17 @@ mod tests {
 
     proptest! {
         #[test]
-        fn it_is_read_as_its_message_would_be(first in message(), second in message()) {
+        fn decoding_matches_generated_message(first in message(), second in message()) {
             assert_same(&first.encode_to_vec(), &first);
             // Cover reordered, unknown and repeated fields. The last occurrence wins.
             let mut both = first.encode_to_vec();
             put_bytes(99, b"of a later version", &mut both);
-            second.encode(&mut both).expect("a buffer that grows");
-            assert_same(&both, &ForwardCall::decode(&both[..]).expect("a message"));
+            second.encode(&mut both).expect("encoding into a Vec cannot fail");
+            assert_same(&both, &ForwardCall::decode(&both[..]).expect("failed to decode the generated message"));
         }
 
         #[test]
-        fn it_is_written_as_its_message_would_be(mut message in message(), call_id: u64, seconds in 0..10_000_u64) {
+        fn encoding_matches_generated_message(mut message in message(), call_id: u64, seconds in 0..10_000_u64) {
             let call = Call {
                 namespace: (&message.namespace).into(),
                 headers: Headers::new(message.content_type.clone(), message.metadata.clone()),
@@ -292,7 +292,7 @@ mod tests {
     }
 
     #[test]
-    fn the_longest_remaining_time_fits_into_its_place() {
+    fn maximum_remaining_time_fits_reserved_field() {
         let call = Call::new("g", "a", "r");
         let token = CallToken { origin: NodeId(1), incarnation: Incarnation(1), call: 1 };
         let (epoch, index, queueing) = (Epoch(0), LogIndex(0), Queueing::Allowed);
@@ -301,9 +301,12 @@ mod tests {
         write(1, &routed, FirstPart { bytes: &[], total: 0 }, &mut written);
         for (time, read) in [(Duration::MAX, limits::DURATION_MAX), (Duration::ZERO, Duration::ZERO)] {
             set_remaining(&mut written, time);
-            let frame = super::super::frames(&written).next().expect("a frame").expect("it can be read");
-            let frame = super::super::RawFrame::read(frame).expect("a frame");
-            let call = ForwardedCall::read(frame.contents).expect("a call");
+            let frame = super::super::frames(&written)
+                .next()
+                .expect("packet should contain a frame")
+                .expect("frame should be well-formed");
+            let frame = super::super::RawFrame::read(frame).expect("failed to parse the raw frame");
+            let call = ForwardedCall::read(frame.contents).expect("failed to decode the call");
             assert_eq!(wire::from_proto(Some(call.remaining)), read);
         }
     }

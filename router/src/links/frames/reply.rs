@@ -153,20 +153,20 @@ mod tests {
 
     fn read_whole(message: &ForwardReply) -> DeviceReply {
         let bytes = Bytes::from(message.encode_to_vec());
-        read(&bytes, &bytes).expect("a reply").0
+        read(&bytes, &bytes).expect("failed to decode the reply").0
     }
 
     proptest! {
         #[test]
-        fn it_is_read_as_its_message_would_be(first in message(), second in message()) {
+        fn decoding_matches_generated_message(first in message(), second in message()) {
             // Cover reordered, unknown and repeated fields. The last occurrence wins.
             let mut both = first.encode_to_vec();
             put_bytes(99, b"of a later version", &mut both);
-            second.encode(&mut both).expect("a buffer that grows");
+            second.encode(&mut both).expect("encoding into a Vec cannot fail");
             let both = Bytes::from(both);
             for bytes in [Bytes::from(first.encode_to_vec()), both] {
-                let message = ForwardReply::decode(&bytes[..]).expect("a message");
-                let (reply, payload_bytes) = read(&bytes, &bytes).expect("a reply");
+                let message = ForwardReply::decode(&bytes[..]).expect("failed to decode the generated message");
+                let (reply, payload_bytes) = read(&bytes, &bytes).expect("failed to decode the reply");
                 let time = |part: Option<prost_types::Duration>| {
                     part.map_or(Duration::ZERO, |it| Duration::new(it.seconds as u64, it.nanos as u32))
                 };
@@ -181,7 +181,7 @@ mod tests {
         }
 
         #[test]
-        fn it_is_written_as_its_message_would_be(message in message(), call_id: u64, group_calls: Option<u64>) {
+        fn encoding_matches_generated_message(message in message(), call_id: u64, group_calls: Option<u64>) {
             let mut reply = read_whole(&message);
             let first = std::mem::take(&mut reply.payload).into_bytes();
             let payload = FirstPart { bytes: &first, total: first.len() as u64 };

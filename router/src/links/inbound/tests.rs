@@ -29,16 +29,17 @@ fn link_with_postponed_call() -> InboundLink {
 /// Returns the outcome of the failure in the link's next packet.
 fn outcome(link: &InboundLink) -> Outcome {
     let Poll::Ready(Some(packet)) = link.poll_packet(&Context::from_waker(Waker::noop())) else {
-        panic!("no packet waits");
+        panic!("expected a pending packet");
     };
-    match LinkResponse::decode(message_of(packet)).expect("a packet").frames.remove(0).kind {
+    match LinkResponse::decode(message_of(packet)).expect("failed to decode the packet").frames.remove(0).kind
+    {
         Some(reply_frame::Kind::Failure(failure)) => wire::failure_of_proto(*failure).outcome,
-        other => panic!("no failure: {other:?}"),
+        other => panic!("expected a failure, got {other:?}"),
     }
 }
 
 #[test]
-fn a_call_that_is_cancelled_while_it_waits_never_starts() {
+fn call_cancelled_while_postponed_never_starts() {
     let link = link_with_postponed_call();
     link.cancel(CALL, CancelReason::Deadline);
     assert!(!link.resume(CALL));
@@ -46,7 +47,7 @@ fn a_call_that_is_cancelled_while_it_waits_never_starts() {
 }
 
 #[test]
-fn a_call_that_is_cancelled_while_it_starts_may_have_run() {
+fn call_cancelled_while_starting_has_unknown_outcome() {
     let link = link_with_postponed_call();
     assert!(link.resume(CALL));
     link.cancel(CALL, CancelReason::Deadline);

@@ -25,7 +25,7 @@ fn send(link: &Arc<OutboundLink>) -> (u64, tokio::sync::oneshot::Receiver<Delive
     let (epoch, index) = (Epoch(0), LogIndex(1));
     let routed = RoutedCall { call: &call, token, device: "", epoch, index, attempt: 1, queueing };
     let ticket = link.send(&routed, ReplyTo::Caller(waiter), sent);
-    (ticket.map(|ticket| ticket.call_id).expect("the link is open"), answer)
+    (ticket.map(|ticket| ticket.call_id).expect("link should be open"), answer)
 }
 
 fn open_link() -> Arc<OutboundLink> {
@@ -39,7 +39,7 @@ fn frame(call_id: u64, reply: ForwardReply) -> ReplyFrame {
 }
 
 #[tokio::test]
-async fn a_reply_that_begins_twice_ends_the_link() {
+async fn duplicate_first_reply_frame_closes_link() {
     let link = open_link();
     let (call_id, _answer) = send(&link);
     let begins = || {
@@ -51,7 +51,7 @@ async fn a_reply_that_begins_twice_ends_the_link() {
 }
 
 #[tokio::test]
-async fn a_reply_in_two_pieces_of_one_frame_is_put_together() {
+async fn reply_split_within_one_frame_is_merged() {
     let link = open_link();
     let (call_id, answer) = send(&link);
     let first = frame(call_id, ForwardReply { device_id: "d".to_owned(), ..ForwardReply::default() });
@@ -60,18 +60,18 @@ async fn a_reply_in_two_pieces_of_one_frame_is_put_together() {
     let mut packet = Vec::new();
     put_bytes(field::FRAME, &both, &mut packet);
     assert!(link.received(&packet.into(), Instant::now()).is_ok());
-    let reply = answer.await.expect("an answer").expect("a reply");
+    let reply = answer.await.expect("result should be delivered").expect("call should succeed");
     assert_eq!((reply.device_id.as_str(), reply.epoch), ("d", Epoch(7)));
 }
 
 #[tokio::test(start_paused = true)]
-async fn a_node_that_was_not_there_does_not_call_its_peer_silent() {
+async fn local_stall_does_not_mark_peer_silent() {
     let link = OutboundLink::new(NodeId(1));
     link.opened();
     let late = limits::LINK_SILENT * 2;
     tokio::time::advance(late).await;
     assert!(link.tick(LinkBeat::default(), late));
-    assert!(link.is_up(), "what has come is still to be read");
+    assert!(link.is_up(), "link should stay up until pending input is read");
     tokio::time::advance(limits::LINK_SILENT).await;
     assert!(link.tick(LinkBeat::default(), Duration::ZERO));
     assert!(!link.is_up());

@@ -46,11 +46,11 @@ fn call(payload_bytes: usize) -> Call {
 /// Builds the next packet and returns its decoded frames.
 fn sent(state: &mut State, now: Instant) -> Vec<CallFrame> {
     let packet = state.take_packet(now).map(crate::links::packets::message_of).unwrap_or_default();
-    LinkRequest::decode(packet).expect("a packet").frames
+    LinkRequest::decode(packet).expect("failed to decode the packet").frames
 }
 
 #[test]
-fn the_holder_gets_credit_for_a_long_reply_that_no_caller_waits_for() {
+fn abandoned_long_reply_still_receives_credit() {
     let mut state = State::new();
     let begin = |state: &mut State, call_id, payload_bytes| {
         let reply = DeviceReply {
@@ -66,29 +66,29 @@ fn the_holder_gets_credit_for_a_long_reply_that_no_caller_waits_for() {
     let credited = |state: &mut State| -> Vec<u64> {
         let call_id = |frame: CallFrame| match frame.kind {
             Some(call_frame::Kind::CreditBytes(_)) => frame.call_id,
-            _ => panic!("another frame than credit"),
+            _ => panic!("expected a credit frame"),
         };
         sent(state, Instant::now()).into_iter().map(call_id).collect()
     };
     let (first, second) = (pending(&mut state), pending(&mut state));
     begin(&mut state, first, limits::LINK_CREDIT_BYTES);
     begin(&mut state, second, 1);
-    assert_eq!(credited(&mut state), [first], "the second one waits");
+    assert_eq!(credited(&mut state), [first], "second reply should wait for credit");
     drop(state.remove(second));
     assert_eq!(credited(&mut state), [second]);
     begin(&mut state, second, 1);
-    assert_eq!(credited(&mut state), [second], "its caller has gone before");
+    assert_eq!(credited(&mut state), [second], "reply to an already removed call should receive credit");
 }
 
 #[test]
-fn a_call_that_was_not_sent_whole_did_not_run_and_waits_for_no_device() {
+fn partially_sent_call_fails_as_not_executed_instead_of_being_orphaned() {
     let long = limits::CHUNK_BYTES + limits::LINK_HEAD_START_BYTES as usize + 1;
     for (payload_bytes, outcomes) in [(long, vec![Some(Outcome::NotExecuted)]), (9, Vec::new())] {
         let (mut state, mut ended) = (State::new(), Vec::new());
         let call_id = pending(&mut state);
         push(&mut state, call_id, &call(payload_bytes));
         let now = Instant::now();
-        assert_eq!(sent(&mut state, now).len(), 1, "the rest waits for credit");
+        assert_eq!(sent(&mut state, now).len(), 1, "only the first frame should be sent without credit");
         let orphans = state.pending.orphan_all(now, &mut ended);
         let ended: Vec<_> = ended.into_iter().map(|(_, answer)| answer.err().map(|it| it.outcome)).collect();
         assert_eq!((orphans.len(), &ended), (1 - outcomes.len(), &outcomes));
@@ -96,7 +96,7 @@ fn a_call_that_was_not_sent_whole_did_not_run_and_waits_for_no_device() {
 }
 
 #[test]
-fn a_call_that_ended_before_its_turn_does_not_go_out() {
+fn call_ended_while_queued_is_not_sent() {
     let mut state = State::new();
     let calls = [9, limits::LINK_COPIED_BYTES + 1, limits::CHUNK_BYTES + 1, 9].map(|payload_bytes| {
         let call_id = pending(&mut state);
@@ -106,19 +106,19 @@ fn a_call_that_ended_before_its_turn_does_not_go_out() {
     calls[..3].iter().for_each(|call_id| drop(state.remove(*call_id)));
     let sent: Vec<u64> = sent(&mut state, Instant::now()).iter().map(|frame| frame.call_id).collect();
     assert_eq!(sent, calls[3..]);
-    assert!(!state.outbox.is_full(limits::LINK_QUEUE_BYTES), "nothing of them is left");
+    assert!(!state.outbox.is_full(limits::LINK_QUEUE_BYTES), "ended calls should not occupy the outbox");
     let none = state.take_packet(Instant::now());
     assert!(none.is_none());
 }
 
 #[test]
-fn the_time_that_a_call_has_waited_is_deducted() {
+fn queueing_time_is_deducted_from_remaining_time() {
     let mut state = State::new();
     let (call_id, call) = (pending(&mut state), call(0));
     push(&mut state, call_id, &call);
     let left = Duration::from_millis(1_500);
     let frames = sent(&mut state, call.deadline - left);
-    let Some(call_frame::Kind::Call(forwarded)) = &frames[0].kind else { panic!("no call") };
+    let Some(call_frame::Kind::Call(forwarded)) = &frames[0].kind else { panic!("expected a call frame") };
     assert_eq!(forwarded.remaining, prost_types::Duration::try_from(left).ok());
     assert!(state.pending.get(call_id).is_some_and(|pending| pending.frame_sent && pending.payload_sent));
 }

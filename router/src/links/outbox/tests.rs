@@ -39,7 +39,7 @@ fn push_reply(outbox: &mut Outbox, call_id: u64, payload: Bytes) {
 
 /// Returns the call ID and payload length of each frame in `packet`.
 fn frames(packet: Payload) -> Vec<(u64, usize)> {
-    let packet = LinkResponse::decode(message_of(packet)).expect("a packet");
+    let packet = LinkResponse::decode(message_of(packet)).expect("failed to decode the packet");
     let frame = |frame: ReplyFrame| match frame.kind {
         Some(Kind::Reply(reply)) => (frame.call_id, reply.payload.len()),
         Some(Kind::Chunk(chunk)) => (frame.call_id, chunk.data.len()),
@@ -50,25 +50,25 @@ fn frames(packet: Payload) -> Vec<(u64, usize)> {
 }
 
 #[test]
-fn a_long_payload_is_cut_and_small_frames_overtake_its_parts() {
+fn long_payload_is_chunked_and_small_frames_overtake() {
     let (mut outbox, chunk) = (Outbox::new(), limits::CHUNK_BYTES);
     let payload = Bytes::from(vec![7; 2 * chunk + 1]);
     push_reply(&mut outbox, 1, payload.clone());
     push_reply(&mut outbox, 2, Bytes::from_static(b"small"));
     let beat = Some(Kind::Beat(LinkBeat::default()));
     outbox.push_control(&ReplyFrame { call_id: 0, kind: beat, group_calls: None });
-    let packet = outbox.take_packet(0, &mut Everything).expect("a packet");
-    assert!(packet.parts().any(|part| part.as_ptr() == payload.as_ptr()), "its first part was copied");
+    let packet = outbox.take_packet(0, &mut Everything).expect("outbox should yield a packet");
+    assert!(packet.parts().any(|part| part.as_ptr() == payload.as_ptr()), "first chunk should not be copied");
     assert_eq!(frames(packet), [(0, 0), (1, chunk), (2, 5), (1, chunk)]);
     push_reply(&mut outbox, 3, Bytes::new());
-    let packet = outbox.take_packet(0, &mut Everything).expect("a packet");
+    let packet = outbox.take_packet(0, &mut Everything).expect("outbox should yield a packet");
     assert_eq!(frames(packet), [(3, 0), (1, 1)]);
     assert!(outbox.take_packet(0, &mut Everything).is_none());
     assert_eq!(outbox.queued_bytes, 0);
 }
 
 #[test]
-fn a_payload_beyond_the_head_start_waits_for_credit_or_is_dropped() {
+fn payload_beyond_head_start_waits_for_credit_or_is_dropped() {
     let rest = limits::LINK_HEAD_START_BYTES as usize + 1;
     for is_wanted in [true, false] {
         let mut outbox = Outbox::new();
@@ -89,21 +89,21 @@ fn a_payload_beyond_the_head_start_waits_for_credit_or_is_dropped() {
 }
 
 #[test]
-fn only_a_short_packet_among_others_waits_and_only_once() {
+fn only_short_packet_on_busy_link_waits_and_only_once() {
     let mut outbox = Outbox::new();
-    assert!(!outbox.awaits_more(9), "there is no packet");
+    assert!(!outbox.awaits_more(9), "empty outbox should not wait");
     push_reply(&mut outbox, 1, Bytes::new());
-    assert!(!outbox.awaits_more(1), "it is alone");
+    assert!(!outbox.awaits_more(1), "packet should not wait without other calls");
     assert!(outbox.awaits_more(9));
-    assert!(!outbox.awaits_more(9), "it has waited");
+    assert!(!outbox.awaits_more(9), "packet should wait only once");
     (2..=limits::SHORT_PACKET_FRAMES as u64)
         .for_each(|call_id| push_reply(&mut outbox, call_id, Bytes::new()));
-    assert!(!outbox.awaits_more(1_000), "it is long enough");
+    assert!(!outbox.awaits_more(1_000), "packet with enough frames should not wait");
 }
 
 proptest! {
     #[test]
-    fn bytes_come_out_as_they_went_in(steps in prop::collection::vec((0..40_usize, 0..40_usize, any::<bool>()), 0..100)) {
+    fn byte_queue_preserves_content_and_order(steps in prop::collection::vec((0..40_usize, 0..40_usize, any::<bool>()), 0..100)) {
         let (mut queue, mut expected, mut next) = (ByteQueue::default(), VecDeque::new(), 0_u8);
         for (pushed, taken, releases) in steps {
             let new: Vec<u8> = (0..pushed).map(|at| next.wrapping_add(at as u8)).collect();
@@ -114,7 +114,7 @@ proptest! {
             prop_assert_eq!(queue.take(taken), expected.drain(..taken).collect::<Vec<u8>>());
             if releases {
                 queue.release();
-                prop_assert!(queue.taken <= queue.len(), "memory that was taken is kept");
+                prop_assert!(queue.taken <= queue.len(), "consumed memory was not released");
             }
             prop_assert_eq!(queue.len(), expected.len());
         }

@@ -21,7 +21,7 @@ struct Script {
 
 impl Script {
     fn at(&self, time: &str) -> Instant {
-        self.start + Duration::from_millis(time.parse().expect("a time"))
+        self.start + Duration::from_millis(time.parse().expect("invalid time in script"))
     }
 
     fn run(&mut self, line: &str) -> String {
@@ -44,17 +44,18 @@ impl Script {
         };
         let mut said = String::new();
         if self.health.state() != before {
-            writeln!(said, "{} {:?}", words[0], self.health.state()).expect("a string takes all");
+            writeln!(said, "{} {:?}", words[0], self.health.state())
+                .expect("writing to a String cannot fail");
         }
         if let Some(order) = order {
-            writeln!(said, "{} {order:?}", words[0]).expect("a string takes all");
+            writeln!(said, "{} {order:?}", words[0]).expect("writing to a String cannot fail");
         }
         said
     }
 }
 
 #[test]
-fn a_devices_health_follows_its_script() {
+fn device_health_matches_golden_script() {
     golden_scripts::check("placement/health/script.txt", |inputs| {
         let mut script = Script { start: Instant::now(), health: Health::new() };
         inputs.iter().map(|line| script.run(line)).collect()
@@ -82,7 +83,7 @@ fn inputs() -> impl Strategy<Value = (u64, Input)> {
 
 proptest! {
     #[test]
-    fn only_a_failed_health_call_ejects_and_only_an_answered_one_lets_back(
+    fn only_failed_probe_ejects_and_only_successful_probe_readmits(
         inputs in prop::collection::vec(inputs(), 1..200),
     ) {
         let start = Instant::now();
@@ -115,12 +116,12 @@ proptest! {
             }
             if matches!(input, Input::Probed(_)) { asked = None; }
             prop_assert!(before != HealthState::Ejected || health.state() == HealthState::Ejected
-                || order == Some(HealthAction::LetBack), "it came back by itself");
+                || order == Some(HealthAction::LetBack), "device left the ejected state without being readmitted");
         }
     }
 
     #[test]
-    fn slow_calls_never_eject_a_device_that_answers_its_health_calls(timeouts in 1..2_000u32, every in 1..1_500u64) {
+    fn slow_calls_never_eject_device_that_passes_probes(timeouts in 1..2_000u32, every in 1..1_500u64) {
         let (mut health, mut now) = (Health::new(), Instant::now());
         for number in 0..timeouts {
             now += Duration::from_millis(every);

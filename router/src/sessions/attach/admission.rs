@@ -83,7 +83,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn a_storm_is_spread_at_the_admitted_rate() {
+    fn reconnect_storm_is_spread_at_admission_rate() {
         let now = Instant::now();
         let mut gate = Admission::new(1_000, now);
         let mut waits = Vec::new();
@@ -94,17 +94,20 @@ mod tests {
                 Err(wait) => waits.push(wait),
             }
         }
-        assert_eq!(admitted, 1_750, "the burst but for what is kept free");
-        assert!(waits.windows(2).all(|pair| pair[0] < pair[1]), "each has a time of its own");
+        assert_eq!(admitted, 1_750, "the burst minus the reserve should be admitted");
+        assert!(waits.windows(2).all(|pair| pair[0] < pair[1]), "retry delays should be strictly increasing");
         let within = |second: u64| {
             let at = |wait: &&Duration| wait.as_millis() as u64 / 1_000 == second;
             waits.iter().filter(at).count()
         };
-        assert!((0..9).all(|second| within(second) <= 1_001), "no second has more than its share");
+        assert!(
+            (0..9).all(|second| within(second) <= 1_001),
+            "retries per second should not exceed the rate"
+        );
     }
 
     #[test]
-    fn devices_with_unfinished_calls_pass_when_new_ones_do_not() {
+    fn devices_with_unfinished_calls_are_admitted_after_new_ones_are_refused() {
         let now = Instant::now();
         let mut gate = Admission::new(100, now);
         let mut admitted = |work| (0..1_000).take_while(|_| gate.admit(work, 0, 0.0, now).is_ok()).count();
@@ -114,7 +117,7 @@ mod tests {
     }
 
     #[test]
-    fn a_pressed_node_takes_no_new_devices_and_still_those_that_return() {
+    fn node_under_pressure_refuses_new_devices_but_admits_returning_ones() {
         let now = Instant::now();
         let mut gate = Admission::new(100, now);
         assert!(gate.admit(Work::NewDevice, 70, 0.0, now).is_err());
@@ -123,7 +126,7 @@ mod tests {
 
     proptest! {
         #[test]
-        fn no_more_are_admitted_than_the_rate_and_everybody_gets_a_bounded_wait(
+        fn admissions_respect_rate_and_retry_delays_are_bounded(
             rate in 1..2_000u32, steps in prop::collection::vec((0..200u64, 0..3u8, 0..100u32, 0.0..1.0f64), 1..400),
         ) {
             let start = Instant::now();

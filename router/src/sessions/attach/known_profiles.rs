@@ -40,7 +40,7 @@ mod tests {
     }
 
     #[test]
-    fn equal_profiles_become_one_and_different_ones_do_not_pile_up() {
+    fn equal_profiles_are_interned_in_bounded_cache() {
         let known = KnownProfiles::default();
         let first = known.shared(profile(1));
         assert!(Arc::ptr_eq(&first, &known.shared(profile(1))));

@@ -72,7 +72,7 @@ mod tests {
     }
 
     #[test]
-    fn a_new_name_has_no_control_characters() {
+    fn new_names_with_control_characters_are_rejected() {
         let said = |id: &str, profile| check(&DeviceKey::new("", id), &profile, None).unwrap_err();
         let plain = profile("sign", "größe", "echo");
         assert_eq!(check(&DeviceKey::new("", "phone-1"), &plain, None), Ok(()));
@@ -84,7 +84,7 @@ mod tests {
     }
 
     #[test]
-    fn a_record_keeps_the_names_that_it_has() {
+    fn names_in_existing_record_are_still_accepted() {
         let old = || profile("sign\n", "h\tz", "echo\u{7f}");
         let made = record("phone\n", old(), RecordOwner::Device { away_since: UnixMillis(0) });
         assert_eq!(check(&made.key, &old(), Some(&made)), Ok(()));

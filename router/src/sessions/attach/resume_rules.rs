@@ -110,12 +110,12 @@ mod tests {
     }
 
     #[test]
-    fn the_same_agent_goes_on_with_its_newest_session() {
+    fn same_agent_resumes_its_newest_session() {
         assert_eq!(decide(&claim(), &held(), CLUSTER), Decision::Resume);
     }
 
     #[test]
-    fn whatever_differs_opens_a_new_session() {
+    fn any_mismatch_opens_new_session() {
         let claims = [
             ResumeClaim { instance: InstanceId(6), ..claim() },
             ResumeClaim { epoch: Epoch(89), ..claim() },
@@ -139,13 +139,17 @@ mod tests {
     }
 
     #[test]
-    fn an_attach_that_was_overtaken_is_refused() {
+    fn outdated_attach_is_refused() {
         for number in [1, 2] {
             let claim = ResumeClaim { attach_number: AttachNumber(number), ..claim() };
             assert_eq!(decide(&claim, &held(), CLUSTER), Decision::Outdated);
         }
         let overtaken = ResumeClaim { attach_number: AttachNumber(1), ..claim() };
         let stolen = ResumeClaim { token: TokenCheck::Wrong, ..overtaken };
-        assert_eq!(decide(&stolen, &held(), CLUSTER), Decision::OpenAnew, "the registry refuses it");
+        assert_eq!(
+            decide(&stolen, &held(), CLUSTER),
+            Decision::OpenAnew,
+            "outdated attach with a wrong token should be left to the registry"
+        );
     }
 }

@@ -208,7 +208,7 @@ mod tests {
 
     proptest! {
         #[test]
-        fn a_result_reads_as_the_generated_type_whatever_its_fields_and_their_order(
+        fn result_decoding_matches_generated_type_for_any_field_order(
             slot: u32, results in prop::collection::vec(result(), 1..3), other: bool, cut in 0..400_usize,
         ) {
             let mut bytes = Vec::new();
@@ -223,19 +223,19 @@ mod tests {
         }
 
         #[test]
-        fn any_bytes_read_as_the_generated_type(bytes: Vec<u8>) {
+        fn arbitrary_bytes_decode_like_generated_type(bytes: Vec<u8>) {
             reads_as_the_generated_type(bytes)?;
         }
     }
 
     #[test]
-    fn a_usual_result_needs_no_generated_type_and_only_a_long_payload_keeps_the_received_bytes() {
+    fn typical_result_uses_fast_path_and_only_long_payload_shares_buffer() {
         for length in [limits::COPIED_PAYLOAD_BYTES, limits::COPIED_PAYLOAD_BYTES + 1] {
             let payload = Bytes::from(vec![7; length]);
             let result = device::Result { tag: 1 << 40, payload, ..device::Result::default() };
             let request = AttachRequest { slot: 7, frame: Some(Frame::Result(result.into())) };
             let frame = Bytes::from(request.encode_to_vec());
-            let read = DeviceResult::read(&frame).expect("it is usual");
+            let read = DeviceResult::read(&frame).expect("typical result should decode on the fast path");
             assert_eq!(
                 (read.slot, read.tag, read.former, read.payload.len()),
                 (7, Tag(1 << 40), None, length)

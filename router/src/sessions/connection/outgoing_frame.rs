@@ -184,13 +184,13 @@ mod tests {
 
     proptest! {
         #[test]
-        fn a_call_reads_as_the_generated_message((call, message) in call()) {
+        fn call_encoding_matches_generated_message((call, message) in call()) {
             let expected = AttachResponse { slot: call.slot, frame: Some(Frame::Call(message.into())) };
             prop_assert_eq!(AttachResponse::decode(OutgoingFrame::Call(call).into_bytes()), Ok(expected));
         }
 
         #[test]
-        fn a_chunk_reads_as_the_generated_message(slot: u32, tag: u64, data: Vec<u8>, last: bool) {
+        fn chunk_encoding_matches_generated_message(slot: u32, tag: u64, data: Vec<u8>, last: bool) {
             let data = Bytes::from(data);
             let message = device::Chunk { tag, data: data.clone(), last };
             let chunk = OutgoingFrame::Chunk(OutgoingChunk { slot, tag: Tag(tag), data, last });
@@ -200,11 +200,11 @@ mod tests {
     }
 
     #[test]
-    fn a_message_has_the_same_memory_as_payload() {
+    fn into_message_does_not_copy_payload() {
         let data = Bytes::from(vec![7; 300]);
         let chunk = OutgoingChunk { slot: 1, tag: Tag(2), data: data.clone(), last: false };
         let Some(Frame::Chunk(read)) = OutgoingFrame::Chunk(chunk).into_message().frame else {
-            panic!("no chunk")
+            panic!("expected a chunk frame")
         };
         assert_eq!((read.data.as_ptr(), read.data.len()), (data.as_ptr(), data.len()));
     }

@@ -166,7 +166,7 @@ mod tests {
     }
 
     #[test]
-    fn a_tag_of_a_past_call_names_nothing() {
+    fn stale_tag_does_not_match_reused_slot() {
         let now = Instant::now();
         let mut table = CallTable::<&str, ()>::new();
         let first = table.insert("a", due(now), Phase::Cancelling { since: now });
@@ -178,7 +178,7 @@ mod tests {
     }
 
     #[test]
-    fn overdue_calls_are_found_whatever_the_order_of_deadlines() {
+    fn overdue_calls_are_found_regardless_of_insertion_order() {
         let now = Instant::now();
         let at = |ms| now + Duration::from_millis(ms);
         let mut table = CallTable::<u64, ()>::new();

@@ -56,13 +56,15 @@ impl Script {
     }
 
     fn say(&mut self, effect: std::fmt::Arguments<'_>) {
-        writeln!(self.effects, "{effect}").expect("a string takes all");
+        writeln!(self.effects, "{effect}").expect("writing to a String cannot fail");
     }
 
     fn run(&mut self, line: &str) {
         let words: Vec<&str> = line.split_whitespace().collect();
         match words[..] {
-            ["capacity", capacity] => self.device.set_capacity(capacity.parse().expect("a number")),
+            ["capacity", capacity] => {
+                self.device.set_capacity(capacity.parse().expect("invalid capacity in script"))
+            }
             ["retire"] => self.ended(|device, ended| device.retire(ended)),
             ["end"] => self.ended(|device, ended| device.end(ended)),
             ["suspend"] => self.ended(|device, ended| device.suspend(ended)),
@@ -78,7 +80,7 @@ impl Script {
     }
 
     fn at(&self, time: &str) -> Instant {
-        self.start + Duration::from_millis(time.parse().expect("a time"))
+        self.start + Duration::from_millis(time.parse().expect("invalid time in script"))
     }
 
     fn timed(&mut self, now: Instant, words: &[&str]) {
@@ -148,8 +150,13 @@ impl Script {
             self.say(format_args!("settled {}: {:?}", settled.waiter, settled.disposition));
         }
         for token in unwanted {
-            let name =
-                self.tokens.iter().find(|(_, call)| **call == token.call).expect("it has a name").0.clone();
+            let name = self
+                .tokens
+                .iter()
+                .find(|(_, call)| **call == token.call)
+                .expect("token should belong to a named call")
+                .0
+                .clone();
             self.say(format_args!("tell the device to cancel {name} by its token"));
         }
     }
@@ -193,12 +200,12 @@ impl Script {
 }
 
 #[test]
-fn a_devices_session_follows_its_script() {
+fn attached_session_matches_golden_script() {
     follow("sessions/device/scripts/attached.txt");
 }
 
 #[test]
-fn a_lost_session_follows_its_script() {
+fn detached_session_matches_golden_script() {
     follow("sessions/device/scripts/detached.txt");
 }
 
@@ -208,8 +215,9 @@ fn follow(path: &str) {
         for line in inputs {
             match line.split_whitespace().collect::<Vec<_>>()[..] {
                 ["device", capacity, queue] => {
-                    let number = |word: &str| word.parse().expect("a number");
-                    script = Script::new(number(capacity), queue.parse().expect("a number"));
+                    let number = |word: &str| word.parse().expect("invalid capacity in script");
+                    script =
+                        Script::new(number(capacity), queue.parse().expect("invalid queue length in script"));
                 }
                 _ => script.run(line),
             }

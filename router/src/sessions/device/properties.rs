@@ -97,7 +97,7 @@ impl Model {
             assert_eq!(
                 settled.disposition == CallDisposition::NeverBegan,
                 !got(settled.waiter),
-                "NOT_EXECUTED must be true"
+                "call should settle as never begun exactly when the device did not receive it"
             );
             self.end(settled.waiter);
         }
@@ -116,13 +116,17 @@ impl Model {
 
     /// Ends a call with the outcome `NOT_EXECUTED`, and checks that this is true.
     fn end_unsent(&mut self, waiter: usize) {
-        assert!(!self.has(waiter), "NOT_EXECUTED must be true");
+        assert!(!self.has(waiter), "NOT_EXECUTED reported for a call that the device may have received");
         self.end(waiter);
     }
 
     fn report(&mut self, ended: Vec<EndedCall<usize>>) {
         for EndedCall { waiter, outcome, .. } in ended {
-            assert_eq!(outcome == Outcome::NotExecuted, !self.has(waiter), "what is told is what is known");
+            assert_eq!(
+                outcome == Outcome::NotExecuted,
+                !self.has(waiter),
+                "outcome should be NOT_EXECUTED exactly when the call was not written"
+            );
             self.end(waiter);
         }
     }
@@ -163,7 +167,10 @@ impl Model {
             Input::Done(at) if !self.tags.is_empty() => {
                 let tag = self.tags[at % self.tags.len()];
                 if let Some((waiter, _)) = self.device.finish(tag, now) {
-                    assert!(self.on_device.contains(&tag), "only what was written is answered");
+                    assert!(
+                        self.on_device.contains(&tag),
+                        "reply accepted for a call that was never written"
+                    );
                     self.end(waiter);
                 }
                 self.on_device.remove(&tag);
@@ -193,7 +200,7 @@ proptest! {
     #![proptest_config(ProptestConfig::with_cases(512))]
 
     #[test]
-    fn no_device_is_above_its_capacity_and_every_call_ends_exactly_once_and_honestly(
+    fn capacity_is_respected_and_calls_end_once_with_accurate_outcome(
         capacity in 1..4u32, queue in 0..4usize, inputs in prop::collection::vec(inputs(), 1..200),
     ) {
         let start = Instant::now();
@@ -206,15 +213,15 @@ proptest! {
         for (number, input) in inputs.into_iter().enumerate() {
             calls += usize::from(matches!(input, Input::Call { .. }));
             model.step(number, input, start + Duration::from_millis(number as u64 * 3));
-            prop_assert!(model.on_device.len() <= capacity as usize, "above capacity");
+            prop_assert!(model.on_device.len() <= capacity as usize, "device capacity exceeded");
             prop_assert!(model.device.occupied() <= capacity);
-            prop_assert!(model.device.queued() <= queue, "queue above its bound");
+            prop_assert!(model.device.queued() <= queue, "queue limit exceeded");
         }
         let mut ended = Vec::new();
         model.device.end(&mut ended);
         model.report(ended);
         prop_assert_eq!(model.device.calls(), 0);
-        prop_assert_eq!(model.ended.len(), calls, "a call has no end");
+        prop_assert_eq!(model.ended.len(), calls, "a call never ended");
         prop_assert!(model.ended.values().all(|ends| *ends == 1), "a call ended twice");
     }
 }

@@ -47,7 +47,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn devices_go_at_the_rate_and_faster_only_where_time_is_short() {
+    fn moves_follow_rate_unless_time_limit_requires_more() {
         let at = |devices, per_second, within| {
             let mut schedule = MoveSchedule::within(Duration::from_secs(within), devices, per_second);
             (0..devices).map(|_| schedule.next(1, 1.0).as_millis()).collect::<Vec<_>>()
@@ -58,7 +58,7 @@ mod tests {
 
     proptest! {
         #[test]
-        fn each_goes_in_its_own_turn_and_all_within_the_time(
+        fn moves_get_consecutive_slots_within_time_limit(
             connections in prop::collection::vec((0..300usize, 0.0..=1.0f64), 1..100),
             per_second in 0..5_000u32,
             within_ms in 0..100_000u64,

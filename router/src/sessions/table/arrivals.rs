@@ -62,18 +62,18 @@ mod tests {
     use super::*;
 
     #[test]
-    fn an_arrival_is_heard_once_whenever_it_comes() {
+    fn each_arrival_notifies_watcher_once() {
         let arrivals = Arrivals::default();
         let mut arriving = arrivals.watch();
         assert!(arriving.next().now_or_never().is_none());
         arrivals.add();
-        assert!(arriving.next().now_or_never().is_some(), "it came before somebody waited");
+        assert!(arriving.next().now_or_never().is_some(), "arrival before the wait should be reported");
         assert!(arriving.next().now_or_never().is_none());
         {
             let mut next = std::pin::pin!(arriving.next());
             assert!(next.as_mut().now_or_never().is_none());
             arrivals.add();
-            assert!(next.now_or_never().is_some(), "it came while somebody waited");
+            assert!(next.now_or_never().is_some(), "arrival during the wait should be reported");
         }
         arrivals.add();
         arriving.mark_seen();

@@ -77,7 +77,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn a_device_that_did_not_come_back_has_the_reason_of_its_loss() {
+    fn expired_session_reports_reason_for_connection_loss() {
         let session = SessionStatus::default();
         assert_eq!(reason(&session, CloseCode::Unspecified), EndReason::ConnectionLost);
         session.lose(CloseCode::Heartbeat);

@@ -125,8 +125,8 @@ mod tests {
         let (start, mut sites, mut said) = (Instant::now(), Sites::default(), String::new());
         for line in script.lines() {
             let words: Vec<&str> = line.split_whitespace().collect();
-            let now = start + Duration::from_millis(words[0].parse().expect("a time"));
-            let count: u32 = words.get(2).map_or(1, |count| count.parse().expect("a number"));
+            let now = start + Duration::from_millis(words[0].parse().expect("invalid time in script"));
+            let count: u32 = words.get(2).map_or(1, |count| count.parse().expect("invalid count in script"));
             for _ in 0..count {
                 match words[1] {
                     "arrive" => sites.arrived("hz1", now),
@@ -147,7 +147,7 @@ mod tests {
     }
 
     #[test]
-    fn half_of_a_site_lost_together_dooms_the_rest_until_half_of_them_are_back() {
+    fn losing_half_of_site_sheds_calls_until_half_return() {
         let script =
             "0 arrive 40\n100000 lose 19\n101000 ask\n102000 lose 1\n102001 ask\n103000 lose 20\n104000 ask
                       110000 arrive 19\n110001 ask\n110002 arrive\n110003 ask";
@@ -158,25 +158,25 @@ mod tests {
     }
 
     #[test]
-    fn devices_lost_one_by_one_or_on_purpose_doom_nobody() {
+    fn gradual_loss_or_clean_detach_is_not_site_loss() {
         assert_eq!(run("0 arrive 40\n1000 leave 39\n1001 ask"), "1001 open; ");
         let slowly: String = (1..=40).map(|at| format!("\n{} lose", at * 2_000)).collect();
         assert_eq!(run(&format!("0 arrive 40{slowly}\n81000 ask")), "81000 open; ");
     }
 
     #[test]
-    fn a_small_site_is_not_judged() {
+    fn small_site_is_never_marked_lost() {
         assert_eq!(run("0 arrive 4\n1 lose 4\n2 ask"), "2 open; ");
     }
 
     #[test]
-    fn a_site_that_never_comes_back_is_forgotten() {
+    fn site_loss_expires_without_reconnects() {
         assert_eq!(run("0 arrive 10\n1 lose 10\n29000 ask\n31000 ask"), "1 lost; 29000 shed; 31000 open; ");
     }
 
     proptest! {
         #[test]
-        fn every_loss_ends_and_an_empty_table_is_left(
+        fn every_site_loss_ends_and_leaves_table_empty(
             steps in prop::collection::vec((0..2_000u64, 0..3u8, 0..3u8), 0..300),
         ) {
             let (mut sites, mut now) = (Sites::default(), Instant::now());

@@ -47,9 +47,12 @@ impl World {
                 Step::Send(attempt) => {
                     assert_eq!(
                         self.may_have_run[attempt.target as usize], 0,
-                        "called again though it may have run"
+                        "device was called again although its call may have run"
                     );
-                    assert_eq!(self.results[attempt.target as usize], 0, "called after its result");
+                    assert_eq!(
+                        self.results[attempt.target as usize], 0,
+                        "device was called after its result was reported"
+                    );
                     self.out.push(attempt);
                     self.sent += 1;
                 }
@@ -61,7 +64,10 @@ impl World {
                 }
             }
         }
-        assert!(self.out.len() + self.held.len() <= self.window as usize, "above the window");
+        assert!(
+            self.out.len() + self.held.len() <= self.window as usize,
+            "outstanding calls and results exceed the window"
+        );
         assert!(self.schedule.again.len() <= BOUNDS.again);
     }
 
@@ -102,7 +108,7 @@ proptest! {
     #![proptest_config(ProptestConfig::with_cases(512))]
 
     #[test]
-    fn each_device_has_one_result_and_the_counts_add_up(
+    fn each_device_gets_one_result_and_counts_add_up(
         targets in 0..40u32, window in 1..6u32, rate in 1..200u32, deadline in 0..20_000u64,
         inputs in prop::collection::vec(input(), 0..300),
     ) {
@@ -119,7 +125,7 @@ proptest! {
             world.step();
             world.take_in(input);
             let passed = world.now - world.begun + slack;
-            prop_assert!(world.sent <= 1 + (passed.as_secs_f64() * f64::from(rate)).ceil() as u64, "too fast");
+            prop_assert!(world.sent <= 1 + (passed.as_secs_f64() * f64::from(rate)).ceil() as u64, "send rate exceeds the limit");
         }
         // From here on, every call succeeds and every result is consumed, so the broadcast must
         // terminate.
@@ -134,7 +140,7 @@ proptest! {
             world.take_in(Input::Pass(1_000));
         }
         world.step();
-        prop_assert!(world.over, "it never ends: {:?}", world.schedule);
+        prop_assert!(world.over, "broadcast did not finish: {:?}", world.schedule);
         prop_assert!(world.results.iter().all(|results| *results == 1), "{:?}", world.results);
         prop_assert!(world.may_have_run.iter().all(|times| *times <= 1), "{:?}", world.may_have_run);
         let counts = world.schedule.counts();

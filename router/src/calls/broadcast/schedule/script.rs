@@ -34,11 +34,11 @@ impl Script {
     }
 
     fn say(&mut self, effect: std::fmt::Arguments<'_>) {
-        writeln!(self.effects, "{effect}").expect("a string takes all");
+        writeln!(self.effects, "{effect}").expect("writing to a String cannot fail");
     }
 
     fn run(&mut self, line: &str) {
-        let number = |word: &str| word.parse::<u64>().expect("a number");
+        let number = |word: &str| word.parse::<u64>().expect("invalid number in script");
         let words: Vec<&str> = line.split_whitespace().collect();
         match words[..] {
             ["taken", bytes] => self.schedule.taken(number(bytes)),
@@ -47,7 +47,9 @@ impl Script {
                 match *rest {
                     ["step"] => self.steps(now),
                     ["answered", device, bytes] => {
-                        self.out.remove(&(number(device) as u32)).expect("it is out");
+                        self.out
+                            .remove(&(number(device) as u32))
+                            .expect("device should have a call in flight");
                         self.schedule.answered(number(bytes));
                     }
                     ["failed", device, reason, outcome] => self.failed(number(device), reason, outcome, now),
@@ -86,22 +88,24 @@ impl Script {
     }
 
     fn failed(&mut self, device: u64, reason: &str, outcome: &str, now: Instant) {
-        let attempt = self.out.remove(&(device as u32)).expect("it is out");
-        let reason = Reason::ALL.into_iter().find(|one| one.as_str() == reason).expect("a reason");
-        let outcome = Outcome::ALL.into_iter().find(|one| one.as_str() == outcome).expect("an outcome");
+        let attempt = self.out.remove(&(device as u32)).expect("device should have a call in flight");
+        let reason =
+            Reason::ALL.into_iter().find(|one| one.as_str() == reason).expect("unknown reason in script");
+        let outcome =
+            Outcome::ALL.into_iter().find(|one| one.as_str() == outcome).expect("unknown outcome in script");
         let verdict = self.schedule.failed(attempt, &Failure::new(reason, outcome, ""), now);
         self.say(format_args!("{verdict:?} {device}"));
     }
 }
 
 #[test]
-fn a_broadcast_follows_its_script() {
+fn broadcast_schedule_matches_golden_script() {
     let mut script = Script::new(0, 1, 1, 0);
     golden_scripts::check("calls/broadcast/schedule/script.txt", |inputs| {
         for line in inputs {
             let words: Vec<&str> = line.split_whitespace().collect();
             if let ["broadcast", devices, window, rate, deadline] = words[..] {
-                let number = |word: &str| word.parse::<u32>().expect("a number");
+                let number = |word: &str| word.parse::<u32>().expect("invalid number in script");
                 script =
                     Script::new(number(devices), number(window), number(rate), u64::from(number(deadline)));
             } else {

@@ -229,17 +229,21 @@ mod tests {
     }
 
     #[test]
-    fn a_device_may_say_much_at_once_and_then_as_much_as_its_rate_allows() {
+    fn event_limiter_allows_burst_then_steady_rate() {
         let (mut rate, start) = (EventRate::default(), Instant::now());
         let burst = limits::EVENTS_PER_SECOND * limits::EVENT_BURST.as_secs() as u32;
         assert_eq!(admitted(&mut rate, 0, start), burst);
         let second = Duration::from_secs(1);
         assert_eq!(admitted(&mut rate, 0, start + second), limits::EVENTS_PER_SECOND);
-        assert_eq!(admitted(&mut rate, 0, start + 1000 * second), burst, "no more than a burst is saved up");
+        assert_eq!(
+            admitted(&mut rate, 0, start + 1000 * second),
+            burst,
+            "idle time should accumulate at most one burst"
+        );
     }
 
     #[test]
-    fn dropped_events_of_any_number_of_topics_are_counted_in_bounded_memory() {
+    fn dropped_event_counters_are_bounded_for_any_topic_count() {
         let mut events = SessionEvents::default();
         for _ in 0..2 {
             (0..DROPPED_TOPICS + 5).for_each(|topic| events.count_dropped(topic.to_string()));
@@ -249,7 +253,7 @@ mod tests {
     }
 
     #[test]
-    fn a_large_event_counts_as_many_small_ones() {
+    fn large_event_counts_as_several_small_ones() {
         let (mut rate, now) = (EventRate::default(), Instant::now());
         let large = admitted(&mut rate, 3 * limits::EVENT_UNIT_BYTES, now);
         assert_eq!(large, admitted(&mut EventRate::default(), 0, now) / 4);

@@ -14,12 +14,12 @@ fn key(device: &str) -> DeviceKey {
 
 fn run(duplicate_ids: &mut DuplicateIds, start: Instant, line: &str) -> String {
     let words: Vec<&str> = line.split_whitespace().collect();
-    let [time, ref rest @ ..] = words[..] else { panic!("no time in {line:?}") };
-    let now = start + Duration::from_millis(time.parse().expect("a number"));
+    let [time, ref rest @ ..] = words[..] else { panic!("missing time in {line:?}") };
+    let now = start + Duration::from_millis(time.parse().expect("invalid time in script"));
     match *rest {
         ["attach", device] => format!("{:?}", duplicate_ids.attach(&key(device), Epoch(0), now)),
         ["attach", device, holder] => {
-            let holder = Epoch(holder.parse().expect("a session"));
+            let holder = Epoch(holder.parse().expect("invalid session epoch in script"));
             format!("{:?}", duplicate_ids.attach(&key(device), holder, now))
         }
         ["dead", device] => {
@@ -37,7 +37,7 @@ fn run(duplicate_ids: &mut DuplicateIds, start: Instant, line: &str) -> String {
 }
 
 #[test]
-fn duplicate_ids_follow_their_script() {
+fn duplicate_id_rules_match_golden_script() {
     let start = Instant::now();
     let mut duplicate_ids = DuplicateIds::new(start);
     golden_scripts::check("sessions/attach/duplicate_ids/rules/script.txt", |inputs| {
@@ -46,7 +46,7 @@ fn duplicate_ids_follow_their_script() {
 }
 
 #[test]
-fn the_table_has_a_bound_and_keeps_those_that_go_on() {
+fn history_table_is_bounded_and_retains_contested_ids() {
     let start = Instant::now();
     let mut duplicate_ids = DuplicateIds::new(start);
     for _ in 0..=limits::TAKEOVERS_FREE {
@@ -68,7 +68,7 @@ fn the_table_has_a_bound_and_keeps_those_that_go_on() {
 proptest! {
     /// Covers processes that respect the retry delay as well as ones that retry continuously.
     #[test]
-    fn takeovers_become_rare_and_nobody_waits_longer_than_the_longest_turn(
+    fn takeovers_back_off_and_waits_are_bounded(
         knocks in prop::collection::vec((0..3u8, 1..20_000u64), 1..600),
     ) {
         let start = Instant::now();
@@ -93,6 +93,6 @@ proptest! {
         }
         let doublings = 9; // Two seconds become the longest turn by then.
         let turns = ((now - start).as_secs() / limits::MAX_TAKEOVER_KEEP.as_secs()) as u32;
-        prop_assert!(takeovers <= limits::TAKEOVERS_FREE + 1 + doublings + turns, "{} takeovers", takeovers);
+        prop_assert!(takeovers <= limits::TAKEOVERS_FREE + 1 + doublings + turns, "too many takeovers: {}", takeovers);
     }
 }
