@@ -200,7 +200,7 @@ mod tests {
     }
 
     #[test]
-    fn the_outcome_stays_unknown_once_a_leader_may_have_taken_the_change() {
+    fn outcome_stays_unknown_if_leader_may_have_accepted_change() {
         let given = || Err(LeaderError::Unknown("no answer".to_owned()));
         for end in every_end() {
             let unknown = Next::Return(Err(AdminError::Unknown));
@@ -215,7 +215,7 @@ mod tests {
     }
 
     #[test]
-    fn a_change_that_no_leader_has_taken_fails_with_its_reason() {
+    fn change_accepted_by_no_leader_fails_definitively() {
         for end in every_end().into_iter().filter(|end| !matches!(end, Err(LeaderError::Unknown(_)))) {
             let next = after_all(&set(), &[Err(LeaderError::NotLeader(None)), end.clone()]);
             assert!(!matches!(next, Next::Return(Ok(_) | Err(AdminError::Unknown))), "{end:?}: {next:?}");

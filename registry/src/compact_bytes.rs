@@ -16,7 +16,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn short_slices_release_their_buffer_and_long_ones_are_not_copied() {
+    fn only_short_slices_are_copied_out_of_buffer() {
         let buffer = Bytes::from(vec![7; 2 * COPY_LIMIT]);
         let few = compact_bytes(buffer.slice(..100));
         assert!(buffer.is_unique());

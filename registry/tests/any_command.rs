@@ -39,7 +39,7 @@ impl Descriptors {
     }
 
     fn message(&self, name: &str) -> &DescriptorProto {
-        self.messages.get(name).unwrap_or_else(|| panic!("no message {name}"))
+        self.messages.get(name).unwrap_or_else(|| panic!("no descriptor for message {name}"))
     }
 }
 
@@ -128,7 +128,7 @@ impl Writer {
                     Type::Bool => self.rng.random_range(0..2),
                     Type::Uint32 => self.number() & u64::from(u32::MAX),
                     Type::Uint64 => self.number(),
-                    _ => panic!("{}: add its type here", field.name()),
+                    _ => panic!("field {} has an unsupported type; add the type to this match", field.name()),
                 };
                 encode_varint(number, bytes);
                 return encode_varint(value, bytes);

@@ -87,7 +87,7 @@ proptest! {
     #![proptest_config(ProptestConfig::with_cases(512))]
 
     #[test]
-    fn each_change_gets_one_true_result_and_no_session_is_left_over(steps in vec(step(), 0..120)) {
+    fn changes_complete_once_correctly_without_leaking_sessions(steps in vec(step(), 0..120)) {
         let mut harness = Harness::new();
         for step in &steps {
             run(&mut harness, step);

@@ -8,7 +8,7 @@ use runner::Runner;
 use crate::golden_scripts;
 
 #[test]
-fn scripts_give_their_outputs() {
+fn batcher_scripts_match_golden_output() {
     golden_scripts::check("src/batcher/testscripts", || {
         let mut runner = Runner::new();
         move |inputs: &str| runner.run(inputs)

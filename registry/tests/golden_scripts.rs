@@ -20,7 +20,7 @@ pub(crate) fn check<R: FnMut(&str) -> String>(folder: &str, new_runner: impl Fn(
         if rewrite {
             fs::write(&script, actual).unwrap();
         } else {
-            assert_eq!(actual, expected, "\n{} has other outputs now:\n{actual}", script.display());
+            assert_eq!(actual, expected, "\n{} differs from the actual output:\n{actual}", script.display());
         }
     }
 }

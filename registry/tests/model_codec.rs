@@ -117,13 +117,13 @@ fn running_cluster() -> Vec<Command> {
 
 proptest! {
     #[test]
-    fn no_field_of_a_command_is_lost(written in any_message()) {
+    fn command_conversion_preserves_all_fields(written in any_message()) {
         let command = command_from_proto(written.clone()).unwrap();
         prop_assert_eq!(command_to_proto(&command, FeatureLevel::FIRST), written);
     }
 
     #[test]
-    fn every_command_is_read_back_as_it_was_written_at_each_level(command in any_command()) {
+    fn commands_round_trip_at_first_and_newest_level(command in any_command()) {
         for level in [FeatureLevel::FIRST, FeatureLevel::NEWEST] {
             let bytes = command_to_proto(&command, level).encode_to_vec();
             let read = proto::Command::decode(bytes.as_slice()).unwrap();
@@ -133,7 +133,7 @@ proptest! {
     }
 
     #[test]
-    fn an_unsorted_profile_is_brought_into_its_canonical_form(profile in profile()) {
+    fn unsorted_profile_is_canonicalized(profile in profile()) {
         let mut written = profile_to_proto(&profile);
         written.groups.reverse();
         written.labels.reverse();
@@ -142,7 +142,7 @@ proptest! {
     }
 
     #[test]
-    fn no_command_and_no_bytes_make_apply_panic(commands in vec(any_command(), 0..20)) {
+    fn arbitrary_commands_apply_without_panic(commands in vec(any_command(), 0..20)) {
         // Even after extreme numbers and names, whether rejected or not, the state must round-trip.
         let mut all = running_cluster();
         all.extend(commands);
@@ -151,7 +151,7 @@ proptest! {
     }
 
     #[test]
-    fn random_bytes_never_panic(bytes in vec(any::<u8>(), 0..300)) {
+    fn decoding_random_bytes_never_panics(bytes in vec(any::<u8>(), 0..300)) {
         if let Ok(command) = proto::Command::decode(bytes.as_slice()) {
             let _ = command_from_proto(command);
         }
@@ -159,7 +159,7 @@ proptest! {
     }
 
     #[test]
-    fn a_damaged_snapshot_is_refused_or_another_state(at in any::<prop::sample::Index>(), byte in any::<u8>()) {
+    fn corrupt_snapshot_is_rejected_or_satisfies_invariants(at in any::<prop::sample::Index>(), byte in any::<u8>()) {
         let mut bytes = snapshot_of(&running_cluster());
         let at = at.index(bytes.len());
         bytes[at] = byte;
@@ -170,7 +170,7 @@ proptest! {
     }
 
     #[test]
-    fn a_snapshot_cut_within_a_record_is_refused(cut in any::<prop::sample::Index>()) {
+    fn snapshot_truncated_within_record_is_rejected(cut in any::<prop::sample::Index>()) {
         let bytes = snapshot_of(&running_cluster());
         let cut = cut.index(bytes.len());
         let mut ends = vec![0];
@@ -185,13 +185,13 @@ proptest! {
 }
 
 #[test]
-fn a_command_of_no_known_kind_is_an_error() {
+fn unknown_command_kind_is_rejected() {
     let unknown = proto::Command { kind: None };
     assert_eq!(command_from_proto(unknown), Err(CodecError::UnknownKind("a command")));
 }
 
 #[test]
-fn a_record_that_claims_too_many_bytes_is_not_allocated_for() {
+fn oversized_record_length_is_rejected_before_allocation() {
     let mut bytes = Vec::new();
     prost::encoding::encode_varint(SNAPSHOT_RECORD_BYTES as u64 + 1, &mut bytes);
     let refused = State::restore(&mut bytes.as_slice());
@@ -199,13 +199,13 @@ fn a_record_that_claims_too_many_bytes_is_not_allocated_for() {
 }
 
 #[test]
-fn a_packed_batch_with_missing_columns_is_refused() {
-    let Command::Batch(mut batch) = running_cluster().remove(2) else { panic!("no batch") };
+fn packed_batch_with_missing_columns_is_rejected() {
+    let Command::Batch(mut batch) = running_cluster().remove(2) else { panic!("expected a batch command") };
     let device = DeviceKey::new("", "a");
     batch.changes.push(SessionChange { device: device.clone(), kind: ChangeKind::Close(Epoch(1)) });
     batch.changes.push(SessionChange { device, kind: ChangeKind::Update(Epoch(1), Arc::default()) });
     let written = command_to_proto(&Command::Batch(batch), FeatureLevel::NEWEST);
-    let Some(Kind::PackedBatch(whole)) = &written.kind else { panic!("not packed") };
+    let Some(Kind::PackedBatch(whole)) = &written.kind else { panic!("expected a packed batch") };
     let lacks: [fn(&mut proto::PackedBatch); 15] = [
         |it| _ = it.names.pop(),
         |it| _ = it.profiles.pop(),
@@ -227,7 +227,7 @@ fn a_packed_batch_with_missing_columns_is_refused() {
         let mut batch = whole.clone();
         lack(&mut batch);
         let refused = command_from_proto(proto::Command { kind: Some(Kind::PackedBatch(batch)) });
-        assert!(refused.is_err(), "number {number}");
+        assert!(refused.is_err(), "malformed batch {number} should be rejected");
     }
     assert!(command_from_proto(written).is_ok());
 }

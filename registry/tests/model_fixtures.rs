@@ -77,7 +77,7 @@ fn restored(fixture: &str) -> State {
 }
 
 #[test]
-fn a_log_from_before_records_leads_to_its_old_snapshot() {
+fn log_predating_records_reproduces_old_snapshot() {
     let mut state = State::new();
     apply(&mut state, &log(LOG_WITHOUT_RECORDS));
     let old = restored(SNAPSHOT_WITHOUT_RECORDS);
@@ -89,7 +89,7 @@ fn a_log_from_before_records_leads_to_its_old_snapshot() {
 }
 
 #[test]
-fn commands_about_records_and_batches_of_the_first_level_keep_their_encoding() {
+fn record_commands_and_first_level_batches_have_stable_encoding() {
     for (line, command) in LOG_WITH_RECORDS.lines().zip(log(LOG_WITH_RECORDS)) {
         assert_eq!(hex(&command_to_proto(&command, FeatureLevel::FIRST).encode_to_vec()), line);
     }
@@ -108,7 +108,7 @@ fn commands_about_records_and_batches_of_the_first_level_keep_their_encoding() {
 }
 
 #[test]
-fn a_snapshot_with_records_keeps_its_encoding() {
+fn snapshot_with_records_has_stable_encoding() {
     let mut state = State::new();
     apply(&mut state, &log(LOG_WITHOUT_RECORDS));
     apply(&mut state, &log(LOG_WITH_RECORDS));
@@ -119,7 +119,7 @@ fn a_snapshot_with_records_keeps_its_encoding() {
 }
 
 #[test]
-fn a_packed_batch_keeps_its_encoding() {
+fn packed_batch_encoding_is_stable() {
     let profile = |site: &str| Arc::new(Profile::new(["sign", "echo"], [("site", site)], ["echo"], 2));
     let open = |attach_number, site, remote_addr: &str, only_if| {
         ChangeKind::Open(OpenSession {
@@ -154,7 +154,7 @@ fn a_packed_batch_keeps_its_encoding() {
 }
 
 #[test]
-fn a_group_policy_keeps_its_encoding() {
+fn group_policy_encoding_is_stable() {
     let millis = |millis| Some(Duration::from_millis(millis));
     let policy = GroupPolicy::with_timeouts(millis(5_000), millis(60_000));
     let said = SetGroupPolicy { namespace: "default".into(), group: "sign".into(), policy, expect: None };
@@ -173,7 +173,7 @@ fn a_group_policy_keeps_its_encoding() {
 }
 
 #[test]
-fn access_rules_keep_their_encoding() {
+fn access_rules_encoding_is_stable() {
     let set = SetAccessRules { expect: Expect::NoRecord, new_etag: Etag(7), text: "x = 1".into() };
     let command = Command::SetAccessRules(set);
     let written = format!("d201121200210700000000000000{ACCESS_RULES}");
@@ -191,7 +191,7 @@ fn access_rules_keep_their_encoding() {
 }
 
 #[test]
-fn enrolments_keep_their_encoding() {
+fn enrolment_encoding_is_stable() {
     let (token, key) = ("01".repeat(32), "02".repeat(32));
     let device = "0a0764656661756c7412026431";
     let invitation = format!("0a20{token}1216{device}1a047369676e20e807");
@@ -217,7 +217,7 @@ fn enrolments_keep_their_encoding() {
 }
 
 #[test]
-fn device_commands_keep_their_encoding() {
+fn device_command_encoding_is_stable() {
     let (changes, records) = DEVICE_COMMANDS.trim().split_once('\n').unwrap();
     let commands = log(changes);
     assert_eq!(hex(&command_to_proto(&commands[0], FeatureLevel::DEVICE_COMMANDS).encode_to_vec()), changes);
@@ -241,7 +241,7 @@ fn device_commands_keep_their_encoding() {
 }
 
 #[test]
-fn the_zone_of_a_node_keeps_its_encoding() {
+fn node_zone_encoding_is_stable() {
     let set = SetZone { node: NodeId(2), incarnation: Incarnation(3), zone: "a".into() };
     let written = "920207080210031a0161";
     assert_eq!(hex(&command_to_proto(&set.clone().into(), FeatureLevel::ZONES).encode_to_vec()), written);
@@ -261,7 +261,7 @@ fn the_zone_of_a_node_keeps_its_encoding() {
 }
 
 #[test]
-fn a_raised_level_keeps_its_encoding() {
+fn raised_feature_level_encoding_is_stable() {
     let (raising, snapshot) = RAISED_LEVEL.trim().rsplit_once('\n').unwrap();
     let commands = log(raising);
     for (line, command) in raising.lines().zip(&commands) {
@@ -283,7 +283,7 @@ fn a_raised_level_keeps_its_encoding() {
 }
 
 #[test]
-fn a_snapshot_of_an_unknown_level_is_refused() {
+fn snapshot_with_unknown_feature_level_is_rejected() {
     let cluster = proto::ClusterRecord {
         cluster_id: vec![1; 16].into(),
         token_key: vec![1; 32].into(),

@@ -150,18 +150,18 @@ fn child_plays_waves() {
 }
 
 #[test]
-fn ids_used_once_leave_nothing_behind() {
+fn expired_ids_leak_no_memory_or_snapshot_space() {
     leave_nothing_behind(10);
 }
 
 #[test]
 #[ignore = "takes a minute in a debug build"]
-fn a_million_ids_used_once_leave_nothing_behind() {
+fn million_expired_ids_leak_no_memory_or_snapshot_space() {
     leave_nothing_behind(100);
 }
 
 #[test]
-fn a_snapshot_has_thousands_of_devices_by_namespace_and_id() {
+fn large_snapshot_orders_devices_by_namespace_and_id() {
     let key = |number: u64| DeviceKey::new(["shops", "banks"][number as usize % 2], &format!("d{number}"));
     let devices: Vec<DeviceKey> = (0..2_000).map(key).collect();
     let mut churn = Churn::new();

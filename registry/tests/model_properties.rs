@@ -24,7 +24,7 @@ use world::{World, refused_positions, restored};
 
 proptest! {
     #[test]
-    fn every_log_keeps_all_invariants(steps in steps()) {
+    fn random_logs_preserve_all_invariants(steps in steps()) {
         let mut world = World::new();
         for step in &steps {
             let (before, level) = (world.state.view().counts().devices, world.state.view().feature_level());
@@ -37,7 +37,7 @@ proptest! {
     }
 
     #[test]
-    fn a_late_close_never_removes_a_newer_session(steps in steps(), number in 0..steps::DEVICES, age in 0..3_usize) {
+    fn late_close_never_removes_newer_session(steps in steps(), number in 0..steps::DEVICES, age in 0..3_usize) {
         let mut world = World::new();
         for step in &steps {
             world.step(step);
@@ -58,7 +58,7 @@ proptest! {
     }
 
     #[test]
-    fn a_batch_is_the_sequence_of_its_changes(steps in steps(), changes in vec(change(), 0..12)) {
+    fn batch_equals_applying_changes_individually(steps in steps(), changes in vec(change(), 0..12)) {
         let (mut whole, mut single) = (World::new(), World::new());
         for world in [&mut whole, &mut single] {
             for step in &steps {
@@ -90,7 +90,7 @@ proptest! {
     }
 
     #[test]
-    fn a_restored_snapshot_is_the_same_state(steps in steps(), more in vec(step(), 0..20)) {
+    fn restored_snapshot_equals_original_state(steps in steps(), more in vec(step(), 0..20)) {
         let mut world = World::new();
         for step in &steps {
             world.step(step);
@@ -114,7 +114,7 @@ proptest! {
     }
 
     #[test]
-    fn the_same_log_gives_the_same_state_answers_and_events(steps in steps(), cut in 0..60_usize) {
+    fn same_log_yields_same_state_responses_and_events(steps in steps(), cut in 0..60_usize) {
         let mut world = World::new();
         for step in steps.iter().filter(|step| !matches!(step, Step::Restore | Step::Blank)) {
             world.step(step);
@@ -139,7 +139,7 @@ proptest! {
     }
 
     #[test]
-    fn a_repeat_of_an_entry_changes_nothing(steps in steps()) {
+    fn reapplying_entry_is_idempotent(steps in steps()) {
         let mut world = World::new();
         for step in &steps {
             world.step(step);
@@ -182,7 +182,7 @@ fn assert_same_answers(one: &State, other: &State) {
 }
 
 #[test]
-fn a_batch_with_more_changes_than_an_epoch_can_number_is_refused() {
+fn batch_exceeding_epoch_position_range_is_rejected() {
     let mut world = World::new();
     let close = world.change(&Change::Close { device: 1, age: 0 });
     let Command::Batch(mut batch) = world.next_batch(1) else { unreachable!() };
@@ -195,7 +195,7 @@ fn a_batch_with_more_changes_than_an_epoch_can_number_is_refused() {
 }
 
 #[test]
-fn a_handle_taken_before_sees_what_is_installed() {
+fn existing_view_reflects_installed_snapshot() {
     let mut world = World::new();
     let open = Change::Open { device: 1, instance: 1, attach_number: 1, profile: 1, only_if: None };
     world.step(&Step::Batch { node: 1, changes: vec![open] });

@@ -32,7 +32,7 @@ use rollcall_registry::{
 const ENTRIES: u64 = 3_000;
 
 #[test]
-fn readers_see_whole_rows_and_never_an_index_ahead_of_them() {
+fn readers_see_atomic_rows_consistent_with_applied_index() {
     let mut state = founded();
     state.apply(LogIndex(3), &open(3));
     let done = Arc::new(AtomicBool::new(false));
@@ -80,7 +80,7 @@ fn founded() -> State {
 const CONNECTED: u64 = 300;
 
 #[test]
-fn connected_devices_are_seen_as_one_entry_left_them() {
+fn visit_connected_is_consistent_with_single_log_index() {
     let mut state = founded();
     (3..3 + CONNECTED).for_each(|index| drop(state.apply(LogIndex(index), &swap(index, false))));
     let done = Arc::new(AtomicBool::new(false));
@@ -94,7 +94,7 @@ fn connected_devices_are_seen_as_one_entry_left_them() {
     }
     done.store(true, Ordering::Release);
     for reader in readers {
-        assert!(reader.join().unwrap() > 0, "it never looked");
+        assert!(reader.join().unwrap() > 0, "reader should complete at least one scan");
     }
 }
 
@@ -123,7 +123,7 @@ fn connected_devices_are_selected_by_group_labels_and_holder() {
 }
 
 #[test]
-fn a_batch_of_look_ups_finds_the_same_as_single_ones() {
+fn batched_lookups_match_single_lookups() {
     let mut state = founded();
     (3..3 + CONNECTED).for_each(|index| drop(state.apply(LogIndex(index), &swap(index, false))));
     let view = state.view();
@@ -142,7 +142,7 @@ fn a_batch_of_look_ups_finds_the_same_as_single_ones() {
 }
 
 #[test]
-fn batches_of_look_ups_do_not_starve_the_writer() {
+fn batched_lookups_do_not_starve_writer() {
     let mut state = founded();
     (3..3 + CONNECTED).for_each(|index| drop(state.apply(LogIndex(index), &swap(index, false))));
     let done = Arc::new(AtomicBool::new(false));
@@ -168,7 +168,7 @@ fn batches_of_look_ups_do_not_starve_the_writer() {
 /// Returns the entry at `index`, which opens the device with that number and optionally closes the
 /// oldest session.
 fn swap(index: u64, close: bool) -> Command {
-    let Command::Batch(mut batch) = open(index) else { panic!("no batch") };
+    let Command::Batch(mut batch) = open(index) else { panic!("expected a batch command") };
     batch.changes[0].device = DeviceKey::new("", &format!("d{index}"));
     if close {
         let former = index - CONNECTED;
@@ -191,7 +191,7 @@ fn look(view: &RegistryView, group: Option<&str>, done: &AtomicBool) -> usize {
         });
         seen.sort_unstable();
         let expected: Vec<u64> = (index.0 + 1 - CONNECTED..=index.0).collect();
-        assert_eq!(seen, expected, "at {index}");
+        assert_eq!(seen, expected, "wrong connected devices at index {index}");
         looks += 1;
     }
     looks
@@ -220,7 +220,9 @@ fn read(view: &RegistryView, done: &AtomicBool) {
     let mut newest = Epoch(0);
     while !done.load(Ordering::Acquire) {
         let applied = view.applied_index();
-        let Route::Held { session, profile } = view.route("", "d") else { panic!("it is not held") };
+        let Route::Held { session, profile } = view.route("", "d") else {
+            panic!("device should have a holder")
+        };
         assert_eq!(session.instance.0, u64::from(profile.capacity));
         assert!(session.epoch >= newest && session.epoch >= Epoch::new(0, applied, 0));
         newest = session.epoch;

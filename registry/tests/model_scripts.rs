@@ -16,7 +16,7 @@ use std::{fs, path::Path};
 use runner::Runner;
 
 #[test]
-fn every_script_gives_what_it_says() {
+fn model_scripts_match_golden_output() {
     let folder = Path::new(env!("CARGO_MANIFEST_DIR")).join("src/model/testscripts");
     let mut scripts: Vec<_> = fs::read_dir(folder).unwrap().map(|entry| entry.unwrap().path()).collect();
     scripts.sort();
@@ -28,7 +28,7 @@ fn every_script_gives_what_it_says() {
         if rewrite {
             fs::write(&script, actual).unwrap();
         } else {
-            assert_eq!(actual, expected, "\n{} gives something else\n{actual}", script.display());
+            assert_eq!(actual, expected, "\n{} differs from the actual output:\n{actual}", script.display());
         }
     }
 }

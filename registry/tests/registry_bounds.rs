@@ -36,7 +36,7 @@ async fn start_alone(setup: &NodeSetup) -> Node {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn a_log_of_few_large_entries_stays_within_its_limit() {
+async fn log_with_few_large_entries_stays_within_byte_limit() {
     let root = tempfile::tempdir().unwrap();
     let bounds = LogBounds { snapshot_every_bytes: 4 * MIB, keep_bytes: 2 * MIB };
     let setup = NodeSetup { log_bounds: bounds, ..setups(root.path(), &["n1"]).remove(0) };
@@ -52,7 +52,8 @@ async fn a_log_of_few_large_entries_stays_within_its_limit() {
         }
         wait_until("the log is within its limit", || node.registry.status().log_bytes <= most).await;
     }
-    wait_until("the folder is within its limit", || folder_bytes(&setup.dir) <= most * TIMES_CONTENT).await;
+    wait_until("the data directory is within its limit", || folder_bytes(&setup.dir) <= most * TIMES_CONTENT)
+        .await;
     node.stop().await;
 }
 
@@ -66,11 +67,11 @@ async fn connect_new_devices(node: &Node, round: u64) {
         node.registry.disconnect(phone, opened.epoch).await
     });
     sessions.buffer_unordered(500).try_for_each(|_| async { Ok(()) }).await.unwrap();
-    wait_until("their records have expired", || node.registry.view().counts().devices == 0).await;
+    wait_until("the device records have expired", || node.registry.view().counts().devices == 0).await;
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn devices_that_connect_only_once_leave_folder_and_snapshots_as_small_as_before() {
+async fn one_time_devices_do_not_grow_directory_or_snapshots() {
     let root = tempfile::tempdir().unwrap();
     let setup = setups(root.path(), &["n1"]).remove(0);
     let node = start_alone(&setup).await;
@@ -82,7 +83,8 @@ async fn devices_that_connect_only_once_leave_folder_and_snapshots_as_small_as_b
         node.compact().await;
         let has_grown = |most: u64| folder_bytes(&setup.dir) > most;
         if let Some((_, disk)) = after.first() {
-            wait_until("the folder is as small as before", || !has_grown(disk + SEGMENTS)).await;
+            wait_until("the data directory has shrunk to its previous size", || !has_grown(disk + SEGMENTS))
+                .await;
         }
         after.push((folder_bytes(&setup.dir.join("snapshots")), folder_bytes(&setup.dir)));
     }

@@ -13,7 +13,7 @@ use rollcall_registry::{
 use crate::cluster::{Node, TIMEOUT, cluster, device, open_session, setups, start, stop_all, wait_until};
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn three_empty_nodes_bootstrap_and_commit_through_any_of_them() {
+async fn three_empty_nodes_bootstrap_and_commit_through_any_node() {
     let root = tempfile::tempdir().unwrap();
     let nodes = cluster(&setups(root.path(), &["n1", "n2", "n3"])).await;
 
@@ -32,7 +32,7 @@ async fn three_empty_nodes_bootstrap_and_commit_through_any_of_them() {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn a_late_close_of_an_older_session_has_no_effect() {
+async fn late_close_of_older_session_has_no_effect() {
     let root = tempfile::tempdir().unwrap();
     let nodes = cluster(&setups(root.path(), &["n1", "n2", "n3"])).await;
     let phone = device("phone");
@@ -41,7 +41,7 @@ async fn a_late_close_of_an_older_session_has_no_effect() {
     assert!(new.epoch > old.epoch);
 
     let late = nodes[0].registry.disconnect(phone.clone(), old.epoch).await;
-    assert!(late.is_err(), "a close of an older epoch was accepted");
+    assert!(late.is_err(), "close with an older epoch should be rejected");
     let barrier = nodes[0].registry.open(device("other"), open_session(1)).await.unwrap();
     nodes[2].wait_applied(barrier.index).await;
     assert_eq!(nodes[2].holder(&phone), Some((NodeId(2), new.epoch)));
@@ -49,7 +49,7 @@ async fn a_late_close_of_an_older_session_has_no_effect() {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn a_restarted_cluster_keeps_its_devices_and_gives_higher_epochs() {
+async fn restarted_cluster_keeps_devices_and_issues_higher_epochs() {
     let root = tempfile::tempdir().unwrap();
     let founders = setups(root.path(), &["n1", "n2", "n3"]);
     let nodes = cluster(&founders).await;
@@ -60,7 +60,7 @@ async fn a_restarted_cluster_keeps_its_devices_and_gives_higher_epochs() {
     let nodes = cluster(&founders).await;
     for node in &nodes {
         node.wait_applied(before.index).await;
-        assert!(node.registry.view().device(&phone).is_some(), "the record is lost");
+        assert!(node.registry.view().device(&phone).is_some(), "device record should survive the restart");
         assert_eq!(node.holder(&phone), None, "the session outlived its holder's process");
     }
     let after = nodes[2].registry.open(phone.clone(), open_session(2)).await.unwrap();
@@ -69,7 +69,7 @@ async fn a_restarted_cluster_keeps_its_devices_and_gives_higher_epochs() {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn a_fourth_node_joins_as_a_learner_and_catches_up() {
+async fn fourth_node_joins_as_learner_and_catches_up() {
     let root = tempfile::tempdir().unwrap();
     let founders = setups(root.path(), &["n1", "n2", "n3"]);
     let mut nodes = cluster(&founders).await;
@@ -91,7 +91,7 @@ async fn a_fourth_node_joins_as_a_learner_and_catches_up() {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn a_learner_of_another_zone_votes_in_place_of_a_voter() {
+async fn learner_in_another_zone_replaces_voter() {
     let root = tempfile::tempdir().unwrap();
     let founders = setups(root.path(), &["n1", "n2", "n3"]);
     let mut nodes = cluster(&founders).await;
@@ -100,13 +100,13 @@ async fn a_learner_of_another_zone_votes_in_place_of_a_voter() {
     nodes.push(newcomer);
 
     let recorded = nodes.iter().zip(["a", "a", "a", "b"]).map(|(node, zone)| node.registry.record_zone(zone));
-    tokio::time::timeout(TIMEOUT, join_all(recorded)).await.expect("the zones are not recorded");
-    wait_until("every node knows all zones", || {
+    tokio::time::timeout(TIMEOUT, join_all(recorded)).await.expect("zones were not recorded in time");
+    wait_until("every node has applied all zones", || {
         let zones = |node: &Node| [1, 2, 3, 4].map(|id| node.registry.view().zone_of(NodeId(id)));
         nodes.iter().all(|node| zones(node) == ["a", "a", "a", "b"])
     })
     .await;
-    wait_until("n4 votes in place of another node", || {
+    wait_until("n4 has replaced another voter", || {
         let voters = |node: &Node| node.registry.status().voters;
         nodes.iter().all(|node| voters(node).len() == 3 && voters(node).contains(&NodeId(4)))
     })
@@ -115,7 +115,7 @@ async fn a_learner_of_another_zone_votes_in_place_of_a_voter() {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn a_read_index_covers_changes_acknowledged_by_other_nodes() {
+async fn read_index_covers_changes_acknowledged_by_other_nodes() {
     let root = tempfile::tempdir().unwrap();
     let nodes = cluster(&setups(root.path(), &["n1", "n2", "n3"])).await;
     let phone = device("phone");
@@ -130,7 +130,7 @@ async fn a_read_index_covers_changes_acknowledged_by_other_nodes() {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn nodes_with_new_addresses_find_each_other_by_their_join_lists() {
+async fn nodes_with_new_addresses_reconnect_through_join_lists() {
     let root = tempfile::tempdir().unwrap();
     let before = setups(root.path(), &["n1", "n2", "n3"]);
     let nodes = cluster(&before).await;
@@ -162,11 +162,13 @@ async fn release_vote(through: &Node, name: &str) -> Result<(), MembershipError>
             tokio::task::yield_now().await;
         }
     };
-    tokio::time::timeout(TIMEOUT, released).await.expect("the leader stays busy")
+    tokio::time::timeout(TIMEOUT, released)
+        .await
+        .expect("timed out waiting for the previous membership change")
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn only_a_stopping_voter_is_released_and_it_votes_again_when_it_returns() {
+async fn only_draining_voter_releases_vote_until_restart() {
     let root = tempfile::tempdir().unwrap();
     let founders = setups(root.path(), &["n1", "n2", "n3"]);
     let mut nodes = cluster(&founders).await;
@@ -174,17 +176,17 @@ async fn only_a_stopping_voter_is_released_and_it_votes_again_when_it_returns() 
     assert!(refused.to_string().contains("keeps its vote"), "{refused}");
 
     Box::pin(nodes[2].registry.start_draining()).await;
-    wait_until("n3 drains", || {
+    wait_until("n3 is draining", || {
         nodes.iter().all(|node| node.registry.view().node(NodeId(3)).is_some_and(|n3| n3.draining))
     })
     .await;
     release_vote(&nodes[2], "n3").await.unwrap();
     wait_until("n3 is a learner", || nodes[0].registry.status().learners == [NodeId(3)]).await;
-    release_vote(&nodes[0], "n3").await.expect("a repeat changes nothing");
+    release_vote(&nodes[0], "n3").await.expect("releasing a vote should be idempotent");
 
     nodes.pop().unwrap().stop().await;
     nodes.push(start(&founders[2], &founders, 3).await);
     nodes[2].wait_joined().await;
-    wait_until("n3 votes again", || nodes[0].registry.status().voters.len() == 3).await;
+    wait_until("n3 is a voter again", || nodes[0].registry.status().voters.len() == 3).await;
     stop_all(nodes).await;
 }

@@ -92,7 +92,7 @@ async fn wait_equal(nodes: &[Node]) {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn a_new_node_and_a_stopped_one_catch_up_under_load_though_the_log_is_compacted() {
+async fn new_and_restarted_nodes_catch_up_despite_compaction_under_load() {
     let root = tempfile::tempdir().unwrap();
     let founders = setups(root.path(), &["n1", "n2", "n3"]);
     let mut nodes = cluster(&founders).await;
@@ -105,23 +105,23 @@ async fn a_new_node_and_a_stopped_one_catch_up_under_load_though_the_log_is_comp
         grow_and_compact(&nodes, 200).await;
         sizes.push(folder_bytes(&founders[0].dir));
     }
-    assert!(sizes[2] <= sizes[0] * 2 + 4 * 1024 * 1024, "the log grows while a voter is down: {sizes:?}");
+    assert!(sizes[2] <= sizes[0] * 2 + 4 * 1024 * 1024, "log grew while a voter was down: {sizes:?}");
 
     let newcomer = start(&setups(root.path(), &["n4"])[0], &founders, 0).await;
     let back = start(&founders[2], &founders, 3).await;
     for mut node in [newcomer, back] {
         node.wait_joined().await;
-        assert!(node.has_snapshot_beyond(left_at), "it has the log entries, so it needed no snapshot");
+        assert!(node.has_snapshot_beyond(left_at), "node should have caught up from a snapshot");
         nodes.push(node);
     }
     assert_eq!(nodes[3].id(), away_id);
-    assert!(load.stop().await > 100, "there was hardly any load");
+    assert!(load.stop().await > 100, "workload generated too little load");
     wait_equal(&nodes).await;
     stop_all(nodes).await;
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn the_log_is_not_kept_for_a_slow_node_which_gets_the_snapshot() {
+async fn slow_node_receives_snapshot_instead_of_blocking_compaction() {
     let root = tempfile::tempdir().unwrap();
     let mut founders = setups(root.path(), &["n1", "n2", "n3"]);
     let mut proxies = Vec::new();
@@ -136,18 +136,18 @@ async fn the_log_is_not_kept_for_a_slow_node_which_gets_the_snapshot() {
     let had = slow.registry.view().applied_index();
     grow_and_compact(&nodes, 400).await;
     let lags = nodes[0].registry.view().applied_index().0 - slow.registry.view().applied_index().0;
-    assert!(lags > 100, "it lags only {lags} entries, so it was not slow");
+    assert!(lags > 100, "slow node lags by only {lags} entries");
 
     proxies[slow_one].set_slow(false);
-    assert!(load.stop().await > 100, "there was hardly any load");
+    assert!(load.stop().await > 100, "workload generated too little load");
     nodes.push(slow);
     wait_equal(&nodes).await;
-    assert!(nodes[2].has_snapshot_beyond(had), "it has the log entries, so the log was kept for it");
+    assert!(nodes[2].has_snapshot_beyond(had), "slow node should have caught up from a snapshot");
     stop_all(nodes).await;
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn a_log_that_is_compacted_repeatedly_does_not_grow() {
+async fn repeated_compaction_bounds_log_size() {
     let root = tempfile::tempdir().unwrap();
     let setup = &setups(root.path(), &["n1"])[0];
     let nodes = cluster(std::slice::from_ref(setup)).await;
@@ -160,6 +160,6 @@ async fn a_log_that_is_compacted_repeatedly_does_not_grow() {
     load.stop().await;
     // Without compaction, the last size would be six times the first.
     assert!(sizes[5] <= sizes[0] * 2 + 4 * 1024 * 1024, "{sizes:?}");
-    assert_eq!(snapshots(setup), 1, "older snapshots are not removed");
+    assert_eq!(snapshots(setup), 1, "older snapshots should be removed");
     stop_all(nodes).await;
 }

@@ -20,7 +20,7 @@ use crate::cluster::{
 };
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn a_killed_node_is_reported_down_and_its_sessions_end() {
+async fn killed_node_is_reported_down_and_loses_sessions() {
     let root = tempfile::tempdir().unwrap();
     let mut nodes = cluster(&setups(root.path(), &["n1", "n2", "n3"])).await;
     let victim = remove_follower(&mut nodes).await;
@@ -42,7 +42,7 @@ async fn a_killed_node_is_reported_down_and_its_sessions_end() {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn a_paused_node_loses_its_lease_and_registers_again() {
+async fn paused_node_loses_lease_and_registers_again() {
     let root = tempfile::tempdir().unwrap();
     let mut nodes = cluster(&setups(root.path(), &["n1", "n2", "n3"])).await;
     let frozen = remove_follower(&mut nodes).await;
@@ -50,10 +50,10 @@ async fn a_paused_node_loses_its_lease_and_registers_again() {
 
     let thaw = frozen.freeze();
     wait_until("the frozen node is reported down", || !nodes[0].sees_up(id)).await;
-    assert!(!frozen.registry.lease_held(), "it was reported down while its lease held");
+    assert!(!frozen.registry.lease_held(), "node was reported down while still holding its lease");
     drop(thaw);
-    wait_until("it is up again", || nodes[0].sees_up(id)).await;
-    wait_until("it holds a lease again", || frozen.registry.lease_held()).await;
+    wait_until("the resumed node is reported up", || nodes[0].sees_up(id)).await;
+    wait_until("the resumed node holds a lease", || frozen.registry.lease_held()).await;
     assert!(frozen.registry.incarnation() > before);
     let phone = device("phone");
     let opened = frozen.registry.open(phone.clone(), open_session(1)).await.unwrap();
@@ -82,7 +82,7 @@ async fn opens_until(watch: &mut Watch, end: LogIndex) -> BTreeMap<String, Epoch
     let mut seen = BTreeMap::new();
     loop {
         let next = tokio::time::timeout(Duration::from_secs(5), watch.next()).await;
-        let item = next.expect("the watch reports nothing").unwrap();
+        let item = next.expect("timed out waiting for a watch event").unwrap();
         if let Event::Opened { device, session, .. } = item.event {
             let twice = seen.insert(device.device.to_string(), session.epoch);
             assert_eq!(twice, None, "{device} was opened twice");
@@ -104,7 +104,7 @@ async fn opens_continue_without_the_leader(is_killed: bool) {
         .map(|node| tokio::spawn(keep_opening(node.registry.clone(), Arc::clone(&stop))))
         .collect();
     let opened = |node: &crate::cluster::Node| node.registry.view().sessions_of(nodes[1].id());
-    wait_until("opens are under way", || opened(&nodes[0]) > 50).await;
+    wait_until("sessions are being opened", || opened(&nodes[0]) > 50).await;
 
     let old = leader.id();
     if is_killed {
@@ -113,9 +113,9 @@ async fn opens_continue_without_the_leader(is_killed: bool) {
         leader.stop().await;
     }
     let has_new_leader = || nodes[0].registry.status().leader.is_some_and(|leader| leader != old);
-    wait_until("there is a new leader", has_new_leader).await;
+    wait_until("a new leader is elected", has_new_leader).await;
     let before = opened(&nodes[0]);
-    wait_until("commits continue", || opened(&nodes[0]) > before + 50).await;
+    wait_until("the new leader has committed more sessions", || opened(&nodes[0]) > before + 50).await;
     stop.store(true, Ordering::Relaxed);
     let mut acknowledged = BTreeMap::new();
     for opening in opening {
@@ -127,34 +127,38 @@ async fn opens_continue_without_the_leader(is_killed: bool) {
     for node in &nodes {
         node.wait_applied(last.index).await;
         for (name, epoch) in &acknowledged {
-            assert_eq!(node.holder(&device(name)).map(|(_, epoch)| epoch), Some(*epoch), "{name} is lost");
-            assert_eq!(seen.get(name), Some(epoch), "{name} is missing in the watch");
+            assert_eq!(
+                node.holder(&device(name)).map(|(_, epoch)| epoch),
+                Some(*epoch),
+                "acknowledged session of {name} was lost"
+            );
+            assert_eq!(seen.get(name), Some(epoch), "watch did not report {name}");
         }
     }
     let epochs: BTreeSet<_> = seen.values().collect();
-    assert_eq!(epochs.len(), seen.len(), "two sessions have the same epoch");
+    assert_eq!(epochs.len(), seen.len(), "session epochs should be unique");
     stop_all(nodes).await;
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn no_open_is_lost_or_repeated_when_the_leader_stops() {
+async fn leader_shutdown_neither_loses_nor_duplicates_opens() {
     opens_continue_without_the_leader(false).await;
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn no_open_is_lost_or_repeated_when_the_leader_is_killed() {
+async fn leader_crash_neither_loses_nor_duplicates_opens() {
     opens_continue_without_the_leader(true).await;
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn a_node_without_a_quorum_loses_its_lease_and_can_be_stopped() {
+async fn node_without_quorum_loses_lease_and_can_stop() {
     let root = tempfile::tempdir().unwrap();
     let mut nodes = cluster(&setups(root.path(), &["n1", "n2", "n3"])).await;
     let last = remove_leader(&mut nodes).await;
     nodes.into_iter().for_each(crate::cluster::Node::kill);
 
-    wait_until("its lease expires", || !last.registry.lease_held()).await;
+    wait_until("the remaining node's lease has expired", || !last.registry.lease_held()).await;
     assert!(!last.registry.status().has_quorum);
     let stopped = tokio::time::timeout(Duration::from_secs(10), last.stop()).await;
-    assert!(stopped.is_ok(), "it does not stop without a quorum");
+    assert!(stopped.is_ok(), "node should be able to stop without a quorum");
 }

@@ -10,19 +10,21 @@ use rollcall_registry::{
 use crate::cluster::{cluster, open_folder, serve, setups, start, stop_all, wait_until};
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn the_folder_of_another_node_is_refused() {
+async fn data_directory_of_another_node_is_rejected() {
     let root = tempfile::tempdir().unwrap();
     let setup = setups(root.path(), &["n1"]).remove(0);
     cluster(std::slice::from_ref(&setup)).await.remove(0).stop().await;
 
     let mut renamed = setup.clone();
     renamed.name = "n2".to_owned();
-    let Err(StartError::Refused(reason)) = open_folder(&renamed).await else { panic!("it started") };
+    let Err(StartError::Refused(reason)) = open_folder(&renamed).await else {
+        panic!("renamed node should refuse to start")
+    };
     assert!(reason.contains("belongs to node n1, but this node is named n2"), "{reason}");
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn a_founder_that_lost_its_disk_does_not_bootstrap_again() {
+async fn wiped_founder_does_not_bootstrap_again() {
     let root = tempfile::tempdir().unwrap();
     let setups = setups(root.path(), &["n1", "n2", "n3"]);
     stop_all(cluster(&setups).await).await;
@@ -44,13 +46,13 @@ async fn a_founder_that_lost_its_disk_does_not_bootstrap_again() {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn a_lone_founder_that_was_removed_founds_no_second_cluster() {
+async fn removed_sole_founder_does_not_bootstrap_second_cluster() {
     let root = tempfile::tempdir().unwrap();
     let setup = setups(root.path(), &["n1"]).remove(0);
     cluster(std::slice::from_ref(&setup)).await.remove(0).stop().await;
     {
         let mut dir = None;
-        wait_until("the stopped node has released its folder", || {
+        wait_until("the stopped node has released its data directory", || {
             dir = DataDir::open(&setup.dir, "n1").ok();
             dir.is_some()
         })
@@ -64,7 +66,11 @@ async fn a_lone_founder_that_was_removed_founds_no_second_cluster() {
     for number in 1..=2 {
         let node = start(&setup, std::slice::from_ref(&setup), 1).await;
         tokio::time::sleep(3 * JOIN_EVERY).await;
-        assert_eq!(node.registry.status().cluster_id, None, "start {number}");
+        assert_eq!(
+            node.registry.status().cluster_id,
+            None,
+            "removed node bootstrapped a cluster on start {number}"
+        );
         node.stop().await;
     }
 }

@@ -32,7 +32,7 @@ async fn change(node: &Node, number: usize, name: &str) -> Result<(), bool> {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn a_change_on_a_full_disk_fails_as_unknown_or_has_no_effect() {
+async fn change_on_full_disk_reports_unknown_or_has_no_effect() {
     let Some(disk) = SmallDisk::mount() else { return };
     let mut unknown = 0;
     for free_pages in 0..4 {
@@ -49,21 +49,26 @@ async fn a_change_on_a_full_disk_fails_as_unknown_or_has_no_effect() {
             }
             number += 1;
         };
-        tokio::time::timeout(TIMEOUT, node.registry.fatal()).await.expect("the node stops");
+        tokio::time::timeout(TIMEOUT, node.registry.fatal())
+            .await
+            .expect("node should report a fatal error on a full disk");
         node.kill();
         disk.empty();
 
         let node = cluster(alone).await.remove(0);
         let exists = |name: &str| node.registry.view().device(&device(name)).is_some();
-        assert!(made.iter().all(|name| exists(name)), "{free_pages} pages were free: a change is lost");
+        assert!(
+            made.iter().all(|name| exists(name)),
+            "acknowledged change was lost with {free_pages} pages free"
+        );
         let last = format!("device-{number}");
         assert!(
             !(is_refused && exists(&last)),
-            "{free_pages} pages were free: {last} exists though it was refused"
+            "with {free_pages} pages free, {last} exists although the change was refused"
         );
         unknown += usize::from(!is_refused);
         node.stop().await;
         std::fs::remove_dir_all(&setup.dir).unwrap();
     }
-    assert!(unknown > 0, "no change was under way when the disk was full");
+    assert!(unknown > 0, "at least one change should be in flight when the disk fills up");
 }

@@ -20,7 +20,7 @@ use tonic::{Code, Request, Status};
 use crate::cluster::{Node, NodeSetup, cluster, device, open_session, setups, start, stop_all};
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn a_new_node_catches_up_though_the_log_is_compacted() {
+async fn new_node_catches_up_after_log_compaction() {
     let root = tempfile::tempdir().unwrap();
     let founders = setups(root.path(), &["n1", "n2", "n3"]);
     let mut nodes = cluster(&founders).await;
@@ -40,7 +40,7 @@ async fn a_new_node_catches_up_though_the_log_is_compacted() {
     let watch = newcomer.registry.watch(Some(before));
     assert!(
         matches!(watch, Err(WatchError::TooOld { .. })),
-        "it watches entries that it has only as a snapshot"
+        "watch from before the snapshot should fail with TooOld"
     );
     let mine = device("mine");
     let here = newcomer.registry.open(mine.clone(), open_session(1)).await.unwrap();
@@ -51,7 +51,7 @@ async fn a_new_node_catches_up_though_the_log_is_compacted() {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn a_node_that_restarts_from_a_snapshot_knows_where_its_history_begins() {
+async fn restart_from_snapshot_rejects_older_watch_cursors() {
     let root = tempfile::tempdir().unwrap();
     let setup = &setups(root.path(), &["n1"])[0];
     let alone = std::slice::from_ref(setup);
@@ -66,7 +66,7 @@ async fn a_node_that_restarts_from_a_snapshot_knows_where_its_history_begins() {
     let mut node = start(setup, alone, 1).await;
     node.wait_applied(compacted).await;
     node.wait_joined().await;
-    assert!(node.registry.view().device(&phone).is_some(), "the record is lost");
+    assert!(node.registry.view().device(&phone).is_some(), "device record should survive the restart");
     let before = Cursor { cluster, index: LogIndex(1), position: 0 };
     assert!(matches!(node.registry.watch(Some(before)), Err(WatchError::TooOld { .. })));
     let after = Cursor { cluster, index: compacted, position: u32::MAX };
@@ -91,7 +91,9 @@ async fn send_snapshot(
     MemberId { cluster, node: NodeId(2) }.write_headers(node.id(), request.metadata_mut());
     let mut leader = RaftServiceClient::connect(format!("http://{}", setup.addr)).await.unwrap();
     let answer = tokio::time::timeout(SNAPSHOT_PROGRESS * 2, leader.install_snapshot(request)).await;
-    answer.expect("the receiver does not answer").expect_err("the snapshot was accepted")
+    answer
+        .expect("timed out waiting for the snapshot response")
+        .expect_err("invalid snapshot should be rejected")
 }
 
 fn files(setup: &NodeSetup) -> Vec<String> {
@@ -100,7 +102,7 @@ fn files(setup: &NodeSetup) -> Vec<String> {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn a_snapshot_that_does_not_match_its_head_is_refused_and_leaves_no_file() {
+async fn snapshot_mismatching_header_is_rejected_and_leaves_no_file() {
     let root = tempfile::tempdir().unwrap();
     let founders = setups(root.path(), &["n1", "n2", "n3"]);
     let nodes = cluster(&founders).await;
@@ -127,14 +129,14 @@ async fn a_snapshot_that_does_not_match_its_head_is_refused_and_leaves_no_file()
     let silent = send_snapshot(setup, node, head(1), tokio_stream::pending()).await;
     assert_eq!(silent.code(), Code::DeadlineExceeded);
 
-    assert_eq!(files(setup), before, "a file is left");
+    assert_eq!(files(setup), before, "rejected snapshots should leave no files");
     let opened = nodes[1].registry.open(device("phone"), open_session(1)).await.unwrap();
     node.wait_applied(opened.index).await;
     stop_all(nodes).await;
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn a_node_continues_if_it_cannot_write_a_snapshot() {
+async fn node_survives_snapshot_write_failure() {
     let root = tempfile::tempdir().unwrap();
     let setup = &setups(root.path(), &["n1"])[0];
     let node = cluster(std::slice::from_ref(setup)).await.remove(0);
@@ -145,6 +147,6 @@ async fn a_node_continues_if_it_cannot_write_a_snapshot() {
 
     let opened = node.registry.open(device("phone"), open_session(1)).await.unwrap();
     std::fs::create_dir(&snapshots).unwrap();
-    assert!(node.compact().await >= opened.index, "the snapshot lacks the last entry");
+    assert!(node.compact().await >= opened.index, "snapshot should include the last entry");
     node.stop().await;
 }

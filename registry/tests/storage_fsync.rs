@@ -155,13 +155,17 @@ fn check(trace: &str) -> Result<usize, u64> {
 }
 
 #[test]
-fn every_acknowledged_write_was_synced_before() {
+fn every_write_is_synced_before_acknowledgement() {
     let Some(trace) = trace("log") else { return };
-    assert_eq!(check(&trace), Ok((APPENDS + VOTES) as usize), "in this trace:\n{trace}");
+    assert_eq!(
+        check(&trace),
+        Ok((APPENDS + VOTES) as usize),
+        "every acknowledged write should be synced; trace:\n{trace}"
+    );
 }
 
 #[test]
-fn a_log_that_does_not_sync_fails_the_check() {
+fn writer_without_sync_fails_trace_check() {
     let Some(trace) = trace("without sync") else { return };
-    assert_eq!(check(&trace), Err(0), "in this trace:\n{trace}");
+    assert_eq!(check(&trace), Err(0), "check should detect the missing sync; trace:\n{trace}");
 }

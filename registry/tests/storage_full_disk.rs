@@ -29,7 +29,8 @@ async fn append(log: &SledLog, index: u64) -> Result<(), String> {
     let (done, acknowledged) = oneshot::channel();
     let done = Box::new(move |result| drop(done.send(result)));
     log.append(vec![entry(index)], done).await.map_err(|error| error.to_string())?;
-    let acknowledged = timeout(TIMEOUT, acknowledged).await.expect("the append is answered");
+    let acknowledged =
+        timeout(TIMEOUT, acknowledged).await.expect("append should complete before the timeout");
     acknowledged.unwrap().map_err(|error| error.to_string())
 }
 
@@ -38,7 +39,7 @@ async fn write_until_full(folder: &Path) {
     let log = SledLog::open(&DataDir::open(folder, "n1").unwrap()).unwrap();
     for index in 0..100_000 {
         if let Err(refused) = append(&log, index).await {
-            timeout(TIMEOUT, log.poisoned()).await.expect("the fault is reported");
+            timeout(TIMEOUT, log.poisoned()).await.expect("log should report the write failure");
             for later in index..index + 5 {
                 append(&log, later + 1).await.expect_err("an append after the fault was acknowledged");
             }
@@ -69,7 +70,7 @@ fn run_with_full_disk(folder: &Path) -> Output {
 }
 
 #[tokio::test]
-async fn a_full_disk_stops_the_log_and_loses_nothing() {
+async fn full_disk_poisons_log_without_losing_acknowledged_entries() {
     let folder = tempfile::tempdir().unwrap();
     let output = run_with_full_disk(folder.path());
     let said = String::from_utf8_lossy(&output.stdout);
@@ -86,7 +87,7 @@ async fn a_full_disk_stops_the_log_and_loses_nothing() {
 }
 
 #[tokio::test]
-async fn a_log_that_was_opened_on_a_full_disk_is_complete_once_there_is_space() {
+async fn opening_log_on_full_disk_loses_no_entries() {
     let Some(disk) = SmallDisk::mount() else { return };
     let (mut written, mut refused) = (0, 0);
     for free_pages in 0..12 {
@@ -106,16 +107,21 @@ async fn a_log_that_was_opened_on_a_full_disk_is_complete_once_there_is_space() 
                 Ok(log) => drop(log.close().await),
                 Err(error) => {
                     refused += 1;
-                    assert!(matches!(error, StorageError::Io { .. }), "{free_pages} pages free: {error}");
+                    assert!(
+                        matches!(error, StorageError::Io { .. }),
+                        "unexpected error with {free_pages} pages free: {error}"
+                    );
                 }
             }
         }
         disk.empty();
-        let log = SledLog::open(&dir).unwrap_or_else(|error| panic!("{free_pages} pages were free: {error}"));
+        let log = SledLog::open(&dir).unwrap_or_else(|error| {
+            panic!("failed to reopen the log after a run with {free_pages} pages free: {error}")
+        });
         let kept = written - 29..written;
         let entries = log.read(kept.clone(), usize::MAX).await.unwrap();
         assert!(entries == kept.map(entry).collect::<Vec<_>>(), "an acknowledged entry is missing");
         log.close().await.unwrap();
     }
-    assert!(refused > 0, "the log could always be opened");
+    assert!(refused > 0, "opening should fail at least once on a full disk");
 }

@@ -99,7 +99,7 @@ fn run_and_kill(folder: &Path, after: Duration) -> Reported {
             break;
         }
     }
-    assert!(deadline.is_some(), "the load ended before it acknowledged anything");
+    assert!(deadline.is_some(), "writer exited before acknowledging any entry");
     child.kill().unwrap();
     child.wait().unwrap();
     lines.for_each(|line| reported.add(&line.unwrap()));
@@ -109,14 +109,17 @@ fn run_and_kill(folder: &Path, after: Duration) -> Reported {
 async fn check(folder: &Path, reported: &Reported) {
     let log = SledLog::open(&DataDir::open(folder, "n1").unwrap()).unwrap();
     let state = log.state();
-    assert!(state.next_index() > reported.acknowledged, "{reported:?}, but the log is {state:?}");
+    assert!(
+        state.next_index() > reported.acknowledged,
+        "acknowledged entries were lost: writer reported {reported:?}, log state is {state:?}"
+    );
     assert!(
         state.first_index() <= reported.purging.max(KEPT_ENTRIES * 100) + 1,
-        "{reported:?}, but the log is {state:?}"
+        "too many entries were purged: writer reported {reported:?}, log state is {state:?}"
     );
     assert!(
         log.vote().map_or(0, |vote| vote.term) >= reported.voted,
-        "{reported:?}, but the vote is {:?}",
+        "acknowledged vote was lost: writer reported {reported:?}, stored vote is {:?}",
         log.vote()
     );
     let entries = log.read(0..u64::MAX, usize::MAX).await.unwrap();
@@ -134,7 +137,7 @@ fn child_writes_until_it_is_killed() {
 }
 
 #[test]
-fn no_acknowledged_entry_is_lost_when_the_process_is_killed() {
+fn acknowledged_entries_survive_process_kill() {
     let folder = tempfile::tempdir().unwrap();
     let runtime = tokio::runtime::Runtime::new().unwrap();
     let mut acknowledged = 0;

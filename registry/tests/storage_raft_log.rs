@@ -60,7 +60,7 @@ async fn streamed(log: &mut RaftLog<SledLog>, range: Range<u64>) -> Vec<Entry> {
 }
 
 #[tokio::test]
-async fn reads_for_replication_are_limited_by_bytes_from_memory_and_from_disk() {
+async fn replication_reads_respect_byte_limit_from_memory_and_disk() {
     let folder = tempfile::tempdir().unwrap();
     let mut log = open(folder.path());
     let entries: Vec<Entry> = (0..40).map(large).collect();
@@ -69,7 +69,7 @@ async fn reads_for_replication_are_limited_by_bytes_from_memory_and_from_disk() 
     let expected = limits::LOG_READ_BYTES / bytes;
     for _ in ["from memory", "from disk"] {
         let read = log.limited_get_log_entries(3, 40).await.unwrap();
-        assert!(read == entries[3..3 + expected], "{} entries instead of {expected}", read.len());
+        assert!(read == entries[3..3 + expected], "read {} entries, expected {expected}", read.len());
         assert!(streamed(&mut log, 0..40).await == entries);
         assert!(log.try_get_log_entries(1..39).await.unwrap() == entries[1..39]);
         log = reopened(folder.path(), log).await;
@@ -77,7 +77,7 @@ async fn reads_for_replication_are_limited_by_bytes_from_memory_and_from_disk() 
 }
 
 #[tokio::test]
-async fn the_log_is_complete_after_a_restart() {
+async fn log_state_survives_restart() {
     let folder = tempfile::tempdir().unwrap();
     let mut log = open(folder.path());
     let vote = Vote { leader_id: LeaderId { term: 4, node_id: 1 }, committed: true };
@@ -99,7 +99,7 @@ async fn the_log_is_complete_after_a_restart() {
 }
 
 #[tokio::test]
-async fn a_truncated_entry_is_never_read_from_memory() {
+async fn truncated_entries_are_never_read_from_cache() {
     let folder = tempfile::tempdir().unwrap();
     let mut log = open(folder.path());
     append(&mut log, (0..10).map(small).collect()).await;

@@ -116,11 +116,11 @@ impl StoreBuilder<TypeConfig, RaftLog<MemoryLog>, Progress> for InMemory {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn the_log_on_disk_passes_openrafts_suite() {
+async fn sled_log_passes_openraft_suite() {
     Suite::test_all(OnDisk).await.unwrap();
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn the_log_in_memory_passes_openrafts_suite() {
+async fn memory_log_passes_openraft_suite() {
     Suite::test_all(InMemory).await.unwrap();
 }

@@ -21,7 +21,7 @@ use crate::golden_scripts;
 const ENDLESS: usize = 20;
 
 #[test]
-fn scripts_give_their_voters() {
+fn voter_scripts_match_golden_output() {
     golden_scripts::check("src/membership/testscripts", || |inputs: &str| Cluster::read(inputs).settle());
 }
 

@@ -168,7 +168,7 @@ fn highest_epoch(state: &State) -> Epoch {
 }
 
 #[test]
-fn a_manifest_describes_the_backup() {
+fn manifest_describes_backup() {
     let folder = tempfile::tempdir().unwrap();
     let backup = saved(folder.path(), &state(&[vec![1, 2, 3], vec![2]]));
     let manifest = backup.manifest();
@@ -184,7 +184,7 @@ fn a_manifest_describes_the_backup() {
 }
 
 #[test]
-fn any_flipped_byte_is_refused() {
+fn any_flipped_byte_is_rejected() {
     let folder = tempfile::tempdir().unwrap();
     let good = bytes(&state(&[vec![1, 2], vec![2]]));
     let path = folder.path().join("flipped");
@@ -194,19 +194,25 @@ fn any_flipped_byte_is_refused() {
             bad[at] ^= bit;
             fs::write(&path, &bad).unwrap();
             let refused = BackupFile::open(&path).unwrap_err();
-            assert!(matches!(refused, BackupError::Damaged { .. }), "byte {at}: {refused}");
+            assert!(
+                matches!(refused, BackupError::Damaged { .. }),
+                "unexpected error after flipping byte {at}: {refused}"
+            );
         }
     }
 }
 
 #[test]
-fn a_truncated_or_longer_backup_is_refused() {
+fn truncated_or_extended_backup_is_rejected() {
     let folder = tempfile::tempdir().unwrap();
     let good = bytes(&state(&[vec![1, 2]]));
     let path = folder.path().join("cut");
     for length in 0..good.len() {
         fs::write(&path, &good[..length]).unwrap();
-        assert!(matches!(BackupFile::open(&path), Err(BackupError::Damaged { .. })), "{length} bytes");
+        assert!(
+            matches!(BackupFile::open(&path), Err(BackupError::Damaged { .. })),
+            "backup truncated to {length} bytes should be reported as damaged"
+        );
     }
     fs::write(&path, [&good[..], b"x"].concat()).unwrap();
     let refused = BackupFile::open(&path).unwrap_err().to_string();
@@ -214,7 +220,7 @@ fn a_truncated_or_longer_backup_is_refused() {
 }
 
 #[test]
-fn a_backup_from_a_pipe_is_checked() {
+fn backup_read_from_pipe_is_validated() {
     let good = bytes(&state(&[vec![1, 2]]));
     let sent = |bytes: Vec<u8>| {
         let (reader, mut writer) = io::pipe().unwrap();
@@ -230,7 +236,7 @@ fn a_backup_from_a_pipe_is_checked() {
 }
 
 #[test]
-fn a_file_that_is_no_backup_is_refused() {
+fn non_backup_file_is_rejected() {
     let folder = tempfile::tempdir().unwrap();
     let path = folder.path().join("letter");
     fs::write(&path, "Dear Sir or Madam, ...........").unwrap();
@@ -260,7 +266,7 @@ proptest! {
     #![proptest_config(ProptestConfig::with_cases(32))]
 
     #[test]
-    fn a_restored_cluster_has_the_records_no_sessions_and_higher_epochs(
+    fn restore_keeps_records_drops_sessions_and_raises_epochs(
         batches in vec(vec(0_u8..20, 0..6), 1..6),
     ) {
         let folder = tempfile::tempdir().unwrap();
@@ -272,7 +278,7 @@ proptest! {
         let records = |state: &State| views(state).into_iter().map(record).collect::<Vec<_>>();
         prop_assert_eq!(records(&state), records(&old));
         for view in views(&state) {
-            prop_assert!(view.session.is_none(), "{} has a session", view.key);
+            prop_assert!(view.session.is_none(), "{} should have no session after the restore", view.key);
             // The device gets a full expiry period to connect to the new cluster.
             let is_timed = matches!(view.owner, RecordOwner::Device { away_since } if away_since > UnixMillis(1));
             prop_assert!(is_timed, "{:?}", view.owner);
@@ -305,17 +311,17 @@ proptest! {
         prop_assert_eq!(state.view().counts().sessions, 20);
         // Epochs must stay ahead even if the old cluster keeps running for a long time.
         let long_after = LogIndex(old.applied_index().0 + 1_000_000_000);
-        prop_assert!(new.index > long_after, "{} is not higher", new.index);
+        prop_assert!(new.index > long_after, "restored index {} should be far ahead of the old cluster", new.index);
         let long_after = Epoch::new(500, long_after, 0);
         for view in views(&state) {
             let epoch = view.session.unwrap().epoch;
-            prop_assert!(epoch > highest_epoch(&old) && epoch > long_after, "{} is not higher", epoch);
+            prop_assert!(epoch > highest_epoch(&old) && epoch > long_after, "epoch {} should exceed all epochs of the old cluster", epoch);
         }
     }
 }
 
 #[test]
-fn an_older_attach_is_refused_in_the_restored_cluster_too() {
+fn restored_cluster_rejects_stale_attach() {
     let folder = tempfile::tempdir().unwrap();
     let new = restore(&saved(folder.path(), &state(&[vec![1], vec![1]])), &target(folder.path())).unwrap();
     let (mut state, _) = restored_state(&folder.path().join("data"));
@@ -340,11 +346,11 @@ fn an_older_attach_is_refused_in_the_restored_cluster_too() {
     };
     let applied = state.apply(LogIndex(new.index.0 + 2), &Command::Batch(batch));
     let Response::Batch(outcome) = applied.response else { panic!("{}", applied.response) };
-    assert_eq!(outcome.refused.len(), 1, "an older attach than that in the backup was accepted");
+    assert_eq!(outcome.refused.len(), 1, "attach older than the one in the backup should be rejected");
 }
 
 #[test]
-fn a_restored_folder_has_a_single_voter_and_an_uncommitted_vote() {
+fn restored_directory_has_single_voter_and_uncommitted_vote() {
     let folder = tempfile::tempdir().unwrap();
     let new = restore(&saved(folder.path(), &state(&[vec![1]])), &target(folder.path())).unwrap();
     let dir = DataDir::open(&folder.path().join("data"), "n9").unwrap();
@@ -358,7 +364,7 @@ fn a_restored_folder_has_a_single_voter_and_an_uncommitted_vote() {
 }
 
 #[test]
-fn a_backup_is_restored_only_into_an_empty_folder() {
+fn restore_requires_empty_directory() {
     let folder = tempfile::tempdir().unwrap();
     let backup = saved(folder.path(), &state(&[vec![1]]));
     let target = target(folder.path());
@@ -370,7 +376,7 @@ fn a_backup_is_restored_only_into_an_empty_folder() {
 }
 
 #[test]
-fn a_folder_in_use_is_restored_at_the_next_start() {
+fn directory_in_use_is_restored_at_next_start() {
     let folder = tempfile::tempdir().unwrap();
     let (backup, target) = (saved(folder.path(), &state(&[vec![1]])), target(folder.path()));
     let former = restore(&backup, &target).unwrap();
@@ -378,7 +384,11 @@ fn a_folder_in_use_is_restored_at_the_next_start() {
     let new = restore_at_next_start(&backup, &target).unwrap();
     assert!(matches!(restore_at_next_start(&backup, &target), Err(BackupError::Waiting { .. })));
     let cluster = |dir: &DataDir| identity::load(dir).unwrap().unwrap().cluster_id;
-    assert_eq!(cluster(&running)[..], former.cluster.to_bytes(), "the running node's folder was changed");
+    assert_eq!(
+        cluster(&running)[..],
+        former.cluster.to_bytes(),
+        "running node's data directory should be unchanged"
+    );
     drop(running);
     let started = DataDir::open(&target.data_dir, "n9").unwrap();
     assert_eq!(cluster(&started)[..], new.cluster.to_bytes());

@@ -93,7 +93,7 @@ mod tests {
     use crate::limits::LEASE_TTL;
 
     #[test]
-    fn a_lease_ends_a_margin_before_the_leader_ends_it() {
+    fn lease_expires_locally_one_margin_before_ttl() {
         let lease = NodeLease::default();
         lease.registered(Incarnation(5));
         let sent = BootInstant::from_millis(1_000);
@@ -104,7 +104,7 @@ mod tests {
     }
 
     #[test]
-    fn a_late_grant_of_an_older_incarnation_renews_nothing() {
+    fn late_grant_for_older_incarnation_is_ignored() {
         let lease = NodeLease::default();
         lease.registered(Incarnation(5));
         lease.lapsed();
@@ -114,7 +114,7 @@ mod tests {
     }
 
     #[test]
-    fn a_new_incarnation_does_not_inherit_the_old_ones_lease() {
+    fn new_incarnation_does_not_inherit_lease() {
         let lease = NodeLease::default();
         lease.registered(Incarnation(5));
         lease.renewed(Incarnation(5), BootInstant::from_millis(1_000), LEASE_TTL);
@@ -123,7 +123,7 @@ mod tests {
     }
 
     #[test]
-    fn a_lease_that_the_leader_reports_as_lapsed_does_not_hold() {
+    fn lease_refused_by_leader_is_no_longer_held() {
         let lease = NodeLease::default();
         lease.registered(Incarnation(5));
         lease.renewed(Incarnation(5), BootInstant::from_millis(1_000), LEASE_TTL);

@@ -135,14 +135,14 @@ mod tests {
     }
 
     #[test]
-    fn a_node_without_heartbeats_lapses_one_ttl_after_the_leader_began() {
+    fn lease_without_heartbeats_lapses_one_ttl_into_leadership() {
         let mut table = LeaseTable::default();
         assert_eq!(tick_until(&mut table, 1_000, 1_000 + ttl() - 200), []);
         assert_eq!(tick_until(&mut table, 1_000 + ttl(), 1_000 + ttl()), [(N1, FIRST)]);
     }
 
     #[test]
-    fn a_heartbeat_renews_for_a_full_ttl() {
+    fn heartbeat_renews_lease_for_full_ttl() {
         let mut table = LeaseTable::default();
         tick_until(&mut table, 0, 2_000);
         assert_eq!(table.renew(N1, FIRST, Some(FIRST), at(2_100)), Some(LeaseRenewal::Granted(LEASE_TTL)));
@@ -151,14 +151,14 @@ mod tests {
     }
 
     #[test]
-    fn a_heartbeat_of_an_ended_incarnation_reports_a_lapse() {
+    fn heartbeat_from_ended_incarnation_returns_lapsed() {
         let mut table = LeaseTable::default();
         assert_eq!(table.renew(N1, FIRST, Some(Incarnation(11)), at(0)), Some(LeaseRenewal::Lapsed));
         assert_eq!(table.renew(N1, FIRST, None, at(0)), Some(LeaseRenewal::Lapsed));
     }
 
     #[test]
-    fn a_leader_that_slept_grants_all_leases_again() {
+    fn leader_extends_all_leases_after_suspend() {
         let mut table = LeaseTable::default();
         tick_until(&mut table, 0, 1_000);
         assert_eq!(table.tick(&[(N1, FIRST)], at(60_000)), []);
@@ -167,14 +167,14 @@ mod tests {
     }
 
     #[test]
-    fn a_new_incarnation_starts_with_a_full_lease() {
+    fn new_incarnation_starts_with_full_lease() {
         let mut table = LeaseTable::default();
         tick_until(&mut table, 0, ttl() - 200);
         assert_eq!(table.tick(&[(N1, Incarnation(11))], at(ttl())), []);
     }
 
     #[test]
-    fn a_lease_that_was_reported_as_lapsed_is_never_renewed() {
+    fn lapsed_lease_is_never_renewed() {
         let mut table = LeaseTable::default();
         assert_eq!(tick_until(&mut table, 0, ttl()), [(N1, FIRST)]);
         assert_eq!(table.renew(N1, FIRST, Some(FIRST), at(ttl() + 10)), Some(LeaseRenewal::Lapsed));
@@ -187,11 +187,15 @@ mod tests {
     }
 
     #[test]
-    fn a_leader_that_slept_grants_nothing_until_it_can_have_heard_from_a_quorum() {
+    fn resumed_leader_delays_grants_until_quorum_can_be_confirmed() {
         let mut table = LeaseTable::default();
         tick_until(&mut table, 0, 1_000);
         let renew = |table: &mut LeaseTable, millis| table.renew(N1, FIRST, Some(FIRST), at(millis));
-        assert_eq!(renew(&mut table, 60_000), None, "before the first tick after the sleep");
+        assert_eq!(
+            renew(&mut table, 60_000),
+            None,
+            "no lease should be granted before the first tick after a suspend"
+        );
         tick_until(&mut table, 60_001, 60_001);
         assert_eq!(renew(&mut table, 60_002), None);
         tick_until(&mut table, 60_201, 60_401);

@@ -146,7 +146,7 @@ mod tests {
     }
 
     #[test]
-    fn a_node_that_sees_a_member_joins_it_and_never_founds() {
+    fn node_joins_existing_member_instead_of_bootstrapping() {
         let member = PeerDescription { member_of: Some((ClusterId(9), NodeId(1))), ..empty("n2") };
         let seen = answers(&[Some(empty("n1")), Some(member), Some(empty("n3"))]);
         assert_eq!(
@@ -156,50 +156,46 @@ mod tests {
     }
 
     #[test]
-    fn the_lowest_name_proposes_when_all_answer_and_have_no_cluster() {
+    fn lowest_name_proposes_when_all_peers_are_empty() {
         let seen = answers(&[Some(empty("n3")), Some(empty("n1")), Some(empty("n2"))]);
         let BootstrapStep::Propose(members) = next_step(&empty("n1"), 3, &seen) else {
-            panic!("n1 does not propose")
+            panic!("n1 should propose a cluster")
         };
         assert_eq!(members.iter().map(|it| it.name.as_str()).collect::<Vec<_>>(), ["n1", "n2", "n3"]);
         assert!(matches!(next_step(&empty("n2"), 3, &seen), BootstrapStep::Wait(_)));
     }
 
     #[test]
-    fn no_cluster_is_founded_while_a_member_is_missing() {
+    fn bootstrap_waits_for_unreachable_peer() {
         let seen = answers(&[Some(empty("n1")), None, Some(empty("n3"))]);
-        let BootstrapStep::Wait(reason) = next_step(&empty("n1"), 3, &seen) else {
-            panic!("n1 does not wait")
-        };
+        let BootstrapStep::Wait(reason) = next_step(&empty("n1"), 3, &seen) else { panic!("n1 should wait") };
         assert!(reason.contains("h2:7402"), "{reason}");
     }
 
     #[test]
-    fn a_node_outside_the_list_only_joins() {
+    fn node_outside_bootstrap_list_never_proposes() {
         let seen = answers(&[Some(empty("n1")), Some(empty("n2")), Some(empty("n3"))]);
         assert!(matches!(next_step(&empty("n0"), 3, &seen), BootstrapStep::Wait(_)));
         assert!(matches!(next_step(&empty("n1"), 0, &seen), BootstrapStep::Wait(_)));
     }
 
     #[test]
-    fn a_node_that_consented_to_another_never_proposes() {
+    fn node_that_accepted_another_proposal_never_proposes() {
         let me = PeerDescription { consented_to: Some("n0".to_owned()), ..empty("n1") };
         let seen = answers(&[Some(me.clone()), Some(empty("n2")), Some(empty("n3"))]);
         assert!(matches!(next_step(&me, 3, &seen), BootstrapStep::Wait(_)));
     }
 
     #[test]
-    fn a_node_that_lost_its_folder_does_not_propose_to_nodes_that_have_consented() {
+    fn wiped_node_does_not_propose_again_after_peers_accepted() {
         let other = PeerDescription { consented_to: Some("n1".to_owned()), ..empty("n2") };
         let seen = answers(&[Some(empty("n1")), Some(other), Some(empty("n3"))]);
-        let BootstrapStep::Wait(reason) = next_step(&empty("n1"), 3, &seen) else {
-            panic!("n1 does not wait")
-        };
+        let BootstrapStep::Wait(reason) = next_step(&empty("n1"), 3, &seen) else { panic!("n1 should wait") };
         assert!(reason.contains("n2 has accepted a proposal by n1"), "{reason}");
     }
 
     #[test]
-    fn two_nodes_of_one_name_stop_the_founding() {
+    fn duplicate_node_name_aborts_bootstrap() {
         let twin = PeerDescription { storage: StorageId(1), ..empty("n1") };
         let seen = answers(&[Some(empty("n1")), Some(twin), Some(empty("n3"))]);
         assert!(matches!(next_step(&empty("n1"), 3, &seen), BootstrapStep::Stop(_)));

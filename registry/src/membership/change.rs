@@ -167,13 +167,13 @@ mod tests {
     }
 
     #[test]
-    fn the_last_voter_stays() {
+    fn last_voter_cannot_be_removed() {
         let checked = voters(&[1], &[1]).check_loss_of(NodeId(1), "n1");
         assert_eq!(refusal(checked), Some(Refusal::LastVoter));
     }
 
     #[test]
-    fn a_voter_that_the_quorum_needs_stays() {
+    fn voter_required_for_quorum_cannot_be_removed() {
         for (all, reachable, lost, at_risk) in [
             (&[1, 2, 3][..], &[1, 2, 3][..], 2, false),
             (&[1, 2, 3], &[1, 2], 2, true),
@@ -182,23 +182,31 @@ mod tests {
             (&[1, 2, 3, 4, 5], &[1, 2, 3], 3, true),
         ] {
             let checked = voters(all, reachable).check_loss_of(NodeId(lost), "it");
-            assert_eq!(refusal(checked).is_some(), at_risk, "{lost} of {all:?}, {reachable:?} reachable");
+            assert_eq!(
+                refusal(checked).is_some(),
+                at_risk,
+                "wrong decision on removing {lost} from {all:?} with {reachable:?} reachable"
+            );
         }
     }
 
     #[test]
-    fn while_there_is_a_quorum_a_voter_that_is_down_can_always_go() {
+    fn unreachable_voter_can_be_removed_while_quorum_holds() {
         for count in 2..=9_u64 {
             let all: Vec<u64> = (1..=count).collect();
             for up in count / 2 + 1..count {
                 let up: Vec<u64> = (1..=up).collect();
-                assert_eq!(voters(&all, &up).check_loss_of(NodeId(count), "it"), Ok(()), "{up:?} of {count}");
+                assert_eq!(
+                    voters(&all, &up).check_loss_of(NodeId(count), "it"),
+                    Ok(()),
+                    "removal should be allowed with {up:?} of {count} voters reachable"
+                );
             }
         }
     }
 
     #[test]
-    fn a_learner_is_promoted_only_if_a_voter_is_missing_and_it_is_reachable_and_caught_up() {
+    fn promotion_requires_vacancy_and_reachable_caught_up_learner() {
         let learner = |matched| Learner {
             id: NodeId(4),
             incarnation: Incarnation(1),

@@ -53,7 +53,7 @@ mod tests {
     }
 
     #[test]
-    fn the_level_rises_to_the_lowest_level_of_all_members() {
+    fn feature_level_rises_to_minimum_across_members() {
         let members = [member(1, 4), member(2, 2), member(3, 3)];
         let raised = raise(FeatureLevel(1), &members).unwrap();
         assert_eq!(raised.level, FeatureLevel(2));
@@ -64,13 +64,13 @@ mod tests {
     }
 
     #[test]
-    fn a_member_that_never_registered_keeps_the_level_down() {
+    fn unregistered_member_blocks_feature_level_raise() {
         assert_eq!(raise(FeatureLevel(0), &[member(1, 1), member(3, 0)]), None);
         assert_eq!(raise(FeatureLevel(0), &[]), None);
     }
 
     #[test]
-    fn the_refusal_says_what_to_do() {
+    fn level_refusal_suggests_next_step() {
         assert_eq!(refusal(FeatureLevel(1), FeatureLevel(1)), None);
         let held = refusal(FeatureLevel(1), FeatureLevel(0)).unwrap();
         assert!(held.contains("max_feature_level"), "{held}");

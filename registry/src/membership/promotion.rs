@@ -122,25 +122,33 @@ mod tests {
     fn promoted(voters: usize, learners: &[Learner]) -> Option<NodeId> {
         let mut promotions = PromotionTracker::default();
         let begun = BootInstant::from_millis(1_000);
-        assert_eq!(promotions.next(begun, voters, WANTED, learners, 1_000), None, "at once");
+        assert_eq!(
+            promotions.next(begun, voters, WANTED, learners, 1_000),
+            None,
+            "learner should not be promoted immediately"
+        );
         promotions.next(begun + PROMOTE_STABLE, voters, WANTED, learners, 1_000)
     }
 
     #[test]
-    fn a_caught_up_learner_is_promoted_while_voters_are_missing() {
+    fn caught_up_learner_fills_voter_vacancy() {
         assert_eq!(promoted(2, &[learner(4, 990), learner(5, 995)]), Some(NodeId(5)));
     }
 
     #[test]
-    fn a_learner_of_the_zone_with_the_fewest_voters_comes_first() {
+    fn promotion_prefers_zone_with_fewest_voters() {
         let beside = |voters_beside, learner| Learner { voters_beside, ..learner };
         let learners = [beside(1, learner(4, 1_000)), beside(0, learner(5, 990)), beside(0, learner(6, 995))];
         assert_eq!(promoted(2, &learners), Some(NodeId(6)));
-        assert_eq!(promoted(2, &[learners[0], beside(0, learner(7, 10))]), Some(NodeId(4)), "7 lags");
+        assert_eq!(
+            promoted(2, &[learners[0], beside(0, learner(7, 10))]),
+            Some(NodeId(4)),
+            "lagging learner 7 should be skipped"
+        );
     }
 
     #[test]
-    fn learners_are_stable_whether_a_voter_is_missing_or_not() {
+    fn learner_stability_is_tracked_without_voter_vacancy() {
         let mut promotions = PromotionTracker::default();
         let begun = BootInstant::from_millis(1_000);
         let stable =
@@ -152,7 +160,7 @@ mod tests {
     }
 
     #[test]
-    fn a_learner_that_lags_or_is_not_heard_for_a_moment_stays_and_one_that_was_down_has_just_come() {
+    fn learner_uptime_survives_brief_lag_but_resets_on_restart() {
         let (mut promotions, begun) = (PromotionTracker::default(), BootInstant::from_millis(1_000));
         let unheard = Learner { eligible: false, ..learner(4, 10) };
         let back = Learner { incarnation: Incarnation(2), ..learner(5, 1_000) };
@@ -167,23 +175,23 @@ mod tests {
     }
 
     #[test]
-    fn a_learner_that_lags_is_not_promoted() {
+    fn lagging_learner_is_not_promoted() {
         let silent = Learner { matched: None, ..learner(5, 0) };
         assert_eq!(promoted(2, &[learner(4, 10), silent]), None);
     }
 
     #[test]
-    fn a_learner_that_is_down_or_was_demoted_is_not_promoted() {
+    fn ineligible_learner_is_not_promoted() {
         assert_eq!(promoted(2, &[Learner { eligible: false, ..learner(4, 1_000) }]), None);
     }
 
     #[test]
-    fn no_learner_is_promoted_once_there_are_enough_voters() {
+    fn no_learner_is_promoted_with_enough_voters() {
         assert_eq!(promoted(WANTED, &[learner(4, 1_000)]), None);
     }
 
     #[test]
-    fn the_time_starts_again_for_a_learner_that_falls_behind() {
+    fn promotion_timer_resets_when_learner_falls_behind() {
         let mut promotions = PromotionTracker::default();
         let begun = BootInstant::from_millis(1_000);
         let half = begun + PROMOTE_STABLE / 2;

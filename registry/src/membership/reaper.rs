@@ -41,7 +41,7 @@ mod tests {
     }
 
     #[test]
-    fn a_learner_is_removed_once_it_was_down_for_long_enough() {
+    fn down_learner_is_removed_after_ttl() {
         let (mut reaper, down) = (LearnerReaper::default(), [NodeId(4)]);
         assert_eq!(reaper.next(at(0), &down, TTL), None);
         assert_eq!(reaper.next(at(599), &down, TTL), None);
@@ -49,7 +49,7 @@ mod tests {
     }
 
     #[test]
-    fn the_time_starts_again_when_the_learner_comes_back_or_the_leader_changes() {
+    fn timer_resets_on_learner_return_or_leader_change() {
         let (mut reaper, down) = (LearnerReaper::default(), [NodeId(4)]);
         reaper.next(at(0), &down, TTL);
         reaper.next(at(300), &[], TTL);
@@ -57,6 +57,6 @@ mod tests {
         reaper.clear();
         assert_eq!(reaper.next(at(1_400), &down, TTL), None);
         assert_eq!(reaper.next(at(2_000), &down, TTL), Some(NodeId(4)));
-        assert_eq!(reaper.next(at(9_000), &down, Duration::ZERO), None, "never");
+        assert_eq!(reaper.next(at(9_000), &down, Duration::ZERO), None, "zero TTL should disable removal");
     }
 }

@@ -125,14 +125,14 @@ mod tests {
         DiskClaim { storage: StorageId(7), boot: BootCounter(4), vote_term: 2, last_log: LogIndex(100) };
 
     #[test]
-    fn a_folder_that_has_everything_is_sound() {
+    fn up_to_date_directory_is_accepted() {
         assert_eq!(check(&SOUND, &EXPECTED), Ok(()));
         let ahead = DiskClaim { vote_term: 9, last_log: LogIndex(900), boot: BootCounter(9), ..SOUND };
         assert_eq!(check(&ahead, &EXPECTED), Ok(()));
     }
 
     #[test]
-    fn a_copy_from_before_an_earlier_start_counts_too_few_starts() {
+    fn stale_boot_counter_is_detected_as_rollback() {
         let found = DiskClaim { boot: BootCounter(3), ..SOUND };
         assert_eq!(
             check(&found, &EXPECTED),
@@ -141,20 +141,20 @@ mod tests {
     }
 
     #[test]
-    fn a_copy_from_within_the_last_start_lacks_acknowledged_entries() {
+    fn missing_acknowledged_entries_are_detected_as_rollback() {
         let found = DiskClaim { last_log: LogIndex(99), ..SOUND };
         let behind = Rollback::Log { acknowledged: LogIndex(100), last: LogIndex(99) };
         assert_eq!(check(&found, &EXPECTED), Err(behind));
     }
 
     #[test]
-    fn a_copy_from_before_a_vote_lacks_it() {
+    fn stale_vote_is_detected_as_rollback() {
         let found = DiskClaim { vote_term: 1, ..SOUND };
         assert_eq!(check(&found, &EXPECTED), Err(Rollback::Vote { followed: 2, term: 1 }));
     }
 
     #[test]
-    fn another_folder_is_refused() {
+    fn different_storage_id_is_rejected() {
         let found = DiskClaim { storage: StorageId(8), ..SOUND };
         assert_eq!(check(&found, &EXPECTED), Err(Rollback::OtherFolder));
     }

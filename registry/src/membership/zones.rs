@@ -79,7 +79,7 @@ mod tests {
     }
 
     #[test]
-    fn a_voter_without_a_zone_prevents_all_exchanges() {
+    fn voter_without_zone_prevents_all_exchanges() {
         let (mut voters, learners) =
             (members(&[1, 1, 1]), [ZonedMember { id: NodeId(4), zone: "z2".into() }]);
         assert!(exchange(&voters, &learners, LEADER).is_some());
@@ -88,7 +88,7 @@ mod tests {
     }
 
     #[test]
-    fn without_zones_all_learners_are_equal_and_none_gets_a_vote() {
+    fn cluster_without_zones_makes_no_exchanges() {
         let no_zone = |id| ZonedMember { id: NodeId(id), zone: "".into() };
         let (voters, learners) = ([1, 2, 3].map(no_zone), [4, 5].map(no_zone));
         assert!(learners.iter().all(|learner| voters_beside(&learner.zone, &voters) == 3));
@@ -97,17 +97,17 @@ mod tests {
 
     proptest! {
         #[test]
-        fn exchanges_end_with_as_few_voters_in_one_zone_as_possible(zones in vec(0..5_u8, 3..10), five: bool) {
+        fn exchanges_minimize_voters_per_zone(zones in vec(0..5_u8, 3..10), five: bool) {
             let count = if five && zones.len() >= 5 { 5 } else { 3 };
             let all = members(&zones);
             let (mut voters, mut learners) = (all[..count].to_vec(), all[count..].to_vec());
             let mut exchanges = 0;
             while let Some(VoteExchange { voter, learner }) = exchange(&voters, &learners, LEADER) {
                 exchanges += 1;
-                prop_assert!(exchanges < count, "one for each voter but the leader is enough");
+                prop_assert!(exchanges < count, "should need at most one exchange per non-leader voter");
                 prop_assert_ne!(voter, LEADER);
-                let out = voters.iter().position(|it| it.id == voter).expect("it votes");
-                let next = learners.iter().position(|it| it.id == learner).expect("it does not vote");
+                let out = voters.iter().position(|it| it.id == voter).expect("demoted node should be a voter");
+                let next = learners.iter().position(|it| it.id == learner).expect("promoted node should be a learner");
                 std::mem::swap(&mut voters[out], &mut learners[next]);
             }
             prop_assert_eq!(most_in_one_zone(&voters), fewest_possible(&all, count), "{:?}", voters);

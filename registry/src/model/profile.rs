@@ -116,7 +116,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn a_star_among_the_actions_stands_for_all() {
+    fn wildcard_action_matches_all_actions() {
         let offers =
             |actions: &[&str], action| Profile::new([], [], actions.iter().copied(), 1).offers(action);
         assert!(offers(&["echo", "sleep"], "sleep") && !offers(&["echo", "sleep"], "sign"));

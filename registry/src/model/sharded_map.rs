@@ -99,7 +99,7 @@ mod tests {
 
     proptest! {
         #[test]
-        fn it_behaves_like_a_map_and_copies_keep_their_entries(
+        fn matches_btree_map_and_clones_are_isolated(
             steps in prop::collection::vec((0..20_u8, prop::option::of(any::<u16>())), 0..100)
         ) {
             let (mut sharded, mut plain) = (ShardedMap::default(), BTreeMap::new());

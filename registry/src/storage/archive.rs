@@ -109,40 +109,40 @@ mod tests {
     }
 
     #[test]
-    fn the_data_of_a_removed_node_is_archived_as_a_whole() {
+    fn removed_node_data_is_fully_archived() {
         let (_folder, dir) = folder(true, false);
         let archive = archived(&dir);
         assert_eq!(fs::read(archive.join("log").join("db")).unwrap(), b"entries");
         assert!(archive.join("identity").exists() && is_newcomers(&dir));
-        assert!(archive_removed_data(&dir).is_none(), "a new node's folder was archived");
+        assert!(archive_removed_data(&dir).is_none(), "new node's data directory should not be archived");
     }
 
     fn archived(dir: &DataDir) -> PathBuf {
         match archive_removed_data(dir) {
             Some(RemovedData::Archived(archive)) => archive,
-            other => panic!("it was not archived: {other:?}"),
+            other => panic!("data was not archived: {other:?}"),
         }
     }
 
     #[test]
-    fn the_data_of_a_node_that_left_is_deleted_and_an_older_archive_stays() {
+    fn departed_node_data_is_deleted_but_older_archive_remains() {
         let (folder, dir) = folder(true, true);
         fs::create_dir(folder.path().join("removed-3-1")).unwrap();
         assert_eq!(archive_removed_data(&dir), Some(RemovedData::Deleted));
         assert!(is_newcomers(&dir));
         assert!(folder.path().join("removed-3-1").exists());
-        assert!(archive_removed_data(&dir).is_none(), "it is a new node's folder now");
+        assert!(archive_removed_data(&dir).is_none(), "emptied data directory should be treated as new");
     }
 
     #[test]
-    fn the_data_of_a_member_stays() {
+    fn member_data_is_not_archived() {
         let (_folder, dir) = folder(false, false);
         assert!(archive_removed_data(&dir).is_none());
         assert!(dir.log_path().join("db").exists());
     }
 
     #[test]
-    fn the_next_start_after_a_crash_archives_the_rest() {
+    fn interrupted_archiving_completes_at_next_start() {
         let (_folder, dir) = folder(true, false);
         fs::remove_dir_all(dir.log_path()).unwrap();
         let archive = archived(&dir);

@@ -170,7 +170,7 @@ mod tests {
     }
 
     #[test]
-    fn other_users_lose_their_permissions_and_new_files_are_the_owners() {
+    fn world_access_is_revoked_and_new_files_are_private() {
         let folder = tempfile::tempdir().unwrap();
         let inside = folder.path().join("snapshots");
         fs::create_dir(&inside).unwrap();

@@ -94,18 +94,18 @@ mod tests {
     }
 
     #[test]
-    fn a_saved_identity_is_loaded() {
+    fn identity_round_trips() {
         let folder = tempfile::tempdir().unwrap();
         let dir = DataDir::open(folder.path(), "n1").unwrap();
         assert!(load(&dir).unwrap().is_none());
         save(&dir, &identity()).unwrap();
         save(&dir, &identity()).unwrap();
         assert_eq!(load(&dir).unwrap(), Some(identity()));
-        assert_eq!(peek(folder.path()), Some(identity()), "while the folder is in use");
+        assert_eq!(peek(folder.path()), Some(identity()), "peek should work while the directory is locked");
     }
 
     #[test]
-    fn a_flipped_byte_refuses_and_says_what_to_do() {
+    fn flipped_byte_fails_with_recovery_instructions() {
         let folder = tempfile::tempdir().unwrap();
         let dir = DataDir::open(folder.path(), "n1").unwrap();
         save(&dir, &identity()).unwrap();
@@ -121,7 +121,7 @@ mod tests {
     }
 
     #[test]
-    fn a_newer_format_is_refused_by_its_number() {
+    fn newer_format_is_rejected_with_version_number() {
         let folder = tempfile::tempdir().unwrap();
         let dir = DataDir::open(folder.path(), "n1").unwrap();
         fs::write(dir.identity_path(), seal(9, b"")).unwrap();
@@ -129,7 +129,7 @@ mod tests {
     }
 
     #[test]
-    fn a_second_process_is_told_which_folder_is_in_use() {
+    fn second_open_reports_directory_in_use() {
         let folder = tempfile::tempdir().unwrap();
         let first = DataDir::open(&folder.path().join("data"), "n1").unwrap();
         let error = DataDir::open(&folder.path().join("data"), "n2").unwrap_err().to_string();
@@ -139,7 +139,7 @@ mod tests {
     }
 
     #[test]
-    fn the_folder_is_for_its_owner_alone() {
+    fn new_directory_is_accessible_only_to_owner() {
         use std::os::unix::fs::PermissionsExt;
         let folder = tempfile::tempdir().unwrap();
         let dir = DataDir::open(&folder.path().join("a").join("b"), "n1").unwrap();

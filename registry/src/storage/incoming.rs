@@ -131,7 +131,7 @@ mod tests {
     }
 
     #[test]
-    fn a_killed_replacement_is_finished_by_the_next_process() {
+    fn interrupted_replacement_completes_at_next_open() {
         // Simulate a crash after each possible number of renames.
         for moved in 0..=PARTS.len() * 2 {
             let root = tempfile::tempdir().unwrap();
@@ -152,8 +152,12 @@ mod tests {
                 }
             }
             let dir = DataDir::open(&folder, "n1").unwrap();
-            assert_eq!(content(dir.path()), ["new"; 4], "after {moved} steps");
-            assert_eq!(content(&archive), ["old"; 4], "after {moved} steps");
+            assert_eq!(
+                content(dir.path()),
+                ["new"; 4],
+                "wrong directory content after a crash at step {moved}"
+            );
+            assert_eq!(content(&archive), ["old"; 4], "wrong archive content after a crash at step {moved}");
             assert!(!ready.exists());
         }
     }
@@ -168,11 +172,11 @@ mod tests {
         let dir = DataDir::open(root.path(), "n1").unwrap();
         assert_eq!(content(dir.path()), ["old"; 4]);
         let again = begin(dir.path(), "n1").unwrap();
-        assert!(first_content(&again).unwrap().is_none(), "an earlier attempt was not removed");
+        assert!(first_content(&again).unwrap().is_none(), "incomplete earlier attempt should be removed");
     }
 
     #[test]
-    fn an_empty_folder_is_told_from_one_that_is_not() {
+    fn first_content_distinguishes_empty_from_non_empty_directory() {
         let root = tempfile::tempdir().unwrap();
         let dir = DataDir::open(root.path(), "n1").unwrap();
         fs::create_dir(root.path().join("lost+found")).unwrap();

@@ -118,10 +118,11 @@ mod tests {
     }
 
     #[test]
-    fn the_size_is_known_to_the_nearest_mark() {
+    fn size_is_accurate_to_nearest_mark() {
         let volume = of(1..1_001, MIB / 10);
-        let near =
-            |found: u64, wanted: u64| assert!(found.abs_diff(wanted) <= 2 * MIB, "{found}, not {wanted}");
+        let near = |found: u64, wanted: u64| {
+            assert!(found.abs_diff(wanted) <= 2 * MIB, "got {found} bytes, expected about {wanted}")
+        };
         near(volume.between(0, 1_000), 100 * MIB);
         near(volume.between(500, 1_000), 50 * MIB);
         near(volume.between(500, 600), 10 * MIB);
@@ -130,17 +131,21 @@ mod tests {
     }
 
     #[test]
-    fn the_newest_entries_are_kept_within_the_limit() {
+    fn newest_entries_are_kept_within_limit() {
         let volume = of(1..1_001, MIB / 10);
         let kept_after = volume.keeping(1_000, 20 * MIB);
         assert!((800..=820).contains(&kept_after), "{kept_after}");
         let kept_after = volume.keeping(500, 20 * MIB);
         assert!((290..=320).contains(&kept_after), "{kept_after}");
-        assert_eq!(volume.keeping(1_000, 200 * MIB), 0, "all of it");
+        assert_eq!(
+            volume.keeping(1_000, 200 * MIB),
+            0,
+            "all entries should be kept if the log fits the limit"
+        );
     }
 
     #[test]
-    fn an_entry_larger_than_the_limit_is_not_kept() {
+    fn entry_larger_than_limit_is_not_kept() {
         let volume = of(1..4, 8 * MIB);
         assert_eq!(volume.keeping(3, MIB), 3);
     }
@@ -159,12 +164,12 @@ mod tests {
     }
 
     #[test]
-    fn the_number_of_marks_is_limited() {
+    fn mark_count_is_bounded() {
         let volume = of(1..20_000, 2 * MIB);
         assert!(volume.marks.len() <= LOG_SIZE_MARKS, "{}", volume.marks.len());
         let all = volume.between(0, 20_000);
         assert_eq!(all, 19_999 * 2 * MIB);
         let half = volume.between(10_000, 20_000);
-        assert!(half.abs_diff(all / 2) < all / 100, "{half} of {all}");
+        assert!(half.abs_diff(all / 2) < all / 100, "{half} should be about half of {all}");
     }
 }

@@ -315,7 +315,7 @@ mod tests {
     }
 
     #[tokio::test]
-    async fn a_crash_loses_exactly_the_unsynced_writes() {
+    async fn crash_loses_exactly_unsynced_writes() {
         let (disk, acknowledged) = (MemoryDisk::new(SyncPolicy::Manual), Arc::default());
         let log = MemoryLog::open(&disk);
         append(&log, 0, &acknowledged).await;
@@ -324,7 +324,7 @@ mod tests {
         disk.sync();
         assert_eq!(acknowledged.load(Ordering::SeqCst), 2);
         append(&log, 2, &acknowledged).await;
-        assert_eq!(log.read(0..9, 99).await.unwrap().len(), 3, "readable before it is synced");
+        assert_eq!(log.read(0..9, 99).await.unwrap().len(), 3, "unsynced entry should be readable");
         assert_eq!(disk.unsynced(), 1);
         disk.crash();
 
@@ -332,11 +332,11 @@ mod tests {
         let log = MemoryLog::open(&disk);
         disk.sync();
         assert_eq!(log.read(0..9, 99).await.unwrap(), [entry(0), entry(1)]);
-        assert_eq!(acknowledged.load(Ordering::SeqCst), 2, "a lost write is never acknowledged");
+        assert_eq!(acknowledged.load(Ordering::SeqCst), 2, "lost write should never be acknowledged");
     }
 
     #[tokio::test]
-    async fn a_vote_waits_for_the_sync() {
+    async fn save_vote_waits_for_sync() {
         let disk = MemoryDisk::new(SyncPolicy::Manual);
         let log = MemoryLog::open(&disk);
         let vote = StoredVote { term: 2, node: 1, committed: false };
@@ -347,7 +347,7 @@ mod tests {
     }
 
     #[tokio::test]
-    async fn a_lying_disk_has_acknowledged_writes_that_a_crash_loses() {
+    async fn lying_disk_loses_acknowledged_writes_on_crash() {
         let (disk, acknowledged) = (MemoryDisk::new(SyncPolicy::Lying), Arc::default());
         append(&MemoryLog::open(&disk), 0, &acknowledged).await;
         assert_eq!((acknowledged.load(Ordering::SeqCst), disk.unsynced()), (1, 1));
@@ -356,7 +356,7 @@ mod tests {
     }
 
     #[tokio::test]
-    async fn a_failed_log_acknowledges_nothing() {
+    async fn failed_log_acknowledges_no_writes() {
         let disk = MemoryDisk::new(SyncPolicy::Manual);
         let log = MemoryLog::open(&disk);
         let (sender, answer) = std::sync::mpsc::channel();

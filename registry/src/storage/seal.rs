@@ -64,23 +64,26 @@ mod tests {
     use super::*;
 
     #[test]
-    fn a_sealed_payload_is_unsealed() {
+    fn sealed_payload_round_trips() {
         assert_eq!(unseal(1, &seal(1, b"vote")), Ok(&b"vote"[..]));
         assert_eq!(unseal(1, &seal(1, b"")), Ok(&b""[..]));
     }
 
     #[test]
-    fn any_flipped_byte_is_noticed() {
+    fn any_flipped_byte_is_detected() {
         let sealed = seal(1, b"vote");
         for at in 0..sealed.len() {
             let mut flipped = sealed.clone();
             flipped[at] ^= 0x10;
-            assert!(matches!(unseal(1, &flipped), Err(SealError::Length | SealError::Checksum)), "byte {at}");
+            assert!(
+                matches!(unseal(1, &flipped), Err(SealError::Length | SealError::Checksum)),
+                "flipped byte {at} should be detected"
+            );
         }
     }
 
     #[test]
-    fn a_newer_format_is_distinguished_from_damage() {
+    fn newer_format_is_distinguished_from_corruption() {
         assert_eq!(unseal(1, &seal(2, b"vote")), Err(SealError::Format(2)));
     }
 

@@ -312,7 +312,7 @@ mod tests {
         loop {
             let found = view.devices_after("", after.as_deref(), filter, PAGE);
             let found: Vec<_> = found.into_iter().map(|device| device.key.device.to_string()).collect();
-            assert_eq!(found, rows.page(&is_listed, after.as_deref()), "after {after:?}");
+            assert_eq!(found, rows.page(&is_listed, after.as_deref()), "wrong page after {after:?}");
             let Some(last) = found.last() else { return (pages, ahead) };
             let number: usize = last.parse().unwrap();
             if number < 2 * DEVICES - 100 {
@@ -328,14 +328,14 @@ mod tests {
     }
 
     #[test]
-    fn pages_have_the_devices_of_their_time_and_are_read_ahead_in_long_lists() {
+    fn long_listings_use_read_ahead_and_return_current_devices() {
         let (pages, ahead) = read_all(&DeviceFilter::default(), |_| true);
-        assert!(ahead > pages / 3, "{ahead} of {pages}");
+        assert!(ahead > pages / 3, "only {ahead} of {pages} pages were read ahead");
         let labels = DeviceFilter { labels: vec![("kind", "third")], ..DeviceFilter::default() };
         let (pages, ahead) = read_all(&labels, |kind| kind == "third");
-        assert!(ahead > pages / 3, "{ahead} of {pages}");
+        assert!(ahead > pages / 3, "only {ahead} of {pages} pages were read ahead");
         let group = DeviceFilter { group: Some("third"), ..DeviceFilter::default() };
         let (_, ahead) = read_all(&group, |kind| kind == "third");
-        assert_eq!(ahead, 0, "a small group has an index of its own");
+        assert_eq!(ahead, 0, "small group should use its index instead of read-ahead");
     }
 }

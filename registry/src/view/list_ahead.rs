@@ -177,29 +177,29 @@ mod tests {
     }
 
     #[test]
-    fn a_range_has_the_ids_that_were_read_and_those_that_came_since() {
+    fn range_includes_scanned_and_newly_created_ids() {
         let ahead = ReadAhead::default();
         ahead.created(&DeviceKey::new("", "c0"));
-        let number = ahead.begin("default", "b", 100).expect("a range");
+        let number = ahead.begin("default", "b", 100).expect("a range slot should be available");
         for id in ["b", "c1", "e1", "d5"] {
             ahead.created(&DeviceKey::new("", id));
         }
         ahead.created(&DeviceKey::new("other", "c2"));
-        assert_eq!(next(&ahead, "b", 9), None, "the rows are not read yet");
+        assert_eq!(next(&ahead, "b", 9), None, "incomplete range should not be served");
         ahead.complete(number, ids(&["c", "d", "e"]), Some("e".into()));
         ahead.created(&DeviceKey::new("", "c3"));
         ahead.created(&DeviceKey::new("", "f"));
-        assert_eq!(next(&ahead, "a", 9), None, "ids before the range are missing");
+        assert_eq!(next(&ahead, "a", 9), None, "range should not serve ids before its start");
         assert_eq!(next(&ahead, "b", 3), Some(vec!["c".into(), "c1".into(), "c3".into()]));
         assert_eq!(next(&ahead, "c3", 9), Some(vec!["d".into(), "d5".into(), "e".into()]));
-        assert_eq!(next(&ahead, "c3", 9), None, "the range was read to its end");
+        assert_eq!(next(&ahead, "c3", 9), None, "exhausted range should be dropped");
         assert!(!ahead.is_used.load(Ordering::Relaxed));
     }
 
     #[test]
-    fn the_last_range_says_that_nothing_follows() {
+    fn final_range_reports_end_of_list() {
         let ahead = ReadAhead::default();
-        let number = ahead.begin("default", "b", 100).expect("a range");
+        let number = ahead.begin("default", "b", 100).expect("a range slot should be available");
         ahead.complete(number, ids(&["c", "d"]), None);
         assert_eq!(next(&ahead, "b", 1), Some(vec!["c".into()]));
         assert_eq!(next(&ahead, "d", 1), Some(Vec::new()));
@@ -207,19 +207,19 @@ mod tests {
     }
 
     #[test]
-    fn ranges_are_few_and_do_not_grow_for_ever() {
+    fn range_count_and_size_are_bounded() {
         let ahead = ReadAhead::default();
         for number in 0..LISTS_AHEAD {
-            let begun = ahead.begin(&format!("n{number}"), "", 3).expect("a range");
+            let begun = ahead.begin(&format!("n{number}"), "", 3).expect("a range slot should be available");
             ahead.complete(begun, ids(&["a", "b"]), None);
         }
-        assert_eq!(ahead.begin("another", "", 3), None, "all are being read");
+        assert_eq!(ahead.begin("another", "", 3), None, "ranges in use should not be evicted");
         assert!(ahead.next("n1", "", 1).is_some());
         assert!(ahead.begin("another", "", 3).is_some());
-        assert_eq!(ahead.next("n0", "", 1), None, "the oldest that nobody reads gave way");
+        assert_eq!(ahead.next("n0", "", 1), None, "oldest idle range should be evicted");
         ahead.created(&DeviceKey::new("n1", "c"));
         assert!(ahead.next("n1", "", 1).is_some());
         ahead.created(&DeviceKey::new("n1", "d"));
-        assert_eq!(ahead.next("n1", "", 1), None, "it had too many ids");
+        assert_eq!(ahead.next("n1", "", 1), None, "range with too many ids should be dropped");
     }
 }

@@ -196,7 +196,7 @@ mod tests {
     }
 
     #[test]
-    fn no_row_is_lost_as_a_shard_grows_and_shrinks() {
+    fn rows_survive_shard_growth_and_shrinkage() {
         let profile = Arc::new(Profile::default());
         let class = DeviceClass::new(1, "default".into(), (profile.clone(), profile), None, None);
         let (class, owner) = (Arc::new(class), RecordOwner::Device { away_since: UnixMillis(0) });
@@ -209,14 +209,20 @@ mod tests {
             let new = row(number);
             let (slot, _) = shard.insert(hash_of(&new), new, hash_of);
             assert!(shard.row(slot).is_some_and(|row| row.epoch.0 == number));
-            assert!(number % 16 != 0 || shard.is_dense(hash_of), "after {number} came");
+            assert!(
+                number % 16 != 0 || shard.is_dense(hash_of),
+                "shard should be dense after insertion {number}"
+            );
         }
         for number in 0..2_000 {
             let old = row(number * 7 % 2_000);
             let (slot, _) = shard.find(hash_of(&old), "default", &old.device).unwrap();
             shard.remove(slot, hash_of);
             assert!(!is_found(&shard, &old));
-            assert!(number % 16 != 0 || shard.is_dense(hash_of), "after {number} went");
+            assert!(
+                number % 16 != 0 || shard.is_dense(hash_of),
+                "shard should be dense after removal {number}"
+            );
         }
         assert!(shard.chunks.is_empty());
     }

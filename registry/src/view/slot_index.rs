@@ -186,7 +186,7 @@ mod tests {
     impl Table {
         fn insert(&mut self, hash: u64) {
             let slot = self.index.insert(hash).unwrap();
-            assert_eq!(self.hashes.insert(slot, hash), None, "a slot is given once");
+            assert_eq!(self.hashes.insert(slot, hash), None, "slot should not be allocated twice");
         }
 
         fn find(&self, hash: u64) -> Option<u32> {
@@ -201,7 +201,7 @@ mod tests {
             self.hashes.remove(&hole);
             for (from, to) in moves {
                 let hash = self.hashes.remove(&from).unwrap();
-                assert_eq!(self.hashes.insert(to, hash), None, "a row moves into a free slot");
+                assert_eq!(self.hashes.insert(to, hash), None, "row should move only into a free slot");
             }
         }
     }
@@ -213,7 +213,7 @@ mod tests {
     }
 
     #[test]
-    fn inserted_hashes_are_found_and_no_others() {
+    fn only_inserted_hashes_are_found() {
         let mut table = Table { index: SlotIndex::with_slots(256), hashes: HashMap::new() };
         assert_eq!(SlotIndex::default().find(1, |_| true), None);
         (0..224).for_each(|number| table.insert(hash(number)));
@@ -224,7 +224,7 @@ mod tests {
     }
 
     #[test]
-    fn a_removed_hash_is_gone_and_all_others_are_found() {
+    fn removing_hash_keeps_other_hashes_findable() {
         let mut table = Table { index: SlotIndex::with_slots(256), hashes: HashMap::new() };
         (0..256).for_each(|number| table.insert(hash(number)));
         for number in 0..256 {
@@ -232,7 +232,7 @@ mod tests {
             table.remove(hash(number));
             assert_eq!(table.find(hash(number)), None);
             for other in table.hashes.values() {
-                assert!(table.find(*other).is_some(), "after {number} was removed");
+                assert!(table.find(*other).is_some(), "another hash was lost after removing {number}");
             }
             assert_eq!(
                 table.index.groups.iter().flatten().filter(|tag| **tag != FREE).count(),

@@ -56,7 +56,7 @@ mod tests {
     };
 
     #[test]
-    fn the_devices_of_a_group_are_found_whether_it_is_small_or_large() {
+    fn devices_of_small_and_large_groups_are_found() {
         let mut writer = Writer::new();
         for number in 0..=GROUP_ROWS_AT_ONCE {
             let key = DeviceKey::new("", &format!("{number:05}"));
@@ -73,7 +73,10 @@ mod tests {
             writer.put(entry, &key, content);
         }
         let small = |group| writer.tables().small_group("default", group, |_| true);
-        assert!(small("all").is_none(), "it would hold up the next entry");
+        assert!(
+            small("all").is_none(),
+            "large group should not be read in one step, which would block the next entry"
+        );
         assert_eq!(small("few").map(|(_, devices)| devices.len()), Some(3));
         assert_eq!(small("none"), Some((LogIndex(0), Vec::new())));
         let view = RegistryView::over(Arc::clone(writer.tables()));

@@ -275,7 +275,7 @@ impl Harness {
                 }
             }
         }
-        assert!(proposed <= 1, "two proposals at once");
+        assert!(proposed <= 1, "batcher should propose at most one batch at a time");
     }
 
     /// Registers all nodes, then commits and applies proposals until no change is pending.
@@ -299,7 +299,7 @@ impl Harness {
                 return;
             }
         }
-        panic!("changes stay pending");
+        panic!("changes are still pending after settling");
     }
 
     fn opened(&self, ticket: u64) -> Vec<Opened> {
@@ -350,11 +350,11 @@ impl Harness {
                 (Some(Completion::Done(completed)), ChangeKind::Close(epoch)) => {
                     assert!(
                         self.closed(&change.device, *epoch, completed.index),
-                        "ticket {ticket} closed nothing"
+                        "ticket {ticket} succeeded without closing a session"
                     );
                 }
                 (Some(Completion::Failed(ChangeError::Refused(_))), _) => {
-                    assert!(opened.is_empty(), "ticket {ticket} was refused and opened");
+                    assert!(opened.is_empty(), "ticket {ticket} was refused but opened a session");
                 }
                 _ => {}
             }
@@ -371,7 +371,7 @@ impl Harness {
             let completed = self.completed.get(&instance.0);
             assert!(
                 matches!(completed, Some(Completion::Done(opened)) if opened.epoch == epoch),
-                "device {number} has another session than the result {completed:?}"
+                "session of device {number} does not match the result {completed:?}"
             );
         }
     }

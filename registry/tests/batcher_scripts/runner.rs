@@ -88,7 +88,7 @@ impl Runner {
 }
 
 fn number(word: &str) -> u64 {
-    word.parse().unwrap_or_else(|_| panic!("{word} is no number"))
+    word.parse().unwrap_or_else(|_| panic!("{word} is not a number"))
 }
 
 fn value(line: &str, key: &str) -> Option<u64> {
@@ -141,7 +141,7 @@ fn show(effect: &Effect) -> String {
                 };
                 format!("propose batch {} of {}: {changes}", batch.number, batch.incarnation)
             }
-            other => panic!("the batcher proposed {other}"),
+            other => panic!("batcher proposed a non-batch command: {other}"),
         },
         Effect::Complete(Ticket(ticket), Completion::Done(opened)) => {
             format!("ticket {ticket}: done, {} at {}", show_epoch(opened.epoch), opened.index)

@@ -128,7 +128,7 @@ async fn start_when_free(config: RegistryConfig) -> Result<Registry, StartError>
             }
         }
     };
-    tokio::time::timeout(TIMEOUT, started).await.expect("the folder is still in use")
+    tokio::time::timeout(TIMEOUT, started).await.expect("data directory was not released in time")
 }
 
 impl Node {

@@ -46,7 +46,7 @@ impl<'a> Line<'a> {
     }
 
     pub(crate) fn id(self, at: usize) -> u64 {
-        self.word(at).parse().unwrap_or_else(|_| panic!("{:?}: word {at} is no number", self.0))
+        self.word(at).parse().unwrap_or_else(|_| panic!("{:?}: word {at} is not a number", self.0))
     }
 
     /// Parses each `key=node:incarnation`.
@@ -93,7 +93,7 @@ impl<'a> Line<'a> {
             ("disconnect", ..) => {
                 DeviceChange::Disconnect { epoch: epoch(base, change.word(2)), at: change.clock() }
             }
-            (other, ..) => panic!("{other} is no change of a device"),
+            (other, ..) => panic!("unknown device change {other}"),
         };
         ChangeDeviceInGroups { device, groups: self.all("group").map(Into::into).collect(), change }.into()
     }
@@ -262,6 +262,6 @@ pub(crate) fn group(text: &str) -> (&str, &str) {
 
 /// Parses `index.position`.
 pub(crate) fn epoch(base: u64, text: &str) -> Epoch {
-    let (index, position) = text.split_once('.').unwrap_or_else(|| panic!("{text:?} is no epoch"));
+    let (index, position) = text.split_once('.').unwrap_or_else(|| panic!("{text:?} is not a valid epoch"));
     Epoch::new(base, LogIndex(index.parse().unwrap()), position.parse().unwrap())
 }

@@ -37,7 +37,7 @@ fn apply(state: &mut State, change: DeviceCommandChange) {
 }
 
 #[test]
-fn a_command_that_was_sent_is_sent_again_by_the_restored_cluster() {
+fn restored_cluster_resends_sent_command() {
     let folder = tempfile::tempdir().unwrap();
     let mut old = state(&[vec![1]]);
     apply(&mut old, store());
@@ -77,5 +77,8 @@ fn a_command_that_was_sent_is_sent_again_by_the_restored_cluster() {
     apply(&mut state, second);
     let again = state.view().device_command(command).unwrap();
     assert_eq!((again.state, again.attempts), (DeviceCommandState::Sent, 2));
-    assert!(again.last_attempt_id() > sent.last_attempt_id(), "the id was given before");
+    assert!(
+        again.last_attempt_id() > sent.last_attempt_id(),
+        "attempt id should not be reused after a restore"
+    );
 }

@@ -44,7 +44,7 @@ fn entry(index: u64, payload: storage::entry::Payload) -> StoredEntry {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn a_recovery_reports_possible_losses_and_keeps_all_records() {
+async fn recovery_reports_possible_losses_and_keeps_all_records() {
     let folder = tempfile::tempdir().unwrap();
     write_folder(folder.path(), &[vec![1, 2], vec![3]]).await;
     let path = folder.path().to_owned();
@@ -67,19 +67,22 @@ async fn a_recovery_reports_possible_losses_and_keeps_all_records() {
     assert_eq!(
         names,
         ["device-1", "device-2", "device-3"],
-        "the entry that was not known to be committed is lost"
+        "recovery should keep entries not known to be committed"
     );
     assert_eq!(state.view().counts().sessions, 0);
     assert_eq!((recovered.node, recovered.name.as_str()), (NodeId(4), "n2"));
     assert_eq!(recovered.index, state.applied_index());
-    assert!(recovered.index > LogIndex(1_000_000_000), "an index that a lost entry had is given again");
+    assert!(
+        recovered.index > LogIndex(1_000_000_000),
+        "recovery should not reuse the indexes of lost entries"
+    );
     assert_eq!(header.membership.unwrap().members[&4].peer_addr, "h2:7402");
     let archive = recovered.archive.unwrap();
     assert!(archive.join("log").is_dir() && archive.join("identity").is_file());
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn examining_a_folder_changes_nothing_and_it_can_be_recovered_twice() {
+async fn examine_is_read_only_and_recovery_is_repeatable() {
     let folder = tempfile::tempdir().unwrap();
     write_folder(folder.path(), &[vec![1]]).await;
     let path = folder.path().to_owned();
@@ -97,7 +100,7 @@ async fn examining_a_folder_changes_nothing_and_it_can_be_recovered_twice() {
 }
 
 #[tokio::test]
-async fn a_folder_without_a_member_is_not_recovered() {
+async fn directory_without_member_cannot_be_recovered() {
     let folder = tempfile::tempdir().unwrap();
     let none = folder.path().join("none");
     assert!(matches!(Survivor::examine(&none), Err(BackupError::NoMember { .. })));

@@ -319,7 +319,7 @@ mod tests {
     }
 
     #[test]
-    fn a_device_with_commands_that_wait_gets_no_more_than_it_may_have() {
+    fn open_commands_per_device_are_limited() {
         let (mut table, request) = (DeviceCommandTable::default(), request(&Bytes::new()));
         for id in 1..=COMMANDS_OF_DEVICE as u64 {
             assert!(table.add(command(id, "d1", &request), Eviction::Oldest).is_some());
@@ -328,13 +328,13 @@ mod tests {
         assert!(table.add(command(1_001, "d2", &request), Eviction::Oldest).is_some());
         table.put(ended(&command(7, "d1", &request), 50), Eviction::Oldest);
         assert!(table.add(command(1_002, "d1", &request), Eviction::Oldest).is_some());
-        assert!(table.get(DeviceCommandId(7)).is_none(), "it gave way");
+        assert!(table.get(DeviceCommandId(7)).is_none(), "ended command should have been evicted");
         assert!(table.add(command(1_003, "d1", &request), Eviction::Oldest).is_none());
         assert_eq!(table, table.indexed_anew());
     }
 
     #[test]
-    fn a_request_counts_once_however_many_devices_it_is_for() {
+    fn request_shared_by_many_devices_is_counted_once() {
         let payload = Bytes::from(vec![0; 60_000]);
         let (mut table, request) = (DeviceCommandTable::default(), request(&payload));
         (1..=100).for_each(|id| drop(table.add(command(id, &format!("d{id}"), &request), Eviction::Oldest)));
@@ -345,7 +345,7 @@ mod tests {
     }
 
     #[test]
-    fn when_memory_is_full_the_oldest_ended_commands_give_way_and_then_new_ones_are_refused() {
+    fn full_table_evicts_oldest_ended_commands_before_rejecting() {
         let payload = Bytes::from(vec![0; 64 * 1024]);
         let mut table = DeviceCommandTable::default();
         let add = |table: &mut DeviceCommandTable, id: u64| {
@@ -358,7 +358,7 @@ mod tests {
             table.put(ended(&open, at), Eviction::Oldest);
         }
         assert!(add(&mut table, most + 2));
-        assert!(table.get(DeviceCommandId(3)).is_none(), "it ended first");
+        assert!(table.get(DeviceCommandId(3)).is_none(), "command that ended first should be evicted first");
         assert!(table.get(DeviceCommandId(2)).is_some());
         assert!(add(&mut table, most + 3));
         assert!(table.get(DeviceCommandId(2)).is_none());
@@ -368,7 +368,7 @@ mod tests {
     }
 
     #[test]
-    fn a_namespace_that_fills_the_memory_evicts_its_own_results() {
+    fn namespace_filling_memory_evicts_its_own_results() {
         let payload = Bytes::from(vec![0; 64 * 1024]);
         for (eviction, is_kept) in [(Eviction::Oldest, false), (Eviction::LargestNamespace, true)] {
             let mut table = DeviceCommandTable::default();
@@ -386,7 +386,7 @@ mod tests {
     }
 
     #[test]
-    fn a_request_counts_against_the_share_until_its_last_command_ends() {
+    fn request_counts_against_share_until_last_command_ends() {
         let (mut table, request) = (DeviceCommandTable::default(), request(&Bytes::from(vec![0; 1_000])));
         let commands = [command(1, "d1", &request), command(2, "d2", &request)];
         let mut expected = 0;

@@ -317,7 +317,7 @@ mod tests {
     }
 
     #[test]
-    fn a_policy_that_no_call_could_keep_is_refused() {
+    fn policy_with_invalid_timeouts_is_rejected() {
         let policy = GroupPolicy::with_timeouts(Some(SECOND), Some(2 * SECOND));
         assert_eq!(read(Some((1, 999_999)), Some((2, 0))), Ok(policy));
         assert_eq!(read(None, None), Ok(GroupPolicy::default()));
@@ -328,7 +328,7 @@ mod tests {
     }
 
     #[test]
-    fn each_encoding_is_read_back() {
+    fn policy_round_trips_through_each_encoding() {
         let policy = GroupPolicy::with_timeouts(Some(SECOND), Some(2 * SECOND));
         let key = GroupKey::new("", "sign");
         assert_eq!(GroupPolicy::from_api(&policy.to_api(&key.namespace, &key.group)), Ok(policy.clone()));
@@ -338,7 +338,7 @@ mod tests {
     }
 
     #[test]
-    fn an_etag_changes_with_the_policy_and_is_no_part_of_it() {
+    fn etag_depends_only_on_policy_content() {
         let one = GroupPolicy::with_timeouts(Some(SECOND), None);
         let other = GroupPolicy::with_timeouts(None, Some(SECOND));
         assert_eq!(GroupPolicy::default().etag(), Etag(0));
@@ -348,7 +348,7 @@ mod tests {
     }
 
     #[test]
-    fn what_older_nodes_would_not_follow_needs_a_level() {
+    fn newer_policy_features_require_higher_feature_level() {
         let policy = GroupPolicy::with_timeouts(Some(SECOND), None);
         let level = |message: &SetGroupPolicy| GroupPolicy::level_of(message);
         assert_eq!(level(&policy.to_command("default", "sign")), FeatureLevel::GROUP_POLICIES);
@@ -358,7 +358,7 @@ mod tests {
     }
 
     #[test]
-    fn a_field_of_a_newer_version_is_stored_and_needs_a_level() {
+    fn unknown_field_is_preserved_and_requires_feature_level() {
         let key = GroupKey::new("", "sign");
         // An unknown varint field with number 1000.
         let newer = Bytes::from_static(&[0xc0, 0x3e, 7]);

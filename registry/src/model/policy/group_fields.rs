@@ -83,14 +83,15 @@ mod tests {
     fn policy(timeout: u32, rules: &[&str], newer: &[u8]) -> GroupPolicy {
         let rule = |name: &&str| PolicyRule { name: (*name).to_owned(), ..PolicyRule::default() };
         let message = api::GroupPolicy { rules: rules.iter().map(rule).collect(), ..Default::default() };
-        let mut others = GroupPolicy::from_api(&message).expect("a policy").other_fields.to_vec();
+        let mut others =
+            GroupPolicy::from_api(&message).expect("test policy should be valid").other_fields.to_vec();
         others.extend_from_slice(newer);
         let default_timeout = (timeout > 0).then(|| timeout * SECOND);
         GroupPolicy { default_timeout, other_fields: others.into(), ..GroupPolicy::default() }
     }
 
     #[test]
-    fn who_does_not_know_a_field_removes_it_not() {
+    fn replace_preserves_fields_unknown_to_client() {
         let stored = policy(1, &["a", "b"], NEWER);
         let replaced = |new: &GroupPolicy, fields: &ReplacedFields| stored.replace(new, fields);
         let given = ReplacedFields::Given;
@@ -105,7 +106,7 @@ mod tests {
     }
 
     #[test]
-    fn a_time_out_that_stays_counts_too() {
+    fn partial_update_is_validated_against_retained_timeout() {
         let stored = GroupPolicy::with_timeouts(None, Some(2 * SECOND));
         let new = GroupPolicy::with_timeouts(Some(3 * SECOND), None);
         let default = ReplacedFields::Numbered(vec![DEFAULT_TIMEOUT]);

@@ -57,17 +57,17 @@ mod tests {
     }
 
     #[test]
-    fn a_greedy_namespace_leaves_capacity_for_the_next() {
+    fn greedy_namespace_leaves_capacity_for_others() {
         assert_eq!(fill(1_000, &[None; 5]), [937, 59, 3, 1, 0]);
     }
 
     #[test]
-    fn a_quota_replaces_the_fair_share_within_the_capacity() {
+    fn quota_overrides_fair_share_up_to_capacity() {
         assert_eq!(fill(1_000, &[Some(0), Some(10), Some(5_000), Some(1)]), [0, 10, 990, 0]);
     }
 
     #[test]
-    fn a_namespace_above_its_share_cannot_take_back_what_it_releases() {
+    fn namespace_above_share_cannot_reclaim_released_capacity() {
         let share = Share { capacity: 1_000, total_used: 995, used: 936, quota: None };
         assert!(!share.allows(1));
     }

@@ -102,10 +102,11 @@ impl Replica {
 
     /// Returns all events that a watch yields after the cursor `after`.
     async fn seen(&self, after: Cursor) -> Vec<(Cursor, String)> {
-        let mut watch = self.history.watch(Some(after)).expect("the history reaches back so far");
+        let mut watch =
+            self.history.watch(Some(after)).expect("cursor should be within the retained history");
         let mut seen = Vec::new();
         while let Ok(item) = tokio::time::timeout(std::time::Duration::from_millis(200), watch.next()).await {
-            let item = item.expect("the watch goes on");
+            let item = item.expect("watch should not fail");
             seen.push((item.cursor, told(&item.event)));
         }
         seen
@@ -142,7 +143,7 @@ fn told(event: &Event) -> String {
 }
 
 #[tokio::test]
-async fn a_lost_node_closes_each_of_its_sessions_in_the_order_of_their_names() {
+async fn node_loss_closes_sessions_in_device_name_order() {
     let mut replica = Replica::new();
     replica.open(1, 0..DEVICES);
     replica.open(2, [DEVICES]);
@@ -159,7 +160,7 @@ async fn a_lost_node_closes_each_of_its_sessions_in_the_order_of_their_names() {
 }
 
 #[tokio::test]
-async fn a_watch_resumed_among_the_sessions_of_a_lost_node_misses_and_repeats_nothing() {
+async fn watch_resumes_within_node_loss_without_gaps_or_duplicates() {
     let mut replica = Replica::new();
     replica.open(1, 0..DEVICES);
     let before = replica.now();
@@ -169,16 +170,21 @@ async fn a_watch_resumed_among_the_sessions_of_a_lost_node_misses_and_repeats_no
     let whole = replica.seen(before).await;
     assert_eq!(whole.len() as u64, 2 * DEVICES - 7);
     for at in (0..whole.len()).step_by(37).chain([WATCH_AHEAD - 1, WATCH_AHEAD, DEVICES as usize - 1]) {
-        let mut watch = replica.history.watch(Some(whole[at].0)).expect("it goes on");
+        let mut watch =
+            replica.history.watch(Some(whole[at].0)).expect("watch should resume from the cursor");
         for expected in &whole[at + 1..] {
-            let item = watch.next().await.expect("there is more");
-            assert_eq!((item.cursor, told(&item.event)), *expected, "resumed after position {at}");
+            let item = watch.next().await.expect("resumed watch should yield the remaining events");
+            assert_eq!(
+                (item.cursor, told(&item.event)),
+                *expected,
+                "wrong event after resuming from position {at}"
+            );
         }
     }
 }
 
 #[tokio::test]
-async fn a_watch_continues_on_another_replica_among_the_sessions_of_a_lost_node() {
+async fn watch_resumes_within_node_loss_on_another_replica() {
     let mut replicas = [Replica::new(), Replica::new()];
     for replica in &mut replicas {
         replica.open(1, 0..DEVICES);
@@ -192,7 +198,7 @@ async fn a_watch_continues_on_another_replica_among_the_sessions_of_a_lost_node(
 }
 
 #[tokio::test]
-async fn a_registration_ends_an_incarnation_that_is_still_up() {
+async fn registration_ends_previous_live_incarnation() {
     let mut replica = Replica::new();
     replica.open(1, 0..3);
     let before = replica.now();
@@ -203,7 +209,7 @@ async fn a_registration_ends_an_incarnation_that_is_still_up() {
 }
 
 #[tokio::test]
-async fn sweeping_the_sessions_of_a_lost_node_gives_no_events() {
+async fn sweeping_lost_sessions_emits_no_events() {
     let mut replica = Replica::new();
     replica.open(1, 0..4);
     let epoch = |position| Epoch::new(0, LogIndex(4), position);
@@ -218,7 +224,7 @@ async fn sweeping_the_sessions_of_a_lost_node_gives_no_events() {
 }
 
 #[tokio::test]
-async fn a_lost_node_with_too_many_sessions_makes_older_cursors_too_old() {
+async fn excess_lost_sessions_expire_older_cursors() {
     let replica = Replica::new();
     let before = replica.now();
     let down = |sessions| Event::NodeDown {
@@ -234,19 +240,20 @@ async fn a_lost_node_with_too_many_sessions_makes_older_cursors_too_old() {
     replica.history.applied(LogIndex(11), &[down(WATCH_LOST_SESSIONS / 2 + 1)]);
     let old = replica.history.watch(Some(before));
     assert_eq!(old.err(), Some(WatchError::TooOld { asked: before.index, oldest: LogIndex(10) }));
-    assert!(replica.history.watch(Some(at(10))).is_ok(), "the newer one is kept");
+    assert!(replica.history.watch(Some(at(10))).is_ok(), "newer node loss should remain in the history");
     replica.history.applied(LogIndex(12), &[down(WATCH_LOST_SESSIONS + 1)]);
     assert!(replica.history.watch(Some(at(11))).is_err());
     assert!(replica.history.watch(Some(at(12))).is_ok());
 }
 
 #[tokio::test]
-async fn a_watch_that_is_too_slow_among_the_sessions_of_a_lost_node_fails() {
+async fn slow_watch_fails_during_node_loss_events() {
     let mut replica = Replica::new();
     replica.open(1, 0..DEVICES);
-    let mut watch = replica.history.watch(Some(replica.now())).expect("from now on");
+    let mut watch =
+        replica.history.watch(Some(replica.now())).expect("watch should start at the current cursor");
     replica.down(1);
-    watch.next().await.expect("the first end");
+    watch.next().await.expect("watch should yield the first close event");
     let down = Event::NodeDown {
         node: NodeId(2),
         incarnation: Incarnation(3),

@@ -108,7 +108,7 @@ mod tests {
     }
 
     #[test]
-    fn one_scan_is_enough_for_more_rows_than_are_removed_at_once() {
+    fn single_scan_feeds_multiple_removal_steps() {
         let mut found = found(2 * AT_ONCE + 1, AT_ONCE + 1);
         let (mut records, mut sessions, mut steps) = (0, 0, 0);
         while !found.is_empty() {
@@ -127,13 +127,13 @@ mod tests {
     }
 
     #[test]
-    fn no_record_is_removed_once_only_known_devices_may_attach() {
+    fn records_do_not_expire_in_known_devices_mode() {
         let entries = next_entries(&mut found(10, 10), None, UnixMillis(9));
         assert!(matches!(entries[..], [Command::Sweep(_)]), "{entries:?}");
     }
 
     #[test]
-    fn a_scan_finds_its_share_of_a_large_registry() {
+    fn scan_limit_scales_with_registry_size() {
         assert_eq!(most_found(1_000), AT_ONCE);
         assert_eq!(most_found(16_000_000), 1_000_000);
     }

@@ -79,7 +79,7 @@ mod tests {
     }
 
     #[test]
-    fn many_small_entries_need_a_snapshot_and_so_do_few_large_ones() {
+    fn entry_count_or_byte_size_triggers_snapshot() {
         assert!(!size(119_999, 20 * MIB).needs_snapshot());
         assert!(size(120_000, 20 * MIB).needs_snapshot());
         assert!(!size(100_600, 255 * MIB).needs_snapshot());
@@ -87,7 +87,7 @@ mod tests {
     }
 
     #[test]
-    fn no_more_is_written_for_snapshots_than_for_the_log() {
+    fn snapshot_writes_do_not_exceed_log_writes() {
         let large = LogSize { snapshot_bytes: 1_000 * MIB, ..size(101_000, 999 * MIB) };
         assert!(!large.needs_snapshot());
         assert!(LogSize { bytes_since: 1_000 * MIB, ..large }.needs_snapshot());
@@ -95,7 +95,7 @@ mod tests {
     }
 
     #[test]
-    fn a_large_snapshot_is_not_written_again_for_a_few_small_entries() {
+    fn few_small_entries_do_not_rewrite_large_snapshot() {
         let large = |snapshot, applied| {
             let size = size(applied, 10 * MIB);
             LogSize { snapshot, snapshot_bytes: 1_000 * MIB, ..size }
@@ -107,13 +107,13 @@ mod tests {
     }
 
     #[test]
-    fn no_snapshot_is_built_twice_of_the_same_state() {
+    fn unchanged_state_needs_no_snapshot() {
         assert!(!size(100_000, 900 * MIB).needs_snapshot());
         assert!(!LogSize::default().needs_snapshot());
     }
 
     #[test]
-    fn the_log_is_purged_within_both_limits_and_never_beyond_the_snapshot() {
+    fn purge_respects_both_limits_and_stops_at_snapshot() {
         assert_eq!(size(100_000, 0).purge_upto(0), 95_000);
         assert_eq!(size(100_000, 0).purge_upto(99_000), 99_000);
         assert_eq!(size(150_000, 0).purge_upto(120_000), 100_000);

@@ -145,7 +145,7 @@ mod tests {
     }
 
     #[test]
-    fn entries_of_each_kind_are_decoded_as_encoded() {
+    fn all_entry_kinds_round_trip() {
         let (node, incarnation, at) = (NodeId(2), Incarnation(9), UnixMillis(5));
         let down =
             NodeDown { node, incarnation, reason: NodeDownReason::Stopped, at, min_log_position: None };
@@ -163,18 +163,18 @@ mod tests {
     }
 
     #[test]
-    fn votes_are_decoded_as_encoded() {
+    fn votes_round_trip() {
         let vote = Vote { leader_id: LeaderId { term: 5, node_id: 3 }, committed: true };
         assert_eq!(vote_from_proto(vote_to_proto(&vote)), vote);
     }
 
     #[test]
-    fn an_entry_without_a_log_id_is_refused() {
+    fn entry_without_log_id_is_rejected() {
         assert!(matches!(decode_entry(Bytes::new()), Err(EntryCodecError::Missing("log id"))));
     }
 
     #[test]
-    fn a_voter_that_is_not_a_member_is_refused() {
+    fn voter_missing_from_members_is_rejected() {
         let mut membership = membership_to_proto(&joint());
         membership.members.remove(&2);
         assert!(matches!(membership_from_proto(membership), Err(EntryCodecError::Membership(_))));

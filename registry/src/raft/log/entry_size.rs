@@ -92,7 +92,7 @@ mod tests {
     }
 
     #[test]
-    fn a_command_that_passes_the_check_fits_into_the_log() {
+    fn size_check_accepts_only_commands_that_fit_log() {
         let levels = [FeatureLevel::FIRST, FeatureLevel::NEWEST];
         let batches = [(1, 0), (1, 200_000), (4, 250_000), (4_096, 120), (1_000, 990)];
         for ((changes, name_bytes), level) in
@@ -103,7 +103,8 @@ mod tests {
             assert_eq!(
                 check(&command).is_ok(),
                 entry_bytes <= LOG_ENTRY_BYTES,
-                "{changes} of {name_bytes} take {entry_bytes}"
+                "wrong result for {changes} changes with {name_bytes}-byte names ({entry_bytes} \
+                     bytes in total)"
             );
         }
         for level in levels {
@@ -113,7 +114,7 @@ mod tests {
     }
 
     #[test]
-    fn one_record_has_a_lower_limit_than_an_entry() {
+    fn single_record_has_lower_limit_than_entry() {
         assert!(check(&batch(1, BATCH_BYTES, FeatureLevel::NEWEST)).is_err());
         let labels = vec![("k".into(), "v".repeat(BATCH_BYTES).into())];
         let put = PutDevice {
@@ -129,7 +130,7 @@ mod tests {
     }
 
     #[test]
-    fn a_member_with_a_long_address_is_refused() {
+    fn member_with_oversized_address_is_rejected() {
         let member = |bytes: usize| Member { name: "n".into(), peer_addr: "a".repeat(bytes) };
         assert!(check_member(&member(300), &Membership::default()).is_ok());
         assert!(check_member(&member(MEMBER_TEXT_BYTES + 1), &Membership::default()).is_err());

@@ -91,7 +91,7 @@ mod tests {
     use crate::commands::Sweep;
 
     #[test]
-    fn a_decoded_command_does_not_keep_its_message_in_memory() -> Result<(), EntryCodecError> {
+    fn decoded_command_does_not_retain_message_buffer() -> Result<(), EntryCodecError> {
         let command = LoggedCommand::from(Command::Sweep(Sweep { rows: Vec::new() }));
         let message = Bytes::from([command.bytes(), &[0; 8_000][..]].concat());
         let read = LoggedCommand::read(message.slice(..command.bytes().len()))?;

@@ -109,25 +109,25 @@ mod tests {
     }
 
     #[test]
-    fn a_request_of_the_same_cluster_for_this_node_is_accepted() {
+    fn request_with_matching_cluster_and_node_is_accepted() {
         assert_eq!(member(7, 1).check_headers(&request(member(7, 2), 1)).unwrap(), NodeId(2));
     }
 
     #[test]
-    fn a_request_of_another_cluster_is_refused() {
+    fn request_from_another_cluster_is_rejected() {
         let refused = member(7, 1).check_headers(&request(member(8, 2), 1)).unwrap_err();
         assert_eq!(refused.code(), tonic::Code::FailedPrecondition);
         assert_eq!(refused.get_error_details().error_info().unwrap().reason, "WRONG_CLUSTER");
     }
 
     #[test]
-    fn a_request_for_another_node_is_refused() {
+    fn request_for_another_node_is_rejected() {
         let refused = member(7, 1).check_headers(&request(member(7, 2), 3)).unwrap_err();
         assert_eq!(refused.get_error_details().error_info().unwrap().reason, "WRONG_NODE");
     }
 
     #[test]
-    fn a_request_without_metadata_is_refused() {
+    fn request_without_metadata_is_rejected() {
         let refused = member(7, 1).check_headers(&MetadataMap::new()).unwrap_err();
         assert_eq!(refused.code(), tonic::Code::InvalidArgument);
     }

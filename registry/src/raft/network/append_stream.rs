@@ -273,7 +273,7 @@ mod tests {
     }
 
     #[test]
-    fn openraft_sees_no_response_that_it_could_match_to_a_younger_request() {
+    fn responses_matching_later_request_are_hidden_from_openraft() {
         assert_eq!(seen(&[append(0, 5)], &[5]), [true]);
         assert_eq!(seen(&[append(0, 5), append(5, 6)], &[5, 6]), [true, true]);
         // An append that only carries the commit index ends at the same log id as its predecessor.
@@ -284,7 +284,7 @@ mod tests {
     }
 
     #[test]
-    fn nothing_is_sent_while_openraft_reads_a_response() {
+    fn requests_pause_while_openraft_reads_response() {
         let unanswered = UnansweredAppends::default();
         let others = stream::iter([append(5, 5), append(5, 6)]);
         let mut requests = Box::pin(unanswered.requests(append(0, 5), others));

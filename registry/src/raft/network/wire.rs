@@ -118,7 +118,7 @@ mod tests {
     }
 
     #[test]
-    fn an_entry_that_is_too_large_for_the_log_is_refused() {
+    fn oversized_entry_is_rejected() {
         let refused = append_request_from_proto(append(vec![0; LOG_ENTRY_BYTES + 1])).unwrap_err();
         assert!(matches!(refused, EntryCodecError::TooLarge { limit: LOG_ENTRY_BYTES, .. }), "{refused}");
         let other = append_request_from_proto(append(vec![0; LOG_ENTRY_BYTES])).unwrap_err();

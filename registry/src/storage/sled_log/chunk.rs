@@ -223,7 +223,7 @@ mod tests {
     }
 
     #[test]
-    fn a_chunk_has_a_limited_number_of_entries_and_bytes() {
+    fn chunks_are_limited_by_entry_count_and_size() {
         let small: Vec<StoredEntry> = (0..100).map(|index| entry(index, 10)).collect();
         let first_indexes: Vec<u64> = pack(&small).iter().map(|(key, _)| key.index).collect();
         assert_eq!(first_indexes, [0, 32, 64, 96]);
@@ -233,7 +233,7 @@ mod tests {
     }
 
     #[test]
-    fn a_flipped_byte_and_another_key_are_noticed() {
+    fn flipped_byte_or_wrong_key_is_detected() {
         for (key, value) in pack(&[entry(7, 40), entry(8, 7_000)]) {
             assert!(Chunk::decode(key, &value).is_ok());
             let elsewhere = ChunkKey { index: key.index + 1, ..key };
@@ -241,7 +241,10 @@ mod tests {
             for at in 0..value.len() {
                 let mut flipped = value.to_vec();
                 flipped[at] ^= 4;
-                assert!(Chunk::decode(key, &flipped).is_err(), "byte {at} of {key:?}");
+                assert!(
+                    Chunk::decode(key, &flipped).is_err(),
+                    "flipped byte {at} of {key:?} should be detected"
+                );
             }
         }
     }

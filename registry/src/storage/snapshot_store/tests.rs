@@ -28,7 +28,7 @@ fn files(dir: &DataDir) -> usize {
 }
 
 #[test]
-fn the_newest_snapshot_is_kept_and_older_ones_are_removed() {
+fn only_newest_snapshot_is_kept() {
     let folder = tempfile::tempdir().unwrap();
     let dir = DataDir::open(folder.path(), "n1").unwrap();
     let store = SnapshotStore::open(&dir).unwrap();
@@ -45,7 +45,7 @@ fn the_newest_snapshot_is_kept_and_older_ones_are_removed() {
 }
 
 #[test]
-fn a_late_older_snapshot_does_not_replace_a_newer_one() {
+fn late_older_snapshot_does_not_replace_newer_one() {
     let folder = tempfile::tempdir().unwrap();
     let dir = DataDir::open(folder.path(), "n1").unwrap();
     let store = SnapshotStore::open(&dir).unwrap();
@@ -56,7 +56,7 @@ fn a_late_older_snapshot_does_not_replace_a_newer_one() {
 }
 
 #[test]
-fn an_unfinished_snapshot_leaves_no_file() {
+fn unfinished_snapshot_leaves_no_file() {
     let folder = tempfile::tempdir().unwrap();
     let dir = DataDir::open(folder.path(), "n1").unwrap();
     let store = SnapshotStore::open(&dir).unwrap();
@@ -69,7 +69,7 @@ fn an_unfinished_snapshot_leaves_no_file() {
 }
 
 #[test]
-fn a_snapshot_with_a_flipped_byte_is_refused() {
+fn snapshot_with_flipped_byte_is_rejected() {
     let folder = tempfile::tempdir().unwrap();
     let dir = DataDir::open(folder.path(), "n1").unwrap();
     let file = write(&SnapshotStore::open(&dir).unwrap(), 9, b"nine");
@@ -79,25 +79,31 @@ fn a_snapshot_with_a_flipped_byte_is_refused() {
         bad[at] ^= 1;
         fs::write(file.path(), &bad).unwrap();
         let error = SnapshotStore::open(&dir).unwrap_err().to_string();
-        assert!(error.contains("the snapshot of node n1 is damaged"), "byte {at}: {error}");
+        assert!(
+            error.contains("the snapshot of node n1 is damaged"),
+            "unexpected error after flipping byte {at}: {error}"
+        );
         assert!(error.contains("remove node n1 from the cluster"), "{error}");
     }
 }
 
 #[test]
-fn a_truncated_snapshot_is_refused() {
+fn truncated_snapshot_is_rejected() {
     let folder = tempfile::tempdir().unwrap();
     let dir = DataDir::open(folder.path(), "n1").unwrap();
     let file = write(&SnapshotStore::open(&dir).unwrap(), 9, b"nine");
     let good = fs::read(file.path()).unwrap();
     for length in 0..good.len() {
         fs::write(file.path(), &good[..length]).unwrap();
-        assert!(matches!(SnapshotStore::open(&dir), Err(StorageError::Damaged(_))), "{length} bytes");
+        assert!(
+            matches!(SnapshotStore::open(&dir), Err(StorageError::Damaged(_))),
+            "snapshot truncated to {length} bytes should be reported as damaged"
+        );
     }
 }
 
 #[test]
-fn a_snapshot_can_be_read_after_a_newer_one_has_replaced_it() {
+fn replaced_snapshot_remains_readable() {
     let folder = tempfile::tempdir().unwrap();
     let dir = DataDir::open(folder.path(), "n1").unwrap();
     let store = SnapshotStore::open(&dir).unwrap();

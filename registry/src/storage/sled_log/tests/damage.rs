@@ -50,7 +50,7 @@ fn remove_watermark(folder: &TestFolder) {
 }
 
 #[tokio::test]
-async fn a_log_with_a_flipped_byte_in_the_middle_does_not_open() {
+async fn flipped_byte_mid_log_prevents_opening() {
     let folder = TestFolder::new();
     written(&folder).await;
     folder.with_tree(|tree| flip(tree, &chunk(100)));
@@ -61,7 +61,7 @@ async fn a_log_with_a_flipped_byte_in_the_middle_does_not_open() {
 }
 
 #[tokio::test]
-async fn a_log_without_a_chunk_in_the_middle_does_not_open() {
+async fn missing_chunk_mid_log_prevents_opening() {
     let folder = TestFolder::new();
     written(&folder).await;
     folder.with_tree(|tree| drop(tree.remove(chunk(100)).unwrap()));
@@ -71,7 +71,7 @@ async fn a_log_without_a_chunk_in_the_middle_does_not_open() {
 }
 
 #[tokio::test]
-async fn a_torn_end_is_cut() {
+async fn torn_tail_is_truncated() {
     let folder = TestFolder::new();
     written(&folder).await;
     folder.with_tree(|tree| [180, 190].iter().for_each(|&index| flip(tree, &chunk(index))));
@@ -85,7 +85,7 @@ async fn a_torn_end_is_cut() {
 }
 
 #[tokio::test]
-async fn a_half_written_large_entry_is_a_torn_end() {
+async fn partially_written_large_entry_counts_as_torn_tail() {
     let folder = TestFolder::new();
     written(&folder).await;
     let log = folder.open().unwrap();
@@ -104,7 +104,7 @@ async fn a_half_written_large_entry_is_a_torn_end() {
 }
 
 #[tokio::test]
-async fn an_acknowledged_end_is_no_torn_end() {
+async fn corrupt_acknowledged_tail_prevents_opening() {
     let folder = TestFolder::new();
     written(&folder).await;
     folder.with_tree(|tree| flip(tree, &chunk(190)));
@@ -112,7 +112,7 @@ async fn an_acknowledged_end_is_no_torn_end() {
 }
 
 #[tokio::test]
-async fn a_lost_end_is_detected() {
+async fn missing_tail_is_detected() {
     let folder = TestFolder::new();
     written(&folder).await;
     folder.with_tree(|tree| drop(tree.remove(chunk(190)).unwrap()));
@@ -120,7 +120,7 @@ async fn a_lost_end_is_detected() {
 }
 
 #[tokio::test]
-async fn a_lost_log_folder_is_detected() {
+async fn missing_log_directory_is_detected() {
     let folder = TestFolder::new();
     written(&folder).await;
     fs::remove_dir_all(folder.dir().log_path()).unwrap();
@@ -128,7 +128,7 @@ async fn a_lost_log_folder_is_detected() {
 }
 
 #[tokio::test]
-async fn a_log_with_a_damaged_vote_does_not_open() {
+async fn corrupt_vote_or_sequence_prevents_opening() {
     for key in [keyspaces::VOTE, keyspaces::SEQUENCE] {
         let folder = TestFolder::new();
         written(&folder).await;
@@ -138,7 +138,7 @@ async fn a_log_with_a_damaged_vote_does_not_open() {
 }
 
 #[tokio::test]
-async fn a_truncation_lowers_the_watermark() {
+async fn truncation_lowers_watermark() {
     let folder = TestFolder::new();
     written(&folder).await;
     let log = folder.open().unwrap();
@@ -175,7 +175,7 @@ fn copy(from: &Path, to: &Path) {
 /// Whichever byte of the data file is flipped, the log either fails to open or contains all
 /// acknowledged entries.
 #[tokio::test]
-async fn no_flipped_byte_loses_an_entry_silently() {
+async fn flipped_bytes_never_cause_silent_entry_loss() {
     let folder = TestFolder::new();
     let good = written(&folder).await;
     let used = fs::read(folder.dir().log_path().join("db")).unwrap();
@@ -192,12 +192,15 @@ async fn no_flipped_byte_loses_an_entry_silently() {
         match SledLog::open(&DataDir::open(broken.path(), "n1").unwrap()) {
             Ok(log) => {
                 harmless += 1;
-                assert_eq!(log.vote(), Some(VOTE), "byte {at}");
-                assert_eq!(all(&log).await, good, "byte {at}");
+                assert_eq!(log.vote(), Some(VOTE), "vote changed after flipping byte {at}");
+                assert_eq!(all(&log).await, good, "entries changed after flipping byte {at}");
             }
             Err(error) => {
                 refused += 1;
-                assert!(bits != 0 && matches!(error, StorageError::Damaged(_)), "byte {at}: {error}");
+                assert!(
+                    bits != 0 && matches!(error, StorageError::Damaged(_)),
+                    "unexpected error after flipping byte {at}: {error}"
+                );
             }
         }
     }
@@ -212,7 +215,7 @@ fn page_table(folder: &TestFolder) -> std::path::PathBuf {
 }
 
 #[tokio::test]
-async fn half_written_files_of_sled_do_not_prevent_opening() {
+async fn partially_written_sled_files_do_not_prevent_opening() {
     let folder = TestFolder::new();
     let good = written(&folder).await;
     // sled writes its page table only when it reopens a log.
@@ -225,7 +228,9 @@ async fn half_written_files_of_sled_do_not_prevent_opening() {
         fs::write(&begun, &whole[..length]).unwrap();
         let bytes = fs::read(&settings).unwrap();
         fs::write(&settings, &bytes[..length.min(bytes.len() - 1)]).unwrap();
-        let log = folder.open().unwrap_or_else(|error| panic!("{length} bytes: {error}"));
+        let log = folder.open().unwrap_or_else(|error| {
+            panic!("failed to open the log with files truncated to {length} bytes: {error}")
+        });
         assert_eq!((all(&log).await, log.vote()), (good.clone(), Some(VOTE)));
         assert!(!begun.exists() && fs::read(&settings).unwrap() == bytes);
         log.close().await.unwrap();

@@ -158,7 +158,7 @@ impl<T: Send + 'static> Completions<T> {
     }
 
     pub(super) fn next(&self) -> T {
-        self.receiver.recv_timeout(TIMEOUT).expect("a completion is called")
+        self.receiver.recv_timeout(TIMEOUT).expect("completion callback should be called")
     }
 
     pub(super) fn is_empty(&self) -> bool {

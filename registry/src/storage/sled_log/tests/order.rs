@@ -15,12 +15,12 @@ fn vote(term: u64) -> StoredVote {
 }
 
 #[tokio::test]
-async fn nothing_is_acknowledged_before_it_is_synced() {
+async fn writes_are_acknowledged_only_after_sync() {
     let (folder, sync, completions) = (TestFolder::new(), ControlledSync::new(), Completions::new());
     let log = folder.open_with(&sync);
     sync.set(SyncMode::Block);
     log.append(entries(1, 0..3), completions.with(|result| result.is_ok())).await.unwrap();
-    assert_eq!(all(&log).await, entries(1, 0..3), "readable at once");
+    assert_eq!(all(&log).await, entries(1, 0..3), "entries should be readable before the sync");
     let saving = tokio::spawn({
         let log = log.clone();
         async move { log.save_vote(vote(7)).await }
@@ -31,12 +31,12 @@ async fn nothing_is_acknowledged_before_it_is_synced() {
     sync.set(SyncMode::Succeed);
     assert!(completions.next());
     assert!(sync.syncs() > before);
-    timeout(TIMEOUT, saving).await.expect("the vote is saved").unwrap().unwrap();
+    timeout(TIMEOUT, saving).await.expect("save_vote should complete after the sync").unwrap().unwrap();
     assert_eq!(log.vote(), Some(vote(7)));
 }
 
 #[tokio::test]
-async fn completions_are_called_in_the_order_of_the_appends() {
+async fn completions_run_in_append_order() {
     let (folder, completions) = (TestFolder::new(), Completions::new());
     let log = folder.open().unwrap();
     for index in 0..500 {
@@ -49,7 +49,7 @@ async fn completions_are_called_in_the_order_of_the_appends() {
 }
 
 #[tokio::test]
-async fn a_third_append_waits_for_a_permit() {
+async fn third_concurrent_append_waits_for_permit() {
     let (folder, sync, completions) = (TestFolder::new(), ControlledSync::new(), Completions::new());
     let log = folder.open_with(&sync);
     sync.set(SyncMode::Block);
@@ -57,14 +57,14 @@ async fn a_third_append_waits_for_a_permit() {
     log.append(entries(1, 1..2), completions.with(drop)).await.unwrap();
     let third = log.append(entries(1, 2..3), completions.with(drop));
     assert!(timeout(Duration::from_millis(50), third).await.is_err());
-    assert_eq!(log.state().next_index(), 2, "a cancelled append has an effect");
+    assert_eq!(log.state().next_index(), 2, "cancelled append should have no effect");
     sync.set(SyncMode::Succeed);
     append(&log, entries(1, 2..3)).await.unwrap();
     assert_eq!(all(&log).await, entries(1, 0..3));
 }
 
 #[tokio::test]
-async fn after_an_io_error_nothing_is_acknowledged_and_the_store_is_poisoned() {
+async fn io_error_poisons_store_and_fails_pending_writes() {
     for errno in [ENOSPC, EIO] {
         let (folder, sync, completions) = (TestFolder::new(), ControlledSync::new(), Completions::new());
         let log = folder.open_with(&sync);
@@ -78,7 +78,7 @@ async fn after_an_io_error_nothing_is_acknowledged_and_the_store_is_poisoned() {
         }
         // The disk recovers, but there is no way to tell which writes were lost.
         sync.set(SyncMode::Succeed);
-        let fault = timeout(TIMEOUT, log.poisoned()).await.expect("the fault is reported");
+        let fault = timeout(TIMEOUT, log.poisoned()).await.expect("log should report the I/O error");
         assert!(matches!(fault, StorageError::Io { action: "sync", .. }), "{fault}");
         assert!(append(&log, entries(1, 3..4)).await.is_err());
         assert!(log.save_vote(vote(9)).await.is_err());
@@ -91,7 +91,7 @@ async fn after_an_io_error_nothing_is_acknowledged_and_the_store_is_poisoned() {
 }
 
 #[tokio::test]
-async fn entries_with_a_gap_are_refused() {
+async fn non_contiguous_append_is_rejected() {
     let folder = TestFolder::new();
     let log = folder.open().unwrap();
     append(&log, entries(1, 0..1)).await.unwrap();
@@ -103,7 +103,7 @@ async fn entries_with_a_gap_are_refused() {
 }
 
 #[tokio::test]
-async fn the_committed_index_is_written_at_close() {
+async fn committed_index_is_persisted_on_close() {
     let folder = TestFolder::new();
     let log = folder.open().unwrap();
     append(&log, entries(1, 0..3)).await.unwrap();
@@ -115,7 +115,7 @@ async fn the_committed_index_is_written_at_close() {
 }
 
 #[tokio::test]
-async fn a_closed_log_refuses_writes() {
+async fn closed_log_rejects_writes() {
     let folder = TestFolder::new();
     let log = folder.open().unwrap();
     log.close().await.unwrap();
@@ -124,7 +124,7 @@ async fn a_closed_log_refuses_writes() {
 }
 
 #[tokio::test]
-async fn opening_waits_until_the_former_log_is_released() {
+async fn open_waits_for_previous_lock_release() {
     let folder = TestFolder::new();
     let log = folder.open().unwrap();
     append(&log, entries(1, 0..1)).await.unwrap();
@@ -136,6 +136,7 @@ async fn opening_waits_until_the_former_log_is_released() {
     let opening = tokio::task::spawn_blocking(move || SledLog::open(&dir));
     assert!(!opening.is_finished());
     drop(held);
-    let log = timeout(TIMEOUT, opening).await.expect("the log opens").unwrap().unwrap();
+    let log =
+        timeout(TIMEOUT, opening).await.expect("log should open once the lock is released").unwrap().unwrap();
     assert_eq!(all(&log).await, entries(1, 0..1));
 }

@@ -182,7 +182,7 @@ async fn check_after_cut(log_path: &Path, cut: &Cut) -> Result<(), String> {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn no_acknowledged_entry_is_lost_in_a_power_cut() {
+async fn acknowledged_entries_survive_power_failure() {
     let wanted = std::env::var("ROLLCALL_POWER_CUTS").map_or(CUTS, |cuts| cuts.parse().unwrap());
     let (mut lost, mut seed) = (Vec::new(), 0);
     let mut left = wanted;
@@ -198,5 +198,5 @@ async fn no_acknowledged_entry_is_lost_in_a_power_cut() {
         }
         seed += 1;
     }
-    assert!(lost.is_empty(), "{} of {wanted} cuts lost something:\n{}", lost.len(), lost.join("\n"));
+    assert!(lost.is_empty(), "{} of {wanted} power failures lost data:\n{}", lost.len(), lost.join("\n"));
 }

@@ -32,7 +32,7 @@ async fn entries_of_all_sizes_can_be_read() {
 }
 
 #[tokio::test]
-async fn no_value_in_sled_is_larger_than_the_limit() {
+async fn sled_values_stay_within_size_limit() {
     let folder = TestFolder::new();
     let log = folder.open().unwrap();
     for (index, bytes) in [50_000, 6_144, 6_000, 3_000, 3_000, 3_000].into_iter().enumerate() {
@@ -46,11 +46,11 @@ async fn no_value_in_sled_is_larger_than_the_limit() {
         assert!(largest.unwrap() <= limits::LOG_VALUE_BYTES);
     });
     let blobs = std::fs::read_dir(folder.dir().log_path().join("blobs")).unwrap().count();
-    assert_eq!(blobs, 0, "blobs are never synced");
+    assert_eq!(blobs, 0, "sled should create no blobs, because blobs are never synced");
 }
 
 #[tokio::test]
-async fn a_too_large_entry_is_refused_without_harm() {
+async fn oversized_entry_is_rejected_and_log_stays_usable() {
     let folder = TestFolder::new();
     let log = folder.open().unwrap();
     assert!(append(&log, vec![entry_of(1, 0, limits::LOG_ENTRY_BYTES + 1)]).await.is_err());
@@ -58,7 +58,7 @@ async fn a_too_large_entry_is_refused_without_harm() {
 }
 
 #[tokio::test]
-async fn a_read_stops_at_its_limit_but_returns_at_least_one_entry() {
+async fn read_respects_limit_but_returns_at_least_one_entry() {
     let folder = TestFolder::new();
     let log = folder.open().unwrap();
     append(&log, entries(1, 0..100)).await.unwrap();
@@ -70,7 +70,7 @@ async fn a_read_stops_at_its_limit_but_returns_at_least_one_entry() {
 }
 
 #[tokio::test]
-async fn a_truncated_end_can_be_written_again() {
+async fn truncated_tail_can_be_rewritten() {
     let folder = TestFolder::new();
     let log = folder.open().unwrap();
     append(&log, entries(1, 0..100)).await.unwrap();
@@ -88,7 +88,7 @@ async fn a_truncated_end_can_be_written_again() {
 }
 
 #[tokio::test]
-async fn purged_entries_are_gone_though_their_chunk_is_not() {
+async fn purged_entries_in_retained_chunk_are_not_returned() {
     let folder = TestFolder::new();
     let log = folder.open().unwrap();
     append(&log, entries(1, 0..100)).await.unwrap();
@@ -100,7 +100,7 @@ async fn purged_entries_are_gone_though_their_chunk_is_not() {
 }
 
 #[tokio::test]
-async fn a_snapshot_may_purge_beyond_the_end() {
+async fn purge_may_extend_past_last_entry() {
     let folder = TestFolder::new();
     let log = folder.open().unwrap();
     append(&log, entries(1, 0..10)).await.unwrap();
@@ -115,7 +115,7 @@ async fn a_snapshot_may_purge_beyond_the_end() {
 }
 
 #[tokio::test]
-async fn an_empty_log_may_begin_anywhere() {
+async fn empty_log_may_start_at_any_index() {
     let folder = TestFolder::new();
     let log = folder.open().unwrap();
     append(&log, entries(1, 7..9)).await.unwrap();
@@ -198,7 +198,7 @@ proptest! {
     #![proptest_config(cases())]
 
     #[test]
-    fn the_log_on_disk_equals_the_log_in_memory(steps in proptest::collection::vec(step(), 1..24)) {
+    fn sled_log_matches_memory_log(steps in proptest::collection::vec(step(), 1..24)) {
         tokio::runtime::Runtime::new().unwrap().block_on(compare_with_memory(steps));
     }
 }

@@ -43,20 +43,20 @@ async fn swept(log: &SledLog) {
     };
     tokio::time::timeout(TIMEOUT, swept)
         .await
-        .expect("purged chunks are not removed while nothing is written");
+        .expect("purged chunks should be removed while the log is idle");
 }
 
 #[tokio::test]
-async fn an_append_waits_for_one_sweep_only() {
+async fn append_waits_for_at_most_one_sweep_step() {
     let (folder, sync, completions) = (TestFolder::new(), ControlledSync::new(), Completions::new());
     let log = purged(&folder, &sync).await;
     let tree = log.shared.tree.clone();
     let left = completions.with(move |result| result.map(|()| chunks(&tree)).unwrap());
     log.append(vec![entry_of(1, CHUNKS, BYTES)], left).await.unwrap();
-    assert_eq!(log.state().first_index(), CHUNKS - 10, "purged entries are still visible");
+    assert_eq!(log.state().first_index(), CHUNKS - 10, "purged entries should not be visible");
     sync.set(SyncMode::Succeed);
     let left = completions.next();
-    assert!(left > 15 * LOG_SWEEP_KEYS, "{left} chunks are left");
+    assert!(left > 15 * LOG_SWEEP_KEYS, "append waited for too much sweeping: only {left} chunks remain");
     log.purge(id(1, CHUNKS - 10)).await.unwrap();
     swept(&log).await;
     assert_eq!(
@@ -66,7 +66,7 @@ async fn an_append_waits_for_one_sweep_only() {
 }
 
 #[tokio::test]
-async fn a_log_that_was_closed_during_the_sweep_continues_it() {
+async fn interrupted_sweep_resumes_after_reopen() {
     let (folder, sync) = (TestFolder::new(), ControlledSync::new());
     let log = purged(&folder, &sync).await;
     let closing = tokio::spawn({
@@ -89,7 +89,7 @@ async fn a_log_that_was_closed_during_the_sweep_continues_it() {
 }
 
 #[tokio::test]
-async fn sweeping_is_faster_than_appending() {
+async fn sweeping_outpaces_appends() {
     let (folder, sync) = (TestFolder::new(), ControlledSync::new());
     let log = purged(&folder, &sync).await;
     sync.set(SyncMode::Succeed);
@@ -102,5 +102,5 @@ async fn sweeping_is_faster_than_appending() {
         next += count;
         most = most.max(chunks(&log.shared.tree));
     }
-    assert!(most <= CHUNKS as usize + 4 * LOG_SWEEP_KEYS, "there were {most} chunks");
+    assert!(most <= CHUNKS as usize + 4 * LOG_SWEEP_KEYS, "sweep fell behind: the log grew to {most} chunks");
 }
