@@ -172,7 +172,7 @@ mod tests {
     }
 
     #[test]
-    fn shares_and_sizes_are_drawn() {
+    fn calls_are_drawn_by_share_and_size_distribution() {
         let mix =
             CallMix::by_share(vec![kind("a", 3.0, Some("0..100")).unwrap(), kind("b", 1.0, None).unwrap()]);
         let expected = [("a/x", 0), ("a/x", 50), ("a/x", 74), ("b/x", 0), ("b/x", 0)];
@@ -186,7 +186,7 @@ mod tests {
     }
 
     #[test]
-    fn recorded_calls_come_in_their_order_and_again() {
+    fn recorded_calls_repeat_in_order() {
         let mix = CallMix::in_turn(vec![kind("b", 1.0, None).unwrap(), kind("a", 1.0, None).unwrap()]);
         let targets: Vec<_> = drawn(&mix, &[0.9; 3]).into_iter().map(|(target, _)| target).collect();
         assert_eq!(targets, ["b/x", "a/x", "b/x"]);
@@ -195,7 +195,7 @@ mod tests {
     }
 
     #[test]
-    fn calls_that_no_node_would_take_are_not_made() {
+    fn invalid_calls_are_rejected() {
         assert!(kind("", 1.0, None).unwrap_err().starts_with("group ``"));
         assert!(kind("a", 0.0, None).unwrap_err().starts_with("share must be greater than 0"));
         assert!(kind("a", 1.0, Some("exp:100MiB")).unwrap_err().starts_with("a payload of"));

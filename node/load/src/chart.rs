@@ -89,7 +89,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn the_scale_ends_at_a_round_number() {
+    fn axis_maximum_rounds_up() {
         for (value, top) in
             [(0.0, 1.0), (0.7, 1.0), (1.0, 1.0), (1.1, 2.0), (4_990.0, 5_000.0), (5_010.0, 10_000.0)]
         {
@@ -98,7 +98,7 @@ mod tests {
     }
 
     #[test]
-    fn a_curve_goes_from_edge_to_edge() {
+    fn curve_spans_full_plot_area() {
         let curve = Curve { name: "a", class: "one", points: vec![(0.0, Some(0.0)), (1.0, Some(10.0))] };
         let svg = chart("t", &[curve], |value| value.to_string(), &[], &[]);
         assert!(svg.contains("d=\"M70.0 200.0h0L760.0 8.0h0\""), "{svg}");

@@ -154,7 +154,7 @@ mod tests {
     }
 
     #[test]
-    fn devices_are_spread_evenly_over_their_connections() {
+    fn devices_are_spread_evenly_over_connections() {
         let shares = |count, connections| devices(count, connections).shares().collect::<Vec<_>>();
         assert_eq!(shares(3, None), [1, 1, 1]);
         assert_eq!(shares(10, None), [2, 2, 1, 1, 1, 1, 1, 1]);
@@ -165,7 +165,7 @@ mod tests {
     }
 
     #[test]
-    fn devices_that_no_node_would_take_are_refused() {
+    fn invalid_device_groups_are_rejected() {
         let usual = devices(5, None);
         assert_eq!(usual.check(), Ok(()));
         for (group, expected) in [

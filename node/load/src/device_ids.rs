@@ -38,7 +38,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn ids_of_others_with_the_same_beginning_are_told_apart() {
+    fn foreign_ids_with_same_prefix_do_not_match() {
         let group = |count: u32| toml::from_str(&format!("group = \"a\"\ncount = {count}")).unwrap();
         let ids = DeviceIds::new("bench-".to_owned(), &[group(9), group(3)]);
         assert_eq!((ids.id(1), ids.id(12)), ("bench-1".to_owned(), "bench-12".to_owned()));

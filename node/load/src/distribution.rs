@@ -185,7 +185,7 @@ mod tests {
     }
 
     #[test]
-    fn each_form_gives_its_values() {
+    fn each_distribution_syntax_yields_expected_values() {
         assert_eq!(drawn("20ms"), [20, 20, 20, 20]);
         assert_eq!(drawn("10ms..110ms"), [10, 60, 109, 110]);
         assert_eq!(drawn("exp:100ms"), [0, 69, 460, 1_000]);
@@ -198,7 +198,7 @@ mod tests {
     }
 
     #[test]
-    fn a_mistake_is_named() {
+    fn parse_errors_describe_invalid_input() {
         for (text, expected) in [
             ("20", "`20` is not a duration such as 20ms"),
             ("exp:", "`` is not a duration"),
@@ -217,7 +217,7 @@ mod tests {
 
     proptest! {
         #[test]
-        fn a_larger_part_never_has_a_smaller_value(
+        fn draw_is_monotonic_in_quantile(
             text in prop::sample::select(vec!["5ms", "1ms..9ms", "exp:3ms", "p10=1ms,p90=2ms,p99=1s"]),
             one in 0.0..=1.0, other in 0.0..=1.0,
         ) {

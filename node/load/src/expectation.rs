@@ -154,7 +154,7 @@ mod tests {
     }
 
     #[test]
-    fn each_expectation_is_compared_with_its_figure() {
+    fn expectations_are_checked_against_report_metrics() {
         let report = report();
         for (text, is_met, found) in [
             ("p50<500ms", true, "499.2 ms"),
@@ -173,14 +173,14 @@ mod tests {
     }
 
     #[test]
-    fn nothing_is_as_expected_where_nothing_was_called() {
+    fn empty_report_meets_no_expectation() {
         for text in ["p99<1h", "failed<1%", "rate<5"] {
             assert!(!text.parse::<Expectation>().unwrap().judge(&Report::default()).is_met, "{text}");
         }
     }
 
     #[test]
-    fn a_mistake_is_named() {
+    fn parse_errors_describe_invalid_input() {
         for (text, expected) in [
             ("p99", "`p99` is not of the form"),
             ("p99<50", "`50` is not a duration such as 50ms"),

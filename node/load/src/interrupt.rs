@@ -37,7 +37,7 @@ mod tests {
     use super::*;
 
     #[tokio::test]
-    async fn a_terminal_that_closes_asks_to_stop_as_ctrl_c_does() {
+    async fn sighup_sigint_and_sigterm_are_caught() {
         let mut interrupt = Interrupt::catch().unwrap();
         for signal in [Signal::HUP, Signal::INT, Signal::TERM] {
             kill_process(getpid(), signal).unwrap();

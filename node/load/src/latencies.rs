@@ -106,7 +106,7 @@ mod tests {
     }
 
     #[test]
-    fn percentiles_are_those_of_the_calls() {
+    fn percentiles_and_mean_match_recorded_latencies() {
         let latencies = of(&(1..=1_000).collect::<Vec<_>>());
         let at = |part| latencies.percentile(part).unwrap().as_micros();
         assert_eq!((at(0.5), at(0.99), at(1.0)), (500, 990, 1_000));
@@ -117,7 +117,7 @@ mod tests {
 
     proptest! {
         #[test]
-        fn joined_and_stored_tables_are_as_if_all_calls_had_been_added_to_one(
+        fn joined_histograms_equal_combined_input_and_round_trip(
             one in prop::collection::vec(0..100_000_000_u64, 0..50),
             other in prop::collection::vec(0..100_000_000_u64, 0..50),
         ) {

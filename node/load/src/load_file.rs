@@ -131,7 +131,7 @@ mod tests {
     "#;
 
     #[test]
-    fn a_file_names_calls_and_devices() {
+    fn load_file_defines_calls_and_devices() {
         let (calls, devices) = read(FILE, "default").unwrap();
         let mix = CallMix::by_share(calls);
         assert_eq!(mix.targets(), ["doors/open", "sign/show"]);
@@ -141,7 +141,7 @@ mod tests {
     }
 
     #[test]
-    fn entries_without_a_namespace_are_of_the_command_s() {
+    fn entries_without_namespace_use_cli_namespace() {
         let file = FILE.replace("action = \"open\"", "action = \"open\"\nnamespace = \"yard\"");
         let (calls, devices) = read(&file, "shop").unwrap();
         let mix = CallMix::by_share(calls);
@@ -151,7 +151,7 @@ mod tests {
     }
 
     #[test]
-    fn a_mistake_is_named_with_its_place() {
+    fn errors_identify_invalid_entry_or_value() {
         for (good, bad, expected) in [
             ("share = 3", "share = 0", "entry 1 of [[calls]]: share must be greater than 0"),
             ("payload = ", "payload_size = \"1\"\npayload = ", "entry 2 of [[calls]]: `payload` and"),

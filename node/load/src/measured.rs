@@ -244,7 +244,7 @@ mod tests {
     }
 
     #[test]
-    fn every_call_is_counted_once_in_each_list() {
+    fn each_call_is_counted_once_per_breakdown() {
         let calls = [
             call("a/x", 0, Ok(2)),
             call("a/x", 1_500, Err("DEVICE_BUSY")),
@@ -260,14 +260,14 @@ mod tests {
         let (a, b) = (&measured.targets["a/x"], &measured.targets["b/x"]);
         assert_eq!((a.answered, a.failed, b.answered, b.failed), (1, 1, 1, 1));
         let longest = measured.latencies.percentile(1.0).unwrap();
-        assert_eq!(longest.as_millis(), 4, "failures have no time");
+        assert_eq!(longest.as_millis(), 4, "failed calls should not contribute latencies");
         let moments: Vec<_> =
             measured.moments.iter().map(|(at, part)| (at, part.answered, part.failed)).collect();
         assert_eq!(moments, [(1_000, 1, 0), (1_001, 1, 2), (1_002, 0, 1)]);
     }
 
     #[test]
-    fn fallback_replies_are_counted_apart_from_answers_and_failures() {
+    fn fallback_replies_are_counted_separately() {
         let fallback =
             EndedCall { result: Ok(Reply { is_fallback: true, ..Reply::default() }), ..call("a", 0, Ok(9)) };
         let mut measured = of(&[call("a", 0, Ok(2))]);
@@ -281,7 +281,7 @@ mod tests {
     }
 
     #[test]
-    fn two_measurements_joined_are_one() {
+    fn joined_measurements_equal_single_measurement() {
         let result = |number: u64| if number.is_multiple_of(3) { Err("DEVICE_BUSY") } else { Ok(number) };
         let calls: Vec<_> = (0..40).map(|number| call("a", 300 * number, result(number))).collect();
         let mut joined = of(&calls[..13]);
@@ -290,7 +290,7 @@ mod tests {
     }
 
     #[test]
-    fn names_without_end_share_an_entry() {
+    fn excess_targets_and_failure_reasons_share_one_entry() {
         let mut measured = Measurements::default();
         for number in 0..2_000 {
             measured.add(&call(&number.to_string(), 0, Err(&format!("R{number}"))), 0);

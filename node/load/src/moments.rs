@@ -109,7 +109,7 @@ mod tests {
     }
 
     #[test]
-    fn a_long_measurement_has_longer_moments_and_the_same_calls() {
+    fn long_measurement_widens_buckets_without_losing_calls() {
         let long = of(1_000..1_000 + 4 * MOMENTS as u64);
         assert_eq!(failed(&long), 4 * MOMENTS as u64);
         assert!(long.seconds() >= 4 && long.iter().count() <= MOMENTS, "{} s", long.seconds());
@@ -117,7 +117,7 @@ mod tests {
     }
 
     #[test]
-    fn moments_without_calls_have_their_place() {
+    fn gaps_are_filled_with_empty_buckets() {
         let begins = |moments: &TimeSeries| moments.iter().map(|(at, _)| at).collect::<Vec<_>>();
         let moments = of([101, 104]).without_gaps(100, 106);
         assert_eq!((begins(&moments), failed(&moments)), ((100..106).collect(), 2));
@@ -128,7 +128,7 @@ mod tests {
     }
 
     #[test]
-    fn moments_of_different_lengths_fit_together() {
+    fn series_with_different_bucket_widths_can_be_joined() {
         let (short, long) = (of([5_000, 5_001]), of(4_000..4_000 + 2 * MOMENTS as u64));
         let (mut one, mut other) = (short.clone(), long.clone());
         one.join(&long);
@@ -139,7 +139,7 @@ mod tests {
 
     proptest! {
         #[test]
-        fn no_call_is_lost_and_no_bound_is_passed(seconds in prop::collection::vec(0..u64::from(u32::MAX), 0..2_000)) {
+        fn bucket_count_is_bounded_and_no_call_is_lost(seconds in prop::collection::vec(0..u64::from(u32::MAX), 0..2_000)) {
             let count = seconds.len() as u64;
             let moments = of(seconds);
             prop_assert_eq!(failed(&moments), count);
@@ -148,7 +148,7 @@ mod tests {
     }
 
     #[test]
-    fn a_file_with_other_moments_is_refused() {
+    fn zero_bucket_width_fails_to_deserialize() {
         let stored = serde_json::to_string(&of([7])).unwrap();
         assert_eq!(serde_json::from_str::<TimeSeries>(&stored).unwrap(), of([7]));
         assert!(

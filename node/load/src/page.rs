@@ -181,29 +181,32 @@ mod tests {
     }
 
     #[test]
-    fn what_others_have_said_is_text() {
+    fn untrusted_strings_are_html_escaped() {
         let verdict = Verdict { expected: HOSTILE.into(), found: HOSTILE.into(), is_met: false };
         let page = page(&report(), &[verdict]);
         assert!(!page.contains("<script") && !page.contains('\u{202e}'), "{page}");
         assert!(page.matches("&lt;script&gt;alert(&#39;1&#39;)&lt;/script&gt;").count() >= 6, "{page}");
-        assert!(!page.contains("http://") && !page.contains("https://"), "it needs something from elsewhere");
+        assert!(
+            !page.contains("http://") && !page.contains("https://"),
+            "page should not reference external resources"
+        );
         assert!(!page.contains("NaN") && !page.contains("inf"), "{page}");
     }
 
     #[test]
-    fn a_report_without_calls_is_a_page_too() {
+    fn empty_report_renders_without_nan() {
         let page = page(&Report::default(), &[]);
         assert!(page.contains("0 calls in 0.0 s") && !page.contains("NaN"), "{page}");
     }
 
     #[test]
-    fn the_curves_have_each_second() {
+    fn charts_have_per_second_tooltips() {
         let page = page(&report(), &[]);
         assert!(page.contains("<title>2 s: 99 answered, 1 failed, p50 "), "{page}");
     }
 
     #[test]
-    fn a_stall_is_a_gap_in_the_curves() {
+    fn stall_renders_as_gap_in_curves() {
         let mut report = Report { start: 100, seconds: 5.0, ..Report::default() };
         for due in [0, 4].map(Duration::from_secs) {
             let (late, took, result) = (Duration::ZERO, Duration::from_millis(1), Ok(Reply::default()));

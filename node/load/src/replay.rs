@@ -90,7 +90,7 @@ mod tests {
     }
 
     #[test]
-    fn calls_begin_in_their_order_and_at_their_distances() {
+    fn replay_preserves_call_start_order_and_intervals() {
         let text = format!("{}\n\n{}\n", line("second", 5_000, 100), line("first", 6_000, 2_000));
         let recording = read(&text).unwrap();
         assert_eq!(recording.times, [0, 900].map(Duration::from_millis));
@@ -101,7 +101,7 @@ mod tests {
     }
 
     #[test]
-    fn a_problem_is_named_with_its_line() {
+    fn parse_errors_include_line_number() {
         let good = line("x", 1_000, 1);
         for (text, expected) in [
             (String::new(), "the file has no calls"),

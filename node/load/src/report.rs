@@ -215,7 +215,7 @@ mod tests {
     }
 
     #[test]
-    fn machines_that_measured_together_have_one_report() {
+    fn overlapping_reports_are_merged() {
         let joined = merged([report(1_000, 10.0), report(1_002, 10.0)]).unwrap();
         assert_eq!((joined.start, joined.seconds, joined.callers, joined.load.len()), (1_000, 12.0, 2, 1));
         assert_eq!((joined.calls.ended(), joined.failed_part()), (2, 1.0));
@@ -224,7 +224,7 @@ mod tests {
     }
 
     #[test]
-    fn reports_that_do_not_belong_together_are_named() {
+    fn merge_error_names_incompatible_reports() {
         let other = Report { cluster_id: "d".into(), ..report(1_000, 10.0) };
         let said = merged([report(1_000, 10.0), other]).unwrap_err();
         assert!(said.starts_with("1.json and 2.json are from different clusters: c and d;"), "{said}");
@@ -244,7 +244,7 @@ mod tests {
     }
 
     #[test]
-    fn the_rate_is_that_of_answers_until_the_end() {
+    fn rate_counts_only_replies_received_before_end() {
         let mut calls = Measurements::default();
         let answer = EndedCall {
             target: "a/x".into(),
@@ -268,7 +268,7 @@ mod tests {
     }
 
     #[test]
-    fn nodes_are_asked_for_what_lies_within_the_measurement() {
+    fn node_figures_cover_only_measurement_window() {
         let node = NodeActivity {
             node: "n1".into(),
             calls: vec![9_000, 500, 600, 700],

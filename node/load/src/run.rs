@@ -284,7 +284,7 @@ mod tests {
     }
 
     #[test]
-    fn an_interrupt_loses_no_call_that_was_due_and_found_no_room() {
+    fn interrupt_counts_overdue_unsent_calls_as_failed() {
         let drive = LoadMode::Open(schedule());
         // Two of 22 calls are in flight, and the following ones have been waiting since 2.2 s.
         let run = answered(20).interrupted(&drive, 22, Duration::from_millis(3_350));
@@ -294,11 +294,15 @@ mod tests {
         let run = answered(20).interrupted(&drive, 20, Duration::from_millis(2_010));
         assert_eq!((run.length.as_millis(), run.unfinished, run.calls.failed()), (1_010, 0, 0));
         let run = answered(5).interrupted(&drive, 5, Duration::from_millis(900));
-        assert_eq!((run.length, run.calls.ended()), (Duration::ZERO, 0), "only the warm-up was interrupted");
+        assert_eq!(
+            (run.length, run.calls.ended()),
+            (Duration::ZERO, 0),
+            "interrupt during warm-up should leave the measurement empty"
+        );
     }
 
     #[test]
-    fn the_rate_is_that_of_answers_within_the_measurement() {
+    fn rate_counts_only_replies_within_measurement_window() {
         let mut counts = answered(0);
         let failure = CallFailure { reason: "DEVICE_BUSY".into(), outcome: "NOT_EXECUTED".into() };
         for (due_ms, took_ms, result) in [

@@ -86,7 +86,7 @@ mod tests {
     }
 
     #[test]
-    fn only_an_open_cluster_within_one_machine_is_for_trials() {
+    fn only_open_loopback_cluster_counts_as_trial() {
         assert!(cluster(true, &["127.0.0.1:7400", "127.0.0.1:7410", "[::1]:7420"]).is_for_trials());
         for other in [
             cluster(false, &["127.0.0.1:7400"]),
@@ -99,7 +99,7 @@ mod tests {
     }
 
     #[test]
-    fn much_is_confirmed_where_others_may_suffer() {
+    fn heavy_load_on_non_trial_cluster_requires_confirmation() {
         let at = |rate| Demand { rate: Some(rate), in_flight: 10_000, ..Demand::default() };
         let (trial, real) = (cluster(true, &["127.0.0.1:7400"]), cluster(true, &["h1:7400"]));
         assert_eq!(trial.objection(at(1e6)), None);

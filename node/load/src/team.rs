@@ -96,31 +96,35 @@ mod tests {
     use super::*;
 
     #[tokio::test]
-    async fn those_begin_together_who_wait_at_the_same_time() {
+    async fn concurrently_waiting_machines_form_team() {
         let gathering = Gathering::new("one", 2);
         assert_eq!(gathering.join("gave-up").now_or_never(), None);
         let mut one = Box::pin(gathering.join("one"));
-        assert_eq!(one.as_mut().now_or_never(), None, "the one that gave up does not count");
-        let other = gathering.join("other").await.expect("a team");
+        assert_eq!(one.as_mut().now_or_never(), None, "cancelled join should not count towards the team");
+        let other = gathering.join("other").await.expect("second machine should complete the team");
         assert_eq!(one.await.as_ref(), Some(&other));
         assert_eq!(other.machines.iter().collect::<Vec<_>>(), ["one", "other"]);
-        assert_eq!(gathering.join("other").await.as_ref(), Some(&other), "it has not heard the first answer");
+        assert_eq!(
+            gathering.join("other").await.as_ref(),
+            Some(&other),
+            "retried join should return the same team"
+        );
         assert_eq!(gathering.join("late").await, None);
     }
 
     #[tokio::test]
-    async fn the_machine_that_gathers_has_a_place_however_many_ask() {
+    async fn coordinator_always_has_reserved_slot() {
         let gathering = Gathering::new("own", 2);
         let mut others = ["one", "two"].map(|name| Box::pin(gathering.join(name)));
         assert!(others.iter_mut().all(|other| other.as_mut().now_or_never().is_none()));
-        let team = gathering.join("own").await.expect("a team");
+        let team = gathering.join("own").await.expect("coordinator should be admitted to the team");
         assert_eq!(team.machines.iter().collect::<Vec<_>>(), ["one", "own"]);
         let [one, two] = others;
         assert_eq!((one.await, two.await), (Some(team), None));
     }
 
     #[test]
-    fn a_machine_that_is_late_or_has_another_clock_is_told() {
+    fn late_start_or_clock_skew_is_reported() {
         let (now, millis) = (Duration::from_secs(1_000), |seconds: f64| (seconds * 1e3) as u64);
         let begin = |seconds| Team { begin: millis(seconds), machines: BTreeSet::new() }.begin(now);
         assert_eq!(begin(1_002.0), Ok(Duration::from_secs(1_002)));

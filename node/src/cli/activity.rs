@@ -81,7 +81,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn the_table_sums_up_the_last_minute() {
+    fn table_summarizes_last_minute() {
         let mut node = NodeActivity {
             node: "n1".into(),
             calls: vec![1_000; 20],

@@ -55,7 +55,7 @@ mod tests {
     }
 
     #[test]
-    fn an_empty_value_never_means_any() {
+    fn empty_value_is_rejected_instead_of_matching_all() {
         for (line, named) in [
             (&["invoke", "doors", "open", "now", "--device", ""][..], "--device"),
             (&["invoke", "doors", "open", "--device="], "--device"),
@@ -67,7 +67,7 @@ mod tests {
             (&["cluster", "transfer-leadership", "--to", ""], "--to"),
             (&["nodes", "list", "--addr", ""], "--addr"),
         ] {
-            let said = problem(line).unwrap_or_else(|| panic!("{line:?} is taken"));
+            let said = problem(line).unwrap_or_else(|| panic!("{line:?} should be rejected"));
             assert!(said.starts_with(&format!("error: {named} is empty")), "{said}");
         }
         assert_eq!(problem(&["invoke", "doors", "open", "", "--content-type", ""]), None);
@@ -75,8 +75,9 @@ mod tests {
     }
 
     #[test]
-    fn a_home_folder_that_no_shell_has_expanded_is_named() {
-        let said = problem(&["nodes", "list", "--ca=~/ca.pem"]).expect("it is refused");
+    fn unexpanded_tilde_in_path_is_rejected() {
+        let said =
+            problem(&["nodes", "list", "--ca=~/ca.pem"]).expect("path starting with `~` should be rejected");
         assert!(said.starts_with("error: --ca = `~/ca.pem`: `~` is only expanded by shells"), "{said}");
         assert_eq!(problem(&["nodes", "list", "--ca=./~/ca.pem"]), None);
     }

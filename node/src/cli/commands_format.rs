@@ -108,7 +108,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn both_causes_are_named_why_a_device_got_no_command() {
+    fn summary_lists_both_causes_of_refused_commands() {
         let sent = |refused| SendCommandResponse {
             key: "update-7".to_owned(),
             commands: 5,

@@ -266,7 +266,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn waves_rise_up_to_a_hundred_percent() {
+    fn wave_percentages_and_failure_limits_are_validated() {
         assert_eq!("0.5,10%,100".parse(), Ok(Waves(vec![0.5, 10.0, 100.0])));
         for wrong in ["", "0,10", "10,10", "50,10", "1,101", "-1", "NaN", "1,,2"] {
             assert!(wrong.parse::<Waves>().is_err(), "{wrong}");
@@ -276,7 +276,7 @@ mod tests {
     }
 
     #[test]
-    fn a_wave_fails_as_soon_as_its_remaining_commands_cannot_save_it() {
+    fn wave_fails_once_exceeding_failure_limit_is_certain() {
         let judge = |succeeded, failed, unanswered, active| {
             // Commands for absent devices do not dilute the failures.
             let counts = CountCommandsResponse {

@@ -191,7 +191,8 @@ mod tests {
             hostname: "host-1".into(),
         };
         let given = vec![(&table::NAME, "n1".to_owned()), (&table::HANDSHAKE_TIMEOUT, "7s".to_owned())];
-        Layers::gather(&SettingFlags { config: None, given }, &environment).expect("layers")
+        Layers::gather(&SettingFlags { config: None, given }, &environment)
+            .expect("test settings should be valid")
     }
 
     #[test]
@@ -208,12 +209,12 @@ mod tests {
             "advertise_peer_addr host-1:7402 default",
             "tls_cert - default",
         ] {
-            assert!(rows.iter().any(|printed| printed == row), "{row} is missing in {printed}");
+            assert!(rows.iter().any(|printed| printed == row), "{row} is missing from {printed}");
         }
     }
 
     #[test]
-    fn settings_print_as_json_with_their_sources_by_former_names_too() {
+    fn json_output_includes_sources_and_legacy_names() {
         let printed: Vec<Value> = serde_json::from_str(&printed(&layers(), Format::Json)).expect("JSON");
         let find = |name: &str| printed.iter().find(|row| row["setting"] == name).expect(name).clone();
         let row = |name, value, source, origin: Option<&str>| json!({"setting": name, "value": value, "source": source, "origin": origin});

@@ -73,7 +73,7 @@ mod tests {
     }
 
     #[test]
-    fn variables_count_as_manifests_write_them() {
+    fn env_vars_are_trimmed_and_empty_ones_ignored() {
         let written =
             [("ROLLCALL_CA", "variable.pem"), ("ROLLCALL_CERT", ""), ("ROLLCALL_TOKEN_FILE", "token\n")];
         let files = files(&written).unwrap();
@@ -82,7 +82,7 @@ mod tests {
     }
 
     #[test]
-    fn half_an_identity_and_a_home_folder_are_named() {
+    fn cert_without_key_and_unexpanded_tilde_are_rejected() {
         assert!(files(&[("ROLLCALL_CERT", "me.pem")]).unwrap_err().contains("go together"));
         assert!(files(&[("ROLLCALL_TOKEN_FILE", "~/token")]).unwrap_err().contains("ROLLCALL_TOKEN_FILE"));
     }

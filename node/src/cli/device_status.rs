@@ -157,11 +157,15 @@ mod tests {
     use super::*;
 
     #[test]
-    fn times_are_told_as_people_do() {
+    fn timestamps_are_formatted_as_relative_times() {
         let at = |seconds| Some(Timestamp { seconds, nanos: 0 });
         assert_eq!(ago(at(100), at(100)), "just now");
         assert_eq!(ago(at(100), at(3_765)), "1h 1m 5s ago");
-        assert_eq!(ago(at(100), at(90)), "just now", "a clock that was set back");
+        assert_eq!(
+            ago(at(100), at(90)),
+            "just now",
+            "future timestamp should be treated as the current time"
+        );
         assert_eq!(ago(None, at(1)), "at an unknown time");
     }
 }

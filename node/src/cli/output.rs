@@ -190,16 +190,24 @@ mod tests {
     use super::*;
 
     #[tokio::test]
-    async fn a_reader_that_has_gone_is_noticed_though_nothing_is_printed() {
+    async fn closed_reader_is_detected_without_writing() {
         let pipe = io::pipe().map(|(reader, out)| (OwnedFd::from(reader), OwnedFd::from(out)));
         let socket = UnixStream::pair().map(|(reader, out)| (OwnedFd::from(reader), OwnedFd::from(out)));
-        for (reader, out) in [pipe.expect("a pipe"), socket.expect("two sockets")] {
+        for (reader, out) in
+            [pipe.expect("failed to create a pipe"), socket.expect("failed to create a socket pair")]
+        {
             let mut gone = pin!(reader_gone(out));
-            assert!(timeout(3 * READER_CHECK, &mut gone).await.is_err(), "somebody may still read");
+            assert!(
+                timeout(3 * READER_CHECK, &mut gone).await.is_err(),
+                "open reader should not be reported as closed"
+            );
             drop(reader);
-            timeout(Duration::from_secs(30), gone).await.expect("the reader has gone");
+            timeout(Duration::from_secs(30), gone).await.expect("closed reader should be detected");
         }
-        let file = File::open("/dev/null").expect("it is always there");
-        assert!(timeout(3 * READER_CHECK, reader_gone(file)).await.is_err(), "a file has no reader");
+        let file = File::open("/dev/null").expect("failed to open /dev/null");
+        assert!(
+            timeout(3 * READER_CHECK, reader_gone(file)).await.is_err(),
+            "file should never be reported as a closed reader"
+        );
     }
 }

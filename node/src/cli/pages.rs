@@ -36,7 +36,7 @@ mod tests {
     use super::*;
 
     #[tokio::test]
-    async fn pages_are_read_to_the_last_or_until_there_are_enough() {
+    async fn pagination_stops_at_last_page_or_limit() {
         for (limit, expected) in [(None, 6), (Some(4), 4), (Some(10), 6), (Some(0), 0)] {
             let mut asked = Vec::new();
             let items = read(limit, async |page_token: String| {
@@ -44,7 +44,7 @@ mod tests {
                 asked.push(page_token);
                 Ok((vec![asked.len(); 2], next))
             });
-            assert_eq!(items.await.expect("they answer"), [1, 1, 2, 2, 3, 3][..expected]);
+            assert_eq!(items.await.expect("reading pages should succeed"), [1, 1, 2, 2, 3, 3][..expected]);
             assert_eq!(asked, ["", "2", "3"][..asked.len()]);
             assert_eq!(asked.len(), if expected == 6 { 3 } else { expected.div_ceil(2).max(1) });
         }

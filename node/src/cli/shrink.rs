@@ -176,7 +176,7 @@ mod tests {
     }
 
     #[test]
-    fn the_last_voters_by_number_are_surplus() {
+    fn highest_numbered_voters_are_surplus() {
         let mut nodes = voters(&["r-10", "r-2", "r-0", "r-9", "r-1"]);
         nodes.push(node("r-learner-0", NodeRole::Learner));
         assert_eq!(surplus(&nodes, 3, None), ["r-10", "r-9"]);
@@ -186,14 +186,14 @@ mod tests {
     }
 
     #[test]
-    fn pods_that_go_are_surplus_however_few_vote() {
+    fn scaled_down_pods_are_surplus_regardless_of_voter_count() {
         let nodes = voters(&["r-0", "r-3", "r-4"]);
         assert_eq!(surplus(&nodes, 3, Some("r")), ["r-4", "r-3"]);
         assert_eq!(surplus(&nodes, 5, Some("r")), Vec::<String>::new());
     }
 
     #[test]
-    fn only_pods_of_the_stateful_set_go_by_their_number() {
+    fn only_stateful_set_pods_are_selected_by_ordinal() {
         let mut nodes = voters(&["r-0", "r-learner-7", "s-8"]);
         assert_eq!(surplus(&nodes, 3, Some("r")), Vec::<String>::new());
         nodes.extend(voters(&["r-1", "r-3"]));
@@ -201,7 +201,7 @@ mod tests {
     }
 
     #[test]
-    fn pods_that_go_and_would_be_promoted_are_held_back() {
+    fn promotion_is_withheld_from_scaled_down_pods() {
         let learner = |name: &str, vote_withheld| Node { vote_withheld, ..node(name, NodeRole::Learner) };
         let mut nodes = voters(&["r-0", "r-1", "r-2", "r-3"]);
         nodes.extend([learner("r-4", Some(false)), learner("r-5", Some(true)), learner("r-6", None)]);

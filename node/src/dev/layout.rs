@@ -136,13 +136,13 @@ mod tests {
     use super::*;
 
     #[test]
-    fn the_first_node_has_the_documented_ports() {
+    fn first_node_uses_documented_ports() {
         let first = Layout::from(USUAL_BASE).nodes.remove(0);
         assert_eq!((first.api, first.device, first.peer, first.http), (7400, 7401, 7402, 7403));
     }
 
     #[test]
-    fn free_ports_are_twelve_different_ones() {
+    fn free_port_layout_has_twelve_distinct_ports() {
         let layout = Layout::on_free_ports().unwrap();
         let ports: std::collections::BTreeSet<_> =
             layout.nodes.iter().flat_map(|node| [node.api, node.device, node.peer, node.http]).collect();
@@ -150,7 +150,7 @@ mod tests {
     }
 
     #[test]
-    fn a_listener_makes_its_port_taken() {
+    fn bound_port_is_reported_as_taken() {
         let layout = Layout::on_free_ports().unwrap();
         let port = layout.nodes[1].peer;
         let _listener = TcpListener::bind(("127.0.0.1", port)).unwrap();

@@ -94,7 +94,7 @@ mod tests {
     }
 
     #[test]
-    fn a_rate_spreads_its_calls_evenly_and_ends_in_time() {
+    fn constant_rate_spreads_calls_evenly_over_duration() {
         let schedule = Schedule::constant(4.0, Duration::from_secs(1));
         assert_eq!(due(&schedule), [0, 250, 500, 750]);
         assert_eq!(schedule.busiest_second(), 4.0);
@@ -105,7 +105,7 @@ mod tests {
     }
 
     #[test]
-    fn calls_are_counted_as_they_are_due() {
+    fn due_before_matches_individual_due_times() {
         let times: Arc<[Duration]> = (0..50).map(|number| Duration::from_millis(number * number)).collect();
         for schedule in [
             Schedule::constant(7.0, Duration::from_secs(2)),
@@ -122,7 +122,7 @@ mod tests {
     }
 
     #[test]
-    fn recorded_calls_keep_their_distances_at_any_speed() {
+    fn recorded_call_intervals_scale_with_speed() {
         let times: Arc<[Duration]> = [0, 100, 900, 1_050, 4_000].map(Duration::from_millis).into();
         let own = Schedule::recorded(times.clone(), 1.0, None);
         assert_eq!(due(&own), [0, 100, 900, 1_050, 4_000]);

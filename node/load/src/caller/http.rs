@@ -153,7 +153,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn a_response_tells_what_became_of_the_call() {
+    fn response_is_parsed_into_reply_or_failure() {
         let mut headers = HeaderMap::new();
         headers
             .insert("server-timing", HeaderValue::from_static("write;dur=0.1, device;dur=2.5, total;dur=4"));
@@ -173,7 +173,7 @@ mod tests {
     }
 
     #[tokio::test]
-    async fn each_field_of_a_call_has_its_place() {
+    async fn call_fields_map_to_http_request() {
         let route = Route {
             addresses: vec!["http://n1:7400/".to_owned()],
             access: Default::default(),

@@ -111,7 +111,7 @@ mod tests {
     }
 
     #[test]
-    fn the_report_reads_as_the_golden_one() {
+    fn text_report_matches_golden_file() {
         let expected = ["p99<50ms", "failed<0.1%"].map(|text| text.parse::<Expectation>().unwrap());
         let report = measured();
         let said = in_words(&report, &expected.map(|expected| expected.judge(&report))) + "\n";
@@ -119,6 +119,10 @@ mod tests {
         if env::var_os("UPDATE_GOLDEN").is_some() {
             fs::write(&path, &said).unwrap();
         }
-        assert_eq!(said, fs::read_to_string(path).unwrap(), "UPDATE_GOLDEN=1 writes it anew");
+        assert_eq!(
+            said,
+            fs::read_to_string(path).unwrap(),
+            "report differs from the golden file; set UPDATE_GOLDEN=1 to regenerate the file"
+        );
     }
 }

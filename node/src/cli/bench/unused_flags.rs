@@ -109,7 +109,7 @@ mod tests {
     }
 
     #[tokio::test]
-    async fn a_flag_without_effect_is_refused() {
+    async fn flags_without_effect_are_rejected() {
         for (line, flag) in [
             ("a x --speed 2", "--speed"),
             ("a x --devices 0 --service-time 5ms", "--service-time"),

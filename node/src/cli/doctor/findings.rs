@@ -274,12 +274,12 @@ mod tests {
     }
 
     #[test]
-    fn a_healthy_cluster_has_no_findings() {
+    fn healthy_cluster_has_no_findings() {
         assert_eq!(found(&cluster(), Ok(&well())), []);
     }
 
     #[test]
-    fn each_problem_is_found() {
+    fn each_problem_produces_finding() {
         type Change = fn(&mut Examination);
         let problems: [(Change, Severity, &str); 12] = [
             (|it| it.answer.ready = false, Severity::Bad, "n2: "),
@@ -339,7 +339,7 @@ mod tests {
     }
 
     #[test]
-    fn severe_problems_come_first() {
+    fn severe_findings_are_listed_first() {
         let silent = "no answer".to_owned();
         let at_risk = GetClusterResponse { failure_tolerance: 0, ..cluster() };
         let bad = |what: &str| (Severity::Bad, what.to_owned());

@@ -65,7 +65,7 @@ mod tests {
     }
 
     #[test]
-    fn a_zone_that_the_quorum_needs_is_found() {
+    fn zone_required_for_quorum_is_reported() {
         let needed = |what: &str| vec![format!("zones: {what}: losing this zone would lose the quorum")];
         assert_eq!(found(&["a", "b", "c"], "a"), [""; 0]);
         assert_eq!(found(&["a", "a", "b"], "b"), needed("a has 2 of 3 voters"));
@@ -76,9 +76,9 @@ mod tests {
     }
 
     #[test]
-    fn a_node_without_a_zone_is_found_where_others_have_one() {
+    fn missing_zone_is_reported_if_other_nodes_have_zones() {
         assert_eq!(found(&["a", "", "b"], "c"), ["n2: has no zone, although other nodes have one"]);
-        assert_eq!(found(&["a", "a", "a"], "a"), [""; 0], "one zone is as good as none");
+        assert_eq!(found(&["a", "a", "a"], "a"), [""; 0], "single-zone cluster should have no findings");
         assert_eq!(found(&["", "", ""], ""), [""; 0]);
     }
 }

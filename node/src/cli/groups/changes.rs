@@ -107,7 +107,7 @@ mod tests {
     }
 
     #[test]
-    fn every_change_has_a_row() {
+    fn each_policy_change_is_printed_as_row() {
         let before = policy(
             "max_timeout = '5s'\nwebhook = { url = 'http://a/', topic = 'door' }\n\
              rules = [{ name = 'a', deny = {} }, { name = 'b', limit.per_second = 1 }, { name = 'c', deny = {} }]",

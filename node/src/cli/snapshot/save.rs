@@ -148,22 +148,29 @@ mod tests {
     use super::*;
 
     #[test]
-    fn the_oldest_backups_of_a_folder_go() {
-        let folder = tempfile::tempdir().expect("a folder");
+    fn retention_removes_only_oldest_backups() {
+        let folder = tempfile::tempdir().expect("failed to create a temporary directory");
         let day = |number: u64| name_at(SystemTime::UNIX_EPOCH + Duration::from_secs(number * 86_400));
         assert_eq!(day(0), "rollcall-19700101T000000Z.backup");
         let others = ["rollcall-before-upgrade.backup".to_owned(), "notes".to_owned()];
         for name in (0..5).map(day).chain(others.clone()) {
-            File::create(folder.path().join(name)).expect("a file");
+            File::create(folder.path().join(name)).expect("failed to create a test file");
         }
-        remove_oldest(folder.path(), 2).expect("removed");
-        let left = fs::read_dir(folder.path()).expect("entries");
-        let mut left: Vec<String> =
-            left.map(|entry| entry.expect("an entry").file_name().into_string().expect("text")).collect();
+        remove_oldest(folder.path(), 2).expect("failed to remove the oldest backups");
+        let left = fs::read_dir(folder.path()).expect("failed to list the directory");
+        let mut left: Vec<String> = left
+            .map(|entry| {
+                entry
+                    .expect("failed to read a directory entry")
+                    .file_name()
+                    .into_string()
+                    .expect("file name should be valid UTF-8")
+            })
+            .collect();
         left.sort_unstable();
         let mut expected = [vec![day(3), day(4)], others.to_vec()].concat();
         expected.sort_unstable();
         assert_eq!(left, expected);
-        remove_oldest(folder.path(), 9).expect("nothing to remove");
+        remove_oldest(folder.path(), 9).expect("pruning should succeed with nothing to remove");
     }
 }

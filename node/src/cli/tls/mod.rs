@@ -99,7 +99,7 @@ mod tests {
     }
 
     #[test]
-    fn names_that_would_overwrite_a_ca_or_each_other_are_refused() {
+    fn names_colliding_with_ca_or_each_other_are_rejected() {
         let folder = tempfile::tempdir().unwrap();
         init(folder.path(), "n1", "shop").unwrap();
         let ca_key = || std::fs::read(folder.path().join("ca-key.pem")).unwrap();
