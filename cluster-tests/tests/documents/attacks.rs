@@ -16,7 +16,7 @@ fn tests_in(file: &str) -> anyhow::Result<Vec<String>> {
     let folders = fs::read_dir(&stories)?.filter_map(Result::ok);
     let text = folders.map(|folder| folder.path().join(file).with_extension("rs"));
     let text = text.filter_map(|path| fs::read_to_string(path).ok()).next();
-    let text = text.with_context(|| format!("no folder of {stories} has {file}.rs"))?;
+    let text = text.with_context(|| format!("{file}.rs not found in any subdirectory of {stories}"))?;
     let after_attributes = text.split("#[tokio::test").skip(1);
     let names = after_attributes.filter_map(|rest| rest.split_once("async fn ")?.1.split_once('('));
     Ok(names.map(|(name, _)| format!("{file}::{name}")).collect())
@@ -25,24 +25,30 @@ fn tests_in(file: &str) -> anyhow::Result<Vec<String>> {
 /// Returns the test names in the last column of the table.
 fn named() -> anyhow::Result<BTreeSet<String>> {
     let text = fs::read_to_string(format!("{ROOT}/cluster-tests/ATTACKS.md"))?;
-    let (_, after) = text.split_once("<!-- attacks: begin -->\n").context("no table of attacks begins")?;
-    let (table, _) = after.split_once("<!-- attacks: end -->").context("the table of attacks has no end")?;
+    let (_, after) =
+        text.split_once("<!-- attacks: begin -->\n").context("ATTACKS.md has no begin marker")?;
+    let (table, _) = after.split_once("<!-- attacks: end -->").context("ATTACKS.md has no end marker")?;
     let mut named = BTreeSet::new();
     for row in table.lines().skip(2) {
-        let last = row.trim_end_matches('|').rsplit_once('|').with_context(|| format!("no table: {row}"))?.1;
+        let last = row
+            .trim_end_matches('|')
+            .rsplit_once('|')
+            .with_context(|| format!("malformed table row: {row}"))?
+            .1;
         let tests: Vec<_> = last.split('`').skip(1).step_by(2).map(str::to_owned).collect();
-        ensure!(!tests.is_empty(), "nobody tries this: {row}");
+        ensure!(!tests.is_empty(), "table row names no test: {row}");
         named.extend(tests);
     }
     Ok(named)
 }
 
 #[test]
-fn each_attack_of_the_table_is_tried_by_a_test_that_exists() -> anyhow::Result<()> {
+fn attack_table_matches_existing_tests() -> anyhow::Result<()> {
     let named = named()?;
     for test in &named {
-        let (file, _) = test.split_once("::").with_context(|| format!("`{test}` is no FILE::TEST"))?;
-        ensure!(tests_in(file)?.contains(test), "there is no test {test}");
+        let (file, _) =
+            test.split_once("::").with_context(|| format!("`{test}` is not in the format FILE::TEST"))?;
+        ensure!(tests_in(file)?.contains(test), "test {test} does not exist");
     }
     for file in ATTACKS {
         for test in tests_in(file)? {

@@ -68,7 +68,7 @@ pub(crate) fn blocks(document: &str, text: &str) -> Vec<Block> {
 }
 
 #[test]
-fn a_marker_applies_to_the_next_block() {
+fn marker_applies_to_next_block() {
     let text = "a\n```sh\none\n```\n\n    set off\n  <!-- run: sh -->\n  ```sh\n  two\n    three\n  ```\n\
                 <!-- not run: it takes days -->\n```sh\nfour\n```\n";
     let found = blocks("d", text);

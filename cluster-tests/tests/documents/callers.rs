@@ -26,7 +26,7 @@ pub(crate) const MARKERS: [&str; 4] = ["go", "go by TLS", "java", "java by TLS"]
 const HANG: [&str; 3] = ["sign", "sleep", "3600000"];
 
 #[tokio::test(flavor = "multi_thread")]
-async fn the_go_caller_works() -> anyhow::Result<()> {
+async fn go_example_reports_outcomes_and_retries_safely() -> anyhow::Result<()> {
     check("go", |folder| Example {
         program: folder.join("shop/shop"),
         arguments: Vec::new(),
@@ -38,7 +38,7 @@ async fn the_go_caller_works() -> anyhow::Result<()> {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn the_java_caller_works() -> anyhow::Result<()> {
+async fn java_example_reports_outcomes_and_retries_safely() -> anyhow::Result<()> {
     check("java", |folder| Example {
         program: "java".into(),
         arguments: vec!["-cp".into(), folder.join("classes").display().to_string(), "Calling".into()],
@@ -71,7 +71,7 @@ async fn check(language: &str, example_in: impl FnOnce(&Path) -> Example) -> any
     let scratch = Scratch::new(language)?;
     let folder = scratch.path();
     if let Some(missing) = set_up_tools(language, folder).await? {
-        not_run(format!("the {language} caller: no {missing}"));
+        not_run(format!("the {language} caller requires {missing}"));
         return scratch.discard();
     }
 
@@ -128,7 +128,11 @@ async fn check_retries(example: &Example, node: SocketAddr, device: &TestDevice)
         let started = device.started();
         let caller = example.start(flags, proxy.address(), HANG)?;
         wait_until("the handler has started", HEAL_TIMEOUT, async || {
-            ensure!(device.started() > started, "the caller printed:\n{}", caller.output());
+            ensure!(
+                device.started() > started,
+                "handler has not started; caller output:\n{}",
+                caller.output()
+            );
             Ok(())
         })
         .await?;
@@ -141,7 +145,11 @@ async fn check_retries(example: &Example, node: SocketAddr, device: &TestDevice)
 
     let (caller, _proxy) = interrupted_call(&[example.idempotent_flag]).await?;
     wait_until("the idempotent call is retried", HEAL_TIMEOUT, async || {
-        ensure!(caller.output().contains("retrying"), "the caller printed:\n{}", caller.output());
+        ensure!(
+            caller.output().contains("retrying"),
+            "call was not retried; caller output:\n{}",
+            caller.output()
+        );
         Ok(())
     })
     .await
@@ -150,7 +158,10 @@ async fn check_retries(example: &Example, node: SocketAddr, device: &TestDevice)
 async fn expect_without_retry(mut caller: Process, exit_code: i32, expected: &str) -> anyhow::Result<()> {
     let status = caller.wait(HEAL_TIMEOUT).await?;
     let output = caller.output();
-    ensure!(status.code() == Some(exit_code), "the caller ended with {status}:\n{output}");
-    ensure!(output.contains(expected) && !output.contains("retrying"), "expected {expected}:\n{output}");
+    ensure!(status.code() == Some(exit_code), "caller exited with unexpected {status}:\n{output}");
+    ensure!(
+        output.contains(expected) && !output.contains("retrying"),
+        "expected {expected} without a retry:\n{output}"
+    );
     Ok(())
 }

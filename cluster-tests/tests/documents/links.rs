@@ -49,7 +49,7 @@ fn links(text: &str) -> impl Iterator<Item = &str> {
 }
 
 #[test]
-fn every_link_within_the_project_leads_somewhere() -> anyhow::Result<()> {
+fn relative_links_resolve() -> anyhow::Result<()> {
     let mut all = Vec::new();
     documents(Path::new(ROOT), &mut all)?;
     let mut followed = 0;
@@ -57,7 +57,7 @@ fn every_link_within_the_project_leads_somewhere() -> anyhow::Result<()> {
     for document in &all {
         for link in links(&fs::read_to_string(document)?) {
             let (path, heading) = link.split_once('#').unwrap_or((link, ""));
-            let folder = document.parent().context("a file without a folder")?;
+            let folder = document.parent().context("document path should have a parent directory")?;
             let target = if path.is_empty() { document.clone() } else { folder.join(path) };
             if !target.exists() {
                 broken.push(format!("{}: {link}: no such file", document.display()));

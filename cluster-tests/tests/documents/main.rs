@@ -57,12 +57,12 @@ fn to_run(document: &str, ways: &[&str]) -> anyhow::Result<Vec<(Block, String)>>
             _ => None,
         })
         .collect();
-    ensure!(!found.is_empty(), "{document} has no block that is run: {ways:?}");
+    ensure!(!found.is_empty(), "{document} has no block marked with any of {ways:?}");
     Ok(found)
 }
 
 #[test]
-fn the_go_and_python_examples_have_the_same_service_config() -> anyhow::Result<()> {
+fn go_and_python_examples_share_service_config() -> anyhow::Result<()> {
     let config = |example: &str, begin: &str, end: &str| {
         let text = fs::read_to_string(format!("{ROOT}/proto/examples/{example}"))?;
         let found = text.split_once(begin).and_then(|(_, rest)| Some(rest.split_once(end)?.0));
@@ -71,7 +71,7 @@ fn the_go_and_python_examples_have_the_same_service_config() -> anyhow::Result<(
     };
     let (go, python) =
         (config("calling.go", "serviceConfig = `", "`")?, config("calling.py", "\nONCE = \"\"\"", "\"\"\"")?);
-    ensure!(go == python, "{go}, but {python}");
+    ensure!(go == python, "service configs differ: Go has {go}, Python has {python}");
     Ok(())
 }
 
@@ -126,17 +126,17 @@ async fn play(documents: &[&str]) -> anyhow::Result<()> {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn the_commands_for_callers_work() -> anyhow::Result<()> {
+async fn documented_caller_commands_succeed() -> anyhow::Result<()> {
     play(&[CALLING]).await
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn the_commands_for_device_authors_work() -> anyhow::Result<()> {
+async fn documented_device_commands_succeed() -> anyhow::Result<()> {
     play(&[README, DEVICES, REFERENCE]).await
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn the_commands_with_credentials_work() -> anyhow::Result<()> {
+async fn documented_commands_with_credentials_succeed() -> anyhow::Result<()> {
     let place = SecuredCluster::open().await?;
     let certificates = place.cluster.certificates()?;
     certificates.renew(&[], &["shop"], 30).await?;
@@ -182,7 +182,7 @@ fn documents(folder: &Path) -> anyhow::Result<Vec<PathBuf>> {
 }
 
 #[test]
-fn every_command_is_run_or_says_why_not() -> anyhow::Result<()> {
+fn every_shell_block_is_run_or_explicitly_skipped() -> anyhow::Result<()> {
     let for_clients = [&WITH_A_CLUSTER[..], &BY_TLS].concat();
     let for_callers = [&for_clients[..], &callers::MARKERS].concat();
     let played: [(&str, &[&str]); 5] = [
@@ -203,7 +203,7 @@ fn every_command_is_run_or_says_why_not() -> anyhow::Result<()> {
             match &block.fate {
                 Fate::Left(_) => {}
                 Fate::Run(how) => {
-                    ensure!(ways.contains(&how.as_str()), "{}: no test runs it: {how}", block.place)
+                    ensure!(ways.contains(&how.as_str()), "{}: no test handles the marker {how}", block.place)
                 }
                 Fate::Unsaid => {
                     bail!(

@@ -38,12 +38,12 @@ pub(crate) const RUNNERS: &[(&str, &[&str])] = &[
 ];
 
 #[tokio::test(flavor = "multi_thread")]
-async fn the_commands_for_operators_work() -> anyhow::Result<()> {
+async fn documented_operator_commands_succeed() -> anyhow::Result<()> {
     play(&[OPERATING]).await
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn nodes_that_are_started_by_hand_become_clusters() -> anyhow::Result<()> {
+async fn manually_started_nodes_form_clusters() -> anyhow::Result<()> {
     let scratch = Scratch::new("by-hand")?;
     for (number, (block, how)) in to_run(OPERATING, &[OWN_NODES])?.into_iter().enumerate() {
         // Reserve new ports: the killed nodes of the previous block may still hold theirs.
@@ -58,7 +58,7 @@ async fn nodes_that_are_started_by_hand_become_clusters() -> anyhow::Result<()> 
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn a_node_without_its_disk_comes_back_as_the_runbooks_say() -> anyhow::Result<()> {
+async fn runbooks_recover_node_after_disk_loss() -> anyhow::Result<()> {
     let cluster = Cluster::start(3).await?;
     let (lost, scratch) = (cluster.node("n3")?, Scratch::new("runbooks")?);
     let mut runbooks = to_run(OPERATING, &[WITHOUT_N3])?;
@@ -76,7 +76,7 @@ async fn a_node_without_its_disk_comes_back_as_the_runbooks_say() -> anyhow::Res
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn what_is_left_of_a_lost_cluster_makes_a_new_one() -> anyhow::Result<()> {
+async fn lost_cluster_is_restored_from_backup_or_survivor() -> anyhow::Result<()> {
     let cluster = Cluster::start(3).await?;
     let scratch = Scratch::new("lost")?;
     let (backup, survivor) = (scratch.path().join("saved.backup"), scratch.path().join("survivor"));
@@ -101,7 +101,7 @@ async fn what_is_left_of_a_lost_cluster_makes_a_new_one() -> anyhow::Result<()> 
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn the_commands_for_kubernetes_work_in_their_order() -> anyhow::Result<()> {
+async fn documented_kubernetes_commands_succeed_in_order() -> anyhow::Result<()> {
     let cluster = ClusterPlan::of(5).flag("voters", "5").start().await?;
     let mut meaning = addresses_of(&cluster);
     meaning
@@ -109,7 +109,7 @@ async fn the_commands_for_kubernetes_work_in_their_order() -> anyhow::Result<()>
     meaning.insert("/var/lib/rollcall".to_owned(), cluster.nodes[0].data_dir.display().to_string());
     let session = to_run(UPGRADING, &[IN_KUBERNETES])?;
     let text = session.iter().map(|(block, _)| block.text.as_str()).collect();
-    let (first, how) = session.first().context("no block")?;
+    let (first, how) = session.first().context("upgrade guide has no Kubernetes block")?;
     let scratch = Scratch::new("kubernetes")?;
     run(&Block { text, ..first.clone() }, how, &meaning, scratch.path()).await?;
     for removed in ["n3", "n4", "n5"] {
@@ -126,7 +126,10 @@ async fn the_commands_for_kubernetes_work_in_their_order() -> anyhow::Result<()>
     founder.start()?;
     cluster.settled(HEAL_TIMEOUT).await?;
     let (restored, nodes) = (other.api()?.cluster().await?, other.api()?.nodes().await?);
-    ensure!(restored.cluster_id != former && nodes.len() == 2, "{former} became {restored:?} of {nodes:?}");
+    ensure!(
+        restored.cluster_id != former && nodes.len() == 2,
+        "expected two nodes and a cluster ID other than {former}, got {restored:?} with {nodes:?}"
+    );
     cluster.finish().await?;
     scratch.discard()
 }

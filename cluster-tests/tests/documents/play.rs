@@ -45,7 +45,7 @@ pub(crate) async fn run(block: &Block, how: &str, meaning: &Meaning, folder: &Pa
     let (place, text) = (&block.place, meant(&block.text, meaning));
     let path = path(folder).await?;
     if let Some(missing) = set_up_tools(how, folder).await? {
-        not_run(format!("{place}: no {missing}"));
+        not_run(format!("{place} requires {missing}"));
         return Ok(());
     }
     let mut command = Command::new("bash");
@@ -70,8 +70,8 @@ pub(crate) async fn run(block: &Block, how: &str, meaning: &Meaning, folder: &Pa
         kill_process_group(group, Signal::KILL).ok();
     }
     let said = fs::read_to_string(&log)?;
-    let status = ended.with_context(|| format!("{place} does not end:\n{text}\n{said}"))??;
-    ensure!(status.success(), "{place} ended with {status}:\n{text}\n{said}");
+    let status = ended.with_context(|| format!("{place} timed out:\n{text}\n{said}"))??;
+    ensure!(status.success(), "{place} failed with {status}:\n{text}\n{said}");
     println!("{place}: ran");
     Ok(())
 }
@@ -97,7 +97,8 @@ async fn path(folder: &Path) -> anyhow::Result<String> {
     for name in ["kubectl", "helm"] {
         write_script(folder, name, KUBERNETES)?;
     }
-    let programs = binaries().await?.rollcall.parent().context("a folder")?;
+    let programs =
+        binaries().await?.rollcall.parent().context("binary path should have a parent directory")?;
     let of_machine = std::env::var("PATH").unwrap_or_default();
     Ok(format!("{}:{}:{of_machine}:{ROOT}/{INSTALLED}", programs.display(), played.display()))
 }

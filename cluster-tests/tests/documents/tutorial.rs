@@ -16,7 +16,7 @@ pub(crate) const PAGE: &str = "docs/tutorial.md";
 pub(crate) const MARKER: &str = "tutorial";
 
 #[tokio::test(flavor = "multi_thread")]
-async fn the_tutorial_works_in_order() -> anyhow::Result<()> {
+async fn tutorial_steps_produce_documented_output() -> anyhow::Result<()> {
     let scratch = Scratch::new("tutorial")?;
     // These nodes are never started. They reserve a block of ports for `rollcall dev`.
     let reservation = ClusterPlan::of(3).prepare().await?;
@@ -37,7 +37,7 @@ async fn the_tutorial_works_in_order() -> anyhow::Result<()> {
     // The `text` blocks show excerpts of the output, with "…" in place of the omitted parts.
     let output = fs::read_to_string(folder.join("output"))?;
     let excerpts: Vec<_> = read(PAGE)?.into_iter().filter(|block| block.language == "text").collect();
-    ensure!(!excerpts.is_empty(), "{PAGE} shows no output");
+    ensure!(!excerpts.is_empty(), "{PAGE} has no output excerpts");
     let mut rest = output.as_str();
     for excerpt in excerpts {
         for word in excerpt.text.split('…').flat_map(str::split_whitespace) {
@@ -51,7 +51,8 @@ async fn the_tutorial_works_in_order() -> anyhow::Result<()> {
 /// Maps the tutorial's ports and process ID to those of the running `rollcall dev`.
 fn substitutions(output: &str, base: u16) -> anyhow::Result<Meaning> {
     let kill = output.split_inclusive('\n').find(|line| line.contains("kill -9 ") && line.ends_with('\n'));
-    let kill = kill.with_context(|| format!("no commands to try in:\n{output}"))?;
+    let kill =
+        kill.with_context(|| format!("no `kill -9` command in the output of `rollcall dev`:\n{output}"))?;
     let mut meaning = Meaning::from([
         ("kill -9 N2_PID".to_owned(), kill.trim().to_owned()),
         // This entry also sets `ROLLCALL_ADDR`.

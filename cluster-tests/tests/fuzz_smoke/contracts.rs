@@ -50,7 +50,7 @@ impl Contracts {
 
     /// Looks up a message by its full name.
     pub(crate) fn message(&self, name: &str) -> anyhow::Result<&DescriptorProto> {
-        self.messages.get(name).with_context(|| format!("no message {name}"))
+        self.messages.get(name).with_context(|| format!("unknown message type {name}"))
     }
 
     /// Returns encoded messages of type `name` with every field set, one for each variant of the
@@ -117,7 +117,7 @@ impl Contracts {
             Type::Float | Type::Fixed32 | Type::Sfixed32 => {
                 return key(field, 5, bytes, &1_u32.to_le_bytes());
             }
-            Type::Group => bail!("groups are of the past"),
+            Type::Group => bail!("protobuf groups are not supported"),
             _ => return key(field, 0, bytes, &[1]),
         };
         key(field, 2, bytes, &[])?;

@@ -20,7 +20,8 @@ fn folder(target: &str) -> PathBuf {
 /// Returns all inputs in the corpus of `target`.
 pub(crate) fn of(target: &str) -> anyhow::Result<Vec<Vec<u8>>> {
     let folder = folder(target);
-    let files = fs::read_dir(&folder).with_context(|| format!("no corpus {}", folder.display()))?;
+    let files = fs::read_dir(&folder)
+        .with_context(|| format!("failed to read the corpus directory {}", folder.display()))?;
     files.map(|file| Ok(fs::read(file?.path())?)).collect()
 }
 
@@ -35,6 +36,9 @@ pub(crate) fn holds(target: &str, seeds: &Seeds) -> anyhow::Result<()> {
         }
     }
     let lacking: Vec<_> = seeds.keys().filter(|name| !folder.join(name).exists()).collect();
-    ensure!(lacking.is_empty(), "the corpus of {target} lacks {lacking:?}: {REWRITE}=1 writes them");
+    ensure!(
+        lacking.is_empty(),
+        "corpus of {target} is missing {lacking:?}; run with {REWRITE}=1 to write the seeds"
+    );
     Ok(())
 }

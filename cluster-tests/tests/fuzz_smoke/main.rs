@@ -99,7 +99,7 @@ fn with_requests(contracts: &Contracts, package: &str, mut seeds: Seeds) -> anyh
 }
 
 #[test]
-fn no_reader_of_bytes_panics() -> anyhow::Result<()> {
+fn decoders_do_not_panic_on_mutated_input() -> anyhow::Result<()> {
     for (name, reader, seeds) in all_readers()? {
         let mut rng = StdRng::seed_from_u64(SEED);
         let known = corpus::of(name)?;
@@ -115,10 +115,10 @@ fn no_reader_of_bytes_panics() -> anyhow::Result<()> {
 }
 
 #[test]
-fn fuzzing_begins_with_the_bytes_that_are_right() -> anyhow::Result<()> {
+fn seeds_are_valid_and_present_in_corpus() -> anyhow::Result<()> {
     for (name, reader, seeds) in all_readers()? {
         for (file, seed) in &seeds {
-            ensure!(reader(seed), "{name} refuses its seed {file}");
+            ensure!(reader(seed), "decoder {name} rejected its seed {file}");
         }
         corpus::holds(name, &seeds)?;
     }
@@ -128,7 +128,7 @@ fn fuzzing_begins_with_the_bytes_that_are_right() -> anyhow::Result<()> {
 /// Checks the source text of the targets, because only `.ci/long` compiles them. Each target is a
 /// single function call.
 #[test]
-fn each_reader_has_a_fuzz_target() -> anyhow::Result<()> {
+fn every_decoder_has_fuzz_target() -> anyhow::Result<()> {
     let fuzz = Path::new(env!("CARGO_MANIFEST_DIR")).join("fuzz");
     let manifest = fs::read_to_string(fuzz.join("Cargo.toml"))?;
     for (name, ..) in all_readers()? {
@@ -136,15 +136,18 @@ fn each_reader_has_a_fuzz_target() -> anyhow::Result<()> {
         let text = fs::read_to_string(&target).with_context(|| target.display().to_string())?;
         ensure!(
             text.contains(&format!("readers::{name}(bytes)")),
-            "the target {name} does not call its reader"
+            "fuzz target {name} does not call its decoder"
         );
-        ensure!(manifest.contains(&format!("name = \"{name}\"")), "the manifest does not name {name}");
+        ensure!(
+            manifest.contains(&format!("name = \"{name}\"")),
+            "fuzz manifest does not list the target {name}"
+        );
     }
     Ok(())
 }
 
 #[test]
-fn every_message_of_a_service_is_read_by_a_target() -> anyhow::Result<()> {
+fn every_service_message_is_covered_by_fuzz_target() -> anyhow::Result<()> {
     let known = [messages::DEVICES, messages::PEERS, messages::SERVICES].concat();
     for Method { path, takes, gives, .. } in Contracts::read()?.methods {
         for message in [takes, gives] {
@@ -155,14 +158,14 @@ fn every_message_of_a_service_is_read_by_a_target() -> anyhow::Result<()> {
 }
 
 #[test]
-fn every_command_and_every_kind_of_record_has_a_seed() -> anyhow::Result<()> {
+fn every_command_and_snapshot_record_kind_has_seed() -> anyhow::Result<()> {
     let contracts = Contracts::read()?;
     let mut records = Vec::new();
     for snapshot in seeds::snapshots() {
         let mut rest = snapshot.as_slice();
         while !rest.is_empty() {
             let length = decode_length_delimiter(&mut rest)?;
-            let (record, others) = rest.split_at_checked(length).context("a record is cut off")?;
+            let (record, others) = rest.split_at_checked(length).context("truncated snapshot record")?;
             records.push(record.to_vec());
             rest = others;
         }
@@ -173,7 +176,7 @@ fn every_command_and_every_kind_of_record_has_a_seed() -> anyhow::Result<()> {
         let kinds = seeds.iter().map(|seed| Ok((decode_length_delimiter(seed.as_slice())? >> 3) as i32));
         let kinds = kinds.collect::<anyhow::Result<BTreeSet<_>>>()?;
         for field in &contracts.message(&format!(".rollcall.storage.v1.{message}"))?.field {
-            ensure!(kinds.contains(&field.number()), "no seed is a {message} of kind {}", field.name());
+            ensure!(kinds.contains(&field.number()), "missing seed for {message} of kind {}", field.name());
         }
     }
     Ok(())
@@ -212,7 +215,7 @@ fn talks(
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn a_node_outlives_whatever_is_sent_to_its_ports() -> anyhow::Result<()> {
+async fn node_survives_mutated_input_on_its_ports() -> anyhow::Result<()> {
     let cluster = ClusterPlan::of(1).start().await?;
     let node = cluster.node("n1")?;
     let device =
@@ -239,7 +242,9 @@ async fn a_node_outlives_whatever_is_sent_to_its_ports() -> anyhow::Result<()> {
         let ended: Vec<_> = talks.buffer_unordered(AT_ONCE).collect().await;
         ended.into_iter().collect::<anyhow::Result<()>>()?;
         device.attached(SPREAD_TIMEOUT).await?;
-        api.echo("bystanders", "bystander").await.with_context(|| format!("after {}", method.path))?;
+        api.echo("bystanders", "bystander")
+            .await
+            .with_context(|| format!("echo call failed after fuzzing {}", method.path))?;
         ensure!(node.is_running(), "{}: {}", method.path, node.output()?);
     }
     device.shutdown().await;

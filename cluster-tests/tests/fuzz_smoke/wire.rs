@@ -25,7 +25,7 @@ pub(crate) async fn send(
 ) -> anyhow::Result<()> {
     let mut request = Request::new(messages);
     for (name, value) in metadata {
-        request.metadata_mut().insert(*name, value.parse().context("a metadata value")?);
+        request.metadata_mut().insert(*name, value.parse().context("invalid metadata value")?);
     }
     let path = PathAndQuery::try_from(method)?;
     let mut client = Grpc::new(channel);

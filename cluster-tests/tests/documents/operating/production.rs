@@ -41,7 +41,7 @@ rollcall cluster status --output json | grep '"voters": 3'
 "#;
 
 #[tokio::test(flavor = "multi_thread")]
-async fn the_production_guide_builds_a_secured_cluster_that_can_be_upgraded() -> anyhow::Result<()> {
+async fn production_guide_builds_secured_upgradable_cluster() -> anyhow::Result<()> {
     if !has_openssl_3().await || tool("curl").is_none() {
         not_run("the production guide needs OpenSSL 3 and curl");
         return Ok(());
@@ -60,14 +60,14 @@ async fn the_production_guide_builds_a_secured_cluster_that_can_be_upgraded() ->
 
     for (name, address) in MACHINES {
         let commands = fs::read_to_string(machines.join(address).join("systemctl.log"))?;
-        ensure!(commands == "enable\nrestart\n", "systemctl completed {commands:?} on {name}");
+        ensure!(commands == "enable\nrestart\n", "unexpected systemctl commands on {name}: {commands:?}");
     }
     reserved.finish().await?;
     scratch.discard()
 }
 
 #[tokio::test]
-async fn the_unit_file_passes_systemd_analyze() -> anyhow::Result<()> {
+async fn unit_file_passes_systemd_analyze() -> anyhow::Result<()> {
     let Some(analyze) = tool("systemd-analyze") else {
         not_run("systemd-analyze is not installed");
         return Ok(());
@@ -125,7 +125,7 @@ fn session(home: &Path, machines: &Path) -> anyhow::Result<Block> {
         }
     }
     text += CHECKS;
-    let (first, _) = blocks.first().context("the pages have no blocks")?;
+    let (first, _) = blocks.first().context("documents contain no runnable blocks")?;
     Ok(Block { text, ..first.clone() })
 }
 

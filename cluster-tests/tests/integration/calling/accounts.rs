@@ -68,7 +68,7 @@ async fn caller(client: Client, name: String, mut stop: watch::Receiver<bool>) -
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn while_nodes_are_killed_no_call_runs_twice_and_no_failure_lies() -> anyhow::Result<()> {
+async fn node_kills_cause_no_duplicate_executions_or_wrong_outcomes() -> anyhow::Result<()> {
     let cluster = Cluster::start(3).await?;
     let executions = Executions::default();
     let mut devices = Vec::new();
@@ -78,7 +78,7 @@ async fn while_nodes_are_killed_no_call_runs_twice_and_no_failure_lies() -> anyh
         devices.push(device(&format!("noted-{}", node.name), servers, &executions));
     }
     for device in &devices {
-        wait_until("a device is attached", SPREAD_TIMEOUT, async || {
+        wait_until("the device is attached", SPREAD_TIMEOUT, async || {
             let state = device.state().borrow().clone();
             ensure!(matches!(state, AgentState::Attached { .. }), "{state:?}");
             Ok(())
@@ -101,7 +101,7 @@ async fn while_nodes_are_killed_no_call_runs_twice_and_no_failure_lies() -> anyh
         node.start()?;
         cluster.settled(HEAL_TIMEOUT).await?;
     }
-    stop.send(true).context("the callers are gone")?;
+    stop.send(true).context("caller tasks exited early")?;
     let ended: Vec<Ended> = callers.join_all().await.into_iter().flatten().collect();
 
     let mut counts: HashMap<String, u32> = HashMap::new();
@@ -113,12 +113,12 @@ async fn while_nodes_are_killed_no_call_runs_twice_and_no_failure_lies() -> anyh
         };
         ensure!(executed <= 1, "{request_id} ran {executed} times: {result:?}");
         match result {
-            Ok(_) => ensure!(executed == 1, "{request_id} was answered and never ran"),
+            Ok(_) => ensure!(executed == 1, "{request_id} got a reply but never executed"),
             Err(error) if error.outcome == Outcome::NotExecuted => {
-                ensure!(executed == 0, "{request_id} ran, and is said not to have: {error}");
+                ensure!(executed == 0, "{request_id} executed but was reported as NOT_EXECUTED: {error}");
             }
             Err(error) if error.outcome == Outcome::Executed => {
-                ensure!(executed == 1, "{request_id} is said to have run, and did not: {error}");
+                ensure!(executed == 1, "{request_id} was reported as EXECUTED but never executed: {error}");
             }
             Err(_) => {}
         }
@@ -126,12 +126,12 @@ async fn while_nodes_are_killed_no_call_runs_twice_and_no_failure_lies() -> anyh
     }
     println!("{} calls: {counts:?}", ended.len());
     let answered = counts.get("answered").copied().unwrap_or_default() as usize;
-    ensure!(answered > ended.len() / 2, "of {} calls only {answered} were answered: {counts:?}", ended.len());
+    ensure!(answered > ended.len() / 2, "only {answered} of {} calls got a reply: {counts:?}", ended.len());
     ensure!(counts.values().sum::<u32>() as usize == ended.len(), "{counts:?}");
     wait_until("no call is in flight", SPREAD_TIMEOUT, async || {
         for node in &cluster.nodes {
             let in_flight = metric(node, "rollcall_calls_in_flight").await?;
-            ensure!(in_flight == 0.0, "{} has {in_flight}", node.name);
+            ensure!(in_flight == 0.0, "{} has {in_flight} calls in flight", node.name);
         }
         Ok(())
     })
@@ -140,8 +140,9 @@ async fn while_nodes_are_killed_no_call_runs_twice_and_no_failure_lies() -> anyh
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn nodes_count_calls_as_their_callers_do_while_a_holder_is_killed() -> anyhow::Result<()> {
-    let mut testbed = TestBed::set(Environment::Loopback, 1).await?.context("loopback is not permitted")?;
+async fn call_metrics_match_caller_results_when_holder_is_killed() -> anyhow::Result<()> {
+    let mut testbed =
+        TestBed::set(Environment::Loopback, 1).await?.context("loopback test bed should be available")?;
     testbed.begin(1).await?;
     let killed = testbed.follower().await?;
     let lived = testbed.others(&killed);
@@ -158,6 +159,6 @@ async fn nodes_count_calls_as_their_callers_do_while_a_holder_is_killed() -> any
     ensure!(violations.is_empty(), "{violations:#?}");
     let calls = [testbed.journal.calls(), testbed.background.journal.calls()].concat();
     let failed = calls.iter().filter(|call| !call.ending().is_some_and(Ending::is_reply)).count();
-    ensure!(failed > 0, "all {} calls were answered: nothing was lost", calls.len());
+    ensure!(failed > 0, "all {} calls got a reply, but killing the holder should fail some", calls.len());
     testbed.finish().await
 }

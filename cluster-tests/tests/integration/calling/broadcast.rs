@@ -48,13 +48,18 @@ async fn broadcast(node: &Node, request: BroadcastRequest) -> anyhow::Result<(Re
     let mut answers = client.broadcast(request).await?;
     let mut results = Results::new();
     loop {
-        let item = timeout(SPREAD_TIMEOUT, answers.next()).await.context("nothing comes")??;
-        match item.context("it ended without a summary")? {
+        let item = timeout(SPREAD_TIMEOUT, answers.next())
+            .await
+            .context("timed out waiting for the next broadcast item")??;
+        match item.context("broadcast ended without a summary")? {
             BroadcastItem::Result { device_id, result } => {
-                ensure!(results.insert(device_id.clone(), result).is_none(), "{device_id} has two results");
+                ensure!(
+                    results.insert(device_id.clone(), result).is_none(),
+                    "duplicate result for {device_id}"
+                );
             }
             BroadcastItem::Summary(summary) => {
-                ensure!(answers.next().await?.is_none(), "something follows the summary");
+                ensure!(answers.next().await?.is_none(), "summary should be the last item");
                 let [mut answered, mut by_outcome] = [[0; 4], [0; 4]];
                 for result in results.values() {
                     match result {
@@ -64,7 +69,11 @@ async fn broadcast(node: &Node, request: BroadcastRequest) -> anyhow::Result<(Re
                 }
                 let counts = [summary.not_executed, summary.unknown, summary.executed];
                 ensure!(summary.answered == answered[0] && counts == by_outcome[1..], "{summary:?}");
-                ensure!(summary.targets == results.len() as u64, "{summary:?}, {} results", results.len());
+                ensure!(
+                    summary.targets == results.len() as u64,
+                    "target count in {summary:?} does not match the {} results",
+                    results.len()
+                );
                 ensure!(answers.start().targets == summary.targets, "{:?}", answers.start());
                 return Ok((results, summary));
             }
@@ -73,7 +82,7 @@ async fn broadcast(node: &Node, request: BroadcastRequest) -> anyhow::Result<(Re
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn every_device_of_the_group_is_called_once_through_whichever_node() -> anyhow::Result<()> {
+async fn broadcast_through_any_node_calls_each_device_once() -> anyhow::Result<()> {
     let cluster = CLUSTER.acquire().await?;
     let devices = devices_on_each_node(&cluster, "all", 10).await?;
     let _other = DeviceBuilder::new("not-of-it", "others").attach(&[cluster.nodes[0].device_url()]).await?;
@@ -83,21 +92,28 @@ async fn every_device_of_the_group_is_called_once_through_whichever_node() -> an
         for (device, result) in results {
             let answer = result?;
             ensure!(answer.device_id == device && answer.payload == "hello", "{answer:?}");
-            ensure!(device.contains(&answer.node), "{device} is said to be held by {}", answer.node);
+            ensure!(
+                device.contains(&answer.node),
+                "reply from {device} names the wrong holder {}",
+                answer.node
+            );
         }
-        ensure!(devices.iter().all(|device| device.started() == round), "a handler ran twice, or not at all");
+        ensure!(
+            devices.iter().all(|device| device.started() == round),
+            "each handler should run once per broadcast"
+        );
     }
     cluster.finish().await
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn each_failure_has_its_own_outcome() -> anyhow::Result<()> {
+async fn each_failed_result_reports_its_outcome() -> anyhow::Result<()> {
     let cluster = CLUSTER.acquire().await?;
     let _devices = devices_on_each_node(&cluster, "mixed", 2).await?;
     let (results, summary) = broadcast(&cluster.nodes[0], to_group("mixed", "fail", "out of paper")).await?;
     ensure!(summary.executed == 6 && summary.reasons.get("DEVICE_ERROR") == Some(&6), "{summary:?}");
     for (device, result) in results {
-        let error = result.err().context("it should fail")?;
+        let error = result.err().context("call to the `fail` action should fail")?;
         ensure!(error.reason == Reason::DeviceError && error.outcome == Outcome::Executed, "{error:?}");
         ensure!(
             error.device_id.as_deref() == Some(device.as_str()) && error.message.contains("out of paper"),
@@ -116,7 +132,7 @@ async fn each_failure_has_its_own_outcome() -> anyhow::Result<()> {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn nobody_there_and_malformed_requests_are_refused_as_calls_are() -> anyhow::Result<()> {
+async fn empty_group_and_malformed_requests_are_rejected() -> anyhow::Result<()> {
     let cluster = CLUSTER.acquire().await?;
     let mut api = cluster.nodes[0].api()?.invoke;
     let nobody = refusal(api.broadcast(to_group("nobody", "echo", "")).await)?;
@@ -132,7 +148,7 @@ async fn nobody_there_and_malformed_requests_are_refused_as_calls_are() -> anyho
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn a_caller_who_goes_stops_the_handlers_and_nothing_more_is_sent() -> anyhow::Result<()> {
+async fn dropping_broadcast_cancels_handlers_and_unsent_calls() -> anyhow::Result<()> {
     let cluster = CLUSTER.acquire().await?;
     let devices = devices_on_each_node(&cluster, "stopped", 4).await?;
     let client = Client::builder([cluster.nodes[0].api_url()]).build()?;
@@ -142,32 +158,32 @@ async fn a_caller_who_goes_stops_the_handlers_and_nothing_more_is_sent() -> anyh
         let devices = &devices;
         async move || {
             let running: usize = devices.iter().map(TestDevice::running).sum();
-            ensure!(running == wanted, "{running} handlers run");
+            ensure!(running == wanted, "{running} handlers are running");
             anyhow::Ok(())
         }
     };
-    wait_until("five handlers run", SPREAD_TIMEOUT, running(5)).await?;
+    wait_until("five handlers are running", SPREAD_TIMEOUT, running(5)).await?;
     drop(answers);
-    wait_until("no handler runs", SPREAD_TIMEOUT, running(0)).await?;
+    wait_until("no handler is running", SPREAD_TIMEOUT, running(0)).await?;
     let started: usize = devices.iter().map(TestDevice::started).sum();
-    ensure!(started == 5, "{started} handlers started");
+    ensure!(started == 5, "expected 5 started handlers, got {started}");
     cluster.finish().await
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn the_rate_is_kept() -> anyhow::Result<()> {
+async fn broadcast_respects_rate_limit() -> anyhow::Result<()> {
     let cluster = CLUSTER.acquire().await?;
     let _devices = devices_on_each_node(&cluster, "paced", 4).await?;
     let request = BroadcastRequest { rate_per_second: 20, ..to_group("paced", "echo", "") };
     let (_, summary) = broadcast(&cluster.nodes[0], request).await?;
-    let total = Duration::try_from(summary.total.context("no total")?)?;
+    let total = Duration::try_from(summary.total.context("summary has no total duration")?)?;
     // Eleven intervals of 50 ms, minus a tolerance of 10 ms.
     ensure!(summary.answered == 12 && total >= Duration::from_millis(540), "{summary:?}");
     cluster.finish().await
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn the_command_prints_every_answer_and_the_sum() -> anyhow::Result<()> {
+async fn cli_prints_every_result_and_summary() -> anyhow::Result<()> {
     let cluster = CLUSTER.acquire().await?;
     let _devices = devices_on_each_node(&cluster, "shown", 2).await?;
     let node = &cluster.nodes[1];
@@ -177,10 +193,10 @@ async fn the_command_prints_every_answer_and_the_sum() -> anyhow::Result<()> {
     ensure!(table.stderr.contains("6 devices: 6 answered"), "{table:?}");
 
     let json = node.cli(&["broadcast", "shown", "fail", "no", "--output", "json"]).await?;
-    ensure!(json.code == Some(1), "not every device answered: {json:?}");
+    ensure!(json.code == Some(1), "CLI should exit with code 1 when a device fails: {json:?}");
     let lines: Vec<serde_json::Value> =
         json.stdout.lines().map(serde_json::from_str).collect::<Result<_, _>>()?;
-    let Some((summary, results)) = lines.split_last() else { bail!("it printed nothing") };
+    let Some((summary, results)) = lines.split_last() else { bail!("CLI printed no output") };
     ensure!(results.len() == 6 && results.iter().all(|one| one["reason"] == "DEVICE_ERROR"), "{results:?}");
     ensure!(summary["summary"]["executed"] == 6 && summary["summary"]["targets"] == 6, "{summary}");
 

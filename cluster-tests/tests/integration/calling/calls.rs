@@ -40,11 +40,16 @@ async fn every_node_reaches_every_device_by_id() -> anyhow::Result<()> {
     for through in &cluster.nodes {
         for (device, holder) in devices.iter().zip(&cluster.nodes) {
             let answer = through.api()?.echo("by-id", &device.device_id).await?;
-            ensure!(answer.node == holder.name, "{} is said to be held by {}", device.device_id, answer.node);
-            ensure!(answer.attempts == 1, "{} attempts", answer.attempts);
-            ensure!(answer.epoch > 0 && answer.index > 0, "no epoch or index: {answer:?}");
+            ensure!(
+                answer.node == holder.name,
+                "reply from {} names the wrong holder {}",
+                device.device_id,
+                answer.node
+            );
+            ensure!(answer.attempts == 1, "expected 1 attempt, got {}", answer.attempts);
+            ensure!(answer.epoch > 0 && answer.index > 0, "reply has no epoch or index: {answer:?}");
             ensure!(answer.cluster_id == cluster_id && !answer.request_id.is_empty(), "{answer:?}");
-            let timings = answer.timings.context("no timings")?;
+            let timings = answer.timings.context("reply has no timings")?;
             ensure!(timings.total.is_some() && timings.device.is_some(), "{timings:?}");
         }
     }
@@ -52,7 +57,7 @@ async fn every_node_reaches_every_device_by_id() -> anyhow::Result<()> {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn every_node_reaches_a_group() -> anyhow::Result<()> {
+async fn every_node_routes_group_calls() -> anyhow::Result<()> {
     let cluster = CLUSTER.acquire().await?;
     let _devices = one_device_a_node(&cluster, "by-group").await?;
     for through in &cluster.nodes {
@@ -63,7 +68,7 @@ async fn every_node_reaches_a_group() -> anyhow::Result<()> {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn labels_choose_among_a_group() -> anyhow::Result<()> {
+async fn labels_select_devices_within_group() -> anyhow::Result<()> {
     let cluster = CLUSTER.acquire().await?;
     let (hz, sh) = (
         DeviceBuilder::new("hz", "labelled").label("site", "hz1"),
@@ -88,7 +93,7 @@ async fn labels_choose_among_a_group() -> anyhow::Result<()> {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn half_a_megabyte_passes_both_ways() -> anyhow::Result<()> {
+async fn half_megabyte_payload_round_trips() -> anyhow::Result<()> {
     let cluster = CLUSTER.acquire().await?;
     let _devices = one_device_a_node(&cluster, "large").await?;
     let payload: Bytes = (0..500_000_u32).map(|at| (at * 31 + at / 256) as u8).collect::<Vec<_>>().into();
@@ -101,7 +106,11 @@ async fn half_a_megabyte_passes_both_ways() -> anyhow::Result<()> {
                 ..call("large", "echo")
             };
             let answer = through.api()?.call(request).await?;
-            ensure!(answer.payload == payload, "{} bytes came back changed", answer.payload.len());
+            ensure!(
+                answer.payload == payload,
+                "echoed payload of {} bytes differs from the request",
+                answer.payload.len()
+            );
             ensure!(answer.content_type == "application/octet-stream", "{}", answer.content_type);
         }
     }
@@ -109,7 +118,7 @@ async fn half_a_megabyte_passes_both_ways() -> anyhow::Result<()> {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn a_call_may_take_twenty_seconds() -> anyhow::Result<()> {
+async fn twenty_second_call_succeeds() -> anyhow::Result<()> {
     let cluster = CLUSTER.acquire().await?;
     let _devices = one_device_a_node(&cluster, "long").await?;
     let begun = Instant::now();
@@ -119,7 +128,7 @@ async fn a_call_may_take_twenty_seconds() -> anyhow::Result<()> {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn a_thousand_calls_are_in_flight_to_one_agent() -> anyhow::Result<()> {
+async fn one_device_runs_thousand_concurrent_calls() -> anyhow::Result<()> {
     let cluster = CLUSTER.acquire().await?;
     let device =
         DeviceBuilder::new("wide", "wide").capacity(1_000).attach(&[cluster.nodes[1].device_url()]).await?;
@@ -130,13 +139,17 @@ async fn a_thousand_calls_are_in_flight_to_one_agent() -> anyhow::Result<()> {
         async move { api.call(request).await }
     });
     let answers = try_join_all(calls).await?;
-    ensure!(answers.len() == 1_000, "{} answers", answers.len());
-    ensure!(device.most_at_once() == 1_000, "at most {} ran at once", device.most_at_once());
+    ensure!(answers.len() == 1_000, "expected 1000 replies, got {}", answers.len());
+    ensure!(
+        device.most_at_once() == 1_000,
+        "expected 1000 concurrent handlers, got {}",
+        device.most_at_once()
+    );
     cluster.finish().await
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn a_device_never_runs_more_than_its_capacity() -> anyhow::Result<()> {
+async fn concurrent_calls_never_exceed_device_capacity() -> anyhow::Result<()> {
     let cluster = CLUSTER.acquire().await?;
     let device =
         DeviceBuilder::new("narrow", "narrow").capacity(3).attach(&[cluster.nodes[2].device_url()]).await?;
@@ -145,9 +158,18 @@ async fn a_device_never_runs_more_than_its_capacity() -> anyhow::Result<()> {
     let calls = (0..60).map(|number| apis[number % 3].call(text("narrow", "sleep", "narrow", "300")));
     let answers = futures::future::join_all(calls).await;
     let (done, refused): (Vec<_>, Vec<_>) = answers.into_iter().partition(Result::is_ok);
-    ensure!(device.most_at_once() == 3, "{} ran at once", device.most_at_once());
-    ensure!(device.started() == done.len(), "{} started, {} were answered", device.started(), done.len());
-    ensure!(done.len() >= 3, "only {} were answered", done.len());
+    ensure!(
+        device.most_at_once() == 3,
+        "expected a peak of 3 concurrent handlers, got {}",
+        device.most_at_once()
+    );
+    ensure!(
+        device.started() == done.len(),
+        "{} handlers started, but {} calls got a reply",
+        device.started(),
+        done.len()
+    );
+    ensure!(done.len() >= 3, "only {} calls got a reply", done.len());
     let mut reasons = BTreeSet::new();
     for answer in refused {
         let refused = refusal(answer)?;
@@ -160,7 +182,7 @@ async fn a_device_never_runs_more_than_its_capacity() -> anyhow::Result<()> {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn a_call_may_wait_for_its_device_to_connect() -> anyhow::Result<()> {
+async fn call_with_connect_wait_waits_for_device() -> anyhow::Result<()> {
     let cluster = CLUSTER.acquire().await?;
     let waiting = tokio::spawn({
         let api = cluster.nodes[0].api()?;

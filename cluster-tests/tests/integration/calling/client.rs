@@ -22,7 +22,7 @@ fn over(nodes: &[&Arc<Node>]) -> anyhow::Result<Client> {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn a_lost_node_costs_no_idempotent_call_and_once_it_is_noticed_no_other() -> anyhow::Result<()> {
+async fn client_fails_over_after_node_loss() -> anyhow::Result<()> {
     let cluster = Cluster::start(3).await?;
     let (leader, one, other) = cluster.leader_and_two_others().await?;
     let _device = DeviceBuilder::new("kept", "kept").capacity(50).attach(&[leader.device_url()]).await?;
@@ -42,8 +42,7 @@ async fn a_lost_node_costs_no_idempotent_call_and_once_it_is_noticed_no_other() 
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn an_idempotent_call_whose_node_is_lost_is_found_again_and_another_is_not_sent_twice()
--> anyhow::Result<()> {
+async fn only_idempotent_call_is_retried_after_node_loss() -> anyhow::Result<()> {
     let cluster = Cluster::start(3).await?;
     let (leader, lost, other) = cluster.leader_and_two_others().await?;
     let device = DeviceBuilder::new("once", "once").capacity(4).attach(&[leader.device_url()]).await?;
@@ -55,34 +54,39 @@ async fn an_idempotent_call_whose_node_is_lost_is_found_again_and_another_is_not
     let once = tokio::spawn(async move { plain.invoke(sleep_for("once", 3_000)).await });
     device.runs(2).await?;
     lost.kill9()?;
-    let answer = timeout(2 * SPREAD_TIMEOUT, twice).await.context("no answer")???;
+    let answer = timeout(2 * SPREAD_TIMEOUT, twice)
+        .await
+        .context("timed out waiting for the idempotent call")???;
     ensure!(answer.payload == "3000" && answer.request_id.len() == 24, "{answer:?}");
-    let error =
-        timeout(SPREAD_TIMEOUT, once).await.context("no answer")??.err().context("it was answered")?;
+    let error = timeout(SPREAD_TIMEOUT, once)
+        .await
+        .context("timed out waiting for the non-idempotent call")??
+        .err()
+        .context("non-idempotent call should fail")?;
     ensure!(error.outcome == Outcome::Unknown && error.reason == Reason::Unspecified, "{error:?}");
-    ensure!(device.started() == 2, "{} handlers started", device.started());
+    ensure!(device.started() == 2, "expected 2 started handlers, got {}", device.started());
     cluster.finish().await
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn every_call_has_a_deadline() -> anyhow::Result<()> {
+async fn client_timeout_applies_to_unary_and_stream_calls() -> anyhow::Result<()> {
     let cluster = CLUSTER.acquire().await?;
     let device = DeviceBuilder::new("due", "due").attach(&[cluster.nodes[0].device_url()]).await?;
     cluster.caught_up(SPREAD_TIMEOUT).await?;
     let client = Client::builder([cluster.nodes[1].api_url()]).timeout(Duration::from_millis(500)).build()?;
-    let late = client.invoke(sleep_for("due", 60_000)).await.err().context("it was answered")?;
+    let late = client.invoke(sleep_for("due", 60_000)).await.err().context("unary call should time out")?;
     ensure!(late.code == Code::DeadlineExceeded && late.outcome == Outcome::Unknown, "{late:?}");
-    ensure!(late.stage.is_some(), "the node's word on where came too late: {late:?}");
+    ensure!(late.stage.is_some(), "deadline error should include the stage reported by the node: {late:?}");
     device.runs(0).await?;
     let stream = client.stream(2).await?;
-    let late = stream.call(sleep_for("due", 60_000)).await.err().context("it was answered")?;
+    let late = stream.call(sleep_for("due", 60_000)).await.err().context("stream call should time out")?;
     ensure!(late.reason == Reason::Deadline && late.stage.is_some(), "{late:?}");
     device.runs(0).await?;
     cluster.finish().await
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn a_stream_keeps_to_its_credits() -> anyhow::Result<()> {
+async fn stream_limits_concurrency_to_its_credits() -> anyhow::Result<()> {
     let cluster = CLUSTER.acquire().await?;
     let device = DeviceBuilder::new("credited", "credited")
         .capacity(50)
@@ -91,12 +95,16 @@ async fn a_stream_keeps_to_its_credits() -> anyhow::Result<()> {
     cluster.caught_up(SPREAD_TIMEOUT).await?;
     let stream = over(&[&cluster.nodes[0]])?.stream(5).await?;
     let answers = try_join_all((0..40).map(|_| stream.call(sleep_for("credited", 50)))).await?;
-    ensure!(answers.len() == 40 && device.most_at_once() == 5, "{} ran at once", device.most_at_once());
+    ensure!(
+        answers.len() == 40 && device.most_at_once() == 5,
+        "expected 40 replies and a peak of 5 concurrent handlers, got a peak of {}",
+        device.most_at_once()
+    );
     cluster.finish().await
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn a_call_that_is_too_large_leaves_the_others_on_its_stream() -> anyhow::Result<()> {
+async fn oversized_call_does_not_affect_others_on_stream() -> anyhow::Result<()> {
     let cluster = CLUSTER.acquire().await?;
     let device = DeviceBuilder::new("narrow", "narrow").attach(&[cluster.nodes[1].device_url()]).await?;
     cluster.caught_up(SPREAD_TIMEOUT).await?;
@@ -106,19 +114,19 @@ async fn a_call_that_is_too_large_leaves_the_others_on_its_stream() -> anyhow::R
         let stream = client.stream(2).await?;
         let large = InvokeRequest { payload: vec![0; payload].into(), ..call("narrow", "echo") };
         let (answer, refused) = tokio::join!(stream.call(sleep_for("narrow", 500)), stream.call(large));
-        let refused = refused.err().context("it was answered")?;
+        let refused = refused.err().context("oversized call should be rejected")?;
         ensure!(
             refused.reason == Reason::PayloadTooLarge && refused.outcome == Outcome::NotExecuted,
             "{refused:?}"
         );
         ensure!(answer.is_ok(), "{answer:?}");
     }
-    ensure!(device.started() == 2, "{} calls ran", device.started());
+    ensure!(device.started() == 2, "expected 2 started handlers, got {}", device.started());
     cluster.finish().await
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn a_stream_outlives_the_runtime_that_opened_it() -> anyhow::Result<()> {
+async fn stream_outlives_runtime_that_opened_it() -> anyhow::Result<()> {
     let cluster = CLUSTER.acquire().await?;
     let _device = DeviceBuilder::new("moved", "moved").attach(&[cluster.nodes[1].device_url()]).await?;
     cluster.caught_up(SPREAD_TIMEOUT).await?;
@@ -129,13 +137,14 @@ async fn a_stream_outlives_the_runtime_that_opened_it() -> anyhow::Result<()> {
         anyhow::Ok(runtime.block_on(client.stream(2))?)
     });
     let stream = opened.await??;
-    let answer = timeout(SPREAD_TIMEOUT, stream.call(call("moved", "echo"))).await.context("it hangs")?;
+    let answer =
+        timeout(SPREAD_TIMEOUT, stream.call(call("moved", "echo"))).await.context("stream call timed out")?;
     ensure!(answer.is_ok(), "{answer:?}");
     cluster.finish().await
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn a_call_that_is_dropped_stops_its_handler_and_leaves_the_others() -> anyhow::Result<()> {
+async fn dropping_call_cancels_only_its_handler() -> anyhow::Result<()> {
     let cluster = CLUSTER.acquire().await?;
     let device =
         DeviceBuilder::new("dropped", "dropped").capacity(3).attach(&[cluster.nodes[1].device_url()]).await?;
@@ -153,12 +162,12 @@ async fn a_call_that_is_dropped_stops_its_handler_and_leaves_the_others() -> any
     let ended = join_all(calls).await;
     ensure!(ended[2].as_ref().is_ok_and(Result::is_ok), "{:?}", ended[2]);
     device.runs(0).await?;
-    ensure!(device.dropped() == 2, "{} handlers were stopped", device.dropped());
+    ensure!(device.dropped() == 2, "expected 2 cancelled handlers, got {}", device.dropped());
     cluster.finish().await
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn a_stream_whose_node_is_lost_says_what_is_known() -> anyhow::Result<()> {
+async fn stream_reports_correct_outcomes_after_node_loss() -> anyhow::Result<()> {
     let cluster = ClusterPlan::of(3).beside_another().start().await?;
     let (leader, lost, _) = cluster.leader_and_two_others().await?;
     let device = DeviceBuilder::new("cut", "cut").capacity(4).attach(&[leader.device_url()]).await?;
@@ -170,9 +179,14 @@ async fn a_stream_whose_node_is_lost_says_what_is_known() -> anyhow::Result<()> 
     };
     device.runs(1).await?;
     lost.kill9()?;
-    let error = timeout(SPREAD_TIMEOUT, calling).await.context("no end")??.err().context("answered")?;
+    let error = timeout(SPREAD_TIMEOUT, calling)
+        .await
+        .context("timed out waiting for the in-flight call to fail")??
+        .err()
+        .context("in-flight call should fail when its node is killed")?;
     ensure!(error.outcome == Outcome::Unknown, "{error:?}");
-    let after = stream.call(sleep_for("cut", 1)).await.err().context("answered")?;
-    ensure!(after.outcome == Outcome::NotExecuted, "it never was in flight: {after:?}");
+    let after =
+        stream.call(sleep_for("cut", 1)).await.err().context("call on a broken stream should fail")?;
+    ensure!(after.outcome == Outcome::NotExecuted, "unsent call should be NOT_EXECUTED: {after:?}");
     cluster.finish().await
 }

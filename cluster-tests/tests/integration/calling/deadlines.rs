@@ -37,7 +37,7 @@ async fn refused(node: &Node, request: InvokeRequest) -> anyhow::Result<(Refused
 async fn next_call(device: &mut RawDevice) -> anyhow::Result<device::Call> {
     match device.recv().await? {
         Some((_, Down::Call(call))) => Ok(*call),
-        other => bail!("no call, but {other:?}"),
+        other => bail!("expected a Call frame, got {other:?}"),
     }
 }
 
@@ -47,7 +47,7 @@ fn result_of(call: &device::Call) -> Up {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn the_nodes_default_and_its_maximum_end_calls() -> anyhow::Result<()> {
+async fn default_and_maximum_timeouts_end_calls() -> anyhow::Result<()> {
     let cluster = CLUSTER.acquire().await?;
     let device =
         DeviceBuilder::new("endless", "endless").capacity(9).attach(&[cluster.nodes[0].device_url()]).await?;
@@ -57,16 +57,16 @@ async fn the_nodes_default_and_its_maximum_end_calls() -> anyhow::Result<()> {
         for (request, bound) in [(sleep_for("endless", 60_000), DEFAULT), (longest, MAXIMUM)] {
             let (late, took) = refused(node, request).await?;
             ensure!(late.brief() == (Code::DeadlineExceeded, "DEADLINE", "UNKNOWN"), "{late:?}");
-            ensure!(took >= bound && took < bound + MAXIMUM, "{took:?} instead of {bound:?}");
+            ensure!(took >= bound && took < bound + MAXIMUM, "call took {took:?}, expected about {bound:?}");
         }
     }
     device.runs(0).await?;
-    ensure!(device.dropped() == 6, "{} handlers were stopped", device.dropped());
+    ensure!(device.dropped() == 6, "expected 6 cancelled handlers, got {}", device.dropped());
     cluster.finish().await
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn a_groups_own_limits_hold_on_every_node_until_they_are_lifted() -> anyhow::Result<()> {
+async fn group_timeouts_apply_on_every_node_until_removed() -> anyhow::Result<()> {
     let cluster = CLUSTER.acquire().await?;
     let (holder, others) = (&cluster.nodes[0], &cluster.nodes[1]);
     let (mut device, _) =
@@ -77,15 +77,19 @@ async fn a_groups_own_limits_hold_on_every_node_until_they_are_lifted() -> anyho
     for node in &cluster.nodes {
         for (timeout, most) in [(None, 600), (millis(1_900), 1_000)] {
             let left = time_given(node, &mut device, call_for(timeout)).await?;
-            ensure!(left <= Duration::from_millis(most), "{} gave it {left:?}", node.name);
+            ensure!(
+                left <= Duration::from_millis(most),
+                "call through {} had {left:?} left, above the group's limit",
+                node.name
+            );
         }
     }
     limit(others, "hurried", None, None).await?;
     cluster.caught_up(SPREAD_TIMEOUT).await?;
     for node in &cluster.nodes {
-        wait_until("a call has its own time again", SPREAD_TIMEOUT, async || {
+        wait_until("calls get their requested timeout again", SPREAD_TIMEOUT, async || {
             let left = time_given(node, &mut device, call_for(millis(1_900))).await?;
-            ensure!(left > Duration::from_millis(1_000), "{} gave it {left:?}", node.name);
+            ensure!(left > Duration::from_millis(1_000), "call through {} had only {left:?} left", node.name);
             Ok(())
         })
         .await?;
@@ -130,13 +134,13 @@ async fn called(device: &mut RawDevice) -> anyhow::Result<device::Call> {
         match device.recv().await? {
             Some((_, Down::Call(call))) => return Ok(*call),
             Some((_, Down::Cancel(_))) => {}
-            other => bail!("no call, but {other:?}"),
+            other => bail!("expected a Call frame, got {other:?}"),
         }
     }
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn the_device_is_told_how_much_time_is_left() -> anyhow::Result<()> {
+async fn device_receives_remaining_time() -> anyhow::Result<()> {
     retry_if_stalled(tell_how_much_time_is_left).await
 }
 
@@ -150,7 +154,10 @@ async fn tell_how_much_time_is_left() -> anyhow::Result<()> {
     // The second call queues behind the first, so it has less time left on delivery.
     let begun = Instant::now();
     let second = caller.start_call(InvokeRequest { timeout: millis(1_900), ..call("told", "echo") })?;
-    ensure!(device.recv_within(Duration::from_millis(800)).await.is_err(), "one call at a time");
+    ensure!(
+        device.recv_within(Duration::from_millis(800)).await.is_err(),
+        "second call should stay queued while the first is running"
+    );
     device.send(1, result_of(&given))?;
     let later = next_call(&mut device).await?;
     let waited = begun.elapsed();
@@ -166,12 +173,15 @@ async fn tell_how_much_time_is_left() -> anyhow::Result<()> {
     let least = Duration::from_millis(1_900).saturating_sub(waited);
     // On a loaded machine the call may reach the node late, so the upper bound requires only part
     // of the wait to be deducted.
-    ensure!(later <= Duration::from_millis(1_700) && later >= least, "{later:?} left after {waited:?}");
+    ensure!(
+        later <= Duration::from_millis(1_700) && later >= least,
+        "unexpected remaining time {later:?} after waiting {waited:?}"
+    );
     cluster.finish().await
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn a_call_whose_time_ran_out_in_the_queue_is_never_given() -> anyhow::Result<()> {
+async fn call_that_expires_in_queue_is_never_delivered() -> anyhow::Result<()> {
     let cluster = CLUSTER.acquire().await?;
     let holder = &cluster.nodes[2];
     let (mut device, _) =
@@ -189,13 +199,16 @@ async fn a_call_whose_time_ran_out_in_the_queue_is_never_given() -> anyhow::Resu
         ensure!(said || through.name != holder.name, "{late:?}");
         device.send(1, result_of(&given))?;
         first.await??;
-        ensure!(device.recv_within(Duration::from_millis(300)).await.is_err(), "it was given all the same");
+        ensure!(
+            device.recv_within(Duration::from_millis(300)).await.is_err(),
+            "expired call was delivered to the device"
+        );
     }
     cluster.finish().await
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn waiting_for_a_device_to_connect_is_part_of_the_time() -> anyhow::Result<()> {
+async fn connect_wait_counts_against_timeout() -> anyhow::Result<()> {
     let cluster = CLUSTER.acquire().await?;
     for device_id in ["", "absent"] {
         let waiting = InvokeRequest {
@@ -206,13 +219,16 @@ async fn waiting_for_a_device_to_connect_is_part_of_the_time() -> anyhow::Result
         };
         let (late, took) = refused(&cluster.nodes[0], waiting).await?;
         ensure!(late.brief() == (Code::DeadlineExceeded, "DEADLINE", "NOT_EXECUTED"), "{late:?}");
-        ensure!(late.metadata["stage"] == "queue" && took < MAXIMUM, "{late:?} after {took:?}");
+        ensure!(
+            late.metadata["stage"] == "queue" && took < MAXIMUM,
+            "expected a prompt timeout in the queue stage, got {late:?} after {took:?}"
+        );
     }
     cluster.finish().await
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn an_answer_that_comes_too_late_is_counted_and_frees_the_device() -> anyhow::Result<()> {
+async fn late_reply_is_counted_and_frees_capacity() -> anyhow::Result<()> {
     let cluster = CLUSTER.acquire().await?;
     let (holder, caller) = (&cluster.nodes[1], &cluster.nodes[0]);
     let (mut device, _) =
@@ -223,23 +239,23 @@ async fn an_answer_that_comes_too_late_is_counted_and_frees_the_device() -> anyh
     let given = next_call(&mut device).await?;
     let late = refusal(waiting.await?)?;
     ensure!(late.brief() == (Code::DeadlineExceeded, "DEADLINE", "UNKNOWN"), "{late:?}");
-    match device.recv().await?.context("the connection ended")? {
-        (_, Down::Cancel(cancel)) => ensure!(cancel.tag == given.tag, "another call is cancelled"),
-        other => bail!("no Cancel, but {other:?}"),
+    match device.recv().await?.context("connection closed before the Cancel frame")? {
+        (_, Down::Cancel(cancel)) => ensure!(cancel.tag == given.tag, "Cancel frame has the wrong tag"),
+        other => bail!("expected a Cancel frame, got {other:?}"),
     }
     // The expired call occupies capacity until the device replies, so the next call has to wait.
     let next = caller.start_call(InvokeRequest { timeout: millis(1_900), ..call("tardy", "echo") })?;
     ensure!(
         device.recv_within(Duration::from_millis(300)).await.is_err(),
-        "its handler may still be running"
+        "expired call should count against capacity until the device replies"
     );
     device.send(1, result_of(&given))?;
     let second = next_call(&mut device).await?;
     device.send(1, result_of(&second))?;
     next.await??;
-    wait_until("the late answer is counted", SPREAD_TIMEOUT, async || {
+    wait_until("the late reply is counted", SPREAD_TIMEOUT, async || {
         let late = metric(holder, "rollcall_late_replies_total").await?;
-        ensure!(late == late_before + 1.0, "{late} instead of {late_before} and one");
+        ensure!(late == late_before + 1.0, "late reply count is {late}, expected {late_before} + 1");
         Ok(())
     })
     .await?;
@@ -247,7 +263,7 @@ async fn an_answer_that_comes_too_late_is_counted_and_frees_the_device() -> anyh
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn when_all_calls_have_ended_none_is_in_flight() -> anyhow::Result<()> {
+async fn in_flight_gauge_returns_to_zero_after_calls_end() -> anyhow::Result<()> {
     let cluster = ClusterPlan::of(2).beside_another().start().await?;
     let device =
         DeviceBuilder::new("busy", "busy").capacity(20).attach(&[cluster.nodes[0].device_url()]).await?;
@@ -260,19 +276,19 @@ async fn when_all_calls_have_ended_none_is_in_flight() -> anyhow::Result<()> {
                 .start_call(InvokeRequest { timeout, ..sleep_for("busy", 60_000) })?,
         );
     }
-    wait_until("the device is full", SPREAD_TIMEOUT, async || {
-        ensure!(device.most_at_once() > 0, "nothing runs");
+    wait_until("a handler has started", SPREAD_TIMEOUT, async || {
+        ensure!(device.most_at_once() > 0, "no handler has started");
         Ok(())
     })
     .await?;
     calls.drain(..10).for_each(|call| call.abort());
     for call in calls {
-        ensure!(call.await?.is_err(), "a call for a minute was answered");
+        ensure!(call.await?.is_err(), "60-second call should time out");
     }
-    wait_until("nothing is in flight", SPREAD_TIMEOUT, async || {
+    wait_until("no call is in flight", SPREAD_TIMEOUT, async || {
         for node in &cluster.nodes {
             let in_flight = metric(node, "rollcall_calls_in_flight").await?;
-            ensure!(in_flight == 0.0, "{in_flight} calls on {}", node.name);
+            ensure!(in_flight == 0.0, "{in_flight} calls are in flight on {}", node.name);
         }
         Ok(())
     })

@@ -26,16 +26,21 @@ async fn refused_at_once(cluster: &SharedClusterGuard, request: &InvokeRequest) 
         let refuse = async || {
             let begun = Instant::now();
             let refused = refusal(api.call(request.clone()).await)?;
-            ensure!(begun.elapsed() < AT_ONCE, "{} took {:?} to say {refused:?}", node.name, begun.elapsed());
+            ensure!(
+                begun.elapsed() < AT_ONCE,
+                "{} took {:?} to return {refused:?}",
+                node.name,
+                begun.elapsed()
+            );
             Ok(refused)
         };
         last = Some(retry_if_stalled(refuse).await?);
     }
-    last.ok_or_else(|| anyhow::anyhow!("there is no node"))
+    last.ok_or_else(|| anyhow::anyhow!("cluster has no nodes"))
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn nobody_there_is_said_at_once() -> anyhow::Result<()> {
+async fn call_to_empty_group_fails_immediately() -> anyhow::Result<()> {
     let cluster = CLUSTER.acquire().await?;
     let refused = refused_at_once(&cluster, &call("nobody", "echo")).await?;
     ensure!(refused.brief() == (Code::FailedPrecondition, "NO_DEVICE", "NOT_EXECUTED"), "{refused:?}");
@@ -43,14 +48,14 @@ async fn nobody_there_is_said_at_once() -> anyhow::Result<()> {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn a_device_that_left_is_not_connected() -> anyhow::Result<()> {
+async fn call_to_detached_device_fails_as_not_connected() -> anyhow::Result<()> {
     let cluster = CLUSTER.acquire().await?;
     let device = DeviceBuilder::new("left", "leaving").attach(&[cluster.nodes[0].device_url()]).await?;
     device.shutdown().await;
-    wait_until("every node knows that it left", SPREAD_TIMEOUT, async || {
+    wait_until("every node reports the device as detached", SPREAD_TIMEOUT, async || {
         for node in &cluster.nodes {
             let device = node.api()?.device("left").await?;
-            ensure!(device.session.is_none(), "{} still sees {device:?}", node.name);
+            ensure!(device.session.is_none(), "{} still reports a session: {device:?}", node.name);
         }
         Ok(())
     })
@@ -65,7 +70,7 @@ async fn a_device_that_left_is_not_connected() -> anyhow::Result<()> {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn an_action_that_nobody_offers_is_unknown() -> anyhow::Result<()> {
+async fn unsupported_action_fails_with_action_unknown() -> anyhow::Result<()> {
     let cluster = CLUSTER.acquire().await?;
     let _device = DeviceBuilder::new("dull", "dull").attach(&[cluster.nodes[1].device_url()]).await?;
     cluster.caught_up(SPREAD_TIMEOUT).await?;
@@ -78,7 +83,7 @@ async fn an_action_that_nobody_offers_is_unknown() -> anyhow::Result<()> {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn a_malformed_request_names_its_field_and_is_counted() -> anyhow::Result<()> {
+async fn malformed_request_error_names_field_and_is_counted() -> anyhow::Result<()> {
     const REFUSED: &str = "rollcall_calls_total{path=\"local\",outcome=\"NOT_EXECUTED\",reason=\"INVALID_ARGUMENT\",fault=\"caller\"}";
     let cluster = CLUSTER.acquire().await?;
     let before = metric(&cluster.nodes[0], REFUSED).await?;
@@ -100,12 +105,12 @@ async fn a_malformed_request_names_its_field_and_is_counted() -> anyhow::Result<
         ensure!(message.contains(field), "{message:?} does not name {field}");
     }
     let counted = metric(&cluster.nodes[0], REFUSED).await? - before;
-    ensure!(counted == 4.0, "of 4 refusals {counted} are counted");
+    ensure!(counted == 4.0, "expected 4 counted rejections, got {counted}");
     cluster.finish().await
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn a_handler_that_fails_is_a_device_error() -> anyhow::Result<()> {
+async fn handler_failure_returns_device_error() -> anyhow::Result<()> {
     let cluster = CLUSTER.acquire().await?;
     let _device = DeviceBuilder::new("clumsy", "clumsy").attach(&[cluster.nodes[2].device_url()]).await?;
     cluster.caught_up(SPREAD_TIMEOUT).await?;
@@ -122,7 +127,7 @@ async fn a_handler_that_fails_is_a_device_error() -> anyhow::Result<()> {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn a_deadline_ends_the_call_and_stops_the_handler() -> anyhow::Result<()> {
+async fn deadline_ends_call_and_cancels_handler() -> anyhow::Result<()> {
     retry_if_stalled(exceed_a_deadline).await
 }
 
@@ -142,15 +147,18 @@ async fn exceed_a_deadline() -> anyhow::Result<()> {
         // late.
         let stages = if node.name == "n1" { &["device"][..] } else { &["device", "forward"] };
         ensure!(refused.metadata.get("stage").is_some_and(|stage| stages.contains(&&**stage)), "{refused:?}");
-        ensure!(took >= Duration::from_millis(300) && took < AT_ONCE, "it took {took:?}");
+        ensure!(
+            took >= Duration::from_millis(300) && took < AT_ONCE,
+            "call with a 400 ms timeout took {took:?}"
+        );
     }
     device.runs(0).await?;
-    ensure!(device.dropped() == 3, "{} handlers were stopped", device.dropped());
+    ensure!(device.dropped() == 3, "expected 3 cancelled handlers, got {}", device.dropped());
     cluster.finish().await
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn the_deadline_of_grpc_counts_too() -> anyhow::Result<()> {
+async fn grpc_timeout_header_sets_deadline() -> anyhow::Result<()> {
     let cluster = CLUSTER.acquire().await?;
     let device = DeviceBuilder::new("grpc", "grpc-deadline").attach(&[cluster.nodes[0].device_url()]).await?;
     cluster.caught_up(SPREAD_TIMEOUT).await?;
@@ -164,7 +172,7 @@ async fn the_deadline_of_grpc_counts_too() -> anyhow::Result<()> {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn a_cancelled_call_reaches_the_device() -> anyhow::Result<()> {
+async fn cancellation_propagates_to_device() -> anyhow::Result<()> {
     let cluster = CLUSTER.acquire().await?;
     let device = DeviceBuilder::new("cancelled", "cancelled")
         .capacity(3)
@@ -180,14 +188,14 @@ async fn a_cancelled_call_reaches_the_device() -> anyhow::Result<()> {
     device.runs(3).await?;
     calls.iter().for_each(|call| call.abort());
     device.runs(0).await?;
-    ensure!(device.dropped() == 3, "{} handlers were stopped", device.dropped());
+    ensure!(device.dropped() == 3, "expected 3 cancelled handlers, got {}", device.dropped());
     let answer = cluster.nodes[1].api()?.echo("cancelled", "cancelled").await?;
     ensure!(answer.device_id == "cancelled", "{answer:?}");
     cluster.finish().await
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn a_lost_device_makes_its_calls_unknown_and_not_silent() -> anyhow::Result<()> {
+async fn device_loss_fails_running_call_as_possibly_executed() -> anyhow::Result<()> {
     let cluster = CLUSTER.acquire().await?;
     let device = DeviceBuilder::new("lost", "lost").attach(&[cluster.nodes[0].device_url()]).await?;
     cluster.caught_up(SPREAD_TIMEOUT).await?;
@@ -198,7 +206,10 @@ async fn a_lost_device_makes_its_calls_unknown_and_not_silent() -> anyhow::Resul
     drop(device);
     let answer = tokio::time::timeout(RESUME_WINDOW + SPREAD_TIMEOUT, pending).await??;
     let refused = refusal(answer)?;
-    ensure!(refused.outcome != "NOT_EXECUTED", "the handler had started: {refused:?}");
-    ensure!(refused.code != Code::Unavailable, "stock clients would retry it: {refused:?}");
+    ensure!(refused.outcome != "NOT_EXECUTED", "started call should not be NOT_EXECUTED: {refused:?}");
+    ensure!(
+        refused.code != Code::Unavailable,
+        "code should not be UNAVAILABLE, which standard gRPC clients retry: {refused:?}"
+    );
     cluster.finish().await
 }

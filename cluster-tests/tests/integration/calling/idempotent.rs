@@ -36,7 +36,7 @@ async fn device_on_one_of(
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn one_request_id_through_all_nodes_is_one_execution() -> anyhow::Result<()> {
+async fn same_request_id_executes_once_across_nodes() -> anyhow::Result<()> {
     let cluster = ClusterPlan::of(3).start().await?;
     let device =
         DeviceBuilder::new("once", "once").capacity(4).attach(&[cluster.nodes[1].device_url()]).await?;
@@ -50,14 +50,14 @@ async fn one_request_id_through_all_nodes_is_one_execution() -> anyhow::Result<(
     }
     let again = cluster.nodes[2].api()?.call(sleep_call("once", "r-1", 1000)).await?;
     ensure!(again.payload == "1000", "{again:?}");
-    ensure!(device.started() == 1, "{} handlers started", device.started());
+    ensure!(device.started() == 1, "expected 1 started handler, got {}", device.started());
     let other = refusal(cluster.nodes[0].api()?.call(sleep_call("once", "r-1", 2)).await)?;
     ensure!(other.brief() == (Code::AlreadyExists, "REQUEST_ID_CONFLICT", "NOT_EXECUTED"), "{other:?}");
     cluster.finish().await
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn a_call_whose_node_was_killed_is_found_again_through_another() -> anyhow::Result<()> {
+async fn retry_joins_running_execution_after_origin_is_killed() -> anyhow::Result<()> {
     let cluster = ClusterPlan::of(3).start().await?;
     let (leader, caller, _) = cluster.leader_and_two_others().await?;
     let device = DeviceBuilder::new("once", "once").capacity(4).attach(&[leader.device_url()]).await?;
@@ -65,26 +65,39 @@ async fn a_call_whose_node_was_killed_is_found_again_through_another() -> anyhow
     let lost = caller.start_call(sleep_call("once", "r-1", 4000))?;
     device.runs(1).await?;
     caller.kill9()?;
-    ensure!(lost.await?.is_err(), "an answer through a node that was killed");
-    let other =
-        cluster.running().into_iter().find(|node| node.name != leader.name).context("no third node")?;
+    ensure!(lost.await?.is_err(), "call through the killed node should fail");
+    let other = cluster
+        .running()
+        .into_iter()
+        .find(|node| node.name != leader.name)
+        .context("no third node is running")?;
     let answer = other.api()?.call(sleep_call("once", "r-1", 4000)).await?;
     ensure!(answer.payload == "4000", "{answer:?}");
-    ensure!(device.started() == 1 && device.dropped() == 0, "{} started", device.started());
+    ensure!(
+        device.started() == 1 && device.dropped() == 0,
+        "handler should start once and not be cancelled, started {} times",
+        device.started()
+    );
     cluster.finish().await
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn a_call_whose_holder_was_killed_is_answered_by_the_execution_that_runs() -> anyhow::Result<()> {
+async fn call_joins_running_execution_after_holder_is_killed() -> anyhow::Result<()> {
     let cluster = ClusterPlan::of(3).start().await?;
     let (leader, one, other) = cluster.leader_and_two_others().await?;
     let (device, holder, heir) = device_on_one_of(&one, &other, &cluster).await?;
     let waiting = leader.start_call(sleep_call("once", "r-1", 6000))?;
     device.runs(1).await?;
     holder.kill9()?;
-    let answer = tokio::time::timeout(Duration::from_secs(20), waiting).await.context("no answer")???;
+    let answer = tokio::time::timeout(Duration::from_secs(20), waiting)
+        .await
+        .context("timed out waiting for the reply")???;
     ensure!(answer.payload == "6000" && answer.node == heir.name, "{answer:?}");
-    ensure!(answer.attempts > 1, "{} attempts", answer.attempts);
-    ensure!(device.started() == 1 && device.dropped() == 0, "{} started", device.started());
+    ensure!(answer.attempts > 1, "expected more than 1 attempt, got {}", answer.attempts);
+    ensure!(
+        device.started() == 1 && device.dropped() == 0,
+        "handler should start once and not be cancelled, started {} times",
+        device.started()
+    );
     cluster.finish().await
 }

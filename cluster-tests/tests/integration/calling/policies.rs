@@ -51,7 +51,7 @@ async fn is_steered(cluster: &Cluster) -> anyhow::Result<()> {
     for node in cluster.running() {
         for (user, device) in [("ada", "new"), ("zoe", "old")] {
             let answered = answered_by(&node, user).await?;
-            ensure!(answered == device, "{user} came to {answered} through {}", node.name);
+            ensure!(answered == device, "call for {user} was misrouted to {answered} through {}", node.name);
         }
     }
     Ok(())
@@ -81,7 +81,7 @@ async fn pressed(cluster: &Cluster, group: &str) -> anyhow::Result<(u32, Duratio
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn rules_hold_on_every_node_also_while_the_leader_is_lost() -> anyhow::Result<()> {
+async fn every_node_enforces_rules_even_without_leader() -> anyhow::Result<()> {
     retry_if_stalled(apply_rules_and_lose_the_leader).await
 }
 
@@ -111,7 +111,10 @@ async fn apply_rules_and_lose_the_leader() -> anyhow::Result<()> {
     cluster.caught_up(SPREAD_TIMEOUT).await?;
     let (made, within) = pressed(&cluster, "limited").await?;
     let most = f64::from(PER_SECOND) * (within.as_secs_f64() + 3.0);
-    ensure!(made > PER_SECOND && f64::from(made) < most, "{made} calls in {within:?}");
+    ensure!(
+        made > PER_SECOND && f64::from(made) < most,
+        "{made} calls in {within:?} do not match the rate limit"
+    );
 
     // A deny rule also affects running and queued calls, whichever node holds their device.
     let calls =
@@ -130,14 +133,14 @@ async fn apply_rules_and_lose_the_leader() -> anyhow::Result<()> {
     let acted =
         metric(&leader, "rollcall_policy_rule_actions_total{group=\"single\",rule=\"closed\",kind=\"deny\"}")
             .await?;
-    ensure!(acted == 2.0, "the rule has acted {acted} times");
+    ensure!(acted == 2.0, "expected the deny rule to apply 2 times, got {acted}");
 
     // Kill the leader and change the rules. The surviving nodes enforce them, and so does the third
     // after its restart.
     leader.kill9()?;
     is_steered(&cluster).await?;
     let swapped = RULES.replace("\"a*\"", "\"z*\"");
-    wait_until("another leader stores the rules", HEAL_TIMEOUT, async || {
+    wait_until("the new leader stores the rules", HEAL_TIMEOUT, async || {
         apply(&one, &cluster, &swapped).await
     })
     .await?;
@@ -145,7 +148,7 @@ async fn apply_rules_and_lose_the_leader() -> anyhow::Result<()> {
     cluster.settled(HEAL_TIMEOUT).await?;
     cluster.caught_up(SPREAD_TIMEOUT).await?;
     for node in cluster.running() {
-        ensure!(answered_by(&node, "zoe").await? == "new", "{} has the former rules", node.name);
+        ensure!(answered_by(&node, "zoe").await? == "new", "{} still applies the previous rules", node.name);
     }
     cluster.finish().await
 }

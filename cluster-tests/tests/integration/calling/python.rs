@@ -21,9 +21,9 @@ use tokio::process::{Child, Command};
 const CALLER: &str = concat!(env!("CARGO_MANIFEST_DIR"), "/python/caller.py");
 
 #[tokio::test(flavor = "multi_thread")]
-async fn a_service_in_python_calls_by_reflection_alone() -> anyhow::Result<()> {
+async fn python_caller_works_with_server_reflection_only() -> anyhow::Result<()> {
     let Some(python) = python_with_grpc().await else {
-        not_run("no python with grpcio 1.83, grpcio-reflection and grpcio-status");
+        not_run("requires Python with grpcio 1.83, grpcio-reflection and grpcio-status");
         return Ok(());
     };
     let (cluster, journal) = (Cluster::start(3).await?, Arc::default());
@@ -38,8 +38,13 @@ async fn a_service_in_python_calls_by_reflection_alone() -> anyhow::Result<()> {
     cluster.caught_up(SPREAD_TIMEOUT).await?;
     for node in &cluster.nodes {
         let caller = caller(&python, node.api_url().trim_start_matches("http://"), &[])?;
-        let said = said(caller).await.with_context(|| format!("through {}", node.name))?;
-        ensure!(said.contains("broadcast: 3 of 3"), "through {}: {said}", node.name);
+        let said =
+            said(caller).await.with_context(|| format!("Python caller failed through {}", node.name))?;
+        ensure!(
+            said.contains("broadcast: 3 of 3"),
+            "broadcast through {} did not reach all devices: {said}",
+            node.name
+        );
     }
     a_lost_node_makes_no_call_run_twice(&python, &cluster, &journal).await?;
     cluster.finish().await
@@ -60,7 +65,11 @@ async fn a_lost_node_makes_no_call_run_twice(
     lost.kill9()?;
     hundred_more(journal).await?;
     let (once, idempotent) = (said(once).await?, said(idempotent).await?);
-    ensure!(once.contains("UNAVAILABLE, without a word of a node"), "{} had no call: {once}", lost.name);
+    ensure!(
+        once.contains("UNAVAILABLE, without a word of a node"),
+        "killing {} interrupted no call: {once}",
+        lost.name
+    );
     ensure!(idempotent.contains(", 0 failed"), "{idempotent}");
     let twice = at_most_once(&[], &executions(journal, "once"));
     ensure!(twice.is_empty(), "{twice:?}");
@@ -71,9 +80,9 @@ async fn a_lost_node_makes_no_call_run_twice(
 async fn hundred_more(journal: &Journal) -> anyhow::Result<()> {
     for kind in ["once", "idempotent"] {
         let wanted = executions(journal, kind).len() + 100;
-        wait_until(&format!("calls go on: {kind}"), HEAL_TIMEOUT, async || {
+        wait_until(&format!("100 more `{kind}` calls have executed"), HEAL_TIMEOUT, async || {
             let ran = executions(journal, kind).len();
-            ensure!(ran >= wanted, "{ran} of {wanted} ran");
+            ensure!(ran >= wanted, "only {ran} of {wanted} calls have executed");
             Ok(())
         })
         .await?;
@@ -98,7 +107,8 @@ fn caller(python: &Path, nodes: &str, kind: &[&str]) -> anyhow::Result<Child> {
 async fn said(mut caller: Child) -> anyhow::Result<String> {
     drop(caller.stdin.take());
     let ended = tokio::time::timeout(2 * HEAL_TIMEOUT, caller.wait_with_output()).await;
-    let Output { status, stdout, stderr } = ended.context("it does not end")??;
+    let Output { status, stdout, stderr } =
+        ended.context("timed out waiting for the Python caller to exit")??;
     let (said, complained) = (String::from_utf8_lossy(&stdout), String::from_utf8_lossy(&stderr));
     ensure!(status.success(), "{said}\n{complained}");
     Ok(said.into_owned())

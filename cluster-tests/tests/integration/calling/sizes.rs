@@ -69,7 +69,7 @@ fn large_commands() -> Vec<(&'static str, Kind)> {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn a_command_that_fits_into_no_entry_is_refused_and_stops_nobody() -> anyhow::Result<()> {
+async fn oversized_raft_entry_is_rejected_without_stopping_nodes() -> anyhow::Result<()> {
     let cluster = Cluster::start(3).await?;
     let leader = cluster.leader(SPREAD_TIMEOUT).await?;
     let before = leader.api()?.cluster().await?;
@@ -80,9 +80,13 @@ async fn a_command_that_fits_into_no_entry_is_refused_and_stops_nobody() -> anyh
                 let answer = propose(&cluster, node, request).await.with_context(|| what.to_owned())?;
                 match answer {
                     propose_response::Result::TooLarge(large) => {
-                        ensure!(large.bytes > large.limit, "{what}, {way}, at {}: {large:?}", node.name);
+                        ensure!(
+                            large.bytes > large.limit,
+                            "{what} ({way}) on {}: reported size should exceed the limit: {large:?}",
+                            node.name
+                        );
                     }
-                    other => bail!("{what}, {way}, at {}: {other:?}", node.name),
+                    other => bail!("{what} ({way}) on {}: expected TooLarge, got {other:?}", node.name),
                 }
             }
         }
@@ -99,14 +103,17 @@ async fn a_command_that_fits_into_no_entry_is_refused_and_stops_nobody() -> anyh
         };
         match as_member(&leader)?.join(request).await?.into_inner().result {
             Some(join_response::Result::Refused(reason)) => {
-                ensure!(reason.contains("bytes"), "an endless {what}: {reason}");
+                ensure!(
+                    reason.contains("bytes"),
+                    "rejection of an oversized {what} should mention its size: {reason}"
+                );
             }
-            other => bail!("a newcomer with an endless {what}: {other:?}"),
+            other => bail!("join with an oversized {what} should be rejected, got {other:?}"),
         }
     }
     let after = leader.api()?.cluster().await?;
-    ensure!((after.term, after.leader) == (before.term, before.leader), "leadership has moved");
-    ensure!(leader.api()?.nodes().await?.len() == 3, "a newcomer was let in");
+    ensure!((after.term, after.leader) == (before.term, before.leader), "leader or term changed");
+    ensure!(leader.api()?.nodes().await?.len() == 3, "node with an oversized join request was admitted");
     let device = DeviceBuilder::new("plain", "sizes").attach(&[leader.device_url()]).await?;
     cluster.caught_up(SPREAD_TIMEOUT).await?;
     for node in &cluster.nodes {

@@ -36,9 +36,11 @@ impl Calls {
     }
 
     async fn next(&mut self) -> anyhow::Result<(u64, StreamResult)> {
-        let answer = timeout(SPREAD_TIMEOUT, self.answers.message()).await.context("no answer comes")??;
-        let answer = answer.context("the stream ended")?;
-        Ok((answer.tag, answer.result.context("an answer with nothing in it")?))
+        let answer = timeout(SPREAD_TIMEOUT, self.answers.message())
+            .await
+            .context("timed out waiting for a result")??;
+        let answer = answer.context("stream ended unexpectedly")?;
+        Ok((answer.tag, answer.result.context("stream response has no result")?))
     }
 }
 
@@ -47,7 +49,7 @@ fn echo(group: &str, payload: &str) -> InvokeRequest {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn many_calls_share_a_stream_and_each_gets_its_own_answer() -> anyhow::Result<()> {
+async fn concurrent_calls_on_stream_get_matching_replies() -> anyhow::Result<()> {
     let cluster = CLUSTER.acquire().await?;
     let device = DeviceBuilder::new("streamed", "streamed").capacity(2_000);
     let _device = device.attach(&[cluster.nodes[1].device_url()]).await?;
@@ -65,8 +67,12 @@ async fn many_calls_share_a_stream_and_each_gets_its_own_answer() -> anyhow::Res
     while seen.len() < 2_000 {
         match calls.next().await? {
             (tag, StreamResult::Response(answer)) => {
-                ensure!(answer.payload == tag.to_string(), "tag {tag} got {:?}", answer.payload);
-                ensure!(seen.insert(tag, ()).is_none(), "tag {tag} was answered twice");
+                ensure!(
+                    answer.payload == tag.to_string(),
+                    "tag {tag} got the wrong payload {:?}",
+                    answer.payload
+                );
+                ensure!(seen.insert(tag, ()).is_none(), "duplicate reply for tag {tag}");
             }
             (tag, StreamResult::Failure(failure)) => anyhow::bail!("tag {tag} failed: {failure:?}"),
         }
@@ -76,7 +82,7 @@ async fn many_calls_share_a_stream_and_each_gets_its_own_answer() -> anyhow::Res
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn a_quick_call_overtakes_a_slow_one() -> anyhow::Result<()> {
+async fn fast_call_overtakes_slow_call() -> anyhow::Result<()> {
     let cluster = CLUSTER.acquire().await?;
     let _device =
         DeviceBuilder::new("passing", "passing").capacity(2).attach(&[cluster.nodes[2].device_url()]).await?;
@@ -85,12 +91,12 @@ async fn a_quick_call_overtakes_a_slow_one() -> anyhow::Result<()> {
     calls.call(1, sleep_for("passing", 700)).await?;
     calls.call(2, echo("passing", "quick")).await?;
     let order = [calls.next().await?.0, calls.next().await?.0];
-    ensure!(order == [2, 1], "answered in the order {order:?}");
+    ensure!(order == [2, 1], "replies arrived in the wrong order: {order:?}");
     cluster.finish().await
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn a_failed_call_does_not_end_the_stream() -> anyhow::Result<()> {
+async fn failed_call_does_not_end_stream() -> anyhow::Result<()> {
     let cluster = CLUSTER.acquire().await?;
     let _device = DeviceBuilder::new("sturdy", "sturdy").attach(&[cluster.nodes[0].device_url()]).await?;
     cluster.caught_up(SPREAD_TIMEOUT).await?;
@@ -105,10 +111,10 @@ async fn a_failed_call_does_not_end_the_stream() -> anyhow::Result<()> {
         calls.call(tag, request).await?;
         match calls.next().await? {
             (answered, StreamResult::Failure(failure)) if answered == tag => {
-                ensure!(failure.reason() == reason, "{failure:?} instead of {reason:?}");
+                ensure!(failure.reason() == reason, "expected {reason:?}, got {failure:?}");
                 ensure!(failure.outcome() == Outcome::NotExecuted, "{failure:?}");
             }
-            other => anyhow::bail!("tag {tag} got {other:?}"),
+            other => anyhow::bail!("expected a failure for tag {tag}, got {other:?}"),
         }
     }
     calls.call(99, echo("sturdy", "still here")).await?;
@@ -120,7 +126,7 @@ async fn a_failed_call_does_not_end_the_stream() -> anyhow::Result<()> {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn a_call_on_a_stream_can_be_cancelled_by_its_tag() -> anyhow::Result<()> {
+async fn stream_call_can_be_cancelled_by_tag() -> anyhow::Result<()> {
     let cluster = CLUSTER.acquire().await?;
     let device =
         DeviceBuilder::new("stopped", "stopped").capacity(2).attach(&[cluster.nodes[2].device_url()]).await?;
@@ -132,7 +138,10 @@ async fn a_call_on_a_stream_can_be_cancelled_by_its_tag() -> anyhow::Result<()> 
     match calls.next().await? {
         (7, StreamResult::Failure(failure)) => {
             ensure!(failure.reason() == Reason::Cancelled, "{failure:?}");
-            ensure!(failure.outcome() != Outcome::NotExecuted, "the handler had started: {failure:?}");
+            ensure!(
+                failure.outcome() != Outcome::NotExecuted,
+                "started call should not be NOT_EXECUTED: {failure:?}"
+            );
         }
         other => anyhow::bail!("{other:?}"),
     }
@@ -141,7 +150,7 @@ async fn a_call_on_a_stream_can_be_cancelled_by_its_tag() -> anyhow::Result<()> 
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn closing_the_sending_side_lets_calls_in_flight_finish() -> anyhow::Result<()> {
+async fn half_close_lets_in_flight_calls_finish() -> anyhow::Result<()> {
     let cluster = CLUSTER.acquire().await?;
     let _device =
         DeviceBuilder::new("tidy", "tidy").capacity(5).attach(&[cluster.nodes[1].device_url()]).await?;
@@ -157,12 +166,12 @@ async fn closing_the_sending_side_lets_calls_in_flight_finish() -> anyhow::Resul
         ensure!(matches!(answer.result, Some(StreamResult::Response(_))), "{answer:?}");
         done += 1;
     }
-    ensure!(done == 5, "{done} answers");
+    ensure!(done == 5, "expected 5 replies, got {done}");
     cluster.finish().await
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn calls_beyond_the_bound_are_refused_under_their_tags_and_the_stream_goes_on() -> anyhow::Result<()> {
+async fn calls_over_stream_limit_are_rejected_individually() -> anyhow::Result<()> {
     const BOUND: u64 = 10_000;
     let cluster = CLUSTER.acquire().await?;
     let device = DeviceBuilder::new("crowded", "crowded").capacity(20_000);
@@ -182,17 +191,21 @@ async fn calls_beyond_the_bound_are_refused_under_their_tags_and_the_stream_goes
                 ensure!(failure.reason() == Reason::Overloaded, "{failure:?}");
                 ensure!(failure.outcome() == Outcome::NotExecuted, "{failure:?}");
             }
-            other => anyhow::bail!("tag {tag} got {other:?}"),
+            other => anyhow::bail!("expected a failure for tag {tag}, got {other:?}"),
         }
     }
     // Cancelling one call frees capacity for another.
     calls.send.send(InvokeStreamRequest { tag: 5, kind: Some(Kind::Cancel(CancelCall {})) }).await?;
-    ensure!(calls.next().await?.0 == 5, "the cancelled call is answered");
+    ensure!(calls.next().await?.0 == 5, "next result should belong to the cancelled call");
     calls.call(BOUND, echo("crowded", "still here")).await?;
     match calls.next().await? {
         (BOUND, StreamResult::Response(answer)) => ensure!(answer.payload == "still here", "{answer:?}"),
         other => anyhow::bail!("{other:?}"),
     }
-    ensure!(device.started() as u64 == BOUND + 1, "{} handlers started", device.started());
+    ensure!(
+        device.started() as u64 == BOUND + 1,
+        "unexpected number of started handlers: {}",
+        device.started()
+    );
     cluster.finish().await
 }

@@ -65,18 +65,28 @@ impl Collector {
     /// Waits for the span called `name` in `trace`.
     async fn span(&self, trace: &str, name: &str) -> anyhow::Result<(String, Span)> {
         let found = self.spans(trace, name, 1).await?;
-        found.into_iter().next().context("there is one")
+        found.into_iter().next().context("collector should have at least one matching span")
     }
 
     /// Waits for `count` spans called `name` in `trace`.
     async fn spans(&self, trace: &str, name: &str, count: usize) -> anyhow::Result<Vec<(String, Span)>> {
-        wait_until(&format!("the collector has `{name}` of {trace}"), HEAL_TIMEOUT, async || {
-            let spans = self.spans.lock();
-            let found = spans.iter().filter(|(_, span)| hex(&span.trace_id) == trace && span.name == name);
-            let found: Vec<_> = found.cloned().collect();
-            ensure!(found.len() >= count, "it has {} of them, and {} spans in all", found.len(), spans.len());
-            Ok(found)
-        })
+        wait_until(
+            &format!("the collector has received the `{name}` spans of trace {trace}"),
+            HEAL_TIMEOUT,
+            async || {
+                let spans = self.spans.lock();
+                let found =
+                    spans.iter().filter(|(_, span)| hex(&span.trace_id) == trace && span.name == name);
+                let found: Vec<_> = found.cloned().collect();
+                ensure!(
+                    found.len() >= count,
+                    "only {} of {} collected spans match",
+                    found.len(),
+                    spans.len()
+                );
+                Ok(found)
+            },
+        )
         .await
     }
 }
@@ -111,7 +121,8 @@ fn traceparent(flags: &str) -> String {
 /// Receives a call without replying.
 async fn take(device: &mut RawDevice) -> anyhow::Result<()> {
     loop {
-        let (_, frame) = device.recv_within(HEAL_TIMEOUT).await?.context("the stream has ended")?;
+        let (_, frame) =
+            device.recv_within(HEAL_TIMEOUT).await?.context("device stream ended unexpectedly")?;
         if let Down::Call(_) = frame {
             return Ok(());
         }
@@ -122,7 +133,8 @@ async fn take(device: &mut RawDevice) -> anyhow::Result<()> {
 /// connected until the reply is delivered.
 async fn answer(mut device: RawDevice) -> anyhow::Result<(String, RawDevice)> {
     loop {
-        let (slot, frame) = device.recv_within(HEAL_TIMEOUT).await?.context("the stream has ended")?;
+        let (slot, frame) =
+            device.recv_within(HEAL_TIMEOUT).await?.context("device stream ended unexpectedly")?;
         if let Down::Call(call) = frame {
             let result =
                 CallResult { tag: call.tag, token: call.token, epoch: call.epoch, ..Default::default() };
@@ -133,7 +145,7 @@ async fn answer(mut device: RawDevice) -> anyhow::Result<(String, RawDevice)> {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn a_broadcast_is_one_span_that_its_devices_are_told() -> anyhow::Result<()> {
+async fn broadcast_propagates_single_span_to_devices() -> anyhow::Result<()> {
     let (collector, cluster) = traced(1).await?;
     let node = cluster.node("n1")?;
     let mut told = Vec::new();
@@ -159,13 +171,16 @@ async fn a_broadcast_is_one_span_that_its_devices_are_told() -> anyhow::Result<(
     ensure!(count("rollcall.answered") == Some(Value::IntValue(2)), "{whole:?}");
     for told in told {
         let (told, _device) = told.await??;
-        ensure!(told == format!("00-{TRACE}-{}-01", hex(&whole.span_id)), "a device was told {told}");
+        ensure!(
+            told == format!("00-{TRACE}-{}-01", hex(&whole.span_id)),
+            "device received the wrong traceparent {told}"
+        );
     }
     // A cancelled call has a span too.
     let (silent, _) = RawDevice::attached(&node.device_url(), &RawProfile::new("silent", "silent")).await?;
     let left = format!("{:032x}", 9);
     let mut answers = node.api()?.invoke.broadcast(wanted("silent", &left)?).await?.into_inner();
-    answers.message().await?.context("its start")?;
+    answers.message().await?.context("broadcast ended before its start message")?;
     drop(answers);
     let (_, whole) = collector.span(&left, BROADCAST).await?;
     ensure!(attributes(&whole)["rollcall.reason"] == "CANCELLED", "{whole:?}");
@@ -174,7 +189,7 @@ async fn a_broadcast_is_one_span_that_its_devices_are_told() -> anyhow::Result<(
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn a_call_is_one_trace_from_its_caller_to_the_device() -> anyhow::Result<()> {
+async fn trace_propagates_from_caller_to_device() -> anyhow::Result<()> {
     let (collector, cluster) = traced(3).await?;
     let (entry, holder) = (cluster.node("n1")?, cluster.node("n2")?);
     let (device, _) = RawDevice::attached(&holder.device_url(), &RawProfile::new("traced", "traced")).await?;
@@ -194,7 +209,10 @@ async fn a_call_is_one_trace_from_its_caller_to_the_device() -> anyhow::Result<(
     );
     let (_, hop) = collector.span(TRACE, "rollcall deliver").await?;
     ensure!(hop.parent_span_id == whole.span_id && attributes(&hop)["rollcall.node"] == "n2", "{hop:?}");
-    ensure!(told == format!("00-{TRACE}-{}-01", hex(&hop.span_id)), "the device was told {told}");
+    ensure!(
+        told == format!("00-{TRACE}-{}-01", hex(&hop.span_id)),
+        "device received the wrong traceparent {told}"
+    );
 
     // The span of a failed call has the reason. A call that its caller did not sample has no span.
     let mut failing = Request::new(call("nobody", "echo"));
@@ -204,7 +222,7 @@ async fn a_call_is_one_trace_from_its_caller_to_the_device() -> anyhow::Result<(
     let said = attributes(&failed);
     ensure!(said["rollcall.reason"] == reason && !said.contains_key("error.type"), "{failed:?}");
     let recorded = collector.spans.lock().len();
-    ensure!(recorded == 3, "{recorded} spans, though only two calls were to be recorded");
+    ensure!(recorded == 3, "expected 3 spans for the two sampled calls, got {recorded}");
 
     // Each call on a stream carries its own trace context.
     let answering = tokio::spawn(answer(device));
@@ -215,13 +233,19 @@ async fn a_call_is_one_trace_from_its_caller_to_the_device() -> anyhow::Result<(
     let (_, whole) = collector.span(&streamed, "rollcall.v1.InvokeService/InvokeStream").await?;
     let (_, hop) = collector.span(&streamed, "rollcall deliver").await?;
     ensure!(hex(&whole.parent_span_id) == CALLERS_SPAN && hop.parent_span_id == whole.span_id, "{hop:?}");
-    ensure!(told == format!("00-{streamed}-{}-01", hex(&hop.span_id)), "the device was told {told}");
-    ensure!(hop.start_time_unix_nano > whole.start_time_unix_nano, "the hop begins with the call: {hop:?}");
+    ensure!(
+        told == format!("00-{streamed}-{}-01", hex(&hop.span_id)),
+        "device received the wrong traceparent {told}"
+    );
+    ensure!(
+        hop.start_time_unix_nano > whole.start_time_unix_nano,
+        "delivery span should start after the call span: {hop:?}"
+    );
     cluster.finish().await
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn each_attempt_of_a_call_is_a_span_where_there_were_several() -> anyhow::Result<()> {
+async fn retried_call_has_one_span_per_attempt() -> anyhow::Result<()> {
     let (collector, cluster) = traced(1).await?;
     let node = cluster.node("n1")?;
     let (mut first, _) =
@@ -238,14 +262,22 @@ async fn each_attempt_of_a_call_is_a_span_where_there_were_several() -> anyhow::
     calling.await??;
 
     let (_, delivery) = collector.span(TRACE, "rollcall deliver").await?;
-    ensure!(told == format!("00-{TRACE}-{}-01", hex(&delivery.span_id)), "the device was told {told}");
+    ensure!(
+        told == format!("00-{TRACE}-{}-01", hex(&delivery.span_id)),
+        "device received the wrong traceparent {told}"
+    );
     ensure!(attributes(&delivery)["rollcall.device_id"] == "second", "{delivery:?}");
     let attempts = collector.spans(TRACE, "rollcall attempt", 2).await?;
-    let [(_, lost), (_, answered)] = &attempts[..] else { anyhow::bail!("not two: {attempts:?}") };
+    let [(_, lost), (_, answered)] = &attempts[..] else {
+        anyhow::bail!("expected 2 attempt spans, got {attempts:?}")
+    };
     for attempt in [lost, answered] {
         ensure!(attempt.parent_span_id == delivery.span_id, "{attempt:?}");
         let within = delivery.start_time_unix_nano..=delivery.end_time_unix_nano;
-        ensure!(within.contains(&attempt.start_time_unix_nano), "{attempt:?} of {delivery:?}");
+        ensure!(
+            within.contains(&attempt.start_time_unix_nano),
+            "attempt {attempt:?} should start within {delivery:?}"
+        );
     }
     let why = attributes(lost);
     ensure!(why["rollcall.device_id"] == "first" && why["error.type"] == "DEVICE_LOST", "{lost:?}");
@@ -254,7 +286,7 @@ async fn each_attempt_of_a_call_is_a_span_where_there_were_several() -> anyhow::
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn a_collector_that_is_gone_costs_no_call() -> anyhow::Result<()> {
+async fn unreachable_collector_does_not_fail_calls() -> anyhow::Result<()> {
     let (_, addr, serving) = Collector::start().await?;
     serving.abort();
     let endpoint = format!("http://{addr}");
@@ -265,7 +297,7 @@ async fn a_collector_that_is_gone_costs_no_call() -> anyhow::Result<()> {
     for _ in 0..20 {
         node.api()?.call(call("there", "echo")).await?;
     }
-    wait_until("what was dropped is counted", HEAL_TIMEOUT, async || {
+    wait_until("the dropped traces are counted", HEAL_TIMEOUT, async || {
         let dropped = metric(&node, "rollcall_traces_dropped_total").await?;
         ensure!(dropped >= 2.0, "{dropped}");
         Ok(())

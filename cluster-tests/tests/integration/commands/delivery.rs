@@ -25,12 +25,12 @@ fn payload(request: SendCommandRequest, text: &str) -> SendCommandRequest {
 fn failure(command: &Command) -> anyhow::Result<Outcome> {
     match &command.result {
         Some(Kept::Failure(failure)) => Ok(failure.outcome()),
-        other => anyhow::bail!("the result is {other:?}"),
+        other => anyhow::bail!("expected a failure, got {other:?}"),
     }
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn a_command_waits_for_its_device_and_reaches_it_on_whichever_node() -> anyhow::Result<()> {
+async fn queued_command_is_delivered_on_any_node() -> anyhow::Result<()> {
     let cluster = CLUSTER.acquire().await?;
     let (first, last) = (&cluster.nodes[0], &cluster.nodes[2]);
     let device = || DeviceBuilder::new("sleeper", GROUP);
@@ -43,7 +43,7 @@ async fn a_command_waits_for_its_device_and_reaches_it_on_whichever_node() -> an
 
     let awake = device().attach(&[last.device_url()]).await?;
     let done = commands.until_within(&id, CommandState::Succeeded, SPREAD_TIMEOUT).await?;
-    let Some(Kept::Response(answer)) = &done.result else { anyhow::bail!("no answer: {done:?}") };
+    let Some(Kept::Response(answer)) = &done.result else { anyhow::bail!("command has no reply: {done:?}") };
     ensure!(answer.payload == "good morning" && answer.node == last.name, "{answer:?}");
     ensure!((done.attempts, awake.started()) == (1, 1), "{done:?}");
     ensure!(done.send_time.is_some() && done.start_time.is_some() && done.end_time.is_some(), "{done:?}");
@@ -57,7 +57,7 @@ async fn a_command_waits_for_its_device_and_reaches_it_on_whichever_node() -> an
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn commands_of_a_device_run_in_the_order_in_which_they_were_stored() -> anyhow::Result<()> {
+async fn commands_run_in_stored_order() -> anyhow::Result<()> {
     const COMMANDS: usize = 20;
     let cluster = CLUSTER.acquire().await?;
     // The device runs one command at a time, because half of its capacity is reserved for calls.
@@ -68,22 +68,26 @@ async fn commands_of_a_device_run_in_the_order_in_which_they_were_stored() -> an
         commands.store(payload(command_to("orderly", GROUP, "sleep"), "5")).await?;
     }
     let awake = device().attach(&[cluster.nodes[1].device_url()]).await?;
-    let done = wait_until("all have succeeded", HEAL_TIMEOUT, async || {
+    let done = wait_until("all commands have succeeded", HEAL_TIMEOUT, async || {
         let done = commands.of_device("orderly").await?;
         let succeeded = done.iter().filter(|command| command.state() == CommandState::Succeeded).count();
-        ensure!(succeeded == COMMANDS, "{succeeded} of {COMMANDS}");
+        ensure!(succeeded == COMMANDS, "only {succeeded} of {COMMANDS} commands have succeeded");
         Ok(done)
     })
     .await?;
     let time = |at: &Option<prost_types::Timestamp>| at.map(|at| (at.seconds, at.nanos));
     ensure!(done.is_sorted_by_key(|command| time(&command.send_time)), "{done:?}");
-    ensure!((awake.started(), awake.most_at_once()) == (COMMANDS, 1), "{} at once", awake.most_at_once());
+    ensure!(
+        (awake.started(), awake.most_at_once()) == (COMMANDS, 1),
+        "commands should run once each and one at a time, peak concurrency was {}",
+        awake.most_at_once()
+    );
     awake.shutdown().await;
     cluster.finish().await
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn a_command_of_a_group_that_the_device_has_left_holds_up_no_other() -> anyhow::Result<()> {
+async fn command_for_previous_group_does_not_block_others() -> anyhow::Result<()> {
     const OTHER: &str = "delivery-other";
     let cluster = CLUSTER.acquire().await?;
     let member_of = |group: &str| DeviceBuilder::new("leaver", group);
@@ -105,7 +109,7 @@ async fn a_command_of_a_group_that_the_device_has_left_holds_up_no_other() -> an
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn each_device_of_a_group_gets_one_command_of_a_name() -> anyhow::Result<()> {
+async fn group_command_is_stored_once_per_device_and_key() -> anyhow::Result<()> {
     const MEMBERS: &str = "delivery-members";
     let cluster = CLUSTER.acquire().await?;
     let member = |name: &str| DeviceBuilder::new(name, MEMBERS).label("site", "hz1");
@@ -129,9 +133,12 @@ async fn each_device_of_a_group_gets_one_command_of_a_name() -> anyhow::Result<(
         let stored = commands.of_device(&device.device_id).await?;
         ensure!(stored.len() == 1, "{stored:?}");
         commands.until(&stored[0].command_id, CommandState::Succeeded).await?;
-        ensure!(device.started() == 1, "{} has run it {} times", device.device_id, device.started());
+        ensure!(device.started() == 1, "{} ran the command {} times", device.device_id, device.started());
     }
-    ensure!(elsewhere.started() == 0 && commands.of_device("member-3").await?.is_empty(), "it has no label");
+    ensure!(
+        elsewhere.started() == 0 && commands.of_device("member-3").await?.is_empty(),
+        "device without the label should not receive the command"
+    );
     for device in [there, late, elsewhere] {
         device.shutdown().await;
     }
@@ -139,7 +146,7 @@ async fn each_device_of_a_group_gets_one_command_of_a_name() -> anyhow::Result<(
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn a_cancelled_command_stops_and_one_whose_time_is_over_never_runs() -> anyhow::Result<()> {
+async fn cancelled_command_stops_and_expired_command_never_runs() -> anyhow::Result<()> {
     let cluster = CLUSTER.acquire().await?;
     let commands = CommandClient::of(&cluster.nodes[0])?;
     let device = || DeviceBuilder::new("stopped", GROUP);
@@ -149,11 +156,11 @@ async fn a_cancelled_command_stops_and_one_whose_time_is_over_never_runs() -> an
     let waiting = commands.store(command_to("stopped", GROUP, "echo")).await?;
     commands.until(&running, CommandState::Running).await?;
     for id in [&waiting, &running] {
-        let cancelled = commands.cancel(id).await?.context("no command")?;
+        let cancelled = commands.cancel(id).await?.context("cancel response has no command")?;
         ensure!(cancelled.state() == CommandState::Cancelled, "{cancelled:?}");
     }
     wait_until("the handler is dropped", SPREAD_TIMEOUT, async || {
-        ensure!(awake.dropped() == 1, "{} were dropped", awake.dropped());
+        ensure!(awake.dropped() == 1, "expected 1 dropped handler, got {}", awake.dropped());
         Ok(())
     })
     .await?;
@@ -166,13 +173,13 @@ async fn a_cancelled_command_stops_and_one_whose_time_is_over_never_runs() -> an
     let awake = device().attach(&[cluster.nodes[1].device_url()]).await?;
     let last = commands.store(command_to("stopped", GROUP, "echo")).await?;
     commands.until(&last, CommandState::Succeeded).await?;
-    ensure!(awake.started() == 1, "it has run {} commands", awake.started());
+    ensure!(awake.started() == 1, "expected 1 started command, got {}", awake.started());
     awake.shutdown().await;
     cluster.finish().await
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn a_command_that_may_be_sent_once_is_never_sent_again() -> anyhow::Result<()> {
+async fn single_attempt_command_is_never_redelivered() -> anyhow::Result<()> {
     let cluster = CLUSTER.acquire().await?;
     let node = &cluster.nodes[0];
     let (mut lost, _) = RawDevice::attached(&node.device_url(), &RawProfile::new("fragile", GROUP)).await?;
@@ -181,7 +188,7 @@ async fn a_command_that_may_be_sent_once_is_never_sent_again() -> anyhow::Result
     // Keep receiving, so that the device responds to the node's pings.
     let given = async {
         loop {
-            let (_, frame) = lost.recv_within(SPREAD_TIMEOUT).await?.context("the node has gone")?;
+            let (_, frame) = lost.recv_within(SPREAD_TIMEOUT).await?.context("node closed the connection")?;
             if let Down::Call(call) = frame {
                 break anyhow::Ok(call);
             }
@@ -197,7 +204,7 @@ async fn a_command_that_may_be_sent_once_is_never_sent_again() -> anyhow::Result
     let next = DeviceBuilder::new("fragile", GROUP).attach(&[node.device_url()]).await?;
     let other = commands.store(command_to("fragile", GROUP, "echo")).await?;
     commands.until(&other, CommandState::Succeeded).await?;
-    ensure!(next.started() == 1, "it has run {} commands", next.started());
+    ensure!(next.started() == 1, "expected 1 started command, got {}", next.started());
     next.shutdown().await;
     cluster.finish().await
 }

@@ -8,7 +8,7 @@ use rollcall_proto::api::SendCommandRequest;
 const GROUP: &str = "identity";
 
 #[tokio::test(flavor = "multi_thread")]
-async fn a_newly_founded_cluster_does_not_repeat_the_ids_of_its_predecessor() -> anyhow::Result<()> {
+async fn new_cluster_does_not_reuse_command_ids() -> anyhow::Result<()> {
     let mut ids = Vec::new();
     for _ in 0..2 {
         let cluster = Cluster::start(1).await?;
@@ -23,7 +23,7 @@ async fn a_newly_founded_cluster_does_not_repeat_the_ids_of_its_predecessor() ->
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn a_known_key_with_another_payload_stores_nothing() -> anyhow::Result<()> {
+async fn reused_key_with_different_payload_stores_nothing() -> anyhow::Result<()> {
     let cluster = Cluster::start(1).await?;
     let commands = CommandClient::of(&cluster.nodes[0])?;
     for device in ["known", "new"] {
@@ -40,8 +40,11 @@ async fn a_known_key_with_another_payload_stores_nothing() -> anyhow::Result<()>
         let refused = refusal(commands.send(conflicting).await)?;
         ensure!(refused.reason == "REQUEST_ID_CONFLICT", "{refused:?}");
     }
-    ensure!(commands.of_device("new").await?.is_empty(), "the key has two payloads");
-    ensure!(commands.send(request("", "wrong")).await?.commands == 2, "the same payload is no conflict");
+    ensure!(commands.of_device("new").await?.is_empty(), "conflicting request stored a command");
+    ensure!(
+        commands.send(request("", "wrong")).await?.commands == 2,
+        "same key and payload should not conflict"
+    );
 
     for nobody in [&["dorrs", "echo"][..], &[GROUP, "echo", "--label", "site=nowhere"]] {
         let sent = cluster.nodes[0].cli(&[&["commands", "send"], nobody].concat()).await?;

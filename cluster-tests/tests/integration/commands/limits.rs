@@ -13,7 +13,7 @@ const GROUP: &str = "limits";
 static CLUSTER: SharedCluster = SharedCluster::new(|| ClusterPlan::of(1));
 
 #[tokio::test(flavor = "multi_thread")]
-async fn a_device_with_too_many_commands_gets_no_more_until_some_have_ended() -> anyhow::Result<()> {
+async fn device_command_limit_rejects_until_commands_finish() -> anyhow::Result<()> {
     let cluster = CLUSTER.acquire().await?;
     let device = || DeviceBuilder::new("full", GROUP);
     device().attach(&cluster.device_urls()).await?.shutdown().await;
@@ -33,13 +33,17 @@ async fn a_device_with_too_many_commands_gets_no_more_until_some_have_ended() ->
     commands.until_within(&first, CommandState::Succeeded, SPREAD_TIMEOUT).await?;
     let last = commands.store(next()).await?;
     commands.until(&last, CommandState::Succeeded).await?;
-    ensure!(awake.started() == COMMANDS_OF_DEVICE + 1, "it has run {}", awake.started());
+    ensure!(
+        awake.started() == COMMANDS_OF_DEVICE + 1,
+        "unexpected number of started commands: {}",
+        awake.started()
+    );
     awake.shutdown().await;
     cluster.finish().await
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn what_is_wrong_or_unknown_is_refused_by_its_name() -> anyhow::Result<()> {
+async fn invalid_requests_are_rejected_with_specific_reasons() -> anyhow::Result<()> {
     let cluster = CLUSTER.acquire().await?;
     let commands = CommandClient::of(&cluster.nodes[0])?;
     let known = DeviceBuilder::new("known", GROUP).attach(&cluster.device_urls()).await?;
@@ -49,7 +53,10 @@ async fn what_is_wrong_or_unknown_is_refused_by_its_name() -> anyhow::Result<()>
     let often = SendCommandRequest { max_attempts: 101, ..to("known") };
     let named = |action: &str| SendCommandRequest { key: "k".into(), ..command_to("known", GROUP, action) };
     let first = commands.store(named("echo")).await?;
-    ensure!(commands.store(named("echo")).await? == first, "a repeat is another command");
+    ensure!(
+        commands.store(named("echo")).await? == first,
+        "repeated request should return the same command ID"
+    );
     for (request, code, reason) in [
         (to("nobody"), Code::NotFound, "NO_DEVICE"),
         (other_group, Code::NotFound, "NO_DEVICE"),

@@ -30,7 +30,7 @@ fn sleep(device: &str, length: u32, timeout: u64, max_attempts: u32) -> SendComm
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn a_timeout_is_granted_beyond_that_of_calls_and_beyond_the_ttl() -> anyhow::Result<()> {
+async fn command_timeout_may_exceed_call_maximum_and_ttl() -> anyhow::Result<()> {
     let cluster = CLUSTER.acquire().await?;
     let device = DeviceBuilder::new("granted", GROUP).attach(&cluster.device_urls()).await?;
     let commands = CommandClient::of(&cluster.nodes[0])?;
@@ -41,7 +41,7 @@ async fn a_timeout_is_granted_beyond_that_of_calls_and_beyond_the_ttl() -> anyho
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn a_timeout_above_the_maximum_of_the_group_is_refused() -> anyhow::Result<()> {
+async fn timeout_above_group_maximum_is_rejected() -> anyhow::Result<()> {
     let cluster = CLUSTER.acquire().await?;
     let node = &cluster.nodes[0];
     set_policy(
@@ -59,7 +59,7 @@ async fn a_timeout_above_the_maximum_of_the_group_is_refused() -> anyhow::Result
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn waiting_for_a_busy_device_does_not_use_up_the_timeout() -> anyhow::Result<()> {
+async fn waiting_for_busy_device_does_not_consume_timeout() -> anyhow::Result<()> {
     let cluster = Cluster::start(1).await?;
     let device = DeviceBuilder::new("busy", GROUP).attach(&cluster.device_urls()).await?;
     let call = cluster.nodes[0].start_call(sleep_for(GROUP, 3_000))?;
@@ -72,7 +72,7 @@ async fn waiting_for_a_busy_device_does_not_use_up_the_timeout() -> anyhow::Resu
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn a_handler_that_hangs_is_stopped_after_its_last_attempt() -> anyhow::Result<()> {
+async fn hung_handler_is_cancelled_after_last_attempt() -> anyhow::Result<()> {
     let cluster = CLUSTER.acquire().await?;
     let device = DeviceBuilder::new("hung", GROUP).attach(&cluster.device_urls()).await?;
     let commands = CommandClient::of(&cluster.nodes[0])?;
@@ -81,8 +81,8 @@ async fn a_handler_that_hangs_is_stopped_after_its_last_attempt() -> anyhow::Res
     let is_deadline =
         matches!(&failed.result, Some(Kept::Failure(failure)) if failure.reason() == Reason::Deadline);
     ensure!(is_deadline && (failed.attempts, device.started()) == (2, 1), "{failed:?}");
-    wait_until("the handler is stopped", SPREAD_TIMEOUT, async || {
-        ensure!(device.dropped() == 1, "it still runs");
+    wait_until("the handler is cancelled", SPREAD_TIMEOUT, async || {
+        ensure!(device.dropped() == 1, "handler is still running");
         Ok(())
     })
     .await?;
@@ -94,18 +94,18 @@ async fn a_handler_that_hangs_is_stopped_after_its_last_attempt() -> anyhow::Res
 async fn outlast_the_timeout(cluster: &Cluster, device: &str) -> anyhow::Result<Command> {
     let commands = CommandClient::of(&cluster.nodes[0])?;
     let store = async || commands.store(sleep(device, 2_500, 1_000, 30)).await;
-    let id = wait_until("the device is known", HEAL_TIMEOUT, store).await?;
+    let id = wait_until("the device is registered", HEAL_TIMEOUT, store).await?;
     let done = commands.until(&id, CommandState::Succeeded).await?;
     ensure!(done.attempts > 1, "{done:?}");
     Ok(done)
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn the_next_attempt_joins_a_handler_in_rust() -> anyhow::Result<()> {
+async fn next_attempt_joins_running_rust_handler() -> anyhow::Result<()> {
     let cluster = CLUSTER.acquire().await?;
     let device = DeviceBuilder::new("rust", GROUP).attach(&cluster.device_urls()).await?;
     outlast_the_timeout(&cluster, "rust").await?;
-    ensure!(device.started() == 1, "it has started {} times", device.started());
+    ensure!(device.started() == 1, "handler should start once, started {} times", device.started());
     device.shutdown().await;
     cluster.finish().await
 }
@@ -125,9 +125,9 @@ async fn joins_in(name: &str, program: &Path, arguments: &[&str]) -> anyhow::Res
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn the_next_attempt_joins_a_handler_in_python() -> anyhow::Result<()> {
+async fn next_attempt_joins_running_python_handler() -> anyhow::Result<()> {
     let Some(python) = python_with("import websockets").await else {
-        not_run("no python with websockets");
+        not_run("requires Python with websockets");
         return Ok(());
     };
     let program = r#"
@@ -147,11 +147,11 @@ asyncio.run(device.serve(sys.argv[2]))
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn the_next_attempt_joins_a_handler_in_javascript() -> anyhow::Result<()> {
+async fn next_attempt_joins_running_javascript_handler() -> anyhow::Result<()> {
     let is_new = "process.exit(parseInt(process.versions.node) < 20 ? 1 : 0)";
     let ran = tokio::process::Command::new("node").args(["--eval", is_new]).output().await;
     if !ran.is_ok_and(|ran| ran.status.success()) {
-        not_run("no Node.js 20 or newer");
+        not_run("requires Node.js 20 or newer");
         return Ok(());
     }
     let program = r"
@@ -168,7 +168,7 @@ new Device(process.argv[2], { id: 'javascript', group: 'long', actions: { sleep 
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn a_handler_that_outlasts_the_ttl_can_be_cancelled() -> anyhow::Result<()> {
+async fn handler_running_past_ttl_can_be_cancelled() -> anyhow::Result<()> {
     let cluster = CLUSTER.acquire().await?;
     let device = DeviceBuilder::new("late", GROUP).attach(&cluster.device_urls()).await?;
     let commands = CommandClient::of(&cluster.nodes[0])?;
@@ -179,8 +179,8 @@ async fn a_handler_that_outlasts_the_ttl_can_be_cancelled() -> anyhow::Result<()
     commands.until(&commands.store(request()).await?, CommandState::Expired).await?;
     ensure!(commands.get(&running).await?.state() == CommandState::Running);
     commands.cancel(&running).await?;
-    wait_until("the handler is stopped", SPREAD_TIMEOUT, async || {
-        ensure!(device.dropped() == 1, "it still runs");
+    wait_until("the handler is cancelled", SPREAD_TIMEOUT, async || {
+        ensure!(device.dropped() == 1, "handler is still running");
         Ok(())
     })
     .await?;

@@ -15,7 +15,7 @@ fn sleep(device: &str, millis: u32) -> SendCommandRequest {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn commands_outlive_the_node_that_took_them_and_a_restart_of_all() -> anyhow::Result<()> {
+async fn commands_survive_node_loss_and_full_restart() -> anyhow::Result<()> {
     let cluster = Cluster::start(3).await?;
     let urls = cluster.device_urls();
     let device = |name: &str| DeviceBuilder::new(name, GROUP);
@@ -29,7 +29,7 @@ async fn commands_outlive_the_node_that_took_them_and_a_restart_of_all() -> anyh
     took.kill9()?;
     let first = device("first").attach(&[other.device_url()]).await?;
     CommandClient::of(&other)?.until(&one, CommandState::Succeeded).await?;
-    ensure!(first.started() == 1, "it ran {} times", first.started());
+    ensure!(first.started() == 1, "first command ran {} times", first.started());
     first.shutdown().await;
 
     cluster.running().iter().try_for_each(|node| node.kill9())?;
@@ -38,14 +38,17 @@ async fn commands_outlive_the_node_that_took_them_and_a_restart_of_all() -> anyh
     let second = device("second").attach(&urls).await?;
     let commands = CommandClient::of(&other)?;
     commands.until(&two, CommandState::Succeeded).await?;
-    ensure!(commands.get(&one).await?.state() == CommandState::Succeeded, "the first has been forgotten");
-    ensure!(second.started() == 1, "it ran {} times", second.started());
+    ensure!(
+        commands.get(&one).await?.state() == CommandState::Succeeded,
+        "result of the first command was lost in the restart"
+    );
+    ensure!(second.started() == 1, "second command ran {} times", second.started());
     second.shutdown().await;
     cluster.finish().await
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn a_device_that_comes_back_elsewhere_has_run_its_command_once() -> anyhow::Result<()> {
+async fn command_runs_once_when_device_moves_to_another_node() -> anyhow::Result<()> {
     let plan = ClusterPlan::of(3).flag("heartbeat-interval", "500ms").flag("resume-window", "5s");
     let cluster = plan.start().await?;
     let line = Proxy::to(cluster.nodes[0].device_socket())?;
@@ -58,14 +61,18 @@ async fn a_device_that_comes_back_elsewhere_has_run_its_command_once() -> anyhow
     line.set(ProxyMode::Reset);
     let done = commands.until(&id, CommandState::Succeeded).await?;
     let (holder, _) = device.attached(HEAL_TIMEOUT).await?;
-    ensure!(holder == cluster.nodes[1].name, "the device is on {holder}");
-    ensure!((done.attempts, device.started()) == (1, 1), "it ran {} times: {done:?}", device.started());
+    ensure!(holder == cluster.nodes[1].name, "device attached to the wrong node {holder}");
+    ensure!(
+        (done.attempts, device.started()) == (1, 1),
+        "command should run once in one attempt, ran {} times: {done:?}",
+        device.started()
+    );
     device.shutdown().await;
     cluster.finish().await
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn a_restored_cluster_delivers_what_waited_in_the_backup() -> anyhow::Result<()> {
+async fn restored_cluster_delivers_commands_queued_in_backup() -> anyhow::Result<()> {
     let old = Cluster::start(1).await?;
     DeviceBuilder::new("patient", GROUP).attach(&old.device_urls()).await?.shutdown().await;
     let before = CommandClient::of(&old.nodes[0])?;
@@ -84,9 +91,15 @@ async fn a_restored_cluster_delivers_what_waited_in_the_backup() -> anyhow::Resu
     let device = DeviceBuilder::new("patient", GROUP).attach(&new.device_urls()).await?;
     commands.until(&id, CommandState::Succeeded).await?;
     let later = commands.store(sleep("patient", 1)).await?;
-    ensure!(later.parse::<u64>()? > id.parse::<u64>()?, "{later} was given before, {id}");
+    ensure!(
+        later.parse::<u64>()? > id.parse::<u64>()?,
+        "new command ID {later} should be greater than the restored ID {id}"
+    );
     commands.until(&later, CommandState::Succeeded).await?;
-    ensure!(before.get(&id).await?.state() == CommandState::Queued, "the old cluster has heard of it");
+    ensure!(
+        before.get(&id).await?.state() == CommandState::Queued,
+        "command should still be queued in the old cluster"
+    );
     device.shutdown().await;
     new.finish().await?;
     old.finish().await?;

@@ -17,7 +17,7 @@ fn request_ids(journal: &Journal) -> Vec<String> {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn commands_start_in_order_on_a_device_of_large_capacity() -> anyhow::Result<()> {
+async fn commands_start_in_order_on_high_capacity_device() -> anyhow::Result<()> {
     let cluster = Cluster::start(1).await?;
     let device = || DeviceBuilder::new("lamp", GROUP).capacity(64);
     device().attach(&cluster.device_urls()).await?.shutdown().await;
@@ -38,7 +38,7 @@ async fn commands_start_in_order_on_a_device_of_large_capacity() -> anyhow::Resu
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn a_command_that_was_lost_with_its_device_and_its_node_is_not_overtaken() -> anyhow::Result<()> {
+async fn command_order_survives_loss_of_device_and_holder() -> anyhow::Result<()> {
     let cluster = Cluster::start(3).await?;
     let (leader, holder, _) = cluster.leader_and_two_others().await?;
     let hangs = ["echo=exec:sleep 20"];
@@ -46,7 +46,7 @@ async fn a_command_that_was_lost_with_its_device_and_its_node_is_not_overtaken()
         AgentProcess::start(cluster.scratch(), &[holder.device_url()], "lamp", GROUP, &hangs).await?;
     let commands = CommandClient::of(&leader)?;
     let store = async || commands.store(command_to("lamp", GROUP, "echo")).await;
-    let first = wait_until("the device is known", SPREAD_TIMEOUT, store).await?;
+    let first = wait_until("the device is registered", SPREAD_TIMEOUT, store).await?;
     let second = store().await?;
     commands.until(&first, CommandState::Running).await?;
     holder.kill9()?;
@@ -64,7 +64,7 @@ async fn a_command_that_was_lost_with_its_device_and_its_node_is_not_overtaken()
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn a_command_waits_for_a_busy_device_even_if_its_queue_is_full() -> anyhow::Result<()> {
+async fn command_waits_for_busy_device_with_full_queue() -> anyhow::Result<()> {
     let cluster = Cluster::start(1).await?;
     let node = &cluster.nodes[0];
     let device = DeviceBuilder::new("busy", GROUP).attach(&cluster.device_urls()).await?;
@@ -72,7 +72,7 @@ async fn a_command_waits_for_a_busy_device_even_if_its_queue_is_full() -> anyhow
     let calls: Vec<_> =
         (0..40).map(|_| node.start_call(sleep_for(GROUP, 25_000))).collect::<Result<_, _>>()?;
     wait_until("the queue is full", SPREAD_TIMEOUT, async || {
-        ensure!(calls.iter().any(|call| call.is_finished()), "no call was refused");
+        ensure!(calls.iter().any(|call| call.is_finished()), "no call has been rejected");
         Ok(())
     })
     .await?;

@@ -50,7 +50,9 @@ impl Fleet {
             .fold(Site::builder([node.device_url()]), |site, device| site.device(device));
         let site = site.start();
         for number in 0..devices {
-            let mut state = site.state("default", &format!("kiosk-{number}")).context("no such device")?;
+            let mut state = site
+                .state("default", &format!("kiosk-{number}"))
+                .context("device should be part of the site")?;
             tokio::time::timeout(HEAL_TIMEOUT, state.wait_for(AgentState::is_attached)).await??;
         }
         Ok(Self { site, starts, may_finish })
@@ -58,7 +60,7 @@ impl Fleet {
 
     async fn has_started(&self) -> anyhow::Result<()> {
         wait_until("a handler has started", HEAL_TIMEOUT, async || {
-            ensure!(self.starts.load(SeqCst) > 0, "none has");
+            ensure!(self.starts.load(SeqCst) > 0, "no handler has started");
             Ok(())
         })
         .await
@@ -74,7 +76,7 @@ fn total(counts: &Value) -> u64 {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn a_thousand_devices_that_all_fail_get_one_wave_only() -> anyhow::Result<()> {
+async fn rollout_stops_after_first_wave_when_all_devices_fail() -> anyhow::Result<()> {
     let cluster = ClusterPlan::of(1).flag("connect-rate", "100000").start().await?;
     let node = &cluster.nodes[0];
     let fleet = Fleet::attach(node, 1_000).await?;
@@ -103,7 +105,7 @@ async fn a_thousand_devices_that_all_fail_get_one_wave_only() -> anyhow::Result<
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn a_rollout_continues_after_the_cli_and_the_leader_were_killed() -> anyhow::Result<()> {
+async fn rollout_resumes_after_cli_and_leader_are_killed() -> anyhow::Result<()> {
     let cluster = Cluster::start(3).await?;
     let (leader, holder, _) = cluster.leader_and_two_others().await?;
     let fleet = Fleet::attach(&holder, 40).await?;
@@ -125,7 +127,7 @@ async fn a_rollout_continues_after_the_cli_and_the_leader_were_killed() -> anyho
     fleet.has_started().await?;
     first.kill();
     let stored = total(&counts(&holder).await?);
-    ensure!((1..20).contains(&stored), "the first wave has {stored} commands");
+    ensure!((1..20).contains(&stored), "unexpected number of commands in the first wave: {stored}");
 
     let mut second = cli.start("second", &send, cluster.scratch())?;
     wait_until("the rollout waits for its first wave", SPREAD_TIMEOUT, async || {
@@ -143,7 +145,7 @@ async fn a_rollout_continues_after_the_cli_and_the_leader_were_killed() -> anyho
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn cancelling_a_key_stops_its_rollout_and_no_other_command() -> anyhow::Result<()> {
+async fn cancelling_key_stops_only_its_rollout() -> anyhow::Result<()> {
     let cluster = Cluster::start(1).await?;
     let node = &cluster.nodes[0];
     let fleet = Fleet::attach(node, 40).await?;
@@ -172,7 +174,7 @@ async fn cancelling_a_key_stops_its_rollout_and_no_other_command() -> anyhow::Re
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn a_wave_whose_commands_expire_on_busy_devices_stops_the_rollout() -> anyhow::Result<()> {
+async fn rollout_stops_when_wave_expires_on_busy_devices() -> anyhow::Result<()> {
     let cluster = Cluster::start(1).await?;
     let node = &cluster.nodes[0];
     let fleet = Fleet::attach(node, 20).await?;
@@ -188,15 +190,15 @@ async fn a_wave_whose_commands_expire_on_busy_devices_stops_the_rollout() -> any
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn a_watch_outlasts_its_connections_and_its_node_and_repeats_nothing() -> anyhow::Result<()> {
+async fn watch_survives_reconnects_and_node_restart_without_duplicates() -> anyhow::Result<()> {
     let cluster = ClusterPlan::of(1).flag("max-connection-age", "1s").start().await?;
     let node = &cluster.nodes[0];
     DeviceBuilder::new("away", GROUP).attach(&cluster.device_urls()).await?.shutdown().await;
     let watch = node.start_cli("watch", &["commands", "watch"], cluster.scratch()).await?;
     let store_and_see = async || {
         let store = async || CommandClient::of(node)?.store(command_to("away", GROUP, "echo")).await;
-        let id = wait_until("the node takes commands", HEAL_TIMEOUT, store).await?;
-        wait_until("the watch prints it", HEAL_TIMEOUT, async || {
+        let id = wait_until("the node accepts commands", HEAL_TIMEOUT, store).await?;
+        wait_until("the watch prints the command ID", HEAL_TIMEOUT, async || {
             ensure!(watch.output().contains(&id), "{}", watch.output());
             Ok(id.clone())
         })

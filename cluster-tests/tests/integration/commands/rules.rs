@@ -28,8 +28,7 @@ fn from_loopback() -> CallMatch {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn a_denied_command_names_its_rule_blocks_no_other_and_runs_when_the_rule_changes() -> anyhow::Result<()>
-{
+async fn deny_rule_holds_only_matching_command_until_changed() -> anyhow::Result<()> {
     const GROUP: &str = "denied";
     let cluster = CLUSTER.acquire().await?;
     let node = &cluster.nodes[0];
@@ -51,7 +50,7 @@ async fn a_denied_command_names_its_rule_blocks_no_other_and_runs_when_the_rule_
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn a_new_deny_holds_back_a_command_that_waits_for_a_busy_device() -> anyhow::Result<()> {
+async fn new_deny_rule_holds_command_waiting_for_busy_device() -> anyhow::Result<()> {
     const GROUP: &str = "busy";
     let cluster = CLUSTER.acquire().await?;
     let node = &cluster.nodes[0];
@@ -70,7 +69,7 @@ async fn a_new_deny_holds_back_a_command_that_waits_for_a_busy_device() -> anyho
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn every_node_names_the_limit_that_holds_a_command_back() -> anyhow::Result<()> {
+async fn every_node_reports_limit_rule_holding_command() -> anyhow::Result<()> {
     const GROUP: &str = "limited";
     let cluster = CLUSTER.acquire().await?;
     let urls = [cluster.nodes[0].device_url()];
@@ -88,7 +87,7 @@ async fn every_node_names_the_limit_that_holds_a_command_back() -> anyhow::Resul
     let held = commands.store(sleep("limited-2", "1")).await?;
     let other = commands.store(command_to("limited-2", GROUP, "echo")).await?;
     commands.until(&other, CommandState::Succeeded).await?;
-    wait_until("the rule is named", SPREAD_TIMEOUT, async || {
+    wait_until("the held command names the rule", SPREAD_TIMEOUT, async || {
         let command = commands.get(&held).await?;
         ensure!(command.held_by == "one-at-a-time", "{command:?}");
         Ok(())
@@ -102,7 +101,7 @@ async fn every_node_names_the_limit_that_holds_a_command_back() -> anyhow::Resul
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn rules_by_address_judge_the_sender_of_a_command() -> anyhow::Result<()> {
+async fn address_rules_match_command_sender() -> anyhow::Result<()> {
     let cluster = CLUSTER.acquire().await?;
     let node = &cluster.nodes[0];
     let urls = [cluster.nodes[1].device_url()];
@@ -122,15 +121,14 @@ async fn rules_by_address_judge_the_sender_of_a_command() -> anyhow::Result<()> 
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn at_feature_level_6_commands_are_delivered_and_nothing_slips_past_newer_checks() -> anyhow::Result<()>
-{
+async fn feature_level_6_delivers_commands_but_rejects_newer_features() -> anyhow::Result<()> {
     const GROUP: &str = "old";
     let cluster = ClusterPlan::of(1).flag("max-feature-level", "6").start().await?;
     let node = &cluster.nodes[0];
     let device = DeviceBuilder::new("old", GROUP).attach(&cluster.device_urls()).await?;
     let commands = CommandClient::of(node)?;
     let store = async || commands.store(command_to("old", GROUP, "echo")).await;
-    let id = wait_until("the cluster takes commands", SPREAD_TIMEOUT, store).await?;
+    let id = wait_until("the cluster accepts commands", SPREAD_TIMEOUT, store).await?;
     commands.until(&id, CommandState::Succeeded).await?;
 
     let waves =

@@ -15,7 +15,7 @@ fn quotas(quotas: Quotas) -> GroupPolicy {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn concurrent_requests_cannot_exceed_the_storage_quota() -> anyhow::Result<()> {
+async fn concurrent_requests_cannot_exceed_storage_quota() -> anyhow::Result<()> {
     let cluster = Cluster::start(1).await?;
     let node = &cluster.nodes[0];
     for namespace in ["default", "other"] {
@@ -40,7 +40,7 @@ async fn concurrent_requests_cannot_exceed_the_storage_quota() -> anyhow::Result
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn commands_beyond_the_quota_in_flight_wait_for_a_slot() -> anyhow::Result<()> {
+async fn commands_over_in_flight_quota_wait_for_slot() -> anyhow::Result<()> {
     let cluster = Cluster::start(1).await?;
     let first = DeviceBuilder::new("first", GROUP).attach(&cluster.device_urls()).await?;
     let second = DeviceBuilder::new("second", GROUP).attach(&cluster.device_urls()).await?;
@@ -52,7 +52,10 @@ async fn commands_beyond_the_quota_in_flight_wait_for_a_slot() -> anyhow::Result
     let quick = commands.store(command_to("second", GROUP, "echo")).await?;
     commands.until(&quick, CommandState::Succeeded).await?;
     let slow = commands.get(&slow).await?;
-    ensure!(slow.state() == CommandState::Succeeded, "both were in flight: {slow:?}");
+    ensure!(
+        slow.state() == CommandState::Succeeded,
+        "first command should finish before the second is sent: {slow:?}"
+    );
     first.shutdown().await;
     second.shutdown().await;
     cluster.finish().await

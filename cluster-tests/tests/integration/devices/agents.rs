@@ -11,7 +11,7 @@ use rollcall_proto::api::InvokeRequest;
 static CLUSTER: SharedCluster = SharedCluster::new(|| ClusterPlan::of(3));
 
 #[tokio::test(flavor = "multi_thread")]
-async fn an_agent_process_echoes_and_runs_commands() -> anyhow::Result<()> {
+async fn agent_process_runs_echo_and_exec_handlers() -> anyhow::Result<()> {
     let cluster = CLUSTER.acquire().await?;
     let scratch = Scratch::new("agent")?;
     let actions = ["echo=echo", "upper=exec:tr a-z A-Z", "fail=exec:sh -c 'echo no paper >&2; exit 3'"];
@@ -31,8 +31,8 @@ async fn an_agent_process_echoes_and_runs_commands() -> anyhow::Result<()> {
     }
     agent.process.signal(rustix::process::Signal::TERM)?;
     let status = agent.process.wait(STOP_TIMEOUT).await?;
-    ensure!(status.success(), "it ended with {status}");
-    wait_until("it is detached", SPREAD_TIMEOUT, async || {
+    ensure!(status.success(), "agent exited with {status}");
+    wait_until("the device is detached", SPREAD_TIMEOUT, async || {
         let device = cluster.nodes[0].api()?.device("phone-1").await?;
         ensure!(device.session.is_none(), "{device:?}");
         Ok(())
@@ -43,7 +43,7 @@ async fn an_agent_process_echoes_and_runs_commands() -> anyhow::Result<()> {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn an_agent_process_finds_another_node_by_itself() -> anyhow::Result<()> {
+async fn agent_process_fails_over_to_another_node() -> anyhow::Result<()> {
     let cluster = Cluster::start(3).await?;
     let scratch = Scratch::new("agent")?;
     let _agent =
@@ -59,7 +59,10 @@ async fn an_agent_process_finds_another_node_by_itself() -> anyhow::Result<()> {
             node.api()?.echo("phones", "phone-2").await
         })
         .await?;
-        ensure!(again.node != first.node && again.epoch > first.epoch, "{again:?} after {first:?}");
+        ensure!(
+            again.node != first.node && again.epoch > first.epoch,
+            "expected a different node and a newer epoch, got {again:?} after {first:?}"
+        );
     }
     scratch.discard()?;
     cluster.finish().await

@@ -22,7 +22,7 @@ fn text(group: &str, action: &str, device_id: &str, payload: &str, timeout_s: i6
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn equal_devices_get_equal_shares_wherever_they_are() -> anyhow::Result<()> {
+async fn identical_devices_get_equal_shares_across_nodes() -> anyhow::Result<()> {
     let cluster = CLUSTER.acquire().await?;
     let mut devices = Vec::new();
     for (node, count) in cluster.nodes.iter().zip([1, 3, 6]) {
@@ -48,13 +48,13 @@ async fn equal_devices_get_equal_shares_wherever_they_are() -> anyhow::Result<()
     let mean = counts.values().sum::<usize>() as f64 / counts.len() as f64;
     for (device, count) in &counts {
         let off = (*count as f64 - mean).abs() / mean;
-        ensure!(off <= 0.1, "{device} got {count}, {mean} on average: {counts:?}");
+        ensure!(off <= 0.1, "{device} got {count} calls, more than 10% off the mean of {mean}: {counts:?}");
     }
     cluster.finish().await
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn calls_longer_than_their_deadlines_never_eject() -> anyhow::Result<()> {
+async fn call_timeouts_do_not_eject_healthy_device() -> anyhow::Result<()> {
     retry_if_stalled(exceed_deadlines).await
 }
 
@@ -73,22 +73,21 @@ async fn exceed_deadlines() -> anyhow::Result<()> {
         }
     }
     let asked = metric(holder, "rollcall_device_health_calls_total").await? - before;
-    ensure!(asked >= 1.0, "the timeouts raised no suspicion: the test shows nothing");
+    ensure!(asked >= 1.0, "timeouts should trigger at least one health check");
     holder.api()?.echo("slow", "slow").await?;
     cluster.finish().await
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn frozen_handlers_behind_a_live_heartbeat_are_ejected_and_come_back_when_they_thaw()
--> anyhow::Result<()> {
+async fn frozen_device_with_live_heartbeat_is_ejected_then_readmitted() -> anyhow::Result<()> {
     let cluster = CLUSTER.acquire().await?;
     let holder = &cluster.nodes[1];
     let actions = ["block=block", "echo=echo"];
     let servers = [holder.device_url()];
     let _agent = AgentProcess::start(cluster.scratch(), &servers, "frozen", "frozen", &actions).await?;
     let through = cluster.nodes[0].api()?;
-    wait_until("the device answers", SPREAD_TIMEOUT, async || through.echo("frozen", "frozen").await).await?;
-    let epoch = through.device("frozen").await?.session.context("it is connected")?.epoch;
+    wait_until("the device replies", SPREAD_TIMEOUT, async || through.echo("frozen", "frozen").await).await?;
+    let epoch = through.device("frozen").await?.session.context("device should have a session")?.epoch;
 
     let late = refusal(through.call(text("frozen", "block", "frozen", "16000", 1)).await)?;
     ensure!(late.reason == "DEADLINE", "{late:?}");
@@ -99,12 +98,16 @@ async fn frozen_handlers_behind_a_live_heartbeat_are_ejected_and_come_back_when_
         Ok(())
     })
     .await?;
-    ensure!(metric(holder, "rollcall_devices_ejected").await? >= 1.0, "the gauge does not show it");
-    ensure!(metric(holder, "rollcall_device_ejections_total").await? >= 1.0, "it was not counted");
-    let session = through.device("frozen").await?.session.context("its heartbeat lives")?;
-    ensure!(session.epoch == epoch, "it has reconnected: the heartbeat was not alive");
+    ensure!(
+        metric(holder, "rollcall_devices_ejected").await? >= 1.0,
+        "gauge should include the ejected device"
+    );
+    ensure!(metric(holder, "rollcall_device_ejections_total").await? >= 1.0, "ejection was not counted");
+    let session =
+        through.device("frozen").await?.session.context("ejected device should keep its session")?;
+    ensure!(session.epoch == epoch, "ejected device should not have reconnected");
 
-    wait_until("the device is let back", Duration::from_secs(40), async || {
+    wait_until("the device is readmitted", Duration::from_secs(40), async || {
         through.echo("frozen", "frozen").await
     })
     .await?;

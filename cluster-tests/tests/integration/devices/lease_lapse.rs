@@ -26,7 +26,7 @@ const WITHIN_A_LEASE: [Duration; 2] =
 const BEYOND_A_LEASE: Duration = LEASE_TTL.saturating_add(MOMENT);
 
 #[tokio::test(flavor = "multi_thread")]
-async fn no_thread_of_a_paused_node_runs_on() -> anyhow::Result<()> {
+async fn pause_stops_every_thread_of_node() -> anyhow::Result<()> {
     let cluster = ClusterPlan::of(1).start().await?;
     let sleeper = cluster.node("n1")?;
     for _ in 0..50 {
@@ -41,7 +41,7 @@ async fn no_thread_of_a_paused_node_runs_on() -> anyhow::Result<()> {
 }
 
 async fn seen_down(node: &Node, from: &Node) -> anyhow::Result<()> {
-    wait_until(&format!("{} is taken for down", node.name), HEAL_TIMEOUT, async || {
+    wait_until(&format!("{} is reported as down", node.name), HEAL_TIMEOUT, async || {
         let nodes = from.api()?.nodes().await?;
         let down = nodes.iter().any(|seen| seen.name == node.name && seen.state() == NodeState::Down);
         ensure!(down, "{nodes:?}");
@@ -54,13 +54,17 @@ async fn is_held_by(cluster: &Cluster, device_id: &str, holder: &str, epoch: u64
     for node in cluster.running() {
         let session = node.api()?.device(device_id).await?.session;
         let at = session.as_ref().map(|session| (session.node.as_str(), session.epoch));
-        ensure!(at == Some((holder, epoch)), "{} sees {device_id} at {at:?}, not {holder}", node.name);
+        ensure!(
+            at == Some((holder, epoch)),
+            "{} reports {device_id} at {at:?}, expected {holder}",
+            node.name
+        );
     }
     Ok(())
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn a_node_that_slept_steals_no_session_and_keeps_the_streams_that_stayed() -> anyhow::Result<()> {
+async fn paused_node_resumes_only_sessions_that_did_not_move() -> anyhow::Result<()> {
     // With a long heartbeat interval, neither side closes the connection while the node is paused.
     let cluster = ClusterPlan::of(3).flag("heartbeat-interval", "15s").start().await?;
     let (_, sleeper, awake) = cluster.leader_and_two_others().await?;
@@ -88,17 +92,20 @@ async fn a_node_that_slept_steals_no_session_and_keeps_the_streams_that_stayed()
     for ((mut stream, first), profile) in stayed {
         match stream.recv_within(HEAL_TIMEOUT).await? {
             Some((1, Down::Attached(again))) => {
-                ensure!(again.resumed && again.epoch > first.epoch, "{again:?} after {first:?}");
+                ensure!(
+                    again.resumed && again.epoch > first.epoch,
+                    "expected a resumed session with a newer epoch, got {again:?} after {first:?}"
+                );
                 cluster.caught_up(SPREAD_TIMEOUT).await?;
                 is_held_by(&cluster, &profile.device_id, &sleeper.name, again.epoch).await?;
             }
-            other => bail!("{} heard {other:?}", profile.device_id),
+            other => bail!("{} expected an Attached frame, got {other:?}", profile.device_id),
         }
     }
     let what = "the agent's stream goes on under a newer epoch";
     let epoch = wait_until(what, HEAL_TIMEOUT, async || {
         let (_, epoch) = agent.attached(SPREAD_TIMEOUT).await?;
-        ensure!(epoch > before, "still {epoch}");
+        ensure!(epoch > before, "epoch is still {epoch}");
         Ok(epoch)
     })
     .await?;
@@ -108,10 +115,10 @@ async fn a_node_that_slept_steals_no_session_and_keeps_the_streams_that_stayed()
     for ((mut stream, device_id), new) in left.into_iter().zip(&moved) {
         match stream.recv_within(HEAL_TIMEOUT).await? {
             Some((1, Down::Superseded(notice))) => ensure!(!notice.same_instance, "{notice:?}"),
-            other => bail!("the old stream of {device_id} heard {other:?}"),
+            other => bail!("expected a Superseded frame on the old stream of {device_id}, got {other:?}"),
         }
         let (holder, epoch) = new.attached(SPREAD_TIMEOUT).await?;
-        ensure!(holder == awake.name, "{device_id} is at {holder}");
+        ensure!(holder == awake.name, "{device_id} is attached to the wrong node {holder}");
         is_held_by(&cluster, &device_id, &awake.name, epoch).await?;
         ensure!(sleeper.api()?.echo("lapse", &device_id).await?.node == awake.name);
     }
@@ -129,7 +136,7 @@ fn short(device_id: &str) -> InvokeRequest {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn a_sleep_within_the_lease_costs_nothing_and_one_beyond_it_fences() -> anyhow::Result<()> {
+async fn pause_fences_node_only_after_lease_expires() -> anyhow::Result<()> {
     let cluster = ClusterPlan::of(3).flag("heartbeat-interval", "15s").start().await?;
     let (_, sleeper, awake) = cluster.leader_and_two_others().await?;
     let device = DeviceBuilder::new("sleeps", "lapse").capacity(4).attach(&[sleeper.device_url()]).await?;
@@ -145,12 +152,12 @@ async fn a_sleep_within_the_lease_costs_nothing_and_one_beyond_it_fences() -> an
         tokio::select! {
             biased;
             started = device.starts(begun + 1) => started?,
-            ended = &mut running => bail!("the call before a sleep of {length:?} never began: {ended:?}"),
+            ended = &mut running => bail!("call ended without starting before a pause of {length:?}: {ended:?}"),
         }
         sleeper.pause()?;
         tokio::time::sleep(length).await;
         sleeper.resume()?;
-        running.await?.with_context(|| format!("a call was lost by a sleep of {length:?}"))?;
+        running.await?.with_context(|| format!("call failed after a pause of {length:?}"))?;
         cluster.settled(HEAL_TIMEOUT).await?;
         cluster.caught_up(SPREAD_TIMEOUT).await?;
         is_held_by(&cluster, "sleeps", &sleeper.name, before).await?;
@@ -167,15 +174,15 @@ async fn a_sleep_within_the_lease_costs_nothing_and_one_beyond_it_fences() -> an
     sleeper.resume()?;
     let refused = refusal(late.await?)?;
     ensure!(refused.outcome != "EXECUTED", "{refused:?}");
-    let epoch = wait_until("the stream goes on under a newer epoch", HEAL_TIMEOUT, async || {
+    let epoch = wait_until("the session continues with a newer epoch", HEAL_TIMEOUT, async || {
         let (_, epoch) = device.attached(SPREAD_TIMEOUT).await?;
-        ensure!(epoch > before, "still {epoch}");
+        ensure!(epoch > before, "epoch is still {epoch}");
         Ok(epoch)
     })
     .await?;
     cluster.caught_up(SPREAD_TIMEOUT).await?;
     is_held_by(&cluster, "sleeps", &sleeper.name, epoch).await?;
-    ensure!(device.started() == started, "a node without its lease delivered a forwarded call");
+    ensure!(device.started() == started, "node with an expired lease delivered a forwarded call");
     awake.api()?.echo("lapse", "sleeps").await?;
     cluster.finish().await
 }

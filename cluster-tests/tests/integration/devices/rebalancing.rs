@@ -14,7 +14,7 @@ const DEVICES: u64 = 30;
 const CALLS_EACH: u64 = 200;
 
 #[tokio::test(flavor = "multi_thread")]
-async fn surplus_devices_move_to_the_others_and_no_call_fails() -> anyhow::Result<()> {
+async fn rebalance_moves_surplus_devices_without_failing_calls() -> anyhow::Result<()> {
     let cluster = ClusterPlan::of(3).advertised().start().await?;
     let one = cluster.node("n1")?;
     let devices = crowd(&cluster, DEVICES).await?;
@@ -23,7 +23,7 @@ async fn surplus_devices_move_to_the_others_and_no_call_fails() -> anyhow::Resul
         column(&planned, "before") == [30, 0, 0] && column(&planned, "surplus") == [20, 0, 0],
         "{planned}"
     );
-    ensure!(column(&planned, "after") == [30, 0, 0], "a dry run has moved somebody: {planned}");
+    ensure!(column(&planned, "after") == [30, 0, 0], "dry run moved devices: {planned}");
 
     let api = one.api()?;
     let (stop, mut stopped) = tokio::sync::watch::channel(false);
@@ -38,7 +38,7 @@ async fn surplus_devices_move_to_the_others_and_no_call_fails() -> anyhow::Resul
     let moved = rebalance(&one, &["--rate", "10"]).await?;
     stop.send_replace(true);
     let calls: u64 = calling.await??;
-    ensure!(calls > 20, "only {calls} calls were made, so nothing was shown");
+    ensure!(calls > 20, "too few calls during the rebalance: {calls}");
     ensure!(column(&moved, "after").iter().all(|held| *held <= 12), "{moved}");
     even(&one, DEVICES).await?;
     let again = rebalance(&one, &[]).await?;
@@ -48,8 +48,7 @@ async fn surplus_devices_move_to_the_others_and_no_call_fails() -> anyhow::Resul
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn nodes_give_devices_away_by_themselves_and_a_newcomer_gets_its_share_of_them_and_of_calls()
--> anyhow::Result<()> {
+async fn auto_rebalance_gives_new_node_equal_devices_and_calls() -> anyhow::Result<()> {
     let plan = ClusterPlan::of(3).advertised().flag("rebalance", "auto").flag("rebalance-rate", "20");
     let mut cluster = plan.start().await?;
     let devices = crowd(&cluster, 40).await?;
@@ -58,7 +57,7 @@ async fn nodes_give_devices_away_by_themselves_and_a_newcomer_gets_its_share_of_
     let fourth = cluster.add_node()?;
     fourth.start()?;
     cluster.settled(HEAL_TIMEOUT).await?;
-    wait_until("the newcomer has its share, and nobody much more", 2 * HEAL_TIMEOUT, async || {
+    wait_until("all four nodes hold a similar number of devices", 2 * HEAL_TIMEOUT, async || {
         let nodes = one.api()?.nodes().await?;
         let held: Vec<u64> = nodes.iter().map(|node| node.sessions).collect();
         ensure!(held.len() == 4 && held.iter().sum::<u64>() == 40, "{held:?}");
@@ -106,7 +105,7 @@ fn column(answer: &Value, name: &str) -> Vec<u64> {
 
 /// Waits until all devices are connected and no node holds more than 1.2 times its share.
 async fn even(node: &Node, devices: u64) -> anyhow::Result<()> {
-    wait_until("each node has a share, and everybody is there", 2 * HEAL_TIMEOUT, async || {
+    wait_until("all devices are connected and evenly distributed", 2 * HEAL_TIMEOUT, async || {
         let nodes = node.api()?.nodes().await?;
         let held: Vec<u64> = nodes.iter().map(|node| node.sessions).collect();
         let most = devices.div_ceil(held.len() as u64) * 6 / 5;

@@ -43,7 +43,7 @@ async fn device(cluster: &Cluster, id: &str, servers: &[String]) -> anyhow::Resu
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn a_device_that_flaps_keeps_its_session_and_its_calls() -> anyhow::Result<()> {
+async fn brief_disconnect_preserves_session_and_calls() -> anyhow::Result<()> {
     let cluster = CLUSTER.acquire().await?;
     let proxy = Proxy::to(cluster.nodes[1].device_socket())?;
     let device = device(&cluster, "flapping", &[proxy.url()]).await?;
@@ -58,7 +58,7 @@ async fn a_device_that_flaps_keeps_its_session_and_its_calls() -> anyhow::Result
     device.starts(6).await?;
     proxy.set(ProxyMode::Reset);
     let lost = Instant::now();
-    wait_until("a new call is told that the device is away", SPREAD_TIMEOUT, async || {
+    wait_until("a new call fails because the device is disconnected", SPREAD_TIMEOUT, async || {
         // A call sent before the node detects the disconnect waits for the device.
         let timeout = Some(Duration::from_millis(500).try_into()?);
         let request = InvokeRequest { device_id: "flapping".into(), timeout, ..call("flapping", "echo") };
@@ -75,22 +75,26 @@ async fn a_device_that_flaps_keeps_its_session_and_its_calls() -> anyhow::Result
     for (call, payload) in calls {
         ensure!(call.await??.payload == payload);
     }
-    ensure!(lost.elapsed() < WINDOW, "the window was over: this showed nothing");
-    ensure!(device.started() == 6 && device.dropped() == 0, "{} started", device.started());
+    ensure!(lost.elapsed() < WINDOW, "calls should finish within the resume window");
+    ensure!(
+        device.started() == 6 && device.dropped() == 0,
+        "expected 6 started handlers and none cancelled, {} started",
+        device.started()
+    );
     let (node, after) = device.attached(SPREAD_TIMEOUT).await?;
-    ensure!(node == "n2" && after == before, "epoch {after} on {node} after {before}");
+    ensure!(node == "n2" && after == before, "expected epoch {before} on n2, got {after} on {node}");
     let now = metric(&cluster.nodes[1], "rollcall_device_sessions_resumed_total").await?;
-    ensure!(now > resumed, "it did not resume");
+    ensure!(now > resumed, "session was not resumed");
     cluster.finish().await
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn calls_outlive_their_devices_move_to_another_node() -> anyhow::Result<()> {
+async fn calls_survive_device_moving_to_another_node() -> anyhow::Result<()> {
     let cluster = CLUSTER.acquire().await?;
     let proxy = Proxy::to(cluster.nodes[1].device_socket())?;
     let device = device(&cluster, "moving", &[proxy.url(), cluster.nodes[2].device_url()]).await?;
     let (node, before) = device.attached(SPREAD_TIMEOUT).await?;
-    ensure!(node == "n2", "it began on {node}");
+    ensure!(node == "n2", "device first attached to the wrong node {node}");
     let mut calls = Vec::new();
     for node in &cluster.nodes {
         calls.push((sleep_call(node, "moving", 200)?, "200"));
@@ -101,16 +105,20 @@ async fn calls_outlive_their_devices_move_to_another_node() -> anyhow::Result<()
     for (call, payload) in calls {
         let answer = call.await??;
         ensure!(answer.payload == payload, "{answer:?}");
-        ensure!(answer.epoch == before, "epoch {} after {before}", answer.epoch);
+        ensure!(answer.epoch == before, "reply has epoch {}, expected {before}", answer.epoch);
     }
-    ensure!(device.started() == 6 && device.dropped() == 0, "{} started", device.started());
+    ensure!(
+        device.started() == 6 && device.dropped() == 0,
+        "expected 6 started handlers and none cancelled, {} started",
+        device.started()
+    );
     let (node, after) = device.attached(SPREAD_TIMEOUT).await?;
-    ensure!(node == "n3" && after > before, "epoch {after} on {node}");
+    ensure!(node == "n3" && after > before, "expected a newer epoch on n3, got {after} on {node}");
     cluster.finish().await
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn a_half_open_connection_is_noticed_and_left() -> anyhow::Result<()> {
+async fn agent_detects_half_open_connection_and_fails_over() -> anyhow::Result<()> {
     // The agent first retries its last working node, which would use up most of the usual window.
     let cluster = with_window("60s").start().await?;
     let proxy = Proxy::to(cluster.nodes[1].device_socket())?;
@@ -122,19 +130,23 @@ async fn a_half_open_connection_is_noticed_and_left() -> anyhow::Result<()> {
     ensure!(long.await??.payload == "2500");
     // This reply was sent on the dead connection before the agent detected the loss.
     ensure!(waiting.await??.payload == "200");
-    ensure!(device.started() == 2 && device.dropped() == 0, "{} started", device.started());
+    ensure!(
+        device.started() == 2 && device.dropped() == 0,
+        "expected 2 started handlers and none cancelled, {} started",
+        device.started()
+    );
     let (node, _) = device.attached(SPREAD_TIMEOUT).await?;
-    ensure!(node == "n3", "it is on {node}");
+    ensure!(node == "n3", "device should have moved to n3, but is on {node}");
     cluster.finish().await
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn calls_outlive_the_holder_that_is_killed() -> anyhow::Result<()> {
+async fn calls_survive_killed_holder() -> anyhow::Result<()> {
     let cluster = plan().start().await?;
     let (leader, holder, heir) = cluster.leader_and_two_others().await?;
     let device = device(&cluster, "orphan", &[holder.device_url(), heir.device_url()]).await?;
     let (node, _) = device.attached(SPREAD_TIMEOUT).await?;
-    ensure!(node == holder.name, "it began on {node}");
+    ensure!(node == holder.name, "device first attached to the wrong node {node}");
     let mut calls = Vec::new();
     for through in [&leader, &heir] {
         calls.push((sleep_call(through, "orphan", 4_500)?, "4500"));
@@ -143,27 +155,31 @@ async fn calls_outlive_the_holder_that_is_killed() -> anyhow::Result<()> {
     }
     device.starts(6).await?;
     // For a group call that takes long enough, the holder reports the chosen device to the origin.
-    wait_until("the origins know who has the group's calls", SPREAD_TIMEOUT, async || {
+    wait_until("each origin has been notified of the picked device", SPREAD_TIMEOUT, async || {
         for origin in [&leader, &heir] {
             let told = metric(origin, "rollcall_picked_devices_total").await?;
-            ensure!(told == 1.0, "{} was told of {told}", origin.name);
+            ensure!(told == 1.0, "{} counted {told} picked devices, expected 1", origin.name);
         }
         Ok(())
     })
     .await?;
     holder.kill9()?;
     for (call, payload) in calls {
-        let answer = call.await?.context("a call was lost with its holder")?;
+        let answer = call.await?.context("call failed after its holder was killed")?;
         ensure!(answer.payload == payload && answer.node == heir.name, "{answer:?}");
     }
-    ensure!(device.started() == 6 && device.dropped() == 0, "{} started", device.started());
+    ensure!(
+        device.started() == 6 && device.dropped() == 0,
+        "expected 6 started handlers and none cancelled, {} started",
+        device.started()
+    );
     holder.start()?;
     cluster.settled(HEAL_TIMEOUT).await?;
     cluster.finish().await
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn after_the_window_the_outcome_is_unknown() -> anyhow::Result<()> {
+async fn outcome_is_unknown_after_resume_window() -> anyhow::Result<()> {
     let cluster = CLUSTER.acquire().await?;
     let proxy = Proxy::to(cluster.nodes[1].device_socket())?;
     let device = device(&cluster, "gone", &[proxy.url()]).await?;
@@ -176,7 +192,10 @@ async fn after_the_window_the_outcome_is_unknown() -> anyhow::Result<()> {
         let refused = refusal(call.await?)?;
         ensure!(refused.brief() == (Code::Aborted, "DEVICE_LOST", "UNKNOWN"), "{refused:?}");
         let waited = lost.elapsed();
-        ensure!(waited >= WINDOW && waited < WINDOW * 2, "after {waited:?}");
+        ensure!(
+            waited >= WINDOW && waited < WINDOW * 2,
+            "call should fail shortly after the resume window, failed after {waited:?}"
+        );
     }
     wait_until("the session is closed", SPREAD_TIMEOUT, async || {
         let seen = cluster.nodes[0].api()?.device("gone").await?;
@@ -188,13 +207,13 @@ async fn after_the_window_the_outcome_is_unknown() -> anyhow::Result<()> {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn a_device_that_comes_to_another_node_after_the_window_begins_anew() -> anyhow::Result<()> {
+async fn reconnect_to_another_node_after_window_starts_new_session() -> anyhow::Result<()> {
     let cluster = CLUSTER.acquire().await?;
     let (proxy, late) =
         (Proxy::to(cluster.nodes[1].device_socket())?, Proxy::to(cluster.nodes[2].device_socket())?);
     let device = device(&cluster, "late", &[proxy.url(), late.url()]).await?;
     let (node, former) = device.attached(SPREAD_TIMEOUT).await?;
-    ensure!(node == "n2", "it began on {node}");
+    ensure!(node == "n2", "device first attached to the wrong node {node}");
     let calls =
         [sleep_call(&cluster.nodes[0], "late", 5_000)?, sleep_call(&cluster.nodes[1], "late", 5_000)?];
     device.runs(2).await?;
@@ -207,9 +226,12 @@ async fn a_device_that_comes_to_another_node_after_the_window_begins_anew() -> a
         ensure!(refused.brief() == (Code::Aborted, "DEVICE_LOST", "UNKNOWN"), "{refused:?}");
     }
     late.set(ProxyMode::Forward);
-    let epoch = wait_until("it is on the other node", HEAL_TIMEOUT, async || {
+    let epoch = wait_until("the device is attached to the other node", HEAL_TIMEOUT, async || {
         let (node, epoch) = device.attached(SPREAD_TIMEOUT).await?;
-        ensure!(node == "n3" && epoch > former, "epoch {epoch} on {node} after {former}");
+        ensure!(
+            node == "n3" && epoch > former,
+            "expected an epoch above {former} on n3, got {epoch} on {node}"
+        );
         Ok(epoch)
     })
     .await?;
@@ -218,12 +240,16 @@ async fn a_device_that_comes_to_another_node_after_the_window_begins_anew() -> a
         let answer = node.api()?.echo("late", "late").await?;
         ensure!(answer.node == "n3" && answer.epoch == epoch, "{answer:?}");
     }
-    ensure!(device.started() == 5, "{} started: what had run ran again", device.started());
+    ensure!(
+        device.started() == 5,
+        "expected 5 started handlers with no re-execution, got {}",
+        device.started()
+    );
     cluster.finish().await
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn another_process_of_the_device_makes_the_outcome_unknown_at_once() -> anyhow::Result<()> {
+async fn new_device_process_fails_pending_calls_immediately() -> anyhow::Result<()> {
     let cluster = CLUSTER.acquire().await?;
     let proxy = Proxy::to(cluster.nodes[1].device_socket())?;
     let former = device(&cluster, "reborn", &[proxy.url()]).await?;
@@ -237,7 +263,11 @@ async fn another_process_of_the_device_makes_the_outcome_unknown_at_once() -> an
         let refused = refusal(call.await?)?;
         ensure!(refused.brief() == (Code::Aborted, "DEVICE_LOST", "UNKNOWN"), "{refused:?}");
     }
-    ensure!(lost.elapsed() < WINDOW, "after {:?}", lost.elapsed());
+    ensure!(
+        lost.elapsed() < WINDOW,
+        "calls should fail before the resume window ends, took {:?}",
+        lost.elapsed()
+    );
     cluster.finish().await
 }
 
@@ -256,7 +286,7 @@ async fn a_token_is_worth_nothing_after_its_window_and_a_replayed_attach_nothing
                 Down::AttachRefused(refused) => {
                     ensure!(refused.code() == CloseCode::Superseded, "{refused:?}");
                 }
-                other => bail!("the replay heard {other:?}"),
+                other => bail!("replayed attach should be refused, got {other:?}"),
             }
         }
         // Once this attach is applied, so is any effect of the replays.
@@ -264,17 +294,17 @@ async fn a_token_is_worth_nothing_after_its_window_and_a_replayed_attach_nothing
         RawDevice::attached(&cluster.nodes[1].device_url(), &later).await?;
         let seen = cluster.nodes[1].api()?.device("watched").await?.session;
         let is_same = seen.as_ref().is_some_and(|held| held.epoch == session.epoch);
-        ensure!(is_same, "the device was disturbed: {session:?} became {seen:?}");
+        ensure!(is_same, "replay changed the session from {session:?} to {seen:?}");
         Ok(())
     };
     // Keep receiving, so that the device responds to the node's pings.
     tokio::select! {
-        heard = connection.recv_within(HEAL_TIMEOUT) => bail!("the device heard {heard:?}"),
+        heard = connection.recv_within(HEAL_TIMEOUT) => bail!("device unexpectedly received {heard:?}"),
         replayed = replays => replayed?,
     }
     proxy.set(ProxyMode::Reset);
     drop(connection);
-    wait_until("the window is over", WINDOW * 3, async || {
+    wait_until("the resume window has expired", WINDOW * 3, async || {
         let seen = cluster.nodes[1].api()?.device("watched").await?;
         ensure!(seen.session.is_none(), "{seen:?}");
         Ok(())
@@ -295,7 +325,7 @@ async fn a_stolen_token_resumes_nothing() -> anyhow::Result<()> {
     let (mut connection, session) = RawDevice::attached(&url, &victim).await?;
     // Keep receiving, so that the device responds to the node's pings.
     tokio::select! {
-        heard = connection.recv_within(HEAL_TIMEOUT) => bail!("the device heard {heard:?}"),
+        heard = connection.recv_within(HEAL_TIMEOUT) => bail!("device unexpectedly received {heard:?}"),
         caught_up = cluster.caught_up(SPREAD_TIMEOUT) => caught_up?,
     }
     let waiting = {
@@ -304,7 +334,7 @@ async fn a_stolen_token_resumes_nothing() -> anyhow::Result<()> {
     };
     let taken = match connection.recv().await? {
         Some((1, Down::Call(call))) => call,
-        other => bail!("no call, but {other:?}"),
+        other => bail!("expected a Call frame, got {other:?}"),
     };
     // Another process presents the victim's token and claims to have its call.
     let thief =
@@ -327,6 +357,6 @@ async fn a_stolen_token_resumes_nothing() -> anyhow::Result<()> {
     ensure!(!refused.resumed && !refused.replay, "{refused:?}");
     other.send(1, Up::Result(forged.into()))?;
     let answer = waiting.await?;
-    ensure!(answer.is_err(), "a forged answer was taken: {answer:?}");
+    ensure!(answer.is_err(), "forged reply was accepted: {answer:?}");
     cluster.finish().await
 }

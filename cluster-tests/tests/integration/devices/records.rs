@@ -40,22 +40,26 @@ async fn everywhere(
     what: &str,
     is: impl Fn(&Device) -> bool,
 ) -> anyhow::Result<()> {
-    wait_until(&format!("every node shows {device_id} {what}"), SPREAD_TIMEOUT, async || {
-        for node in cluster.running() {
-            let device = node.api()?.device(device_id).await?;
-            ensure!(is(&device), "{} shows {device:?}", node.name);
-        }
-        Ok(())
-    })
+    wait_until(
+        &format!("every node reports {device_id} in the expected state ({what})"),
+        SPREAD_TIMEOUT,
+        async || {
+            for node in cluster.running() {
+                let device = node.api()?.device(device_id).await?;
+                ensure!(is(&device), "{} reports {device:?}", node.name);
+            }
+            Ok(())
+        },
+    )
     .await
 }
 
 /// Waits until no running node has a record of the device.
 async fn nowhere(cluster: &Cluster, device_id: &str, max_wait: Duration) -> anyhow::Result<()> {
-    wait_until(&format!("no node knows {device_id}"), max_wait, async || {
+    wait_until(&format!("no node has a record of {device_id}"), max_wait, async || {
         for node in cluster.running() {
             let found = node.api()?.device(device_id).await;
-            ensure!(found.is_err(), "{} shows {found:?}", node.name);
+            ensure!(found.is_err(), "{} still reports {found:?}", node.name);
         }
         Ok(())
     })
@@ -77,11 +81,11 @@ async fn register(cluster: &Cluster, node: &str, device_id: &str, group: &str) -
     };
     let created = cluster.node(node)?.api()?.registry.create_device(request).await?.into_inner();
     cluster.caught_up(SPREAD_TIMEOUT).await?;
-    created.device.ok_or_else(|| anyhow::anyhow!("an answer without a device"))
+    created.device.ok_or_else(|| anyhow::anyhow!("create response has no device"))
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn records_are_changed_through_any_node_and_by_their_etag() -> anyhow::Result<()> {
+async fn record_updates_work_through_any_node_and_check_etag() -> anyhow::Result<()> {
     let cluster = Cluster::start(3).await?;
     let created = register(&cluster, "n1", "pad", "assigned").await?;
     ensure!(created.registered && created.enabled && !created.etag.is_empty(), "{created:?}");
@@ -118,7 +122,7 @@ async fn records_are_changed_through_any_node_and_by_their_etag() -> anyhow::Res
     everywhere(&cluster, "pad", "moved", |pad| pad.groups == ["moved"]).await?;
     for node in cluster.running() {
         let answer = node.api()?.echo("moved", "").await?;
-        ensure!(answer.epoch == epoch, "the session has changed: {answer:?}");
+        ensure!(answer.epoch == epoch, "record update changed the session epoch: {answer:?}");
         let refused = refusal(node.api()?.registry.update_device(moved.clone()).await)?;
         ensure!(refused.code == Code::Aborted && refused.reason == "ETAG_MISMATCH", "{refused:?}");
         ensure!(refused.metadata.get("etag") == Some(&updated.etag), "{refused:?}");
@@ -135,7 +139,7 @@ async fn records_are_changed_through_any_node_and_by_their_etag() -> anyhow::Res
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn a_disabled_device_is_sent_away_and_not_called() -> anyhow::Result<()> {
+async fn disabled_device_is_disconnected_and_not_callable() -> anyhow::Result<()> {
     retry_if_stalled(disable_a_device).await
 }
 
@@ -145,9 +149,9 @@ async fn disable_a_device() -> anyhow::Result<()> {
     cluster.caught_up(SPREAD_TIMEOUT).await?;
     let disable = update("rogue", "", &["enabled"]);
     cluster.node("n2")?.api()?.registry.update_device(disable).await?;
-    wait_until("its agent is refused", SPREAD_TIMEOUT, async || match device.state() {
+    wait_until("the agent is refused", SPREAD_TIMEOUT, async || match device.state() {
         AgentState::Refused { code: CloseCode::Forbidden, .. } => Ok(()),
-        other => bail!("it is {other:?}"),
+        other => bail!("agent state is {other:?}"),
     })
     .await?;
     everywhere(&cluster, "rogue", "disabled", |rogue| !rogue.enabled && rogue.session.is_none()).await?;
@@ -170,8 +174,7 @@ async fn disable_a_device() -> anyhow::Result<()> {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn only_known_devices_attach_when_the_policy_says_so_and_all_of_it_outlives_a_restart()
--> anyhow::Result<()> {
+async fn known_only_registration_is_enforced_across_restart() -> anyhow::Result<()> {
     let cluster = Cluster::start(3).await?;
     let known = RegistryPolicy { registration: RegistrationMode::Known.into(), record_ttl: None };
     set_policy(&cluster, "n2", known).await?;
@@ -204,7 +207,9 @@ async fn only_invited_attach(cluster: &Cluster) -> anyhow::Result<()> {
             let profile = RawProfile::new(device_id, "guests");
             match raw.refused(1, &profile).await? {
                 Down::AttachRefused(refused) if refused.code() == CloseCode::Forbidden => {}
-                other => bail!("{device_id} was answered {other:?} by {}", node.name),
+                other => {
+                    bail!("expected a Forbidden refusal for {device_id}, got {other:?} from {}", node.name)
+                }
             }
         }
         let invited = DeviceBuilder::new("invited", "own").attach(&[node.device_url()]).await?;
@@ -215,7 +220,7 @@ async fn only_invited_attach(cluster: &Cluster) -> anyhow::Result<()> {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn a_record_that_its_device_made_goes_when_it_is_not_used() -> anyhow::Result<()> {
+async fn unused_self_registered_record_expires() -> anyhow::Result<()> {
     let cluster = Cluster::start(3).await?;
     let soon = prost_types::Duration { seconds: 2, nanos: 0 };
     set_policy(&cluster, "n1", RegistryPolicy { registration: 0, record_ttl: Some(soon) }).await?;

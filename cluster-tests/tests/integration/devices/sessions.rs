@@ -23,12 +23,12 @@ static CLUSTER: SharedCluster = SharedCluster::new(|| ClusterPlan::of(3));
 
 /// Waits until every node reports the device with `epoch`.
 async fn everywhere_at(cluster: &SharedClusterGuard, device_id: &str, epoch: u64) -> anyhow::Result<Device> {
-    wait_until(&format!("every node sees {device_id} at epoch {epoch}"), SPREAD_TIMEOUT, async || {
+    wait_until(&format!("every node reports {device_id} at epoch {epoch}"), SPREAD_TIMEOUT, async || {
         let mut seen = Device::default();
         for node in &cluster.nodes {
             seen = node.api()?.device(device_id).await?;
             let at = seen.session.as_ref().map(|session| session.epoch);
-            ensure!(at == Some(epoch), "{} sees {at:?}", node.name);
+            ensure!(at == Some(epoch), "{} reports epoch {at:?}", node.name);
         }
         Ok(seen)
     })
@@ -36,22 +36,26 @@ async fn everywhere_at(cluster: &SharedClusterGuard, device_id: &str, epoch: u64
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn the_newer_of_two_wins_and_the_older_is_told() -> anyhow::Result<()> {
+async fn newer_session_supersedes_and_notifies_older() -> anyhow::Result<()> {
     let cluster = CLUSTER.acquire().await?;
     let profile = RawProfile::new("twin", "twins");
     let (mut older, first) = RawDevice::attached(&cluster.nodes[0].device_url(), &profile).await?;
     everywhere_at(&cluster, "twin", first.epoch).await?;
     let newer = DeviceBuilder::new("twin", "twins").attach(&[cluster.nodes[1].device_url()]).await?;
     let (node, epoch) = newer.attached(SPREAD_TIMEOUT).await?;
-    ensure!(node == "n2" && epoch > first.epoch, "{node} at {epoch} after {}", first.epoch);
+    ensure!(
+        node == "n2" && epoch > first.epoch,
+        "expected an epoch above {} on n2, got {epoch} on {node}",
+        first.epoch
+    );
     match older.recv().await? {
         Some((1, Down::Superseded(told))) => {
             ensure!(
                 told.winner_epoch == epoch && !told.same_instance,
-                "{told:?} while the winner has {epoch}"
+                "expected a different instance with winner epoch {epoch}, got {told:?}"
             );
         }
-        other => bail!("the older heard {other:?}"),
+        other => bail!("older session expected a Superseded frame, got {other:?}"),
     }
     everywhere_at(&cluster, "twin", epoch).await?;
     for through in &cluster.nodes {
@@ -62,7 +66,7 @@ async fn the_newer_of_two_wins_and_the_older_is_told() -> anyhow::Result<()> {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn a_late_close_changes_nothing() -> anyhow::Result<()> {
+async fn late_close_does_not_affect_newer_session() -> anyhow::Result<()> {
     let cluster = CLUSTER.acquire().await?;
     let profile = RawProfile::new("late-close", "late-close");
     let (older, first) = RawDevice::attached(&cluster.nodes[0].device_url(), &profile).await?;
@@ -77,30 +81,33 @@ async fn a_late_close_changes_nothing() -> anyhow::Result<()> {
     // Use another device's attach and close on the same node as a barrier: they follow the detach
     // in the log.
     DeviceBuilder::new("marker", "marker").attach(&[cluster.nodes[0].device_url()]).await?.shutdown().await;
-    wait_until("the marker is gone", SPREAD_TIMEOUT, async || {
+    wait_until("the marker device is detached", SPREAD_TIMEOUT, async || {
         let marker = cluster.nodes[2].api()?.device("marker").await?;
         ensure!(marker.session.is_none(), "{marker:?}");
         Ok(())
     })
     .await?;
     let seen = everywhere_at(&cluster, "late-close", epoch).await?;
-    ensure!(seen.session.is_some_and(|session| session.node == "n3"), "the newer session has moved");
+    ensure!(seen.session.is_some_and(|session| session.node == "n3"), "newer session should still be on n3");
     for through in &cluster.nodes {
-        ensure!(through.api()?.echo("late-close", "late-close").await?.epoch == epoch, "another epoch");
+        ensure!(
+            through.api()?.echo("late-close", "late-close").await?.epoch == epoch,
+            "reply should have the epoch of the newer session"
+        );
     }
     ensure!(newer.state().is_attached(), "{:?}", newer.state());
     cluster.finish().await
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn an_agent_that_was_superseded_does_not_fight_back() -> anyhow::Result<()> {
+async fn superseded_agent_does_not_reclaim_session() -> anyhow::Result<()> {
     let cluster = CLUSTER.acquire().await?;
     let older = DeviceBuilder::new("rival", "rivals").attach(&[cluster.nodes[0].device_url()]).await?;
     let newer = DeviceBuilder::new("rival", "rivals").attach(&[cluster.nodes[1].device_url()]).await?;
     let (_, epoch) = newer.attached(SPREAD_TIMEOUT).await?;
-    wait_until("the older agent knows that it lost", SPREAD_TIMEOUT, async || match older.state() {
+    wait_until("the older agent is superseded", SPREAD_TIMEOUT, async || match older.state() {
         AgentState::Refused { code: CloseCode::Superseded, .. } => Ok(()),
-        other => bail!("it is {other:?}"),
+        other => bail!("agent state is {other:?}"),
     })
     .await?;
     everywhere_at(&cluster, "rival", epoch).await?;
@@ -108,20 +115,20 @@ async fn an_agent_that_was_superseded_does_not_fight_back() -> anyhow::Result<()
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn an_attach_overtaken_by_its_own_successor_is_refused() -> anyhow::Result<()> {
+async fn stale_attach_from_same_instance_is_refused() -> anyhow::Result<()> {
     let cluster = CLUSTER.acquire().await?;
     let second = RawProfile { attach_number: 2, ..RawProfile::new("ordered", "ordered") };
     let (_held, attached) = RawDevice::attached(&cluster.nodes[0].device_url(), &second).await?;
     everywhere_at(&cluster, "ordered", attached.epoch).await?;
     let delayed = RawProfile { attach_number: 1, ..second };
     let refused = RawDevice::attached(&cluster.nodes[1].device_url(), &delayed).await;
-    ensure!(refused.is_err(), "the delayed attach of the same instance won: {refused:?}");
+    ensure!(refused.is_err(), "stale attach from the same instance was accepted: {refused:?}");
     everywhere_at(&cluster, "ordered", attached.epoch).await?;
     cluster.finish().await
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn an_operator_may_end_a_session_and_the_device_comes_back() -> anyhow::Result<()> {
+async fn device_reconnects_after_operator_disconnects_it() -> anyhow::Result<()> {
     let cluster = CLUSTER.acquire().await?;
     let device = DeviceBuilder::new("ended", "ended").attach(&[cluster.nodes[0].device_url()]).await?;
     let (_, first) = device.attached(SPREAD_TIMEOUT).await?;
@@ -129,15 +136,16 @@ async fn an_operator_may_end_a_session_and_the_device_comes_back() -> anyhow::Re
     let disconnect =
         |epoch| DisconnectDeviceRequest { device_id: "ended".into(), epoch, ..Default::default() };
     let wrong = cluster.nodes[1].api()?.registry.disconnect_device(disconnect(first + 1)).await;
-    ensure!(wrong.is_err(), "a session of another epoch was ended: {wrong:?}");
+    ensure!(wrong.is_err(), "disconnect with the wrong epoch succeeded: {wrong:?}");
     let ended = cluster.nodes[1].api()?.registry.disconnect_device(disconnect(first)).await?.into_inner();
     ensure!(ended.epoch == first, "{ended:?}");
-    let again =
-        wait_until("the device is back under a newer epoch", SPREAD_TIMEOUT, async || match device.state() {
+    let again = wait_until("the device has reattached with a newer epoch", SPREAD_TIMEOUT, async || {
+        match device.state() {
             AgentState::Attached { epoch, .. } if epoch > first => Ok(epoch),
-            other => bail!("it is {other:?}"),
-        })
-        .await?;
+            other => bail!("agent state is {other:?}"),
+        }
+    })
+    .await?;
     everywhere_at(&cluster, "ended", again).await?;
     cluster.finish().await
 }
@@ -184,14 +192,14 @@ async fn two_devices_with_one_id_take_turns_that_grow_and_calls_go_on() -> anyho
         let (url, stop) = (cluster.nodes[node].device_url(), Arc::clone(&stop));
         tokio::spawn(insist("contested", url, stop))
     });
-    wait_until("one of them knocks in vain again and again", HEAL_TIMEOUT * 2, async || {
+    wait_until("at least five attaches have been refused", HEAL_TIMEOUT * 2, async || {
         let knocks = total(&cluster, REFUSED).await? - refused;
-        ensure!(knocks >= 5.0, "{knocks} times");
+        ensure!(knocks >= 5.0, "only {knocks} attaches have been refused");
         Ok(())
     })
     .await?;
     let api = cluster.nodes[2].api()?;
-    wait_until("fifty calls in a row are answered", HEAL_TIMEOUT * 2, async || {
+    wait_until("fifty consecutive calls succeed", HEAL_TIMEOUT * 2, async || {
         for _ in 0..50 {
             api.echo("contested", "contested").await?;
         }
@@ -201,16 +209,16 @@ async fn two_devices_with_one_id_take_turns_that_grow_and_calls_go_on() -> anyho
     // Without damping, the two agents would take over the session several times a second.
     let (flaps, seconds) =
         (total(&cluster, "rollcall_device_flaps_total").await?, begun.elapsed().as_secs_f64());
-    ensure!(flaps >= 1.0 && flaps <= 4.0 + seconds / 2.0, "{flaps} times in {seconds} s");
+    ensure!(flaps >= 1.0 && flaps <= 4.0 + seconds / 2.0, "unexpected takeover rate: {flaps} in {seconds} s");
     let told = |log: &str| {
         log.lines().any(|line| {
             line.contains("repeatedly taken over by different agent processes")
                 && line.contains("former_from")
         })
     };
-    wait_until("a node logs it", SPREAD_TIMEOUT, async || {
+    wait_until("a node logs the repeated takeovers", SPREAD_TIMEOUT, async || {
         let logs = cluster.nodes.iter().map(|node| node.output()).collect::<anyhow::Result<Vec<_>>>()?;
-        ensure!(logs.iter().any(|log| told(log)), "nobody is told");
+        ensure!(logs.iter().any(|log| told(log)), "no node has logged the takeovers");
         Ok(())
     })
     .await?;
@@ -222,7 +230,7 @@ async fn two_devices_with_one_id_take_turns_that_grow_and_calls_go_on() -> anyho
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn a_device_that_restarts_again_and_again_is_let_in_each_time() -> anyhow::Result<()> {
+async fn repeatedly_restarting_device_is_always_admitted() -> anyhow::Result<()> {
     let cluster = CLUSTER.acquire().await?;
     let mut proxies = Vec::new();
     for node in &cluster.nodes[..2] {
@@ -234,7 +242,7 @@ async fn a_device_that_restarts_again_and_again_is_let_in_each_time() -> anyhow:
         let way = &proxies[life % 2];
         way.set(ProxyMode::Forward);
         let profile = RawProfile::new("restless", "restless");
-        let alive = wait_until("the device is let in", HEAL_TIMEOUT, async || {
+        let alive = wait_until("the device is admitted", HEAL_TIMEOUT, async || {
             RawDevice::attached(&way.url(), &profile).await
         });
         // Simulate a power failure, which leaves the connection open.

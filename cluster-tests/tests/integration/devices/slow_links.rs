@@ -14,7 +14,7 @@ use rollcall_proto::{api::InvokeRequest, device::attach_response::Frame as Down}
 const FILLING: Duration = Duration::from_millis(500);
 
 #[tokio::test(flavor = "multi_thread")]
-async fn a_small_call_waits_for_a_few_chunks_of_a_large_one() -> anyhow::Result<()> {
+async fn small_call_waits_for_few_chunks_of_large_call() -> anyhow::Result<()> {
     let cluster = Cluster::start(1).await?;
     let node = &cluster.nodes[0];
     let proxy = Proxy::to(node.device_socket())?;
@@ -25,8 +25,11 @@ async fn a_small_call_waits_for_a_few_chunks_of_a_large_one() -> anyhow::Result<
         let request = InvokeRequest { payload: vec![7; bytes].into(), ..call("far", "echo") };
         let api = node.api()?;
         tokio::spawn(async move { api.call(request).await });
-        wait_until("the device's session has the call", SPREAD_TIMEOUT, async || {
-            ensure!(metric(node, "rollcall_device_calls").await? >= calls, "not yet");
+        wait_until("the call has reached the device's session", SPREAD_TIMEOUT, async || {
+            ensure!(
+                metric(node, "rollcall_device_calls").await? >= calls,
+                "call has not reached the session yet"
+            );
             Ok(())
         })
         .await?;
@@ -34,7 +37,7 @@ async fn a_small_call_waits_for_a_few_chunks_of_a_large_one() -> anyhow::Result<
     }
     proxy.set(ProxyMode::Forward);
     let mut ahead = 0;
-    while !matches!(device.recv().await?.context("the stream ended")?.1, Down::Call(call) if call.payload.is_empty())
+    while !matches!(device.recv().await?.context("device stream ended unexpectedly")?.1, Down::Call(call) if call.payload.is_empty())
     {
         ahead += 1;
     }

@@ -40,7 +40,7 @@ fn printed(command: &Process, word: &str) -> Vec<String> {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn events_above_the_rate_are_counted_for_the_subscribers_of_their_topic() -> anyhow::Result<()> {
+async fn rate_limited_events_count_as_lost_for_matching_subscribers() -> anyhow::Result<()> {
     const EVENTS: u64 = 3_000;
     let cluster = Cluster::start(2).await?;
     let (near, far) = (&cluster.nodes[0], &cluster.nodes[1]);
@@ -52,7 +52,11 @@ async fn events_above_the_rate_are_counted_for_the_subscribers_of_their_topic() 
     (0..EVENTS).try_for_each(|number| device.emit("door", number.to_string()))?;
     for subscriber in &mut doors {
         let delivered = subscriber.account_for(EVENTS).await?;
-        ensure!(delivered.len() >= 999 && subscriber.lost() > 0, "{} were delivered", delivered.len());
+        ensure!(
+            delivered.len() >= 999 && subscriber.lost() > 0,
+            "expected at least 999 delivered events and some losses, {} were delivered",
+            delivered.len()
+        );
     }
     device.emit("light", String::new())?;
     lights.account_for(2).await?;
@@ -62,7 +66,7 @@ async fn events_above_the_rate_are_counted_for_the_subscribers_of_their_topic() 
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn a_device_on_a_slow_link_loses_nothing_when_its_node_stops() -> anyhow::Result<()> {
+async fn node_shutdown_loses_no_events_on_slow_link() -> anyhow::Result<()> {
     let cluster = Cluster::start(3).await?;
     let (stays, stops, other) = cluster.leader_and_two_others().await?;
     let links = [Proxy::to(stops.device_socket())?, Proxy::to(other.device_socket())?];
@@ -72,21 +76,24 @@ async fn a_device_on_a_slow_link_loses_nothing_when_its_node_stops() -> anyhow::
     let stop = async {
         stops.stop().await?;
         wait_until("the device has moved", HEAL_TIMEOUT, async || {
-            ensure!(device.attached(HEAL_TIMEOUT).await?.0 != stops.name, "not yet");
+            ensure!(
+                device.attached(HEAL_TIMEOUT).await?.0 != stops.name,
+                "device is still attached to the stopped node"
+            );
             Ok(())
         })
         .await
     };
     let emitted = emit_until(&device, stop).await?;
     subscriber.account_for(emitted.len() as u64).await?;
-    ensure!(subscriber.lost() == 0, "{} were lost", subscriber.lost());
+    ensure!(subscriber.lost() == 0, "{} events were lost", subscriber.lost());
     drop(subscriber);
     device.shutdown().await;
     cluster.finish().await
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn watching_commands_outlive_their_connections_without_gaps_or_repeats() -> anyhow::Result<()> {
+async fn cli_watchers_reconnect_without_gaps_or_duplicates() -> anyhow::Result<()> {
     let cluster = ClusterPlan::of(1).flag("max-connection-age", "1s").start().await?;
     let (node, scratch) = (&cluster.nodes[0], cluster.scratch());
     let mut events = node.start_cli("events", &["events", GROUP], scratch).await?;
@@ -106,7 +113,7 @@ async fn watching_commands_outlive_their_connections_without_gaps_or_repeats() -
     // Long enough for the first stream of each CLI command to end.
     let emitted = emit_until(&devices[0], sleep(Duration::from_secs(5)).map(Ok)).await?;
     let last = DeviceBuilder::new("last", GROUP).attach(&[node.device_url()]).await?;
-    wait_until("both commands print everything once", HEAL_TIMEOUT, async || {
+    wait_until("both CLI commands have printed each event once", HEAL_TIMEOUT, async || {
         ensure!(printed(&events, "door") == emitted, "{}", events.output());
         let mut changes = printed(&watch, "connected");
         let count = changes.len();

@@ -25,12 +25,12 @@ async fn subscribe(nodes: &[Arc<Node>], topic: &str) -> anyhow::Result<Vec<Subsc
 
 async fn is_silent(subscriber: &mut Subscriber) -> anyhow::Result<()> {
     let more = timeout(SILENCE, subscriber.next()).await;
-    ensure!(more.is_err(), "{subscriber:?} hears more: {more:?}");
+    ensure!(more.is_err(), "{subscriber:?} received an unexpected event: {more:?}");
     Ok(())
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn who_comes_and_goes_is_told_with_the_reason() -> anyhow::Result<()> {
+async fn connects_and_disconnects_are_published_with_reason() -> anyhow::Result<()> {
     let cluster = Cluster::start(3).await?;
     let mut subscribers = subscribe(&cluster.nodes, "rollcall.*").await?;
     let (node, other) = (&cluster.nodes[0], cluster.nodes[1].api()?);
@@ -45,8 +45,8 @@ async fn who_comes_and_goes_is_told_with_the_reason() -> anyhow::Result<()> {
     }
     // Subscribers may receive the event before the agent receives its new session, and an agent can
     // detach only from a session that it has.
-    wait_until("the device is back", SPREAD_TIMEOUT, async || {
-        ensure!(device.attached(SPREAD_TIMEOUT).await?.1 > first, "it has its first session");
+    wait_until("the device has reattached", SPREAD_TIMEOUT, async || {
+        ensure!(device.attached(SPREAD_TIMEOUT).await?.1 > first, "device still has its first session");
         Ok(())
     })
     .await?;
@@ -73,7 +73,7 @@ async fn who_comes_and_goes_is_told_with_the_reason() -> anyhow::Result<()> {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn the_devices_of_a_lost_node_are_each_told_once() -> anyhow::Result<()> {
+async fn node_loss_publishes_one_disconnect_per_device() -> anyhow::Result<()> {
     let cluster = Cluster::start(3).await?;
     let (leader, lost, other) = cluster.leader_and_two_others().await?;
     let mut devices: Vec<TestDevice> = Vec::new();
@@ -98,7 +98,7 @@ async fn the_devices_of_a_lost_node_are_each_told_once() -> anyhow::Result<()> {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn the_devices_of_a_lost_node_are_told_although_its_successor_dies_with_it() -> anyhow::Result<()> {
+async fn disconnects_are_published_when_node_and_successor_both_fail() -> anyhow::Result<()> {
     let cluster = Cluster::start(5).await?;
     let mut nodes = cluster.nodes[0].api()?.nodes().await?;
     nodes.sort_by_key(|node| node.node_id);

@@ -24,7 +24,7 @@ use tokio::{
 static CLUSTER: SharedCluster = SharedCluster::new(|| ClusterPlan::of(3));
 
 fn three(cluster: &Cluster) -> anyhow::Result<&[Arc<Node>; 3]> {
-    cluster.nodes.first_chunk().context("there are three nodes")
+    cluster.nodes.first_chunk().context("cluster should have three nodes")
 }
 
 /// Emits `events` events with the payloads `0`, `1` and so on.
@@ -38,7 +38,7 @@ async fn numbers(subscriber: &mut Subscriber, events: usize) -> anyhow::Result<V
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn subscribers_on_other_nodes_get_each_event_once_and_in_order() -> anyhow::Result<()> {
+async fn remote_subscribers_receive_events_once_in_order() -> anyhow::Result<()> {
     let cluster = CLUSTER.acquire().await?;
     let [n1, n2, n3] = three(&cluster)?;
     let device = DeviceBuilder::new("tells", "order").label("site", "hz1").attach(&[n1.device_url()]).await?;
@@ -59,7 +59,7 @@ async fn subscribers_on_other_nodes_get_each_event_once_and_in_order() -> anyhow
     for subscriber in &mut subscribers {
         let heard = numbers(subscriber, 200).await?;
         ensure!(heard.is_sorted() && heard == Vec::from_iter(0..200), "{subscriber:?}: {heard:?}");
-        ensure!(subscriber.lost() == 0, "{subscriber:?} has lost some");
+        ensure!(subscriber.lost() == 0, "{subscriber:?} lost events");
     }
     device.emit("other", "last".to_owned())?;
     let last = others[0].next().await?;
@@ -81,7 +81,7 @@ async fn subscribers_on_other_nodes_get_each_event_once_and_in_order() -> anyhow
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn a_queue_shares_the_events_among_its_subscribers_wherever_they_are() -> anyhow::Result<()> {
+async fn queue_distributes_events_among_subscribers_across_nodes() -> anyhow::Result<()> {
     const EVENTS: usize = 300;
     /// Slightly less than a third, because the round robin restarts whenever a subscription ends,
     /// including those of the previous test.
@@ -97,7 +97,10 @@ async fn a_queue_shares_the_events_among_its_subscribers_wherever_they_are() -> 
     }
     let mut all = Subscriber::to_topic(n3, "queue", "").await?;
     count(&device, "door", EVENTS)?;
-    ensure!(numbers(&mut all, EVENTS).await? == Vec::from_iter(0..EVENTS), "who is in no queue gets all");
+    ensure!(
+        numbers(&mut all, EVENTS).await? == Vec::from_iter(0..EVENTS),
+        "subscriber outside the queue should receive every event"
+    );
     let mut heard = Vec::new();
     for worker in &mut workers {
         heard.extend(numbers(worker, SHARE).await?);
@@ -106,14 +109,17 @@ async fn a_queue_shares_the_events_among_its_subscribers_wherever_they_are() -> 
         heard.extend(select_all(workers.iter_mut().map(|worker| Box::pin(numbers(worker, 1)))).await.0?);
     }
     heard.sort_unstable();
-    ensure!(heard == Vec::from_iter(0..EVENTS), "each event goes to one of them: {heard:?}");
+    ensure!(
+        heard == Vec::from_iter(0..EVENTS),
+        "each event should reach exactly one queue subscriber: {heard:?}"
+    );
     drop((workers, all));
     device.shutdown().await;
     cluster.finish().await
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn a_slow_subscriber_is_told_its_loss_and_the_others_lose_nothing() -> anyhow::Result<()> {
+async fn only_slow_subscriber_loses_events_and_is_notified() -> anyhow::Result<()> {
     /// Together, the devices emit more than is buffered for one subscriber on its node and in
     /// transit.
     const DEVICES: usize = 10;
@@ -138,15 +144,19 @@ async fn a_slow_subscriber_is_told_its_loss_and_the_others_lose_nothing() -> any
         }
         device.shutdown().await;
     }
-    ensure!(quick.iter().all(|subscriber| subscriber.lost() == 0), "{quick:?} have lost some");
+    ensure!(quick.iter().all(|subscriber| subscriber.lost() == 0), "fast subscribers lost events: {quick:?}");
     let got = slow.account_for((DEVICES * EVENTS) as u64).await?.len();
-    ensure!(slow.lost() > 0 && got > 0, "it got {got} and lost {}", slow.lost());
+    ensure!(
+        slow.lost() > 0 && got > 0,
+        "slow subscriber should both receive and lose events, received {got} and lost {}",
+        slow.lost()
+    );
     drop((slow, quick));
     cluster.finish().await
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn what_cannot_be_subscribed_to_is_refused() -> anyhow::Result<()> {
+async fn invalid_subscriptions_are_rejected() -> anyhow::Result<()> {
     let cluster = CLUSTER.acquire().await?;
     let wrong = [
         SubscribeEventsRequest { topic: "t".repeat(200), ..Default::default() },
@@ -154,21 +164,21 @@ async fn what_cannot_be_subscribed_to_is_refused() -> anyhow::Result<()> {
     ];
     for request in wrong {
         let refused = Subscriber::new(&cluster.nodes[0], request).await;
-        let refused = refused.expect_err("it is wrong").to_string();
+        let refused = refused.expect_err("oversized topic or label should be rejected").to_string();
         ensure!(refused.contains("at most"), "{refused}");
     }
     for (group, topic, expected) in
         [("sig*", "", "is a pattern"), ("", "*.open", "wildcard"), ("", "door/#", "wildcard")]
     {
         let refused = Subscriber::to_topic(&cluster.nodes[0], group, topic).await;
-        let refused = refused.expect_err("it would match nothing").to_string();
+        let refused = refused.expect_err("unsupported pattern should be rejected").to_string();
         ensure!(refused.contains(expected), "{refused}");
     }
     cluster.finish().await
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn a_quota_limits_the_subscribers_of_its_namespace_alone() -> anyhow::Result<()> {
+async fn subscriber_quota_applies_only_to_its_namespace() -> anyhow::Result<()> {
     let cluster = CLUSTER.acquire().await?;
     let node = &cluster.nodes[0];
     let quotas = Some(Quotas { subscribers: Some(1), ..Quotas::default() });
@@ -176,14 +186,17 @@ async fn a_quota_limits_the_subscribers_of_its_namespace_alone() -> anyhow::Resu
     node.api()?.registry.set_group_policy(SetGroupPolicyRequest { policy, update_mask: None }).await?;
     let of = |namespace: &str| SubscribeEventsRequest { namespace: namespace.into(), ..Default::default() };
     let admitted = [Subscriber::new(node, of("limited")).await?, Subscriber::new(node, of("other")).await?];
-    let refused = Subscriber::new(node, of("limited")).await.expect_err("the quota is used up").to_string();
+    let refused = Subscriber::new(node, of("limited"))
+        .await
+        .expect_err("subscription over the quota should be rejected")
+        .to_string();
     ensure!(refused.contains("`limited` has 1 ") && refused.contains("quotas.subscribers"), "{refused}");
     drop(admitted);
     cluster.finish().await
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn each_of_a_crowd_of_http_subscribers_gets_every_event_as_a_line() -> anyhow::Result<()> {
+async fn many_http_subscribers_receive_every_event_as_json_line() -> anyhow::Result<()> {
     const EVENTS: usize = 20;
     let cluster = CLUSTER.acquire().await?;
     let node = &cluster.nodes[0];
@@ -207,7 +220,8 @@ async fn each_of_a_crowd_of_http_subscribers_gets_every_event_as_a_line() -> any
         count(&device, "door", EVENTS)?;
         for lines in &mut crowd {
             for number in 0..EVENTS {
-                let line: Value = serde_json::from_str(&lines.next_line().await?.context("it has ended")?)?;
+                let line: Value =
+                    serde_json::from_str(&lines.next_line().await?.context("HTTP response ended early")?)?;
                 ensure!(line["event"]["payload"] == STANDARD.encode(number.to_string()), "{line}");
             }
         }

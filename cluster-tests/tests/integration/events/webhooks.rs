@@ -53,11 +53,17 @@ impl Posted {
     /// Verifies the request's signature and timestamp, and returns its events.
     fn verified(&self) -> anyhow::Result<Value> {
         let (id, time) = (self.header("webhook-id"), self.header("webhook-timestamp"));
-        ensure!((seconds_from_now(0) - time.parse::<i64>()?).abs() < 60, "it is of {time}");
+        ensure!(
+            (seconds_from_now(0) - time.parse::<i64>()?).abs() < 60,
+            "webhook timestamp {time} is not within 60 s of the current time"
+        );
         let signed = [format!("{id}.{time}.").as_bytes(), &self.body].concat();
-        let signature = self.header("webhook-signature").strip_prefix("v1,").context("no signature")?;
+        let signature =
+            self.header("webhook-signature").strip_prefix("v1,").context("request has no v1 signature")?;
         let key = hmac::Key::new(hmac::HMAC_SHA256, &SECRET);
-        hmac::verify(&key, &signed, &STANDARD.decode(signature)?).ok().context("it is signed by others")?;
+        hmac::verify(&key, &signed, &STANDARD.decode(signature)?)
+            .ok()
+            .context("invalid webhook signature")?;
         Ok(serde_json::from_slice(&self.body)?)
     }
 }
@@ -86,7 +92,7 @@ impl Receiver {
 
     async fn next(&mut self) -> anyhow::Result<Posted> {
         let next = timeout(HEAL_TIMEOUT, self.posted.recv()).await;
-        next.context("nothing is posted")?.context("the server has ended")
+        next.context("timed out waiting for a webhook request")?.context("webhook receiver has stopped")
     }
 
     /// Emits events until one is posted, which shows that the holder has applied the policy, then
@@ -109,7 +115,7 @@ fn payloads(posted: &Posted) -> anyhow::Result<Vec<String>> {
     let payload = |event: &Value| {
         Ok(String::from_utf8(STANDARD.decode(event["payload"].as_str().unwrap_or_default())?)?)
     };
-    batch["events"].as_array().context("no events")?.iter().map(payload).collect()
+    batch["events"].as_array().context("batch has no `events` array")?.iter().map(payload).collect()
 }
 
 impl Drop for Receiver {
@@ -158,11 +164,11 @@ async fn set_webhook(through: &Node, webhook: Webhook) -> anyhow::Result<Result<
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn events_are_posted_signed_and_again_until_the_server_has_them() -> anyhow::Result<()> {
+async fn batches_are_signed_and_retried_until_accepted() -> anyhow::Result<()> {
     let mut receiver = Receiver::start().await?;
     let scratch = Scratch::new("webhook")?;
     let cluster = start(3, &receiver.url, &scratch).await?;
-    let [n1, n2, _] = cluster.nodes.first_chunk().context("there are three nodes")?;
+    let [n1, n2, _] = cluster.nodes.first_chunk().context("cluster should have three nodes")?;
     let url = format!("{}/{GROUP}?key=1", receiver.url);
     set(n1, &url).await??;
 
@@ -195,7 +201,7 @@ async fn events_are_posted_signed_and_again_until_the_server_has_them() -> anyho
     let (mut names, mut bodies) = (Vec::new(), Vec::new());
     for _ in 0..=failures.len() {
         let posted = receiver.next().await?;
-        ensure!(posted.path == first.path, "it was led astray: {posted:?}");
+        ensure!(posted.path == first.path, "retry was posted to a different path: {posted:?}");
         posted.verified()?;
         names.push(posted.header("webhook-id").to_owned());
         bodies.push(posted.body);
@@ -204,7 +210,7 @@ async fn events_are_posted_signed_and_again_until_the_server_has_them() -> anyho
     bodies.dedup();
     ensure!((names.len(), bodies.len()) == (1, 1) && names[0] != first.header("webhook-id"), "{names:?}");
     let failed = metric(n2, "rollcall_webhook_batches_total{result=\"failed\"}").await?;
-    ensure!(failed >= failures.len() as f64, "{failed} failures are counted");
+    ensure!(failed >= failures.len() as f64, "only {failed} failed batches were counted");
 
     device.shutdown().await;
     cluster.finish().await?;
@@ -223,13 +229,13 @@ async fn a_policy_makes_no_node_reach_what_its_operator_has_not_allowed() -> any
         device.emit("door", "open".to_owned())?;
         sleep(Duration::from_millis(100)).await;
     }
-    ensure!(receiver.posted.try_recv().is_err(), "it was reached");
+    ensure!(receiver.posted.try_recv().is_err(), "node posted to a URL that is not allowed");
     device.shutdown().await;
     cluster.finish().await
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn a_node_that_stops_says_how_many_events_a_webhook_has_not_got() -> anyhow::Result<()> {
+async fn shutdown_logs_undelivered_event_count() -> anyhow::Result<()> {
     let silent = TcpListener::bind((Ipv4Addr::LOCALHOST, 0)).await?;
     let (server, scratch) = (silent.local_addr()?, Scratch::new("silent-webhook")?);
     let url = format!("http://{server}/in");
@@ -245,10 +251,10 @@ async fn a_node_that_stops_says_how_many_events_a_webhook_has_not_got() -> anyho
         }
     };
     device.shutdown().await;
-    ensure!(node.stop().await?.success(), "it did not stop cleanly:\n{}", node.output()?);
+    ensure!(node.stop().await?.success(), "node did not stop cleanly:\n{}", node.output()?);
     let log = node.output()?;
     let lost = log.lines().find(|line| line.contains("webhook stopped with undelivered events"));
-    let lost = lost.with_context(|| format!("the log says nothing:\n{log}"))?;
+    let lost = lost.with_context(|| format!("undelivered events were not logged:\n{log}"))?;
     ensure!(lost.contains(&format!("server=\"{server}\"")) && lost.contains("lost="), "{lost}");
     ensure!(!lost.contains("secret"), "{lost}");
     cluster.finish().await?;
@@ -256,7 +262,7 @@ async fn a_node_that_stops_says_how_many_events_a_webhook_has_not_got() -> anyho
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn a_file_with_too_many_webhooks_is_refused_before_any_is_stored() -> anyhow::Result<()> {
+async fn applying_too_many_webhooks_stores_no_policies() -> anyhow::Result<()> {
     retry_if_stalled(too_many_webhooks).await
 }
 
@@ -277,13 +283,16 @@ async fn too_many_webhooks() -> anyhow::Result<()> {
     ensure!(refused.brief().0 == Code::InvalidArgument, "{refused:?}");
     ensure!(refused.metadata["field"] == format!("policies[{WEBHOOKS}].webhook"), "{refused:?}");
     let stored = node.api()?.registry.list_group_policies(ListGroupPoliciesRequest::default()).await?;
-    ensure!(stored.get_ref().policies.is_empty(), "some were stored: {stored:?}");
+    ensure!(stored.get_ref().policies.is_empty(), "rejected request stored policies: {stored:?}");
 
     // Policies that disable a webhook do not count towards the limit, and one webhook can replace
     // another.
     let off = (0..5).map(|at| policy(WEBHOOKS + at, ""));
     let mut all: Vec<_> = (0..WEBHOOKS).map(|at| policy(at, &receiver.url)).chain(off).collect();
-    let above_share = apply(all.clone()).await?.err().context("one namespace may have them all")?;
+    let above_share = apply(all.clone())
+        .await?
+        .err()
+        .context("request over the namespace's webhook quota should be rejected")?;
     ensure!(above_share.message().contains("quotas.webhooks"), "{above_share:?}");
     let quotas = Some(Quotas { webhooks: Some(WEBHOOKS as u64), ..Quotas::default() });
     all.push(GroupPolicy { quotas, ..GroupPolicy::default() });
@@ -295,8 +304,7 @@ async fn too_many_webhooks() -> anyhow::Result<()> {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn waiting_events_go_to_the_corrected_webhook_once_and_in_batches_that_it_accepts() -> anyhow::Result<()>
-{
+async fn corrected_webhook_receives_pending_events_once_in_acceptable_batches() -> anyhow::Result<()> {
     let (mut old, mut new, scratch) =
         (Receiver::start().await?, Receiver::start().await?, Scratch::new("corrected")?);
     let namespaces = scratch.path().join("namespaces.toml");
@@ -335,7 +343,7 @@ async fn waiting_events_go_to_the_corrected_webhook_once_and_in_batches_that_it_
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn a_node_that_stops_retries_its_last_events_within_the_grace_period() -> anyhow::Result<()> {
+async fn shutdown_retries_last_events_within_grace_period() -> anyhow::Result<()> {
     let (mut receiver, scratch) = (Receiver::start().await?, Scratch::new("last-events")?);
     let cluster = start(1, &receiver.url, &scratch).await?;
     let node = &cluster.nodes[0];
@@ -346,8 +354,8 @@ async fn a_node_that_stops_retries_its_last_events_within_the_grace_period() -> 
     let mut subscriber = Subscriber::to_topic(node, GROUP, "door").await?;
     device.emit("door", "last".to_owned())?;
     subscriber.next().await?;
-    ensure!(node.stop().await?.success(), "it did not stop cleanly:\n{}", node.output()?);
-    ensure!(receiver.posted.len() == 4, "{} attempts", receiver.posted.len());
+    ensure!(node.stop().await?.success(), "node did not stop cleanly:\n{}", node.output()?);
+    ensure!(receiver.posted.len() == 4, "expected 4 attempts, got {}", receiver.posted.len());
     while let Ok(posted) = receiver.posted.try_recv() {
         ensure!(payloads(&posted)? == ["last"], "{posted:?}");
     }
@@ -357,7 +365,7 @@ async fn a_node_that_stops_retries_its_last_events_within_the_grace_period() -> 
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn the_ends_of_sessions_are_posted_after_all_nodes_died_together() -> anyhow::Result<()> {
+async fn disconnects_are_posted_after_whole_cluster_crash() -> anyhow::Result<()> {
     let (mut receiver, scratch) = (Receiver::start().await?, Scratch::new("power-loss")?);
     let cluster = start(3, &receiver.url, &scratch).await?;
     let webhook = Webhook { url: receiver.url.clone(), topic: "rollcall.dis*".into(), ..Webhook::default() };
@@ -385,7 +393,7 @@ async fn the_ends_of_sessions_are_posted_after_all_nodes_died_together() -> anyh
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn only_administrators_of_a_policy_read_the_whole_url_of_its_webhook() -> anyhow::Result<()> {
+async fn only_policy_administrators_can_read_full_webhook_url() -> anyhow::Result<()> {
     const VIEWER: &str = "the-token-of-a-viewer-of-all-groups";
     let rules = format!(
         r#"
@@ -430,13 +438,12 @@ async fn only_administrators_of_a_policy_read_the_whole_url_of_its_webhook() -> 
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn the_events_that_a_removed_webhook_lost_are_reported_to_the_next_one() -> anyhow::Result<()> {
+async fn removed_webhook_losses_are_reported_to_next_webhook() -> anyhow::Result<()> {
     losses_of_a_removed_webhook_reach(GROUP).await
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn the_events_that_a_removed_webhook_lost_are_reported_to_that_of_the_namespace() -> anyhow::Result<()>
-{
+async fn removed_webhook_losses_are_reported_to_namespace_webhook() -> anyhow::Result<()> {
     losses_of_a_removed_webhook_reach("").await
 }
 
@@ -451,8 +458,11 @@ async fn losses_of_a_removed_webhook_reach(group: &str) -> anyhow::Result<()> {
     device.emit("door", "lost".to_owned())?;
     receiver.next().await?;
     set_webhook(node, Webhook::default()).await??;
-    wait_until("the webhook has ended", HEAL_TIMEOUT, async || {
-        ensure!(metric(node, "rollcall_webhook_events_lost_total").await? > 0.0, "it still retries");
+    wait_until("the removed webhook has stopped", HEAL_TIMEOUT, async || {
+        ensure!(
+            metric(node, "rollcall_webhook_events_lost_total").await? > 0.0,
+            "no events have been counted as lost yet"
+        );
         Ok(())
     })
     .await?;

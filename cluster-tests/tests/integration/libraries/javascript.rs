@@ -14,7 +14,7 @@ use super::rules;
 const PACKAGE: &str = concat!(env!("CARGO_MANIFEST_DIR"), "/../agent/js");
 
 #[tokio::test(flavor = "multi_thread")]
-async fn devices_and_callers_in_javascript_work_on_a_cluster() -> anyhow::Result<()> {
+async fn javascript_devices_and_callers_work_against_cluster() -> anyhow::Result<()> {
     let cluster = Cluster::start(3).await?;
     cluster.caught_up(SPREAD_TIMEOUT).await?;
     run(&cluster, "cluster.test.js", &[]).await?;
@@ -22,7 +22,7 @@ async fn devices_and_callers_in_javascript_work_on_a_cluster() -> anyhow::Result
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn tokens_work_in_javascript() -> anyhow::Result<()> {
+async fn javascript_package_authenticates_with_tokens() -> anyhow::Result<()> {
     let cluster = ClusterPlan::of(1).secured().access(&rules(), &[]).start().await?;
     let authority = cluster.certificates()?.file("ca.pem").display().to_string();
     let more = [("NODE_EXTRA_CA_CERTS", authority.as_str()), ("ROLLCALL_SECURED", "1")];
@@ -33,7 +33,7 @@ async fn tokens_work_in_javascript() -> anyhow::Result<()> {
 /// Runs one of the package's test files against `cluster`.
 async fn run(cluster: &Cluster, tests: &str, more: &[(&str, &str)]) -> anyhow::Result<()> {
     if !has_node_js().await {
-        not_run("no Node.js 20 or newer");
+        not_run("requires Node.js 20 or newer");
         return Ok(());
     }
     let api: Vec<_> = cluster.nodes.iter().map(|node| node.api_url()).collect();
@@ -47,7 +47,7 @@ async fn run(cluster: &Cluster, tests: &str, more: &[(&str, &str)]) -> anyhow::R
         .stdin(Stdio::null())
         .kill_on_drop(true);
     let ended = timeout(10 * HEAL_TIMEOUT + Duration::from_secs(60), node.output()).await;
-    let output = ended.context("the tests do not end")??;
+    let output = ended.context("JavaScript tests timed out")??;
     let said = String::from_utf8_lossy(&output.stdout);
     ensure!(output.status.success(), "{said}\n{}", String::from_utf8_lossy(&output.stderr));
     ensure!(said.contains("\n# skipped 0\n") && !said.contains("\n# pass 0\n"), "{said}");

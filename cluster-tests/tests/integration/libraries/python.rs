@@ -15,7 +15,7 @@ use tokio::{process::Command, time::timeout};
 const PACKAGE: &str = concat!(env!("CARGO_MANIFEST_DIR"), "/../agent/python");
 
 #[tokio::test(flavor = "multi_thread")]
-async fn devices_and_callers_in_python_work_on_a_cluster() -> anyhow::Result<()> {
+async fn python_devices_and_callers_work_against_cluster() -> anyhow::Result<()> {
     let cluster = Cluster::start(3).await?;
     cluster.caught_up(SPREAD_TIMEOUT).await?;
     run(&cluster, "test_cluster.py", &[]).await?;
@@ -23,7 +23,7 @@ async fn devices_and_callers_in_python_work_on_a_cluster() -> anyhow::Result<()>
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn tokens_and_certificates_work_in_python() -> anyhow::Result<()> {
+async fn python_package_authenticates_with_tokens_and_certificates() -> anyhow::Result<()> {
     let cluster = ClusterPlan::of(1).secured().access(&super::rules(), &[]).start().await?;
     let certificates = cluster.certificates()?.folder().display().to_string();
     run(&cluster, "test_credentials.py", &[("ROLLCALL_CERTIFICATES", &certificates)]).await?;
@@ -31,9 +31,9 @@ async fn tokens_and_certificates_work_in_python() -> anyhow::Result<()> {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn events_of_devices_are_written_into_nats() -> anyhow::Result<()> {
+async fn device_events_are_forwarded_to_nats() -> anyhow::Result<()> {
     let (Some(server), Some(_)) = (tool("nats-server"), python_with("import nats").await) else {
-        not_run("no nats-server, or no python with its client");
+        not_run("requires nats-server and Python with the NATS client");
         return Ok(());
     };
     let cluster = Cluster::start(2).await?;
@@ -44,7 +44,7 @@ async fn events_of_devices_are_written_into_nats() -> anyhow::Result<()> {
 /// Runs one of the package's test files against `cluster`.
 async fn run(cluster: &Cluster, tests: &str, more: &[(&str, &str)]) -> anyhow::Result<()> {
     let Some(python) = python_with("import websockets, pytest").await else {
-        not_run("no python with websockets and pytest");
+        not_run("requires Python with websockets and pytest");
         return Ok(());
     };
     let api: Vec<_> = cluster.nodes.iter().map(|node| node.api_url()).collect();
@@ -60,7 +60,7 @@ async fn run(cluster: &Cluster, tests: &str, more: &[(&str, &str)]) -> anyhow::R
         .stdin(Stdio::null())
         .kill_on_drop(true);
     let ended = timeout(10 * HEAL_TIMEOUT + Duration::from_secs(60), pytest.output()).await;
-    let output = ended.context("the tests do not end")??;
+    let output = ended.context("Python tests timed out")??;
     let said = String::from_utf8_lossy(&output.stdout);
     ensure!(output.status.success(), "{said}\n{}", String::from_utf8_lossy(&output.stderr));
     ensure!(said.contains(" passed") && !said.contains("skipped"), "{said}");

@@ -43,15 +43,15 @@ async fn lives_on(cluster: &Cluster, devices: &[TestDevice], when: &str) -> anyh
     }
     for (device, before) in devices.iter().zip(epochs) {
         let now = device.attached(SPREAD_TIMEOUT).await?;
-        ensure!(now == before, "{}: {now:?} after {before:?}", device.device_id);
+        ensure!(now == before, "session of {} changed from {before:?} to {now:?}", device.device_id);
     }
     let now = asked.cluster().await?.term;
-    ensure!(now == term, "term {now} after {term}");
+    ensure!(now == term, "term changed from {term} to {now}");
     Ok(())
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn a_clock_that_jumps_by_an_hour_and_back_changes_nothing() -> anyhow::Result<()> {
+async fn leader_clock_jump_preserves_sessions_and_records() -> anyhow::Result<()> {
     retry_if_stalled(with_a_clock_that_jumps).await
 }
 
@@ -72,7 +72,7 @@ async fn with_a_clock_that_jumps() -> anyhow::Result<()> {
     lives_on(&cluster, &devices, "ahead").await?;
     other.stop().await?;
     other.start()?;
-    wait_until("a node that starts meanwhile warns of it", HEAL_TIMEOUT, async || {
+    wait_until("the restarted node logs a clock skew warning", HEAL_TIMEOUT, async || {
         let log = other.output()?;
         ensure!(log.contains("large clock skew") && log.contains(&jumping.name), "{log}");
         Ok(())
@@ -87,7 +87,7 @@ async fn with_a_clock_that_jumps() -> anyhow::Result<()> {
         for node in &cluster.nodes {
             for record in ["gone", "ahead-n1-0", "back-n1-0"] {
                 let record = node.api()?.device(record).await?;
-                ensure!(record.session.is_none(), "{} has {record:?}", node.name);
+                ensure!(record.session.is_none(), "{} still reports a session: {record:?}", node.name);
             }
         }
         Ok(())

@@ -7,7 +7,7 @@ use rollcall_cluster_tests::{
 };
 
 #[tokio::test(flavor = "multi_thread")]
-async fn a_voter_with_a_damaged_disk_refuses_to_start_and_is_replaced() -> anyhow::Result<()> {
+async fn voter_with_damaged_disk_refuses_to_start_and_is_replaced() -> anyhow::Result<()> {
     let cluster = Cluster::start(3).await?;
     DeviceBuilder::new("written-once", "disks").attach(&cluster.device_urls()).await?.shutdown().await;
     for damage in [Damage::Log, Damage::LogCut, Damage::Snapshot] {

@@ -26,18 +26,20 @@ fn marks() -> [&'static str; 5] {
 
 #[tokio::test]
 #[ignore = "it builds the shipped program"]
-async fn the_shipped_program_has_no_switches() -> anyhow::Result<()> {
+async fn shipped_binary_contains_no_failpoints() -> anyhow::Result<()> {
     let (shipped, with_faults) = (shipped_node()?, &binaries_with_faults().await?.rollcall);
     for mark in marks() {
-        ensure!(!contains(&shipped, mark)?, "the shipped program contains {mark:?}");
-        ensure!(contains(with_faults, mark)?, "{mark:?} is no mark: the program with switches lacks it too");
+        ensure!(!contains(&shipped, mark)?, "shipped binary contains {mark:?}");
+        ensure!(contains(with_faults, mark)?, "fault injection binary should contain {mark:?}");
     }
     Ok(())
 }
 
 /// Returns the features that Cargo enables in workspace packages when it builds `packages`.
 fn features(packages: &[&str]) -> anyhow::Result<Vec<String>> {
-    let workspace = Path::new(env!("CARGO_MANIFEST_DIR")).parent().context("there is no workspace")?;
+    let workspace = Path::new(env!("CARGO_MANIFEST_DIR"))
+        .parent()
+        .context("manifest directory should be inside the workspace")?;
     let tree = ["tree", "--locked", "--edges", "normal", "--prefix", "none", "--format", "{f}"];
     let output = Command::new(env!("CARGO"))
         .args(tree)
@@ -54,17 +56,17 @@ fn features(packages: &[&str]) -> anyhow::Result<Vec<String>> {
 /// Failpoints are compiled in by debug assertions or by the `fault-injection` feature, so the
 /// shipped build must have neither.
 #[test]
-fn what_is_shipped_is_built_without_switches_and_simulation() -> anyhow::Result<()> {
-    ensure!(DOCKERFILE.contains(&SHIPPED.join(" ")), "the image is built from other packages");
-    ensure!(DOCKERFILE.contains("--profile dist"), "the image is built by another profile");
+fn shipped_build_disables_failpoints_and_simulation() -> anyhow::Result<()> {
+    ensure!(DOCKERFILE.contains(&SHIPPED.join(" ")), "Dockerfile should build exactly the shipped packages");
+    ensure!(DOCKERFILE.contains("--profile dist"), "Dockerfile should use the `dist` profile");
     let (shipped, all) = (features(&SHIPPED)?, features(&["--workspace"])?);
     for feature in ["simulation", "fault-injection"] {
-        ensure!(!shipped.iter().any(|one| one == feature), "the node is built with the feature {feature}");
+        ensure!(!shipped.iter().any(|one| one == feature), "shipped build enables the feature {feature}");
         ensure!(
             all.iter().any(|one| one == feature),
-            "nothing has the feature {feature}: the test sees nothing"
+            "workspace build should enable the feature {feature}, or this check is vacuous"
         );
     }
-    ensure!(!MANIFEST.contains("debug-assertions"), "a profile says itself whether it is for development");
+    ensure!(!MANIFEST.contains("debug-assertions"), "no Cargo profile should override `debug-assertions`");
     Ok(())
 }

@@ -5,10 +5,10 @@ use anyhow::ensure;
 use rollcall_cluster_tests::{ClusterPlan, HEAL_TIMEOUT, Node, not_run, wait_until};
 
 #[tokio::test]
-async fn three_voters_elect_past_a_leader_that_reaches_one_of_them() -> anyhow::Result<()> {
+async fn partially_partitioned_leader_does_not_block_election() -> anyhow::Result<()> {
     let cluster = ClusterPlan::of(5).own_network().start().await?;
     let Some(network) = cluster.network() else {
-        not_run("five voters need a network of their own, and it is not permitted here");
+        not_run("requires permission to create an isolated network");
         return cluster.finish().await;
     };
     let leader = cluster.leader(HEAL_TIMEOUT).await?;
@@ -19,11 +19,11 @@ async fn three_voters_elect_past_a_leader_that_reaches_one_of_them() -> anyhow::
     let (three, fifth) = (&others[..3], &others[3]);
     network.part(&[host(&leader)], &[host(&three[1]), host(&three[2]), host(fifth)])?;
     network.part(&[host(fifth)], &[host(&three[0]), host(&three[1]), host(&three[2])])?;
-    wait_until("one of the three leads them", HEAL_TIMEOUT, async || {
+    wait_until("the three connected voters have elected a new leader", HEAL_TIMEOUT, async || {
         for node in three {
             let seen = node.api()?.cluster().await?;
             let is_new = three.iter().any(|one| one.name == seen.leader);
-            ensure!(seen.has_quorum && is_new, "{} sees {:?} lead", node.name, seen.leader);
+            ensure!(seen.has_quorum && is_new, "{} reports leader {:?}", node.name, seen.leader);
         }
         Ok(())
     })

@@ -7,10 +7,10 @@ use rollcall_cluster_tests::{
 };
 
 #[tokio::test(flavor = "multi_thread")]
-async fn a_full_disk_stops_its_node_alone_and_loses_nothing() -> anyhow::Result<()> {
+async fn full_disk_stops_only_its_node_without_data_loss() -> anyhow::Result<()> {
     let scratch = Scratch::new("disk")?;
     let Some(disk) = SmallDisk::mount(&scratch.path().join("small"), 64)? else {
-        not_run("a small file system cannot be mounted here");
+        not_run("requires permission to mount a small file system");
         return scratch.discard();
     };
     let folder = scratch.path().join("small").join("n3");
@@ -29,9 +29,9 @@ async fn a_full_disk_stops_its_node_alone_and_loses_nothing() -> anyhow::Result<
         full.ended(std::time::Duration::from_millis(100)).await
     })
     .await?;
-    ensure!(!status.success(), "it ended with {status}");
+    ensure!(!status.success(), "node should exit with a failure, got {status}");
     let said = full.output()?;
-    ensure!(said.contains("No space left"), "its log does not say why it stopped:\n{said}");
+    ensure!(said.contains("No space left"), "log should report the full disk:\n{said}");
 
     let late = DeviceBuilder::new("with-two", "disk").attach(&servers).await?;
     acknowledged.push(late);
@@ -41,7 +41,7 @@ async fn a_full_disk_stops_its_node_alone_and_loses_nothing() -> anyhow::Result<
     cluster.caught_up(HEAL_TIMEOUT).await?;
     for device in &acknowledged {
         let seen = full.api()?.device(&device.device_id).await?;
-        ensure!(seen.session.is_some(), "{} is lost: {seen:?}", device.device_id);
+        ensure!(seen.session.is_some(), "session of {} was lost: {seen:?}", device.device_id);
         full.api()?.echo("disk", &device.device_id).await?;
     }
     drop(acknowledged);

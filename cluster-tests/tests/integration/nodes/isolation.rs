@@ -29,7 +29,12 @@ async fn serves(isolation: &str, own: Served, forwarded: Served) -> anyhow::Resu
     }
     lease_lapsed(&holder).await?;
     let now = (served(&holder).await?, served(&caller).await?);
-    ensure!(now == (own, forwarded), "{isolation}: its own callers {:?}, others {:?}", now.0, now.1);
+    ensure!(
+        now == (own, forwarded),
+        "unexpected behaviour with {isolation}: local calls served: {:?}, forwarded calls served: {:?}",
+        now.0,
+        now.1
+    );
     ensure!(device.started() == [own, forwarded].iter().filter(|served| **served == Served::Yes).count());
     cluster.switch(&[]).await?;
     cluster.settled(HEAL_TIMEOUT).await?;
@@ -44,18 +49,18 @@ async fn serves(isolation: &str, own: Served, forwarded: Served) -> anyhow::Resu
 /// Waits until the metric reports the lease as held. The metric lags, so an earlier zero would not
 /// indicate a lapse.
 async fn lease_held(holder: &Node) -> anyhow::Result<()> {
-    wait_until("the metric shows the holder's lease", HEAL_TIMEOUT, async || {
+    wait_until("the metric reports the holder's lease as held", HEAL_TIMEOUT, async || {
         let left = lease_left(holder).await?;
-        ensure!(left > Some(0.0), "{left:?} is left of it");
+        ensure!(left > Some(0.0), "remaining lease time is {left:?}");
         Ok(())
     })
     .await
 }
 
 async fn lease_lapsed(holder: &Node) -> anyhow::Result<()> {
-    wait_until("the holder's lease has lapsed", HEAL_TIMEOUT, async || {
+    wait_until("the holder's lease has expired", HEAL_TIMEOUT, async || {
         let left = lease_left(holder).await?;
-        ensure!(left == Some(0.0), "{left:?} is left of it");
+        ensure!(left == Some(0.0), "remaining lease time is {left:?}");
         Ok(())
     })
     .await
@@ -78,18 +83,18 @@ async fn served(through: &Node) -> anyhow::Result<Served> {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn a_node_that_is_cut_off_alone_is_not_ready() -> anyhow::Result<()> {
+async fn isolated_node_is_not_ready() -> anyhow::Result<()> {
     let cluster = ClusterPlan::of(3).with_faults().start().await?;
     let (_, _, alone) = cluster.leader_and_two_others().await?;
     alone.switch(&[Failpoint::RaftCut]).await?;
-    wait_until("it says that others know better", HEAL_TIMEOUT, async || {
+    wait_until("the isolated node reports that it is not ready", HEAL_TIMEOUT, async || {
         let (status, reasons) = alone.get("/readyz").await?;
         ensure!(status == 503 && reasons.contains("no leader with a quorum"), "{status}: {reasons}");
         Ok(())
     })
     .await?;
     alone.switch(&[]).await?;
-    wait_until("it is ready again", HEAL_TIMEOUT, async || {
+    wait_until("the node is ready again", HEAL_TIMEOUT, async || {
         let (status, said) = alone.get("/readyz").await?;
         ensure!(status == 200 && said.starts_with("ready"), "{status}: {said}");
         Ok(())
@@ -99,16 +104,16 @@ async fn a_node_that_is_cut_off_alone_is_not_ready() -> anyhow::Result<()> {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn a_fenced_node_serves_nobody() -> anyhow::Result<()> {
+async fn fence_mode_serves_no_calls() -> anyhow::Result<()> {
     serves("fence", Served::No, Served::No).await
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn by_default_it_serves_its_own_callers() -> anyhow::Result<()> {
+async fn serve_local_mode_serves_only_local_calls() -> anyhow::Result<()> {
     serves("serve_local", Served::Yes, Served::No).await
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn a_node_that_serves_all_takes_forwarded_calls_too() -> anyhow::Result<()> {
+async fn serve_all_mode_serves_local_and_forwarded_calls() -> anyhow::Result<()> {
     serves("serve_all", Served::Yes, Served::Yes).await
 }

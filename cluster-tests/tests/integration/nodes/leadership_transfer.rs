@@ -21,7 +21,7 @@ async fn stop_the_leader(cluster: &Cluster) -> anyhow::Result<Option<String>> {
     let before = leader.api()?.cluster().await?;
     let asked = [said(&one, TAKES_OVER)?, said(&two, TAKES_OVER)?];
     let voted = said(&one, LETS_GO)? + said(&two, LETS_GO)? + said(&leader, LETS_GO)?;
-    ensure!(leader.stop().await?.success(), "it did not stop cleanly:\n{}", leader.output()?);
+    ensure!(leader.stop().await?.success(), "leader did not stop cleanly:\n{}", leader.output()?);
     let successor = cluster.leader(HEAL_TIMEOUT).await?;
     let by_leader = said(&leader, LETS_GO)?;
     let at = usize::from(successor.name == two.name);
@@ -41,11 +41,11 @@ async fn stop_the_leader(cluster: &Cluster) -> anyhow::Result<Option<String>> {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn a_leader_that_is_told_to_stop_lets_another_one_lead_at_once() -> anyhow::Result<()> {
+async fn leader_transfers_leadership_on_shutdown() -> anyhow::Result<()> {
     retry_if_stalled(async || {
         let cluster = Cluster::start(3).await?;
         if let Some(why_not) = stop_the_leader(&cluster).await? {
-            anyhow::bail!("leadership was not handed over: {why_not}");
+            anyhow::bail!("leadership was not transferred: {why_not}");
         }
         cluster.finish().await
     })

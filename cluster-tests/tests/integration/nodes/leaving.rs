@@ -22,7 +22,7 @@ async fn prestop(cluster: &Cluster, node: &Node, give_up: &str) -> anyhow::Resul
 }
 
 async fn says(process: &Process, words: &str) -> anyhow::Result<()> {
-    wait_until(&format!("it says {words:?}"), SPREAD_TIMEOUT, async || {
+    wait_until(&format!("the process prints {words:?}"), SPREAD_TIMEOUT, async || {
         ensure!(process.output().contains(words), "{:?}", process.output());
         Ok(())
     })
@@ -35,11 +35,11 @@ async fn health(node: &Node, which: &str) -> anyhow::Result<CliOutput> {
 
 async fn state_of(seen_by: &Node, node: &Node) -> anyhow::Result<NodeState> {
     let nodes = seen_by.api()?.nodes().await?;
-    Ok(nodes.iter().find(|seen| seen.name == node.name).context("it is no member")?.state())
+    Ok(nodes.iter().find(|seen| seen.name == node.name).context("node is not a cluster member")?.state())
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn an_operator_drains_the_leader_and_follows_it_to_its_end() -> anyhow::Result<()> {
+async fn draining_leader_reports_progress_and_stops_cleanly() -> anyhow::Result<()> {
     retry_if_stalled(drain_the_leader).await
 }
 
@@ -58,17 +58,17 @@ async fn drain_the_leader() -> anyhow::Result<()> {
 
     let drained = other.cli(&["drain", &leader.name]).await?;
     ensure!(drained.code == Some(0), "{drained:?}");
-    ensure!(drained.stdout.contains("is draining: "), "it shows how far it is: {drained:?}");
+    ensure!(drained.stdout.contains("is draining: "), "drain should print its progress: {drained:?}");
     ensure!(
         drained.stdout.contains("has drained and is stopping (0 devices, 0 calls in flight left)"),
         "{drained:?}"
     );
     let status = leader.ended(HEAL_TIMEOUT).await?;
-    ensure!(status.success(), "it ended with {status}");
-    ensure!(leader.output()?.contains("transferred leadership"), "it led until its end");
-    running.await?.context("a call in flight is let finish")?;
+    ensure!(status.success(), "drained node exited with {status}");
+    ensure!(leader.output()?.contains("transferred leadership"), "drained leader should transfer leadership");
+    running.await?.context("in-flight call should finish during the drain")?;
     let answer = other.api()?.call(call("movers", "echo")).await?;
-    ensure!(answer.node == other.name, "the device is at {}", answer.node);
+    ensure!(answer.node == other.name, "device is attached to the wrong node {}", answer.node);
 
     leader.start()?;
     cluster.settled(HEAL_TIMEOUT).await?;
@@ -90,11 +90,11 @@ async fn drain_the_leader() -> anyhow::Result<()> {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn a_drain_that_would_cost_the_quorum_waits_and_can_be_undone() -> anyhow::Result<()> {
+async fn drain_that_risks_quorum_waits_and_can_be_cancelled() -> anyhow::Result<()> {
     let cluster = ClusterPlan::of(3).flag("drain-grace", "2s").start().await?;
     let (leader, asked, down) = cluster.leader_and_two_others().await?;
     down.kill9()?;
-    wait_until("it is seen down", HEAL_TIMEOUT, async || {
+    wait_until("the killed node is reported as down", HEAL_TIMEOUT, async || {
         ensure!(state_of(&leader, &down).await? == NodeState::Down);
         Ok(())
     })
@@ -102,7 +102,10 @@ async fn a_drain_that_would_cost_the_quorum_waits_and_can_be_undone() -> anyhow:
     let drain = ["drain", asked.name.as_str()];
     let mut waiting = leader.start_cli("drain", &drain, cluster.scratch()).await?;
     says(&waiting, &format!("{} is waiting: {} is down", asked.name, down.name)).await?;
-    ensure!(state_of(&leader, &asked).await? == NodeState::Up, "nothing has happened yet");
+    ensure!(
+        state_of(&leader, &asked).await? == NodeState::Up,
+        "node should stay up while its drain is waiting"
+    );
     ensure!(health(&asked, "--ready").await?.code == Some(0));
     // Cancelling the drain returns the node to service.
     waiting.kill();
@@ -120,16 +123,16 @@ async fn a_drain_that_would_cost_the_quorum_waits_and_can_be_undone() -> anyhow:
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn of_two_nodes_that_are_to_stop_one_is_let_go() -> anyhow::Result<()> {
+async fn concurrent_prestops_release_one_node_at_a_time() -> anyhow::Result<()> {
     let cluster = ClusterPlan::of(3).flag("drain-grace", "2s").start().await?;
     let (leader, one, two) = cluster.leader_and_two_others().await?;
     let mut asked = [
         (one.clone(), prestop(&cluster, &one, "2m").await?),
         (two.clone(), prestop(&cluster, &two, "2m").await?),
     ];
-    let first = wait_until("one is let go", SPREAD_TIMEOUT, async || {
+    let first = wait_until("one prestop process has exited", SPREAD_TIMEOUT, async || {
         let at = asked.iter_mut().position(|(_, asking)| matches!(asking.ended(), Ok(Some(_))));
-        at.context("neither")
+        at.context("both prestop processes are still waiting")
     })
     .await?;
     let (gone, mut second) = match asked {
@@ -137,17 +140,23 @@ async fn of_two_nodes_that_are_to_stop_one_is_let_go() -> anyhow::Result<()> {
         [first_of_two, second_of_two] => (second_of_two.0, first_of_two),
     };
     says(&second.1, "waiting: ").await?;
-    ensure!(state_of(&leader, &gone).await? == NodeState::Draining, "the cluster knows");
+    ensure!(
+        state_of(&leader, &gone).await? == NodeState::Draining,
+        "leader should report the released node as draining"
+    );
     ensure!(
         health(&gone, "--ready").await?.code == Some(1) && health(&gone, "--live").await?.code == Some(0)
     );
     ensure!(gone.stop().await?.success());
     ensure!(
         second.1.ended()?.is_none(),
-        "the second is let go while the first is down: {}",
+        "second prestop exited while the first node was down: {}",
         second.1.output()
     );
-    ensure!(health(&gone, "--live").await?.code == Some(3), "nobody answers");
+    ensure!(
+        health(&gone, "--live").await?.code == Some(3),
+        "health check of the stopped node should exit with code 3"
+    );
 
     gone.start()?;
     let status = second.1.wait(HEAL_TIMEOUT).await?;
@@ -159,7 +168,7 @@ async fn of_two_nodes_that_are_to_stop_one_is_let_go() -> anyhow::Result<()> {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn who_waits_in_vain_gives_up_and_both_sides_say_so() -> anyhow::Result<()> {
+async fn prestop_timeout_is_reported_by_cli_and_node() -> anyhow::Result<()> {
     let cluster = ClusterPlan::of(3).start().await?;
     let (_, asked, down) = cluster.leader_and_two_others().await?;
     down.kill9()?;
@@ -175,12 +184,12 @@ async fn who_waits_in_vain_gives_up_and_both_sides_say_so() -> anyhow::Result<()
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn the_doctor_finds_the_node_that_is_down() -> anyhow::Result<()> {
+async fn doctor_reports_down_node() -> anyhow::Result<()> {
     let cluster = ClusterPlan::of(3).start().await?;
     let (leader, _, down) = cluster.leader_and_two_others().await?;
     let examined = async || leader.cli(&["doctor", "--output", "json"]).await;
     let well: serde_json::Value = serde_json::from_str(&examined().await?.stdout)?;
-    let nodes = well["nodes"].as_array().context("no nodes")?;
+    let nodes = well["nodes"].as_array().context("doctor output has no `nodes` array")?;
     ensure!(nodes.len() == 3, "{well}");
     for node in nodes {
         ensure!(node["ready"] == true && node["fsync_s"].as_f64() > Some(0.0), "{node}");
@@ -192,11 +201,11 @@ async fn the_doctor_finds_the_node_that_is_down() -> anyhow::Result<()> {
         ensure!(node["names"].as_array().is_some_and(|names| !names.is_empty()), "{node}");
     }
     down.kill9()?;
-    wait_until("the doctor sees it", HEAL_TIMEOUT, async || {
+    wait_until("`rollcall doctor` reports the node that is down", HEAL_TIMEOUT, async || {
         let ran = examined().await?;
         ensure!(ran.code == Some(1), "{ran:?}");
         let found: serde_json::Value = serde_json::from_str(&ran.stdout)?;
-        let findings = found["findings"].as_array().context("no findings")?;
+        let findings = found["findings"].as_array().context("doctor output has no `findings` array")?;
         let about = |name: &str| {
             findings.iter().any(|finding| finding["about"] == name && finding["severity"] == "BAD")
         };
@@ -210,7 +219,7 @@ async fn the_doctor_finds_the_node_that_is_down() -> anyhow::Result<()> {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn what_is_logged_changes_while_nodes_run() -> anyhow::Result<()> {
+async fn log_level_can_be_changed_at_runtime() -> anyhow::Result<()> {
     let scratch = rollcall_cluster_tests::Scratch::new("reload")?;
     let file = scratch.path().join("rollcall.toml");
     std::fs::write(&file, "log_level = \"warn\"\n")?;
@@ -227,7 +236,8 @@ async fn what_is_logged_changes_while_nodes_run() -> anyhow::Result<()> {
     ensure!(wrong.code == Some(1) && wrong.stderr.contains("INVALID_ARGUMENT"), "{wrong:?}");
 
     std::fs::write(&file, "log_level = \"info\"\ndrain_grace = \"7s\"\n")?;
-    let pid = rustix::process::Pid::from_raw(i32::try_from(node.pid()?)?).context("a process id")?;
+    let pid = rustix::process::Pid::from_raw(i32::try_from(node.pid()?)?)
+        .context("node should have a valid process ID")?;
     rustix::process::kill_process(pid, rustix::process::Signal::HUP)?;
     node.logged("need_restart=\"drain_grace\"").await?;
     ensure!(level(&[]).await? == "info");

@@ -46,13 +46,17 @@ async fn seen(from: &Node) -> anyhow::Result<(u32, Vec<u32>)> {
 }
 
 async fn levels_are(cluster: &Cluster, level: u32, of_nodes: &[u32]) -> anyhow::Result<()> {
-    wait_until(&format!("level {level} with nodes {of_nodes:?}"), HEAL_TIMEOUT, async || {
-        for node in cluster.running() {
-            let seen = seen(&node).await?;
-            ensure!(seen == (level, of_nodes.to_vec()), "{} sees {seen:?}", node.name);
-        }
-        Ok(())
-    })
+    wait_until(
+        &format!("the cluster is at feature level {level} with node levels {of_nodes:?}"),
+        HEAL_TIMEOUT,
+        async || {
+            for node in cluster.running() {
+                let seen = seen(&node).await?;
+                ensure!(seen == (level, of_nodes.to_vec()), "{} reports {seen:?}", node.name);
+            }
+            Ok(())
+        },
+    )
     .await
 }
 
@@ -119,7 +123,7 @@ async fn is_refused(node: &Node) -> anyhow::Result<()> {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn the_level_rises_once_every_node_allows_it_and_there_is_no_way_back() -> anyhow::Result<()> {
+async fn feature_level_rises_irreversibly_once_all_nodes_support_it() -> anyhow::Result<()> {
     let mut cluster = ClusterPlan::of(3).prepare().await?;
     let (one, two, old) = (cluster.node("n1")?, cluster.node("n2")?, cluster.node("n3")?);
     one.start()?;
@@ -135,7 +139,7 @@ async fn the_level_rises_once_every_node_allows_it_and_there_is_no_way_back() ->
             let status = error.downcast_ref::<Status>().with_context(|| format!("{error:#}"))?;
             ensure!(status.code() == Code::FailedPrecondition, "{status:?}");
         }
-        Ok(written) => bail!("what not all members read was written: {written:?}"),
+        Ok(written) => bail!("entry that some members cannot decode was accepted: {written:?}"),
     }
 
     policies_are_refused(&old).await?;
@@ -155,14 +159,14 @@ async fn the_level_rises_once_every_node_allows_it_and_there_is_no_way_back() ->
     let calls: u64 = calls.stop().await?.iter().sum();
     ensure!(calls > 100, "only {calls} calls were made");
     called.shutdown().await;
-    wait_until("the metric shows it", SPREAD_TIMEOUT, async || {
+    wait_until("the metric reports the new feature level", SPREAD_TIMEOUT, async || {
         let level = metric(&two, "rollcall_feature_level").await?;
-        ensure!(level == f64::from(NEWEST), "the level is {level}");
+        ensure!(level == f64::from(NEWEST), "metric reports feature level {level}");
         Ok(())
     })
     .await?;
     let shown = two.cli(&["cluster", "status", "--output", "json"]).await?.json()?;
-    ensure!(shown["feature_level"] == NEWEST, "the command does not show it: {shown}");
+    ensure!(shown["feature_level"] == NEWEST, "`cluster status` should show the new feature level: {shown}");
 
     // From here on, nodes with a lower feature level are rejected.
     ensure!(old.stop().await?.success(), "{} did not stop cleanly", old.name);

@@ -25,7 +25,7 @@ async fn succeeds(node: &Node, arguments: &[&str]) -> anyhow::Result<()> {
 /// Runs a CLI command that must fail with `reason`.
 async fn refused(node: &Node, arguments: &[&str], reason: &str) -> anyhow::Result<()> {
     // The leader may be running its own membership change, such as admitting a node.
-    let ran = wait_until("no other change is under way", HEAL_TIMEOUT, async || {
+    let ran = wait_until("no other membership change is in progress", HEAL_TIMEOUT, async || {
         let ran = node.cli(arguments).await?;
         ensure!(!ran.stderr.contains("CHANGE_IN_PROGRESS"), "{ran:?}");
         Ok(ran)
@@ -33,7 +33,7 @@ async fn refused(node: &Node, arguments: &[&str], reason: &str) -> anyhow::Resul
     .await?;
     ensure!(
         ran.code == Some(1) && ran.stderr.contains(reason),
-        "{arguments:?} is not refused with {reason}: {ran:?}"
+        "{arguments:?} should fail with {reason}: {ran:?}"
     );
     Ok(())
 }
@@ -41,12 +41,19 @@ async fn refused(node: &Node, arguments: &[&str], reason: &str) -> anyhow::Resul
 /// Returns the node called `name`, as reported by `from`.
 async fn seen(from: &Node, name: &str) -> anyhow::Result<api::Node> {
     let nodes = from.api()?.nodes().await?;
-    nodes.into_iter().find(|node| node.name == name).with_context(|| format!("{} sees no {name}", from.name))
+    nodes
+        .into_iter()
+        .find(|node| node.name == name)
+        .with_context(|| format!("{} does not list {name}", from.name))
 }
 
 async fn votes(from: &Node, name: &str) -> anyhow::Result<()> {
     let node = seen(from, name).await?;
-    ensure!(matches!(node.role(), NodeRole::Voter | NodeRole::Leader), "{} sees {node:?}", from.name);
+    ensure!(
+        matches!(node.role(), NodeRole::Voter | NodeRole::Leader),
+        "expected a voter, but {} reports {node:?}",
+        from.name
+    );
     Ok(())
 }
 
@@ -54,12 +61,15 @@ async fn votes(from: &Node, name: &str) -> anyhow::Result<()> {
 async fn changed_one_at_a_time(cluster: &Cluster, by: &Node) -> anyhow::Result<()> {
     let voters = by.voters(&cluster.scratch().path().join("judged-log")).await?;
     let found = one_voter_change_at_a_time(&voters);
-    ensure!(found.is_empty() && voters.len() > 1, "{found:?} in {voters:?}");
+    ensure!(
+        found.is_empty() && voters.len() > 1,
+        "voter set should change, one voter at a time: found {found:?} in {voters:?}"
+    );
     Ok(())
 }
 
 async fn becomes_voter(from: &Node, name: &str) -> anyhow::Result<()> {
-    wait_until(&format!("{name} votes"), HEAL_TIMEOUT, async || votes(from, name).await).await
+    wait_until(&format!("{name} is a voter"), HEAL_TIMEOUT, async || votes(from, name).await).await
 }
 
 /// Checks that a removed node logs the reason and exits without reporting a failure to its
@@ -83,7 +93,7 @@ fn archives(node: &Node) -> anyhow::Result<Vec<String>> {
 }
 
 async fn not_connected(from: &Node, device: &str) -> anyhow::Result<()> {
-    wait_until(&format!("{} sees no session of {device}", from.name), SPREAD_TIMEOUT, async || {
+    wait_until(&format!("{} reports no session for {device}", from.name), SPREAD_TIMEOUT, async || {
         let device = from.api()?.device(device).await?;
         ensure!(device.session.is_none(), "{device:?}");
         Ok(())
@@ -92,7 +102,7 @@ async fn not_connected(from: &Node, device: &str) -> anyhow::Result<()> {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn a_removed_follower_stops_and_comes_back_as_a_new_node() -> anyhow::Result<()> {
+async fn removed_follower_stops_and_rejoins_as_new_node() -> anyhow::Result<()> {
     let cluster = Cluster::start(3).await?;
     let (leader, removed, other) = cluster.leader_and_two_others().await?;
     let device = DeviceBuilder::new("left-behind", "members").attach(&[removed.device_url()]).await?;
@@ -107,14 +117,18 @@ async fn a_removed_follower_stops_and_comes_back_as_a_new_node() -> anyhow::Resu
         not_connected(node, "left-behind").await?;
         ensure!(seen(node, &removed.name).await.is_err(), "{} still lists {}", node.name, removed.name);
     }
-    ensure!(leader.api()?.cluster().await?.voters == 2, "the vote was kept");
+    ensure!(leader.api()?.cluster().await?.voters == 2, "removed node should no longer count as a voter");
     refused(&other, &["nodes", "remove", &removed.name], "UNKNOWN_NODE").await?;
 
     removed.start()?;
     cluster.settled(FORM_TIMEOUT).await?;
     let back = seen(&leader, &removed.name).await?;
-    ensure!(back.node_id > 3, "the id {} was given again", back.node_id);
-    ensure!(archives(&removed)?.len() == 1, "the old data is not put aside: {:?}", archives(&removed)?);
+    ensure!(back.node_id > 3, "node ID {} was reused", back.node_id);
+    ensure!(
+        archives(&removed)?.len() == 1,
+        "expected one archive of the old data, got {:?}",
+        archives(&removed)?
+    );
     becomes_voter(&leader, &removed.name).await?;
     let (holder, _) = device.attached(HEAL_TIMEOUT).await?;
     ensure!(holder == removed.name, "{holder}");
@@ -123,7 +137,7 @@ async fn a_removed_follower_stops_and_comes_back_as_a_new_node() -> anyhow::Resu
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn a_removed_leader_hands_over_first() -> anyhow::Result<()> {
+async fn removed_leader_stops_and_another_voter_takes_over() -> anyhow::Result<()> {
     retry_if_stalled(remove_the_leader).await
 }
 
@@ -134,12 +148,12 @@ async fn remove_the_leader() -> anyhow::Result<()> {
     stops_as_removed(&leader).await?;
     cluster.settled(HEAL_TIMEOUT).await?;
     let successor = cluster.leader(HEAL_TIMEOUT).await?;
-    ensure!([&one.name, &two.name].contains(&&successor.name), "{} leads", successor.name);
+    ensure!([&one.name, &two.name].contains(&&successor.name), "unexpected leader {}", successor.name);
     cluster.finish().await
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn a_removal_that_would_cost_the_quorum_is_refused() -> anyhow::Result<()> {
+async fn removal_that_risks_quorum_is_rejected() -> anyhow::Result<()> {
     retry_if_stalled(remove_nodes_while_one_is_down).await
 }
 
@@ -165,7 +179,7 @@ async fn remove_nodes_while_one_is_down() -> anyhow::Result<()> {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn a_demoted_node_stays_a_learner_until_it_is_promoted() -> anyhow::Result<()> {
+async fn demoted_node_stays_learner_until_promoted() -> anyhow::Result<()> {
     retry_if_stalled(demote_and_promote).await
 }
 
@@ -178,8 +192,11 @@ async fn demote_and_promote() -> anyhow::Result<()> {
     ensure!(ran.json()?["change"] == "demoted", "{ran:?}");
     let until = Instant::now() + WATCHED;
     while Instant::now() < until {
-        ensure!(seen(&leader, &demoted.name).await?.role() == NodeRole::Learner, "it votes again");
-        other.api()?.echo("members", "kept").await.context("a learner's device is called")?;
+        ensure!(
+            seen(&leader, &demoted.name).await?.role() == NodeRole::Learner,
+            "demoted node should remain a learner"
+        );
+        other.api()?.echo("members", "kept").await.context("device on a learner should be callable")?;
         tokio::time::sleep(Duration::from_millis(200)).await;
     }
     refused(&other, &["cluster", "transfer-leadership", "--to", &demoted.name], "NOT_A_VOTER").await?;
@@ -190,22 +207,25 @@ async fn demote_and_promote() -> anyhow::Result<()> {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn leadership_moves_where_it_is_asked_to() -> anyhow::Result<()> {
+async fn leadership_transfers_to_requested_node() -> anyhow::Result<()> {
     let cluster = Cluster::start(3).await?;
     let (leader, one, two) = cluster.leader_and_two_others().await?;
     let moved =
         two.cli(&["cluster", "transfer-leadership", "--to", &one.name, "--output", "json"]).await?.json()?;
     ensure!(moved["from"] == leader.name.as_str() && moved["to"] == one.name.as_str(), "{moved}");
-    ensure!(cluster.leader(SPREAD_TIMEOUT).await?.name == one.name, "another one leads");
+    ensure!(
+        cluster.leader(SPREAD_TIMEOUT).await?.name == one.name,
+        "requested node did not become the leader"
+    );
     let again = one.cli(&["cluster", "transfer-leadership", "--output", "json"]).await?.json()?;
-    let to = again["to"].as_str().context("it does not say to whom")?;
+    let to = again["to"].as_str().context("transfer output has no `to` field")?;
     ensure!(to != one.name && cluster.leader(SPREAD_TIMEOUT).await?.name == to, "{again}");
     refused(&two, &["cluster", "transfer-leadership", "--to", "n9"], "UNKNOWN_NODE").await?;
     cluster.finish().await
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn a_paused_node_that_returns_causes_no_election() -> anyhow::Result<()> {
+async fn resumed_node_does_not_trigger_election() -> anyhow::Result<()> {
     retry_if_stalled(pause_and_return).await
 }
 
@@ -214,7 +234,7 @@ async fn pause_and_return() -> anyhow::Result<()> {
     let (leader, paused, _) = cluster.leader_and_two_others().await?;
     let before = leader.api()?.cluster().await?;
     paused.pause()?;
-    wait_until("its lease lapses", HEAL_TIMEOUT, async || {
+    wait_until("the paused node's lease has expired", HEAL_TIMEOUT, async || {
         let node = seen(&leader, &paused.name).await?;
         ensure!(node.state() == api::NodeState::Down, "{node:?}");
         Ok(())
@@ -223,12 +243,15 @@ async fn pause_and_return() -> anyhow::Result<()> {
     paused.resume()?;
     cluster.settled(HEAL_TIMEOUT).await?;
     let after = leader.api()?.cluster().await?;
-    ensure!(after.term == before.term && after.leader == before.leader, "{before:?}, then {after:?}");
+    ensure!(
+        after.term == before.term && after.leader == before.leader,
+        "leader or term changed from {before:?} to {after:?}"
+    );
     cluster.finish().await
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn a_spare_node_takes_the_place_of_a_removed_voter() -> anyhow::Result<()> {
+async fn spare_node_replaces_removed_voter() -> anyhow::Result<()> {
     retry_if_stalled(replace_a_voter_with_a_spare).await
 }
 
@@ -242,20 +265,25 @@ async fn replace_a_voter_with_a_spare() -> anyhow::Result<()> {
     spare.start()?;
     cluster.settled(FORM_TIMEOUT).await?;
     let (leader, lost) = leader_and_another_founder(&cluster).await?;
-    ensure!(seen(&leader, &spare.name).await?.role() == NodeRole::Learner, "there are four voters");
+    ensure!(
+        seen(&leader, &spare.name).await?.role() == NodeRole::Learner,
+        "spare node should join as a learner"
+    );
     refused(&spare, &["nodes", "promote", &spare.name], "VOTERS_COMPLETE").await?;
     lost.kill9()?;
     succeeds(&spare, &["nodes", "remove", &lost.name]).await?;
     becomes_voter(&leader, &spare.name).await?;
-    ensure!(leader.api()?.cluster().await?.voters == 3, "not three voters");
-    ensure!(seen(&leader, &guest.name).await?.role() == NodeRole::Learner, "it votes all the same");
+    ensure!(leader.api()?.cluster().await?.voters == 3, "cluster should have three voters");
+    ensure!(
+        seen(&leader, &guest.name).await?.role() == NodeRole::Learner,
+        "node with --never-votes should remain a learner"
+    );
     changed_one_at_a_time(&cluster, &leader).await?;
     cluster.finish().await
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn a_lost_disk_is_refused_until_the_node_is_removed_and_a_learner_replaces_itself() -> anyhow::Result<()>
-{
+async fn wiped_voter_needs_removal_but_wiped_learner_rejoins() -> anyhow::Result<()> {
     retry_if_stalled(lose_disks).await
 }
 
@@ -276,7 +304,7 @@ async fn lose_disks() -> anyhow::Result<()> {
     learner.kill9()?;
     learner.wipe()?;
     learner.start()?;
-    wait_until("the learner is back under another id", HEAL_TIMEOUT, async || {
+    wait_until("the learner has rejoined with a new ID", HEAL_TIMEOUT, async || {
         let back = seen(&leader, &learner.name).await?;
         ensure!(back.node_id > 4 && back.state() == api::NodeState::Up, "{back:?}");
         Ok(())
@@ -286,18 +314,18 @@ async fn lose_disks() -> anyhow::Result<()> {
     succeeds(&leader, &["nodes", "remove", &lost.name]).await?;
     lost.start()?;
     cluster.settled(FORM_TIMEOUT).await?;
-    ensure!(seen(&leader, &lost.name).await?.node_id > 5, "an id was given again");
+    ensure!(seen(&leader, &lost.name).await?.node_id > 5, "node ID was reused");
     cluster.finish().await
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn a_crashed_voter_with_ephemeral_storage_replaces_itself() -> anyhow::Result<()> {
+async fn crashed_voter_with_ephemeral_storage_replaces_itself() -> anyhow::Result<()> {
     let cluster = ClusterPlan::of(3).flag("leave-on-stop", "always").start().await?;
     let (leader, crashed, _) = cluster.leader_and_two_others().await?;
     crashed.kill9()?;
     crashed.wipe()?;
     crashed.start()?;
-    wait_until("the node votes again, with a new id", FORM_TIMEOUT, async || {
+    wait_until("the node is a voter again with a new ID", FORM_TIMEOUT, async || {
         let back = seen(&leader, &crashed.name).await?;
         ensure!(back.node_id > 3 && back.role() == api::NodeRole::Voter, "{back:?}");
         Ok(())
@@ -308,12 +336,12 @@ async fn a_crashed_voter_with_ephemeral_storage_replaces_itself() -> anyhow::Res
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn a_node_without_a_quorum_reports_no_leader_and_no_failure_tolerance() -> anyhow::Result<()> {
+async fn node_without_quorum_reports_no_leader_or_failure_tolerance() -> anyhow::Result<()> {
     let cluster = Cluster::start(3).await?;
     let (leader, one, two) = cluster.leader_and_two_others().await?;
     one.kill9()?;
     two.kill9()?;
-    wait_until("the former leader reports the loss", HEAL_TIMEOUT, async || {
+    wait_until("the previous leader reports the loss of quorum", HEAL_TIMEOUT, async || {
         let status = leader.cli(&["cluster", "status", "--output", "json"]).await?.json()?;
         ensure!(status["has_quorum"] == false && status["failure_tolerance"] == 0, "{status}");
         for gauge in ["rollcall_raft_has_leader", "rollcall_raft_is_leader", "rollcall_failure_tolerance"] {
@@ -331,7 +359,7 @@ async fn a_node_without_a_quorum_reports_no_leader_and_no_failure_tolerance() ->
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn a_disk_that_was_set_back_is_refused() -> anyhow::Result<()> {
+async fn rolled_back_disk_is_rejected() -> anyhow::Result<()> {
     retry_if_stalled(restore_old_disks).await
 }
 
@@ -373,7 +401,7 @@ async fn restore_old_disks() -> anyhow::Result<()> {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn a_node_is_found_at_its_new_addresses() -> anyhow::Result<()> {
+async fn node_is_reachable_after_address_change() -> anyhow::Result<()> {
     retry_if_stalled(change_addresses).await
 }
 
@@ -388,11 +416,15 @@ async fn change_addresses() -> anyhow::Result<()> {
         cluster.settled(FORM_TIMEOUT).await?;
         for node in cluster.running() {
             let known = seen(&node, &moving).await?;
-            ensure!(known.peer_addr == moved.peer_addr(), "{} knows {known:?}", node.name);
+            ensure!(
+                known.peer_addr == moved.peer_addr(),
+                "{} has a stale peer address: {known:?}",
+                node.name
+            );
         }
         let name = format!("at-{moving}");
         let device = DeviceBuilder::new(&name, "moving").attach(&[moved.device_url()]).await?;
-        wait_until("its device is called through a node that stayed", HEAL_TIMEOUT, async || {
+        wait_until("the moved node's device is callable through another node", HEAL_TIMEOUT, async || {
             two.api()?.echo("moving", &name).await
         })
         .await?;
@@ -410,7 +442,7 @@ async fn leader_and_another_founder(cluster: &Cluster) -> anyhow::Result<(Arc<No
             return Ok((leader, cluster.node(name)?));
         }
     }
-    bail!("no other founder")
+    bail!("no founder other than the leader")
 }
 
 /// Makes every node acknowledge a few more Raft entries.

@@ -22,17 +22,21 @@ const DELAY: Duration = Duration::from_millis(100);
 async fn unchanged(cluster: &Cluster, term: u64, device: &TestDevice, epoch: u64) -> anyhow::Result<()> {
     for node in &cluster.nodes {
         let nodes = node.api()?.nodes().await?;
-        ensure!(nodes.iter().all(|seen| seen.state() == NodeState::Up), "{} sees {nodes:?}", node.name);
+        ensure!(
+            nodes.iter().all(|seen| seen.state() == NodeState::Up),
+            "all nodes should be up, but {} reports {nodes:?}",
+            node.name
+        );
         let now = node.api()?.cluster().await?.term;
-        ensure!(now == term, "{} has term {now} after {term}", node.name);
+        ensure!(now == term, "term on {} changed from {term} to {now}", node.name);
     }
     let (_, now) = device.attached(SPREAD_TIMEOUT).await?;
-    ensure!(now == epoch, "epoch {now} after {epoch}");
+    ensure!(now == epoch, "epoch changed from {epoch} to {now}");
     Ok(())
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn a_node_without_links_keeps_its_lease_its_devices_and_its_own_callers() -> anyhow::Result<()> {
+async fn node_without_links_keeps_lease_and_serves_local_calls() -> anyhow::Result<()> {
     retry_if_stalled(without_links).await
 }
 
@@ -56,7 +60,7 @@ async fn without_links() -> anyhow::Result<()> {
         ensure!(brief == ("HOLDER_UNREACHABLE", "NOT_EXECUTED"), "{refused:?}");
         Ok(())
     };
-    wait_until("calls from elsewhere are refused", SPREAD_TIMEOUT, &refused).await?;
+    wait_until("calls through other nodes are rejected", SPREAD_TIMEOUT, &refused).await?;
     let until = Instant::now() + BEYOND_A_LEASE;
     while Instant::now() < until {
         refused().await?;
@@ -67,14 +71,16 @@ async fn without_links() -> anyhow::Result<()> {
         unchanged(&cluster, term, &device, epoch).await?;
     }
     holder.switch(&[]).await?;
-    wait_until("calls go through again", HEAL_TIMEOUT, async || caller.api()?.echo("wired", "behind").await)
-        .await?;
+    wait_until("forwarded calls succeed again", HEAL_TIMEOUT, async || {
+        caller.api()?.echo("wired", "behind").await
+    })
+    .await?;
     unchanged(&cluster, term, &device, epoch).await?;
     cluster.finish().await
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn a_slow_wire_costs_time_and_nothing_else() -> anyhow::Result<()> {
+async fn slow_link_only_adds_latency() -> anyhow::Result<()> {
     retry_if_stalled(on_a_slow_wire).await
 }
 
@@ -97,7 +103,11 @@ async fn on_a_slow_wire() -> anyhow::Result<()> {
     while Instant::now() < until {
         let begun = Instant::now();
         near.api()?.echo("wired", "far").await?;
-        ensure!(begun.elapsed() >= 2 * DELAY, "the wire is not slow: {:?}", begun.elapsed());
+        ensure!(
+            begun.elapsed() >= 2 * DELAY,
+            "call should be delayed by the proxy, took {:?}",
+            begun.elapsed()
+        );
         unchanged(&cluster, term, &device, epoch).await?;
     }
     cluster.finish().await
