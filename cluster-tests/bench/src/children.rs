@@ -33,7 +33,7 @@ impl Helper {
     /// Starts the current executable under `launcher`, the command line of a wrapper such as
     /// valgrind.
     pub(crate) fn start_by<S: AsRef<OsStr>>(launcher: &[String], arguments: &[S]) -> anyhow::Result<Self> {
-        let (program, options) = launcher.split_first().context("no program")?;
+        let (program, options) = launcher.split_first().context("the launcher command line is empty")?;
         let mut command = Command::new(program);
         command.args(options).arg(std::env::current_exe()?);
         Self::start_with(command, arguments)
@@ -43,8 +43,8 @@ impl Helper {
         let name = arguments.iter().map(|one| one.as_ref().to_string_lossy()).next().unwrap_or_default();
         command.args(arguments).stdin(Stdio::piped()).stdout(Stdio::piped()).kill_on_drop(true);
         let mut child = command.spawn().with_context(|| format!("cannot start {name}"))?;
-        let input = child.stdin.take().context("no standard input")?;
-        let output = BufReader::new(child.stdout.take().context("no standard output")?).lines();
+        let input = child.stdin.take().context("the child's stdin is not piped")?;
+        let output = BufReader::new(child.stdout.take().context("the child's stdout is not piped")?).lines();
         Ok(Self { name: name.into_owned(), child, input, output })
     }
 
@@ -55,14 +55,14 @@ impl Helper {
     /// Writes `line` to the child's stdin.
     pub(crate) async fn send(&mut self, line: &str) -> anyhow::Result<()> {
         let said = self.input.write_all(format!("{line}\n").as_bytes()).await;
-        said.with_context(|| format!("{} has ended", self.name))
+        said.with_context(|| format!("failed to write to child process {}", self.name))
     }
 
     /// Reads the next line from the child's stdout, waiting at most `CHILD_TIMEOUT`.
     pub(crate) async fn recv(&mut self) -> anyhow::Result<String> {
         let heard = timeout(CHILD_TIMEOUT, self.output.next_line()).await;
-        let line = heard.with_context(|| format!("{} says nothing", self.name))??;
-        line.with_context(|| format!("{} has ended", self.name))
+        let line = heard.with_context(|| format!("timed out waiting for output from {}", self.name))??;
+        line.with_context(|| format!("child process {} closed its stdout", self.name))
     }
 
     /// Kills the child and waits for it to exit.
@@ -73,7 +73,7 @@ impl Helper {
     /// Reads the next line and fails unless it equals `line`.
     pub(crate) async fn expect(&mut self, line: &str) -> anyhow::Result<()> {
         let heard = self.recv().await?;
-        ensure!(heard == line, "{} says {heard:?} and not {line:?}", self.name);
+        ensure!(heard == line, "{} sent {heard:?}, expected {line:?}", self.name);
         Ok(())
     }
 }

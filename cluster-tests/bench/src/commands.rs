@@ -85,7 +85,8 @@ async fn make_known(cluster: &Cluster) -> anyhow::Result<()> {
         let server = urls[site % urls.len()].clone();
         let site = devices.fold(Site::builder([server]), |site, device| site.device(device)).start();
         for number in numbers {
-            let mut state = site.state("default", &device_id(*number)).context("no such device")?;
+            let mut state =
+                site.state("default", &device_id(*number)).context("the device is missing from its site")?;
             state.wait_for(AgentState::is_attached).await?;
         }
         site.shutdown().await;

@@ -189,7 +189,7 @@ impl Report {
         }
         if let Some((page, from)) = &self.page {
             let is_whole = self.figures.iter().all(|figure| !figure.samples.is_empty());
-            ensure!(is_whole, "not everything was measured: the results are not written");
+            ensure!(is_whole, "results were not written because some figures were not measured");
             let section = self.section(from);
             check_origin(&section)?;
             write_section(page, self.title, &section)?;
@@ -355,13 +355,13 @@ mod tests {
     use super::*;
 
     #[test]
-    fn numbers_are_shown_with_the_digits_that_mean_something() {
+    fn numbers_are_rounded_to_significant_digits() {
         let shown: Vec<_> = [0.6789, 12.34, 456.7, 1234.5, 1_234_567.0].map(number).to_vec();
         assert_eq!(shown, ["0.68", "12.3", "457", "1,235", "1,234,567"]);
     }
 
     #[test]
-    fn a_section_has_each_figure_with_its_goals() {
+    fn section_lists_each_figure_with_its_goals() {
         let figures = vec![Figure::new("a", "/s").against("b", Bound::AtLeast(2.0)), Figure::new("b", "/s")];
         let mut report = Report::new("test", figures);
         report.add("a", 6.0);
@@ -382,12 +382,12 @@ mod tests {
             "| a | 6.00 | 6.00 .. 6.00 | /s | |",
             "| divided by: b | 3.00 | 3.00 .. 3.00 | | >= 2.00: reached |",
         ] {
-            assert!(section.lines().any(|said| said == line), "no {line:?} in:\n{section}");
+            assert!(section.lines().any(|said| said == line), "missing line {line:?} in:\n{section}");
         }
     }
 
     #[test]
-    fn a_ratio_is_taken_pair_by_pair() {
+    fn ratio_is_computed_per_sample_pair() {
         let figures = vec![Figure::new("a", "/s").against("b", Bound::AtLeast(2.0)), Figure::new("b", "/s")];
         let mut report = Report::new("test", figures);
         for (a, b) in [(2.0, 1.0), (40.0, 20.0), (6.0, 2.0)] {

@@ -137,7 +137,7 @@ mod tests {
     ];
 
     #[test]
-    fn a_row_says_what_has_grown_faster_than_the_work() {
+    fn table_highlights_figures_growing_faster_than_workload() {
         let mut table = SizeTable::new("devices", COLUMNS);
         let said = table.add(1_000, 1_000.0, vec![1.0, 500.0, 4_000.0]);
         assert_eq!(said, "1,000 devices: restart 1.00 s, call 500 µs, attaches 4,000 /s");
@@ -155,7 +155,7 @@ mod tests {
     }
 
     #[test]
-    fn a_single_row_has_no_growth() {
+    fn single_row_shows_no_growth() {
         let mut table = SizeTable::new("nodes", COLUMNS);
         table.add(3, 1.0, vec![1.0, 0.0, 4_000.0]);
         assert!(table.markdown().contains("| 3 | 1.00 | 0.00 | 4,000 |\n| curve | ▁ | ▁ | ▁ |"));

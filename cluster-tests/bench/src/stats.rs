@@ -52,14 +52,14 @@ mod tests {
     use super::*;
 
     #[test]
-    fn the_median_of_an_even_number_lies_between_the_middle_two() {
+    fn median_of_even_count_averages_middle_samples() {
         let spread = Spread::of(&[4.0, 1.0, 2.0, 3.0]);
         assert_eq!(spread, Some(Spread { least: 1.0, median: 2.5, most: 4.0 }));
         assert_eq!(Spread::of(&[]), None);
     }
 
     #[test]
-    fn a_percentile_is_one_of_the_samples() {
+    fn percentiles_are_not_interpolated() {
         let latencies = Latencies::of((1..=100).map(Duration::from_micros).collect());
         assert_eq!(latencies.percentile_us(0.5), 50.0);
         assert_eq!(latencies.percentile_us(0.99), 99.0);

@@ -62,11 +62,11 @@ pub fn lost_leadership_transfer(seed: u64) -> Result<Duration> {
         // The result is not needed, because the nodes' status shows the new leader.
         let _ = node.registry.change_membership(&change).await;
     });
-    asked.context("the leader does not run")?;
+    asked.context("the leader is not running")?;
     let until = cluster.now + HEALING_TIMEOUT;
     while cluster.coverage().cut_messages == lost {
         cluster.step();
-        ensure!(cluster.now < until, "the leader does not transfer leadership");
+        ensure!(cluster.now < until, "the leader did not start the leadership transfer");
     }
     let lost_at = cluster.now;
     while cluster.now < lost_at + Duration::from_millis(50) {
@@ -79,7 +79,7 @@ pub fn lost_leadership_transfer(seed: u64) -> Result<Duration> {
 fn leader_of(cluster: &Cluster) -> Result<usize> {
     let leads =
         |machine: &usize| cluster.status(*machine).is_some_and(|status| status.leader == Some(status.node));
-    (0..cluster.machines.len()).find(leads).context("there is no leader")
+    (0..cluster.machines.len()).find(leads).context("the cluster has no leader")
 }
 
 /// Returns the time until all `machines` report the same leader, and that leader satisfies
@@ -99,7 +99,8 @@ fn elected(cluster: &mut Cluster, machines: &[usize], is_right: impl Fn(usize) -
         }
         ensure!(
             cluster.now < began + HEALING_TIMEOUT,
-            "after {HEALING_TIMEOUT:?} they know {known:?}: {:?}",
+            "expected leader not agreed on after {HEALING_TIMEOUT:?}; nodes report {known:?}, \
+                 violations: {:?}",
             cluster.violations()
         );
     }

@@ -125,7 +125,7 @@ impl Machine {
                 self.setup.start(Arc::clone(&end)).await
             })
         });
-        let node = node.with_context(|| format!("machine {} does not start", self.setup.machine))?;
+        let node = node.with_context(|| format!("machine {} failed to start", self.setup.machine))?;
         self.process = Some(NodeProcess { runtime, environment, node, since: now, end });
         self.syncs_at = None;
         Ok(())

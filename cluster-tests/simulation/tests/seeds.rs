@@ -31,16 +31,17 @@ fn invariants_hold_under_faults_and_the_cluster_recovers() -> anyhow::Result<()>
         assert_eq!(
             outcome.violations,
             [],
-            "seed {seed}: cargo run -p rollcall-simulation -- --replay {seed} (it once found: {found:?})"
+            "seed {seed} failed: cargo run -p rollcall-simulation -- --replay {seed} (previously \
+                 detected: {found:?})"
         );
         covered = covered.and(outcome.coverage);
     }
-    assert_eq!(covered.missing(), [""; 0], "some events never took place: {covered}");
+    assert_eq!(covered.missing(), [""; 0], "some events were not covered: {covered}");
     Ok(())
 }
 
 #[test]
-fn a_seed_always_gives_the_same_run() -> anyhow::Result<()> {
+fn same_seed_produces_identical_run() -> anyhow::Result<()> {
     let read = |seed| run(&Scenario { trace: TraceMode::Lines, ..Scenario::of(seed) });
     let (one, other) = (read(7)?, read(7)?);
     let divergence = one.divergence(&other).unwrap_or_default();
@@ -65,7 +66,7 @@ const MUTATIONS: &[(Mutation, &str, u64)] = &[
 ];
 
 #[test]
-fn a_clock_within_the_margin_of_leases_violates_nothing() -> anyhow::Result<()> {
+fn clock_drift_within_lease_margin_violates_no_invariant() -> anyhow::Result<()> {
     for seed in 0..2 {
         let outcome = run(&Scenario { mutation: Mutation::ClockDawdles, ..Scenario::of(seed) })?;
         assert_eq!(outcome.violations, [], "seed {seed}");
@@ -83,11 +84,11 @@ fn is_found((mutation, by, from): &(Mutation, &str, u64)) -> anyhow::Result<()> 
         }
         others.extend(violations);
     }
-    anyhow::bail!("{by} does not find {mutation:?}; other violations: {others:#?}")
+    anyhow::bail!("{by} did not detect {mutation:?}; other violations: {others:#?}")
 }
 
 #[test]
-fn mutations_are_found() -> anyhow::Result<()> {
+fn each_mutation_is_detected_by_its_invariant() -> anyhow::Result<()> {
     thread::scope(|scope| {
         // Each run is confined to its thread, so the mutations can run in parallel.
         let looking: Vec<_> = MUTATIONS.iter().map(|mutation| scope.spawn(|| is_found(mutation))).collect();
@@ -96,7 +97,7 @@ fn mutations_are_found() -> anyhow::Result<()> {
 }
 
 #[test]
-fn a_disk_that_loses_acknowledged_writes_is_found() -> anyhow::Result<()> {
+fn disk_losing_acknowledged_writes_is_detected() -> anyhow::Result<()> {
     // Seeds 0 and 1 do not detect this mutation.
     for seed in 2..18 {
         // The invariant that fails depends on the writes that were lost.
@@ -104,23 +105,23 @@ fn a_disk_that_loses_acknowledged_writes_is_found() -> anyhow::Result<()> {
             return Ok(());
         }
     }
-    anyhow::bail!("no invariant finds a disk that loses acknowledged writes")
+    anyhow::bail!("no invariant detected a disk that loses acknowledged writes")
 }
 
 #[test]
-fn a_majority_elects_a_leader_though_the_old_one_reaches_one_of_its_voters() -> anyhow::Result<()> {
+fn majority_elects_leader_while_old_leader_reaches_one_voter() -> anyhow::Result<()> {
     for seed in 0..3 {
         let took = elections::reelection_beside_a_minority_leader(seed)?;
-        assert!(took < Duration::from_secs(5), "seed {seed}: {took:?}");
+        assert!(took < Duration::from_secs(5), "seed {seed}: the election took {took:?}");
     }
     Ok(())
 }
 
 #[test]
-fn a_lost_leadership_transfer_is_repeated_before_an_election() -> anyhow::Result<()> {
+fn lost_leadership_transfer_is_retried_before_election() -> anyhow::Result<()> {
     for seed in 0..3 {
         let took = elections::lost_leadership_transfer(seed)?;
-        assert!(took < Duration::from_millis(500), "seed {seed}: {took:?}");
+        assert!(took < Duration::from_millis(500), "seed {seed}: the transfer took {took:?}");
     }
     Ok(())
 }

@@ -128,7 +128,7 @@ async fn half_open(options: &Options) -> anyhow::Result<Vec<TcpStream>> {
     for number in 0..HALF_OPEN {
         let socket = TcpSocket::new_v4()?;
         socket.bind(([127, 0, 0, 2 + (number % 5) as u8], 0).into())?;
-        let port = ports[number % 2].context("no port")?;
+        let port = ports[number % 2].context("the listener URL has no port")?;
         let mut stream = socket.connect(([127, 0, 0, 1], port).into()).await?;
         // Header of a TLS record that claims 256 bytes.
         stream.write_all(&[22, 3, 1, 1, 0][..number / 2 % 2 * 5]).await?;

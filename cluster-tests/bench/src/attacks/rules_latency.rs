@@ -50,5 +50,5 @@ async fn wait_permission(api: &Api, may: bool) -> anyhow::Result<()> {
             sleep(SAMPLE_INTERVAL).await;
         }
     };
-    timeout(END_TIMEOUT, look).await.with_context(|| format!("{} goes by the old rules", api.node))
+    timeout(END_TIMEOUT, look).await.with_context(|| format!("{} still enforces the old rules", api.node))
 }

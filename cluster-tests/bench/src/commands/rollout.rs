@@ -65,7 +65,7 @@ pub(crate) async fn run(report: &ReportOptions, devices: u64) -> anyhow::Result<
         }
         ensure!(
             counts.failed == 0 && progress.1.elapsed() < HEAL_TIMEOUT,
-            "the rollout has stalled: {counts:?}"
+            "the rollout failed or stalled: {counts:?}"
         );
     }
     report.add(DELIVERED, began.elapsed().as_secs_f64());
@@ -97,10 +97,10 @@ async fn attach(cluster: &Cluster, devices: u64) -> anyhow::Result<Vec<SiteHandl
         let members = ids.iter().map(|id| Device::new(id).group(GROUP).action("echo", Echo));
         let site = members.fold(Site::builder([url]), |site, device| site.device(device)).start();
         for id in &ids {
-            let mut state = site.state("default", id).context("no such device")?;
+            let mut state = site.state("default", id).context("the device is missing from its site")?;
             timeout(HEAL_TIMEOUT, state.wait_for(AgentState::is_attached))
                 .await
-                .context("a device does not attach")??;
+                .context("timed out waiting for a device to attach")??;
         }
         sites.push(site);
     }

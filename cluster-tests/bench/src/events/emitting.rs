@@ -44,9 +44,9 @@ pub(crate) async fn devices(options: Options) -> anyhow::Result<()> {
     let mut emitters = Vec::with_capacity(options.devices);
     for number in 0..options.devices {
         let (site, id) = (&sites[number % EVENT_CONNECTIONS], name(number));
-        let mut state = site.state("default", &id).context("no such device")?;
+        let mut state = site.state("default", &id).context("the device is missing from its site")?;
         state.wait_for(AgentState::is_attached).await?;
-        emitters.push(site.emitter("default", &id).context("no such device")?);
+        emitters.push(site.emitter("default", &id).context("the device is missing from its site")?);
     }
     let payload = payload();
     obey(options.devices, async |device: usize| Ok(emitters[device].emit(TOPIC, payload.clone())?)).await

@@ -58,19 +58,22 @@ impl Flow {
                 event?;
                 heard.fetch_add(1, Relaxed);
             }
-            bail!("a subscription has ended")
+            bail!("a subscription ended unexpectedly")
         });
     }
 
     /// Waits until events from every connection reach every subscriber.
     pub(super) async fn connected(&mut self) -> anyhow::Result<()> {
         let events = EVENT_CONNECTIONS as u64;
-        wait_until("all subscribers hear all connections", SPREAD_TIMEOUT, async || {
+        wait_until("every subscriber receives events from every connection", SPREAD_TIMEOUT, async || {
             self.heard.iter().for_each(|heard| heard.store(0, Relaxed));
             self.emit(events).await?;
             sleep(FIRST_TIMEOUT).await;
             let heard: Vec<_> = self.heard.iter().map(|heard| heard.load(Relaxed)).collect();
-            ensure!(heard.iter().all(|heard| *heard == events), "of {events} they hear {heard:?}");
+            ensure!(
+                heard.iter().all(|heard| *heard == events),
+                "expected {events} events per subscriber, received {heard:?}"
+            );
             self.emitted = events;
             Ok(())
         })

@@ -65,8 +65,12 @@ impl Devices {
     /// Runs `command` in the child and returns its duration in seconds.
     async fn run(&mut self, command: &str) -> anyhow::Result<f64> {
         self.process.send(command).await?;
-        let took = self.process.recv().await.with_context(|| format!("devices: {command}"))?;
-        took.parse().with_context(|| format!("{took:?} is no number of seconds"))
+        let took = self
+            .process
+            .recv()
+            .await
+            .with_context(|| format!("the device process failed to run `{command}`"))?;
+        took.parse().with_context(|| format!("expected a number of seconds, got {took:?}"))
     }
 }
 
@@ -81,7 +85,7 @@ pub(crate) struct Options {
 
 /// Executes the parent's commands until the parent exits.
 pub(crate) async fn serve(options: Options) -> anyhow::Result<()> {
-    ensure!(options.groups > 0 && !options.nodes.is_empty(), "no group or no node");
+    ensure!(options.groups > 0 && !options.nodes.is_empty(), "at least one group and one node are required");
     // Attach numbers must increase, because the registry refuses an older attach from the same
     // instance.
     let attaches = u64::try_from(SystemTime::now().duration_since(UNIX_EPOCH)?.as_micros())?;
@@ -92,7 +96,7 @@ pub(crate) async fn serve(options: Options) -> anyhow::Result<()> {
         match line.split(' ').collect::<Vec<_>>()[..] {
             ["create", first, end] => agent.create(first.parse()?..end.parse()?).await?,
             ["connect", devices] => agent.connect(devices.parse()?).await?,
-            _ => bail!("{line:?} is no command"),
+            _ => bail!("unknown command {line:?}"),
         }
         send(begun.elapsed().as_secs_f64());
     }
@@ -169,10 +173,10 @@ impl Agent {
         let mut refused: Vec<u32> = Vec::new();
         loop {
             let (slot, frame) = tokio::select! {
-                frame = connection.next() => frame?.context("a node has ended a connection")?,
+                frame = connection.next() => frame?.context("the node closed the connection")?,
                 () = tokio::time::sleep(ATTACH_AGAIN), if !refused.is_empty() => {
                     for slot in refused.drain(..) {
-                        let number = attaching.get(&slot).context("nobody was refused on this slot")?;
+                        let number = attaching.get(&slot).context("the refused slot has no pending attach")?;
                         self.send_attach(connection, slot, *number)?;
                     }
                     continue;
@@ -194,7 +198,7 @@ impl Agent {
                     refused.push(slot);
                     0..0
                 }
-                other => bail!("unexpected: {other:?}"),
+                other => bail!("unexpected frame: {other:?}"),
             };
             for slot in free {
                 let Some(number) = next() else { break };

@@ -78,9 +78,9 @@ pub(super) async fn measure(size: Size, connected_percent: u64) -> anyhow::Resul
     let caller = UnaryCaller::new(channel.clone(), echo(&called::group(1)));
     let calls = load::at_rate(caller, SMALL_RATE, GROWTH_CALLS).await?;
     let sessions = cluster.nodes[0].api()?.cluster().await?.sessions;
-    ensure!(sessions >= connected, "{sessions} of {connected} devices are still connected");
+    ensure!(sessions >= connected, "only {sessions} of {connected} devices are still connected");
     let (first_page, all_pages) = list(channel, size.devices).await?;
-    let last = cluster.nodes.last().context("no node")?;
+    let last = cluster.nodes.last().context("the cluster has no nodes")?;
     let (snapshot, bytes) = save_snapshot(last).await?;
     let most_memory = max_memory_mib(&cluster, most_resident_bytes)?;
     last.kill9()?;
@@ -145,7 +145,9 @@ fn devices_to_connect(size: Size, percent: u64, free_bytes: u64) -> u64 {
 fn free_memory() -> anyhow::Result<u64> {
     let text = std::fs::read_to_string("/proc/meminfo")?;
     let free = text.lines().find_map(|line| line.strip_prefix("MemAvailable:"));
-    let kilobytes = free.and_then(|free| free.split_whitespace().next()).context("no free memory is said")?;
+    let kilobytes = free
+        .and_then(|free| free.split_whitespace().next())
+        .context("/proc/meminfo has no MemAvailable value")?;
     Ok(kilobytes.parse::<u64>()? * 1024)
 }
 
@@ -163,11 +165,11 @@ async fn wait_for_devices(cluster: &Cluster, devices: u64) -> anyhow::Result<()>
 /// Waits until the nodes finish the background work caused by a burst of attaches, mainly
 /// snapshots.
 async fn wait_until_idle(cluster: &Cluster) -> anyhow::Result<()> {
-    wait_until("the nodes are at rest", GROWTH_TIMEOUT, async || {
+    wait_until("the nodes are idle", GROWTH_TIMEOUT, async || {
         let before = processor::seconds(&cluster.nodes)?;
         sleep(GROWTH_SETTLED).await;
         let share = (processor::seconds(&cluster.nodes)? - before) / GROWTH_SETTLED.as_secs_f64();
-        ensure!(share < GROWTH_REST, "they take {share:.2} processors");
+        ensure!(share < GROWTH_REST, "the nodes still use {share:.2} CPUs");
         Ok(())
     })
     .await
@@ -216,7 +218,7 @@ async fn list(channel: Channel, devices: u64) -> anyhow::Result<(Duration, Durat
         client.list_devices(page.clone()).await?;
         first.push(begun.elapsed().as_secs_f64());
     }
-    let first = Spread::of(&first).context("no page")?.median;
+    let first = Spread::of(&first).context("no page latency was measured")?.median;
     let (begun, mut listed, mut page_token) = (Instant::now(), 0, String::new());
     loop {
         let page = client.list_devices(ListDevicesRequest { page_token, ..page.clone() }).await?.into_inner();
@@ -226,7 +228,7 @@ async fn list(channel: Channel, devices: u64) -> anyhow::Result<(Duration, Durat
             break;
         }
     }
-    ensure!(listed >= devices, "all pages have {listed} of {devices} devices");
+    ensure!(listed >= devices, "listed only {listed} of {devices} devices");
     Ok((Duration::from_secs_f64(first), begun.elapsed()))
 }
 
@@ -249,10 +251,14 @@ mod tests {
     use super::*;
 
     #[test]
-    fn no_more_devices_connect_than_the_memory_holds() {
+    fn connected_devices_are_limited_by_free_memory() {
         let size = Size { devices: 10_000_000, groups: 1, nodes: 3 };
         assert_eq!(devices_to_connect(size, 20, 24 << 30), 2_000_000);
         assert_eq!(devices_to_connect(size, 20, 6 << 20), (6 << 20) / FREE_MEMORY_SHARE / SESSION_BYTES);
-        assert_eq!(devices_to_connect(Size { devices: 3, ..size }, 20, 24 << 30), 1, "some figures need one");
+        assert_eq!(
+            devices_to_connect(Size { devices: 3, ..size }, 20, 24 << 30),
+            1,
+            "at least one device should connect"
+        );
     }
 }

@@ -41,8 +41,8 @@ impl Sites {
             helper.expect("attached").await?;
             sites.push(helper);
         }
-        let behind = sites.pop().context("no site")?;
-        Ok(Self { _well: sites.pop().context("no site")?, behind })
+        let behind = sites.pop().context("both sites should have been started")?;
+        Ok(Self { _well: sites.pop().context("both sites should have been started")?, behind })
     }
 
     /// Simulates a failed access point by suspending the site's process. Traffic stops, but no
@@ -58,7 +58,7 @@ impl Sites {
 
     fn signal(&self, signal: Signal) -> anyhow::Result<()> {
         let pid = self.behind.pid().and_then(|pid| i32::try_from(pid).ok()).and_then(Pid::from_raw);
-        Ok(kill_process(pid.context("the site has ended")?, signal)?)
+        Ok(kill_process(pid.context("the site process has exited")?, signal)?)
     }
 }
 

@@ -32,7 +32,7 @@ impl HttpCaller {
     }
 
     async fn connect(url: &Uri) -> anyhow::Result<Self> {
-        let address = url.authority().context("no address")?.as_str();
+        let address = url.authority().context("the URL has no host")?.as_str();
         let stream = TcpStream::connect(address).await.with_context(|| format!("cannot reach {address}"))?;
         stream.set_nodelay(true)?;
         let (connection, serving) = http1::handshake(TokioIo::new(stream)).await?;
@@ -44,14 +44,14 @@ impl HttpCaller {
 
 impl Caller for HttpCaller {
     async fn call(&mut self) -> anyhow::Result<u64> {
-        let host = self.url.authority().context("no address")?.as_str();
+        let host = self.url.authority().context("the URL has no host")?.as_str();
         let path = self.url.path();
         let request = Request::post(path).header(HOST, host).body(Full::new(self.body.clone()))?;
         self.connection.ready().await?;
         let response = self.connection.send_request(request).await?;
         let (status, body) = (response.status(), response.into_body().collect().await?.to_bytes());
         ensure!(status == StatusCode::OK, "{status}: {}", String::from_utf8_lossy(&body));
-        ensure!(body.len() == PAYLOAD_BYTES, "an answer of {} bytes", body.len());
+        ensure!(body.len() == PAYLOAD_BYTES, "unexpected reply length: {} bytes", body.len());
         Ok(1)
     }
 }

@@ -62,7 +62,7 @@ impl Caller {
         send("ready");
         while let Some(line) = commands.next_line().await? {
             let words: Vec<&str> = line.split(' ').collect();
-            let [way, group, callers, calls] = words[..] else { anyhow::bail!("no such command: {line:?}") };
+            let [way, group, callers, calls] = words[..] else { anyhow::bail!("unknown command {line:?}") };
             let way = if way == UNARY {
                 Calls::Unary(self.client.clone())
             } else {
@@ -83,8 +83,11 @@ async fn call(way: &Calls, request: &InvokeRequest, callers: usize, calls: usize
         running.spawn(async move {
             for _ in 0..calls / callers {
                 let answer = way.call(request.clone()).await?;
-                ensure!(answer.payload == request.payload, "another payload");
-                ensure!(answer.attempts == 1, "a call that was routed {} times", answer.attempts);
+                ensure!(
+                    answer.payload == request.payload,
+                    "the reply payload differs from the request payload"
+                );
+                ensure!(answer.attempts == 1, "the call took {} attempts, expected 1", answer.attempts);
             }
             Ok(())
         });

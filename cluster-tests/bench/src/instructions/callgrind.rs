@@ -76,12 +76,13 @@ impl Counter {
     /// Returns the counts since the previous call, and copies the profile to `keep` if it is given.
     pub(super) fn take(&self, keep: Option<&Path>) -> anyhow::Result<Counts> {
         self.command(&["dump"])?;
-        let folder = self.profile.parent().context("a profile without a folder")?;
+        let folder = self.profile.parent().context("the profile path has no parent directory")?;
         let stem = format!("{}.", self.profile.file_name().unwrap_or_default().to_string_lossy());
         let mut written = fs::read_dir(folder)?.filter_map(Result::ok).map(|entry| entry.path());
         let is_ours =
             |path: &PathBuf| path.file_name().is_some_and(|name| name.to_string_lossy().starts_with(&stem));
-        let dump = written.find(is_ours).with_context(|| format!("callgrind wrote no {stem}*"))?;
+        let dump =
+            written.find(is_ours).with_context(|| format!("callgrind wrote no file matching {stem}*"))?;
         let counts = counts(BufReader::new(File::open(&dump)?))?;
         if let Some(keep) = keep {
             fs::copy(&dump, keep).with_context(|| format!("cannot write {}", keep.display()))?;
@@ -93,7 +94,7 @@ impl Counter {
     fn command(&self, words: &[&str]) -> anyhow::Result<()> {
         let output = Command::new("vgdb").arg(format!("--pid={}", self.pid)).args(words).output()?;
         let said = String::from_utf8_lossy(&output.stderr);
-        ensure!(output.status.success(), "vgdb {words:?} of process {}: {said}", self.pid);
+        ensure!(output.status.success(), "vgdb {words:?} failed for process {}: {said}", self.pid);
         Ok(())
     }
 }
@@ -114,7 +115,7 @@ fn counts(profile: impl BufRead) -> anyhow::Result<Counts> {
     let sum = |event: &str| {
         let at = events.iter().position(|name| name == event);
         // Callgrind omits trailing zeros from the summary line.
-        let at = at.with_context(|| format!("callgrind has not counted {event}"))?;
+        let at = at.with_context(|| format!("the callgrind profile has no {event} counter"))?;
         anyhow::Ok(sums.get(at).map_or(Ok(0.0), |sum: &String| sum.parse())?)
     };
     Ok(Counts { instructions: sum("Ir")?, system_calls: sum("sysCount")? })
@@ -125,10 +126,10 @@ mod tests {
     use super::*;
 
     #[test]
-    fn the_sums_of_a_profile_are_read_by_their_names() {
+    fn profile_totals_are_read_by_event_name() {
         let profile =
             |summary: &str| format!("version: 1\nevents: Ir sysCount sysTime\n{summary}\n\nfn=(1)\n0 9\n");
-        let read = |summary: &str| counts(profile(summary).as_bytes()).expect("a profile");
+        let read = |summary: &str| counts(profile(summary).as_bytes()).expect("profile should parse");
         assert_eq!(read("summary: 5730 3 12"), Counts { instructions: 5_730.0, system_calls: 3.0 });
         assert_eq!(read("summary: 7"), Counts { instructions: 7.0, system_calls: 0.0 });
         assert!(counts("events: Ir\nsummary: 1\n".as_bytes()).is_err());

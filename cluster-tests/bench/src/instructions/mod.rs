@@ -72,9 +72,9 @@ pub(crate) async fn run(options: Options) -> anyhow::Result<ExitCode> {
     let plan = if options.by_process { BY_PROCESS } else { WHOLE };
     let mut scenarios = Scenario::all(plan.routes);
     scenarios.retain(|one| one.to_string().contains(&options.only));
-    ensure!(!scenarios.is_empty(), "no calls are named {:?}", options.only);
+    ensure!(!scenarios.is_empty(), "no scenario matches {:?}", options.only);
     if let Some(folder) = &options.profile {
-        std::fs::create_dir_all(folder).with_context(|| format!("cannot make {}", folder.display()))?;
+        std::fs::create_dir_all(folder).with_context(|| format!("cannot create {}", folder.display()))?;
     }
     let mut figures = Vec::new();
     for scenario in &scenarios {

@@ -52,12 +52,13 @@ pub(crate) async fn serve(options: Options) -> anyhow::Result<()> {
     };
     tokio::select! {
         called = calls => called,
-        ended = nodes.join_next() => anyhow::bail!("a node has ended: {ended:?}"),
+        ended = nodes.join_next() => anyhow::bail!("a node exited unexpectedly: {ended:?}"),
     }
 }
 
 fn settings(line: &str) -> anyhow::Result<Settings> {
-    let words: Vec<String> = serde_json::from_str(line).context("a command line is a JSON array")?;
+    let words: Vec<String> =
+        serde_json::from_str(line).context("the node's command line must be a JSON array")?;
     let given = SettingFlags::augment_args(clap::Command::new("serve")).try_get_matches_from(words)?;
     let layers = Layers::gather(&SettingFlags::from_arg_matches(&given)?, &Environment::default())?;
     Ok(Settings::from_layers(&layers)?)
@@ -65,11 +66,11 @@ fn settings(line: &str) -> anyhow::Result<Settings> {
 
 /// Sets the policy of one group, and waits until calls succeed on every route.
 async fn prepare(api: &Api) -> anyhow::Result<()> {
-    wait_until("calls go each way", COUNTED_START, async || {
+    wait_until("calls succeed on every route", COUNTED_START, async || {
         policy::set(api, &Route::Ruled.group(), policy::five_rules()).await?;
         for route in Route::ALL {
             let answer = api.call(echo(&route.group())).await?;
-            ensure!(answer.attempts == 1, "a call that was routed {} times", answer.attempts);
+            ensure!(answer.attempts == 1, "the call took {} attempts, expected 1", answer.attempts);
         }
         Ok(())
     })

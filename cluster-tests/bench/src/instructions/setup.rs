@@ -35,8 +35,10 @@ impl Setup {
         }
         let mut caller = Helper::start_by(&launcher(&profile), &arguments)?;
         caller.expect("ready").await?;
-        let counters =
-            vec![(Station::Whole, Counter::begin(caller.pid().context("it has ended")?, profile)?)];
+        let counters = vec![(
+            Station::Whole,
+            Counter::begin(caller.pid().context("the caller process has exited")?, profile)?,
+        )];
         Ok(Self { counters, caller, _devices: None, _nodes: Vec::new(), cluster })
     }
 
@@ -66,7 +68,10 @@ impl Setup {
             Helper::start_by(&launcher(&profile(Station::Caller)), &["caller", &cluster.nodes[0].api_url()])?;
         caller.expect("ready").await?;
         let counter = |pid: Option<u32>, station| {
-            anyhow::Ok((station, Counter::begin(pid.context("it has ended")?, profile(station))?))
+            anyhow::Ok((
+                station,
+                Counter::begin(pid.context("the profiled process has exited")?, profile(station))?,
+            ))
         };
         let counters = vec![
             counter(caller.pid(), Station::Caller)?,
@@ -128,6 +133,6 @@ async fn prepare() -> anyhow::Result<Cluster> {
 async fn start_node(node: &Node, profile: &Path) -> anyhow::Result<Process> {
     let program = binaries().await?.rollcall.display().to_string();
     let line = [launcher(profile), vec![program], node.arguments()].concat();
-    let (env, arguments) = line.split_first().context("no command")?;
+    let (env, arguments) = line.split_first().context("the command line is empty")?;
     Process::spawn(&node.name, Path::new(env), arguments, &node.logs().join(format!("{}.log", node.name)))
 }

@@ -23,9 +23,9 @@ pub(crate) async fn rate<C: Caller>(callers: Vec<C>, window: Duration) -> anyhow
     let (from, begun) = (running.operations(), Instant::now());
     tokio::time::sleep(window).await;
     let (to, took) = (running.operations(), begun.elapsed());
-    timeout(END_TIMEOUT, running.stop()).await.context("calls do not end")??;
+    timeout(END_TIMEOUT, running.stop()).await.context("timed out waiting for calls to complete")??;
     if to == from {
-        bail!("not one call was answered within {took:?}");
+        bail!("no call completed within {took:?}");
     }
     Ok((to - from) as f64 / took.as_secs_f64())
 }
@@ -47,7 +47,7 @@ pub(crate) async fn rate_of(
         rate = measured => Ok(rate),
         Some(ended) = running.join_next() => {
             ended??;
-            bail!("a server ended a stream")
+            bail!("the server closed a stream unexpectedly")
         }
     }
 }

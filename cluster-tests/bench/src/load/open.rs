@@ -20,6 +20,8 @@ pub(crate) async fn at_rate<C: Caller + Clone>(
         let mut caller = caller.clone();
         async move { caller.call().await.map(|_| due.elapsed()) }
     });
-    let ended = timeout(END_TIMEOUT, calls.await?.join_all()).await.context("calls do not end")?;
+    let ended = timeout(END_TIMEOUT, calls.await?.join_all())
+        .await
+        .context("timed out waiting for calls to complete")?;
     Ok(Latencies::of(ended.into_iter().collect::<anyhow::Result<_>>()?))
 }

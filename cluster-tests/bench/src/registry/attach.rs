@@ -59,7 +59,7 @@ impl Site {
                     self.connection.send(slot, Up::Detach(Detach { reason: String::new() }))?;
                     self.attach(slot)?;
                 }
-                other => bail!("unexpected: {other:?}"),
+                other => bail!("unexpected frame: {other:?}"),
             }
         }
         Ok(())

@@ -50,7 +50,7 @@ impl Registries {
         arguments.push(folder.display().to_string());
         arguments.extend(self.peers.iter().cloned());
         self.nodes.push(Helper::start(&arguments)?);
-        self.nodes.last_mut().context("no node")
+        self.nodes.last_mut().context("the node list should not be empty")
     }
 
     /// Opens `sessions` sessions, spread over all nodes. Returns the rate per second.
@@ -75,8 +75,8 @@ impl Registries {
         node.expect("joined").await?;
         node.send("sessions").await?;
         let said: Value = serde_json::from_str(&node.recv().await?)?;
-        let has = said["sessions"].as_u64().context("no sessions")?;
-        ensure!(has >= sessions, "a node that has joined has {has} of {sessions} sessions");
+        let has = said["sessions"].as_u64().context("the node's reply has no session count")?;
+        ensure!(has >= sessions, "the new node has only {has} of {sessions} sessions after joining");
         Ok(begun.elapsed().as_secs_f64())
     }
 
@@ -85,7 +85,7 @@ impl Registries {
         let each = outstanding / self.nodes.len();
         let answers = self.tell_all(&format!("closed {each} {millis}")).await?;
         let rates: Option<Vec<f64>> = answers.iter().map(|answer| answer["rate"].as_f64()).collect();
-        Ok(rates.context("no rate")?.iter().sum())
+        Ok(rates.context("a node's reply has no rate")?.iter().sum())
     }
 
     /// Returns the median of the nodes' p50 latencies and the highest p99, in microseconds, at a
@@ -94,7 +94,10 @@ impl Registries {
         let each = rate.div_ceil(self.nodes.len());
         let answers = self.tell_all(&format!("open {each} {millis}")).await?;
         let figure = |name: &str| -> anyhow::Result<Vec<f64>> {
-            answers.iter().map(|answer| answer[name].as_f64().context("no latency")).collect()
+            answers
+                .iter()
+                .map(|answer| answer[name].as_f64().context("a node's reply has no latency"))
+                .collect()
         };
         let mut p50 = figure("p50")?;
         p50.sort_by(f64::total_cmp);

@@ -86,8 +86,9 @@ impl Etcd {
         }
         let etcd = Self { channels, _processes: processes, scratch };
         let mut put = etcd.puts(1);
-        let put = put.first_mut().context("no caller")?;
-        wait_until("etcd commits", rollcall_cluster_tests::FORM_TIMEOUT, async || put.call().await).await?;
+        let put = put.first_mut().context("failed to create an etcd caller")?;
+        wait_until("etcd commits a put", rollcall_cluster_tests::FORM_TIMEOUT, async || put.call().await)
+            .await?;
         Ok(etcd)
     }
 
@@ -147,7 +148,7 @@ impl Caller for EtcdCaller {
         let path = PathAndQuery::from_static("/etcdserverpb.KV/Txn");
         let answer: tonic::Response<wire::TxnResponse> =
             self.client.unary(request, path, ProstCodec::default()).await?;
-        ensure!(answer.into_inner().succeeded, "a transaction without conditions failed");
+        ensure!(answer.into_inner().succeeded, "an unconditional etcd transaction failed");
         Ok(self.keys as u64)
     }
 }

@@ -186,11 +186,14 @@ pub(crate) async fn attaches(report: &mut Report, rounds: usize) -> anyhow::Resu
 pub(crate) async fn tables(report: &mut Report) -> anyhow::Result<()> {
     let mut helper = Helper::start(&["tables".to_owned(), SESSIONS.to_string()])?;
     let said: Value = serde_json::from_str(&helper.recv().await?)?;
-    let number = |value: &Value| value.as_f64().context("the tables say no number");
+    let number =
+        |value: &Value| value.as_f64().context("expected a number in the output of the tables process");
     for (name, key) in
         [(READS, "reads_per_s"), (LOOK_UPS, "look_ups_per_s"), (LOOK_UPS_TOGETHER, "look_ups_together_per_s")]
     {
-        for look_ups in said[key].as_array().context("no look-ups")? {
+        for look_ups in
+            said[key].as_array().context("the output of the tables process has no lookup rates")?
+        {
             report.add(name, number(look_ups)?);
         }
     }

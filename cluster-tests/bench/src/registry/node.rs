@@ -43,7 +43,7 @@ pub(crate) struct Options {
 /// Joins the cluster, then executes the parent's commands until the parent exits.
 pub(crate) async fn serve(options: Options) -> anyhow::Result<()> {
     let number = usize::try_from(options.number)?;
-    let peer = options.peers.get(number).context("no such node")?.clone();
+    let peer = options.peers.get(number).context("the node index has no peer address")?.clone();
     let founds = number < options.founders;
     let registry = Registry::start(RegistryConfig {
         voters: 3,
@@ -107,7 +107,7 @@ impl Callers {
                 Ok(json!({ "bytes": backup.file_bytes() }))
             }
             ["sessions"] => Ok(json!({ "sessions": self.registry.view().counts().sessions })),
-            _ => bail!("{line:?} is no command"),
+            _ => bail!("unknown command {line:?}"),
         }
     }
 

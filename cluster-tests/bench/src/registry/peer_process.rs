@@ -30,7 +30,7 @@ pub(crate) async fn find_or_install(program: &str, package: &str) -> anyhow::Res
     if !ended.success() {
         bail!("{program} is not installed, and apt-get cannot install {package}");
     }
-    find(program).with_context(|| format!("{package} has no {program}"))
+    find(program).with_context(|| format!("package {package} does not provide {program}"))
 }
 
 /// Starts `program`, with its log file in `folder`.
@@ -55,7 +55,10 @@ pub(crate) fn free_ports(count: usize) -> anyhow::Result<Vec<u16>> {
 pub(crate) async fn listens(port: u16) -> anyhow::Result<()> {
     let what = format!("port {port} is served");
     wait_until(&what, rollcall_cluster_tests::SPREAD_TIMEOUT, async || {
-        TcpStream::connect(("127.0.0.1", port)).await.map(drop).context("nobody listens")
+        TcpStream::connect(("127.0.0.1", port))
+            .await
+            .map(drop)
+            .context("the port is not accepting connections")
     })
     .await
 }

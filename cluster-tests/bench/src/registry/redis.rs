@@ -36,7 +36,7 @@ impl Redis {
     pub(crate) async fn start(durability: Durability) -> anyhow::Result<Self> {
         let program = peer_process::find_or_install("redis-server", "redis-server").await?;
         let scratch = Scratch::new("bench-redis")?;
-        let port = *peer_process::free_ports(1)?.first().context("no port")?;
+        let port = *peer_process::free_ports(1)?.first().context("failed to reserve a port")?;
         let mut flags = vec![("--port", port.to_string()), ("--bind", "127.0.0.1".to_owned())];
         flags.push(("--dir", scratch.path().display().to_string()));
         flags.push(("--save", String::new()));
@@ -106,7 +106,7 @@ impl Caller for RedisCaller {
         self.answer.resize(self.pipelined * OK.len(), 0);
         self.stream.read_exact(&mut self.answer).await?;
         if !self.answer.chunks(OK.len()).all(|one| one == OK) {
-            bail!("Redis says {:?}", String::from_utf8_lossy(&self.answer));
+            bail!("unexpected reply from Redis: {:?}", String::from_utf8_lossy(&self.answer));
         }
         Ok(self.pipelined as u64)
     }

@@ -179,7 +179,7 @@ fn look_up(log: &Log, ids: &[String], round: usize) -> anyhow::Result<f64> {
     let ran_before = on_core();
     let held = asked.iter().filter(|id| matches!(view.route("default", id), Route::Held { .. })).count();
     let took = on_core() - ran_before;
-    ensure!(held == asked.len(), "{} sessions are lost", asked.len() - held);
+    ensure!(held == asked.len(), "{} sessions were not found", asked.len() - held);
     Ok(asked.len() as f64 / took.as_secs_f64())
 }
 
@@ -194,7 +194,7 @@ fn look_up_together(log: &Log, ids: &[String], round: usize) -> anyhow::Result<f
         view.routes_to(devices, |_, route| held += usize::from(matches!(route, Route::Held { .. })));
     }
     let took = on_core() - ran_before;
-    ensure!(held == asked.len(), "{} sessions are lost", asked.len() - held);
+    ensure!(held == asked.len(), "{} sessions were not found", asked.len() - held);
     Ok(asked.len() as f64 / took.as_secs_f64())
 }
 
@@ -214,7 +214,7 @@ fn snapshot(log: &mut Log, ids: &[String], profiles: &[Arc<Profile>]) -> anyhow:
         view.write(&mut bytes).map(|_| (bytes, started.elapsed()))
     });
     let slowest = churn(log, ids, profiles, || writer.is_finished());
-    let (bytes, took) = writer.join().ok().context("the writer of the snapshot panicked")??;
+    let (bytes, took) = writer.join().ok().context("the snapshot writer panicked")??;
     let started = Instant::now();
     State::restore(&mut bytes.as_slice())?;
     Ok(json!({

@@ -31,7 +31,11 @@ pub(super) async fn measure(setup: &Setup, report: &mut Report) -> anyhow::Resul
             continue;
         }
         let before = memory::of(node)?;
-        let mode = sharing.to_possible_value().context("no such mode")?.get_name().to_owned();
+        let mode = sharing
+            .to_possible_value()
+            .context("the sharing mode has no command-line name")?
+            .get_name()
+            .to_owned();
         let mut devices = Helper::start(&["idle-devices".to_owned(), url, mode])?;
         devices.expect("attached").await?;
         report.add(name, (memory::of(node)? - before) / count as f64);
@@ -70,7 +74,8 @@ pub(crate) async fn serve(options: Options) -> anyhow::Result<()> {
         while opening.len() < CONNECTING && left.next().is_some() {
             opening.spawn(connect(options.server.clone(), slots));
         }
-        let mut device: RawDevice = opening.join_next().await.context("nothing opens")???;
+        let mut device: RawDevice =
+            opening.join_next().await.context("no connection attempt is pending")???;
         open += 1;
         tokio::spawn(async move {
             while device.recv_within(FOR_EVER).await.is_ok_and(|heard| heard.is_some()) {}

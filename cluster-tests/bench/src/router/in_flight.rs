@@ -31,12 +31,12 @@ pub(super) async fn measure(setup: &Setup, report: &mut Report) -> anyhow::Resul
     }
     let all = wait_until("100,000 calls are in flight", IN_FLIGHT_TIMEOUT, async || {
         let now = metric(entry, "rollcall_calls_in_flight").await?;
-        ensure!(now >= IN_FLIGHT as f64, "{now} calls are in flight");
+        ensure!(now >= IN_FLIGHT as f64, "only {now} calls are in flight");
         Ok(())
     });
     tokio::select! {
         reached = all => reached?,
-        Some(ended) = streams.join_next() => bail!("a stream ended: {:?}", ended?),
+        Some(ended) = streams.join_next() => bail!("a stream ended unexpectedly: {:?}", ended?),
     }
     report.add(DURING, alone(setup).await?);
     let per_call = |now: f64, before: f64| (now - before) / IN_FLIGHT as f64;

@@ -37,10 +37,19 @@ impl Nats {
         let mut responder = Helper::start(&["nats-responder".to_owned(), servers.urls[1].clone()])?;
         responder.expect("subscribed").await?;
         let nats = Self { responder, servers };
-        let mut caller = nats.callers(1, 1).await?.pop().context("no caller")?;
-        wait_until("a request crosses NATS", rollcall_cluster_tests::SPREAD_TIMEOUT, async || {
-            caller.client.request(SUBJECT, Bytes::new()).await.map(drop).context("nobody answers")
-        })
+        let mut caller = nats.callers(1, 1).await?.pop().context("failed to create a NATS caller")?;
+        wait_until(
+            "a request is routed between the NATS servers",
+            rollcall_cluster_tests::SPREAD_TIMEOUT,
+            async || {
+                caller
+                    .client
+                    .request(SUBJECT, Bytes::new())
+                    .await
+                    .map(drop)
+                    .context("the NATS request got no reply")
+            },
+        )
         .await?;
         caller.call().await?;
         Ok(nats)
@@ -81,7 +90,10 @@ pub(crate) struct NatsCaller {
 impl Caller for NatsCaller {
     async fn call(&mut self) -> anyhow::Result<u64> {
         let answer = self.client.request(SUBJECT, self.payload.clone()).await?;
-        ensure!(answer.payload.len() == self.payload.len(), "an answer of another length");
+        ensure!(
+            answer.payload.len() == self.payload.len(),
+            "the reply length differs from the request length"
+        );
         Ok(1)
     }
 }

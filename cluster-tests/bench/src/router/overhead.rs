@@ -28,7 +28,7 @@ struct Watched {
 impl Caller for Watched {
     async fn call(&mut self) -> anyhow::Result<u64> {
         let answer = self.caller.ask().await?;
-        let added = unary::added(answer.timings).context("an answer without timings")?;
+        let added = unary::added(answer.timings).context("the reply has no timings")?;
         self.added.lock().push(added);
         Ok(1)
     }

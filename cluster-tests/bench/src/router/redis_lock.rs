@@ -89,7 +89,7 @@ impl Caller for Worker {
         while redis.ask(&["SET", LOCK, &self.token, "NX", "PX", &lease]).await?.is_none() {
             tokio::time::sleep(self.retry).await;
         }
-        let device = redis.ask(&["ZRANGE", LOADS, "0", "0"]).await?.context("no device")?;
+        let device = redis.ask(&["ZRANGE", LOADS, "0", "0"]).await?.context("Redis returned no device")?;
         redis.ask(&["ZINCRBY", LOADS, "1", &device]).await?;
         redis.ask(&["EVAL", RELEASE, "1", LOCK, &self.token]).await?;
         redis.ask(&["ZINCRBY", LOADS, "-1", &device]).await?;
@@ -115,10 +115,10 @@ impl Connection {
         self.stream.get_mut().write_all(&self.request).await?;
         let mut head = self.line().await?;
         if let Some(entries) = head.strip_prefix('*') {
-            ensure!(entries == "1", "a list of {entries}");
+            ensure!(entries == "1", "expected 1 array entry from Redis, got {entries}");
             head = self.line().await?;
         }
-        ensure!(!head.starts_with('-'), "Redis says {head}");
+        ensure!(!head.starts_with('-'), "Redis returned an error: {head}");
         let Some(bytes) = head.strip_prefix('$') else { return Ok(Some(head)) };
         let Ok(bytes) = bytes.parse::<usize>() else { return Ok(None) };
         let mut text = vec![0; bytes + 2];

@@ -120,7 +120,11 @@ impl Setup {
         for (group, node) in [(self.local(), "n1"), (self.remote(), "n2")] {
             let mut caller = unary::UnaryCaller::new(unary::connect(&self.entry).await?, unary::echo(&group));
             let answer = caller.ask().await?;
-            ensure!(answer.node == node, "a device of {group} is on {}", answer.node);
+            ensure!(
+                answer.node == node,
+                "a device of {group} is attached to the wrong node: {}",
+                answer.node
+            );
         }
         Ok(())
     }

@@ -77,14 +77,14 @@ impl Calls {
         let call = |tag| InvokeStreamRequest { tag, kind: Some(Kind::Call(self.request.clone().into())) };
         let packet = Kind::Packet(FramePacket { frames: tags.map(call).collect() });
         let message = InvokeStreamRequest { tag: 0, kind: Some(packet) };
-        self.requests.send(message).context("the stream is over")
+        self.requests.send(message).context("the request stream is closed")
     }
 
     /// Returns the results in the next message, in no particular order.
     pub(super) async fn recv(
         &mut self,
     ) -> anyhow::Result<impl Iterator<Item = InvokeStreamResponse> + use<>> {
-        let mut first = self.answers.message().await?.context("the stream is over")?;
+        let mut first = self.answers.message().await?.context("the response stream ended unexpectedly")?;
         let more = mem::take(&mut first.more);
         Ok(iter::once(first).chain(more))
     }
@@ -115,12 +115,12 @@ impl CallStream {
         match (answer.result, self.expected) {
             (Some(StreamResult::Response(answer)), Expected::Replied) => {
                 let expected = self.calls.request.payload.len();
-                ensure!(answer.payload.len() == expected, "an answer of another length");
+                ensure!(answer.payload.len() == expected, "the reply length differs from the request length");
             }
             (Some(StreamResult::Failure(failure)), Expected::NobodyThere) => {
                 ensure!(failure.reason() == Reason::NoDevice, "{failure:?}");
             }
-            (other, _) => bail!("unexpected: {other:?}"),
+            (other, _) => bail!("unexpected result: {other:?}"),
         }
         Ok(())
     }

@@ -120,12 +120,16 @@ impl Caller for UnaryCaller {
     async fn call(&mut self) -> anyhow::Result<u64> {
         match (self.ask().await, self.expected) {
             (Ok(answer), Expected::Bytes(bytes)) => {
-                ensure!(answer.payload.len() == bytes, "an answer of {} bytes", answer.payload.len());
+                ensure!(
+                    answer.payload.len() == bytes,
+                    "unexpected reply length: {} bytes",
+                    answer.payload.len()
+                );
             }
             (Err(status), Expected::Refused) => {
                 ensure!(status.code() == Code::FailedPrecondition, "{status}");
             }
-            (Ok(_), Expected::Refused) => anyhow::bail!("a call to nobody was answered"),
+            (Ok(_), Expected::Refused) => anyhow::bail!("a call that should have been refused succeeded"),
             (Err(status), Expected::Bytes(_)) => return Err(status.into()),
         }
         Ok(1)

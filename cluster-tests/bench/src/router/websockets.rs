@@ -54,7 +54,7 @@ pub(crate) async fn serve(options: Options) -> anyhow::Result<()> {
     send("attached");
     while let Some((slot, frame)) = device.next().await? {
         let Down::Call(call) = frame else { continue };
-        device.send(slot, Up::Result(echo(*call).into())).context("the node is gone")?;
+        device.send(slot, Up::Result(echo(*call).into())).context("the connection to the node is closed")?;
     }
     Ok(())
 }

@@ -41,7 +41,7 @@ mod tests {
     use crate::registry::subject;
 
     #[test]
-    fn an_attach_takes_so_many_bytes_in_the_log() {
+    fn change_bytes_matches_encoded_attach_size() {
         let profiles = subject::profiles();
         let change = |number: u64| SessionChange {
             device: subject::key(number),
@@ -51,6 +51,9 @@ mod tests {
         let changes: Vec<_> = (0..2_000).map(change).collect();
         let batch = Command::Batch(Batch { node, incarnation, number, at, changes });
         let bytes = command_to_proto(&batch, FeatureLevel::NEWEST).encoded_len() as f64 / 2_000.0;
-        assert!((bytes / CHANGE_BYTES - 1.0).abs() < 0.1, "{bytes} bytes");
+        assert!(
+            (bytes / CHANGE_BYTES - 1.0).abs() < 0.1,
+            "CHANGE_BYTES is out of date: an attach takes {bytes} bytes"
+        );
     }
 }

@@ -91,7 +91,7 @@ mod tests {
     }
 
     #[test]
-    fn the_page_has_the_table_of_the_model() {
+    fn sharding_doc_contains_current_model_table() {
         let page = include_str!("../../../../docs/internals/sharding.md");
         let table = table(&Command::parse_from(["shards"]).options);
         assert!(page.contains(&table), "docs/internals/sharding.md lacks this table:\n{table}");

@@ -152,20 +152,20 @@ mod tests {
         World { devices: 1e8, connected: 0.2, nodes: 100, node_memory: 16.0 * GIB, processors: 8.0, seed: 1 };
 
     #[test]
-    fn more_devices_need_more_and_the_bound_is_where_something_is_used_up() {
+    fn max_devices_is_where_first_resource_is_exhausted() {
         for design in [Design::OneLog, Design::Logs(16), Design::OwnNodes(1_024)] {
             let (served, what) = design.max_devices(&WORLD);
             let used = |devices| design.needs(&World { devices, ..WORLD }).map(|need| need.used());
             assert!(used(served).iter().all(|used| *used <= 1.0), "{design:?}");
             assert!(
                 used(served * 1.01).iter().any(|used| *used > 1.0),
-                "{design:?} has room for more: {what}"
+                "{design:?} has capacity beyond its reported bottleneck: {what}"
             );
         }
     }
 
     #[test]
-    fn one_log_fails_by_its_restart_and_copies_of_all_rows_by_memory() {
+    fn single_log_is_restart_bound_and_multiple_logs_memory_bound() {
         let (one, restart) = Design::OneLog.max_devices(&WORLD);
         let (several, memory) = Design::Logs(16).max_devices(&WORLD);
         assert_eq!((restart, memory), ("restart of a node", "memory of the fullest node"));

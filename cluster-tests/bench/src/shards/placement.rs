@@ -47,7 +47,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn each_shard_has_a_node_in_each_zone_and_no_node_has_many_more_than_others() {
+    fn placement_is_deterministic_balanced_and_spans_zones() {
         let placement = Placement::draw(1_024, 100, 3, 7);
         assert_eq!(placement, Placement::draw(1_024, 100, 3, 7));
         for members in &placement.members {

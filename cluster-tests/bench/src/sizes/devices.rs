@@ -58,7 +58,7 @@ impl Options {
 
     async fn attached(&self, connection: usize, site: &SiteHandle) -> anyhow::Result<()> {
         for id in self.ids(connection) {
-            let mut state = site.state("default", &id).context("no such device")?;
+            let mut state = site.state("default", &id).context("the device is missing from its site")?;
             state.wait_for(AgentState::is_attached).await?;
         }
         Ok(())

@@ -46,7 +46,7 @@ pub(crate) async fn run(options: Options) -> anyhow::Result<ExitCode> {
     let mut report = options.report.begin("Sizes", figures).await?;
     connections(&mut report).await?;
     replicas(&mut report).await?;
-    let needed = needed(&report, options.devices.into()).context("not everything was measured")?;
+    let needed = needed(&report, options.devices.into()).context("some figures were not measured")?;
     report.note(needed);
     report.finish()
 }

@@ -38,7 +38,7 @@ pub(crate) async fn serve(options: Options) -> anyhow::Result<()> {
     for agent in &agents {
         agent.attached().await?;
         let mut state = agent.state();
-        let epoch = epoch(&state.borrow()).context("not attached")?;
+        let epoch = epoch(&state.borrow()).context("the agent is not attached")?;
         moves.spawn(async move {
             // Waiting cannot fail, because the agent outlives this task.
             let _ = state.wait_for(|state| self::epoch(state).is_some_and(|now| now != epoch)).await;

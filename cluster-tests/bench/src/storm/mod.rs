@@ -88,8 +88,8 @@ pub(crate) async fn run(options: Options) -> anyhow::Result<ExitCode> {
 }
 
 async fn back(devices: &mut Helper, since: Instant) -> anyhow::Result<(Duration, Duration)> {
-    devices.expect("half").await.context("half of the devices")?;
+    devices.expect("half").await.context("failed to wait for half of the devices to reconnect")?;
     let half = since.elapsed();
-    devices.expect("back").await.context("all devices")?;
+    devices.expect("back").await.context("failed to wait for all devices to reconnect")?;
     Ok((half, since.elapsed()))
 }
