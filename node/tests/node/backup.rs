@@ -14,19 +14,19 @@ use super::support::{device::attach, node::TestNode};
 async fn rollcall(arguments: &[&str]) -> Output {
     let mut command = Command::new(env!("CARGO_BIN_EXE_rollcall"));
     command.args(arguments).env_remove("ROLLCALL_ADDR").stdin(Stdio::null());
-    command.output().await.expect("the binary runs")
+    command.output().await.expect("failed to run rollcall")
 }
 
 /// Runs the `rollcall` binary with `input` piped to its stdin.
 async fn rollcall_reading(input: &[u8], arguments: &[&str]) -> Output {
-    let (reader, mut writer) = std::io::pipe().expect("a pipe");
+    let (reader, mut writer) = std::io::pipe().expect("failed to create a pipe");
     let mut command = Command::new(env!("CARGO_BIN_EXE_rollcall"));
     let running =
         command.args(arguments).stdin(reader).stdout(Stdio::piped()).stderr(Stdio::piped()).output();
     let input = input.to_owned();
     let writing = tokio::task::spawn_blocking(move || writer.write_all(&input));
-    let output = running.await.expect("the binary runs");
-    writing.await.expect("no panic").expect("all of it was read");
+    let output = running.await.expect("failed to run rollcall");
+    writing.await.expect("writer task should not panic").expect("rollcall should read all of stdin");
     output
 }
 
@@ -36,20 +36,27 @@ fn json(output: &Output) -> Value {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn the_manifest_comes_first_and_the_rest_is_the_file() {
+async fn snapshot_stream_sends_manifest_then_file_data() {
     let node = TestNode::ready(&[]).await;
     let _held = attach(node.devices().await, "phone-1", &["sign"], &[]).await;
     let mut client = ClusterServiceClient::new(node.api().await);
-    let mut parts =
-        client.save_snapshot(SaveSnapshotRequest::default()).await.expect("a backup").into_inner();
-    let first = parts.message().await.expect("a part").expect("the first part");
-    let manifest = first.manifest.expect("a manifest");
+    let mut parts = client
+        .save_snapshot(SaveSnapshotRequest::default())
+        .await
+        .expect("SaveSnapshot should succeed")
+        .into_inner();
+    let first = parts
+        .message()
+        .await
+        .expect("snapshot stream should not fail")
+        .expect("snapshot stream should not be empty");
+    let manifest = first.manifest.expect("first part should contain the manifest");
     assert!(first.data.is_empty());
     assert_eq!((manifest.nodes, manifest.devices, manifest.sessions), (1, 1, 1));
     assert_eq!(manifest.saved_by, node.name());
     assert_eq!((manifest.cluster_id.len(), manifest.sha256.len()), (32, 64));
     let mut bytes = 0;
-    while let Some(part) = parts.message().await.expect("a part") {
+    while let Some(part) = parts.message().await.expect("snapshot stream should not fail") {
         assert!(part.manifest.is_none() && !part.data.is_empty());
         bytes += part.data.len() as u64;
     }
@@ -57,10 +64,10 @@ async fn the_manifest_comes_first_and_the_rest_is_the_file() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn a_saved_file_is_inspected_restored_and_refused_when_damaged() {
+async fn backup_can_be_inspected_and_restored_unless_corrupt() {
     let node = TestNode::ready(&[]).await;
     let _held = attach(node.devices().await, "phone-1", &["sign"], &[]).await;
-    let folder = tempfile::tempdir().expect("a folder");
+    let folder = tempfile::tempdir().expect("failed to create a temporary directory");
     let path = |name: &str| folder.path().join(name).display().to_string();
     let (file, addr) = (path("registry.backup"), node.api_addr());
 
@@ -76,7 +83,11 @@ async fn a_saved_file_is_inspected_restored_and_refused_when_damaged() {
     let restored = json(&rollcall(&restore).await);
     assert_eq!((&restored["name"], &restored["devices"]), (&Value::from("n9"), &Value::from(1)));
     assert_ne!(restored["cluster_id"], saved["cluster_id"]);
-    assert_eq!(rollcall(&restore).await.status.code(), Some(1), "restored twice");
+    assert_eq!(
+        rollcall(&restore).await.status.code(),
+        Some(1),
+        "second restore into the same directory should fail"
+    );
 
     // Repeat through stdout and stdin, as when copying a backup out of and into a pod.
     let sent = rollcall(&["snapshot", "save", "-", "--addr", &addr]).await;
@@ -89,9 +100,9 @@ async fn a_saved_file_is_inspected_restored_and_refused_when_damaged() {
     let restored = json(&rollcall_reading(&sent.stdout, &restore).await);
     assert_eq!(restored["devices"], 1);
 
-    let mut damaged = std::fs::read(&file).expect("the file");
-    *damaged.last_mut().expect("a byte") ^= 1;
-    std::fs::write(&file, damaged).expect("a damaged file");
+    let mut damaged = std::fs::read(&file).expect("failed to read the backup file");
+    *damaged.last_mut().expect("backup file should not be empty") ^= 1;
+    std::fs::write(&file, damaged).expect("failed to write the corrupted backup");
     let refused = rollcall(&["snapshot", "inspect", &file]).await;
     assert_eq!(refused.status.code(), Some(4), "{refused:?}");
     assert!(String::from_utf8_lossy(&refused.stderr).contains("SHA-256"), "{refused:?}");

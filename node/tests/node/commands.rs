@@ -27,12 +27,12 @@ fn rollcall() -> Command {
 }
 
 async fn run(arguments: &[&str]) -> Output {
-    rollcall().args(arguments).output().await.expect("the binary runs")
+    rollcall().args(arguments).output().await.expect("failed to run rollcall")
 }
 
 pub(super) async fn ask(node: &TestNode, arguments: &[&str]) -> Output {
     let addr = format!("http://{}", node.api_addr());
-    rollcall().args(arguments).env("ROLLCALL_ADDR", addr).output().await.expect("the binary runs")
+    rollcall().args(arguments).env("ROLLCALL_ADDR", addr).output().await.expect("failed to run rollcall")
 }
 
 pub(super) fn out(output: &Output) -> String {
@@ -44,23 +44,23 @@ pub(super) fn err(output: &Output) -> String {
 }
 
 pub(super) fn code(output: &Output) -> i32 {
-    output.status.code().expect("an exit code")
+    output.status.code().expect("process should not be killed by a signal")
 }
 
 #[test]
-fn the_command_line_holds_together() {
+fn cli_definition_is_valid() {
     Cli::command().debug_assert();
 }
 
 #[test]
-fn former_flags_are_accepted() {
+fn legacy_flag_names_are_accepted() {
     for line in ["rollcall health --patience 1s", "rollcall serve --attach-patience 1s"] {
         Cli::try_parse_from(line.split_whitespace()).expect(line);
     }
 }
 
 #[test]
-fn what_the_documents_promise_is_accepted() {
+fn documented_examples_parse() {
     for line in EXAMPLES.iter() {
         // Splitting on whitespace works because no quoted argument contains a space.
         Cli::try_parse_from(line.replace('\'', "").split_whitespace()).expect(line);
@@ -77,7 +77,7 @@ fn leaves(command: &clap::Command, path: &str) -> Vec<String> {
 }
 
 #[tokio::test]
-async fn variables_are_taken_as_compose_files_and_manifests_give_them() {
+async fn empty_variables_and_trailing_newlines_are_ignored() {
     let node = TestNode::ready(&[]).await;
     let addr = format!("http://{}\n", node.api_addr());
     let mut status = rollcall();
@@ -85,9 +85,9 @@ async fn variables_are_taken_as_compose_files_and_manifests_give_them() {
     for name in ["ROLLCALL_CA", "ROLLCALL_CERT", "ROLLCALL_KEY", "ROLLCALL_TOKEN_FILE"] {
         status.env(name, "");
     }
-    let empty = status.output().await.expect("the binary runs");
+    let empty = status.output().await.expect("failed to run rollcall");
     assert_eq!(code(&empty), 0, "{}", err(&empty));
-    let missing = status.env("ROLLCALL_CA", "no-such.pem\n").output().await.expect("the binary runs");
+    let missing = status.env("ROLLCALL_CA", "no-such.pem\n").output().await.expect("failed to run rollcall");
     assert!(err(&missing).contains("cannot read no-such.pem: "), "{}", err(&missing));
 }
 
@@ -102,13 +102,13 @@ async fn every_command_shows_examples_in_its_help() {
 }
 
 #[tokio::test]
-async fn help_says_more_than_the_list_of_commands() {
+async fn help_shows_details_exit_codes_and_grouped_options() {
     let help = out(&run(&["drain", "--help"]).await);
     for said in ["To preserve the quorum", "Exit codes:\n  0    success"] {
         assert!(help.contains(said), "{said:?} is missing in {help}");
     }
-    let (own, rest) = help.split_once("\nAccess:\n").expect("a part about access");
-    let (access, _) = rest.split_once("\nExamples:\n").expect("examples after it");
+    let (own, rest) = help.split_once("\nAccess:\n").expect("help should have an Access section");
+    let (access, _) = rest.split_once("\nExamples:\n").expect("Examples should follow the Access section");
     assert!(own.contains("--output") && access.contains("--token-file"), "{help}");
     assert!(!access.contains("--output"), "{help}");
     let folded = out(&run(&["serve", "--help"]).await);
@@ -116,7 +116,7 @@ async fn help_says_more_than_the_list_of_commands() {
 }
 
 #[test]
-fn what_makes_no_sense_is_refused_before_anything_is_done() {
+fn invalid_command_lines_are_rejected_by_parser() {
     for line in [
         "rollcall",
         "rollcall serve --nmae n1",
@@ -151,27 +151,31 @@ fn what_makes_no_sense_is_refused_before_anything_is_done() {
 }
 
 #[tokio::test]
-async fn a_wrong_command_line_or_setting_exits_with_2() {
+async fn invalid_argument_or_setting_exits_with_2() {
     let output = run(&["serve", "--nmae", "n1"]).await;
     assert_eq!(code(&output), 2);
     assert!(err(&output).contains("--nmae"), "{}", err(&output));
     let output = run(&["serve", "--api-addr", "nowhere"]).await;
     assert_eq!(code(&output), 2);
     assert!(err(&output).starts_with("rollcall: api_addr = `nowhere` from --api-addr: "), "{}", err(&output));
-    let output =
-        rollcall().args(["config", "print"]).env("ROLLCALL_NMAE", "n1").output().await.expect("it runs");
+    let output = rollcall()
+        .args(["config", "print"])
+        .env("ROLLCALL_NMAE", "n1")
+        .output()
+        .await
+        .expect("failed to run rollcall");
     assert_eq!(code(&output), 2);
     assert!(err(&output).contains("did you mean `ROLLCALL_NAME`?"), "{}", err(&output));
 }
 
 #[tokio::test]
-async fn a_configuration_is_checked_and_all_that_is_wrong_is_said() {
-    let folder = tempfile::TempDir::new().expect("a folder");
+async fn config_check_reports_all_errors() {
+    let folder = tempfile::TempDir::new().expect("failed to create a temporary directory");
     let path = folder.path().join("rollcall.toml");
     let file = path.display().to_string();
     let wrong =
         "drain_grase = '1s'\nvoters = 4\nmax_timeout = 'soon'\ndefault_timeout = '10m'\ninsecure = true";
-    std::fs::write(&path, wrong).expect("a file");
+    std::fs::write(&path, wrong).expect("failed to write the configuration file");
     let output = run(&["config", "check", "--config", &file]).await;
     let said = out(&output);
     assert_eq!((code(&output), said.lines().count()), (2, 3), "{said}");
@@ -181,7 +185,7 @@ async fn a_configuration_is_checked_and_all_that_is_wrong_is_said() {
 
     let absent =
         "tls_cert = '/absent/cert'\ntls_key = '/absent/key'\naccess = '/absent/rules'\ninsecure = true";
-    std::fs::write(&path, absent).expect("a file");
+    std::fs::write(&path, absent).expect("failed to write the configuration file");
     let output = run(&["config", "check", "--config", &file, "--output", "json"]).await;
     let said: Value = serde_json::from_str(&out(&output)).expect("JSON");
     assert_eq!((code(&output), said["findings"].as_array().map(Vec::len)), (2, Some(2)), "{said}");
@@ -190,8 +194,8 @@ async fn a_configuration_is_checked_and_all_that_is_wrong_is_said() {
 }
 
 #[tokio::test]
-async fn a_policy_file_is_checked_without_a_cluster() {
-    let directory = tempfile::tempdir().expect("a directory");
+async fn config_check_validates_policy_file_without_cluster() {
+    let directory = tempfile::tempdir().expect("failed to create a temporary directory");
     let file = directory.path().join("policies");
     let rule = |rule: &str| format!(r#"{{"policies": [{{"group": "sign", "rules": [{rule}]}}]}}"#);
     for (text, exit_code, expected) in [
@@ -201,47 +205,58 @@ async fn a_policy_file_is_checked_without_a_cluster() {
         (rule(r#"{"name": "c", "copy": {"group": "a*"}}"#), 0, "warning: "),
         (r#"{"policies": [{"group": "a"}, {"group": "a", "namespace": "default"}]}"#.to_owned(), 2, "twice"),
     ] {
-        std::fs::write(&file, &text).expect("the file is written");
+        std::fs::write(&file, &text).expect("failed to write the policy file");
         let mut check = rollcall();
         check.args(["config", "check", "--without-files", "--insecure"]).env("POLICIES_FILE", &file);
-        let output = check.output().await.expect("it runs");
+        let output = check.output().await.expect("failed to run rollcall");
         assert_eq!(code(&output), exit_code, "{text}: {}", out(&output));
         assert!(out(&output).contains(expected), "{text}: {}", out(&output));
     }
     let mut unset = rollcall();
     unset.args(["config", "check", "--without-files", "--insecure"]).env("POLICIES_FILE", "");
-    assert_eq!(code(&unset.output().await.expect("it runs")), 0, "an empty variable names no file");
+    assert_eq!(
+        code(&unset.output().await.expect("failed to run rollcall")),
+        0,
+        "empty POLICIES_FILE should be treated as unset"
+    );
 }
 
 #[tokio::test]
-async fn the_completions_are_a_script_that_bash_reads() {
+async fn bash_completions_have_valid_syntax() {
     let script = run(&["completions", "bash"]).await;
-    let folder = tempfile::TempDir::new().expect("a folder");
+    let folder = tempfile::TempDir::new().expect("failed to create a temporary directory");
     let path = folder.path().join("rollcall.bash");
-    std::fs::write(&path, &script.stdout).expect("a file");
-    let read = Command::new("bash").arg("-n").arg(&path).output().await.expect("bash runs");
+    std::fs::write(&path, &script.stdout).expect("failed to write the completion script");
+    let read = Command::new("bash").arg("-n").arg(&path).output().await.expect("failed to run bash");
     assert!(read.status.success() && out(&script).contains("rollcall__"), "{}", err(&read));
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn a_list_that_is_watched_is_shown_again() {
+async fn watch_flag_reprints_the_list() {
     let node = TestNode::ready(&[]).await;
     let addr = format!("http://{}", node.api_addr());
     let mut command = rollcall();
     command.args(["nodes", "list", "--watch=200ms", "--addr", &addr]).stdout(Stdio::piped());
-    let mut child = command.kill_on_drop(true).spawn().expect("the binary runs");
-    let mut lines = BufReader::new(child.stdout.take().expect("its stdout")).lines();
+    let mut child = command.kill_on_drop(true).spawn().expect("failed to start rollcall");
+    let mut lines = BufReader::new(child.stdout.take().expect("stdout should be piped")).lines();
     let mut tables = 0;
     while tables < 2 {
-        let line = timeout(Duration::from_secs(10), lines.next_line()).await.expect("a line in time");
-        tables += usize::from(line.expect("text").expect("it goes on").starts_with("NAME"));
+        let line =
+            timeout(Duration::from_secs(10), lines.next_line()).await.expect("timed out waiting for output");
+        tables += usize::from(
+            line.expect("failed to read stdout").expect("command should keep running").starts_with("NAME"),
+        );
     }
 }
 
 #[tokio::test]
-async fn nodes_that_cannot_be_reached_exit_with_3() {
-    let free =
-        || std::net::TcpListener::bind("127.0.0.1:0").expect("a port").local_addr().expect("an address");
+async fn unreachable_nodes_exit_with_3() {
+    let free = || {
+        std::net::TcpListener::bind("127.0.0.1:0")
+            .expect("failed to bind a port")
+            .local_addr()
+            .expect("failed to get the local address")
+    };
     let (one, other) = (free(), free());
     let output = run(&["nodes", "list", "--addr", &format!("http://{one},http://{other}")]).await;
     assert_eq!(code(&output), 3);
@@ -251,7 +266,7 @@ async fn nodes_that_cannot_be_reached_exit_with_3() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn a_call_prints_the_payload_alone_on_stdout() {
+async fn invoke_prints_only_the_payload_on_stdout() {
     let node = TestNode::ready(&[]).await;
     let held = attach(node.devices().await, "phone-1", &["sign"], &[]).await;
     let output = ask(&node, &["invoke", "sign", "echo", "hello"]).await;
@@ -267,7 +282,7 @@ async fn a_call_prints_the_payload_alone_on_stdout() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn a_payload_comes_from_stdin_or_a_file_and_may_be_bytes() {
+async fn invoke_reads_payload_from_stdin_or_binary_file() {
     let node = TestNode::ready(&[]).await;
     let _held = attach(node.devices().await, "phone-1", &["sign"], &[]).await;
     let addr = format!("http://{}", node.api_addr());
@@ -277,14 +292,20 @@ async fn a_payload_comes_from_stdin_or_a_file_and_may_be_bytes() {
         .stdout(Stdio::piped())
         .stderr(Stdio::piped())
         .spawn()
-        .expect("the binary runs");
-    child.stdin.take().expect("stdin").write_all(b"from stdin").await.expect("written");
-    let output = child.wait_with_output().await.expect("it ends");
+        .expect("failed to start rollcall");
+    child
+        .stdin
+        .take()
+        .expect("stdin should be piped")
+        .write_all(b"from stdin")
+        .await
+        .expect("failed to write to stdin");
+    let output = child.wait_with_output().await.expect("failed to wait for rollcall");
     assert_eq!(out(&output), "from stdin");
 
-    let folder = tempfile::TempDir::new().expect("a folder");
+    let folder = tempfile::TempDir::new().expect("failed to create a temporary directory");
     let path = folder.path().join("payload");
-    std::fs::write(&path, [0xff, 0x00]).expect("a file");
+    std::fs::write(&path, [0xff, 0x00]).expect("failed to write the payload file");
     let file = format!("@{}", path.display());
     let output = ask(&node, &["invoke", "sign", "echo", &file, "--output", "json"]).await;
     let answer: Value = serde_json::from_str(&out(&output)).expect("JSON");
@@ -293,7 +314,7 @@ async fn a_payload_comes_from_stdin_or_a_file_and_may_be_bytes() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn a_refused_call_exits_with_1_and_says_code_reason_outcome_and_what_to_do() {
+async fn refused_call_exits_with_1_and_prints_reason_and_hint() {
     let node = TestNode::ready(&[]).await;
     let output = ask(&node, &["invoke", "sign", "echo"]).await;
     assert_eq!((code(&output), out(&output).as_str()), (1, ""));
@@ -303,7 +324,7 @@ async fn a_refused_call_exits_with_1_and_says_code_reason_outcome_and_what_to_do
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn a_failed_call_is_an_object_for_programs() {
+async fn failed_call_is_printed_as_json_object() {
     let node = TestNode::ready(&[]).await;
     let output = ask(&node, &["invoke", "sign", "echo", "-o", "json"]).await;
     let failure: Value = serde_json::from_str(&out(&output)).expect("JSON");
@@ -321,38 +342,39 @@ async fn a_failed_call_is_an_object_for_programs() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn an_answer_is_an_answer_though_nobody_reads_it_to_its_end() {
+async fn closed_or_full_output_does_not_change_exit_code() {
     let node = TestNode::ready(&[]).await;
     let _held = attach(node.devices().await, "phone-1", &["sign"], &[]).await;
     let addr = format!("http://{}", node.api_addr());
-    let full = || std::fs::OpenOptions::new().write(true).open("/dev/full").expect("a full device");
+    let full =
+        || std::fs::OpenOptions::new().write(true).open("/dev/full").expect("failed to open /dev/full");
     let mut child = rollcall()
         .args(["invoke", "sign", "echo", "hello", "--addr", &addr])
         .stdout(Stdio::piped())
         .stderr(full())
         .spawn()
-        .expect("the binary runs");
+        .expect("failed to start rollcall");
     // Close the pipe, as `| head -0` would.
     drop(child.stdout.take());
-    assert!(child.wait().await.expect("it ends").success());
+    assert!(child.wait().await.expect("failed to wait for rollcall").success());
     let refused = rollcall()
         .args(["invoke", "sign", "echo", "@/nowhere"])
         .stderr(full())
         .status()
         .await
-        .expect("it runs");
-    assert_eq!(refused.code(), Some(2), "the exit code says it all the same");
+        .expect("failed to run rollcall");
+    assert_eq!(refused.code(), Some(2), "exit code should report the error even if stderr is full");
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn lists_are_tables_for_people_and_json_for_programs() {
+async fn lists_are_printed_as_tables_or_json() {
     let node = TestNode::ready(&[]).await;
     let name = node.name().to_owned();
     let _held = attach(node.devices().await, "phone-1", &["sign"], &[("site", "hz1")]).await;
     let listed = out(&ask(&node, &["devices", "list"]).await);
     let mut lines = listed.lines();
-    assert!(lines.next().expect("a header").starts_with("DEVICE   NODE"), "{listed}");
-    let row: Vec<_> = lines.next().expect("a row").split_whitespace().collect();
+    assert!(lines.next().expect("table should have a header").starts_with("DEVICE   NODE"), "{listed}");
+    let row: Vec<_> = lines.next().expect("table should have a row").split_whitespace().collect();
     assert_eq!(
         (row[0], row[1], row[4], row[6], row[7]),
         ("phone-1", name.as_str(), "sign", "site=hz1", "connected")
@@ -375,7 +397,7 @@ async fn lists_are_tables_for_people_and_json_for_programs() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn a_device_is_registered_disabled_and_deleted_by_commands() {
+async fn cli_registers_disables_and_deletes_device() {
     let node = TestNode::ready(&[]).await;
     let created = ask(&node, &["devices", "create", "pad", "--group", "sign", "--output", "json"]).await;
     let created: Value = serde_json::from_str(&out(&created)).expect("JSON");
@@ -384,7 +406,7 @@ async fn a_device_is_registered_disabled_and_deleted_by_commands() {
     assert_eq!(code(&again), 1);
     assert!(err(&again).contains("ALREADY_EXISTS DEVICE_EXISTS"), "{}", err(&again));
 
-    let etag = created["etag"].as_str().expect("an etag");
+    let etag = created["etag"].as_str().expect("device should have an etag");
     assert_eq!(code(&ask(&node, &["devices", "disable", "pad", "--etag", etag]).await), 0);
     let late = ask(&node, &["devices", "enable", "pad", "--etag", etag]).await;
     assert!(err(&late).contains("ABORTED ETAG_MISMATCH"), "{}", err(&late));
@@ -399,11 +421,11 @@ async fn a_device_is_registered_disabled_and_deleted_by_commands() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn what_holds_for_a_group_is_said_and_shown_by_commands() {
+async fn cli_sets_and_shows_group_policy() {
     let node = TestNode::ready(&[]).await;
     let _held = attach(node.devices().await, "phone-1", &["sign"], &[]).await;
     let listed = out(&ask(&node, &["groups", "list"]).await);
-    assert!(listed.lines().nth(1).expect("a row").starts_with("sign   1"), "{listed}");
+    assert!(listed.lines().nth(1).expect("table should have a row").starts_with("sign   1"), "{listed}");
     let nothing = out(&ask(&node, &["groups", "policy", "sign"]).await);
     assert!(nothing.contains("max timeout      -"), "{nothing}");
 

@@ -36,8 +36,9 @@ struct Response {
 impl Response {
     /// Returns the code, reason and outcome of a gRPC failure.
     fn grpc_failure(&self) -> (Code, String, String) {
-        let status = Status::from_header_map(&self.headers).expect("a gRPC status");
-        let info = status.get_details_error_info().unwrap_or_else(|| panic!("no details: {status:?}"));
+        let status = Status::from_header_map(&self.headers).expect("response should have a gRPC status");
+        let info =
+            status.get_details_error_info().unwrap_or_else(|| panic!("status has no ErrorInfo: {status:?}"));
         (status.code(), info.reason, info.metadata["outcome"].clone())
     }
 
@@ -52,17 +53,17 @@ async fn post(node: &TestNode, path: &str, headers: &[(&str, &str)], body: Vec<u
     for (name, value) in headers {
         request = request.header(*name, *value);
     }
-    let request = request.body(Full::new(Bytes::from(body))).expect("a request");
-    let (mut head, body) = client.request(request).await.expect("a response").into_parts();
-    let body = body.collect().await.expect("a body");
+    let request = request.body(Full::new(Bytes::from(body))).expect("request should be valid");
+    let (mut head, body) = client.request(request).await.expect("HTTP request failed").into_parts();
+    let body = body.collect().await.expect("failed to read the response body");
     head.headers.extend(body.trailers().cloned().unwrap_or_default());
     Response { status: head.status, headers: head.headers, body: body.to_bytes() }
 }
 
 fn gzip(data: &[u8]) -> Vec<u8> {
     let mut encoder = GzEncoder::new(Vec::new(), Compression::fast());
-    encoder.write_all(data).expect("memory");
-    encoder.finish().expect("memory")
+    encoder.write_all(data).expect("writing to a Vec cannot fail");
+    encoder.finish().expect("writing to a Vec cannot fail")
 }
 
 fn frame(flags: u8, message: &[u8]) -> Vec<u8> {
@@ -81,10 +82,11 @@ fn not_executed(code: Code, reason: &str) -> (Code, String, String) {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn gzip_requests_are_accepted_up_to_their_decompressed_size() {
+async fn gzip_requests_are_limited_by_decompressed_size() {
     let node = TestNode::ready(&[(&table::MAX_PAYLOAD, "64KiB")]).await;
     let _device = attach(node.devices().await, "d", &["g"], &[]).await;
-    let echoed = |message: &[u8]| InvokeResponse::decode(message).expect("a reply").payload.len();
+    let echoed =
+        |message: &[u8]| InvokeResponse::decode(message).expect("failed to decode the reply").payload.len();
 
     // A gRPC client may leave single messages uncompressed.
     for body in [frame(1, &gzip(&echo(60_000))), frame(0, &echo(60_000))] {
@@ -93,7 +95,13 @@ async fn gzip_requests_are_accepted_up_to_their_decompressed_size() {
     assert_eq!(echoed(&post(&node, INVOKE, &PROTO_GZIP, gzip(&echo(60_000))).await.body), 60_000);
     let list = frame(1, &gzip(&ListDevicesRequest::default().encode_to_vec()));
     let listed = post(&node, "/rollcall.v1.RegistryService/ListDevices", &GRPC_GZIP, list).await;
-    assert_eq!(ListDevicesResponse::decode(&listed.body[PREFIX_BYTES..]).expect("a list").devices.len(), 1);
+    assert_eq!(
+        ListDevicesResponse::decode(&listed.body[PREFIX_BYTES..])
+            .expect("failed to decode the device list")
+            .devices
+            .len(),
+        1
+    );
     let stream = [("content-type", "application/connect+json"), ("connect-content-encoding", "gzip")];
     let broadcast = frame(1, &gzip(br#"{"group":"g","action":"echo","payload":"aGk="}"#));
     let replies = post(&node, "/rollcall.v1.InvokeService/Broadcast", &stream, broadcast).await;
@@ -113,12 +121,15 @@ async fn gzip_requests_are_accepted_up_to_their_decompressed_size() {
     let health = frame(1, &gzip(&[0; 100_000]));
     let refused = post(&node, "/grpc.health.v1.Health/Check", &GRPC_GZIP, health).await;
     assert!(
-        Status::from_header_map(&refused.headers).expect("a status").message().contains("4096 bytes after")
+        Status::from_header_map(&refused.headers)
+            .expect("response should have a gRPC status")
+            .message()
+            .contains("4096 bytes after")
     );
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn a_grpc_request_that_cannot_be_read_is_not_executed() {
+async fn undecodable_grpc_request_is_not_executed() {
     let node = TestNode::ready(&[]).await;
     let invalid = not_executed(Code::InvalidArgument, "INVALID_ARGUMENT");
     let unimplemented = not_executed(Code::Unimplemented, "INVALID_ARGUMENT");
@@ -138,7 +149,10 @@ async fn a_grpc_request_that_cannot_be_read_is_not_executed() {
         let is_long = body.len() > 1_000_000;
         let refused = post(&node, path, headers, body).await;
         assert_eq!(&refused.grpc_failure(), expected, "{path} {headers:?}");
-        let message = Status::from_header_map(&refused.headers).expect("a status").message().to_owned();
+        let message = Status::from_header_map(&refused.headers)
+            .expect("response should have a gRPC status")
+            .message()
+            .to_owned();
         assert_eq!(message.contains("list elements"), is_long, "{message}");
         assert_eq!(refused.headers.contains_key("grpc-accept-encoding"), message.contains("snappy"));
     }

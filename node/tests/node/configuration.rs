@@ -16,12 +16,16 @@ struct Case {
 impl Case {
     fn new() -> Self {
         let environment = Environment { variables: Vec::new(), hostname: "host-1".into() };
-        Self { folder: TempDir::new().expect("a folder"), environment, flags: vec!["serve".into()] }
+        Self {
+            folder: TempDir::new().expect("failed to create a temporary directory"),
+            environment,
+            flags: vec!["serve".into()],
+        }
     }
 
     fn file(mut self, toml: &str) -> Self {
         let path = self.folder.path().join("rollcall.toml");
-        fs::write(&path, toml).expect("a file");
+        fs::write(&path, toml).expect("failed to write the configuration file");
         self.flags.push(format!("--config={}", path.display()));
         self
     }
@@ -38,8 +42,8 @@ impl Case {
 
     fn layers(&self) -> Result<Layers, ConfigError> {
         let command = SettingFlags::augment_args(Command::new("serve"));
-        let matches = command.try_get_matches_from(&self.flags).expect("flags");
-        let flags = SettingFlags::from_arg_matches(&matches).expect("flags");
+        let matches = command.try_get_matches_from(&self.flags).expect("flags should parse");
+        let flags = SettingFlags::from_arg_matches(&matches).expect("flags should convert to SettingFlags");
         Layers::gather(&flags, &self.environment)
     }
 
@@ -49,13 +53,13 @@ impl Case {
 
     fn error(&self) -> String {
         let folder = self.folder.path().display().to_string();
-        self.settings().expect_err("an error").to_string().replace(&folder, "FOLDER")
+        self.settings().expect_err("settings should be rejected").to_string().replace(&folder, "FOLDER")
     }
 }
 
 #[test]
-fn the_defaults_are_right_by_themselves() {
-    let settings = Case::new().settings().expect("settings");
+fn default_settings_have_expected_values() {
+    let settings = Case::new().settings().expect("default settings should be valid");
     assert_eq!(settings.name, "host-1");
     assert_eq!(settings.listen.api.to_string(), "0.0.0.0:7400");
     assert_eq!(settings.listen.device.to_string(), "0.0.0.0:7401");
@@ -70,9 +74,9 @@ fn the_defaults_are_right_by_themselves() {
 }
 
 #[test]
-fn a_flag_beats_a_variable_beats_the_file_beats_the_default() {
+fn precedence_is_flag_then_variable_then_file_then_default() {
     let source = |case: &Case| {
-        let effective = case.layers().expect("layers").get(&table::DRAIN_GRACE);
+        let effective = case.layers().expect("configuration sources should load").get(&table::DRAIN_GRACE);
         (effective.text, effective.source.kind())
     };
     let case = Case::new();
@@ -89,65 +93,85 @@ fn a_flag_beats_a_variable_beats_the_file_beats_the_default() {
 fn every_setting_has_the_same_name_as_flag_variable_and_key() {
     for setting in table::ALL {
         let case = Case::new().file(&format!("{} = \"1\"", setting.key));
-        assert_eq!(case.layers().expect("layers").get(setting).source.kind(), "file", "{}", setting.key);
+        assert_eq!(
+            case.layers().expect("configuration sources should load").get(setting).source.kind(),
+            "file",
+            "{}",
+            setting.key
+        );
         let name = setting.variable();
         let case = Case::new().variable(&name, "2");
-        assert_eq!(case.layers().expect("layers").get(setting).source, Source::Variable(name));
+        assert_eq!(
+            case.layers().expect("configuration sources should load").get(setting).source,
+            Source::Variable(name)
+        );
         let case = Case::new().flag(&format!("--{}=3", setting.flag()));
-        assert_eq!(case.layers().expect("layers").get(setting).source, Source::Flag(setting.flag()));
+        assert_eq!(
+            case.layers().expect("configuration sources should load").get(setting).source,
+            Source::Flag(setting.flag())
+        );
     }
 }
 
 #[test]
-fn a_former_name_works_as_key_variable_and_flag() {
+fn legacy_name_works_as_key_variable_and_flag() {
     let former = [
         ("handshake_patience", &table::HANDSHAKE_TIMEOUT),
         ("request_patience", &table::REQUEST_TIMEOUT),
         ("attach_patience", &table::ATTACH_TIMEOUT),
     ];
     for (key, setting) in former {
-        let value = |case: &Case| case.layers().expect("layers").get(setting).text;
+        let value = |case: &Case| case.layers().expect("configuration sources should load").get(setting).text;
         let (variable, flag) = (key.to_uppercase(), key.replace('_', "-"));
         let case = Case::new().file(&format!("{key} = \"1s\""));
         assert_eq!(value(&case), "1s");
         let case = case.variable(&format!("ROLLCALL_{variable}"), "2s");
         assert_eq!(value(&case), "2s");
-        assert_eq!(value(&case.variable(&setting.variable(), "3s")), "3s", "the present name wins");
+        assert_eq!(
+            value(&case.variable(&setting.variable(), "3s")),
+            "3s",
+            "current name should take precedence over the legacy name"
+        );
         assert_eq!(value(&Case::new().flag(&format!("--{flag}=4s"))), "4s");
     }
     let both = Case::new().file("request_timeout = \"1s\"\nrequest_patience = \"2s\"");
-    assert_eq!(both.settings().expect("settings").connections.request_timeout, Duration::from_secs(1));
+    assert_eq!(
+        both.settings().expect("settings should be valid").connections.request_timeout,
+        Duration::from_secs(1)
+    );
 }
 
 #[test]
-fn the_variable_names_the_file_as_the_flag_does() {
+fn config_variable_selects_the_configuration_file() {
     let case = Case::new();
     let path = case.folder.path().join("other.toml");
-    fs::write(&path, "name = \"n7\"").expect("a file");
+    fs::write(&path, "name = \"n7\"").expect("failed to write the configuration file");
     let case = case.variable("ROLLCALL_CONFIG", &path.display().to_string());
-    assert_eq!(case.settings().expect("settings").name, "n7");
+    assert_eq!(case.settings().expect("settings should be valid").name, "n7");
 }
 
 #[test]
-fn peers_are_a_list_in_the_file_or_separated_by_commas() {
-    let listed = Case::new().file("join = [\"a:7402\", \"b:7402\"]").settings().expect("settings");
-    let joined = Case::new().flag("--join=a:7402, b:7402").settings().expect("settings");
+fn join_accepts_toml_array_or_comma_separated_list() {
+    let listed =
+        Case::new().file("join = [\"a:7402\", \"b:7402\"]").settings().expect("settings should be valid");
+    let joined = Case::new().flag("--join=a:7402, b:7402").settings().expect("settings should be valid");
     assert_eq!(listed.join, joined.join);
     assert_eq!(listed.join.len(), 2);
 }
 
 #[test]
-fn a_listener_on_one_ip_advertises_it() {
-    let settings = Case::new().flag("--peer-addr=127.0.0.1:9000").settings().expect("settings");
+fn listener_on_specific_ip_advertises_that_ip() {
+    let settings =
+        Case::new().flag("--peer-addr=127.0.0.1:9000").settings().expect("settings should be valid");
     assert_eq!(settings.advertise.peer.to_string(), "127.0.0.1:9000");
-    let settings = Case::new().flag("--peer-addr=[::1]:9000").settings().expect("settings");
+    let settings = Case::new().flag("--peer-addr=[::1]:9000").settings().expect("settings should be valid");
     assert_eq!(settings.advertise.peer.to_string(), "[::1]:9000");
-    let settings = Case::new().flag("--peer-addr=[::]:9000").settings().expect("settings");
+    let settings = Case::new().flag("--peer-addr=[::]:9000").settings().expect("settings should be valid");
     assert_eq!(settings.advertise.peer.to_string(), "host-1:9000");
 }
 
 #[test]
-fn what_kubernetes_makes_of_a_service_named_rollcall_is_no_setting() {
+fn kubernetes_service_variables_are_ignored() {
     let case = Case::new()
         .variable("ROLLCALL_SERVICE_HOST", "10.0.0.1")
         .variable("ROLLCALL_SERVICE_PORT", "7400")
@@ -158,11 +182,11 @@ fn what_kubernetes_makes_of_a_service_named_rollcall_is_no_setting() {
         .variable("ROLLCALL_DEVICE_PORT_7401_TCP_PROTO", "tcp")
         .variable("ROLLCALL_ADDR", "http://127.0.0.1:7400")
         .variable("HOME", "/root");
-    case.settings().expect("settings");
+    case.settings().expect("Kubernetes service variables should be ignored");
 }
 
 #[test]
-fn variables_of_agents_and_their_handlers_are_no_settings() {
+fn agent_and_handler_variables_are_ignored() {
     let case = Case::new()
         .variable("ROLLCALL_AGENT_SERVER", "http://127.0.0.1:7401")
         .variable("ROLLCALL_AGENT_NEWER", "1")
@@ -173,11 +197,11 @@ fn variables_of_agents_and_their_handlers_are_no_settings() {
         .variable("ROLLCALL_NAMESPACE", "default")
         .variable("ROLLCALL_GROUP", "sign")
         .variable("ROLLCALL_CONTENT_TYPE", "");
-    case.settings().expect("settings");
+    case.settings().expect("agent and handler variables should be ignored");
 }
 
 #[test]
-fn an_empty_variable_says_nothing_and_a_last_line_break_is_none_of_its_value() {
+fn empty_variables_and_trailing_newlines_are_ignored() {
     let case = Case::new()
         .file("drain_grace = \"40s\"")
         .variable("ROLLCALL_DRAIN_GRACE", "")
@@ -185,13 +209,13 @@ fn an_empty_variable_says_nothing_and_a_last_line_break_is_none_of_its_value() {
         .variable("ROLLCALL_JOIN", "a:7402,b:7402\r\n")
         .variable("ROLLCALL_CONFIG", "")
         .variable("ROLLCALL_JION", "");
-    let settings = case.settings().expect("settings");
+    let settings = case.settings().expect("settings should be valid");
     assert_eq!((settings.drain_grace, settings.name.as_str()), (Duration::from_secs(40), "n1"));
     assert_eq!(settings.join.len(), 2);
 }
 
 #[test]
-fn errors_name_the_setting_its_source_the_problem_and_what_is_allowed() {
+fn errors_name_setting_source_problem_and_allowed_values() {
     let cases = [
         (
             Case::new().file("drain_grase = \"1s\""),
@@ -315,8 +339,8 @@ fn errors_name_the_setting_its_source_the_problem_and_what_is_allowed() {
 }
 
 #[test]
-fn a_node_without_a_zone_of_its_own_has_that_of_its_pod() {
-    let zone = |case: Case| case.settings().expect("settings").zone;
+fn zone_defaults_to_pod_zone() {
+    let zone = |case: Case| case.settings().expect("settings should be valid").zone;
     let pod = || Case::new().variable("POD_ZONE", "a");
     assert_eq!([zone(Case::new()), zone(pod())], ["", "a"]);
     assert_eq!(zone(pod().variable("ROLLCALL_ZONE", "b")), "b");
@@ -325,16 +349,16 @@ fn a_node_without_a_zone_of_its_own_has_that_of_its_pod() {
 }
 
 #[test]
-fn a_password_in_a_url_is_refused_and_not_repeated() {
+fn password_in_url_is_rejected_and_redacted() {
     let case = Case::new().variable("ROLLCALL_OTLP_ENDPOINT", "https://me:secret@collector:4317");
     let said = case.error();
     assert!(said.contains("otlp_endpoint") && !said.contains("secret"), "{said}");
-    let shown = case.layers().expect("layers").get(&table::OTLP_ENDPOINT).shown();
+    let shown = case.layers().expect("configuration sources should load").get(&table::OTLP_ENDPOINT).shown();
     assert_eq!(shown, "https://***@collector:4317");
 }
 
 #[test]
-fn a_file_that_is_missing_or_no_toml_is_named() {
+fn error_names_missing_or_invalid_configuration_file() {
     let missing = Case::new().flag("--config=/nowhere/rollcall.toml").error();
     assert!(missing.starts_with("cannot read the configuration file /nowhere/rollcall.toml: "), "{missing}");
     let broken = Case::new().file("name = ").error();
@@ -360,7 +384,7 @@ fn line() -> impl Strategy<Value = String> {
 
 proptest! {
     #[test]
-    fn any_text_of_a_file_is_taken_or_refused(lines in prop::collection::vec(line(), 0..4)) {
+    fn arbitrary_configuration_file_does_not_panic(lines in prop::collection::vec(line(), 0..4)) {
         let _ = Case::new().file(&lines.concat()).settings();
     }
 }

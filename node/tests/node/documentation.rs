@@ -25,17 +25,17 @@ const CATALOGS: [(&str, &[Metric]); 4] = [
 /// Returns the text of `document` between the begin and end markers called `name`.
 fn part<'a>(document: &'a str, name: &str) -> &'a str {
     let (begin, end) = (format!("<!-- {name}: begin -->\n"), format!("<!-- {name}: end -->"));
-    let after = document.split_once(&begin).expect("the begin marker").1;
-    after.split_once(&end).expect("the end marker").0
+    let after = document.split_once(&begin).expect("begin marker is missing").1;
+    after.split_once(&end).expect("end marker is missing").0
 }
 
 /// Asserts that the text between `begin` and `end` in the file at `path` equals `expected`. With
 /// `UPDATE_GOLDEN=1`, rewrites that text instead.
 pub(super) fn assert_generated(path: &str, begin: &str, end: &str, expected: &str) {
     let path = Path::new(env!("CARGO_MANIFEST_DIR")).join("..").join(path);
-    let text = fs::read_to_string(&path).expect("the file");
-    let (before, rest) = text.split_once(begin).expect("the begin marker");
-    let (written, after) = rest.split_once(end).expect("the end marker");
+    let text = fs::read_to_string(&path).expect("failed to read the document");
+    let (before, rest) = text.split_once(begin).expect("begin marker is missing");
+    let (written, after) = rest.split_once(end).expect("end marker is missing");
     if written == expected {
         return;
     }
@@ -44,11 +44,11 @@ pub(super) fn assert_generated(path: &str, begin: &str, end: &str, expected: &st
         "{} is not up to date: UPDATE_GOLDEN=1 cargo test -p rollcall-node --test node documentation",
         path.display()
     );
-    fs::write(&path, [before, begin, expected, end, after].concat()).expect("written");
+    fs::write(&path, [before, begin, expected, end, after].concat()).expect("failed to write the document");
 }
 
 #[test]
-fn the_settings_table_is_the_programs() {
+fn settings_table_matches_the_code() {
     let table = |audience| {
         let mut table =
             String::from("| setting | default | description | reason for the default |\n|---|---|---|---|\n");
@@ -61,7 +61,7 @@ fn the_settings_table_is_the_programs() {
                 _ => format!("`{}`", setting.default_shown()),
             };
             writeln!(table, "| `{}` | {default} | {} | {} |", setting.key, setting.help, setting.reason)
-                .expect("a line");
+                .expect("writing to a String cannot fail");
         }
         table
     };
@@ -79,7 +79,7 @@ fn the_settings_table_is_the_programs() {
 /// The chart accepts every setting in `config`, by its current and former names, except those that
 /// the chart sets itself.
 #[test]
-fn the_charts_schema_has_the_nodes_settings() {
+fn chart_schema_matches_node_settings() {
     let template = include_str!("../../../helm/rollcall/templates/_config.tpl");
     let set_by_chart: BTreeSet<String> = template
         .lines()
@@ -102,24 +102,27 @@ fn the_charts_schema_has_the_nodes_settings() {
 }
 
 #[test]
-fn the_reasons_table_is_the_programs() {
+fn reasons_table_matches_the_code() {
     let mut expected = String::from("| reason | code when not executed | code otherwise |\n|---|---|---|\n");
     for reason in Reason::ALL {
         let [not_executed, otherwise] = [Outcome::NotExecuted, Outcome::Unknown].map(|outcome| {
             let code = status::code(reason, outcome);
             format!("{code:?}")
         });
-        writeln!(expected, "| `{reason}` | {not_executed} | {otherwise} |").expect("a line");
+        writeln!(expected, "| `{reason}` | {not_executed} | {otherwise} |")
+            .expect("writing to a String cannot fail");
     }
     let mut written = String::new();
     for row in part(CALLING, "reasons").lines() {
-        let (codes, because) = row.trim_end_matches('|').rsplit_once('|').expect("a table");
+        let (codes, because) =
+            row.trim_end_matches('|').rsplit_once('|').expect("line should be a table row");
         assert!(!because.trim().is_empty(), "{row} does not explain the reason");
-        writeln!(written, "{codes}|").expect("a line");
+        writeln!(written, "{codes}|").expect("writing to a String cannot fail");
     }
     assert!(
         written == expected,
-        "docs/reference/errors.md should have between its markers, with an explanation in a fourth column:\n{expected}"
+        "docs/reference/errors.md should contain this table between its markers, with an \
+             explanation in a fourth column:\n{expected}"
     );
 }
 
@@ -137,11 +140,11 @@ fn kind_name(metric: &Metric) -> String {
 }
 
 #[test]
-fn the_metrics_table_matches_the_declarations() {
+fn metrics_table_matches_the_declarations() {
     let mut expected = String::new();
     for (title, catalog) in CATALOGS {
         writeln!(expected, "\n### {title}\n\n| metric | kind | labels | description |\n|---|---|---|---|")
-            .expect("a line");
+            .expect("writing to a String cannot fail");
         for metric in catalog {
             let labels = metric.labels.iter().map(|label| match label.values {
                 [] => format!("`{}`", label.name),
@@ -149,7 +152,7 @@ fn the_metrics_table_matches_the_declarations() {
             });
             let labels = labels.collect::<Vec<_>>().join(", ");
             writeln!(expected, "| `{}` | {} | {labels} | {} |", metric.name, kind_name(metric), metric.help)
-                .expect("a line");
+                .expect("writing to a String cannot fail");
         }
     }
     assert_generated(
@@ -161,7 +164,7 @@ fn the_metrics_table_matches_the_declarations() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn a_fresh_node_shows_every_counter_and_histogram() {
+async fn new_node_exports_every_counter_and_histogram() {
     let node = TestNode::ready(&[]).await;
     node.wait_for_page("/metrics", "200 OK", "#").await;
     let (_, page) = node.page("/metrics").await;
@@ -172,11 +175,11 @@ async fn a_fresh_node_shows_every_counter_and_histogram() {
         }
     }
     node.stop();
-    node.ended().await.expect("a clean end");
+    node.ended().await.expect("node should shut down cleanly");
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn what_a_node_shows_is_in_the_catalogue() {
+async fn exported_metrics_match_the_catalog() {
     let node = TestNode::ready(&[]).await;
     node.wait_for_page("/metrics", "200 OK", "#").await;
     let (_, page) = node.page("/metrics").await;
@@ -184,27 +187,27 @@ async fn what_a_node_shows_is_in_the_catalogue() {
     let mut shown = 0;
     for line in page.lines().filter(|line| !line.is_empty()) {
         if let Some(help) = line.strip_prefix("# HELP ") {
-            let (name, help) = help.split_once(' ').expect("a help text");
+            let (name, help) = help.split_once(' ').expect("HELP line should have a description");
             let known = catalogue.get(name).unwrap_or_else(|| panic!("{name} is not declared"));
             assert_eq!(known.help, help, "{name}");
         } else if let Some(kind) = line.strip_prefix("# TYPE ") {
-            let (name, kind) = kind.split_once(' ').expect("a kind");
+            let (name, kind) = kind.split_once(' ').expect("TYPE line should have a metric type");
             assert_eq!(kind_name(catalogue[name]), kind, "{name}");
             shown += 1;
         } else if let Some((name, labels)) = line.split_once('{') {
             let family =
                 ["_bucket", "_sum", "_count"].iter().fold(name, |name, end| name.trim_end_matches(end));
             let known = catalogue.get(family).or_else(|| catalogue.get(name)).expect(name);
-            let (labels, _) = labels.rsplit_once('}').expect("the end of the labels");
+            let (labels, _) = labels.rsplit_once('}').expect("label set should have a closing brace");
             for (label, _) in labels.split("\",").filter_map(|label| label.split_once("=\"")) {
                 assert!(
                     label == "le" || known.labels.iter().any(|known| known.name == label),
-                    "{name} has the label {label}"
+                    "{name} has the undeclared label {label}"
                 );
             }
         }
     }
     assert!(shown > 30, "{page}");
     node.stop();
-    node.ended().await.expect("a clean end");
+    node.ended().await.expect("node should shut down cleanly");
 }

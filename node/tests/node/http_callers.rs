@@ -65,28 +65,34 @@ impl Place {
         for (name, value) in headers {
             request = request.header(*name, *value);
         }
-        let request = request.body(Full::new(body.into())).expect("a request");
-        let response =
-            timeout(PATIENCE, self.client.request(request)).await.expect("in time").expect("a response");
+        let request = request.body(Full::new(body.into())).expect("request should be valid");
+        let response = timeout(PATIENCE, self.client.request(request))
+            .await
+            .expect("timed out waiting for the response")
+            .expect("HTTP request failed");
         let (head, body) = response.into_parts();
-        let body = timeout(PATIENCE, body.collect()).await.expect("in time").expect("a body").to_bytes();
+        let body = timeout(PATIENCE, body.collect())
+            .await
+            .expect("timed out reading the response body")
+            .expect("failed to read the response body")
+            .to_bytes();
         HttpResponse { status: head.status, headers: head.headers, body }
     }
 
     /// Sends `bytes` on a new connection and reads until the response contains `until`.
     async fn send(&self, bytes: &[u8], until: &str) -> (TcpStream, String) {
-        let mut stream = TcpStream::connect(self.node.api_addr()).await.expect("a connection");
-        stream.write_all(bytes).await.expect("sent");
+        let mut stream = TcpStream::connect(self.node.api_addr()).await.expect("failed to connect");
+        stream.write_all(bytes).await.expect("failed to send the request");
         let mut read = Vec::new();
         let reading = async {
             while !String::from_utf8_lossy(&read).contains(until) {
                 let mut part = [0; 4096];
-                let bytes = stream.read(&mut part).await.expect("a response");
-                assert!(bytes > 0, "it ended with {}", String::from_utf8_lossy(&read));
+                let bytes = stream.read(&mut part).await.expect("failed to read the response");
+                assert!(bytes > 0, "connection closed early after {}", String::from_utf8_lossy(&read));
                 read.extend_from_slice(&part[..bytes]);
             }
         };
-        timeout(PATIENCE, reading).await.expect("in time");
+        timeout(PATIENCE, reading).await.expect("timed out waiting for the response");
         (stream, String::from_utf8_lossy(&read).into_owned())
     }
 }
@@ -94,7 +100,7 @@ impl Place {
 const GROUP: &str = "/v1/groups/a%20group%2F1/actions";
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 1)]
-async fn calls_that_come_together_on_many_connections_reach_their_device_together() {
+async fn concurrent_calls_from_many_connections_are_batched_to_device() {
     const CALLERS: usize = 32;
     let place = Place::open().await;
     let request = |action| format!("POST {GROUP}/{action} HTTP/1.1\r\nHost: localhost\r\n\r\n");
@@ -106,18 +112,21 @@ async fn calls_that_come_together_on_many_connections_reach_their_device_togethe
     // Write from the node's only thread, so that it cannot read any request until all are written.
     let written = tokio::spawn(async move {
         for caller in &callers {
-            assert_eq!(caller.try_write(request.as_bytes()).expect("sent"), request.len());
+            assert_eq!(
+                caller.try_write(request.as_bytes()).expect("failed to send the request"),
+                request.len()
+            );
         }
         callers
     });
-    let _callers = written.await.expect("written");
+    let _callers = written.await.expect("writer task should not panic");
     place.device.holds(CALLERS).await;
     let pieces = place.device.pieces() - before;
-    assert!(pieces < CALLERS / 2, "they came in {pieces} pieces");
+    assert!(pieces < CALLERS / 2, "calls should be batched, but arrived in {pieces} chunks");
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn calls_are_plain_requests() {
+async fn plain_http_call_maps_body_headers_and_errors() {
     let place = Place::open().await;
     let headers = [("content-type", "text/x-odd; a=b"), ("rollcall-meta-order", "50%25 f%C3%BCr Zoe")];
     let path = format!("{GROUP}/echo?device_id=caf%C3%A9/1&labels.site=hz1&timeout=20s&request_id=r1");
@@ -137,7 +146,7 @@ async fn calls_are_plain_requests() {
         assert_eq!(answer.headers[name], value, "{name}");
     }
     assert_eq!(answer.headers["rollcall-epoch"], place.device.epoch.to_string());
-    assert!(answer.headers["server-timing"].to_str().expect("text").contains("total;dur="));
+    assert!(answer.headers["server-timing"].to_str().expect("header should be ASCII").contains("total;dur="));
 
     for (path, status, reason, outcome) in [
         ("/fail", 424, "DEVICE_ERROR", "EXECUTED"),
@@ -152,13 +161,13 @@ async fn calls_are_plain_requests() {
         assert_eq!((answer.status.as_u16(), &body["reason"]), (status, &json!(reason)), "{body}");
         assert_eq!(
             (&body["outcome"], &answer.headers["rollcall-outcome"]),
-            (&json!(outcome), &outcome.parse().expect("text"))
+            (&json!(outcome), &outcome.parse().expect("outcome should be a valid header value"))
         );
     }
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn metadata_may_be_in_any_alphabet() {
+async fn non_ascii_metadata_round_trips_within_size_limit() {
     let place = Place::open().await;
     // The device echoes the metadata in its reply.
     for (letters, status, reason) in [(1_500, 200, Value::Null), (4_000, 424, json!("REPLY_LOST"))] {
@@ -170,18 +179,18 @@ async fn metadata_may_be_in_any_alphabet() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn a_caller_who_hangs_up_cancels_and_a_large_body_is_refused_unread() {
+async fn disconnect_cancels_call_and_oversized_body_is_refused_unread() {
     let place = Place::open().await;
     let request = format!("POST {GROUP}/wait HTTP/1.1\r\nhost: localhost\r\ncontent-length: 0\r\n\r\n");
-    let mut stream = TcpStream::connect(place.node.api_addr()).await.expect("a connection");
-    stream.write_all(request.as_bytes()).await.expect("sent");
+    let mut stream = TcpStream::connect(place.node.api_addr()).await.expect("failed to connect");
+    stream.write_all(request.as_bytes()).await.expect("failed to send the request");
     place.device.holds(1).await;
     drop(stream);
     let mut cancelled = place.device.cancelled.clone();
     timeout(PATIENCE, cancelled.wait_for(|count| *count == 1))
         .await
-        .expect("it is cancelled")
-        .expect("a device");
+        .expect("timed out waiting for the cancellation")
+        .expect("device task should be running");
 
     // The node responds although no part of the body is sent.
     let head = format!("POST {GROUP}/echo HTTP/1.1\r\nhost: localhost\r\ncontent-length: 70000\r\n\r\n");
@@ -190,7 +199,7 @@ async fn a_caller_who_hangs_up_cancels_and_a_large_body_is_refused_unread() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn the_rest_of_the_api_speaks_json() {
+async fn registry_methods_accept_and_return_json() {
     let place = Place::open().await;
     let kind = [("content-type", "application/json")];
     let answer =
@@ -210,33 +219,37 @@ async fn the_rest_of_the_api_speaks_json() {
     let reading = async {
         let mut read = Vec::new();
         while !String::from_utf8_lossy(&read).contains("phone-2") {
-            assert!(stream.read_buf(&mut read).await.expect("a line") > 0);
+            assert!(stream.read_buf(&mut read).await.expect("failed to read the watch stream") > 0);
         }
     };
-    timeout(PATIENCE, reading).await.expect("the watch tells it");
+    timeout(PATIENCE, reading).await.expect("watch should report the new device");
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn the_console_is_there_unless_it_is_turned_off() {
+async fn console_is_served_unless_disabled() {
     let place = Place::open().await;
-    let get = async |path: &str| page_of(&place.node.api_addr(), path).await.expect("a page");
+    let get = async |path: &str| page_of(&place.node.api_addr(), path).await.expect("HTTP request failed");
     let (status, text) = get("/console/").await;
     assert!(status.contains("200") && text.contains("<title>"), "{status} {text}");
     assert!(get("/").await.0.contains("307"));
     let own = format!("http://{}", place.node.api_addr());
     let headers = [("origin", &*own), ("content-type", "application/json")];
     let answer = place.post("/rollcall.v1.ClusterService/WhoAmI", &headers, "{}").await;
-    assert_eq!((answer.status, &answer.json()["open"]), (StatusCode::OK, &json!(true)), "as its pages ask");
+    assert_eq!(
+        (answer.status, &answer.json()["open"]),
+        (StatusCode::OK, &json!(true)),
+        "same-origin request from the console should be accepted"
+    );
 
     let without = TestNode::ready(&[(&table::CONSOLE, "false")]).await;
     for path in ["/", "/console/", "/console/index.html"] {
-        let (status, _) = page_of(&without.api_addr(), path).await.expect("a page");
+        let (status, _) = page_of(&without.api_addr(), path).await.expect("HTTP request failed");
         assert!(status.contains("404"), "{path}: {status}");
     }
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn a_foreign_page_calls_nobody() {
+async fn requests_from_foreign_origins_are_forbidden() {
     let place = Place::open().await;
     let call = format!("{GROUP}/echo");
     for (origin, status) in [
@@ -254,7 +267,7 @@ async fn a_foreign_page_calls_nobody() {
     let token = [("origin", "https://evil.test"), ("authorization", "Bearer any")];
     assert_eq!(place.post(&call, &token, "hello").await.status.as_u16(), 403);
     let rebound = place.post(&call, &[("host", "evil.test:7400")], "hello").await;
-    assert_eq!(rebound.status.as_u16(), 403, "the page's own name leads here");
+    assert_eq!(rebound.status.as_u16(), 403, "DNS rebinding request should be forbidden");
     let listing = [("origin", "https://evil.test"), ("content-type", "application/json")];
     assert_eq!(
         place.post("/rollcall.v1.RegistryService/ListDevices", &listing, "").await.status.as_u16(),
@@ -263,24 +276,24 @@ async fn a_foreign_page_calls_nobody() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn requests_in_one_packet_run_at_once_and_are_answered_in_order() {
+async fn pipelined_requests_run_concurrently_and_respond_in_order() {
     let place = Place::open().await;
     let request = |number: u32| {
         format!("POST {GROUP}/wait HTTP/1.1\r\nhost: localhost\r\ncontent-length: 2\r\n\r\n{number:02}")
     };
     let packet: String = (0..10).map(request).collect();
-    let mut stream = TcpStream::connect(place.node.api_addr()).await.expect("a connection");
-    stream.write_all(packet.as_bytes()).await.expect("sent");
+    let mut stream = TcpStream::connect(place.node.api_addr()).await.expect("failed to connect");
+    stream.write_all(packet.as_bytes()).await.expect("failed to send the requests");
     // The device withholds its replies until it has received all ten calls.
     place.device.holds(10).await;
     place.device.release(10);
     let mut read = Vec::new();
     let reading = async {
         while !read.ends_with(b"\r\n\r\n09") {
-            assert!(stream.read_buf(&mut read).await.expect("a response") > 0);
+            assert!(stream.read_buf(&mut read).await.expect("failed to read the response") > 0);
         }
     };
-    timeout(PATIENCE, reading).await.expect("all are answered");
+    timeout(PATIENCE, reading).await.expect("timed out waiting for all responses");
     let answers = String::from_utf8_lossy(&read).into_owned();
     let bodies: Vec<&str> = answers.split("\r\n\r\n").skip(1).map(|rest| &rest[..2]).collect();
     let expected: Vec<String> = (0..10).map(|number| format!("{number:02}")).collect();
@@ -288,7 +301,7 @@ async fn requests_in_one_packet_run_at_once_and_are_answered_in_order() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn a_metadata_list_keeps_the_exact_names_in_both_directions() {
+async fn metadata_header_preserves_exact_names_in_both_directions() {
     let place = Place::open().await;
     let headers = [("rollcall-metadata", "userId=a%2Cb,gr%C3%B6%C3%9Fe=1"), ("rollcall-meta-userid", "a,b")];
     // Small and large calls take different code paths.
@@ -303,7 +316,7 @@ async fn a_metadata_list_keeps_the_exact_names_in_both_directions() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn a_refusal_announces_the_end_of_its_connection_only_if_the_body_is_unread() {
+async fn refusal_sets_connection_close_only_if_body_is_unread() {
     let place = Place::open().await;
     let body = vec![b' '; 20_000];
     for (path, kind, is_read) in [

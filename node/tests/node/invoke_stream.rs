@@ -48,13 +48,17 @@ impl Conversation {
         let device = attach(node.devices().await, "phone-1", &["sign"], &[]).await;
         let mut client = InvokeServiceClient::new(node.api().await);
         let (requests, frames) = mpsc::channel(64);
-        let answers = client.invoke_stream(ReceiverStream::new(frames)).await.expect("a stream").into_inner();
+        let answers = client
+            .invoke_stream(ReceiverStream::new(frames))
+            .await
+            .expect("failed to open the stream")
+            .into_inner();
         Self { node, device, requests: Some(requests), answers }
     }
 
     async fn send(&self, tag: u64, kind: Kind) {
-        let requests = self.requests.as_ref().expect("the request side is open");
-        requests.send(InvokeStreamRequest { tag, kind: Some(kind) }).await.expect("room");
+        let requests = self.requests.as_ref().expect("request side should be open");
+        requests.send(InvokeStreamRequest { tag, kind: Some(kind) }).await.expect("failed to send the frame");
     }
 
     async fn call(&self, tag: u64, action: &str) {
@@ -69,7 +73,10 @@ impl Conversation {
 
     async fn answer(&mut self) -> InvokeStreamResponse {
         let answer = timeout(PATIENCE, self.answers.message()).await;
-        answer.expect("an answer in time").expect("no status").expect("an answer")
+        answer
+            .expect("timed out waiting for a result")
+            .expect("stream should not fail")
+            .expect("stream should not end")
     }
 
     /// Returns the next result, asserting that it is a reply whose payload matches its tag.
@@ -80,7 +87,7 @@ impl Conversation {
                 assert_eq!(response.payload, answer.tag.to_string());
                 *response
             }
-            other => panic!("no response but {other:?}"),
+            other => panic!("expected a reply, got {other:?}"),
         }
     }
 
@@ -89,20 +96,22 @@ impl Conversation {
         assert_eq!(answer.tag, tag);
         match answer.result {
             Some(StreamResult::Failure(failure)) => *failure,
-            other => panic!("tag {tag} did not fail but got {other:?}"),
+            other => panic!("expected a failure for tag {tag}, got {other:?}"),
         }
     }
 
     /// Waits for the stream to end and returns its final status.
     async fn end(&mut self) -> Result<(), Status> {
-        let end = timeout(PATIENCE, self.answers.message()).await.expect("an end in time")?;
+        let end = timeout(PATIENCE, self.answers.message())
+            .await
+            .expect("timed out waiting for the stream to end")?;
         assert_eq!(end, None);
         Ok(())
     }
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn answers_come_in_any_order_under_their_tags() {
+async fn replies_arrive_out_of_order_with_their_tags() {
     let mut stream = Conversation::open().await;
     stream.call(7, "wait").await;
     stream.call(8, "echo").await;
@@ -114,7 +123,7 @@ async fn answers_come_in_any_order_under_their_tags() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn a_failed_call_does_not_end_the_stream() {
+async fn failed_call_does_not_end_the_stream() {
     let mut stream = Conversation::open().await;
     stream.call(1, "dance").await;
     let failure = stream.failure(1).await;
@@ -139,44 +148,60 @@ async fn a_failed_call_does_not_end_the_stream() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn calls_and_answers_share_messages_where_both_ends_say_so() {
+async fn frames_are_packed_when_both_ends_support_packing() {
     let node = TestNode::ready(&[]).await;
     let _device = attach(node.devices().await, "phone-1", &["sign"], &[]).await;
     let (requests, messages) = mpsc::channel(1);
     let mut opening = Request::new(ReceiverStream::new(messages));
     opening.metadata_mut().insert(PACKED_FRAMES, MetadataValue::from_static("true"));
-    let opened = InvokeServiceClient::new(node.api().await).invoke_stream(opening).await.expect("a stream");
-    assert_eq!(opened.metadata().get(PACKED_FRAMES).expect("the node takes them, too"), "true");
+    let opened = InvokeServiceClient::new(node.api().await)
+        .invoke_stream(opening)
+        .await
+        .expect("failed to open the stream");
+    assert_eq!(opened.metadata().get(PACKED_FRAMES).expect("node should advertise packed frames"), "true");
     let frame = |tag| {
         // An unknown action is refused immediately, so all three results are ready together.
         let call = InvokeRequest { group: "sign".into(), action: "dance".into(), ..Default::default() };
         InvokeStreamRequest { tag, kind: Some(Kind::Call(call.into())) }
     };
     let packet = Kind::Packet(FramePacket { frames: (1..=3).map(frame).collect() });
-    requests.send(InvokeStreamRequest { tag: 0, kind: Some(packet) }).await.expect("room");
-    let answer = timeout(PATIENCE, opened.into_inner().message()).await.expect("an answer in time");
-    let answer = answer.expect("no status").expect("an answer");
+    requests
+        .send(InvokeStreamRequest { tag: 0, kind: Some(packet) })
+        .await
+        .expect("failed to send the packet");
+    let answer =
+        timeout(PATIENCE, opened.into_inner().message()).await.expect("timed out waiting for a result");
+    let answer = answer.expect("stream should not fail").expect("stream should not end");
     let tags: Vec<_> = std::iter::once(answer.tag).chain(answer.more.iter().map(|more| more.tag)).collect();
     assert_eq!(tags, [1, 2, 3]);
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn a_caller_gets_no_longer_message_than_it_reads() {
+async fn reply_above_caller_message_limit_fails_only_that_call() {
     let node = TestNode::ready(&[]).await;
     let _device = attach(node.devices().await, "phone-1", &["sign"], &[]).await;
     let (requests, messages) = mpsc::channel(1);
     let mut opening = Request::new(ReceiverStream::new(messages));
     largest_message::say(opening.metadata_mut(), 1_000);
-    let opened = InvokeServiceClient::new(node.api().await).invoke_stream(opening).await.expect("a stream");
-    let said = opened.metadata().get(MESSAGE_BYTES).expect("the node says its own limit");
-    assert_eq!(said.to_str().expect("text"), ((16 << 20) + MESSAGE_OVERHEAD_BYTES).to_string());
+    let opened = InvokeServiceClient::new(node.api().await)
+        .invoke_stream(opening)
+        .await
+        .expect("failed to open the stream");
+    let said = opened.metadata().get(MESSAGE_BYTES).expect("node should advertise its message size limit");
+    assert_eq!(
+        said.to_str().expect("header should be ASCII"),
+        ((16 << 20) + MESSAGE_OVERHEAD_BYTES).to_string()
+    );
     let mut answers = opened.into_inner();
     for (tag, bytes) in [(1, 10_000), (2, 10)] {
         let (group, action, payload) = ("sign".into(), "echo".into(), vec![0; bytes].into());
         let call = InvokeRequest { group, action, payload, ..Default::default() };
-        requests.send(InvokeStreamRequest { tag, kind: Some(Kind::Call(call.into())) }).await.expect("room");
-        let answer = timeout(PATIENCE, answers.message()).await.expect("an answer in time");
-        match answer.expect("the stream goes on").expect("an answer").result {
+        requests
+            .send(InvokeStreamRequest { tag, kind: Some(Kind::Call(call.into())) })
+            .await
+            .expect("failed to send the frame");
+        let answer = timeout(PATIENCE, answers.message()).await.expect("timed out waiting for a result");
+        match answer.expect("stream should not fail").expect("stream should not end").result {
             Some(StreamResult::Failure(failure)) => {
                 assert_eq!((tag, failure.reason()), (1, Why::PayloadTooLarge))
             }
@@ -188,7 +213,7 @@ async fn a_caller_gets_no_longer_message_than_it_reads() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn a_cancelled_call_is_answered_and_cancelled_at_its_device() {
+async fn cancel_fails_the_call_and_reaches_the_device() {
     let mut stream = Conversation::open().await;
     stream.call(1, "wait").await;
     stream.device.holds(1).await;
@@ -199,22 +224,26 @@ async fn a_cancelled_call_is_answered_and_cancelled_at_its_device() {
     stream.device.holds(0).await;
     stream.send(99, Kind::Cancel(CancelCall {})).await;
     stream.call(1, "echo").await;
-    assert_eq!(stream.response().await.payload, "1", "the tag is free again, and an unknown one is no harm");
+    assert_eq!(
+        stream.response().await.payload,
+        "1",
+        "tag should be reusable, and cancelling an unknown tag should be ignored"
+    );
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn a_tag_in_flight_is_not_taken_twice() {
+async fn duplicate_in_flight_tag_is_rejected() {
     let mut stream = Conversation::open().await;
     stream.call(1, "wait").await;
     stream.call(1, "echo").await;
     let failure = stream.failure(1).await;
     assert_eq!(failure.message, "tag: a call with this tag is already in flight");
     stream.device.release(1);
-    assert_eq!(stream.response().await.payload, "1", "the first call goes on");
+    assert_eq!(stream.response().await.payload, "1", "first call should be unaffected");
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn a_failed_call_keeps_its_tag_while_another_group_answers_it() {
+async fn tag_stays_in_use_during_fallback_to_another_group() {
     let mut stream = Conversation::open().await;
     let source = Some(fallback_rule::Source::Group("sign".to_owned()));
     let kind = policy_rule::Kind::Fallback(FallbackRule { source, ..FallbackRule::default() });
@@ -222,7 +251,7 @@ async fn a_failed_call_keeps_its_tag_while_another_group_answers_it() {
     let policy = GroupPolicy { group: "empty".to_owned(), rules: vec![rule], ..GroupPolicy::default() };
     let request = SetGroupPolicyRequest { policy: Some(policy), update_mask: None };
     let mut registry = RegistryServiceClient::new(stream.node.api().await);
-    registry.set_group_policy(request).await.expect("a policy");
+    registry.set_group_policy(request).await.expect("SetGroupPolicy should succeed");
 
     let (group, action, payload) = ("empty".into(), "echo".into(), "1".into());
     let call = InvokeRequest { group, action, payload, ..InvokeRequest::default() };
@@ -233,7 +262,7 @@ async fn a_failed_call_keeps_its_tag_while_another_group_answers_it() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn calls_beyond_the_bound_are_refused_one_by_one() {
+async fn calls_above_stream_limit_are_refused_individually() {
     // Use a long timeout, because the first call stays in flight until the last one arrives.
     let mut stream = Conversation::with(&[(&table::DEFAULT_TIMEOUT, "5m")]).await;
     let most = STREAM_CALLS as u64;
@@ -253,18 +282,18 @@ async fn calls_beyond_the_bound_are_refused_one_by_one() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn closing_the_request_side_lets_calls_end() {
+async fn closing_request_side_lets_in_flight_calls_finish() {
     let mut stream = Conversation::open().await;
     stream.call(1, "wait").await;
     stream.device.holds(1).await;
     stream.requests = None;
     stream.device.release(1);
     assert_eq!(stream.response().await.payload, "1");
-    stream.end().await.expect("no status");
+    stream.end().await.expect("stream should end without an error");
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn a_caller_who_goes_cancels_the_calls_in_flight() {
+async fn dropping_the_stream_cancels_in_flight_calls() {
     let stream = Conversation::open().await;
     stream.call(1, "wait").await;
     stream.call(2, "wait").await;
@@ -276,19 +305,20 @@ async fn a_caller_who_goes_cancels_the_calls_in_flight() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn a_node_that_stops_ends_idle_streams_and_says_so() {
+async fn shutdown_ends_idle_stream_with_shutting_down() {
     let mut stream = Conversation::open().await;
     stream.call(1, "echo").await;
     stream.response().await;
     stream.node.stop();
-    let status = stream.end().await.expect_err("a status");
+    let status = stream.end().await.expect_err("stream should end with an error");
     assert_eq!(status.code(), Code::Unavailable);
-    let info = tonic_types::StatusExt::get_details_error_info(&status).expect("ErrorInfo");
+    let info =
+        tonic_types::StatusExt::get_details_error_info(&status).expect("status should carry ErrorInfo");
     assert_eq!((info.reason.as_str(), info.metadata["outcome"].as_str()), ("SHUTTING_DOWN", "NOT_EXECUTED"));
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn a_node_that_drains_lets_calls_end_and_sends_further_ones_elsewhere() {
+async fn drain_finishes_in_flight_calls_and_refuses_new_ones() {
     let mut stream = Conversation::with(&[(&table::DRAIN_GRACE, "15s")]).await;
     stream.call(1, "wait").await;
     stream.device.holds(1).await;
@@ -306,20 +336,21 @@ async fn a_node_that_drains_lets_calls_end_and_sends_further_ones_elsewhere() {
     assert_eq!(Outcome::from_proto(refused.outcome()), Outcome::NotExecuted);
     stream.device.release(1);
     assert_eq!(stream.response().await.payload, "1");
-    assert_eq!(stream.end().await.expect_err("a status").code(), Code::Unavailable);
+    assert_eq!(stream.end().await.expect_err("stream should end with an error").code(), Code::Unavailable);
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn a_frame_beyond_every_limit_ends_the_stream_with_its_reason() {
+async fn oversized_frame_ends_stream_with_payload_too_large() {
     let mut stream = Conversation::with(&[(&table::MAX_PAYLOAD, "1MiB")]).await;
     stream.call_with(1, "echo", vec![0; 5 << 20].into()).await;
-    let status = stream.end().await.expect_err("a status");
-    let info = tonic_types::StatusExt::get_details_error_info(&status).expect("ErrorInfo");
+    let status = stream.end().await.expect_err("stream should end with an error");
+    let info =
+        tonic_types::StatusExt::get_details_error_info(&status).expect("status should carry ErrorInfo");
     assert_eq!((status.code(), info.reason.as_str()), (Code::OutOfRange, "PAYLOAD_TOO_LARGE"));
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn a_caller_has_no_more_in_flight_than_it_may_and_each_end_makes_room() {
+async fn caller_in_flight_limit_refuses_calls_until_one_finishes() {
     let mut stream = Conversation::with(&[(&table::CALLER_IN_FLIGHT, "2")]).await;
     stream.call(1, "wait").await;
     stream.call(2, "wait").await;
@@ -336,7 +367,7 @@ async fn a_caller_has_no_more_in_flight_than_it_may_and_each_end_makes_room() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn a_group_is_called_no_faster_than_its_rate() {
+async fn calls_above_group_rate_are_rate_limited() {
     let mut stream = Conversation::with(&[(&table::GROUP_RATE, "1")]).await;
     stream.call(1, "echo").await;
     stream.response().await;
@@ -359,7 +390,7 @@ async fn a_group_is_called_no_faster_than_its_rate() {
 const NARROW: [(&Setting, &str); 2] = [(&table::MAX_PAYLOAD, "64KiB"), (&table::CONNECTION_BYTES, "256KiB")];
 
 #[tokio::test(flavor = "multi_thread")]
-async fn a_connection_that_holds_too_much_begins_no_more_calls() {
+async fn connection_above_memory_limit_refuses_new_calls() {
     let mut stream = Conversation::with(&NARROW).await;
     for tag in 1..=5 {
         stream.call_with(tag, "wait", vec![0; 60_000].into()).await;
@@ -373,11 +404,15 @@ async fn a_connection_that_holds_too_much_begins_no_more_calls() {
         assert!(matches!(stream.answer().await.result, Some(StreamResult::Response(_))));
     }
     stream.call(7, "echo").await;
-    assert_eq!(stream.response().await.payload, "7", "there is room again");
+    assert_eq!(
+        stream.response().await.payload,
+        "7",
+        "call should be admitted once earlier calls have finished"
+    );
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn answers_that_are_not_read_are_given_up_and_say_that_they_were_executed() {
+async fn unread_replies_are_dropped_and_reported_as_executed() {
     const CALLS: usize = 200;
     let mut stream = Conversation::with(&NARROW).await;
     for tag in 0..CALLS as u64 {
@@ -388,7 +423,7 @@ async fn answers_that_are_not_read_are_given_up_and_say_that_they_were_executed(
     stream.device.holds(0).await;
     // This reply follows all the others, so once it arrives the node has buffered them all unread.
     let echo = InvokeRequest { group: "sign".into(), action: "echo".into(), ..InvokeRequest::default() };
-    InvokeServiceClient::new(stream.node.api().await).invoke(echo).await.expect("an answer");
+    InvokeServiceClient::new(stream.node.api().await).invoke(echo).await.expect("call should succeed");
     let mut answered = 0;
     for _ in 0..CALLS {
         match stream.answer().await.result {
@@ -399,8 +434,8 @@ async fn answers_that_are_not_read_are_given_up_and_say_that_they_were_executed(
             Some(StreamResult::Failure(failure)) => {
                 assert_eq!((failure.reason(), failure.outcome()), (Why::ReplyLost, api::Outcome::Executed));
             }
-            None => panic!("an answer without a result"),
+            None => panic!("response has no result"),
         }
     }
-    assert!((8..CALLS).contains(&answered), "{answered} of {CALLS}");
+    assert!((8..CALLS).contains(&answered), "unexpected number of delivered replies: {answered} of {CALLS}");
 }

@@ -46,7 +46,7 @@ impl Logging {
     }
 
     fn start_within(limits: &str, flags: &[&str], variables: &[(&str, &str)]) -> Self {
-        let folder = TempDir::new().expect("a folder");
+        let folder = TempDir::new().expect("failed to create a temporary directory");
         let mut command = Command::new("bash");
         command.args(["-c", limits, env!("CARGO_BIN_EXE_rollcall"), "serve", "--name=n1", "--insecure"]);
         for listener in ["api", "device", "peer", "http"] {
@@ -58,8 +58,8 @@ impl Logging {
         }
         let command = command.envs(variables.iter().copied());
         let command = command.stdin(Stdio::piped()).stdout(Stdio::null()).stderr(Stdio::piped());
-        let mut child = command.kill_on_drop(true).spawn().expect("the binary runs");
-        let lines = BufReader::new(child.stderr.take().expect("its stderr")).lines();
+        let mut child = command.kill_on_drop(true).spawn().expect("failed to start rollcall");
+        let lines = BufReader::new(child.stderr.take().expect("stderr should be piped")).lines();
         Self { lines, child, _folder: folder }
     }
 
@@ -68,9 +68,10 @@ impl Logging {
     async fn line(&mut self, message: &str) -> Value {
         loop {
             let line = timeout(PATIENCE, self.lines.next_line()).await;
-            let line = line.unwrap_or_else(|_| panic!("nobody logs `{message}`"));
-            let line = line.expect("UTF-8").expect("the node goes on");
-            let line: Value = serde_json::from_str(&line).unwrap_or_else(|_| panic!("no JSON: {line}"));
+            let line = line.unwrap_or_else(|_| panic!("timed out waiting for the log message `{message}`"));
+            let line = line.expect("UTF-8").expect("node should keep running");
+            let line: Value =
+                serde_json::from_str(&line).unwrap_or_else(|_| panic!("log line is not valid JSON: {line}"));
             if line["message"] == message {
                 return line;
             }
@@ -81,35 +82,37 @@ impl Logging {
     async fn serving(&mut self) -> [String; 3] {
         let bound = self.line("ports are bound").await;
         self.line("joined the cluster; serving callers and devices").await;
-        ["api", "device", "http"].map(|listener| bound[listener].as_str().expect("an address").to_owned())
+        ["api", "device", "http"].map(|listener| {
+            bound[listener].as_str().expect("log line should contain the listener address").to_owned()
+        })
     }
 }
 
 async fn call(api: &Channel, action: &str) -> Result<(), tonic::Status> {
     let request = InvokeRequest { group: "sign".into(), action: action.into(), ..Default::default() };
     let answer = timeout(PATIENCE, InvokeServiceClient::new(api.clone()).invoke(request)).await;
-    answer.expect("an answer in time").map(drop)
+    answer.expect("call timed out").map(drop)
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn failed_and_slow_calls_are_lines_of_json() {
+async fn failed_and_slow_calls_are_logged_as_json() {
     let slow = format!("--slow-call={}ms", SLOW.as_millis());
     let mut node = Logging::start(&["--bootstrap-expect=1", &slow]);
     let [api, device, _] = node.serving().await;
     let api = connect(&api).await;
     let _held = attach(connect(&device).await, "phone-1", &["sign"], &[]).await;
-    call(&api, "slow").await.expect("an answer");
+    call(&api, "slow").await.expect("slow call should succeed");
     let line = node.line("a call was slow").await;
     assert_eq!((&line["target"], &line["action"]), (&"rollcall_access".into(), &"slow".into()), "{line}");
     assert_eq!(line["device"], "phone-1", "{line}");
     assert!(line["elapsed_ms"].as_u64() >= Some(50), "{line}");
-    call(&api, "fail").await.expect_err("it fails");
+    call(&api, "fail").await.expect_err("call should fail");
     let line = node.line("a call failed").await;
     assert_eq!((&line["reason"], &line["fault"]), (&"DEVICE_ERROR".into(), &"device".into()), "{line}");
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn the_filter_rollcall_node_matches_the_lines_of_the_server() {
+async fn rollcall_node_filter_matches_server_log_lines() {
     let mut node = Logging::start(&["--bootstrap-expect=1", "--log-level=off,rollcall_node=debug"]);
     assert_eq!(node.line("ports are bound").await["target"], "rollcall_node::lifecycle::serve");
 }
@@ -117,13 +120,13 @@ async fn the_filter_rollcall_node_matches_the_lines_of_the_server() {
 /// Returns whether the node's metrics report dropped log lines. The counter is updated every few
 /// seconds.
 async fn has_dropped_lines(http: &str) -> bool {
-    let (_, page) = page_of(http, "/metrics").await.expect("a page");
+    let (_, page) = page_of(http, "/metrics").await.expect("failed to fetch /metrics");
     let dropped = page.lines().find_map(|line| line.strip_prefix("rollcall_log_lines_dropped_total "));
-    dropped.expect("the metric") != "0"
+    dropped.expect("dropped lines counter should be exported") != "0"
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn a_log_that_nobody_reads_drops_lines_and_holds_up_no_call() {
+async fn unread_log_drops_lines_without_blocking_calls() {
     let mut node = Logging::start(&["--bootstrap-expect=1"]);
     let [api, device, http] = node.serving().await;
     let api = connect(&api).await;
@@ -131,11 +134,11 @@ async fn a_log_that_nobody_reads_drops_lines_and_holds_up_no_call() {
     // Enable trace logging only after startup, when the node would log faster than the test can
     // read.
     let all = SetLogFilterRequest { filter: "trace".into(), ..Default::default() };
-    ClusterServiceClient::new(api.clone()).set_log_filter(all).await.expect("an answer");
+    ClusterServiceClient::new(api.clone()).set_log_filter(all).await.expect("SetLogFilter should succeed");
     // Each call logs at least one line, so this many calls overflow the log queue and the pipe.
     for _ in 0..2 * LOG_LINES / 100 {
         for _ in 0..100 {
-            call(&api, "echo").await.expect("an answer");
+            call(&api, "echo").await.expect("call should succeed");
         }
         if has_dropped_lines(&http).await {
             return;
@@ -143,13 +146,13 @@ async fn a_log_that_nobody_reads_drops_lines_and_holds_up_no_call() {
     }
     let give_up = Instant::now() + PATIENCE;
     while !has_dropped_lines(&http).await {
-        assert!(Instant::now() < give_up, "no line was dropped, so nothing was shown");
+        assert!(Instant::now() < give_up, "no log line was dropped, so the test is inconclusive");
         sleep(Duration::from_millis(100)).await;
     }
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn a_start_warns_of_what_will_hurt() {
+async fn startup_warns_of_low_file_limit_and_unresolvable_peer() {
     let mut node = Logging::start(&["--join=nowhere.invalid:7402"]);
     let files = "the limit on open files is low, and each device connection needs one; raise it with \
                  ulimit -n, or LimitNOFILE= in systemd";
@@ -160,17 +163,23 @@ async fn a_start_warns_of_what_will_hurt() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn a_node_of_rollcall_dev_stops_with_the_process_that_started_it() {
+async fn dev_node_stops_when_stdin_closes() {
     let mut node =
         Logging::start_within(FEW_FILES, &["--bootstrap-expect=1"], &[("ROLLCALL_STOP_WITH_STDIN", "1")]);
     node.serving().await;
     drop(node.child.stdin.take());
     node.line("the node has stopped").await;
-    assert!(timeout(PATIENCE, node.child.wait()).await.expect("it ends").expect("a status").success());
+    assert!(
+        timeout(PATIENCE, node.child.wait())
+            .await
+            .expect("timed out waiting for the node to exit")
+            .expect("failed to wait for the node")
+            .success()
+    );
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn a_node_whose_disk_fails_stops_and_says_why() {
+async fn disk_failure_is_logged_and_stops_the_node() {
     let mut node = Logging::start_within(SMALL_FILES, &["--bootstrap-expect=1"], &[]);
     let [api, ..] = node.serving().await;
     let client = RegistryServiceClient::new(connect(&api).await);
@@ -192,7 +201,10 @@ async fn a_node_whose_disk_fails_stops_and_says_why() {
     let writing = tokio::spawn(join_all(writing));
     let failed = node.line("the Raft log failed").await;
     assert_eq!(failed["level"], "ERROR", "{failed}");
-    let ended = timeout(PATIENCE, node.child.wait()).await.expect("it ends").expect("a status");
+    let ended = timeout(PATIENCE, node.child.wait())
+        .await
+        .expect("timed out waiting for the node to exit")
+        .expect("failed to wait for the node");
     assert_eq!(ended.code(), Some(70));
     writing.abort();
     let mut last = String::new();
@@ -208,21 +220,21 @@ async fn a_node_whose_disk_fails_stops_and_says_why() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn refused_broadcasts_are_lines_as_refused_calls_are() {
+async fn refused_broadcasts_are_logged_like_refused_calls() {
     let mut node = Logging::start(&["--bootstrap-expect=1", "--group-rate=1"]);
     let [api, ..] = node.serving().await;
     let client = InvokeServiceClient::new(connect(&api).await);
     let broadcast = async |group: &str| {
         let (group, action) = (group.into(), "echo".into());
         let request = BroadcastRequest { group, action, ..BroadcastRequest::default() };
-        client.clone().broadcast(request).await.expect_err("it has no devices").code()
+        client.clone().broadcast(request).await.expect_err("broadcast without devices should fail").code()
     };
     broadcast("").await;
     let line = node.line("a call failed").await;
     assert_eq!(line["reason"], "INVALID_ARGUMENT", "{line}");
     // The group has no devices, but its rate limit still applies.
     let codes = join_all((0..100).map(|_| broadcast("sign"))).await;
-    assert!(codes.contains(&Code::ResourceExhausted), "the group has no limit: {codes:?}");
+    assert!(codes.contains(&Code::ResourceExhausted), "group rate limit should apply: {codes:?}");
     let line = node.line("a call failed").await;
     assert_eq!((&line["reason"], &line["group"]), (&"RATE_LIMITED".into(), &"sign".into()), "{line}");
 }

@@ -47,11 +47,11 @@ async fn with_stored(id: &str, group: &str) -> Place {
         log_bounds: LogBounds::default(),
         connector: Default::default(),
     });
-    let registry = registry.await.expect("a registry");
-    let listener = TcpListener::bind(place.peer_addr()).await.expect("a port");
+    let registry = registry.await.expect("failed to open the registry");
+    let listener = TcpListener::bind(place.peer_addr()).await.expect("failed to bind the peer port");
     let server = Server::builder().add_routes(registry.peer_routes());
     let server = tokio::spawn(server.serve_with_incoming(TcpIncoming::from(listener)));
-    registry.join().await.expect("a cluster");
+    registry.join().await.expect("failed to form a cluster");
     let put = PutDevice {
         device: DeviceKey::new("default", id),
         expect: Expect::NoRecord,
@@ -60,21 +60,21 @@ async fn with_stored(id: &str, group: &str) -> Place {
         labels: None,
         enabled: Some(true),
     };
-    Box::pin(registry.administer(Command::PutDevice(put))).await.expect("it is stored");
+    Box::pin(registry.administer(Command::PutDevice(put))).await.expect("failed to store the device");
     registry.shutdown().await;
     drop(registry);
     server.abort();
     // The registry's tasks hold the data directory lock briefly after shutdown.
     let give_up = Instant::now() + Duration::from_secs(20);
     while DataDir::open(&place.data_dir(), &place.name).is_err() {
-        assert!(Instant::now() < give_up, "the folder stays in use");
+        assert!(Instant::now() < give_up, "timed out waiting for the data directory lock");
         sleep(Duration::from_millis(10)).await;
     }
     place
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn new_names_are_plain_text() {
+async fn new_names_with_control_characters_are_rejected() {
     let node = TestNode::ready(&[]).await;
     for line in [
         &["devices", "create", HOSTILE][..],
@@ -91,12 +91,12 @@ async fn new_names_are_plain_text() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn stored_names_are_escaped_for_people_and_whole_for_programs() {
+async fn stored_names_are_escaped_in_tables_and_preserved_in_json() {
     let node = TestNode::ready_at(with_stored(HOSTILE, HOSTILE).await, &[]).await;
     let shown = r"phone\u{1b}[2K\n\u{9b}1A\u{202e}";
     let listed = out(&ask(&node, &["devices", "list"]).await);
     assert_eq!(listed.lines().count(), 2, "{listed:?}");
-    assert!(listed.lines().nth(1).expect("a row").starts_with(shown), "{listed:?}");
+    assert!(listed.lines().nth(1).expect("table should have a row").starts_with(shown), "{listed:?}");
     let listed = out(&ask(&node, &["devices", "list", "-o", "json"]).await);
     assert!(!listed.contains(['\u{1b}', '\u{9b}', '\u{202e}']), "{listed:?}");
     let listed: Value = serde_json::from_str(&listed).expect("JSON");

@@ -59,16 +59,16 @@ fn expected(reason: Reason) -> Again {
 fn is_sent_again(failure: &Failure, idempotent: bool) -> bool {
     let by_status = CallError::from(status::of_failure(failure));
     let by_stream = CallError::from(status::to_proto(failure.clone()));
-    assert_eq!(by_status, by_stream, "a stream and a status say the same");
+    assert_eq!(by_status, by_stream, "status and stream failure should decode to the same error");
     let verdict = judge(&by_status, idempotent);
     if let RetryDecision::Again(pause) = verdict {
-        assert_eq!(pause, failure.retry_after, "the node's word on when counts");
+        assert_eq!(pause, failure.retry_after, "retry delay should be the node's retry_after");
     }
     verdict != RetryDecision::Final
 }
 
 #[test]
-fn each_reason_is_sent_again_where_the_table_says_so_and_nowhere_else() {
+fn retry_decision_matches_table_for_every_reason() {
     for reason in Reason::ALL {
         let [not_executed, unknown, executed] =
             Outcome::ALL.map(|outcome| Failure::new(reason, outcome, "words"));
@@ -78,17 +78,28 @@ fn each_reason_is_sent_again_where_the_table_says_so_and_nowhere_else() {
             let safely = again == Again::Safely;
             assert_eq!(is_sent_again(&not_executed, idempotent), safely, "{reason}");
             let when_told = safely || again == Again::WhenTold;
-            assert_eq!(is_sent_again(&told, idempotent), when_told, "{reason}, told when");
-            assert!(!is_sent_again(&executed, idempotent), "{reason} ran");
+            assert_eq!(
+                is_sent_again(&told, idempotent),
+                when_told,
+                "wrong decision for {reason} with retry_after"
+            );
+            assert!(!is_sent_again(&executed, idempotent), "executed call should not be retried: {reason}");
         }
         let uncertain = matches!(again, Again::Safely | Again::OnlyUncertain);
-        assert_eq!(is_sent_again(&unknown, true), uncertain, "{reason}, idempotent");
-        assert!(!is_sent_again(&unknown, false), "{reason} may have run");
+        assert_eq!(
+            is_sent_again(&unknown, true),
+            uncertain,
+            "wrong decision for idempotent call with unknown outcome: {reason}"
+        );
+        assert!(
+            !is_sent_again(&unknown, false),
+            "non-idempotent call with unknown outcome should not be retried: {reason}"
+        );
     }
 }
 
 #[test]
-fn the_client_reads_every_reason_and_outcome() {
+fn client_decodes_every_reason_and_outcome() {
     for reason in Reason::ALL {
         for outcome in Outcome::ALL {
             let error = CallError::from(status::of_failure(&Failure::new(reason, outcome, "words")));

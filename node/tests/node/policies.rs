@@ -20,9 +20,14 @@ use super::{
 
 /// Runs `groups policy apply` on a file that contains `text`.
 async fn apply(node: &TestNode, text: &str, flags: &[&str]) -> Output {
-    let file = tempfile::NamedTempFile::new().expect("a file");
-    std::fs::write(&file, text).expect("written");
-    ask(node, &[&["groups", "policy", "apply", file.path().to_str().expect("a path")], flags].concat()).await
+    let file = tempfile::NamedTempFile::new().expect("failed to create a temporary file");
+    std::fs::write(&file, text).expect("failed to write the policy file");
+    ask(
+        node,
+        &[&["groups", "policy", "apply", file.path().to_str().expect("path should be UTF-8")], flags]
+            .concat(),
+    )
+    .await
 }
 
 /// Asserts that the command succeeded and returns its stdout.
@@ -71,39 +76,46 @@ async fn set(
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn a_program_that_knows_no_rules_removes_none() {
+async fn update_preserves_rules_unless_sent_or_masked() {
     let node = TestNode::ready(&[]).await;
     let client = RegistryServiceClient::new(node.api().await);
     let closed = || vec!["closed".to_owned()];
     let stored = set(&client, policy(Some(5), &["closed"]), &[]).await;
-    assert_eq!(stored.expect("a policy"), (Some(5), closed()));
+    assert_eq!(stored.expect("SetGroupPolicy should succeed"), (Some(5), closed()));
     // Send requests as the oldest clients do: with only timeouts and no update mask.
     let stored = set(&client, policy(Some(60), &[]), &[]).await;
-    assert_eq!(stored.expect("a policy"), (Some(60), closed()));
+    assert_eq!(stored.expect("SetGroupPolicy should succeed"), (Some(60), closed()));
     let stored = set(&client, policy(None, &[]), &[]).await;
-    assert_eq!(stored.expect("a policy"), (None, closed()));
+    assert_eq!(stored.expect("SetGroupPolicy should succeed"), (None, closed()));
 
     let stored = set(&client, policy(Some(9), &["other"]), &["max_timeout"]).await;
-    assert_eq!(stored.expect("a policy"), (Some(9), closed()));
+    assert_eq!(stored.expect("SetGroupPolicy should succeed"), (Some(9), closed()));
     let stored = set(&client, policy(None, &[]), &["rules"]).await;
-    assert_eq!(stored.expect("a policy"), (Some(9), vec![]));
+    assert_eq!(stored.expect("SetGroupPolicy should succeed"), (Some(9), vec![]));
     let stored = set(&client, policy(None, &[]), &["*"]).await;
-    assert_eq!(stored.expect("a policy"), (None, vec![]));
-    let refused = set(&client, policy(None, &[]), &["rules", "colour"]).await.expect_err("no such field");
+    assert_eq!(stored.expect("SetGroupPolicy should succeed"), (None, vec![]));
+    let refused = set(&client, policy(None, &[]), &["rules", "colour"])
+        .await
+        .expect_err("unknown field in the update mask should be rejected");
     assert_eq!(refused.code(), Code::InvalidArgument, "{refused:?}");
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn a_file_replaces_the_fields_that_its_program_knows() {
+async fn apply_clears_rules_only_if_in_update_mask() {
     let node = TestNode::ready(&[]).await;
     let client = RegistryServiceClient::new(node.api().await);
-    set(&client, policy(Some(5), &["closed"]), &[]).await.expect("a policy");
+    set(&client, policy(Some(5), &["closed"]), &[]).await.expect("SetGroupPolicy should succeed");
     for (paths, changes) in
         [(&[][..], 0), (&["max_timeout", "rules"][..], 1), (&["max_timeout", "rules"][..], 0)]
     {
         let policies = vec![policy(Some(5), &[])];
         let request = ApplyGroupPoliciesRequest { policies, dry_run: false, update_mask: mask(paths) };
-        let made = client.clone().apply_group_policies(request).await.expect("an answer").into_inner();
+        let made = client
+            .clone()
+            .apply_group_policies(request)
+            .await
+            .expect("ApplyGroupPolicies should succeed")
+            .into_inner();
         assert_eq!(made.changes.len(), changes, "{paths:?}: {made:?}");
     }
 }

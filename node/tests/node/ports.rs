@@ -9,39 +9,40 @@ use tokio::{
 use super::support::node::{TestNode, page_of};
 
 #[tokio::test(flavor = "multi_thread")]
-async fn both_ports_speak_http1_beside_grpc_and_say_what_they_are_for() {
+async fn api_and_device_ports_serve_http1_with_usage_hints() {
     let node = TestNode::ready(&[]).await;
-    let (status, body) = page_of(&node.device_addr(), "/v1/attach").await.expect("an answer");
+    let (status, body) = page_of(&node.device_addr(), "/v1/attach").await.expect("HTTP request failed");
     assert!(status.contains(" 426 ") && body.contains("WebSocket"), "{status}: {body}");
-    let (status, body) = page_of(&node.device_addr(), "/").await.expect("an answer");
+    let (status, body) = page_of(&node.device_addr(), "/").await.expect("HTTP request failed");
     assert!(status.contains(" 404 ") && body.contains("/v1/attach"), "{status}: {body}");
-    let (status, _) = page_of(&node.api_addr(), "/").await.expect("an answer");
-    assert!(status.contains(" 307 "), "people are led to the console: {status}");
-    let (status, _) = page_of(&node.api_addr(), "/nowhere").await.expect("an answer");
+    let (status, _) = page_of(&node.api_addr(), "/").await.expect("HTTP request failed");
+    assert!(status.contains(" 307 "), "root path should redirect to the console: {status}");
+    let (status, _) = page_of(&node.api_addr(), "/nowhere").await.expect("HTTP request failed");
     assert!(status.starts_with("HTTP/1.1 4"), "{status}");
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn an_old_connection_by_http1_hears_of_its_end_with_an_answer() {
+async fn http1_connection_past_max_age_receives_connection_close() {
     let node = TestNode::ready(&[(&table::MAX_CONNECTION_AGE, "1s")]).await;
-    let mut stream = TcpStream::connect(node.api_addr()).await.expect("a connection");
+    let mut stream = TcpStream::connect(node.api_addr()).await.expect("failed to connect");
     let request = format!("GET / HTTP/1.1\r\nhost: {}\r\n\r\n", node.api_addr());
     let mut answered = 0;
     loop {
-        stream.write_all(request.as_bytes()).await.expect("it is open");
+        stream.write_all(request.as_bytes()).await.expect("connection should still be open");
         let mut head = Vec::new();
         while !head.ends_with(b"\r\n\r\n") {
-            head.push(stream.read_u8().await.expect("each request has an answer"));
+            head.push(stream.read_u8().await.expect("every request should get a response"));
         }
-        let head = String::from_utf8(head).expect("text").to_lowercase();
+        let head = String::from_utf8(head).expect("response head should be UTF-8").to_lowercase();
         let length = head.split("content-length: ").nth(1).and_then(|rest| rest.lines().next());
-        let mut body = vec![0; length.map_or(0, |length| length.parse().expect("a number"))];
-        stream.read_exact(&mut body).await.expect("each answer is complete");
+        let mut body =
+            vec![0; length.map_or(0, |length| length.parse().expect("content-length should be a number"))];
+        stream.read_exact(&mut body).await.expect("response body should be complete");
         if head.contains("connection: close") {
             break;
         }
         answered += 1;
     }
-    assert!(answered > 0, "it ends before its age");
-    assert_eq!(stream.read(&mut [0]).await.expect("it is closed in good order"), 0);
+    assert!(answered > 0, "connection was closed before its maximum age");
+    assert_eq!(stream.read(&mut [0]).await.expect("connection should close without a reset"), 0);
 }

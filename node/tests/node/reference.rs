@@ -44,14 +44,14 @@ fn row(command: &Command, argument: &Arg) -> Option<String> {
     if let Some(default) =
         argument.get_default_values().first().filter(|default| takes_value && !default.is_empty())
     {
-        write!(help, " [default: {}]", default.to_string_lossy()).expect("a string");
+        write!(help, " [default: {}]", default.to_string_lossy()).expect("writing to a String cannot fail");
     }
     let [name, help] = [words.join(" "), help].map(|cell| cell.replace('|', "\\|"));
     Some(format!("| `{name}` | {help} |\n"))
 }
 
 #[test]
-fn the_cli_reference_matches_the_help() {
+fn cli_reference_matches_the_help() {
     let mut root = Cli::command();
     root.build();
     let mut commands = Vec::new();
@@ -68,23 +68,24 @@ fn the_cli_reference_matches_the_help() {
     page.extend(uses.iter().filter(|(_, uses)| **uses >= COMMON).map(|(row, _)| row.as_str()));
     page.push_str("\n## Commands\n");
     for (name, command) in commands {
-        let about = command.get_long_about().or(command.get_about()).expect("a description");
-        writeln!(page, "\n### {name}\n\n{about}").expect("a string");
+        let about =
+            command.get_long_about().or(command.get_about()).expect("command should have a description");
+        writeln!(page, "\n### {name}\n\n{about}").expect("writing to a String cannot fail");
         let own: String = rows(command).into_iter().filter(|row| uses[row] < COMMON).collect();
         if !own.is_empty() {
-            write!(page, "{TABLE_HEAD}{own}").expect("a string");
+            write!(page, "{TABLE_HEAD}{own}").expect("writing to a String cannot fail");
         }
     }
     assert_generated("docs/reference/cli.md", "<!-- commands: begin -->\n", "<!-- commands: end -->", &page);
 }
 
 #[test]
-fn the_api_reference_lists_the_operations() {
+fn api_reference_lists_all_operations() {
     let mut table = String::from("| `POST` to | description |\n|---|---|\n");
     let document = openapi::document();
-    for (path, item) in document["paths"].as_object().expect("paths") {
-        let summary = item["post"]["summary"].as_str().expect("a summary");
-        writeln!(table, "| `{path}` | {summary} |").expect("a string");
+    for (path, item) in document["paths"].as_object().expect("OpenAPI document should have paths") {
+        let summary = item["post"]["summary"].as_str().expect("operation should have a summary");
+        writeln!(table, "| `{path}` | {summary} |").expect("writing to a String cannot fail");
     }
     assert_generated(
         "docs/reference/api.md",

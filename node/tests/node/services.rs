@@ -26,15 +26,15 @@ fn call(action: &str) -> InvokeRequest {
 }
 
 fn reason(status: &Status) -> String {
-    status.get_details_error_info().expect("ErrorInfo").reason
+    status.get_details_error_info().expect("status should carry ErrorInfo").reason
 }
 
 fn fact(status: &Status, key: &str) -> Option<String> {
-    status.get_details_error_info().expect("ErrorInfo").metadata.get(key).cloned()
+    status.get_details_error_info().expect("status should carry ErrorInfo").metadata.get(key).cloned()
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn a_call_reaches_its_device_and_its_answer_comes_back() {
+async fn call_reaches_device_and_returns_its_reply() {
     let node = TestNode::ready(&[]).await;
     let held = attach(node.devices().await, "phone-1", &["sign"], &[("site", "hz1")]).await;
     let mut client = InvokeServiceClient::new(node.api().await);
@@ -46,7 +46,7 @@ async fn a_call_reaches_its_device_and_its_answer_comes_back() {
         request_id: "r-1".into(),
         ..call("echo")
     };
-    let response = client.invoke(request).await.expect("an answer").into_inner();
+    let response = client.invoke(request).await.expect("call should succeed").into_inner();
     assert_eq!(response.payload, "hello");
     assert_eq!(response.content_type, "text/plain");
     assert_eq!(response.metadata["trace"], "7");
@@ -56,11 +56,11 @@ async fn a_call_reaches_its_device_and_its_answer_comes_back() {
     assert_eq!(response.request_id, "r-1");
     assert_eq!(response.attempts, 1);
     assert_eq!(response.cluster_id.len(), 32);
-    assert!(response.timings.expect("timings").total.is_some());
+    assert!(response.timings.expect("reply should include timings").total.is_some());
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn refusals_come_at_once_with_code_reason_and_outcome() {
+async fn refused_calls_report_code_reason_and_outcome() {
     let node = TestNode::ready(&[(&table::MAX_PAYLOAD, "1KiB")]).await;
     let _held = attach(node.devices().await, "phone-1", &["sign"], &[]).await;
     let mut client = InvokeServiceClient::new(node.api().await);
@@ -88,11 +88,11 @@ async fn refusals_come_at_once_with_code_reason_and_outcome() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn a_handler_that_failed_was_executed() {
+async fn handler_error_is_reported_as_executed() {
     let node = TestNode::ready(&[]).await;
     let _held = attach(node.devices().await, "phone-1", &["sign"], &[]).await;
     let mut client = InvokeServiceClient::new(node.api().await);
-    let status = client.invoke(call("fail")).await.expect_err("an error");
+    let status = client.invoke(call("fail")).await.expect_err("call should fail");
     assert_eq!((status.code(), reason(&status).as_str()), (Code::Unknown, "DEVICE_ERROR"));
     assert_eq!(fact(&status, "outcome").as_deref(), Some("EXECUTED"));
     assert_eq!(fact(&status, "device_id").as_deref(), Some("phone-1"));
@@ -100,13 +100,13 @@ async fn a_handler_that_failed_was_executed() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn an_expired_call_says_where_its_time_went() {
+async fn timed_out_call_reports_its_stage() {
     let node = TestNode::ready(&[]).await;
     let _held = attach(node.devices().await, "phone-1", &["sign"], &[]).await;
     let mut client = InvokeServiceClient::new(node.api().await);
     let by_field =
         InvokeRequest { timeout: Some(prost_types::Duration { seconds: 1, nanos: 0 }), ..call("hang") };
-    let status = client.invoke(by_field).await.expect_err("an error");
+    let status = client.invoke(by_field).await.expect_err("call should time out");
     assert_eq!((status.code(), reason(&status).as_str()), (Code::DeadlineExceeded, "DEADLINE"));
     assert_eq!(fact(&status, "stage").as_deref(), Some("device"));
     assert_eq!(fact(&status, "outcome").as_deref(), Some("UNKNOWN"));
@@ -117,18 +117,24 @@ async fn an_expired_call_says_where_its_time_went() {
     let mut status = Status::ok("");
     for _ in 0..20 {
         let mut by_header = Request::new(call("hang"));
-        by_header.metadata_mut().insert("grpc-timeout", "400m".parse().expect("a value"));
-        status = client.invoke(by_header).await.expect_err("an error");
+        by_header
+            .metadata_mut()
+            .insert("grpc-timeout", "400m".parse().expect("header value should be valid"));
+        status = client.invoke(by_header).await.expect_err("call should time out");
         if status.get_details_error_info().is_some() {
             break;
         }
     }
     assert_eq!((status.code(), reason(&status).as_str()), (Code::DeadlineExceeded, "DEADLINE"), "{status}");
-    assert_eq!(fact(&status, "stage").as_deref(), Some("device"), "the router's answer came first");
+    assert_eq!(
+        fact(&status, "stage").as_deref(),
+        Some("device"),
+        "router's timeout should fire before tonic's"
+    );
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn a_caller_who_goes_cancels_the_call_at_the_device() {
+async fn caller_disconnect_cancels_call_at_device() {
     let node = TestNode::ready(&[]).await;
     let mut held = attach(node.devices().await, "phone-1", &["sign"], &[]).await;
     let mut client = InvokeServiceClient::new(node.api().await);
@@ -137,11 +143,11 @@ async fn a_caller_who_goes_cancels_the_call_at_the_device() {
     calling.abort();
     let cancelled =
         tokio::time::timeout(Duration::from_secs(5), held.cancelled.wait_for(|count| *count == 1));
-    cancelled.await.expect("a cancel in time").expect("the device is there");
+    cancelled.await.expect("timed out waiting for the cancellation").expect("device task should be running");
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn devices_are_listed_by_filter_and_page_by_page() {
+async fn device_list_supports_filters_and_pagination() {
     let node = TestNode::ready(&[]).await;
     let mut held = Vec::new();
     for at in 0..5 {
@@ -152,7 +158,8 @@ async fn devices_are_listed_by_filter_and_page_by_page() {
     let mut request = ListDevicesRequest { group: "all".into(), page_size: 2, ..Default::default() };
     let mut pages = Vec::new();
     loop {
-        let page = client.list_devices(request.clone()).await.expect("a page").into_inner();
+        let page =
+            client.list_devices(request.clone()).await.expect("ListDevices should succeed").into_inner();
         pages.push(page.devices.iter().map(|device| device.device_id.clone()).collect::<Vec<_>>());
         if page.next_page_token.is_empty() {
             break;
@@ -162,20 +169,34 @@ async fn devices_are_listed_by_filter_and_page_by_page() {
     assert_eq!(pages, [vec!["d0", "d1"], vec!["d2", "d3"], vec!["d4"]]);
 
     request.group = "odd".into();
-    let status = client.list_devices(request).await.expect_err("other filters");
+    let status =
+        client.list_devices(request).await.expect_err("page token should be rejected with different filters");
     assert_eq!(status.code(), Code::InvalidArgument);
     assert_eq!(fact(&status, "field").as_deref(), Some("page_token"));
 
     let elsewhere = ListDevicesRequest { node: "nobody".into(), ..Default::default() };
-    assert!(client.list_devices(elsewhere).await.expect("a page").into_inner().devices.is_empty());
+    assert!(
+        client
+            .list_devices(elsewhere)
+            .await
+            .expect("ListDevices should succeed")
+            .into_inner()
+            .devices
+            .is_empty()
+    );
 
-    let groups = client.list_groups(ListGroupsRequest::default()).await.expect("groups").into_inner().groups;
+    let groups = client
+        .list_groups(ListGroupsRequest::default())
+        .await
+        .expect("ListGroups should succeed")
+        .into_inner()
+        .groups;
     let counts: Vec<_> = groups.iter().map(|group| (group.name.as_str(), group.connected)).collect();
     assert_eq!(counts, [("all", 5), ("even", 3), ("odd", 2)]);
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn reads_are_as_fresh_as_asked() {
+async fn reads_honor_consistency_and_min_index() {
     let node = TestNode::ready(&[]).await;
     let held = attach(node.devices().await, "phone-1", &["sign"], &[]).await;
     let mut client = RegistryServiceClient::new(node.api().await);
@@ -184,55 +205,65 @@ async fn reads_are_as_fresh_as_asked() {
         consistency: Consistency::Linearizable as i32,
         ..Default::default()
     };
-    let answer = client.get_device(request.clone()).await.expect("a device").into_inner();
-    let session = answer.device.expect("a device").session.expect("a session");
+    let answer = client.get_device(request.clone()).await.expect("GetDevice should succeed").into_inner();
+    let session = answer
+        .device
+        .expect("response should contain the device")
+        .session
+        .expect("device should have a session");
     assert_eq!(session.epoch, held.epoch);
     assert_eq!(session.actions, ["blob", "echo", "fail", "hang", "slow", "wait"]);
 
     let ahead = GetDeviceRequest { min_index: answer.index + 100, ..request.clone() };
-    let status = client.get_device(ahead).await.expect_err("an index from the future");
+    let status = client.get_device(ahead).await.expect_err("read with a future min_index should fail");
     assert_eq!((status.code(), reason(&status).as_str()), (Code::Unavailable, "REPLICA_BEHIND"));
 
     let unknown = GetDeviceRequest { device_id: "nobody".into(), ..Default::default() };
-    assert_eq!(client.get_device(unknown).await.expect_err("unknown").code(), Code::NotFound);
+    assert_eq!(
+        client.get_device(unknown).await.expect_err("unknown device should not be found").code(),
+        Code::NotFound
+    );
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn a_watcher_sees_a_device_come_and_go() {
+async fn watch_reports_device_connect_and_disconnect() {
     let node = TestNode::ready(&[]).await;
     let mut client = RegistryServiceClient::new(node.api().await);
     let request = WatchDevicesRequest { group: "sign".into(), ..Default::default() };
-    let mut changes = client.watch_devices(request).await.expect("a watch").into_inner();
-    let first = changes.message().await.expect("a message").expect("a message");
+    let mut changes = client.watch_devices(request).await.expect("WatchDevices should succeed").into_inner();
+    let first = changes.message().await.expect("watch should not fail").expect("watch should not end");
     assert_eq!(first.kind(), DeviceEventKind::Unspecified);
     assert!(first.cursor.is_some());
 
     let other = attach(node.devices().await, "printer-1", &["print"], &[]).await;
     let held = attach(node.devices().await, "phone-1", &["sign"], &[]).await;
-    let opened = changes.message().await.expect("a message").expect("a message");
+    let opened = changes.message().await.expect("watch should not fail").expect("watch should not end");
     assert_eq!(opened.kind(), DeviceEventKind::Connected);
-    let device = opened.device.expect("a device");
+    let device = opened.device.expect("event should contain the device");
     assert_eq!(device.device_id, "phone-1");
-    assert_eq!(device.session.expect("a session").epoch, held.epoch);
+    assert_eq!(device.session.expect("device should have a session").epoch, held.epoch);
     drop(other);
 
     let mut registry = RegistryServiceClient::new(node.api().await);
     let end = DisconnectDeviceRequest { device_id: "phone-1".into(), ..Default::default() };
-    let ended = registry.disconnect_device(end).await.expect("an end").into_inner();
+    let ended = registry.disconnect_device(end).await.expect("DisconnectDevice should succeed").into_inner();
     assert_eq!(ended.epoch, held.epoch);
-    let closed = changes.message().await.expect("a message").expect("a message");
+    let closed = changes.message().await.expect("watch should not fail").expect("watch should not end");
     assert_eq!(closed.kind(), DeviceEventKind::Disconnected);
-    assert_eq!(closed.device.expect("a device").session, None);
-    assert_eq!(closed.cursor.expect("a cursor").index, ended.index);
+    assert_eq!(closed.device.expect("event should contain the device").session, None);
+    assert_eq!(closed.cursor.expect("event should contain a cursor").index, ended.index);
 
     let mut ended = held.ended;
     let told = tokio::time::timeout(Duration::from_secs(5), ended.wait_for(Option::is_some)).await;
-    let told = told.expect("the device is told in time").expect("an ending").clone();
+    let told = told
+        .expect("timed out waiting for the session to end")
+        .expect("device should report the end of its session")
+        .clone();
     assert!(matches!(told, Some(Ending::Closed(_))), "{told:?}");
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn a_session_is_only_ended_at_the_epoch_that_was_meant() {
+async fn disconnect_requires_matching_epoch() {
     let node = TestNode::ready(&[]).await;
     let held = attach(node.devices().await, "phone-1", &["sign"], &[]).await;
     let mut client = RegistryServiceClient::new(node.api().await);
@@ -241,18 +272,28 @@ async fn a_session_is_only_ended_at_the_epoch_that_was_meant() {
         epoch,
         ..Default::default()
     };
-    let status = client.disconnect_device(end("phone-1", held.epoch + 1)).await.expect_err("another epoch");
+    let status = client
+        .disconnect_device(end("phone-1", held.epoch + 1))
+        .await
+        .expect_err("disconnect with the wrong epoch should fail");
     assert_eq!((status.code(), reason(&status).as_str()), (Code::FailedPrecondition, "EPOCH_MISMATCH"));
     assert_eq!(fact(&status, "epoch"), Some(held.epoch.to_string()));
-    let status = client.disconnect_device(end("nobody", 0)).await.expect_err("unknown");
+    let status = client
+        .disconnect_device(end("nobody", 0))
+        .await
+        .expect_err("disconnecting an unknown device should fail");
     assert_eq!(status.code(), Code::NotFound);
-    client.disconnect_device(end("phone-1", held.epoch)).await.expect("an end");
-    let status = client.disconnect_device(end("phone-1", 0)).await.expect_err("gone");
+    client
+        .disconnect_device(end("phone-1", held.epoch))
+        .await
+        .expect("disconnect with the current epoch should succeed");
+    let status =
+        client.disconnect_device(end("phone-1", 0)).await.expect_err("second disconnect should fail");
     assert_eq!((status.code(), reason(&status).as_str()), (Code::FailedPrecondition, "NOT_CONNECTED"));
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn a_route_is_explained_step_by_step() {
+async fn explain_route_lists_each_step() {
     let node = TestNode::ready(&[]).await;
     let _held = attach(node.devices().await, "phone-1", &["sign"], &[]).await;
     let mut client = RegistryServiceClient::new(node.api().await);
@@ -261,43 +302,62 @@ async fn a_route_is_explained_step_by_step() {
         from: from.into(),
         ..Default::default()
     };
-    let route = client.explain_route(ask("phone-1", "")).await.expect("a route").into_inner();
+    let route =
+        client.explain_route(ask("phone-1", "")).await.expect("ExplainRoute should succeed").into_inner();
     assert!(route.reachable);
     let steps: Vec<_> = route.steps.iter().map(|step| step.name.as_str()).collect();
     assert_eq!(steps, ["registry", "session", "holder", "delivery"]);
 
-    let route = client.explain_route(ask("nobody", "")).await.expect("a route").into_inner();
+    let route =
+        client.explain_route(ask("nobody", "")).await.expect("ExplainRoute should succeed").into_inner();
     assert!(!route.reachable);
-    assert_eq!(route.steps.last().expect("a step").detail, "device default/nobody is not in the registry");
+    assert_eq!(
+        route.steps.last().expect("route should have a step").detail,
+        "device default/nobody is not in the registry"
+    );
 
     let to_group = |action: &str| ExplainRouteRequest {
         group: "sign".into(),
         action: action.into(),
         ..Default::default()
     };
-    let route = client.explain_route(to_group("echo")).await.expect("a route").into_inner();
+    let route =
+        client.explain_route(to_group("echo")).await.expect("ExplainRoute should succeed").into_inner();
     let steps: Vec<_> = route.steps.iter().map(|step| step.name.as_str()).collect();
     assert_eq!((route.reachable, &*steps), (true, &["registry", "holder", "delivery"][..]));
-    let route = client.explain_route(to_group("dance")).await.expect("a route").into_inner();
+    let route =
+        client.explain_route(to_group("dance")).await.expect("ExplainRoute should succeed").into_inner();
     assert!(!route.reachable && route.steps.len() == 1, "{route:?}");
-    let status = client.explain_route(to_group("")).await.expect_err("an action");
+    let status = client
+        .explain_route(to_group(""))
+        .await
+        .expect_err("group route without an action should be rejected");
     assert_eq!(reason(&status), "INVALID_ARGUMENT");
 
-    let status = client.explain_route(ask("phone-1", "elsewhere")).await.expect_err("another node");
+    let status = client
+        .explain_route(ask("phone-1", "elsewhere"))
+        .await
+        .expect_err("route from another node should be rejected");
     assert_eq!(reason(&status), "OTHER_NODE");
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn the_cluster_and_its_nodes_are_shown() {
+async fn cluster_service_reports_cluster_and_nodes() {
     let node = TestNode::ready(&[]).await;
     let _held = attach(node.devices().await, "phone-1", &["sign"], &[]).await;
     let mut client = ClusterServiceClient::new(node.api().await);
-    let cluster = client.get_cluster(GetClusterRequest {}).await.expect("a cluster").into_inner();
+    let cluster =
+        client.get_cluster(GetClusterRequest {}).await.expect("GetCluster should succeed").into_inner();
     assert_eq!(cluster.leader, node.name());
     assert_eq!((cluster.voters, cluster.failure_tolerance), (1, 0));
     assert_eq!((cluster.devices, cluster.sessions), (1, 1));
     assert!(cluster.has_quorum);
-    let nodes = client.list_nodes(ListNodesRequest::default()).await.expect("nodes").into_inner().nodes;
+    let nodes = client
+        .list_nodes(ListNodesRequest::default())
+        .await
+        .expect("ListNodes should succeed")
+        .into_inner()
+        .nodes;
     assert_eq!(nodes.len(), 1);
     assert_eq!((nodes[0].role(), nodes[0].state()), (NodeRole::Leader, NodeState::Up));
     assert_eq!(nodes[0].sessions, 1);
@@ -313,18 +373,22 @@ async fn health_follows_readiness() {
         let answer = client.check(ask(service)).await.expect(service).into_inner();
         assert_eq!(answer.status(), ServingStatus::Serving, "{service}");
     }
-    assert_eq!(client.check(ask("nobody")).await.expect_err("unknown").code(), Code::NotFound);
-    let mut unknown = client.watch(ask("nobody")).await.expect("a watch").into_inner();
-    let first = unknown.message().await.expect("a message").expect("a message");
+    assert_eq!(
+        client.check(ask("nobody")).await.expect_err("unknown service should not be found").code(),
+        Code::NotFound
+    );
+    let mut unknown = client.watch(ask("nobody")).await.expect("health watch should open").into_inner();
+    let first =
+        unknown.message().await.expect("health watch should not fail").expect("health watch should not end");
     assert_eq!(first.status(), ServingStatus::ServiceUnknown);
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn the_pages_show_life_readiness_and_metrics() {
+async fn http_listener_serves_liveness_and_metrics() {
     let node = TestNode::ready(&[]).await;
     assert_eq!(node.page("/livez").await, ("HTTP/1.1 200 OK".to_owned(), "alive\n".to_owned()));
     let _held = attach(node.devices().await, "phone-1", &["sign"], &[]).await;
-    InvokeServiceClient::new(node.api().await).invoke(call("echo")).await.expect("an answer");
+    InvokeServiceClient::new(node.api().await).invoke(call("echo")).await.expect("call should succeed");
     let (status, metrics) = node.page("/metrics").await;
     assert_eq!(status, "HTTP/1.1 200 OK");
     for line in [
@@ -339,80 +403,104 @@ async fn the_pages_show_life_readiness_and_metrics() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn a_stop_lets_calls_end_tells_devices_and_succeeds() {
+async fn graceful_shutdown_sends_go_away_and_succeeds() {
     let node = TestNode::ready(&[(&table::DRAIN_GRACE, "2s")]).await;
     let held = attach(node.devices().await, "phone-1", &["sign"], &[]).await;
     let mut client = InvokeServiceClient::new(node.api().await);
-    client.invoke(call("echo")).await.expect("an answer");
+    client.invoke(call("echo")).await.expect("call should succeed");
     node.stop();
     let mut ended = held.ended;
     let told = tokio::time::timeout(Duration::from_secs(5), ended.wait_for(Option::is_some)).await;
-    let told = told.expect("the device is told in time").expect("an ending").clone();
+    let told = told
+        .expect("timed out waiting for GoAway")
+        .expect("device should report the end of its session")
+        .clone();
     assert!(matches!(told, Some(Ending::GoAway(_))), "{told:?}");
-    node.ended().await.expect("a clean end");
+    node.ended().await.expect("node should shut down cleanly");
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn a_node_that_has_lost_its_quorum_stays_ready_and_answers_what_needs_none() {
+async fn node_without_quorum_stays_ready_and_serves_local_requests() {
     let node = TestNode::ready(&[]).await;
     let _held = attach(node.devices().await, "phone-1", &["sign"], &[]).await;
     let other = node.joined_by_another().await;
     let mut cluster = ClusterServiceClient::new(node.api().await);
     let give_up = Instant::now() + Duration::from_secs(30);
-    while cluster.get_cluster(GetClusterRequest {}).await.expect("a cluster").into_inner().voters < 2 {
-        assert!(Instant::now() < give_up, "the other node does not vote");
+    while cluster
+        .get_cluster(GetClusterRequest {})
+        .await
+        .expect("GetCluster should succeed")
+        .into_inner()
+        .voters
+        < 2
+    {
+        assert!(Instant::now() < give_up, "timed out waiting for the second node to become a voter");
         tokio::time::sleep(Duration::from_millis(20)).await;
     }
     other.stop();
-    other.ended().await.expect("a clean end");
+    other.ended().await.expect("node should shut down cleanly");
     node.wait_for_page("/readyz", "200 OK", "degraded\n").await;
 
-    InvokeServiceClient::new(node.api().await).invoke(call("echo")).await.expect("an answer");
+    InvokeServiceClient::new(node.api().await)
+        .invoke(call("echo"))
+        .await
+        .expect("local call should succeed without a quorum");
     let mut registry = RegistryServiceClient::new(node.api().await);
     let read = |consistency: Consistency| GetDeviceRequest {
         device_id: "phone-1".into(),
         consistency: consistency as i32,
         ..Default::default()
     };
-    let status = registry.get_device(read(Consistency::Linearizable)).await.expect_err("no leader");
+    let status = registry
+        .get_device(read(Consistency::Linearizable))
+        .await
+        .expect_err("linearizable read should fail without a leader");
     assert_eq!((status.code(), reason(&status).as_str()), (Code::Unavailable, "NO_LEADER"));
-    registry.get_device(read(Consistency::Local)).await.expect("a local read needs no leader");
-    let status = cluster.save_snapshot(SaveSnapshotRequest { stale: false }).await.expect_err("no leader");
+    registry.get_device(read(Consistency::Local)).await.expect("local read should succeed without a leader");
+    let status = cluster
+        .save_snapshot(SaveSnapshotRequest { stale: false })
+        .await
+        .expect_err("consistent backup should fail without a leader");
     assert_eq!((status.code(), reason(&status).as_str()), (Code::Unavailable, "NO_LEADER"));
-    cluster.save_snapshot(SaveSnapshotRequest { stale: true }).await.expect("a stale backup");
+    cluster
+        .save_snapshot(SaveSnapshotRequest { stale: true })
+        .await
+        .expect("stale backup should succeed without a leader");
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn a_port_that_is_taken_is_named_with_its_setting() {
-    let taken = std::net::TcpListener::bind("127.0.0.1:0").expect("a port");
-    let address = taken.local_addr().expect("an address").to_string();
+async fn port_in_use_error_names_the_setting() {
+    let taken = std::net::TcpListener::bind("127.0.0.1:0").expect("failed to bind a port");
+    let address = taken.local_addr().expect("failed to get the local address").to_string();
     let settings = Place::new().settings(&[(&table::DEVICE_ADDR, &address)]);
-    let metrics = rollcall_server::telemetry::install_metrics().expect("a recorder");
+    let metrics =
+        rollcall_server::telemetry::install_metrics().expect("failed to install the metrics recorder");
     let stop = tokio_util::sync::CancellationToken::new();
     let served = rollcall_server::lifecycle::serve(settings, metrics, stop).await;
-    let error = served.expect_err("a port is taken").to_string();
+    let error = served.expect_err("startup should fail when a port is in use").to_string();
     assert!(error.starts_with(&format!("cannot listen on {address} for devices: ")), "{error}");
     assert!(error.ends_with("(set by `device_addr`, --device-addr or ROLLCALL_DEVICE_ADDR)"), "{error}");
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn a_node_with_nowhere_to_go_says_what_to_give() {
+async fn node_without_join_or_bootstrap_suggests_bootstrap_flag() {
     let place = Place::new();
     let settings = place.settings(&[(&table::BOOTSTRAP_EXPECT, "0")]);
-    let metrics = rollcall_server::telemetry::install_metrics().expect("a recorder");
+    let metrics =
+        rollcall_server::telemetry::install_metrics().expect("failed to install the metrics recorder");
     let stop = tokio_util::sync::CancellationToken::new();
     let served = rollcall_server::lifecycle::serve(settings, metrics, stop).await;
-    let error = served.expect_err("there is no cluster").to_string();
+    let error = served.expect_err("startup should fail without a cluster to join").to_string();
     assert!(error.contains("--bootstrap-expect 1"), "{error}");
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn a_payload_of_sixty_kilobytes_goes_both_ways() {
+async fn payload_of_60_kb_round_trips() {
     let node = TestNode::ready(&[]).await;
     let _held = device::attach(node.devices().await, "phone-1", &["sign"], &[]).await;
     let mut client = InvokeServiceClient::new(node.api().await);
     let payload: Vec<u8> = (0..60_000_u32).map(|at| at as u8).collect();
     let request = InvokeRequest { payload: payload.clone().into(), ..call("echo") };
-    let response = client.invoke(request).await.expect("an answer").into_inner();
+    let response = client.invoke(request).await.expect("call should succeed").into_inner();
     assert_eq!(response.payload, payload);
 }

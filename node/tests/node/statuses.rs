@@ -46,7 +46,7 @@ fn expected(reason: Reason) -> (Code, Code) {
 }
 
 #[test]
-fn every_reason_has_the_code_of_the_design() {
+fn every_reason_maps_to_its_specified_code() {
     for reason in Reason::ALL {
         let (not_executed, otherwise) = expected(reason);
         assert_eq!(status::code(reason, Outcome::NotExecuted), not_executed, "{reason}");
@@ -56,7 +56,7 @@ fn every_reason_has_the_code_of_the_design() {
 }
 
 #[test]
-fn what_stock_clients_retry_was_surely_not_executed() {
+fn unavailable_is_only_used_for_unexecuted_calls() {
     for reason in Reason::ALL {
         for outcome in [Outcome::Unknown, Outcome::Executed] {
             assert_ne!(status::code(reason, outcome), Code::Unavailable, "{reason}");
@@ -90,7 +90,7 @@ fn failures() -> impl Strategy<Value = Failure> {
 
 /// Counts the details of type `name` in `status`.
 fn details(status: &Status, name: &str) -> usize {
-    let decoded = pb::Status::decode(status.details()).expect("google.rpc.Status");
+    let decoded = pb::Status::decode(status.details()).expect("details should decode as google.rpc.Status");
     decoded.details.iter().filter(|detail| detail.type_url.ends_with(name)).count()
 }
 
@@ -104,7 +104,7 @@ proptest! {
         let pushback = status.metadata().get("grpc-retry-pushback-ms");
         prop_assert_eq!(pushback.is_some(), failure.retry_after.is_some());
 
-        let info = status.get_details_error_info().expect("ErrorInfo");
+        let info = status.get_details_error_info().expect("status should carry ErrorInfo");
         prop_assert_eq!(info.domain, DOMAIN);
         prop_assert_eq!(info.reason, failure.reason.as_str());
         let fact = |key: &str| info.metadata.get(key).map(String::as_str);
@@ -116,7 +116,7 @@ proptest! {
     }
 
     #[test]
-    fn a_stream_says_the_same_as_a_status(failure in failures()) {
+    fn stream_failure_matches_status(failure in failures()) {
         let status = status::of_failure(&failure);
         let sent = status::to_proto(failure.clone());
         prop_assert_eq!(sent.code, status.code() as i32);
@@ -129,7 +129,7 @@ proptest! {
 }
 
 #[test]
-fn the_end_of_a_long_text_arrives_at_every_client() {
+fn long_message_is_truncated_to_fit_trailers_keeping_its_end() {
     let long = |part: &str| format!("{}: the reason", part.repeat(4_096 / part.len()));
     for text in [long("x"), long("ошибка "), long("\n"), long("日本"), long("%")] {
         let failure =
@@ -137,32 +137,35 @@ fn the_end_of_a_long_text_arrives_at_every_client() {
         let invalid = InvalidField::new("filter", text);
         for status in [status::of_failure(&failure), Status::from(invalid)] {
             let mut trailers = http::HeaderMap::new();
-            status.add_header(&mut trailers).expect("headers");
+            status.add_header(&mut trailers).expect("status should encode as headers");
             let bytes: usize =
                 trailers.iter().map(|(name, value)| name.as_str().len() + value.len() + 32).sum();
-            assert!((6_000..7_500).contains(&bytes), "{bytes} bytes of trailers");
+            assert!((6_000..7_500).contains(&bytes), "unexpected trailer size: {bytes} bytes");
             assert!(status.message().ends_with(": the reason"), "{}", status.message());
             assert!(!status.message().contains(char::REPLACEMENT_CHARACTER));
             // Python's grpcio-status rejects a status whose message differs from the copy in its
             // details.
-            let said = pb::Status::decode(status.details()).expect("google.rpc.Status").message;
+            let said = pb::Status::decode(status.details())
+                .expect("details should decode as google.rpc.Status")
+                .message;
             assert_eq!(said, status.message());
         }
     }
 }
 
 #[test]
-fn an_invalid_field_is_named_for_programs_too() {
+fn invalid_field_is_named_in_bad_request_details() {
     let status = Status::from(InvalidField::new("group", "is required"));
     assert_eq!(status.code(), Code::InvalidArgument);
     assert_eq!(status.message(), "group: is required");
     assert_eq!(details(&status, "google.rpc.ErrorInfo"), 1);
-    let violations = status.get_details_bad_request().expect("BadRequest").field_violations;
+    let violations =
+        status.get_details_bad_request().expect("status should carry BadRequest").field_violations;
     assert_eq!(violations[0].field, "group");
 }
 
 #[test]
-fn a_refusal_of_a_read_carries_one_error_info() {
+fn refused_read_carries_one_error_info() {
     let status = Status::from(Refusal::unknown_device("phone-1"));
     assert_eq!(status.code(), Code::NotFound);
     assert_eq!(details(&status, "google.rpc.ErrorInfo"), 1);

@@ -12,7 +12,7 @@ use super::{
 };
 
 #[tokio::test(flavor = "multi_thread")]
-async fn each_namespace_sees_its_own_usage_and_limits() {
+async fn usage_and_limits_are_reported_per_namespace() {
     let node = TestNode::ready(&[]).await;
     let run = async |line: &str| {
         let output = ask(&node, &line.split(' ').collect::<Vec<_>>()).await;
@@ -23,17 +23,22 @@ async fn each_namespace_sees_its_own_usage_and_limits() {
         let all: Value =
             serde_json::from_str(&run(&format!("usage --namespace {namespace} --output json")).await)
                 .expect("JSON");
-        let found =
-            all["resources"].as_array().expect("a list").iter().find(|usage| usage["resource"] == resource);
-        found.expect("the resource").clone()
+        let found = all["resources"]
+            .as_array()
+            .expect("resources should be an array")
+            .iter()
+            .find(|usage| usage["resource"] == resource);
+        found.expect("resource should be listed").clone()
     };
     let _device = attach(node.devices().await, "d", &["g"], &[]).await;
     run("commands send g hang --device d").await;
     run("groups policy * --namespace shop --quota subscribers=5").await;
     let subscribe = SubscribeEventsRequest { namespace: "shop".into(), ..Default::default() };
-    let mut events =
-        EventServiceClient::new(node.api().await).subscribe_events(subscribe).await.expect("a stream");
-    events.get_mut().message().await.expect("it has begun");
+    let mut events = EventServiceClient::new(node.api().await)
+        .subscribe_events(subscribe)
+        .await
+        .expect("SubscribeEvents should succeed");
+    events.get_mut().message().await.expect("subscription should become active");
 
     let expected = json!({"resource": "subscribers", "used": 1, "limit": 5, "quota": 5, "per_node": true});
     assert_eq!(usage("shop", "subscribers").await, expected);
@@ -49,5 +54,5 @@ async fn each_namespace_sees_its_own_usage_and_limits() {
             sleep(Duration::from_millis(100)).await;
         }
     };
-    timeout(Duration::from_secs(30), shown).await.expect("the gauge appears");
+    timeout(Duration::from_secs(30), shown).await.expect("timed out waiting for the namespace limit gauge");
 }

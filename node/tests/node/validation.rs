@@ -27,8 +27,8 @@ fn entries(count: usize, length: usize) -> HashMap<String, String> {
 }
 
 #[test]
-fn a_plain_call_gets_its_defaults() {
-    let call = judge(request()).expect("a call");
+fn minimal_call_gets_default_values() {
+    let call = judge(request()).expect("call should be valid");
     assert_eq!(call.namespace, "default");
     assert_eq!(call.device_id, None);
     assert_eq!(call.affinity_key, None);
@@ -37,25 +37,27 @@ fn a_plain_call_gets_its_defaults() {
 }
 
 #[test]
-fn no_time_is_too_long() {
+fn excessive_durations_are_clamped_to_max_timeout() {
     let ages = Some(Duration::MAX);
-    let call = judge(CallRequest { timeout: ages, connect_wait: ages, ..request() }).expect("a call");
+    let call =
+        judge(CallRequest { timeout: ages, connect_wait: ages, ..request() }).expect("call should be valid");
     assert_eq!(call.deadline - call.arrived, LIMITS.max_timeout);
     assert_eq!(call.connect_wait, LIMITS.max_timeout);
 }
 
 #[test]
-fn a_call_without_a_name_gets_one_of_its_own() {
-    let (one, other) = (judge(request()).expect("a call"), judge(request()).expect("a call"));
+fn missing_request_id_is_generated() {
+    let (one, other) =
+        (judge(request()).expect("call should be valid"), judge(request()).expect("call should be valid"));
     assert_eq!(one.request_id.len(), 24);
     assert!(!one.request_id.is_heap_allocated());
     assert_ne!(one.request_id, other.request_id);
-    let named = judge(CallRequest { request_id: "r-1".into(), ..request() }).expect("a call");
+    let named = judge(CallRequest { request_id: "r-1".into(), ..request() }).expect("call should be valid");
     assert_eq!(named.request_id, "r-1");
 }
 
 #[test]
-fn what_is_wrong_is_named_with_its_field() {
+fn validation_error_names_the_field() {
     let long = |bytes: usize| "x".repeat(bytes);
     let metadata = |count, length| Headers::new(String::new(), entries(count, length));
     let cases = [
@@ -98,10 +100,11 @@ fn what_is_wrong_is_named_with_its_field() {
 }
 
 #[test]
-fn a_payload_too_large_has_its_own_reason() {
+fn oversized_payload_fails_with_payload_too_large() {
     let most = judge(CallRequest { payload: vec![0; 1024].into(), ..request() });
-    assert_eq!(most.expect("a call").payload.len(), 1024);
-    let invalid = judge(CallRequest { payload: vec![0; 1025].into(), ..request() }).expect_err("too large");
+    assert_eq!(most.expect("payload at the limit should be accepted").payload.len(), 1024);
+    let invalid = judge(CallRequest { payload: vec![0; 1025].into(), ..request() })
+        .expect_err("payload above the limit should be rejected");
     assert_eq!(invalid.to_string(), "payload: 1025 bytes, at most 1024 are allowed");
     assert_eq!(invalid.reason(), Reason::PayloadTooLarge);
 }

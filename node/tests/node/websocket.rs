@@ -37,14 +37,14 @@ fn profile(device_id: &str) -> RawProfile {
 
 /// Attaches a device over WebSocket.
 async fn connect(node: &TestNode, profile: &RawProfile) -> (RawDevice, Attached) {
-    RawDevice::attached(&url(node), profile).await.expect("a session")
+    RawDevice::attached(&url(node), profile).await.expect("failed to attach the device")
 }
 
 /// Opens a WebSocket with `subprotocols` and the extra `headers`. Also returns the head of the HTTP
 /// response.
 async fn upgrade(node: &TestNode, subprotocols: &str, headers: &str) -> (WebSocket, String) {
     let headers = format!("sec-websocket-protocol: {subprotocols}\r\n{headers}");
-    websocket::connect(&node.device_addr(), ATTACH_PATH, &headers).await.expect("an upgrade")
+    websocket::connect(&node.device_addr(), ATTACH_PATH, &headers).await.expect("WebSocket upgrade failed")
 }
 
 /// Calls `echo` in a background task, so that the test can act as the device.
@@ -62,9 +62,9 @@ fn call(api: &Channel, device_id: &str) -> JoinHandle<Result<InvokeResponse, Sta
 
 /// Returns the next call that `device` receives.
 async fn received(device: &mut RawDevice) -> Call {
-    match device.recv().await.expect("a frame") {
+    match device.recv().await.expect("failed to receive a frame") {
         Some((1, Down::Call(call))) => *call,
-        other => panic!("no call, but {other:?}"),
+        other => panic!("expected Call, got {other:?}"),
     }
 }
 
@@ -75,25 +75,28 @@ fn echo(call: Call, tag: u64) -> Up {
 
 /// Decodes the frame in a WebSocket message.
 fn frame(message: Message) -> Down {
-    let Message::Binary(frame) = message else { panic!("no frame, but {message:?}") };
-    AttachResponse::decode(frame).expect("a frame").frame.expect("a known frame")
+    let Message::Binary(frame) = message else { panic!("expected a binary message, got {message:?}") };
+    AttachResponse::decode(frame)
+        .expect("failed to decode the frame")
+        .frame
+        .expect("frame type should be known")
 }
 
 /// Sends `message` and returns the node's `GoAway` frame and WebSocket close code.
 async fn dismissed_after(node: &TestNode, message: Message) -> (GoAway, WebSocketCode) {
-    let mut device = RawDevice::handshake(&url(node)).await.expect("a connection");
-    device.send_message(message).expect("the connection is open");
-    let Some((0, Down::GoAway(go_away))) = device.recv().await.expect("a frame") else {
-        panic!("another frame")
+    let mut device = RawDevice::handshake(&url(node)).await.expect("device handshake failed");
+    device.send_message(message).expect("connection should be open");
+    let Some((0, Down::GoAway(go_away))) = device.recv().await.expect("failed to receive a frame") else {
+        panic!("expected GoAway")
     };
-    match device.recv_message().await.expect("a message") {
+    match device.recv_message().await.expect("failed to receive a message") {
         Message::Close(Some(close)) => (go_away, close.code),
-        other => panic!("not closed, but {other:?}"),
+        other => panic!("expected a close message, got {other:?}"),
     }
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn a_device_by_websocket_is_called_beside_one_by_grpc() {
+async fn websocket_and_grpc_devices_both_receive_calls() {
     let node = TestNode::ready(&[]).await;
     let _other = attach(node.devices().await, "by-grpc", &["sign"], &[]).await;
     let (mut ours, attached) = connect(&node, &profile("by-websocket")).await;
@@ -102,14 +105,21 @@ async fn a_device_by_websocket_is_called_beside_one_by_grpc() {
     let received = received(&mut ours).await;
     assert_eq!((received.epoch, &received.payload[..]), (attached.epoch, &b"hello"[..]));
     let tag = received.tag;
-    ours.send(1, echo(received, tag)).expect("the connection is open");
-    let answer = answer.await.expect("it ends").expect("an answer");
+    ours.send(1, echo(received, tag)).expect("connection should be open");
+    let answer = answer.await.expect("call task should not panic").expect("call should succeed");
     assert_eq!((&answer.payload[..], &answer.device_id[..]), (&b"hello"[..], "by-websocket"));
-    assert_eq!(call(&api, "by-grpc").await.expect("it ends").expect("an answer").device_id, "by-grpc");
+    assert_eq!(
+        call(&api, "by-grpc")
+            .await
+            .expect("call task should not panic")
+            .expect("call should succeed")
+            .device_id,
+        "by-grpc"
+    );
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn a_device_that_is_cut_off_comes_back_to_its_call() {
+async fn reconnected_device_resumes_session_and_delivers_reply() {
     let node = TestNode::ready(&[]).await;
     let first = profile("phone-1");
     let (mut cut, attached) = connect(&node, &first).await;
@@ -119,30 +129,38 @@ async fn a_device_that_is_cut_off_comes_back_to_its_call() {
     let back = first.returning(&attached).finished(&call.token);
     let (back, attached) = connect(&node, &back).await;
     assert!(attached.resumed, "{attached:?}");
-    back.send(1, echo(call, 0)).expect("the connection is open");
-    assert_eq!(answer.await.expect("it ends").expect("an answer").payload, "hello");
+    back.send(1, echo(call, 0)).expect("connection should be open");
+    assert_eq!(
+        answer.await.expect("call task should not panic").expect("call should succeed").payload,
+        "hello"
+    );
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn the_code_of_a_close_says_if_a_device_comes_back() {
+async fn close_code_determines_whether_session_can_resume() {
     let node = TestNode::ready(&[]).await;
     for (code, comes_back) in [(4000, true), (1000, false), (1001, false)] {
         let first = profile(&format!("phone-{code}"));
         let (mut ours, attached) = connect(&node, &first).await;
         let close = CloseFrame { code: WebSocketCode::from(code), reason: "".into() };
-        ours.send_message(Message::Close(Some(close))).expect("the connection is open");
-        assert!(matches!(ours.recv_message().await, Ok(Message::Close(_))), "{code} has no answer");
+        ours.send_message(Message::Close(Some(close))).expect("connection should be open");
+        assert!(
+            matches!(ours.recv_message().await, Ok(Message::Close(_))),
+            "node should acknowledge close code {code}"
+        );
         let (_, attached) = connect(&node, &first.returning(&attached)).await;
         assert_eq!(attached.resumed, comes_back, "{code}");
     }
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn a_device_by_websocket_has_more_time_for_everything() {
+async fn websocket_device_gets_longer_heartbeat_and_resume_window() {
     let node = TestNode::ready(&[]).await;
-    let device = RawDevice::handshake(&url(&node)).await.expect("a connection");
+    let device = RawDevice::handshake(&url(&node)).await.expect("device handshake failed");
     let welcome = device.welcome();
-    let seconds = |duration: Option<prost_types::Duration>| duration.expect("it is set").seconds;
+    let seconds = |duration: Option<prost_types::Duration>| {
+        duration.expect("Welcome should include the duration").seconds
+    };
     let heartbeat = seconds(welcome.heartbeat_interval);
     assert!((15..=25).contains(&heartbeat), "{heartbeat} s");
     // A device may need two heartbeat intervals to detect a lost connection.
@@ -159,13 +177,14 @@ async fn with_rules(folder: &tempfile::TempDir) -> TestNode {
     let role = "[[roles]]\nname = \"phones\"\nmembers = [\"token:secret\"]\n\
                 allow = [{ may = [\"attach\"], groups = [\"*\"], devices = [\"phone-*\"] }]\n";
     let rules = folder.path().join("access.toml");
-    fs::write(&rules, [token("secret"), token("idle"), role.to_owned()].concat()).expect("written");
-    TestNode::ready(&[(&table::ACCESS, rules.to_str().expect("a path"))]).await
+    fs::write(&rules, [token("secret"), token("idle"), role.to_owned()].concat())
+        .expect("failed to write the access rules");
+    TestNode::ready(&[(&table::ACCESS, rules.to_str().expect("path should be UTF-8"))]).await
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn a_token_may_come_as_a_header_or_as_a_subprotocol() {
-    let folder = tempfile::tempdir().expect("a folder");
+async fn token_is_accepted_as_header_or_subprotocol() {
+    let folder = tempfile::tempdir().expect("failed to create a temporary directory");
     let node = with_rules(&folder).await;
     let offered = format!("{SUBPROTOCOL}, rollcall.bearer.{}", URL_SAFE_NO_PAD.encode("secret"));
     for (device_id, subprotocols, headers) in
@@ -173,18 +192,18 @@ async fn a_token_may_come_as_a_header_or_as_a_subprotocol() {
     {
         let (socket, head) = upgrade(&node, subprotocols, headers).await;
         assert!(!head.contains("bearer"), "{head}");
-        let mut ours = RawDevice::handshake_over_websocket(socket).await.expect("a connection");
-        ours.attach(1, &profile(device_id)).await.expect("a session");
+        let mut ours = RawDevice::handshake_over_websocket(socket).await.expect("device handshake failed");
+        ours.attach(1, &profile(device_id)).await.expect("failed to attach the device");
         // The token does not permit other device IDs.
-        let refused = ours.refused(2, &profile("board-1")).await.expect("a refusal");
-        let Down::AttachRefused(refused) = refused else { panic!("another frame: {refused:?}") };
+        let refused = ours.refused(2, &profile("board-1")).await.expect("attach should be refused");
+        let Down::AttachRefused(refused) = refused else { panic!("expected AttachRefused, got {refused:?}") };
         assert_eq!(refused.code(), CloseCode::Forbidden);
     }
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn a_refused_device_hears_why_in_its_first_frame() {
-    let folder = tempfile::tempdir().expect("a folder");
+async fn refused_device_receives_reason_in_first_frame() {
+    let folder = tempfile::tempdir().expect("failed to create a temporary directory");
     let node = with_rules(&folder).await;
     for (headers, code) in [
         ("", CloseCode::Unauthenticated),
@@ -194,17 +213,19 @@ async fn a_refused_device_hears_why_in_its_first_frame() {
         // The upgrade succeeds because browsers do not expose the status of a failed upgrade.
         let (mut socket, _) = upgrade(&node, SUBPROTOCOL, headers).await;
         let mut next = async || {
-            let message = timeout(Duration::from_secs(20), socket.next()).await.expect("a message in time");
-            message.expect("the WebSocket is open").expect("a message")
+            let message = timeout(Duration::from_secs(20), socket.next())
+                .await
+                .expect("timed out waiting for a message");
+            message.expect("WebSocket should be open").expect("failed to receive a message")
         };
-        let Down::GoAway(go_away) = frame(next().await) else { panic!("another frame") };
+        let Down::GoAway(go_away) = frame(next().await) else { panic!("expected GoAway") };
         assert_eq!(go_away.code(), code, "{headers}");
         assert!(matches!(next().await, Message::Close(Some(_))));
     }
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn messages_that_are_no_frames_end_the_connection_with_the_reason() {
+async fn invalid_message_closes_connection_with_reason() {
     let node = TestNode::ready(&[(&table::MAX_PAYLOAD, "1KiB")]).await;
     let large = vec![0; 1 << 20];
     for (message, code, websocket) in [
@@ -218,7 +239,7 @@ async fn messages_that_are_no_frames_end_the_connection_with_the_reason() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn a_device_that_reads_nothing_is_cut_and_holds_nobody_up() {
+async fn non_reading_device_is_disconnected_without_blocking_others() {
     let node = TestNode::ready(&[
         (&table::HEARTBEAT_INTERVAL, "200ms"),
         (&table::WEBSOCKET_HEARTBEAT, "200ms"),
@@ -241,30 +262,40 @@ async fn a_device_that_reads_nothing_is_cut_and_holds_nobody_up() {
             tokio::spawn(async move { client.invoke(request).await })
         })
         .collect();
-    assert_eq!(call(&api, "other").await.expect("it ends").expect("an answer").payload, "hello");
+    assert_eq!(
+        call(&api, "other")
+            .await
+            .expect("call task should not panic")
+            .expect("call to the other device should succeed")
+            .payload,
+        "hello"
+    );
     for call in calls {
-        assert!(call.await.expect("it ends").is_err(), "nobody has answered");
+        assert!(
+            call.await.expect("call task should not panic").is_err(),
+            "call to the non-reading device should fail"
+        );
     }
     // The frames that were already written arrive first, followed by the `GoAway`.
     let mut last = None;
-    while let Message::Binary(message) = deaf.recv_message().await.expect("a message") {
+    while let Message::Binary(message) = deaf.recv_message().await.expect("failed to receive a message") {
         last = Some(frame(Message::Binary(message)));
     }
-    let Some(Down::GoAway(go_away)) = last else { panic!("another frame") };
+    let Some(Down::GoAway(go_away)) = last else { panic!("last frame should be GoAway") };
     assert!(matches!(go_away.code(), CloseCode::TooSlow | CloseCode::Heartbeat), "{go_away:?}");
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn a_node_that_stops_sends_its_devices_away_first() {
+async fn shutdown_sends_go_away_before_closing_connection() {
     let node = TestNode::ready(&[(&table::DRAIN_GRACE, "2s")]).await;
     let (mut ours, _) = connect(&node, &profile("phone-1")).await;
     node.stop();
-    let Some((0, Down::GoAway(go_away))) = ours.recv().await.expect("a frame") else {
-        panic!("another frame")
+    let Some((0, Down::GoAway(go_away))) = ours.recv().await.expect("failed to receive a frame") else {
+        panic!("expected GoAway")
     };
     assert_eq!(go_away.code(), CloseCode::GoingAway);
     // The device has no other node to move to, so the node ends its session and closes the
     // connection.
-    while ours.recv().await.expect("a frame").is_some() {}
-    node.ended().await.expect("it ends well");
+    while ours.recv().await.expect("failed to receive a frame").is_some() {}
+    node.ended().await.expect("node should shut down cleanly");
 }

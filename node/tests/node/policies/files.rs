@@ -4,7 +4,7 @@ use super::{TestNode, apply, ask, assert_refused, succeeded};
 use crate::support::device::attach;
 
 #[tokio::test(flavor = "multi_thread")]
-async fn a_star_in_a_file_means_all_groups_as_soon_as_the_node_is_ready() {
+async fn wildcard_policy_applies_to_all_groups_right_after_startup() {
     let node = TestNode::ready(&[]).await;
     succeeded(
         &apply(&node, "policies = [{ group = '*', rules = [{ name = 'stop', deny = {} }] }]", &[]).await,
@@ -15,7 +15,7 @@ async fn a_star_in_a_file_means_all_groups_as_soon_as_the_node_is_ready() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn a_pattern_is_refused_unless_a_group_has_that_name() {
+async fn pattern_is_rejected_unless_it_is_a_group_name() {
     let node = TestNode::ready(&[]).await;
     let _device = attach(node.devices().await, "phone-1", &["sign", "odd*", "*"], &[]).await;
     for line in [
@@ -46,7 +46,7 @@ async fn a_pattern_is_refused_unless_a_group_has_that_name() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn a_file_larger_than_one_request_is_checked_whole_and_round_trips() {
+async fn file_larger_than_one_request_is_fully_validated_and_round_trips() {
     let node = TestNode::ready(&[]).await;
     let rules = format!("rules = [{{ name = 'closed', fallback.answer.text = '{}' }}]", "a".repeat(15_000));
     let file: String =

@@ -18,10 +18,10 @@ struct Tenants {
 
 impl Tenants {
     async fn start() -> Self {
-        let directory = tempfile::tempdir().expect("a directory");
+        let directory = tempfile::tempdir().expect("failed to create a temporary directory");
         let mut rules = String::new();
         for (name, namespace) in [("root", "*"), ("tenant", "shop")] {
-            fs::write(directory.path().join(name), name).expect("written");
+            fs::write(directory.path().join(name), name).expect("failed to write the token file");
             let digest: String = Sha256::digest(name).iter().map(|byte| format!("{byte:02x}")).collect();
             rules += &format!(
                 "[[tokens]]\nname = '{name}'\nsha256 = '{digest}'\n[[roles]]\nname = '{name}'\nmembers = ['token:{name}']\n\
@@ -29,8 +29,8 @@ impl Tenants {
             );
         }
         let path = directory.path().join("access.toml");
-        fs::write(&path, rules).expect("written");
-        let node = TestNode::ready(&[(&table::ACCESS, path.to_str().expect("a path"))]).await;
+        fs::write(&path, rules).expect("failed to write the access rules");
+        let node = TestNode::ready(&[(&table::ACCESS, path.to_str().expect("path should be UTF-8"))]).await;
         Self { node, directory }
     }
 
@@ -54,7 +54,7 @@ impl Tenants {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn only_administrators_of_the_cluster_change_quotas() {
+async fn only_cluster_administrators_can_change_quotas() {
     let cluster = Tenants::start().await;
     assert_refused(&cluster.apply("tenant", "quotas.webhooks = 9").await, "PERMISSION_DENIED");
     succeeded(&cluster.apply("root", "quotas.sample_bytes = '2MiB'").await);
@@ -83,7 +83,7 @@ async fn only_administrators_of_the_cluster_change_quotas() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn a_namespace_has_a_share_of_all_policies() {
+async fn policy_count_is_limited_per_namespace() {
     let node = TestNode::ready(&[]).await;
     let groups = |count: u32| -> String {
         (0..count).map(|number| format!("[[policies]]\ngroup = 'g{number}'\nmax_timeout = '1s'\n")).collect()
@@ -102,7 +102,7 @@ async fn a_namespace_has_a_share_of_all_policies() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn the_sample_quota_applies_to_the_groups_of_its_namespace() {
+async fn sample_quota_applies_only_to_its_namespace() {
     let node = TestNode::ready(&[]).await;
     let file = "policies = [{ group = 'sign', rules = [{ name = 'look', sample = {} }] }, \
                 { group = 'sign', namespace = 'shop', rules = [{ name = 'look', sample = {} }] }, \

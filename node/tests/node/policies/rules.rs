@@ -18,7 +18,7 @@ fn result_of<'a>(output: &'a str, device: &str) -> &'a str {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn a_broadcast_by_label_follows_the_rules_of_each_device() {
+async fn broadcast_by_label_applies_rules_per_device() {
     let node = TestNode::ready(&[]).await;
     let mut devices = Vec::new();
     for (id, groups) in [("lamp", &["lamps"][..]), ("robot", &["lamps", "robots"]), ("safe", &["safes"])] {
@@ -44,7 +44,7 @@ async fn a_broadcast_by_label_follows_the_rules_of_each_device() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn only_a_deny_with_include_redirected_stops_fallback_calls() {
+async fn only_deny_with_include_redirected_stops_fallback_calls() {
     let node = TestNode::ready(&[]).await;
     let device = attach(node.devices().await, "phone-1", &["spare"], &[]).await;
     set_rules(&node, "sign", "{ name = 'elsewhere', fallback.group = 'spare' }").await;
@@ -61,7 +61,7 @@ async fn only_a_deny_with_include_redirected_stops_fallback_calls() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn calls_that_a_rule_refuses_do_not_consume_the_group_rate() {
+async fn denied_calls_do_not_consume_group_rate() {
     let node = TestNode::ready(&[(&table::GROUP_RATE, "1")]).await;
     let _device = attach(node.devices().await, "phone-1", &["sign"], &[]).await;
     set_rules(&node, "sign", "{ name = 'no-slow', when.actions = ['slow'], deny = {} }").await;

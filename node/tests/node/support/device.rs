@@ -61,7 +61,11 @@ impl WireDevice {
         let mut held = self.held.clone();
         while *held.borrow_and_update() != calls {
             let changed = tokio::time::timeout(Duration::from_secs(20), held.changed()).await;
-            assert!(matches!(changed, Ok(Ok(()))), "it holds {}, not {calls}", *self.held.borrow());
+            assert!(
+                matches!(changed, Ok(Ok(()))),
+                "device holds {} calls, expected {calls}",
+                *self.held.borrow()
+            );
         }
     }
 }
@@ -89,7 +93,7 @@ pub async fn attach(
     };
     let channel =
         channel.map_response(|response: http::Response<Body>| response.map(|body| body.map_frame(count)));
-    let mut device = RawDevice::handshake_over_grpc(channel).await.expect("a connection");
+    let mut device = RawDevice::handshake_over_grpc(channel).await.expect("device handshake failed");
     let profile = Profile {
         groups: groups.iter().map(ToString::to_string).collect(),
         labels: labels.iter().map(|(key, value)| (key.to_string(), value.to_string())).collect(),
@@ -103,7 +107,7 @@ pub async fn attach(
         profile: Some(profile),
         ..Attach::default()
     };
-    let epoch = device.attach_with(SLOT, attach).await.expect("a session").epoch;
+    let epoch = device.attach_with(SLOT, attach).await.expect("failed to attach the device").epoch;
     let ((cancels, cancelled), (endings, ended)) = (watch::channel(0), watch::channel(None));
     let (holding, held) = watch::channel(0);
     let released = Arc::new(Semaphore::new(0));

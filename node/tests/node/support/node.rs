@@ -51,7 +51,7 @@ impl Place {
         let [.., high, low] = std::process::id().to_be_bytes();
         let place = PLACES.fetch_add(1, Ordering::Relaxed);
         let address = Ipv4Addr::new(127, high.max(1), low, place);
-        let folder = tempfile::tempdir().expect("a folder");
+        let folder = tempfile::tempdir().expect("failed to create a temporary directory");
         Self { name: format!("n{place}"), address, folder }
     }
 
@@ -90,8 +90,9 @@ impl Place {
         ];
         given.extend(changed.iter().map(|(setting, value)| (*setting, (*value).to_owned())));
         let flags = SettingFlags { config: None, given };
-        let layers = Layers::gather(&flags, &Environment::default()).expect("layers");
-        Settings::from_layers(&layers).expect("settings")
+        let layers =
+            Layers::gather(&flags, &Environment::default()).expect("configuration sources should load");
+        Settings::from_layers(&layers).expect("settings should be valid")
     }
 }
 
@@ -103,7 +104,10 @@ impl TestNode {
 
     /// Like `ready`, but uses the addresses and directory of `place`.
     pub async fn ready_at(place: Place, changed: &[(&'static Setting, &str)]) -> Self {
-        let (stop, metrics) = (CancellationToken::new(), telemetry::install_metrics().expect("a recorder"));
+        let (stop, metrics) = (
+            CancellationToken::new(),
+            telemetry::install_metrics().expect("failed to install the metrics recorder"),
+        );
         let task = tokio::spawn(lifecycle::serve(place.settings(changed), metrics, stop.clone()));
         let node = Self { place, stop, task };
         node.wait_for_page("/readyz", "200 OK", "ready").await;
@@ -140,7 +144,7 @@ impl TestNode {
 
     /// Fetches `path` from the HTTP listener and returns the status line and body.
     pub async fn page(&self, path: &str) -> (String, String) {
-        page_of(&self.place.http_addr(), path).await.expect("a page")
+        page_of(&self.place.http_addr(), path).await.expect("HTTP request failed")
     }
 
     /// Polls `path` until the response has `status` and its body starts with `beginning`.
@@ -152,8 +156,12 @@ impl TestNode {
             if line.ends_with(status) && body.starts_with(beginning) {
                 return;
             }
-            assert!(!self.task.is_finished(), "the node has ended");
-            assert!(Instant::now() < give_up, "{path} is not {status} `{beginning}` but {line} `{body}`");
+            assert!(!self.task.is_finished(), "node stopped unexpectedly");
+            assert!(
+                Instant::now() < give_up,
+                "timed out waiting for {path} to return {status} `{beginning}`; last response: {line} \
+                 `{body}`"
+            );
             sleep(Duration::from_millis(10)).await;
         }
     }
@@ -166,7 +174,7 @@ impl TestNode {
     /// Waits for the node to stop.
     pub async fn ended(self) -> Result<lifecycle::Ended, ServeError> {
         let ended = tokio::time::timeout(PATIENCE, self.task).await;
-        ended.expect("the node ends in time").expect("the node does not panic")
+        ended.expect("timed out waiting for the node to stop").expect("node task should not panic")
     }
 }
 
@@ -177,11 +185,15 @@ pub async fn page_of(address: &str, path: &str) -> std::io::Result<(String, Stri
     stream.write_all(request.as_bytes()).await?;
     let mut response = String::new();
     stream.read_to_string(&mut response).await?;
-    let (head, body) = response.split_once("\r\n\r\n").expect("a body");
+    let (head, body) = response.split_once("\r\n\r\n").expect("response should have a complete head");
     Ok((head.lines().next().unwrap_or_default().to_owned(), body.to_owned()))
 }
 
 /// Opens a gRPC channel to `address`.
 pub async fn connect(address: &str) -> Channel {
-    Endpoint::from_shared(format!("http://{address}")).expect("a URL").connect().await.expect("a connection")
+    Endpoint::from_shared(format!("http://{address}"))
+        .expect("a URL")
+        .connect()
+        .await
+        .expect("failed to connect")
 }
