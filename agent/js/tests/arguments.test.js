@@ -87,7 +87,7 @@ test('an unknown option produces one warning', async (t) => {
   expected.forEach((pattern, at) => assert.match(warned.calls[at].arguments[0], pattern));
 });
 
-test('addresses are accepted as people write them', () => {
+test('normalizes node addresses and rejects invalid ones', () => {
   const parse = (urls) => baseUrls(urls, ['wss']);
   for (const one of [' WSS://Node:1/\n', new URL('wss://node:1'), 'wss://node:1/v1/attach/']) assert.deepEqual(parse(one), ['wss://node:1']);
   for (const two of ['wss://a:1, wss://[::1]:2/x', new Set(['wss://a:1', new URL('wss://[::1]:2/x')])]) assert.deepEqual(parse(two), ['wss://a:1', 'wss://[::1]:2/x']);
@@ -96,7 +96,7 @@ test('addresses are accepted as people write them', () => {
   }
 });
 
-test('calls that share a signal add one listener, and remove it', async () => {
+test('calls that share a signal use one listener and remove it afterwards', async () => {
   const abort = new AbortController();
   let started = 0;
   const fetch = (_, { signal }) => new Promise((_, reject) => {
@@ -109,7 +109,7 @@ test('calls that share a signal add one listener, and remove it', async () => {
   assert.deepEqual([listeners, new Set(reasons), getEventListeners(abort.signal, 'abort')], [1, new Set(['CANCELLED']), []]);
 });
 
-test('metadata is sent in the form that preserves each name, and again for older nodes', () => {
+test('sends metadata in both the exact and the legacy header format', () => {
   assert.deepEqual(metadataHeaders({}), [['rollcall-metadata', '']]);
   assert.deepEqual(Object.fromEntries(new Headers(metadataHeaders({ plain: '1', user_Id: 'a b+', key: '2', KEY: '3' }))), {
     'rollcall-meta-plain': '1', 'rollcall-meta-user_id': 'a%20b%2B', 'rollcall-meta-key': '2', 'rollcall-metadata': 'user_Id=a%20b%2B,key=2,KEY=3',
@@ -125,7 +125,7 @@ test('rollcall-metadata preserves any name and value', () => {
   }), { seed: 1 });
 });
 
-test('an item of metadata can also be read by its lower-case name', async (t) => {
+test('metadata can be read by lower-case name', async (t) => {
   const { metadata } = await recording({ 'rollcall-metadata': 'traceId=a%2Cb+ , other=' }).client.call('g', 'a');
   assert.deepEqual([metadata, metadata.traceid], [{ traceId: 'a,b+', other: '' }, 'a,b+']);
   const { line } = await attachDevice(t, { actions: { read: (_, call) => [call.metadata, call.metadata.userid] } });
@@ -133,7 +133,7 @@ test('an item of metadata can also be read by its lower-case name', async (t) =>
   assert.deepEqual(JSON.parse(Buffer.from((await line.next('result')).payload)), [{ userId: '7' }, '7']);
 });
 
-test('a reply that is not valid text is refused, and its bytes are kept', async () => {
+test('a reply with invalid text rejects with the raw payload', async () => {
   const { client } = recording({ 'content-type': 'text/plain' }, Uint8Array.of(0xed, 0xa0, 0xbd));
   await assert.rejects(client.call('g', 'a'), { outcome: 'EXECUTED', payload: Uint8Array.of(0xed, 0xa0, 0xbd) });
 });

@@ -65,7 +65,7 @@ async function open(t, script, policy) {
   };
 }
 
-test('a page is a device', { skip }, async (t) => {
+test('a browser device serves calls and reconnects', { skip }, async (t) => {
   const node = await MockNode.start(t);
   await open(t, `new Device('${node.url}', {
     id: 'tab-1', group: 'pages', token: 'secret', actions: { title: () => document.title, reverse: (bytes) => bytes.reverse() },
@@ -82,7 +82,7 @@ test('a page is a device', { skip }, async (t) => {
   assert.deepEqual((await (await node.accept()).attach()).finished.length, 2);
 });
 
-test('a page that may not connect is told the usual causes', { skip }, async (t) => {
+test('a connection blocked by Content-Security-Policy reports the likely causes', { skip }, async (t) => {
   const node = await MockNode.start(t);
   const script = `new Device('${node.url}', { id: 'tab-1', group: 'pages', actions: {}, onState: report });`;
   const next = await open(t, script, "connect-src 'self'");
@@ -91,7 +91,7 @@ test('a page that may not connect is told the usual causes', { skip }, async (t)
   assert.match(why, /cannot connect to ws:.*the page's Content-Security-Policy does not allow the address/);
 });
 
-test('a page calls and subscribes without the newer APIs', { skip }, async (t) => {
+test('a browser client calls and subscribes without newer APIs', { skip }, async (t) => {
   const next = await open(t, `
     const client = new Client(location.origin, { token: async () => 'secret' });
     const abort = new AbortController();

@@ -13,12 +13,12 @@ const unknown = { code: 'aborted', reason: 'DEVICE_LOST', outcome: 'UNKNOWN' };
 
 /** Returns the error with which a call rejects. */
 async function failure(call) {
-  const error = await call.then(() => assert.fail('it did not fail'), (error) => error);
+  const error = await call.then(() => assert.fail('call should have failed'), (error) => error);
   assert.ok(error instanceof CallError, error);
   return error;
 }
 
-test('a call is one request, and each option has its place', async (t) => {
+test('maps call options to the request and response headers to the reply', async (t) => {
   const { url, requests } = await serve(t, (response) => {
     reply(response, '{"sum":3}', {
       'content-type': 'application/json', 'rollcall-device-id': 'caf%C3%A9', 'rollcall-node': 'n1', 'rollcall-request-id': 'r', 'rollcall-index': '7',
@@ -41,7 +41,7 @@ test('a call is one request, and each option has its place', async (t) => {
   assert.deepEqual([headers.authorization, headers['content-type'], headers['rollcall-meta-x%281%29'], bytes.toString()], ['Bearer secret', 'application/json', '%C3%BC', '{"a":1}']);
 });
 
-test('bytes stay bytes, and nothing is nothing', async (t) => {
+test('round-trips binary, empty, null and text payloads', async (t) => {
   const { url } = await serve(t, (response, { headers, bytes }) => {
     const { 'content-type': contentType } = headers;
     reply(response, bytes, contentType ? { 'content-type': contentType } : {});
@@ -54,7 +54,7 @@ test('bytes stay bytes, and nothing is nothing', async (t) => {
   assert.equal(await echo(new Blob(['plain'], { type: 'text/plain' })), 'plain');
 });
 
-test('a failure says whether the device ran the call', async (t) => {
+test('CallError exposes the outcome and details of a failure', async (t) => {
   const said = { code: 'unknown', reason: 'DEVICE_ERROR', outcome: 'EXECUTED', message: 'broken', device_id: 'd1', node: 'n2', stage: 'device', retry_after: 0.25 };
   const { url, requests } = await serve(t, (response) => fail(response, 424, said));
   const error = await failure(new Client(url).call('g', 'a', undefined, { idempotent: true }));
@@ -64,7 +64,7 @@ test('a failure says whether the device ran the call', async (t) => {
   assert.equal(requests.length, 1);
 });
 
-test('what surely did not run is sent again', async (t) => {
+test('retries transient NOT_EXECUTED failures only', async (t) => {
   const { url, requests } = await serve(t, (response, _, number) => (number < 3 ? fail(response, 503, notExecuted) : reply(response)));
   await new Client(url).call('g', 'a');
   assert.equal(requests.length, 3);
@@ -76,7 +76,7 @@ test('what surely did not run is sent again', async (t) => {
   }
 });
 
-test('what may have run is sent again only if it is idempotent, under one name', async (t) => {
+test('retries an UNKNOWN outcome only if idempotent, with the same request id', async (t) => {
   const answers = (response, _, number) => fail(response, 424, number === 1 ? unknown : { ...notExecuted, code: 'failed_precondition' });
   const { url, requests } = await serve(t, answers);
   // The outcome is never NOT_EXECUTED, because the first attempt may have run.
@@ -89,13 +89,13 @@ test('what may have run is sent again only if it is idempotent, under one name',
   assert.equal(once.requests.length, 1);
 });
 
-test('an answer that a rule gives in place of a device arrives', async (t) => {
+test('accepts a policy rule reply without a device id', async (t) => {
   const { url } = await serve(t, (response) => reply(response, 'no reader is here', { 'rollcall-device-id': '', 'content-type': 'text/plain' }));
   const { value, deviceId } = await new Client(url).call('g', 'a');
   assert.deepEqual([value, deviceId], ['no reader is here', '']);
 });
 
-test('an answer that no node gave leaves the outcome open', async (t) => {
+test('rejects a response that is not from a Rollcall node', async (t) => {
   const proxy = await serve(t, (response) => response.writeHead(503).end('<h1>Service Unavailable</h1>'));
   const error = await failure(new Client(proxy.url).call('g', 'a'));
   assert.deepEqual([error.outcome, error.reason, proxy.requests.length], ['UNKNOWN', '', 1]);
@@ -104,7 +104,7 @@ test('an answer that no node gave leaves the outcome open', async (t) => {
   assert.match((await failure(new Client(website.url).call('g', 'a'))).message, /is not a Rollcall node/);
 });
 
-test('a node that cannot be reached is passed over', async (t) => {
+test('skips an unreachable node and probes it later', async (t) => {
   const { url, requests } = await serve(t, (response) => reply(response));
   const gone = 'http://gone.example:7400';
   let dials = 0;
@@ -121,12 +121,12 @@ test('a node that cannot be reached is passed over', async (t) => {
   assert.deepEqual([requests.length, dials], [4, 1]);
   now = 2_000;
   for (let call = 0; call < 2; call += 1) await client.call('g', 'a');
-  assert.deepEqual([requests.length, dials], [6, 2], 'after a while it is tried again');
+  assert.deepEqual([requests.length, dials], [6, 2], 'unreachable node should be retried after the redial interval');
   const { outcome, message } = await failure(new Client(gone, options).call('g', 'a', undefined, { timeout: 300 }));
   assert.deepEqual([outcome, message], ['NOT_EXECUTED', `no response from ${gone}: connect ECONNREFUSED (NOT_EXECUTED)`]);
 });
 
-test('a node that a browser cannot reach is passed over, too', async (t) => {
+test('skips a node after an opaque browser network error', async (t) => {
   const { url } = await serve(t, (response) => reply(response));
   const gone = 'http://gone.example:7400';
   // The error as browsers report it, which does not reveal whether the request was sent.
@@ -146,7 +146,7 @@ test('a node that a browser cannot reach is passed over, too', async (t) => {
   assert.deepEqual(await failures(), []);
 });
 
-test('a certificate that is not trusted ends a call before it is sent', async (t) => {
+test('an untrusted certificate fails the call as NOT_EXECUTED', async (t) => {
   // Freeze the clock so that no attempt times out. Retries end once the backoff exceeds the
   // timeout.
   t.mock.method(performance, 'now', () => 0);
@@ -158,7 +158,7 @@ test('a certificate that is not trusted ends a call before it is sent', async (t
   assert.match(message, /self-signed certificate/);
 });
 
-test('a call does not wait for its token for ever', async () => {
+test('timeout and abort interrupt a hanging token function', async () => {
   const client = new Client('http://h:1', { token: () => new Promise(() => {}) });
   const late = await failure(client.call('g', 'a', undefined, { timeout: 10 }));
   assert.deepEqual([late.reason, late.outcome], ['DEADLINE', 'NOT_EXECUTED']);
@@ -167,7 +167,7 @@ test('a call does not wait for its token for ever', async () => {
   assert.deepEqual([given.reason, given.outcome], ['CANCELLED', 'NOT_EXECUTED']);
 });
 
-test('a call ends with its deadline, and when its caller gives up', async (t) => {
+test('timeout and abort end a pending call', async (t) => {
   const { url, requests } = await serve(t, () => {});
   const client = new Client(url, { timeout: 2_000 });
   const late = await failure(client.call('g', 'a'));
@@ -182,11 +182,11 @@ test('a call ends with its deadline, and when its caller gives up', async (t) =>
   assert.equal(requests.length, 2);
 });
 
-test('a caller is told at once what is no address', () => {
+test('the constructor rejects invalid node addresses', () => {
   for (const url of ['h:7400', 'ws://h:7400', 'http://user@h', 'http://h/?a', []]) assert.throws(() => new Client(url), TypeError);
 });
 
-test('retries end while half of the calls fail', async (t) => {
+test('stops retrying when the retry budget is exhausted', async (t) => {
   const { url, requests } = await serve(t, (response) => fail(response, 503, notExecuted));
   const client = new Client(url);
   await Promise.all(Array.from({ length: 60 }, () => failure(client.call('g', 'a'))));

@@ -10,10 +10,10 @@ import test from 'node:test';
 import { Client, Device } from 'rollcall-gateway';
 
 const { ROLLCALL_API: api = '', ROLLCALL_DEVICES: devices = '' } = process.env;
-const skip = !api && 'NOT RUN: ROLLCALL_API names no node';
+const skip = !api && 'NOT RUN: ROLLCALL_API is not set';
 const [apis, ports] = [api.split(','), devices.split(',')];
 
-/** What a device may take to be known to all nodes. */
+/** How long calls wait for a device's registration to reach all nodes, in milliseconds. */
 const connectWait = 20_000;
 
 /** Attaches a device until the test has ended. */
@@ -44,8 +44,8 @@ async function cuttable(t, url) {
   return { url: `ws://127.0.0.1:${server.address().port}`, cut };
 }
 
-test('1,000 different calls at once come back to their callers', { skip }, async (t) => {
-  // The later half is answered first.
+test('1,000 concurrent calls each receive their own reply', { skip }, async (t) => {
+  // Delay the first half of the calls, so that replies arrive out of order.
   const actions = {
     double: async (number) => {
       await new Promise((resolve) => setTimeout(resolve, number < 500 ? 200 : 10));
@@ -60,7 +60,7 @@ test('1,000 different calls at once come back to their callers', { skip }, async
   assert.deepEqual(answers, numbers.map((number) => ({ number, double: 2 * number })));
 });
 
-test('a call is answered although the connection of its device was cut', { skip }, async (t) => {
+test('a running call completes after its device reconnects', { skip }, async (t) => {
   const { url, cut } = await cuttable(t, ports[0]);
   let finish;
   let begun;
@@ -79,7 +79,7 @@ test('a call is answered although the connection of its device was cut', { skip 
   assert.deepEqual([states.slice(0, 2), states.at(-1), runs], [['attached', 'waiting'], 'attached', 1]);
 });
 
-test('payloads of 16 MB travel both ways', { skip }, async (t) => {
+test('round-trips a 16 MiB payload', { skip }, async (t) => {
   await attach(t, ports, { id: 'js-large', group: 'js-large', actions: { reverse: (bytes) => bytes.reverse() } });
   const bytes = new Uint8Array(16 * 1024 * 1024).map((_, at) => (at * 7 + (at >> 12)) % 256);
   const { value, deviceId } = await new Client(apis).call('js-large', 'reverse', bytes, { connectWait });
@@ -87,8 +87,8 @@ test('payloads of 16 MB travel both ways', { skip }, async (t) => {
   assert.ok(Buffer.from(value).equals(Buffer.from(bytes).reverse()));
 });
 
-test('failures say whether the device ran the call', { skip }, async (t) => {
-  // A caller that gives up stops the handler.
+test('failures report their reason and outcome', { skip }, async (t) => {
+  // Aborting the call must abort the handler.
   const abort = new AbortController();
   const stopped = new Promise((resolve) => {
     const actions = {
@@ -98,7 +98,10 @@ test('failures say whether the device ran the call', { skip }, async (t) => {
     void attach(t, ports, { id: 'js-fail', group: 'js-fail', actions });
   });
   const client = new Client(apis);
-  const failure = (...call) => client.call(...call).then(() => assert.fail('it did not fail'), ({ reason, outcome, message }) => ({ reason, outcome, message }));
+  const failure = (...call) => client.call(...call).then(
+    () => assert.fail('call should have failed'),
+    ({ reason, outcome, message }) => ({ reason, outcome, message }),
+  );
   assert.deepEqual(await failure('js-fail', 'fail', undefined, { connectWait }), {
     reason: 'DEVICE_ERROR', outcome: 'EXECUTED', message: 'DEVICE_ERROR: RangeError: no such room (EXECUTED)',
   });
@@ -109,16 +112,20 @@ test('failures say whether the device ran the call', { skip }, async (t) => {
   await stopped;
 });
 
-test('a command waits for its device', { skip }, async (t) => {
-  // Another node may know of the end a moment later than the one that tells it.
+test('a queued command runs when its device connects', { skip }, async (t) => {
+  // Use a single node, because other nodes may apply the command's completion slightly later.
   const { commands } = new Client(apis[0]);
-  // The registry knows the device, which has gone.
+  // Attach and close the device, so that it is registered but offline.
   const first = new Device(ports[0], { id: 'js-late', group: 'js-late', actions: {} });
   await first.ready();
   await first.close();
   const { command, count, key } = await commands.send('js-late', 'double', 21, { device: 'js-late', metadata: { by: 'test' } });
   assert.deepEqual([command.state, count, command.deviceId], ['QUEUED', 1, 'js-late']);
-  assert.equal((await commands.send('js-late', 'double', 21, { device: 'js-late', key })).command.id, command.id, 'it is stored once');
+  assert.equal(
+    (await commands.send('js-late', 'double', 21, { device: 'js-late', key })).command.id,
+    command.id,
+    'resending a key should return the same command',
+  );
   const states = [];
   const ended = (async () => {
     for await (const { state, endTime } of commands.watch({ key })) {
@@ -129,7 +136,7 @@ test('a command waits for its device', { skip }, async (t) => {
   const runs = [];
   const double = async (value, { metadata }) => {
     runs.push(metadata);
-    // Long enough to be seen at work.
+    // Run long enough for the watch to observe the RUNNING state.
     await new Promise((resolve) => setTimeout(resolve, 2_000));
     return 2 * value;
   };
@@ -144,11 +151,11 @@ test('a command waits for its device', { skip }, async (t) => {
   assert.deepEqual(listed, [command.id]);
 });
 
-test('events of a device reach subscribers on other nodes', { skip }, async (t) => {
+test('device events reach subscribers on other nodes', { skip }, async (t) => {
   const events = new Client(apis.at(-1)).events({ group: 'js-news', topic: 'door*' });
   await events.ready();
   const device = await attach(t, ports[0], { id: 'js-news', group: 'js-news', actions: {} });
-  // Its node learns in a moment that there is a subscriber.
+  // Emit repeatedly, because the subscription takes a moment to reach the device's node.
   const emitting = setInterval(() => void device.emit('door/1', { open: true }), 100);
   t.after(() => clearInterval(emitting));
   for await (const { topic, value, deviceId, groups } of events) {
@@ -157,7 +164,7 @@ test('events of a device reach subscribers on other nodes', { skip }, async (t) 
   }
 });
 
-test('an action that is added later can be called, and its handler can close the device', { skip }, async (t) => {
+test('an action added after attaching is callable and can close the device', { skip }, async (t) => {
   const device = await attach(t, ports[0], { id: 'js-update', group: 'js-update', actions: {} });
   assert.equal(await device.action('quit', async () => (await device.close({ grace: 600_000 }), 'bye')), true);
   assert.equal((await new Client(apis[0]).call('js-update', 'quit', undefined, { connectWait })).value, 'bye');
@@ -165,7 +172,7 @@ test('an action that is added later can be called, and its handler can close the
   assert.equal(device.state.name, 'stopped');
 });
 
-test('metadata has the same names in a call and in a command', { skip }, async (t) => {
+test('calls and commands preserve metadata names', { skip }, async (t) => {
   await attach(t, ports[0], { id: 'js-names', group: 'js-names', actions: { names: (_, { metadata }) => metadata } });
   const client = new Client(apis[0]);
   const metadata = { plain: '', userId: '1', userid: '2', user_id: 'a=b, c+d', 'Größe': '😀' };
@@ -182,8 +189,11 @@ test("the manual's examples work", { skip }, async (t) => {
   const [device, caller, command, subscriber] = [...manual.matchAll(/^```js\n(.*?)^```/gms)].map(([, code]) =>
     code.replaceAll('wss://rollcall.example.com:7401', ports[0]).replaceAll('https://rollcall.example.com:7400', apis.at(-1)),
   );
-  assert.ok(device.trimEnd().split('\n').length <= 12 && caller.trimEnd().split('\n').length <= 5, 'a dozen lines, and five');
-  // A module that is given as text finds the package by the folder.
+  assert.ok(
+    device.trimEnd().split('\n').length <= 12 && caller.trimEnd().split('\n').length <= 5,
+    'device example should fit in 12 lines and caller example in 5',
+  );
+  // Run in the package directory, from which `--eval` resolves the package's name.
   const run = (code) => {
     const running = spawn(process.execPath, ['--input-type=module', '--eval', code], { cwd: new URL('..', import.meta.url), stdio: ['ignore', 'pipe', 'inherit'] });
     t.after(() => running.kill());
@@ -191,7 +201,7 @@ test("the manual's examples work", { skip }, async (t) => {
   };
   const said = async (code) => Buffer.concat(await run(code).stdout.toArray()).toString();
   run(device);
-  // The examples may ask any node, and each has to know the device.
+  // Wait until the device is reachable through every node, because the examples may use any of them.
   for (const api of apis) {
     await new Client([api]).call('boards', 'add', { a: 0, b: 0 }, { connectWait });
   }

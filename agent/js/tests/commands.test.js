@@ -24,7 +24,7 @@ const failed = {
   failure: { code: 2, reason: 'REASON_DEVICE_ERROR', outcome: 'OUTCOME_EXECUTED', message: 'no room', device_id: 'board-1' },
 };
 
-test('a command is stored under one name, however often it is sent', async (t) => {
+test('send() retries with the same command key', async (t) => {
   const { url, requests } = await serve(t, (response, _, number) => {
     if (number === 1) return fail(response, 503, started);
     return answer(response, { command: stored, key: 'k', commands: '1', index: '7', cluster_id: 'c' });
@@ -49,7 +49,7 @@ test('a command is stored under one name, however often it is sent', async (t) =
   assert.deepEqual([command.createTime, command.endTime], [new Date('2026-12-21T10:00:00.123Z'), undefined]);
 });
 
-test('a command says how it ended', async (t) => {
+test('get() and cancel() decode the result of a command', async (t) => {
   const { url, requests } = await serve(t, (response, { path }) => {
     if (path.endsWith('/CancelCommand')) return answer(response, { command: failed, index: '8' });
     return answer(response, { command: succeeded, payload: base64('abc'), content_type: 'text/plain', metadata: { by: 'shop' } });
@@ -63,7 +63,7 @@ test('a command says how it ended', async (t) => {
   assert.deepEqual(requests.map(({ bytes }) => JSON.parse(bytes)), [{ command_id: 'c1', min_index: '7' }, { command_id: 'c1' }]);
 });
 
-test('commands are listed page by page', async (t) => {
+test('list() follows page tokens', async (t) => {
   const { url, requests } = await serve(t, (response, _, number) => {
     return answer(response, number === 1 ? { commands: [stored, succeeded], next_page_token: 'more' } : { commands: [failed] });
   });
@@ -74,7 +74,7 @@ test('commands are listed page by page', async (t) => {
   assert.deepEqual(requests.map(({ bytes }) => JSON.parse(bytes)), [{ ...filter, page_token: '' }, { ...filter, page_token: 'more' }]);
 });
 
-test('a node that refuses says why, and is not asked again', async (t) => {
+test('a permanent error is reported without a retry', async (t) => {
   const { url, requests } = await serve(t, (response) => fail(response, 404, { code: 'not_found', reason: 'NO_DEVICE', message: 'nobody knows it' }));
   const client = new Client(url);
   await assert.rejects(client.commands.send('g', 'a'), { reason: 'NO_DEVICE', outcome: 'NOT_EXECUTED', message: 'NO_DEVICE: nobody knows it (NOT_EXECUTED)' });
@@ -84,7 +84,7 @@ test('a node that refuses says why, and is not asked again', async (t) => {
   await assert.rejects(new Client(website.url).events().ready(), /is not a Rollcall node/);
 });
 
-test('a watch shows commands as they change, and begins anew after a break', async (t) => {
+test('watch() yields changes and reconnects after a disconnect', async (t) => {
   const { url } = await serve(t, (response, _, number) => {
     line(response, { command: number === 1 ? stored : succeeded });
     // The end of the initial snapshot.
@@ -104,7 +104,7 @@ const event = (topic, more = {}) => ({
   groups: ['doors'], ...more,
 });
 
-test('events come with what was lost before them', async (t) => {
+test('events report lost counts and gaps', async (t) => {
   let hangUp;
   const hungUp = new Promise((resolve) => (hangUp = resolve));
   const { url, requests } = await serve(t, (response, _, number) => {
@@ -137,10 +137,10 @@ test('events come with what was lost before them', async (t) => {
   assert.deepEqual([seen[2].reason, seen[2].value], ['CLOSED', undefined]);
   await hungUp;
   assert.deepEqual(JSON.parse(requests[2].bytes), { namespace: 'blue', group: 'doors', labels: { site: 'hz1' }, topic: 'door/*', queue: 'log' });
-  assert.equal(requests[0].headers['connect-timeout-ms'], undefined, 'it has no end');
+  assert.equal(requests[0].headers['connect-timeout-ms'], undefined, 'stream should have no deadline');
 });
 
-test('a subscription ends when its caller gives up, or no node can be reached', async (t) => {
+test('a subscription fails on abort or when no node is available', async (t) => {
   const { url } = await serve(t, (response, _, number) => (number === 1 ? line(response, {}) : fail(response, 503, started)));
   const abort = new AbortController();
   const events = new Client(url).events({ signal: abort.signal });

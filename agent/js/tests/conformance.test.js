@@ -17,7 +17,7 @@ import { play, project } from './scripts.js';
 
 const repeat = (times, run) => Array.from({ length: Number(times) }, run);
 
-test('frames are sent in the order of the script', () => {
+test('FrameScheduler matches the golden script', () => {
   const frames = new FrameScheduler();
   frames.chunkBytes = 10;
   const missing = play('frame_scheduler.txt', {
@@ -33,10 +33,10 @@ test('frames are sent in the order of the script', () => {
       return sent.join(' ') || 'nothing';
     },
   });
-  assert.deepEqual(missing, ['drop'], 'only nodes drop payloads');
+  assert.deepEqual(missing, ['drop'], 'only the node-side drop command should be skipped');
 });
 
-test('results are sent in the order of the script', () => {
+test('ResultQueue matches the golden script', () => {
   const queue = new ResultQueue();
   queue.configure(10, false);
   const missing = play('result_queue.txt', {
@@ -58,20 +58,20 @@ test('results are sent in the order of the script', () => {
       return sent.join(' ');
     },
   });
-  assert.deepEqual(missing, ['discard'], 'a connection ends with the session of its only device');
+  assert.deepEqual(missing, ['discard'], 'only the multi-device discard command should be skipped');
 });
 
-test('credit is given as the script says', () => {
+test('ReceiveCredit matches the golden script', () => {
   const told = [];
   const credit = new ReceiveCredit(10, (name, bytes) => told.push(`${name} ${bytes}`));
   const missing = play('receive_credit.txt', {
     begin: (name, bytes) => (credit.begin(name, Number(bytes)), told.splice(0)),
     end: (name) => (credit.end(name), told.splice(0)),
   });
-  assert.deepEqual(missing, ['pass', 'take'], 'only nodes take payloads from senders that do not wait');
+  assert.deepEqual(missing, ['pass', 'take'], 'only the node-side pass and take commands should be skipped');
 });
 
-test('idempotent calls run as the script says', () => {
+test('IdempotencyTable matches the golden script', () => {
   const table = new IdempotencyTable({ bytes: 100, names: 3, age: 1_000, waiters: 3 });
   const executions = {};
   const joined = {};
@@ -95,17 +95,17 @@ test('idempotent calls run as the script says', () => {
     },
     vanish: (now, waiter) => (joined[waiter].waiters.delete(waiter), `${waiter} is gone`),
   }, (words) => words.splice(1, 1)[0]);
-  assert.deepEqual(missing, ['find'], 'only nodes look calls up');
+  assert.deepEqual(missing, ['find'], 'only the node-side find command should be skipped');
 });
 
-test('a digest is bound to action and payload', () => {
+test('the call digest depends on both action and payload', () => {
   const bytes = (text) => new TextEncoder().encode(text);
   assert.equal(callDigest('a', bytes('xyz')), callDigest('a', bytes('xyz')));
   const all = [['a', 'xyz'], ['b', 'xyz'], ['a', 'xzy'], ['a', 'xy'], ['ab', 'c'], ['a', 'bc'], ['a', '']];
   assert.equal(new Set(all.map(([action, payload]) => callDigest(action, bytes(payload)))).size, all.length);
 });
 
-test('a payload in parts ends exactly at its announced length', () => {
+test('a chunked payload must match its announced length', () => {
   const part = (text) => new TextEncoder().encode(text);
   const assembly = new Assembly(part('abc'), 9);
   assert.equal(assembly.push(part('def'), false), undefined);
@@ -115,7 +115,7 @@ test('a payload in parts ends exactly at its announced length', () => {
   }
 });
 
-test('the device does what the table of close codes says', () => {
+test('close code handling matches the protocol documentation', () => {
   const document = readFileSync(new URL('docs/devices/protocol.md', project), 'utf8');
   const rows = document.slice(document.indexOf('\n| code | why | do | how |')).split('\n\n')[0].trim().split('\n').slice(2);
   const meaning = (what, how) => {
@@ -129,10 +129,10 @@ test('the device does what the table of close codes says', () => {
   });
   assert.deepEqual(table.map((_, code) => [...closeCode(code)]), table);
   assert.equal(table.length, 14);
-  assert.deepEqual(closeCode(99), closeCode(0), 'a code of newer nodes');
+  assert.deepEqual(closeCode(99), closeCode(0), 'unknown close code should be treated as UNSPECIFIED');
 });
 
-test('pauses have the bounds of the document', () => {
+test('backoff delays stay within the documented bounds', () => {
   const range = (of, failures) => [0, 1].map((random) => pause(of, failures, random));
   assert.deepEqual([0, 1, 2, 99].map((failures) => range(DIAL, failures)), [[100, 200], [200, 400], [400, 800], [15_000, 30_000]]);
   assert.deepEqual([0, 1, 99].map((failures) => range(REFUSED, failures)), [[1_000, 2_000], [2_000, 4_000], [30_000, 60_000]]);
@@ -140,7 +140,7 @@ test('pauses have the bounds of the document', () => {
   assert.deepEqual([advised(1_000, 0), advised(1_000, 1)], [1_000, 1_100]);
 });
 
-test('released agents and nodes send and expect the same bytes', () => {
+test('frame encoding matches the released golden frames', () => {
   const text = (bytes) => new TextEncoder().encode(bytes);
   const duration = { seconds: 70_000n, nanos: 500_000_000 };
   const profile = { groups: ['sign', 'hz'], labels: { site: 'hz1' }, actions: ['echo', 'show'], capacity: 65_536 };
@@ -198,17 +198,29 @@ test('released agents and nodes send and expect the same bytes', () => {
     const frame = frames[side][name];
     const bytes = new Uint8Array(Buffer.from(hex, 'hex'));
     const read = decode(table, bytes);
-    assert.deepEqual(read[field], frame, `${side} ${name} is understood differently`);
+    assert.deepEqual(read[field], frame, `${side} ${name} decodes differently from the released frame`);
     assert.equal(read.slot, 300);
-    assert.equal(Buffer.from(encode(table, { slot: 300, [field]: frame })).toString('hex'), hex, `${side} ${name} is sent differently`);
+    assert.equal(
+      Buffer.from(encode(table, { slot: 300, [field]: frame })).toString('hex'),
+      hex,
+      `${side} ${name} encodes differently from the released frame`,
+    );
   }
-  assert.equal(released.length, Object.values(frames).flatMap(Object.keys).length, 'each frame has one line');
+  assert.equal(
+    released.length,
+    Object.values(frames).flatMap(Object.keys).length,
+    'frames.txt should have one line per frame',
+  );
 });
 
-test('what is no frame is refused, and unknown fields are not', () => {
+test('the decoder rejects malformed frames and skips unknown fields', () => {
   const read = (...bytes) => decode(AttachResponse, Uint8Array.from(bytes));
   assert.equal(read(0x08, 0x05).slot, 5);
-  assert.equal(read(0xa0, 0x06, 0x01, 0xa9, 0x06, 1, 2, 3, 4, 5, 6, 7, 8, 0xad, 0x06, 1, 2, 3, 4, 0x08, 0x05).slot, 5, 'unknown fields');
+  assert.equal(
+    read(0xa0, 0x06, 0x01, 0xa9, 0x06, 1, 2, 3, 4, 5, 6, 7, 8, 0xad, 0x06, 1, 2, 3, 4, 0x08, 0x05).slot,
+    5,
+    'unknown fields should be skipped',
+  );
   for (const bytes of [[0x08], [0x08, 0x80], [0x2a, 0x05, 0x01], [0x0a, 0x00], [0x0b], [0x08, ...Array(11).fill(0xff)], [0x12, 0x03, 0x12, 0x01, 0xff]]) {
     assert.throws(() => read(...bytes), `${bytes}`);
   }

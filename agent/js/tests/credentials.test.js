@@ -17,7 +17,7 @@ function start(t, id, token) {
   });
 }
 
-test('a token opens a device and a caller their doors', { skip }, async (t) => {
+test('tokens authenticate and authorize devices and callers', { skip }, async (t) => {
   assert.match(devices, /^wss:/);
   assert.equal((await start(t, 'board-1', async () => 'the-token-of-board-1\n')).name, 'attached');
   const shop = new Client(api, { token: 'the-token-of-shop' });
@@ -28,7 +28,7 @@ test('a token opens a device and a caller their doors', { skip }, async (t) => {
   }
 });
 
-test('a device that may not attach is told why', { skip }, async (t) => {
+test('a refused device reports the close code and backs off', { skip }, async (t) => {
   for (const [id, token, code] of [['board-1', 'wrong', 'UNAUTHENTICATED'], ['board-1', undefined, 'UNAUTHENTICATED'], ['board-2', 'the-token-of-board-1', 'FORBIDDEN']]) {
     const state = await start(t, id, token);
     assert.deepEqual([state.name, state.code], ['waiting', code], state.why);

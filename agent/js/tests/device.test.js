@@ -51,7 +51,9 @@ const plain = {
   },
 };
 
-withDevice('it says who it is', { ...plain, token: async () => 'secret?>\n', labels: { site: 'hz1' }, capacity: 3 }, async ({ line, attach, device, states }) => {
+withDevice('sends its token, identity and profile when attaching', {
+  ...plain, token: async () => 'secret?>\n', labels: { site: 'hz1' }, capacity: 3,
+}, async ({ line, attach, device, states }) => {
   assert.equal(line.path, '/v1/attach');
   assert.equal(line.headers['sec-websocket-protocol'], 'rollcall.device.v1, rollcall.bearer.c2VjcmV0Pz4');
   const { instance, ...said } = attach;
@@ -66,7 +68,9 @@ withDevice('it says who it is', { ...plain, token: async () => 'secret?>\n', lab
   assert.deepEqual(states, [{ name: 'attached', node: 'n1' }]);
 });
 
-withDevice('values are JSON, text or bytes', { ...plain, attached: { welcome: { chunkBytes: 65_536 } } }, async ({ line }) => {
+withDevice('converts payloads by content type and reports handler errors', {
+  ...plain, attached: { welcome: { chunkBytes: 65_536 } },
+}, async ({ line }) => {
   const json = { contentType: 'application/json; charset=utf-8' };
   const answer = async (action, payload, fields) => {
     line.call(1, action, payload, fields);
@@ -89,7 +93,7 @@ withDevice('values are JSON, text or bytes', { ...plain, attached: { welcome: { 
 
 const waiting = door();
 
-withDevice('what it cannot take is refused, with the reason', { capacity: 1, actions: { wait: () => waiting.opened }, attached: { epoch: 5n, welcome: { maxPayloadBytes: 100 } } }, async ({ line, device }) => {
+withDevice('refuses inadmissible calls with the matching reason', { capacity: 1, actions: { wait: () => waiting.opened }, attached: { epoch: 5n, welcome: { maxPayloadBytes: 100 } } }, async ({ line, device }) => {
   const refusal = async (fields, action = 'wait') => {
     line.call(9, action, 'x', { epoch: 5n, ...fields });
     return (await line.next('refused')).reason;
@@ -108,7 +112,7 @@ withDevice('what it cannot take is refused, with the reason', { capacity: 1, act
   waiting.open();
 });
 
-withDevice('a function for any action takes those that have none', { actions: { echo: () => 'own', '*': (_, { action }) => action } }, async ({ line }) => {
+withDevice('the wildcard handler receives unregistered actions', { actions: { echo: () => 'own', '*': (_, { action }) => action } }, async ({ line }) => {
   const answers = { echo: '"own"', toString: '"toString"', 'rollcall.health': '' };
   for (const [at, [action, expected]] of Object.entries(answers).entries()) {
     line.call(at + 1, action, '');
@@ -116,7 +120,7 @@ withDevice('a function for any action takes those that have none', { actions: { 
   }
 });
 
-test('a cancelled handler is told, and its place is free once it has stopped', async (t) => {
+test('a cancelled handler is aborted and holds capacity until it returns', async (t) => {
   const started = door();
   const stop = door();
   const actions = {
@@ -142,7 +146,7 @@ test('a cancelled handler is told, and its place is free once it has stopped', a
   assert.equal((await line.next('cancelled')).tag, 3);
 });
 
-withDevice('long payloads travel in chunks, on credit', plain, async ({ line }) => {
+withDevice('large payloads are chunked with credit-based flow control', plain, async ({ line }) => {
   const long = 'abcdefghijklmnopqrstuvwxyz';
   line.call(1, 'echo', long.slice(0, 10), { payloadBytes: 26 });
   assert.deepEqual(await line.next('credit'), { tag: 1, bytes: 16, messages: 0 });
@@ -160,10 +164,10 @@ withDevice('long payloads travel in chunks, on credit', plain, async ({ line }) 
   line.call(3, 'echo', 'abc', { payloadBytes: 26 });
   await line.next('credit');
   line.send({ slot: 1, chunk: { tag: 3, data: Buffer.from('d'), last: true } });
-  assert.equal(await line.closed.next('the end'), 4_000);
+  assert.equal(await line.closed.next('the connection to close'), 4_000);
 });
 
-test('a reply above the limit fails with its size', async (t) => {
+test('an oversized reply fails with its size', async (t) => {
   const node = await MockNode.start(t);
   start(t, node.url, { actions: { large: () => new Uint8Array(101) } });
   const line = await node.accept();
@@ -174,7 +178,7 @@ test('a reply above the limit fails with its size', async (t) => {
   assert.match(error.message, /101 bytes; the node's limit is 100/);
 });
 
-test('a large result goes out piece by piece, and small frames overtake it', async (t) => {
+test('small frames overtake the chunks of a large result', async (t) => {
   const bytes = new Uint8Array(16 * 1024 * 1024).map((_, at) => at % 251);
   const node = await MockNode.start(t);
   start(t, node.url, { actions: { large: () => bytes } });
@@ -190,11 +194,11 @@ test('a large result goes out piece by piece, and small frames overtake it', asy
     else parts.push(part.chunk.data);
     last = !!part.chunk?.last;
   }
-  assert.ok(pongAt > 0 && pongAt < parts.length / 2, `the answer to the heartbeat came after ${pongAt} of ${parts.length} parts`);
+  assert.ok(pongAt > 0 && pongAt < parts.length / 2, `Pong should overtake the result, but arrived after ${pongAt} of ${parts.length} chunks`);
   assert.ok(Buffer.concat(parts).equals(bytes));
 });
 
-test('a lost connection is opened again, and its calls are answered there', async (t) => {
+test('reconnects and delivers results on the new connection', async (t) => {
   const doors = { running: door(), late: door() };
   const node = await MockNode.start(t);
   const wait = async (name, { signal }) => {
@@ -231,7 +235,7 @@ test('a lost connection is opened again, and its calls are answered there', asyn
   assert.deepEqual(states.map(({ name }) => name), ['attached', 'waiting', 'attached']);
 });
 
-test('a call that ended without a connection is named for as long as its caller may wait', async (t) => {
+test('Attach lists a call that finished offline while its caller may still wait', async (t) => {
   const gate = door();
   const node = await MockNode.start(t);
   const clock = performance.now.bind(performance);
@@ -269,7 +273,7 @@ test('an idempotent call runs once', async (t) => {
   line.send({ slot: 1, cancel: { tag: 1 } });
   assert.equal((await line.next('cancelled')).tag, 1);
   line.call(4, 'work');
-  assert.equal((await line.next('refused')).reason, RefusedReason.BUSY, 'its place is taken');
+  assert.equal((await line.next('refused')).reason, RefusedReason.BUSY, 'shared execution should still count against capacity');
   gate.open();
   const answers = [await line.next('result')];
   line.call(5, 'work', 'x', same);
@@ -278,7 +282,7 @@ test('an idempotent call runs once', async (t) => {
   assert.equal(runs, 1);
 });
 
-test('a device that is asked to move is attached elsewhere before it leaves', async (t) => {
+test('GoAway attaches to another node before closing the old connection', async (t) => {
   const gate = door();
   const [one, other] = [await MockNode.start(t), await MockNode.start(t)];
   const actions = { wait: async () => (await gate.opened, 'done'), now: () => 'now' };
@@ -289,21 +293,21 @@ test('a device that is asked to move is attached elsewhere before it leaves', as
   old.send({ goAway: { code: 1, reconnectAfter: { seconds: 0n, nanos: 1_000_000 }, preferAddrs: [other.host] } });
   const line = await other.accept();
   old.call(2, 'now');
-  assert.equal((await old.next('result')).tag, 2, 'it serves until it has moved');
+  assert.equal((await old.next('result')).tag, 2, 'old connection should serve calls until the new one is attached');
   const attach = await line.attach({ epoch: 2n });
   assert.deepEqual([tokens(attach.running), attach.listsAll], [['t1'], false]);
   line.call(1, 'now', '', { epoch: 2n });
   await line.next('result');
   old.call(3, 'now');
-  assert.equal((await old.next('refused')).reason, RefusedReason.STALE_EPOCH, 'it goes elsewhere');
+  assert.equal((await old.next('refused')).reason, RefusedReason.STALE_EPOCH, 'old connection should refuse calls after the move');
   old.send({ slot: 1, superseded: { winnerEpoch: 2n, sameInstance: true } });
   gate.open();
   assert.equal(text((await old.next('result')).payload), '"done"');
-  assert.equal(await old.closed.next('the end'), 1_000);
+  assert.equal(await old.closed.next('the connection to close'), 1_000);
   assert.deepEqual(states.map(({ name }) => name), ['attached', 'attached']);
 });
 
-withDevice('a new token is sent before the old one ends', { actions: {}, token: (() => {
+withDevice('responds to Reauth with a fresh token', { actions: {}, token: (() => {
   let number = 0;
   return () => `token ${(number += 1)}`;
 })() }, async ({ line }) => {
@@ -311,7 +315,7 @@ withDevice('a new token is sent before the old one ends', { actions: {}, token: 
   assert.deepEqual(await line.next('credentials'), { token: 'token 2' });
 });
 
-test('what another try cannot help stops the device, and says why', async (t) => {
+test('a permanent refusal stops the device with the reason', async (t) => {
   const node = await MockNode.start(t);
   const { device } = start(t, node.url);
   const line = await node.accept();
@@ -323,7 +327,7 @@ test('what another try cannot help stops the device, and says why', async (t) =>
   assert.deepEqual(device.state, { name: 'stopped', why: 'groups: too long', code: 'INVALID' });
 });
 
-test('a refused token is tried again, slowly', async (t) => {
+test('a rejected token is retried with a long backoff', async (t) => {
   const node = await MockNode.start(t);
   const waiting = door();
   start(t, node.url, { onState: waiting.open });
@@ -334,13 +338,13 @@ test('a refused token is tried again, slowly', async (t) => {
   assert.ok(retryIn >= 1_000 && retryIn <= 2_000, `${retryIn}`);
 });
 
-withDevice('a silent node is left, and its session is resumed', { actions: {}, attached: { welcome: { heartbeatInterval: { seconds: 0n, nanos: 50_000_000 } } } }, async ({ node, line, states }) => {
-  assert.equal(await line.closed.next('the end'), 4_000);
+withDevice('reconnects after a heartbeat timeout', { actions: {}, attached: { welcome: { heartbeatInterval: { seconds: 0n, nanos: 50_000_000 } } } }, async ({ node, line, states }) => {
+  assert.equal(await line.closed.next('the connection to close'), 4_000);
   await (await node.accept()).attach();
   assert.match(states[1].why, /heartbeat timeout: no frame received for two heartbeat intervals/);
 });
 
-test('a token that cannot be fetched is asked for again', async (t) => {
+test('retries a failing token function', async (t) => {
   const node = await MockNode.start(t);
   const answers = [() => Promise.reject(new TypeError('Failed to fetch')), () => ({ token: 'in an object' }), () => 'secret'];
   const { states } = start(t, node.url, { token: () => answers.shift()() });
@@ -353,7 +357,7 @@ test('a token that cannot be fetched is asked for again', async (t) => {
   assert.match(states[1].why, /^failed to get a token: TypeError: token must be a string, not a value of type Object$/);
 });
 
-test('a token that never comes does not hold the device up for ever', async (t) => {
+test('a hanging token function times out and is retried', async (t) => {
   const node = await MockNode.start(t);
   t.mock.timers.enable({ apis: ['setTimeout'] });
   let asked = 0;
@@ -364,7 +368,7 @@ test('a token that never comes does not hold the device up for ever', async (t) 
   assert.equal(asked, 2);
 });
 
-test('a device that is being closed does not move to another node', async (t) => {
+test('a closing device does not reconnect after GoAway', async (t) => {
   const gate = door();
   const node = await MockNode.start(t);
   const { device, states } = start(t, node.url, { actions: { wait: async () => (await gate.opened, 'done') } });
@@ -386,7 +390,7 @@ test('a device that is being closed does not move to another node', async (t) =>
   assert.equal(node.connections, 1);
 });
 
-test('a device that is closed answers its last calls', async (t) => {
+test('close() delivers pending results before detaching', async (t) => {
   const gate = door();
   const node = await MockNode.start(t);
   const { device } = start(t, node.url, { actions: { wait: async () => (await gate.opened, 'done') } });
@@ -399,12 +403,12 @@ test('a device that is closed answers its last calls', async (t) => {
   gate.open();
   assert.equal(text((await line.next('result')).payload), '"done"');
   await line.next('detach');
-  assert.equal(await line.closed.next('the end'), 1_000);
+  assert.equal(await line.closed.next('the connection to close'), 1_000);
   await closed;
   assert.deepEqual(device.state, { name: 'stopped' });
 });
 
-test('a device is told at once what it lacks', () => {
+test('the constructor rejects invalid addresses and options', () => {
   const options = { id: 'd1', group: 'g', actions: {} };
   const bad = [
     ['ftp://h:1', {}], ['h:7401', {}], ['ws://h:1/?token=secret', {}], [[], {}],
@@ -414,7 +418,7 @@ test('a device is told at once what it lacks', () => {
   for (const [url, lacking] of bad) assert.throws(() => new Device(url, { ...options, ...lacking }), TypeError, `${url}`);
 });
 
-test('nodes are dialled by advice, then the last good one, then the others', () => {
+test('dials preferred nodes, then the last good node, then the rest', () => {
   const servers = new Servers(['wss://a:1', 'https://b:1/', 'wss://c:1/rollcall'], true);
   const next = (times) => Array.from({ length: times }, () => servers.next(0).slice(6));
   assert.deepEqual(next(3), ['a:1/v1/attach', 'b:1/v1/attach', 'c:1/rollcall/v1/attach']);
@@ -434,7 +438,7 @@ test('nodes are dialled by advice, then the last good one, then the others', () 
   assert.deepEqual([inPage.next(), inPage.next()], Array(2).fill('wss://a:1/v1/attach'));
 });
 
-test('a page is told the usual causes', () => {
+test('usualCauses() lists the browser restrictions that apply to a URL', () => {
   const causes = (url, protocol, hostname) => usualCauses(url, { protocol, hostname });
   assert.equal(usualCauses('ws://h:1', undefined), '');
   assert.match(causes('wss://h:1', 'https:', 'h'), /Content-Security-Policy.*certificate is not trusted$/);

@@ -22,7 +22,7 @@ async function attach(t, { actions = {}, events = true } = {}) {
   return { device, node, line };
 }
 
-test('an event is sent at once, as the value that it is', async (t) => {
+test('emit() sends the value with its content type', async (t) => {
   const { device, line } = await attach(t);
   for (const [value, payload, contentType] of [
     [{ open: true }, '{"open":true}', 'application/json'], [undefined, '', ''], [new Uint8Array([104, 105]), 'hi', 'application/octet-stream'],
@@ -34,30 +34,30 @@ test('an event is sent at once, as the value that it is', async (t) => {
   }
 });
 
-test('an event that nobody can take is dropped, and the device is told', async (t) => {
+test('emit() returns false when disconnected or the node lacks event support', async (t) => {
   const { device, node, line } = await attach(t);
   line.cut();
   while (device.state.name === 'attached') await new Promise((resolve) => setTimeout(resolve, 1));
-  assert.equal(await device.emit('door'), false, 'there is no connection');
+  assert.equal(await device.emit('door'), false, 'event should be dropped while disconnected');
   const next = await node.accept();
   await next.attach({ welcome: { events: false } });
   await device.ready();
-  assert.equal(await device.emit('door'), false, 'the node passes no events on');
+  assert.equal(await device.emit('door'), false, 'event should be dropped if the node lacks event support');
 });
 
-test('events do not gather while the network is slow', async (t) => {
+test('emit() drops events while the send buffer is full', async (t) => {
   const { device, line } = await attach(t);
   const payload = new Uint8Array(64 * 1024);
   // Emit within one turn of the event loop, so the mock reads nothing: the kernel buffers some
   // events, and the socket 512 KiB.
   const sent = await Promise.all(Array.from({ length: 500 }, () => device.emit('picture', payload)));
   const count = sent.filter(Boolean).length;
-  assert.ok(count >= 8 && count < 500, `${count} were sent`);
+  assert.ok(count >= 8 && count < 500, `unexpected number of accepted events: ${count}`);
   for (let at = 0; at < count; at += 1) await line.next('event');
-  assert.equal(await device.emit('picture', payload), true, 'there is room again');
+  assert.equal(await device.emit('picture', payload), true, 'events should be accepted after the buffer drains');
 });
 
-test('an event that no node takes is a mistake of the program', async (t) => {
+test('emit() rejects invalid topics and oversized events', async (t) => {
   const { device } = await attach(t);
   t.mock.method(console, 'error', () => {});
   for (const topic of ['', 'rollcall.connected', 'é'.repeat(65)]) await assert.rejects(device.emit(topic), /invalid topic/);
@@ -68,7 +68,7 @@ test('an event that no node takes is a mistake of the program', async (t) => {
   assert.equal(await device.emit('é'.repeat(64), new Uint8Array(65_536)), true);
 });
 
-test('a node that asks is told that a handler runs', async (t) => {
+test('sends Started only for calls that request it', async (t) => {
   let finish;
   const finished = new Promise((resolve) => (finish = resolve));
   const { line } = await attach(t, { actions: { work: async () => (await finished, 'done') } });
@@ -82,5 +82,5 @@ test('a node that asks is told that a handler runs', async (t) => {
   finish();
   assert.deepEqual([await line.next('result'), await line.next('result'), await line.next('result')].map(({ tag }) => tag).sort(), [1, 2, 3]);
   line.call(4, 'work', 'x', { ...same, reportStart: true });
-  assert.equal((await line.next('result')).tag, 4, 'it did not run again');
+  assert.equal((await line.next('result')).tag, 4, 'duplicate call should get the cached result');
 });

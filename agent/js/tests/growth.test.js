@@ -79,7 +79,7 @@ test('fragments and lines beyond the limit are refused', () => {
   assert.throws(() => lines.next(), /longer than 4 bytes/);
 });
 
-test('lines are the same however their bytes are chunked', () => {
+test('line parsing is independent of chunk boundaries', () => {
   const line = fc.string({ unit: 'grapheme' });
   fc.assert(fc.property(fc.array(line), fc.integer({ min: 1, max: 9 }), (lines, size) => {
     const bytes = Buffer.from(lines.map((text) => `${text}\n`).join(''));
@@ -98,7 +98,7 @@ test('an Attach can list the calls of a device at the highest capacity', () => {
   assert.equal(decode(AttachRequest, encode(AttachRequest, { attach: { running } })).attach.running.length, running.length);
 });
 
-test('a map keeps the key __proto__', () => {
+test('map decoding preserves the key __proto__', () => {
   const metadata = JSON.parse('{"__proto__":"kept"}');
   assert.deepEqual(Object.entries(decode(AttachResponse, encode(AttachResponse, { call: { metadata } })).call.metadata), [['__proto__', 'kept']]);
 });

@@ -49,7 +49,7 @@ const anything = fc.anything({
 });
 const factory = fc.oneof(fc.constantFrom(...hostile), fc.oneof(anything, anyString).map((value) => () => value));
 
-test('whatever a handler returns or throws, its call gets one result and the connection stays', async (t) => {
+test('any returned or thrown value yields one result without a disconnect', async (t) => {
   // Formatting runs the same hooks as printing does.
   t.mock.method(console, 'error', (...values) => void format(...values));
   let behave;
@@ -76,7 +76,7 @@ test('whatever a handler returns or throws, its call gets one result and the con
   assert.equal(node.connections, 1);
 });
 
-test('the caller reads what was thrown, and onError gets the value itself', async (t) => {
+test('a thrown value is described to the caller and passed to onError', async (t) => {
   let thrown;
   const reported = [];
   const { line } = await attachDevice(t, { actions: { fail: () => Promise.reject(thrown) }, onError: (error, { action }) => reported.push([error, action]) });
@@ -102,10 +102,10 @@ test('a payload that cannot be decoded never reaches the handler', async (t) => 
   }
 });
 
-test('callbacks and listeners that throw are logged', async (t) => {
+test('exceptions from callbacks and listeners are logged', async (t) => {
   const logged = t.mock.method(console, 'error', () => {}).mock;
   const wait = (_, { signal }) => new Promise((resolve) => {
-    const removed = () => assert.fail('it was removed');
+    const removed = () => assert.fail('removed listener should not be called');
     signal.addEventListener('abort', removed);
     signal.removeEventListener('abort', removed);
     signal.addEventListener('abort', fail);
@@ -126,7 +126,7 @@ test('callbacks and listeners that throw are logged', async (t) => {
   ]);
 });
 
-test('a WebSocket class that throws costs one connection, not the result', async (t) => {
+test('a result is resent after WebSocket.send() throws', async (t) => {
   let isBroken = false;
   class Flaky extends WebSocket {
     send(data) {

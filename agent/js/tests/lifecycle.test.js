@@ -11,7 +11,7 @@ const text = (bytes) => Buffer.from(bytes).toString();
 /** Longer than the timeout of a test. */
 const grace = 600_000;
 
-test('new actions are registered by one Update at a time', async (t) => {
+test('registers new actions with one Update in flight at a time', async (t) => {
   const { device, line } = await attachDevice(t, { actions: { a: () => 1 }, labels: { site: 'hz1' } });
   const first = [device.action('b', () => 2), device.action('c', () => 3)];
   const update = await line.next('update');
@@ -26,7 +26,7 @@ test('new actions are registered by one Update at a time', async (t) => {
   assert.equal(await second, false);
 });
 
-test('an action that is added without a connection is part of the next Attach', async (t) => {
+test('an action added while disconnected is included in the next Attach', async (t) => {
   const { device, line, node } = await attachDevice(t, {});
   const registered = device.action('late', () => {});
   line.cut();
@@ -34,7 +34,7 @@ test('an action that is added without a connection is part of the next Attach', 
   assert.equal(await registered, true);
 });
 
-test('a function that is put into the option actions is registered at the next heartbeat', async (t) => {
+test('a handler added to the actions object is registered at the next heartbeat', async (t) => {
   const actions = {};
   const { line } = await attachDevice(t, { actions });
   actions.late = () => {};
@@ -43,7 +43,7 @@ test('a function that is put into the option actions is registered at the next h
   assert.deepEqual((await line.next('update')).profile.actions, ['late']);
 });
 
-test('an action for which a node would stop the device is refused', async (t) => {
+test('action() rejects invalid names, missing handlers and excess actions', async (t) => {
   const { device } = await attachDevice(t, {});
   for (const name of ['', 'x'.repeat(129), 'a\nb', '\ud83d', undefined]) assert.throws(() => device.action(name, () => {}), TypeError);
   assert.throws(() => device.action('a'), /must be a function/);
@@ -84,7 +84,7 @@ test('close() in a handler waits for the other calls', async (t) => {
   assert.deepEqual([(await line.next('result')).tag, (await line.next('result')).tag], [1, 2]);
 });
 
-test('a close() that a handler starts without awaiting it resolves after the device has stopped', async (t) => {
+test('an unawaited close() in a handler resolves after the device stops', async (t) => {
   let closed;
   const quit = () => void (closed = device.close({ grace }).then(() => device.state.name));
   const { device, line } = await attachDevice(t, { actions: { quit } });

@@ -26,7 +26,7 @@ class Inbox {
     if (this.#items.length) return this.#items.shift();
     let timer;
     const late = new Promise((_, reject) => {
-      timer = setTimeout(() => reject(new Error(`${what} does not come`)), PATIENCE);
+      timer = setTimeout(() => reject(new Error(`timed out waiting for ${what}`)), PATIENCE);
     });
     const item = await Promise.race([new Promise((resolve) => this.#waiting.push(resolve)), late]);
     clearTimeout(timer);
@@ -106,7 +106,7 @@ class Line {
       const length = short < 126 ? short : short === 126 ? bytes.readUInt16BE(2) : Number(bytes.readBigUInt64BE(2));
       const end = head + 4 + length;
       if (bytes.length < end) return;
-      assert.ok(bytes[1] & 128, 'clients mask their frames');
+      assert.ok(bytes[1] & 128, 'client frames should be masked');
       const payload = Buffer.from(bytes.subarray(head + 4, end));
       for (let at = 0; at < length; at += 1) payload[at] ^= bytes[head + (at & 3)];
       this.#bytes = bytes.subarray(end);

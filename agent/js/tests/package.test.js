@@ -4,7 +4,7 @@ import test from 'node:test';
 
 import { VERSION } from '../src/version.js';
 
-test('the package has one version', () => {
+test('VERSION matches package.json, which has no dependencies', () => {
   const { version, dependencies } = JSON.parse(readFileSync(new URL('../package.json', import.meta.url), 'utf8'));
   assert.equal(VERSION, version);
   assert.equal(dependencies, undefined);

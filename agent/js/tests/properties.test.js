@@ -67,7 +67,7 @@ class World {
   /** The device's only action. */
   work = ({ id }, { signal }) => {
     const call = this.calls[id];
-    this.#check(() => assert.deepEqual([call.runs, call.end], [0, undefined], 'it runs twice, or after its end'));
+    this.#check(() => assert.deepEqual([call.runs, call.end], [0, undefined], 'handler ran twice or after its call ended'));
     call.runs += 1;
     return new Promise((resolve, reject) => {
       this.running.set(id, () => {
@@ -139,7 +139,7 @@ class World {
     if (credit) here(credit.tag).hasCredit = true;
     if (result) {
       const call = named(result.token);
-      assert.ok(result.tag ? call === here(result.tag) : call.socket !== socket, 'it answers another call');
+      assert.ok(result.tag ? call === here(result.tag) : call.socket !== socket, 'result tag and token refer to different calls');
       this.#end(call, 'answered', 1);
       const missing = result.payloadBytes - result.payload.length;
       if (missing) {
@@ -160,7 +160,7 @@ class World {
   #attach({ running, finished, gone, listsAll }) {
     assert.ok(listsAll);
     const names = [...running, ...finished, ...gone].map((token) => Buffer.from(token).toString());
-    assert.equal(new Set(names).size, names.length, 'a call is named twice');
+    assert.equal(new Set(names).size, names.length, 'Attach lists a call twice');
     for (const call of this.calls) {
       const isNamed = names.includes(`t${call.id}`);
       if (isNamed) assert.equal(call.runs, 1);
@@ -172,14 +172,14 @@ class World {
   }
 
   #end(call, end, runs) {
-    assert.equal(call.runs, runs, `it was ${end}`);
+    assert.equal(call.runs, runs, `wrong number of handler runs for a call that was ${end}`);
     // A result may be replayed, because the connection may have been dead.
-    assert.ok(!call.end || (call.end === 'answered' && end === 'answered'), `it was ${end} after it was ${call.end}`);
+    assert.ok(!call.end || (call.end === 'answered' && end === 'answered'), `call ended twice: ${call.end}, then ${end}`);
     call.end = end;
   }
 }
 
-test('no call runs twice or is lost, whatever happens to the connection', async (t) => {
+test('no call runs twice or is lost under random disconnects', async (t) => {
   t.mock.timers.enable({ apis: ['setTimeout'] });
   const ends = new Set();
   for (let seed = 1; seed <= 60; seed += 1) {
@@ -210,5 +210,5 @@ test('no call runs twice or is lost, whatever happens to the connection', async 
     }
     for (const { end } of world.calls) ends.add(end);
   }
-  assert.deepEqual([...ends].sort(), ['answered', 'cancelled', 'forgotten', 'refused'], 'each end was seen');
+  assert.deepEqual([...ends].sort(), ['answered', 'cancelled', 'forgotten', 'refused'], 'simulation should cover every way a call can end');
 });

@@ -39,7 +39,7 @@ test('devices and subscriptions use the global dispatcher of fetch', async (t) =
 
 const skip = parseInt(process.versions.node) < 24 && 'NOT RUN: NODE_USE_ENV_PROXY needs Node.js 24';
 
-test('devices and subscriptions tunnel through the proxy of the environment', { skip }, async (t) => {
+test('devices and subscriptions tunnel through the proxy set in http_proxy', { skip }, async (t) => {
   const node = await MockNode.start(t);
   const api = await serve(t, (response) => response.write('{}\n'));
   const tunnels = [];
@@ -62,13 +62,13 @@ test('devices and subscriptions tunnel through the proxy of the environment', { 
   assert.deepEqual(tunnels, [new URL(api.url).host, node.host]);
 });
 
-test('a proxy that refuses the tunnel is named, and the call is not executed', async () => {
+test('a refused proxy tunnel fails the call as NOT_EXECUTED with the status', async () => {
   const refusal = new Error('Proxy response (407) !== 200 when HTTP Tunneling');
   const fetch = () => Promise.reject(new TypeError('fetch failed', { cause: new Error('Request was cancelled.', { cause: refusal }) }));
   await assert.rejects(new Client('http://127.0.0.1:1', { fetch, timeout: 5_000 }).call('g', 'a'), { outcome: 'NOT_EXECUTED', message: /407/ });
 });
 
-test('headers that a server finds too large are an invalid argument', async (t) => {
+test('maps HTTP 431 to INVALID_ARGUMENT', async (t) => {
   const { url } = await serve(t, (response) => response.writeHead(431).end());
   await assert.rejects(new Client(url).call('g', 'a'), { outcome: 'NOT_EXECUTED', reason: 'INVALID_ARGUMENT' });
 });

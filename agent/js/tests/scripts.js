@@ -28,6 +28,6 @@ export function play(name, commands, commandOf = (words) => words.shift()) {
     assert.equal(effects.flat().filter(Boolean).map((effect) => `\n${effect}`).join(''), expected, `${name}, after:\n${inputs}`);
     blocks += 1;
   }
-  assert.ok(blocks > 2, `${name} tests nothing`);
+  assert.ok(blocks > 2, `${name} has too few runnable blocks`);
   return [...missing];
 }

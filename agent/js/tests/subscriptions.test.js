@@ -46,7 +46,7 @@ for (const [name, subscribe] of [['events()', (client) => client.events()], ['co
   });
 }
 
-test('events that were never read end when their iterator returns', async (t) => {
+test('return() closes an event stream that was never read', async (t) => {
   let closed;
   const { url } = await serve(t, (response) => {
     closed = once(response, 'close');
@@ -58,7 +58,7 @@ test('events that were never read end when their iterator returns', async (t) =>
   await closed;
 });
 
-test('a subscription ends when its caller is really refused', async (t) => {
+test('a subscription fails on a permanent authentication or permission error', async (t) => {
   const denied = { code: 'permission_denied', reason: 'PERMISSION_DENIED' };
   for (const [token, refusal, count] of [['fixed', unauthenticated, 2], [() => 'any', denied, 2], [() => 'revoked', unauthenticated, 8]]) {
     const { url, requests } = await serve(t, (response, _, number) => (number === 1 ? response.end(lines({}, expired)) : fail(response, 403, refusal)));
@@ -67,7 +67,7 @@ test('a subscription ends when its caller is really refused', async (t) => {
   }
 });
 
-test('a response that is delimited by the end of its connection is read incrementally', async (t) => {
+test('reads a close-delimited response incrementally', async (t) => {
   const server = createServer((socket) => socket.on('error', () => {}).once('data', () => socket.write(`HTTP/1.0 200 OK\r\n\r\n${lines({}, item)}`)));
   await once(server.listen(0, '127.0.0.1'), 'listening');
   t.after(() => server.close());

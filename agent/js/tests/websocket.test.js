@@ -7,7 +7,7 @@ import test from 'node:test';
 import { FrameReader } from '../src/node/websocket_frames.js';
 import { NodeWebSocket } from '../src/node/websocket.js';
 
-test('messages are the same however their bytes are cut', () => {
+test('frame parsing is independent of chunk boundaries', () => {
   const long = Buffer.alloc(300, 'x');
   const frames = Buffer.concat([
     Buffer.from([0x82, 2, 1, 2]),
@@ -21,17 +21,17 @@ test('messages are the same however their bytes are cut', () => {
     const reader = new FrameReader(1_000);
     const messages = [];
     for (let at = 0; at < frames.length; at += size) messages.push(...reader.read(frames.subarray(at, at + size)));
-    assert.deepEqual(messages.map(({ opcode, payload }) => [opcode, [...payload]]), expected, `in pieces of ${size}`);
+    assert.deepEqual(messages.map(({ opcode, payload }) => [opcode, [...payload]]), expected, `wrong messages with chunk size ${size}`);
   }
 });
 
-test('what a server must not send ends the connection', () => {
+test('rejects masked, oversized and extension frames', () => {
   for (const bytes of [[0x82, 0x81, 0, 0, 0, 0, 1], [0xc2, 1, 1], [0x82, 126, 4, 1], [0x82, 127, 1, 0, 0, 0, 0, 0, 0, 0]]) {
     assert.throws(() => new FrameReader(1_024).read(Buffer.from(bytes)), `${bytes}`);
   }
 });
 
-test('a handshake that fails says why', async () => {
+test('a failed handshake reports its cause', async () => {
   const server = createServer((_, response) => response.writeHead(401).end());
   server.on('upgrade', (request, socket) => {
     if (request.url === '/gone') socket.destroy();

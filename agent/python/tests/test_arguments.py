@@ -40,7 +40,7 @@ class Reading:
 
 
 @pytest.mark.parametrize("kind", [Client, AsyncClient])
-def test_an_empty_string_never_means_any(kind) -> None:
+def test_empty_ids_and_filters_are_rejected(kind) -> None:
     client = kind(URL)
     commands = client.commands
     for function, options in [
@@ -74,7 +74,7 @@ def test_an_empty_string_never_means_any(kind) -> None:
         ({"content_type": b"text/plain"}, "content_type must be a string"),
     ],
 )
-def test_a_wrong_option_is_named(kind, options, message) -> None:
+def test_invalid_option_is_named_in_error(kind, options, message) -> None:
     for function in (kind(URL).call, kind(URL).commands.send):
         with pytest.raises((TypeError, ValueError), match=message):
             function("g", "a", **options)
@@ -119,7 +119,7 @@ async def async_token():
         (lambda: asyncio.run(Device("d", group="g").serve(URL, grace=None)), "grace must be a number"),
     ],
 )
-def test_a_mistake_raises_immediately(mistake, message) -> None:
+def test_invalid_argument_raises_immediately(mistake, message) -> None:
     with pytest.raises((TypeError, ValueError), match=message):
         mistake()
 
@@ -163,31 +163,31 @@ def test_common_types_are_sent_as_json(value, received) -> None:
 @pytest.mark.parametrize(
     "value", [math.nan, [date.min, math.inf], Decimal("NaN"), {math.nan: date.min}, {Mode.ECO: 1, "1": 2}, [b"a"]]
 )
-def test_a_value_that_json_would_change_is_refused(value) -> None:
+def test_lossy_json_value_is_rejected(value) -> None:
     with pytest.raises((TypeError, ValueError), match="JSON"):
         encode_value(value)
 
 
 @settings(max_examples=100, derandomize=True, database=None, deadline=None)
 @given(st.text(st.characters(exclude_categories=["Cs"]) | st.sampled_from('\ud83d\\"u'), max_size=8))
-def test_a_lone_surrogate_travels_unchanged_in_valid_utf8(text) -> None:
+def test_lone_surrogate_round_trips_as_valid_utf8(text) -> None:
     payload, _ = encode_value({text: text})
     assert json.loads(payload.decode()) == {text: text}
 
 
-def test_text_is_decoded_in_its_charset_or_not_at_all() -> None:
+def test_text_is_decoded_only_with_supported_charsets() -> None:
     assert decode_value("温度".encode("gbk"), 'Text/Plain; Charset="GBK"') == "温度"
     with pytest.raises(ValueError, match="not valid text"):
         decode_value(b"caf\xe9", "text/plain")
     known = len(encodings._cache)
     for charset in ("punycode", "unicode_escape", "no-such-charset"):
         assert decode_value(b"abc", f"text/plain; charset={charset}") == b"abc"
-    assert len(encodings._cache) == known, "a peer cannot grow the cache of codecs"
+    assert len(encodings._cache) == known, "unsupported charsets should not grow the codec cache"
 
 
 @pytest.mark.parametrize(
     "options", [{"device_id": "d" * 129}, {"labels": {"a": "é" * 65}}, {"labels": dict.fromkeys(range(33), "")}]
 )
-def test_a_profile_that_nodes_would_refuse_raises_immediately(options) -> None:
+def test_oversized_profile_raises_immediately(options) -> None:
     with pytest.raises(ValueError, match="at most"):
         Device(**{"device_id": "d", "group": "g", **options})

@@ -41,7 +41,7 @@ def sequence(*answers):
 
 
 @both
-def test_a_call_says_all_that_it_was_given(call, tmp_path) -> None:
+def test_call_maps_options_and_reply_headers(call, tmp_path) -> None:
     (tmp_path / "token").write_text("secret\n")
 
     def answer(_: Request) -> Answer:
@@ -104,7 +104,7 @@ def test_a_call_says_all_that_it_was_given(call, tmp_path) -> None:
         ("é", '"é"'.encode(), "application/json"),
     ],
 )
-def test_values_come_back_as_they_went(call, value, body, kind) -> None:
+def test_values_round_trip_with_content_type(call, value, body, kind) -> None:
     def echo(request: Request) -> Answer:
         answer = Answer(200, request.body)
         if "content-type" in request.headers:
@@ -117,7 +117,7 @@ def test_values_come_back_as_they_went(call, value, body, kind) -> None:
 
 
 @both
-def test_a_failures_type_is_its_outcome(call) -> None:
+def test_exception_type_matches_outcome(call) -> None:
     cases = [
         (failure(404, "NOT_EXECUTED", code="failed_precondition", reason="NO_DEVICE"), NotExecuted),
         (failure(424, "UNKNOWN", code="aborted", reason="DEVICE_LOST", device_id="d", node="n1"), PerhapsExecuted),
@@ -135,7 +135,7 @@ def test_a_failures_type_is_its_outcome(call) -> None:
 
 
 @both
-def test_what_surely_did_not_run_is_sent_again(call) -> None:
+def test_transient_not_executed_failure_is_retried(call) -> None:
     unavailable = failure(503, "NOT_EXECUTED", code="unavailable", reason="NO_LEADER")
     busy = failure(429, "NOT_EXECUTED", code="resource_exhausted", reason="DEVICE_BUSY", retry_after=0.01)
     with http_node(sequence(unavailable, busy, Answer())) as node:
@@ -152,7 +152,7 @@ def test_what_surely_did_not_run_is_sent_again(call) -> None:
 
 
 @both
-def test_what_may_have_run_is_only_sent_again_if_it_is_idempotent(call) -> None:
+def test_unknown_outcome_is_retried_only_if_idempotent(call) -> None:
     with http_node(sequence(None, Answer())) as node, pytest.raises(PerhapsExecuted):
         call([node.url], "g", "a")
     assert len(node.requests) == 1
@@ -168,7 +168,7 @@ def test_what_may_have_run_is_only_sent_again_if_it_is_idempotent(call) -> None:
 
 
 @both
-def test_a_node_that_cannot_be_reached_is_passed_over(call) -> None:
+def test_call_fails_over_from_unreachable_node(call) -> None:
     # Reserve a port on which nothing listens.
     with socket.socket() as taken, http_node(lambda _: Answer()) as node:
         taken.bind(("127.0.0.1", 0))
@@ -181,7 +181,7 @@ def test_a_node_that_cannot_be_reached_is_passed_over(call) -> None:
 
 
 @both
-def test_a_node_that_says_nothing_is_not_waited_for(call) -> None:
+def test_call_to_unresponsive_node_times_out(call) -> None:
     free = threading.Event()
 
     def answer(_: Request) -> Answer:
@@ -194,7 +194,7 @@ def test_a_node_that_says_nothing_is_not_waited_for(call) -> None:
         free.set()
 
 
-def test_connections_are_kept_and_replaced_once_they_are_over() -> None:
+def test_connections_are_reused_until_server_closes_them() -> None:
     def answer(request: Request) -> Answer:
         said = Answer()
         if request.body:
@@ -247,7 +247,7 @@ def asyncio_calls(*nodes):
 
 
 @pytest.mark.parametrize("calls", [plain_calls, asyncio_calls])
-def test_a_node_that_falls_silent_costs_one_call(calls, monkeypatch) -> None:
+def test_unresponsive_node_fails_only_one_call(calls, monkeypatch) -> None:
     monkeypatch.setattr(limits, "REDIAL_INTERVAL", 60.0)
     together, is_silent, free = threading.Barrier(3), threading.Event(), threading.Event()
 
@@ -272,11 +272,11 @@ def test_a_node_that_falls_silent_costs_one_call(calls, monkeypatch) -> None:
         free.set()
         before = node.connections
         call(1)
-        assert node.connections == before + 1, "pooled connections are discarded after a timeout"
+        assert node.connections == before + 1, "pooled connections should be discarded after a timeout"
 
 
 @pytest.mark.parametrize("calls", [plain_calls, asyncio_calls])
-def test_connections_that_nobody_needs_are_closed(calls, monkeypatch) -> None:
+def test_idle_connections_are_closed(calls, monkeypatch) -> None:
     together = threading.Barrier(3)
 
     def answer(_: Request) -> Answer:
@@ -299,7 +299,7 @@ def test_connections_that_nobody_needs_are_closed(calls, monkeypatch) -> None:
         assert node.open <= 1
 
 
-def test_many_calls_at_once_come_back_to_their_callers() -> None:
+def test_concurrent_calls_receive_their_own_replies() -> None:
     def echo(request: Request) -> Answer:
         return Answer(200, request.body, {**Answer().headers, "content-type": "application/json"})
 
@@ -317,7 +317,7 @@ def test_many_calls_at_once_come_back_to_their_callers() -> None:
         assert node.connections <= 10
 
 
-def test_a_node_is_told_the_time_that_is_left_when_a_call_is_sent() -> None:
+def test_request_timeout_excludes_time_spent_queued() -> None:
     def answer(_: Request) -> Answer:
         time.sleep(0.2)
         return Answer()
@@ -328,7 +328,7 @@ def test_a_node_is_told_the_time_that_is_left_when_a_call_is_sent() -> None:
             given_up = await asyncio.gather(
                 client.call("g", "a"), client.call("g", "a", timeout=0.05), return_exceptions=True
             )
-            assert isinstance(given_up[1], NotExecuted), "it was never sent"
+            assert isinstance(given_up[1], NotExecuted), "call that timed out in the queue should be NotExecuted"
 
     with http_node(answer) as node:
         asyncio.run(run(node))
@@ -337,7 +337,7 @@ def test_a_node_is_told_the_time_that_is_left_when_a_call_is_sent() -> None:
         assert int(times[2].removesuffix("ms")) <= 19_600
 
 
-def test_a_cancelled_call_hangs_up() -> None:
+def test_cancelled_call_closes_its_connection() -> None:
     async def run() -> None:
         begun, ended = asyncio.Event(), asyncio.Event()
 
@@ -358,7 +358,7 @@ def test_a_cancelled_call_hangs_up() -> None:
     asyncio.run(run())
 
 
-def test_an_async_client_works_in_several_event_loops() -> None:
+def test_async_client_works_in_multiple_event_loops() -> None:
     async def token() -> str:
         return "secret"
 
@@ -374,11 +374,11 @@ def test_an_async_client_works_in_several_event_loops() -> None:
         deadline = time.monotonic() + 20
         while node.open and time.monotonic() < deadline:
             time.sleep(0.01)
-        assert not node.open, "connections end with their loop"
+        assert not node.open, "connections should close with their event loop"
 
 
 @both
-def test_a_refusal_before_the_end_of_the_request_reaches_the_caller(call) -> None:
+def test_error_response_during_upload_reaches_caller(call) -> None:
     def refuse(connection: socket.socket) -> None:
         body = b'{"code": "invalid_argument", "reason": "PAYLOAD_TOO_LARGE"}'
         head = b"HTTP/1.1 413 Too Large\r\nconnection: close\r\nrollcall-outcome: NOT_EXECUTED\r\n"
@@ -390,7 +390,7 @@ def test_a_refusal_before_the_end_of_the_request_reaches_the_caller(call) -> Non
                 call([url], "g", "a", bytes(size))
 
 
-def test_a_refusal_is_read_after_the_write_has_failed() -> None:
+def test_error_response_is_read_after_write_failure() -> None:
     async def run() -> int:
         ours, theirs = socket.socketpair()
         reader, writer = await asyncio.open_connection(sock=ours)
@@ -416,7 +416,7 @@ RESPONSES = [
 
 @pytest.mark.parametrize(("data", "is_reusable"), RESPONSES)
 @pytest.mark.parametrize("size", [1, 7, 1_000])
-def test_a_response_is_read_however_it_is_cut(data: bytes, is_reusable: bool, size: int) -> None:
+def test_response_parsing_ignores_read_boundaries(data: bytes, is_reusable: bool, size: int) -> None:
     reader, response = ResponseReader(), None
     for part in [*(data[at : at + size] for at in range(0, len(data), size)), b""]:
         assert response is None or part == b""
@@ -437,14 +437,14 @@ def test_a_response_is_read_however_it_is_cut(data: bytes, is_reusable: bool, si
         b"HTTP/1.1 200 OK\r\n" + b"a: b\r\n" * 20_000,
     ],
 )
-def test_what_is_no_response_is_refused(data: bytes) -> None:
+def test_malformed_response_is_rejected(data: bytes) -> None:
     reader = ResponseReader()
     with pytest.raises(BadResponse):
         assert reader.feed(data) is None or not data
         reader.feed(b"")
 
 
-def test_a_failing_cluster_is_not_flooded_with_retries() -> None:
+def test_retry_budget_is_exhausted_and_refilled() -> None:
     budget = RetryBudget()
     assert sum(budget.charge() for _ in range(200)) == 49
     for _ in range(1_000):
@@ -453,7 +453,7 @@ def test_a_failing_cluster_is_not_flooded_with_retries() -> None:
 
 
 @both
-def test_a_call_without_its_token_is_not_sent(call, tmp_path) -> None:
+def test_token_failure_prevents_sending_call(call, tmp_path) -> None:
     def fails() -> str:
         raise TimeoutError
 
@@ -468,7 +468,7 @@ def test_a_call_without_its_token_is_not_sent(call, tmp_path) -> None:
         assert not node.requests
 
 
-def test_what_cannot_be_called_is_said_at_once() -> None:
+def test_invalid_client_arguments_raise_immediately() -> None:
     for bad in ("127.0.0.1:7400", "ws://127.0.0.1:7400", "http://"):
         with pytest.raises(ValueError, match="invalid node address"):
             Client(bad)

@@ -92,7 +92,7 @@ def bodies(node: HttpNode) -> list[object]:
 
 
 @both
-def test_a_command_is_stored_under_one_name_however_often_it_is_sent(do) -> None:
+def test_send_retries_with_same_command_key(do) -> None:
     stored = message({"command": STORED, "key": "k", "commands": "1", "index": "7", "cluster_id": "c"})
     options = {"device": "board-1", "ttl": 90, "max_attempts": 3, "timeout": 1.5, "metadata": {"by": "shop"}}
     with http_node(sequence(UNAVAILABLE, stored)) as node:
@@ -123,7 +123,7 @@ def test_a_command_is_stored_under_one_name_however_often_it_is_sent(do) -> None
 
 
 @both
-def test_a_command_says_how_it_ended(do) -> None:
+def test_get_and_cancel_decode_command_result(do) -> None:
     sent = {"payload": b64encode(b"abc").decode(), "content_type": "text/plain", "metadata": {"by": "shop"}}
     with http_node(sequence(message({"command": SUCCEEDED, **sent}), message({"command": FAILED}))) as node:
         command = do(node.url, lambda client: client.commands.get("c1", min_index=7))
@@ -136,7 +136,7 @@ def test_a_command_says_how_it_ended(do) -> None:
 
 
 @both
-def test_commands_are_listed_page_by_page(do) -> None:
+def test_list_follows_page_tokens(do) -> None:
     pages = [message({"commands": [STORED, SUCCEEDED], "next_page_token": "more"}), message({"commands": [FAILED]})]
     with http_node(sequence(*pages)) as node:
         commands = do(node.url, lambda client: client.commands.list(group="boards", states=["QUEUED", "FAILED"]), 3)
@@ -146,7 +146,7 @@ def test_commands_are_listed_page_by_page(do) -> None:
 
 
 @both
-def test_a_node_that_refuses_says_why_and_is_not_asked_again(do) -> None:
+def test_permanent_error_is_raised_without_retry(do) -> None:
     refused = Answer(404, b'{"code": "not_found", "reason": "NO_DEVICE", "message": "nobody knows it"}', JSON)
     page = Answer(200, b"<h1>Welcome</h1>\n", {"content-type": "text/html"})
     with http_node(sequence(refused, refused, page)) as node:
@@ -159,7 +159,7 @@ def test_a_node_that_refuses_says_why_and_is_not_asked_again(do) -> None:
 
 
 @both
-def test_a_watch_shows_commands_as_they_change_and_begins_anew_after_a_break(do) -> None:
+def test_watch_yields_changes_and_reconnects(do) -> None:
     # A message without a command marks the end of the initial snapshot.
     answers = [Answer(headers=JSON, messages=[{"command": command}, {}, None]) for command in (STORED, SUCCEEDED)]
     with http_node(sequence(*answers)) as node:
@@ -173,7 +173,7 @@ def event(topic: str, **more: object) -> dict[str, object]:
 
 
 @both
-def test_events_come_with_what_was_lost_before_them(do) -> None:
+def test_events_report_lost_counts_and_gaps(do) -> None:
     stops = {"error": {"code": "unavailable", "reason": "SHUTTING_DOWN", "message": "it stops"}}
     left = {"payload": "", "content_type": "", "disconnect_reason": "DISCONNECT_REASON_CLOSED"}
     answers = [
@@ -193,9 +193,9 @@ def test_events_come_with_what_was_lost_before_them(do) -> None:
         until = time.monotonic() + 20
         while node.open and time.monotonic() < until:
             time.sleep(0.01)
-        assert not node.open, "the client closes the connection"
+        assert not node.open, "client should close the connection"
     assert bodies(node) == [options] * 3
-    assert "connect-timeout-ms" not in node.requests[0].headers, "a stream has no deadline"
+    assert "connect-timeout-ms" not in node.requests[0].headers, "stream should have no deadline"
     assert (first.topic, first.value, first.device_id, first.groups) == ("door/1", {"open": True}, "d1", ["doors"])
     assert (first.time, first.epoch) == (datetime(2026, 12, 21, 10, tzinfo=timezone.utc), 5)
     assert [(one.lost, one.after_gap) for one in (first, second, third)] == [(5, False), (0, False), (0, True)]
@@ -203,7 +203,7 @@ def test_events_come_with_what_was_lost_before_them(do) -> None:
 
 
 @both
-def test_a_subscription_passes_over_nodes_that_hang_and_gives_up_in_time(do, monkeypatch) -> None:
+def test_subscription_retries_hung_request_within_timeout(do, monkeypatch) -> None:
     monkeypatch.setattr(limits, "BEGIN_TIMEOUT", 0.05)
     free = threading.Event()
 
@@ -222,7 +222,7 @@ def test_a_subscription_passes_over_nodes_that_hang_and_gives_up_in_time(do, mon
     assert len(node.requests) == 3
 
 
-def test_a_wait_that_is_cut_short_loses_nothing() -> None:
+def test_cancelled_stream_read_loses_no_events() -> None:
     free = threading.Event()
 
     def messages():
@@ -243,7 +243,7 @@ def test_a_wait_that_is_cut_short_loses_nothing() -> None:
         assert len(node.requests) == 1
 
 
-def test_a_loop_is_ended_from_another_thread() -> None:
+def test_close_from_another_thread_ends_iteration() -> None:
     with http_node(lambda _: Answer(headers=JSON, messages=[{}])) as node, Client(node.url) as client:
         events = client.events()
         events.ready()

@@ -176,7 +176,7 @@ def shown(effect: ev.Effect) -> Iterator[str]:
 
 
 @pytest.mark.parametrize("name", OF_ONE_DEVICE)
-def test_a_script_has_the_effects_that_it_names(name: str) -> None:
+def test_core_matches_golden_script(name: str) -> None:
     script, expected = SCRIPTS[name].split("---\n", 1)
     core, said = None, []
     for step, line in enumerate(line for line in script.splitlines() if line and not line.startswith("#")):
@@ -195,7 +195,7 @@ def test_a_script_has_the_effects_that_it_names(name: str) -> None:
     assert said == [line for line in expected.splitlines() if not line.startswith("  note ")]
 
 
-def test_a_result_is_kept_for_as_long_as_its_caller_may_wait() -> None:
+def test_result_is_retained_while_caller_may_wait() -> None:
     core, now = Core(7, ["ws://a:1"], Session("default", "d1", wire.Profile(actions=["work"], capacity=2))), 0.0
 
     def attach(connection: int) -> wire.Attach:
@@ -217,5 +217,5 @@ def test_a_result_is_kept_for_as_long_as_its_caller_may_wait() -> None:
     assert (again.finished, again.gone, again.lists_all) == ([b"t1"], [], True)
 
 
-def test_there_are_scripts() -> None:
+def test_golden_scripts_are_found() -> None:
     assert len(OF_ONE_DEVICE) > 20

@@ -114,14 +114,14 @@ class World:
 
 
 @pytest.mark.parametrize("block", range(6))
-def test_each_call_runs_once_and_has_one_end(block: int) -> None:
+def test_calls_start_and_end_at_most_once(block: int) -> None:
     answered = 0
     for seed in range(block * 30, block * 30 + 30):
         world = World(seed)
         for _ in range(250):
             world.step()
         assert max(world.starts.values(), default=0) <= 1, f"seed {seed}: a call ran twice"
-        assert max(world.ends.values(), default=0) <= 1, f"seed {seed}: a call was answered twice"
+        assert max(world.ends.values(), default=0) <= 1, f"seed {seed}: a call got two results"
         answered += sum(world.ends.values())
         # Shutdown completes from any state.
         world.give(ev.Stop(1))

@@ -21,7 +21,7 @@ def make(**options: object) -> Device:
     return Device("board-1", group="boards", **options)
 
 
-def test_functions_answer_with_what_they_return() -> None:
+def test_handler_return_value_becomes_reply() -> None:
     device = make(labels={"site": "hz1"}, capacity=3)
 
     @device.action
@@ -72,7 +72,7 @@ def test_functions_answer_with_what_they_return() -> None:
     play(device, script)
 
 
-def test_an_exception_is_the_failure() -> None:
+def test_handler_exception_fails_call() -> None:
     device = make()
 
     @device.action
@@ -101,12 +101,12 @@ def test_an_exception_is_the_failure() -> None:
         await peer.call(9, "fails", b"{", content_type=JSON)
         error = (await peer.expect(wire.Result, tag=9)).error
         assert error
-        assert error.message == "ValueError: no such room: 7", "a handler may take no arguments"
+        assert error.message == "ValueError: no such room: 7", "handler without parameters should ignore the payload"
 
     play(device, script)
 
 
-def test_a_handler_that_ends_in_any_way_is_answered() -> None:
+def test_base_exception_or_self_cancellation_fails_call() -> None:
     class Panic(BaseException):
         """Not an `Exception`, like the panics that Rust extension modules raise."""
 
@@ -145,7 +145,7 @@ def test_a_handler_that_ends_in_any_way_is_answered() -> None:
     play(device, script)
 
 
-def test_a_token_that_does_not_come_is_asked_for_again(monkeypatch, caplog) -> None:
+def test_hanging_token_function_times_out_and_is_retried(monkeypatch, caplog) -> None:
     monkeypatch.setattr(limits, "TOKEN_TIMEOUT", 0.05)
     device = make()
     # A hung token function must not block interpreter exit either.
@@ -160,7 +160,7 @@ def test_a_token_that_does_not_come_is_asked_for_again(monkeypatch, caplog) -> N
     assert "failed to get a token: TimeoutError" in caplog.text
 
 
-def test_a_proxy_is_not_asked_for_this_machine(monkeypatch) -> None:
+def test_loopback_address_bypasses_proxy(monkeypatch) -> None:
     monkeypatch.delenv("no_proxy", raising=False)
     monkeypatch.delenv("NO_PROXY", raising=False)
 
@@ -174,7 +174,7 @@ def test_a_proxy_is_not_asked_for_this_machine(monkeypatch) -> None:
         play(make(), script)
 
 
-def test_a_function_for_any_action_takes_those_that_have_none() -> None:
+def test_wildcard_handler_receives_unregistered_actions() -> None:
     device = make()
 
     @device.action
@@ -195,7 +195,7 @@ def test_a_function_for_any_action_takes_those_that_have_none() -> None:
     play(device, script)
 
 
-def test_calls_that_cannot_be_taken_are_refused() -> None:
+def test_inadmissible_calls_are_refused_with_reason() -> None:
     device, free = make(capacity=1), asyncio.Event()
 
     @device.action
@@ -221,7 +221,7 @@ def test_calls_that_cannot_be_taken_are_refused() -> None:
     play(device, script)
 
 
-def test_health_is_answered_where_handlers_run() -> None:
+def test_health_check_waits_for_free_handler_thread() -> None:
     device, free = make(capacity=1), threading.Event()
 
     @device.action
@@ -248,7 +248,7 @@ def test_health_is_answered_where_handlers_run() -> None:
     play(device, script)
 
 
-def test_a_cancel_stops_the_handler() -> None:
+def test_cancel_and_deadline_stop_handler() -> None:
     device, stopped = make(), []
 
     @device.action
@@ -280,7 +280,7 @@ def test_a_cancel_stops_the_handler() -> None:
     assert stopped[-2:] == ["function", "function"]
 
 
-def test_long_payloads_go_both_ways_in_chunks_on_credit() -> None:
+def test_large_payloads_are_chunked_with_flow_control() -> None:
     device, whole = make(), bytes(range(256)) * 4_000
 
     @device.action
@@ -311,7 +311,7 @@ def test_long_payloads_go_both_ways_in_chunks_on_credit() -> None:
     play(device, script)
 
 
-def test_calls_are_answered_after_their_connection_was_cut() -> None:
+def test_results_are_delivered_after_reconnect() -> None:
     device, runs, gates = make(), [], {"before": asyncio.Event(), "after": asyncio.Event()}
 
     @device.action
@@ -346,7 +346,7 @@ def test_calls_are_answered_after_their_connection_was_cut() -> None:
     play(device, script)
 
 
-def test_an_idempotent_call_runs_once() -> None:
+def test_idempotent_call_runs_once() -> None:
     device, runs = make(), []
 
     @device.action
@@ -367,7 +367,7 @@ def test_an_idempotent_call_runs_once() -> None:
     assert runs == [7]
 
 
-def test_a_new_token_is_sent_before_the_old_one_ends(tmp_path) -> None:
+def test_reauth_sends_fresh_token(tmp_path) -> None:
     file = tmp_path / "token"
     file.write_text("first\n")
 
@@ -384,7 +384,7 @@ def test_a_new_token_is_sent_before_the_old_one_ends(tmp_path) -> None:
     play(make(), script, token_file=file)
 
 
-def test_a_stop_lets_handlers_finish() -> None:
+def test_sigterm_drains_running_handlers() -> None:
     device, free = make(), asyncio.Event()
 
     @device.action
@@ -421,7 +421,7 @@ def test_a_stop_lets_handlers_finish() -> None:
     asyncio.run(asyncio.wait_for(run(), 60))
 
 
-def test_a_device_that_moves_serves_on_both_connections() -> None:
+def test_old_connection_serves_calls_during_migration() -> None:
     device = make()
 
     @device.action
@@ -444,7 +444,7 @@ def test_a_device_that_moves_serves_on_both_connections() -> None:
     play(device, script)
 
 
-def test_a_device_that_is_refused_for_good_says_why() -> None:
+def test_permanent_refusal_raises_device_refused() -> None:
     async def run() -> None:
         async with node() as taken:
             serving = asyncio.create_task(make().serve(taken.url))
@@ -459,7 +459,7 @@ def test_a_device_that_is_refused_for_good_says_why() -> None:
     asyncio.run(asyncio.wait_for(run(), 60))
 
 
-def test_what_cannot_be_served_is_said_at_once() -> None:
+def test_invalid_device_arguments_raise_immediately() -> None:
     device = make()
     for bad in ("127.0.0.1:7401", "tcp://127.0.0.1:7401", "wss://", "wss://user@h:1"):
         with pytest.raises(ValueError, match="invalid server address"):

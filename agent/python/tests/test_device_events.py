@@ -11,7 +11,7 @@ from rollcall_gateway._core import limits
 from rollcall_gateway._session import messages as wire
 
 
-def test_an_event_is_sent_at_once_from_any_thread() -> None:
+def test_emit_sends_event_from_any_thread() -> None:
     device = Device("board-1", group="boards")
 
     @device.action
@@ -20,7 +20,7 @@ def test_an_event_is_sent_at_once_from_any_thread() -> None:
         return device.emit("door", b"<p>", content_type="text/html")
 
     async def script(taken: Node) -> None:
-        assert not device.emit("door"), "the device is not connected"
+        assert not device.emit("door"), "event should be dropped before the device connects"
         peer = await taken.peer()
         await peer.welcome(events=True)
         while not device.is_attached:
@@ -32,10 +32,10 @@ def test_an_event_is_sent_at_once_from_any_thread() -> None:
         assert (await peer.expect(wire.Result)).payload == b"true"
 
     play(device, script)
-    assert not device.emit("door"), "the device has stopped"
+    assert not device.emit("door"), "event should be dropped after the device stops"
 
 
-def test_a_device_is_told_when_an_event_is_dropped(monkeypatch) -> None:
+def test_emit_returns_false_when_event_is_dropped(monkeypatch) -> None:
     monkeypatch.setattr(limits, "EVENTS_WAITING_BYTES", 10_000)
     device = Device("board-1", group="boards")
 
@@ -59,7 +59,7 @@ def test_a_device_is_told_when_an_event_is_dropped(monkeypatch) -> None:
     play(device, script)
 
 
-def test_what_nodes_would_not_take_is_a_mistake() -> None:
+def test_emit_rejects_invalid_topics_and_oversized_events() -> None:
     device = Device("board-1", group="boards")
     for topic in ("", "rollcall.connected", "é" * 65):
         with pytest.raises(ValueError, match="invalid topic"):
@@ -71,7 +71,7 @@ def test_what_nodes_would_not_take_is_a_mistake() -> None:
             device.emit("door", b"<p>", content_type=media_type)
 
 
-def test_a_node_that_asks_is_told_that_a_handler_runs() -> None:
+def test_started_is_sent_only_when_requested() -> None:
     device, free = Device("board-1", group="boards"), asyncio.Event()
 
     @device.action

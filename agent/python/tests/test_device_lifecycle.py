@@ -30,7 +30,7 @@ def run(story) -> None:
     asyncio.run(asyncio.wait_for(with_node(), 3 * TIMEOUT))
 
 
-def test_the_programs_random_numbers_are_neither_used_nor_changed() -> None:
+def test_global_random_state_is_neither_used_nor_changed() -> None:
     instances = []
 
     async def script(taken: Node) -> None:
@@ -45,7 +45,7 @@ def test_the_programs_random_numbers_are_neither_used_nor_changed() -> None:
     assert instances[0] != instances[1]
 
 
-def test_terminating_a_forked_child_ends_the_child_and_not_the_device() -> None:
+def test_terminating_forked_child_does_not_stop_device() -> None:
     device, before = make(), signal.getsignal(signal.SIGTERM)
 
     @device.action
@@ -67,7 +67,7 @@ def test_terminating_a_forked_child_ends_the_child_and_not_the_device() -> None:
     assert signal.getsignal(signal.SIGTERM) == before
 
 
-def test_a_forked_child_does_not_go_on_as_the_device() -> None:
+def test_forked_child_cannot_use_parent_device() -> None:
     device = make()
 
     @device.action
@@ -90,7 +90,7 @@ def test_a_forked_child_does_not_go_on_as_the_device() -> None:
 @pytest.mark.parametrize(
     ("handler", "raised"), [(signal.default_int_handler, KeyboardInterrupt), (lambda *_: sys.exit(0), SystemExit)]
 )
-def test_a_signal_that_interrupts_a_handler_still_ends_the_program(handler, raised) -> None:
+def test_signal_during_handler_still_exits_process(handler, raised) -> None:
     device = make()
 
     @device.action
@@ -111,7 +111,7 @@ def test_a_signal_that_interrupts_a_handler_still_ends_the_program(handler, rais
         signal.signal(signal.SIGUSR1, previous)
 
 
-def test_a_stop_right_after_the_start_is_honoured() -> None:
+def test_stop_before_serve_starts_is_honoured() -> None:
     async def story(taken: Node) -> None:
         device = make()
         for _ in range(2):
@@ -128,7 +128,7 @@ def test_a_stop_right_after_the_start_is_honoured() -> None:
     run(story)
 
 
-def test_a_handler_that_stops_its_device_is_answered_and_the_device_can_be_served_again() -> None:
+def test_handler_can_stop_device_and_device_can_restart() -> None:
     device = make()
 
     @device.action
@@ -150,7 +150,7 @@ def test_a_handler_that_stops_its_device_is_answered_and_the_device_can_be_serve
     run(story)
 
 
-def test_addresses_may_be_a_list_and_name_the_path() -> None:
+def test_serve_accepts_address_list_with_attach_path() -> None:
     async def story(taken: Node) -> None:
         device = make()
         serving = asyncio.create_task(device.serve([f"{taken.url.upper()}/v1/attach/"]))
@@ -161,7 +161,7 @@ def test_addresses_may_be_a_list_and_name_the_path() -> None:
     run(story)
 
 
-def test_a_proxy_may_be_named_without_a_scheme(monkeypatch) -> None:
+def test_proxy_address_without_scheme_is_accepted(monkeypatch) -> None:
     async def story() -> None:
         requests, device = asyncio.Queue(), make()
 
@@ -183,7 +183,7 @@ def test_a_proxy_may_be_named_without_a_scheme(monkeypatch) -> None:
 
 @pytest.mark.parametrize("failure", [OSError, SystemExit, StopIteration, asyncio.CancelledError])
 @pytest.mark.parametrize("is_async", [False, True])
-def test_a_token_function_that_fails_is_asked_again(failure, is_async) -> None:
+def test_failing_token_function_is_retried(failure, is_async) -> None:
     answers = iter([None, "first", None, "second"])
 
     def token() -> str:
@@ -220,7 +220,7 @@ def test_actions_added_while_serving_are_announced_one_update_at_a_time() -> Non
             await asyncio.to_thread(device.action(name), print)
         await peer.call(1, "a")
         assert (await peer.expect(wire.Result, tag=1)).payload == b'"late"'
-        assert not peer.frames, "the first Update is not confirmed yet"
+        assert not peer.frames, "second Update should wait until the first is confirmed"
         await peer.send(wire.Updated(first.update_number))
         assert (await peer.expect(wire.Update)).profile.actions == ["a", "b", "c"]
         # The node registers the session again, and does not confirm the Update for the previous epoch.

@@ -27,7 +27,7 @@ class Stream:
         raise Written(json.loads(text)["device_id"])
 
 
-def test_events_are_awaited_with_a_token_for_as_long_as_it_takes(monkeypatch, tmp_path: Path) -> None:
+def test_nats_example_sends_token_and_retries_subscription(monkeypatch, tmp_path: Path) -> None:
     async def connect(*_: object, **__: object) -> SimpleNamespace:
         return SimpleNamespace(jetstream=Stream)
 

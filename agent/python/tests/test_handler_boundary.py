@@ -197,7 +197,7 @@ def test_any_exception_is_logged_and_fails_only_its_call(makers) -> None:
         (HostileError, "HostileError"),
     ],
 )
-def test_the_caller_and_the_log_get_the_real_exception(make, message) -> None:
+def test_original_exception_reaches_caller_and_log(make, message) -> None:
     with logged() as lines:
         results = results_of(raising(make))
     assert [message in result.error.message for result in results] == [True, True]
@@ -214,11 +214,11 @@ def test_the_caller_and_the_log_get_the_real_exception(make, message) -> None:
         (Reply({"on": date(2026, 1, 2)}, "", {"a": "b"}), (b'{"on":"2026-01-02"}', JSON, {"a": "b"})),
     ],
 )
-def test_the_fields_of_a_reply_are_converted(reply, sent) -> None:
+def test_reply_fields_are_converted(reply, sent) -> None:
     assert [(one.payload, one.content_type, one.metadata) for one in results_of(lambda: reply)] == [sent, sent]
 
 
-def test_a_result_that_cannot_be_sent_names_the_cause() -> None:
+def test_unencodable_result_error_names_cause() -> None:
     cases = {
         "Reply.metadata['a'] must be a string, not list": Reply(b"", "", {"a": []}),
         "Reply.metadata['a'] has a lone surrogate": Reply(b"", "", {"a": "\ud83d"}),
@@ -232,7 +232,7 @@ def test_a_result_that_cannot_be_sent_names_the_cause() -> None:
         assert message in result.error.message
 
 
-def test_a_reply_is_replayed_as_it_was_returned() -> None:
+def test_replayed_reply_ignores_later_mutation() -> None:
     device, reply = Device("board-1", group="boards"), Reply(bytearray(b"first"), "", {"a": "b"})
     device.action("get")(lambda: reply)
 
@@ -250,7 +250,7 @@ def test_a_reply_is_replayed_as_it_was_returned() -> None:
     play(device, script)
 
 
-def test_a_payload_that_cannot_be_decoded_does_not_reach_the_handler() -> None:
+def test_undecodable_payload_does_not_reach_handler() -> None:
     device, calls = Device("board-1", group="boards"), []
     device.action("take")(calls.append)
 
@@ -266,7 +266,7 @@ def test_a_payload_that_cannot_be_decoded_does_not_reach_the_handler() -> None:
     assert not calls
 
 
-def test_anything_awaitable_is_awaited() -> None:
+def test_awaitable_handler_results_are_awaited() -> None:
     async def double(value):
         await asyncio.sleep(0)
         return 2 * value
@@ -305,7 +305,7 @@ def test_anything_awaitable_is_awaited() -> None:
     play(device, script)
 
 
-def test_an_awaitable_from_a_thread_is_cancelled_even_if_the_handler_changed_its_call() -> None:
+def test_awaitable_is_cancelled_after_handler_mutates_call() -> None:
     device, started = Device("board-1", group="boards"), asyncio.Event()
 
     async def waits(call):
@@ -327,7 +327,7 @@ def test_an_awaitable_from_a_thread_is_cancelled_even_if_the_handler_changed_its
 
 
 @pytest.mark.parametrize("run_in_task", [asyncio.gather, asyncio.create_task, lambda work: asyncio.wait_for(work, 60)])
-def test_an_exit_in_a_task_of_the_handler_fails_only_its_call(run_in_task) -> None:
+def test_system_exit_in_subtask_fails_only_its_call(run_in_task) -> None:
     async def work():
         raise SystemExit(2)
 

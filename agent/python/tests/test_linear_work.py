@@ -74,13 +74,13 @@ def peak_memory(work, count):
 
 
 @pytest.mark.parametrize("name", WORK)
-def test_ten_times_the_input_costs_about_ten_times_as_much(name) -> None:
+def test_cpu_time_and_memory_scale_linearly(name) -> None:
     # Quadratic work would cost a hundred times as much.
     assert cpu_time(WORK[name], 10_000) < 40 * cpu_time(WORK[name], 1_000)
     assert peak_memory(WORK[name], 10_000) < 40 * peak_memory(WORK[name], 1_000)
 
 
-def test_empty_chunks_of_a_payload_take_no_memory() -> None:
+def test_empty_payload_chunks_use_no_memory() -> None:
     def push(count):
         assembly = Assembly(b"a", 2)
         for _ in range(count):
@@ -100,7 +100,7 @@ def test_empty_chunks_of_a_payload_take_no_memory() -> None:
         (OK + b"\r\n", b"a"),
     ],
 )
-def test_no_part_of_a_response_grows_without_bound(head, piece, monkeypatch) -> None:
+def test_response_buffering_is_bounded(head, piece, monkeypatch) -> None:
     monkeypatch.setattr(limits, "HEADER_BYTES", 500)
     monkeypatch.setattr(limits, "BODY_BYTES", 500)
     with pytest.raises(BadResponse, match="500 bytes"):

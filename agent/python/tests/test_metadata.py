@@ -24,11 +24,11 @@ EXACT = "rollcall-metadata"
         ({"Id": "1", "ID": "2"}, [(EXACT, "Id=1,ID=2")]),
     ],
 )
-def test_names_are_sent_exactly_and_in_the_form_of_older_nodes(metadata, headers) -> None:
+def test_metadata_is_sent_in_exact_and_legacy_headers(metadata, headers) -> None:
     assert metadata_headers(metadata) == headers
 
 
-def test_long_metadata_is_sent_once_in_lines_that_proxies_accept() -> None:
+def test_long_metadata_is_split_without_legacy_headers() -> None:
     metadata = {f"item_{number}": "é" * 100 for number in range(30)}
     headers = metadata_headers(metadata)
     assert {name for name, _ in headers} == {EXACT}
@@ -36,14 +36,14 @@ def test_long_metadata_is_sent_once_in_lines_that_proxies_accept() -> None:
     assert read_metadata({EXACT: ",".join(value for _, value in headers)}) == metadata
 
 
-def test_a_reply_is_read_in_both_forms() -> None:
+def test_reply_metadata_is_read_from_both_header_formats() -> None:
     head = "rollcall-metadata: userId=a+b , gr%C3%B6%C3%9Fe=%2C\r\nrollcall-metadata:\r\nRollcall-Metadata: c=\r\n"
     data = f"HTTP/1.1 200 OK\r\n{head}rollcall-meta-old: 7%C2%B0\r\ncontent-length: 0\r\n\r\n"
     headers = ResponseReader().feed(data.encode()).headers
     assert read_metadata(headers) == {"userId": "a+b", "größe": ",", "c": "", "old": "7°"}
 
 
-def test_a_lookup_ignores_case_unless_the_exact_name_exists() -> None:
+def test_lookup_ignores_case_unless_exact_name_exists() -> None:
     metadata = pickle.loads(pickle.dumps(Metadata({"userId": "1", "Id": "2", "id": "3"})))
     assert (metadata["userid"], metadata.get("userid"), "userid" in metadata) == ("1", "1", True)
     assert (metadata["Id"], metadata["id"], metadata.get("other", "none")) == ("2", "3", "none")
@@ -53,6 +53,6 @@ def test_a_lookup_ignores_case_unless_the_exact_name_exists() -> None:
         metadata["userid"]
 
 
-def test_headers_that_a_server_finds_too_large_are_an_invalid_argument() -> None:
+def test_http_431_maps_to_invalid_argument() -> None:
     error = of_call(ResponseReader().feed(b"HTTP/1.1 431 Too Large\r\ncontent-length: 0\r\n\r\n"))
     assert (type(error), error.reason) == (NotExecuted, "INVALID_ARGUMENT")

@@ -15,7 +15,7 @@ from rollcall_gateway._session.receive_credit import Assembly, ReceiveCredit
 from rollcall_gateway._session.result_queue import ResultQueue
 
 
-def test_frames_go_out_in_the_order_of_the_script() -> None:
+def test_frame_scheduler_matches_golden_script() -> None:
     frames: FrameScheduler[str, str] = FrameScheduler(10)
 
     def pop_all() -> str:
@@ -51,7 +51,7 @@ def test_frames_go_out_in_the_order_of_the_script() -> None:
     check("frame_scheduler.txt", run)
 
 
-def test_results_go_out_as_the_script_says() -> None:
+def test_result_queue_matches_golden_script() -> None:
     queue = ResultQueue()
     queue.agree(10, on_credit=False)
 
@@ -93,7 +93,7 @@ def test_results_go_out_as_the_script_says() -> None:
 
 
 @pytest.mark.parametrize("credit", [None, 7])
-def test_a_long_result_arrives_whole(credit: int | None) -> None:
+def test_large_result_is_chunked_without_loss(credit: int | None) -> None:
     queue, payload = ResultQueue(), bytes(range(95))
     queue.agree(10, on_credit=credit is not None)
     queue.push_result(1, 5, wire.Result(tag=5, payload=payload, payload_bytes=95))
@@ -106,7 +106,7 @@ def test_a_long_result_arrives_whole(credit: int | None) -> None:
     assert (got, done) == (payload, True)
 
 
-def test_credit_is_given_as_the_script_says() -> None:
+def test_receive_credit_matches_golden_script() -> None:
     credit: ReceiveCredit[str] = ReceiveCredit(10)
 
     def run(words: list[str]) -> str:
@@ -130,7 +130,7 @@ def test_credit_is_given_as_the_script_says() -> None:
     check("receive_credit.txt", run)
 
 
-def test_an_assembly_ends_exactly_at_its_announced_length() -> None:
+def test_chunked_payload_must_match_announced_length() -> None:
     assembly = Assembly(b"abc", 9)
     assert assembly.push(b"def", last=False) is None
     assert assembly.push(b"ghi", last=True) == b"abcdefghi"
@@ -139,7 +139,7 @@ def test_an_assembly_ends_exactly_at_its_announced_length() -> None:
             Assembly(b"abc", expected).push(b"def", last=last)
 
 
-def test_idempotent_calls_run_as_the_script_says() -> None:
+def test_idempotency_table_matches_golden_script() -> None:
     table: IdempotencyTable[str, str] = IdempotencyTable(Bounds(100, 3, 1_000, 3))
     executions: dict[str, Execution[str]] = {}
     stops: dict[str, str] = {}
@@ -193,12 +193,12 @@ def test_idempotent_calls_run_as_the_script_says() -> None:
     check("idempotency.txt", run)
 
 
-def test_a_request_id_is_bound_to_action_and_payload() -> None:
+def test_call_digest_depends_on_action_and_payload() -> None:
     assert call_digest("ab", b"c") != call_digest("a", b"bc")
     assert call_digest("a", b"xyz") != call_digest("b", b"xyz")
 
 
-def test_close_codes_do_what_the_protocols_table_says() -> None:
+def test_close_code_handling_matches_protocol_documentation() -> None:
     lines = (ROOT / "docs/devices/protocol.md").read_text().splitlines()
     first = next(at for at, line in enumerate(lines) if line.startswith("| code |")) + 2
     said = {}
@@ -219,7 +219,7 @@ def test_close_codes_do_what_the_protocols_table_says() -> None:
     assert set(said) == set(wire.CloseCode)
 
 
-def test_pauses_double_and_have_an_end() -> None:
+def test_backoff_doubles_up_to_maximum() -> None:
     backoff = Backoff(0.05, 2.0, A_FIFTH)
     assert [round(backoff.pause(n, 0.5), 3) for n in range(8)] == [0.05, 0.1, 0.2, 0.4, 0.8, 1.6, 2.0, 2.0]
     for random in (0.0, 0.3, 1.0):
@@ -282,7 +282,7 @@ FRAMES = [
 ]
 
 
-def test_released_nodes_send_and_expect_the_same_bytes() -> None:
+def test_frame_encoding_matches_released_frames() -> None:
     frames = {type(frame).__name__: frame for frame in FRAMES}
     sides = {"agent": wire.FROM_DEVICE, "node": wire.FROM_NODE}
     seen = []
@@ -296,7 +296,7 @@ def test_released_nodes_send_and_expect_the_same_bytes() -> None:
     assert sorted(seen) == sorted(bodies)
 
 
-def test_fields_that_only_newer_nodes_know_are_skipped() -> None:
+def test_unknown_fields_are_skipped() -> None:
     newer = encode(wire.Ping(7)) + bytes.fromhex("f00701" + "fa0702aaaa" + "fd0700000000" + "f9070000000000000000")
     assert decode(wire.Ping, newer) == wire.Ping(7)
     assert wire.decode_frame(wire.FROM_NODE, bytes.fromhex("0801fa0700")) == (1, None)
@@ -306,12 +306,12 @@ def test_fields_that_only_newer_nodes_know_are_skipped() -> None:
     "digits",
     ["08", "4a05", "4a0208", "0a00", "4801", "4a020a00", "ffffffffffffffffffffff01", "4b", "0001", "120312" + "01ff"],
 )
-def test_bytes_that_are_no_frame_are_refused(digits: str) -> None:
+def test_malformed_frames_are_rejected(digits: str) -> None:
     with pytest.raises(MalformedFrame):
         wire.decode_frame(wire.FROM_NODE, bytes.fromhex(digits))
 
 
-def test_durations_keep_their_nanoseconds_and_never_overflow() -> None:
+def test_durations_keep_fractions_and_are_clamped() -> None:
     assert decode(wire.Reauth, encode(wire.Reauth(0.0))) == wire.Reauth(0.0)
     assert decode(wire.Reauth, encode(wire.Reauth(0.25))) == wire.Reauth(0.25)
     negative = bytes.fromhex("0a0b08" + "ffffffffffffffffff01")

@@ -26,7 +26,7 @@ def stream(*messages) -> Answer:
 
 @both
 @streams
-def test_a_stream_is_reopened_with_a_fresh_token(do, ask) -> None:
+def test_stream_reopens_with_fresh_token(do, ask) -> None:
     tokens = iter([None, "first", None, "first", "second"])
 
     def token() -> str:
@@ -43,7 +43,7 @@ def test_a_stream_is_reopened_with_a_fresh_token(do, ask) -> None:
 @both
 @streams
 @pytest.mark.parametrize(("refusal", "token"), [(REFUSED, "fixed"), (DENIED, lambda: "renewable")])
-def test_a_stream_outlasts_changed_rules_until_they_refuse_it(do, ask, refusal, token) -> None:
+def test_stream_reopens_until_access_is_refused(do, ask, refusal, token) -> None:
     answers = sequence(stream(ITEM, ENDED), stream(ITEM, ENDED), refusal)
     with http_node(answers) as node, pytest.raises(NotExecuted, match=r"refused|denied"):
         do(node.url, ask, 3, token=token)
@@ -51,7 +51,7 @@ def test_a_stream_outlasts_changed_rules_until_they_refuse_it(do, ask, refusal, 
 
 
 @both
-def test_a_token_that_stays_invalid_ends_the_stream(do) -> None:
+def test_persistently_invalid_token_ends_stream(do) -> None:
     with http_node(lambda _: REFUSED) as node, pytest.raises(NotExecuted, match="refused"):
         do(node.url, lambda client: client.events(), 1, token=lambda: "wrong")
     assert len(node.requests) == 4
@@ -62,7 +62,7 @@ def test_a_token_that_stays_invalid_ends_the_stream(do) -> None:
 
 @both
 @pytest.mark.parametrize("version", [b"HTTP/1.0", b"HTTP/1.1"])
-def test_a_stream_without_chunks_is_read_as_it_arrives_and_survives_a_cut(do, version) -> None:
+def test_unchunked_stream_is_read_incrementally_and_reconnects(do, version) -> None:
     line, is_cut = json.dumps(ITEM).encode() + b"\n", iter([True])
 
     def serve(connection) -> None:
@@ -78,7 +78,7 @@ def test_a_stream_without_chunks_is_read_as_it_arrives_and_survives_a_cut(do, ve
 
 
 @pytest.mark.filterwarnings("ignore::pytest.PytestUnraisableExceptionWarning")
-def test_an_async_stream_reconnects_in_another_event_loop() -> None:
+def test_async_stream_reconnects_in_another_event_loop() -> None:
     with http_node(lambda _: stream(ITEM)) as node:
         events = AsyncClient(node.url).events()
         gaps = [asyncio.run(asyncio.wait_for(anext(events), 20)).after_gap for _ in range(2)]
@@ -86,7 +86,7 @@ def test_an_async_stream_reconnects_in_another_event_loop() -> None:
 
 
 @pytest.mark.filterwarnings("ignore:.*fork.*:DeprecationWarning")
-def test_a_forked_child_does_not_cut_its_parents_stream() -> None:
+def test_forked_child_does_not_close_parent_stream() -> None:
     has_exited = threading.Event()
 
     def messages():

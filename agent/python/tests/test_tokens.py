@@ -14,7 +14,7 @@ from rollcall_gateway._credentials import Token
 
 
 @pytest.mark.parametrize("encoding", ["utf-8", "utf-8-sig", "utf-16"])
-def test_a_token_file_is_found_after_the_working_directory_changes(encoding, tmp_path, monkeypatch) -> None:
+def test_token_file_is_found_after_chdir(encoding, tmp_path, monkeypatch) -> None:
     (tmp_path / "token").write_text("secret\r\n", encoding)
     monkeypatch.chdir(tmp_path)
     token = Token(None, "token")
@@ -23,7 +23,7 @@ def test_a_token_file_is_found_after_the_working_directory_changes(encoding, tmp
 
 
 @both
-def test_a_stream_survives_a_token_function_that_hangs_or_is_cancelled(do, monkeypatch) -> None:
+def test_stream_retries_hanging_or_cancelled_token_function(do, monkeypatch) -> None:
     monkeypatch.setattr(limits, "TOKEN_SHARE", 0.1)
     released = threading.Event()
 
@@ -37,7 +37,7 @@ def test_a_stream_survives_a_token_function_that_hangs_or_is_cancelled(do, monke
     assert [request.headers["authorization"] for request in node.requests] == ["Bearer good"]
 
 
-def test_the_password_of_a_malformed_proxy_is_not_logged(monkeypatch, caplog) -> None:
+def test_malformed_proxy_password_is_not_logged(monkeypatch, caplog) -> None:
     for name in ("no_proxy", "NO_PROXY"):
         monkeypatch.delenv(name, raising=False)
     monkeypatch.setenv("https_proxy", "http://user:secret@127.0.0.1:1/path")

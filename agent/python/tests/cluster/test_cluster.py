@@ -16,7 +16,7 @@ from rollcall_gateway import AsyncClient, Call, CallError, Client, Device, Execu
 
 API = os.environ["ROLLCALL_API"].split()
 DEVICES = os.environ["ROLLCALL_DEVICES"].split()
-#: Generous: the machine may be busy.
+#: The timeout in seconds, long enough for a heavily loaded machine.
 TIMEOUT = 120
 
 
@@ -24,13 +24,13 @@ async def until(is_so: Callable[[], bool]) -> None:
     """Waits for a condition."""
     deadline = time.monotonic() + TIMEOUT
     while not is_so():
-        assert time.monotonic() < deadline, "it does not come"
+        assert time.monotonic() < deadline, "timed out waiting for the condition"
         await asyncio.sleep(0.02)
 
 
 @asynccontextmanager
 async def served(*devices: tuple[Device, str]) -> AsyncIterator[None]:
-    """Devices that are attached, each to its node."""
+    """Serves each device on its node, waits until all are attached, and stops them on exit."""
     tasks = [asyncio.create_task(device.serve(url)) for device, url in devices]
     try:
         await until(lambda: all(device.is_attached for device, _ in devices))
@@ -45,7 +45,7 @@ def run(story: Callable[[], Awaitable[None]]) -> None:
     asyncio.run(asyncio.wait_for(story(), 3 * TIMEOUT))
 
 
-def test_a_thousand_different_calls_at_once_come_back_to_their_callers() -> None:
+def test_thousand_concurrent_calls_receive_their_own_replies() -> None:
     async def story() -> None:
         here, all_here = 0, asyncio.Event()
 
@@ -61,7 +61,7 @@ def test_a_thousand_different_calls_at_once_come_back_to_their_callers() -> None
         for device in devices:
             device.action(double)
         async with served(*zip(devices, DEVICES, strict=True)), AsyncClient(*API, connections=1_000) as client:
-            # Each node knows of each device.
+            # Wait until every device is reachable through every node.
             for device in devices:
                 for api in API:
                     async with AsyncClient(api) as alone:
@@ -75,7 +75,7 @@ def test_a_thousand_different_calls_at_once_come_back_to_their_callers() -> None
     run(story)
 
 
-def test_a_long_payload_goes_both_ways() -> None:
+def test_large_payload_round_trips() -> None:
     async def story() -> None:
         device, whole = Device("turner", group="turners"), os.urandom(5_000_000)
 
@@ -93,7 +93,7 @@ def test_a_long_payload_goes_both_ways() -> None:
     run(story)
 
 
-def test_an_action_added_while_serving_is_called_through_another_node() -> None:
+def test_action_added_while_serving_is_callable_via_another_node() -> None:
     async def story() -> None:
         device = Device("learner", group="learners")
         async with served((device, DEVICES[0])), AsyncClient(API[-1]) as client:
@@ -101,7 +101,7 @@ def test_an_action_added_while_serving_is_called_through_another_node() -> None:
                 device.action(name)(lambda _, call: call.action)
             deadline, answer = time.monotonic() + TIMEOUT, None
             while answer is None:
-                assert time.monotonic() < deadline, "the node never learns of the action"
+                assert time.monotonic() < deadline, "timed out waiting for the action to be registered"
                 with suppress(NotExecuted):
                     answer = await client.call("learners", "second")
                 await asyncio.sleep(0.02)
@@ -110,7 +110,7 @@ def test_an_action_added_while_serving_is_called_through_another_node() -> None:
     run(story)
 
 
-def test_metadata_has_the_same_names_by_a_call_and_by_a_command() -> None:
+def test_calls_and_commands_preserve_metadata_names() -> None:
     async def story() -> None:
         device = Device("mirror", group="mirrors")
         device.action("show")(lambda _, call: Reply(call.metadata, metadata=call.metadata))
@@ -163,7 +163,7 @@ class Proxy:
         writer.close()
 
 
-def test_a_running_call_is_answered_after_its_devices_connection_was_cut() -> None:
+def test_running_call_completes_after_device_reconnects() -> None:
     async def story() -> None:
         device, free, runs = Device("waiter", group="waiters"), asyncio.Event(), []
 
@@ -186,7 +186,7 @@ def test_a_running_call_is_answered_after_its_devices_connection_was_cut() -> No
     run(story)
 
 
-def test_a_caller_that_leaves_cancels_the_handler() -> None:
+def test_cancelling_call_cancels_handler() -> None:
     async def story() -> None:
         device, events = Device("sleeper", group="sleepers"), []
 
@@ -207,7 +207,7 @@ def test_a_caller_that_leaves_cancels_the_handler() -> None:
     run(story)
 
 
-def test_a_failures_type_says_whether_the_call_ran() -> None:
+def test_cluster_failures_raise_matching_exception_type() -> None:
     async def story() -> None:
         device = Device("failing", group="failures")
 
@@ -227,7 +227,7 @@ def test_a_failures_type_says_whether_the_call_ran() -> None:
     run(story)
 
 
-def test_a_device_whose_threads_hang_gets_no_calls() -> None:
+def test_device_with_hung_threads_is_ejected() -> None:
     async def story() -> None:
         device, free = Device("hanging", group="hangers", capacity=2), threading.Event()
 
@@ -248,26 +248,26 @@ def test_a_device_whose_threads_hang_gets_no_calls() -> None:
     run(story)
 
 
-def test_a_command_waits_for_its_device() -> None:
+def test_queued_command_runs_when_device_connects() -> None:
     async def story() -> None:
         device, runs = Device("late", group="latecomers"), []
 
         @device.action
         def double(value: int, call: Call) -> int:
             runs.append(call.metadata)
-            # Long enough to be seen at work.
+            # Run long enough for the watch to observe the RUNNING state.
             time.sleep(0.5)
             return 2 * value
 
         async with served((device, DEVICES[0])):
             pass
-        # Another node may know of the end a moment later than the one that tells it.
+        # Use a single node, because other nodes may apply the command's completion slightly later.
         async with AsyncClient(API[0]) as client:
             commands = client.commands
             sent = await commands.send("latecomers", "double", 21, device="late", metadata={"by": "test"})
             assert (sent.command.state, sent.count) == ("QUEUED", 1)
             again = await commands.send("latecomers", "double", 21, device="late", key=sent.key)
-            assert again.command.command_id == sent.command.command_id, "it is stored once"
+            assert again.command.command_id == sent.command.command_id, "resending a key should return the same command"
             async with served((device, DEVICES[-1])), commands.watch(key=sent.key) as changes:
                 async for command in changes:
                     if command.end_time:
@@ -284,13 +284,13 @@ def test_a_command_waits_for_its_device() -> None:
 
 
 async def emits(device: Device, topic: str, value: object) -> None:
-    """Says the same again and again: nodes learn in a moment who listens."""
+    """Emits an event repeatedly, because a subscription takes a moment to reach all nodes."""
     while True:
         device.emit(topic, value)
         await asyncio.sleep(0.1)
 
 
-def test_events_of_a_device_reach_subscribers_on_other_nodes() -> None:
+def test_device_events_reach_subscribers_on_other_nodes() -> None:
     async def story() -> None:
         device = Device("reporter", group="news")
         async with AsyncClient(API[-1]) as client, client.events(group="news", topic="door*") as events:
@@ -305,13 +305,13 @@ def test_events_of_a_device_reach_subscribers_on_other_nodes() -> None:
     run(story)
 
 
-def test_the_examples_of_commands_and_events_run() -> None:
+def test_documented_command_and_event_examples_run() -> None:
     page = (Path(__file__).parents[4] / "docs/calling/python.md").read_text()
     blocks = re.findall(r"^```python\n(.*?)^```", page, re.MULTILINE | re.DOTALL)
     command, subscriber = (next(block for block in blocks if name in block) for name in ("commands.send", ".events("))
 
     def said(block: str) -> str:
-        """What a block prints until it ends, or has printed a line."""
+        """Runs a code block and returns its output, stopping after the first printed event."""
 
         class Output(StringIO):
             def write(self, text: str) -> int:
@@ -331,7 +331,7 @@ def test_the_examples_of_commands_and_events_run() -> None:
             return {"celsius": 21.5, **value}
 
         async with served((board, DEVICES[0])):
-            # The example may ask any node, and each has to know the device.
+            # Wait until the device is reachable through every node, because the example may use any of them.
             for node in API:
                 async with AsyncClient(node) as client:
                     await client.call("boards", "temperature", {}, device="board-1", connect_wait=TIMEOUT)

@@ -26,7 +26,7 @@ def examples(section: str) -> list[str]:
     return re.findall(r"^```python\n(.*?)^```", page, re.MULTILINE | re.DOTALL)
 
 
-def test_the_example_runs(tmp_path: Path) -> None:
+def test_documented_device_and_caller_examples_run(tmp_path: Path) -> None:
     for name, section in (("device.py", "devices"), ("caller.py", "calling")):
         block = examples(section)[0]
         for documented, address in ADDRESSES.items():
@@ -35,7 +35,7 @@ def test_the_example_runs(tmp_path: Path) -> None:
         (tmp_path / name).write_text(block)
     for name in ("board-1", "shop"):
         (tmp_path / f"{name}.token").write_text(f"the-token-of-{name}\n")
-    # The system trusts the authority.
+    # Use the test CA as the system trust store.
     environment = {**os.environ, "SSL_CERT_FILE": str(CERTIFICATES / "ca.pem"), "PYTHONPATH": str(PACKAGE / "src")}
     python = {"cwd": tmp_path, "env": environment}
     with subprocess.Popen([sys.executable, "device.py"], **python) as device:
@@ -55,14 +55,14 @@ def test_the_example_runs(tmp_path: Path) -> None:
             device.terminate()
 
 
-def test_all_examples_are_python() -> None:
+def test_documented_examples_compile() -> None:
     blocks = examples("devices") + examples("calling")
     assert len(blocks) > 2
     for block in blocks:
         compile(block, "python.md", "exec")
 
 
-def test_a_client_certificate_is_enough() -> None:
+def test_client_certificate_authenticates_without_token() -> None:
     files = {
         "ca": CERTIFICATES / "ca.pem",
         "cert": CERTIFICATES / "harness.pem",
@@ -86,10 +86,10 @@ def test_a_client_certificate_is_enough() -> None:
     asyncio.run(asyncio.wait_for(run(), 240))
 
 
-def test_who_is_not_known_is_refused() -> None:
+def test_invalid_token_and_untrusted_ca_are_rejected() -> None:
     authority = CERTIFICATES / "ca.pem"
     with Client(API, ca=authority, token="guessed") as client, pytest.raises(NotExecuted, match="UNAUTHENTICATED"):
         client.call("boards", "temperature")
-    # The system does not know the authority.
+    # The test CA is not in the system trust store.
     with Client(API) as client, pytest.raises(NotExecuted, match="certificate verify failed"):
         client.call("boards", "temperature")

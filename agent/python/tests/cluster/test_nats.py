@@ -52,12 +52,12 @@ def example(url: str) -> Iterator[None]:
     with subprocess.Popen(command, env={**os.environ, "PYTHONPATH": str(PACKAGE / "src")}) as writer:
         try:
             yield
-            assert writer.poll() is None, "the example exited"
+            assert writer.poll() is None, "the example exited unexpectedly"
         finally:
             writer.terminate()
 
 
-def test_what_a_device_says_is_in_the_stream(tmp_path: Path) -> None:
+def test_device_events_reach_jetstream(tmp_path: Path) -> None:
     async def story(url: str) -> None:
         device, client = Device("reporter", group="logged"), await nats.connect(url)
         serving = asyncio.create_task(device.serve(DEVICES[0]))
