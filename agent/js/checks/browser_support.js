@@ -1,4 +1,5 @@
-// The oldest browsers that the README names, and the APIs that they lack according to MDN's compatibility data.
+// Reads the minimum supported browser versions from the README, and looks up the APIs that those
+// versions lack in MDN's compatibility data.
 import { readFileSync } from 'node:fs';
 import { createRequire } from 'node:module';
 
@@ -26,14 +27,17 @@ function isSupported({ __compat: { support } }) {
 
 const owners = { ...data.javascript.builtins, ...Object.fromEntries(INTERFACES.map((name) => [name, data.api[name]])) };
 
-/** Each method and property of these classes, static or not. @type {{ owner: string, member: string, isSupported: boolean }[]} */
+/**
+ * All static and instance members of the checked classes.
+ * @type {{ owner: string, member: string, isSupported: boolean }[]}
+ */
 export const MEMBERS = Object.entries(owners).flatMap(([owner, features]) =>
   Object.entries(features).filter(([key, feature]) => key !== '__compat' && feature.__compat).map(([key, feature]) => (
     { owner, member: key.replace(/_static$/, ''), isSupported: isSupported(feature) }
   )),
 );
 
-/** True if a global class or function is missing from one of the oldest browsers. @param {string} name */
+/** Returns true if any supported browser lacks the global `name`. @param {string} name */
 export function isNewerGlobal(name) {
   const feature = data.javascript.builtins[name] ?? data.api[name];
   return !!feature?.__compat && !isSupported(feature);

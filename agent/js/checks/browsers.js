@@ -1,7 +1,8 @@
 // Fails if the code that browsers load uses syntax or APIs that the oldest supported browsers lack.
 //
-// Without type information, `value.name` is reported only if no supported class has a member of that name. tests/browser.test.js covers the
-// other cases: it runs the package in a browser from which all newer APIs were removed.
+// The check has no type information, so it reports `value.name` only if no supported class has a
+// member of that name. tests/browser.test.js covers the remaining cases by running the package in a
+// browser with all newer APIs removed.
 import { readFileSync } from 'node:fs';
 import { fileURLToPath } from 'node:url';
 
@@ -10,7 +11,10 @@ import { Linter } from 'eslint';
 
 import { isNewerGlobal, MEMBERS, OLDEST } from './browser_support.js';
 
-/** Properties of the package's own objects whose names newer APIs use too. `signal.reason` is also read, and may be undefined. */
+/**
+ * Property names to ignore, because the package's own objects share them with newer APIs. The
+ * package also reads `signal.reason`, but tolerates `undefined`.
+ */
 const OWN_NAMES = new Set(['bytes', 'cause', 'drop', 'reason', 'take', 'timeout']);
 
 const supportedNames = new Set(MEMBERS.filter(({ isSupported }) => isSupported).map(({ member }) => member));
@@ -43,9 +47,10 @@ const newerApis = {
 async function problemsOf(code) {
   const config = { plugins: { browsers: { rules: { newerApis } } }, rules: { 'browsers/newerApis': /** @type {const} */ ('error') } };
   const problems = new Linter().verify(code, config).map(({ line, message }) => `line ${line}: ${message}`);
-  // esbuild rewrites the syntax that a target lacks, so any difference reveals such syntax.
+  // Compare esbuild's output for `esnext` and the oldest browsers: it differs if syntax is too new.
   const target = Object.entries(OLDEST).map(([browser, version]) => browser + version);
-  // esbuild avoids `?.` before Chrome 91 because of a bug with spread arguments, `a?.b(...c)`. The linter rule above forbids only those.
+  // Mark `?.` as supported. esbuild would rewrite it for Chrome before 91 because of a bug with
+  // spread arguments (`a?.b(...c)`), but the `newerApis` rule already rejects that form.
   const supported = { 'optional-chain': true };
   const [latest, oldest] = await Promise.all([transform(code, { target: 'esnext' }), transform(code, { target, supported })]);
   return latest.code === oldest.code ? problems : [...problems, `uses syntax that is too new for ${target.join(', ')}`];

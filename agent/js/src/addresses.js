@@ -17,7 +17,7 @@ export function parseUrl(address) {
 /**
  * Returns the base URL of each node, without a trailing slash or `/v1/attach`.
  * @param {unknown} urls a string or a `URL`, or a list of them; a string may hold several, separated by commas
- * @param {readonly string[]} schemes the accepted ones; an error message suggests the first
+ * @param {readonly string[]} schemes the accepted URL schemes; error messages suggest the first one
  */
 export function baseUrls(urls, schemes) {
   const addresses = listOf(urls).flatMap((url) => text('the address of a node', typeOf(url) === 'URL' ? String(url) : url).split(/,(?=\s*\w+:\/\/)/));

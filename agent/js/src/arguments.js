@@ -11,7 +11,7 @@ export const isAbsent = (value) => value === undefined || value === null;
 const isRecord = (value) => ['Object', 'Module'].includes(typeOf(value));
 
 /**
- * @param {string} what the argument
+ * @param {string} what the name of the argument, for the error message
  * @param {string} expected
  * @param {unknown} value
  */

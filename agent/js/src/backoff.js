@@ -2,7 +2,7 @@
 
 /**
  * Capped exponential backoff, with jitter so that clients do not retry in lockstep.
- * @param {{ min: number, max: number, jitter: readonly [number, number] }} of the initial and
+ * @param {{ min: number, max: number, jitter: readonly [number, number] }} backoff the initial and
  *   maximum delay, and the range of the random factor
  * @param {number} formerFailures
  * @param {number} [random]

@@ -6,7 +6,7 @@ export class ByteBuffer {
   #bytes = new Uint8Array();
   #maxBytes;
 
-  /** @param {number} maxBytes the caller never appends more than this in total */
+  /** @param {number} maxBytes the maximum total size in bytes, which the caller must not exceed */
   constructor(maxBytes) {
     this.#maxBytes = maxBytes;
   }

@@ -12,7 +12,7 @@ export function describe(thrown) {
       const description = attempt(thrown);
       if (description) return description;
     } catch {
-      // The next attempt touches other properties.
+      // Ignore the error and try the next formatter, which reads different properties.
     }
   }
   return `a value of type ${typeof thrown} without a description`;
@@ -24,7 +24,11 @@ function byToString(thrown) {
   return typeof thrown === 'object' && /^\[object \w+\]$/.test(text) ? '' : text;
 }
 
-/** Other properties may hold requests with credentials, so they are not sent to the caller. @param {any} thrown */
+/**
+ * Describes a value by its `message` and `code`. Other properties are omitted, because they may
+ * contain credentials and the description is sent to the caller.
+ * @param {any} thrown
+ */
 function byMessage({ message, code }) {
   if (typeof message !== 'string' || !message) return '';
   return typeof code === 'string' || typeof code === 'number' ? `${message} (code ${code})` : message;
@@ -53,7 +57,7 @@ export function logError(context, thrown) {
     try {
       return console.error('rollcall:', `${context}:`, print());
     } catch {
-      // Printing runs the value's getters and inspection hooks.
+      // Fall back to the description if the value's getters or inspection hooks throw.
     }
   }
 }

@@ -37,7 +37,7 @@ export async function toPayload(value) {
  * @param {ArrayBufferLike | ArrayBufferView} data
  */
 function copyOf(data) {
-  // The constructor of DataView throws for anything but a real buffer.
+  // Wrap `data` in a `DataView`, whose constructor throws unless it is a real buffer.
   const { buffer, byteOffset, byteLength } = ArrayBuffer.isView(data) ? data : new DataView(data);
   return new Uint8Array(new Uint8Array(buffer, byteOffset, byteLength));
 }

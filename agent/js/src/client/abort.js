@@ -1,11 +1,12 @@
-// Listens to a caller's AbortSignal. Many calls may share one signal, and Node.js warns of a leak from the eleventh listener on, so each
-// signal gets a single listener.
+// Helpers for a caller's `AbortSignal`. Many calls may share one signal, and Node.js warns of a
+// leak above ten listeners, so each signal gets a single listener that runs all callbacks.
 
 /** @type {WeakMap<AbortSignal, { callbacks: Set<() => void>, listener: () => void }>} */
 const listeners = new WeakMap();
 
 /**
- * Calls `callback` when the signal is aborted, immediately if it already is. Returns a function that unsubscribes.
+ * Calls `callback` when `signal` is aborted, or immediately if it is already aborted. Returns a
+ * function that unregisters the callback.
  * @param {AbortSignal | undefined} signal
  * @param {() => void} callback
  * @returns {() => void}

@@ -46,7 +46,7 @@ export async function callRequest(group, action, value, options, defaultNamespac
  */
 function pathSegment(what, value) {
   const segment = name(what, value);
-  // URL parsers resolve these even when they are percent-encoded.
+  // Reject dot segments, because URL parsers resolve them even when they are percent-encoded.
   if (segment === '.' || segment === '..') throw new TypeError(`${what} ${JSON.stringify(segment)} cannot be part of a URL`);
   return encodeURIComponent(segment);
 }

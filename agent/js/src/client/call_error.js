@@ -22,7 +22,7 @@ export class CallError extends Error {
   /** @param {Failure} failure */
   constructor({ message, outcome, reason = '', code = '', retryAfter, deviceId, node, stage, isUnreachable = false, payload, cause }) {
     super(`${reason && `${reason}: `}${message} (${outcome})`);
-    // Older browsers ignore the constructor's option `cause`.
+    // Define `cause` explicitly, because older browsers ignore that constructor option.
     Object.defineProperty(this, 'cause', { value: cause, writable: true, configurable: true });
     this.name = 'CallError';
     this.reason = reason;

@@ -18,7 +18,7 @@ export class Client {
   /**
    * @param {Addresses} urls
    * @param {ClientOptions} [options]
-   * @param {typeof fetch} [endlessFetch] used for streaming responses
+   * @param {typeof fetch} [endlessFetch] the `fetch` implementation for streaming responses
    */
   constructor(urls, options, endlessFetch) {
     const given = optionsOf('new Client()', options, CLIENT_OPTIONS);

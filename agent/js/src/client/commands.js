@@ -140,7 +140,7 @@ async function* commandsOf(changes) {
 
 /**
  * Converts a command to its public form.
- * @param {any} command in protobuf JSON
+ * @param {any} command the command as protobuf JSON
  * @returns {Command}
  */
 function commandOf({ command_id: id, group, device_id: deviceId, action, key, state, attempts = 0, max_attempts: maxAttempts, response, failure, ...times }) {

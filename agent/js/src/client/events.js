@@ -56,7 +56,7 @@ async function* eventsOf(messages) {
 
 /**
  * Converts an event to its public form.
- * @param {any} event in protobuf JSON
+ * @param {any} event the event as protobuf JSON
  */
 function eventOf({ device_id: deviceId, topic, payload, content_type: contentType = '', time, node, epoch, groups = [], disconnect_reason: why }) {
   const reason = why?.replace('DISCONNECT_REASON_', '');

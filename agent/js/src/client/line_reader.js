@@ -10,7 +10,7 @@ export class LineReader {
   /** Received bytes that were not scanned yet. @type {Uint8Array} */
   #unread = new Uint8Array();
 
-  /** @param {number} maxBytes of one line */
+  /** @param {number} maxBytes the maximum length of a line in bytes */
   constructor(maxBytes) {
     this.#maxBytes = maxBytes;
     this.#line = new ByteBuffer(maxBytes);

@@ -8,7 +8,7 @@ const encoder = new TextEncoder();
 
 /**
  * Builds the request for a unary method. All methods that this package uses are safe to retry.
- * @param {string} method such as `CommandService/GetCommand`
+ * @param {string} method the service and method name, such as `CommandService/GetCommand`
  * @param {object} message
  * @returns {Request<any>}
  */

@@ -49,7 +49,7 @@ export class Nodes {
   /**
    * @param {Addresses} urls
    * @param {ClientOptions} options
-   * @param {typeof fetch} [endlessFetch] used for streaming responses
+   * @param {typeof fetch} [endlessFetch] the `fetch` implementation for streaming responses
    */
   constructor(urls, options, endlessFetch) {
     this.#options = options;
@@ -174,7 +174,7 @@ export class Nodes {
       signal.addEventListener('abort', reject);
       fetchToken(this.#options.token).then(resolve, reject);
     });
-    // `Headers` would refuse it with a message that may quote the token.
+    // Reject the token here, because the error from `Headers` may quote it.
     if (/[\u0100-\uffff]/.test(token)) throw new TypeError('token contains characters that an HTTP header cannot carry');
     return token;
   }
@@ -183,7 +183,7 @@ export class Nodes {
    * True if a subscription that failed for lack of a valid token should be tried with another one.
    * @param {Request<unknown>} request
    * @param {CallError} error
-   * @param {number} attempts so far
+   * @param {number} attempts the number of attempts made so far
    */
   #mayReauthenticate({ isEndless, isReopened }, error, attempts) {
     if (!isEndless || error.reason !== 'UNAUTHENTICATED' || typeof this.#options.token !== 'function') return false;

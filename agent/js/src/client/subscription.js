@@ -28,7 +28,8 @@ export class Subscription {
    * @param {Nodes} nodes
    * @param {string} method
    * @param {object} message
-   * @param {{ timeout?: number, signal?: AbortSignal }} options `timeout` applies to each connect
+   * @param {{ timeout?: number, signal?: AbortSignal }} options the stream's options; `timeout` applies
+   *   each time the stream is opened
    */
   constructor(nodes, method, message, options) {
     this.#nodes = nodes;

@@ -19,7 +19,7 @@ export class Actions {
   /** @type {{ version: number, resolve: (isRegistered: boolean) => void }[]} */
   #waiters = [];
 
-  /** @param {unknown} source the option `actions` */
+  /** @param {unknown} source the value of the `actions` option */
   constructor(source) {
     this.#source = source;
     for (const [name, handler] of entriesOf('actions', source)) this.#set(name, handler);

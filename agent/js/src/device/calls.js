@@ -88,8 +88,8 @@ export class Calls {
   /**
    * @param {Actions} actions
    * @param {number} capacity
-   * @param {() => Connection | undefined} home returns the connection for results of calls whose
-   *   own connection was lost
+   * @param {() => Connection | undefined} home a function that returns the connection for results
+   *   of calls whose own connection was lost
    * @param {{ scope?: HandlerScope, onError?: OnError }} options
    */
   constructor(actions, capacity, home, { scope = new SynchronousScope(), onError }) {

@@ -139,7 +139,7 @@ export class Connection {
   /**
    * Sends a result, in chunks if it is large.
    * @param {import('./result_queue.js').WholeResult} result
-   * @param {() => void} [done] called once the last part has been handed to the socket
+   * @param {() => void} [done] a callback that runs once the last chunk is passed to the socket
    */
   reply(result, done) {
     this.queue.pushResult(result, done);

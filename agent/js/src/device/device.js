@@ -58,7 +58,7 @@ export class Device {
   /**
    * @param {import('../../index.js').Addresses} urls
    * @param {DeviceOptions} options
-   * @param {{ WebSocket?: WebSocketConstructor, scope?: HandlerScope }} [platform] replaces the defaults of browsers
+   * @param {{ WebSocket?: WebSocketConstructor, scope?: HandlerScope }} [platform] overrides for the browser defaults
    */
   constructor(urls, options, { WebSocket = globalThis.WebSocket, scope } = {}) {
     this.#options = readDeviceOptions(options, WebSocket);
@@ -100,7 +100,7 @@ export class Device {
    */
   emit(topic, value) {
     const sent = this.#emit(topic, value);
-    // Programs often ignore the promise, and an unhandled rejection would end a Node.js process.
+    // Log failures: callers often ignore the promise, and an unhandled rejection terminates Node.js.
     sent.catch((error) => logError('failed to emit an event', error));
     return sent;
   }

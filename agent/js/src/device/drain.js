@@ -1,8 +1,10 @@
 // Waits for running calls while a device closes.
 //
-// A handler that awaits `close()` would wait for itself. Its `close()` therefore resolves early: once all other calls have ended, or the
-// grace period has. It does so only after a short delay, because a handler may also start `close().then(exit)` without awaiting it and
-// return, and then the promise must not resolve before the reply is sent.
+// A handler that awaits `close()` would deadlock, because `close()` waits for that handler's call.
+// Inside a handler, `close()` therefore resolves early: when all other calls have ended or the
+// grace period has expired, plus `CLOSING_HANDLER_DELAY`. The delay covers a handler that starts
+// `close().then(exit)` and returns without awaiting it. In that case the promise must not resolve
+// before the reply is sent.
 /** @import { PendingCall, Run } from './calls.js' */
 import { CLOSE_TIMEOUT, CLOSING_HANDLER_DELAY, DURATION_MAX } from '../limits.js';
 
@@ -25,7 +27,8 @@ export class Drain {
   /**
    * Resolves when all calls have ended, or cancels them after the grace period.
    * @param {number} grace
-   * @param {boolean} mayMissClosers handlers may be awaiting `close()` undetected; they get one turn of the event loop to return
+   * @param {boolean} mayMissClosers whether handlers may be awaiting `close()` undetected; if so,
+   *   they get one turn of the event loop to return before they are aborted
    */
   async finish(grace, mayMissClosers) {
     const isIdle = () => !this.#calls.size;
@@ -41,7 +44,8 @@ export class Drain {
   }
 
   /**
-   * Waits on behalf of a handler that has called `close()`. Returns true if the handler is still running, and so presumably awaits it.
+   * Waits for the other calls after the handler of `run` has called `close()`. Returns true if that
+   * handler is still running afterwards, in which case it is assumed to be awaiting `close()`.
    * @param {Run} run
    */
   async isAwaitedBy(run) {
@@ -54,7 +58,10 @@ export class Drain {
     return !hasReturned();
   }
 
-  /** @param {PendingCall} call has been removed from the set */
+  /**
+   * Records that a call has ended, and rechecks the pending waits.
+   * @param {PendingCall} call the call, which must already be removed from `calls`
+   */
   ended(call) {
     this.#closers.delete(call);
     this.#notify();

@@ -22,7 +22,7 @@ export class EndedCalls {
    * @param {Uint8Array} token
    * @param {number} now
    * @param {number} keptFor
-   * @param {WholeResult} [result] buffered for replay after a reconnect
+   * @param {WholeResult} [result] the result to buffer for replay after a reconnect
    */
   add(token, now, keptFor, result) {
     this.#expire(now);

@@ -18,8 +18,9 @@ export class Servers {
 
   /**
    * @param {unknown} urls
-   * @param {boolean} canLearn false in a web page, whose Content-Security-Policy and local network
-   *   permissions cover only the configured addresses
+   * @param {boolean} canLearn whether to use addresses that nodes advertise; false in a web page,
+   *   whose Content-Security-Policy and local network permissions cover only the configured
+   *   addresses
    */
   constructor(urls, canLearn) {
     this.#own = baseUrls(urls, ['wss', 'ws', 'https', 'http']).map((url) => url.replace(/^http/, 'ws') + ATTACH_PATH);

@@ -18,7 +18,7 @@ export async function endlessFetch(url, { method = 'GET', headers, body, signal 
     (stream ?? socket)?.destroy();
     throw new Error(`unexpected HTTP ${status}`);
   } catch (cause) {
-    // The form in which `fetch` reports network errors and refused redirects.
+    // Throw the same error as `fetch` does for network failures and refused redirects.
     throw new TypeError('fetch failed', { cause });
   }
 }

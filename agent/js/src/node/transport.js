@@ -1,7 +1,9 @@
-// HTTP requests that `fetch` cannot make in Node.js: upgrades, and responses that may stay silent for more than five minutes.
+// Sends the HTTP requests that `fetch` does not support in Node.js: protocol upgrades, and
+// streaming responses that may be idle for more than five minutes.
 //
-// They take the same route as calls. If the process has replaced the dispatcher of `fetch`, as NODE_USE_ENV_PROXY and undici's
-// `setGlobalDispatcher` do, they go through that dispatcher. Otherwise they use the global agents of `node:http` and `node:https`.
+// These requests use the same proxy configuration as calls. If the process has replaced the
+// dispatcher of `fetch` (with `NODE_USE_ENV_PROXY` or undici's `setGlobalDispatcher`), they go
+// through that dispatcher. Otherwise they use the global agents of `node:http` and `node:https`.
 import { request as plain } from 'node:http';
 import { request as secure } from 'node:https';
 import { Socket } from 'node:net';
@@ -9,7 +11,10 @@ import { Readable } from 'node:stream';
 
 import { KEEPALIVE_INTERVAL } from '../limits.js';
 
-/** The key under which all copies of undici share the dispatcher. Its number versions the handler interface that is used below. */
+/**
+ * The key under which all copies of undici share the global dispatcher. The suffix is the version
+ * of the handler interface that `byDispatcher` implements.
+ */
 const GLOBAL_DISPATCHER = Symbol.for('undici.globalDispatcher.1');
 
 /**
@@ -18,7 +23,7 @@ const GLOBAL_DISPATCHER = Symbol.for('undici.globalDispatcher.1');
  * @property {Record<string, string>} headers
  * @property {Uint8Array} [body]
  * @property {string} [upgrade] the protocol to switch to
- * @property {AbortSignal} signal cancels the request, and the response body
+ * @property {AbortSignal} signal the signal that aborts the request and its response body
  */
 
 /**
@@ -44,9 +49,9 @@ export function send(url, request) {
 function byAgent(url, { method, headers, body, upgrade, signal }) {
   return new Promise((resolve, reject) => {
     const open = url.startsWith('https:') ? secure : plain;
-    // Global agents set an idle timeout; `timeout: 0` removes it.
+    // Pass `timeout: 0` to disable the idle timeout that the global agents set.
     const request = open(url, { method, headers: { ...headers, ...(upgrade ? { connection: 'Upgrade', upgrade } : { connection: 'close' }) }, signal, timeout: 0 });
-    // Detects a node that has lost power.
+    // Enable TCP keepalive to detect a node that disappears without closing the connection.
     request.on('socket', (socket) => socket instanceof Socket && socket.setKeepAlive(true, KEEPALIVE_INTERVAL));
     request.on('error', reject);
     request.on('response', (response) => resolve({ status: response.statusCode ?? 0, headers: response.headers, body: response }));
@@ -68,7 +73,7 @@ function byDispatcher(dispatcher, url, { method, headers, body, upgrade, signal 
   return new Promise((resolve, reject) => {
     /** @type {Readable | undefined} */
     let stream;
-    /** Set once there is a connection. @type {(() => void) | undefined} */
+    /** Aborts the request. Set while the request is connected. @type {(() => void) | undefined} */
     let abort;
     const cancel = () => {
       reject(signal.reason);
@@ -106,7 +111,7 @@ function byDispatcher(dispatcher, url, { method, headers, body, upgrade, signal 
   });
 }
 
-/** @param {Buffer[]} raw names and values, alternating */
+/** @param {Buffer[]} raw a flat list of alternating header names and values */
 function headersOf(raw) {
   return Object.fromEntries(raw.flatMap((name, at) => (at % 2 ? [] : [[String(name).toLowerCase(), String(raw[at + 1])]])));
 }

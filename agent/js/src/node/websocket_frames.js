@@ -39,7 +39,7 @@ export class FrameReader {
   /** A fragmented message whose last frame has not arrived. @type {{ opcode: number, buffer: ByteBuffer } | undefined} */
   #fragmented;
 
-  /** @param {number} maxBytes of a message */
+  /** @param {number} maxBytes the maximum size of a message in bytes */
   constructor(maxBytes) {
     this.#maxBytes = maxBytes;
   }

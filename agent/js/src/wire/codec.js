@@ -77,7 +77,7 @@ function write(of, message, parts) {
         size = write(kind === 'map' ? PAIR : /** @type {Table<any>} */ (kind), one, inner);
       }
       put([...varint(number * 8 + LENGTH), ...varint(size)]);
-      // Not spread: an Attach can have more parts than a function call can have arguments.
+      // Push in a loop, because spreading a large `Attach` would exceed the argument limit.
       for (const part of inner) parts.push(part);
       length += size;
     }
@@ -152,7 +152,7 @@ export function decode(of, bytes) {
 function set(message, { name, kind, many }, data) {
   if (kind === 'map') {
     const { key, value } = decode(PAIR, data);
-    // An assignment would drop the key `__proto__`.
+    // Use `defineProperty`, because an assignment would drop the key `__proto__`.
     Object.defineProperty(message[name], key, { value, enumerable: true, writable: true, configurable: true });
     return;
   }

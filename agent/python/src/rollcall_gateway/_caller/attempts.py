@@ -6,7 +6,7 @@ executes that step and sends back the `Response`, or `Broken` if there was none.
 Requests rotate over the nodes. If a node is unreachable and the request was not sent, the next node
 is tried immediately. Other retries use exponential backoff, and are limited by `limits.ATTEMPTS`,
 the deadline and a `RetryBudget`. A call that may have executed is retried only if it is idempotent.
-These are the rules of the Rust client, described in `docs/calling/grpc.md`.
+The retry rules are shared with the other clients and described in `docs/calling/calls.md`.
 """
 
 from __future__ import annotations
