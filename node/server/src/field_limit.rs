@@ -86,20 +86,20 @@ mod tests {
     }
 
     #[test]
-    fn a_payload_is_one_field_whatever_it_contains() {
+    fn payload_counts_as_one_field_regardless_of_content() {
         let payload = [0x0a, 0].repeat(MAX_FIELDS + 1).into();
         assert_eq!(check(CALL, &InvokeRequest { payload, ..Default::default() }.encode_to_vec()), Ok(()));
     }
 
     #[test]
-    fn nested_elements_count() {
+    fn nested_elements_count_against_limit() {
         let empty_frames = |count| packet(&[0x0a, 0].repeat(count));
         assert_eq!(check(STREAM, &empty_frames(MAX_FIELDS - 1)), Ok(()));
         assert_eq!(check(STREAM, &empty_frames(MAX_FIELDS)), Err(FieldLimitError::TooManyFields));
     }
 
     #[test]
-    fn a_field_cannot_hide_elements_beyond_the_end_of_its_parent() {
+    fn field_extending_beyond_its_parent_is_malformed() {
         let hidden = packet(&[0x0a, 0].repeat(MAX_FIELDS));
         let mut frame = Vec::new();
         put_bytes(1, &hidden, &mut frame);

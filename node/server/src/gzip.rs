@@ -137,7 +137,7 @@ pub(crate) mod tests {
 
     proptest! {
         #[test]
-        fn only_a_complete_message_within_the_limit_is_accepted(
+        fn only_complete_message_within_limit_is_accepted(
             data in prop::collection::vec(any::<u8>(), 1..5_000),
             cut: prop::sample::Index,
         ) {
@@ -156,7 +156,7 @@ pub(crate) mod tests {
     }
 
     #[test]
-    fn a_highly_compressed_message_is_refused_without_expanding_it() {
+    fn decompression_bomb_is_refused_without_expanding() {
         let message = gzip(&vec![0; 4 << 20]);
         let memory = allocation_counter::measure(|| {
             assert!(matches!(decompress(&message, 4_096), Err(DecompressError::TooLarge(4_096))));

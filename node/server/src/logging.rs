@@ -144,7 +144,7 @@ mod tests {
     }
 
     #[test]
-    fn filters_match_by_the_names_of_released_versions() {
+    fn filters_accept_module_names_of_released_versions() {
         assert!(enables!("warn,rollcall_node=debug", module_path!()));
         assert!(enables!("warn,rollcall_server=debug", module_path!()));
         assert!(enables!("warn,rollcall_node::grpc=debug", "rollcall_node::api::grpc::invoke"));
@@ -153,7 +153,7 @@ mod tests {
     }
 
     #[test]
-    fn no_filter_takes_the_record_of_acts_away() {
+    fn filters_cannot_disable_audit_log() {
         for filter in ["off", "warn", "info", "info,audit=off", ""] {
             let filter = parse(filter).unwrap().to_string();
             assert!(filter.contains("audit=info") && !filter.contains("audit=off"), "{filter}");

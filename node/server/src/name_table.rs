@@ -70,7 +70,7 @@ mod tests {
     }
 
     #[test]
-    fn idle_names_are_forgotten() {
+    fn idle_names_are_evicted() {
         let table = NameTable::new(SHARDS);
         fill(&table, false);
         assert!(known(&table) <= SHARDS);
@@ -79,7 +79,7 @@ mod tests {
     }
 
     #[test]
-    fn names_beyond_the_bound_share_a_value() {
+    fn excess_names_share_one_value() {
         let table = NameTable::new(SHARDS);
         fill(&table, true);
         assert!(known(&table) <= SHARDS);
@@ -87,7 +87,7 @@ mod tests {
     }
 
     #[test]
-    fn a_value_that_somebody_has_is_not_forgotten() {
+    fn referenced_value_is_not_evicted() {
         let table = NameTable::new(SHARDS);
         let held = table.get("held", |_| true);
         fill(&table, false);

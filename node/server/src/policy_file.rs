@@ -291,7 +291,7 @@ mod tests {
     "#;
 
     #[test]
-    fn a_file_is_read_and_written_whole() {
+    fn policies_round_trip_through_toml_and_json() {
         let read = super::read(&FILE.replace('\n', "\r\n")).unwrap();
         assert_eq!(read[0].default_timeout, Some(prost_types::Duration { seconds: 60, nanos: 500_000_000 }));
         assert_eq!(read[0].rules[0].when.as_ref().unwrap().percent, Some(5.0));
@@ -301,7 +301,7 @@ mod tests {
     }
 
     #[test]
-    fn a_star_means_all_groups_and_a_group_of_that_name_is_escaped() {
+    fn star_means_all_groups_and_literal_star_is_escaped() {
         assert_eq!(super::read("policies = [{ group = '*' }]").unwrap()[0].group, "");
         let policies =
             ["", "*", r"\*", r"\a"].map(|group| GroupPolicy { group: group.into(), ..Default::default() });
@@ -309,14 +309,14 @@ mod tests {
     }
 
     #[test]
-    fn text_that_is_unsafe_to_print_is_written_with_escapes() {
+    fn unprintable_characters_are_written_escaped() {
         let policies = [GroupPolicy { group: "\"a\u{202e}\u{85}\\".into(), ..Default::default() }];
         let written = write(&policies).unwrap();
         assert_eq!(super::read(&escape_lines(&written)).unwrap(), policies);
     }
 
     #[test]
-    fn quotas_take_sizes_and_are_written_exactly() {
+    fn quotas_accept_size_units_and_are_written_exactly() {
         let file = |quotas: &str| super::read(&format!("policies = [{{ quotas = {{ {quotas} }} }}]"));
         let quotas =
             "sample_bytes = '64MiB', command_bytes = '1MB', webhooks = 0, policies = '18446744073709551615'";
@@ -348,7 +348,7 @@ mod tests {
     }
 
     #[test]
-    fn a_problem_is_named_with_its_place() {
+    fn parse_error_includes_field_path() {
         for (good, bad, expected) in [
             ("group =", "groups =", "policies[0].groups is unknown; expected namespace, group"),
             (
@@ -368,12 +368,12 @@ mod tests {
             let said = super::read(&FILE.replace(good, bad)).expect_err(bad);
             assert!(said.starts_with(expected), "{said}");
         }
-        let said = super::read("[[policies]]\nrules = 5").expect_err("a number");
+        let said = super::read("[[policies]]\nrules = 5").expect_err("numeric `rules` should be rejected");
         assert!(said.starts_with("policies[0].rules must be a list"), "{said}");
     }
 
     #[test]
-    fn an_allow_for_an_empty_list_of_callers_is_refused() {
+    fn allow_rule_with_empty_caller_list_is_refused() {
         let error = super::read("policies = [{ rules = [{ name = 'a', allow = {}, when.callers = [] }] }]")
             .unwrap_err();
         assert!(error.starts_with("policies[0].rules[0].when.callers: an empty list"), "{error}");

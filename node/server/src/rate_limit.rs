@@ -155,17 +155,17 @@ mod tests {
     }
 
     #[test]
-    fn a_burst_passes_and_then_as_many_as_the_rate_allows() {
+    fn burst_is_admitted_then_rate_applies() {
         let rate = Rate::default();
         assert_eq!(passed(&rate, 0), 10);
         assert_eq!(passed(&rate, 3 * SECOND_NS / 10), 3);
         assert_eq!(passed(&rate, 60 * SECOND_NS), 10);
         assert_eq!(rate.take(10, RATE_BURST, 60 * SECOND_NS), Err(Duration::from_millis(100)));
-        assert_eq!(rate.take(0, RATE_BURST, 60 * SECOND_NS), Ok(()), "no limit");
+        assert_eq!(rate.take(0, RATE_BURST, 60 * SECOND_NS), Ok(()), "rate 0 should mean unlimited");
     }
 
     #[test]
-    fn a_caller_who_waits_as_long_as_it_was_told_is_served() {
+    fn retry_after_returned_delay_succeeds() {
         let rate = Rate::default();
         let mut now_ns = 0;
         for _ in 0..1_000 {
@@ -177,7 +177,7 @@ mod tests {
     }
 
     #[test]
-    fn what_was_done_elsewhere_counts_up_to_a_bound() {
+    fn remote_usage_is_charged_up_to_bound() {
         let (rate, most) = (Rate::default(), Duration::from_secs(5));
         rate.charge(15, 10, most, 0);
         assert_eq!(passed(&rate, 0), 0);

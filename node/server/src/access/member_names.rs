@@ -31,7 +31,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn an_entry_names_a_credential_with_its_kind() {
+    fn entry_must_include_credential_kind() {
         for entry in [
             "certificate:phone-1",
             "token:*",

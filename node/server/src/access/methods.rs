@@ -137,7 +137,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn every_answer_that_is_a_stream_ends_with_its_credential() {
+    fn every_response_stream_ends_with_its_credential() {
         let files = FileDescriptorSet::decode(FILE_DESCRIPTOR_SET).unwrap().file;
         // The peer API is authenticated by mutual TLS instead.
         for file in files.iter().filter(|file| file.package() != "rollcall.peer.v1") {
@@ -152,19 +152,19 @@ mod tests {
     }
 
     #[test]
-    fn no_name_of_a_method_is_out_of_date() {
+    fn listed_methods_exist_in_descriptors() {
         let text = include_str!("methods.rs").split_once("#[cfg(test)]").unwrap().0;
         let named = text.split('"').filter(|part| part.starts_with("/rollcall."));
         let known = String::from_utf8_lossy(FILE_DESCRIPTOR_SET);
         for path in named.filter(|path| path.len() > "/rollcall.".len()) {
             let (service, method) = path[1..].split_once('/').unwrap();
             let service = service.rsplit('.').next().unwrap();
-            assert!(known.contains(service) && known.contains(method), "{path} is no method");
+            assert!(known.contains(service) && known.contains(method), "{path} is not a known method");
         }
     }
 
     #[test]
-    fn what_nobody_thought_of_is_for_administrators() {
+    fn unlisted_methods_require_administer_permission() {
         assert_eq!(
             requirement("/rollcall.v1.ClusterService/Anything"),
             Requirement::Everywhere(Verb::Administer)
@@ -175,7 +175,7 @@ mod tests {
     }
 
     #[test]
-    fn what_has_no_limit_of_its_own_counts_as_a_request() {
+    fn methods_without_dedicated_limit_count_as_requests() {
         for path in [
             "RegistryService/ListDevices",
             "RegistryService/WatchDevices",
@@ -189,12 +189,12 @@ mod tests {
         }
         assert!(
             !requirement("/grpc.health.v1.Health/Check").is_no_call(),
-            "a prober would take it for an illness"
+            "health checks should not be rate limited"
         );
     }
 
     #[test]
-    fn a_caller_learns_the_methods_that_its_rules_permit() {
+    fn allowed_methods_follow_caller_permissions() {
         let nobody = allowed(&Identity::nobody());
         assert_eq!(nobody, ["rollcall.v1.ClusterService/WhoAmI"]);
         let everybody = allowed(&Identity::everybody());

@@ -202,7 +202,7 @@ mod tests {
     }
 
     #[test]
-    fn a_pattern_names_a_host_or_all_below_it() {
+    fn pattern_matches_host_or_its_subdomains() {
         let allows = |pattern: &str, origin: &str| origins(&[pattern]).allows(origin);
         for (pattern, origin) in [
             ("https://app.example.com", "https://app.example.com"),
@@ -243,7 +243,7 @@ mod tests {
     }
 
     #[test]
-    fn a_foreign_page_is_told_from_the_nodes_own_and_from_allowed_ones() {
+    fn only_same_origin_and_allowed_origins_are_trusted() {
         let foreign = Some(AccessDenied::ForeignPage);
         for (is_encrypted, host, origin, expected) in [
             (true, "n9.example.com:7400", "https://n9.example.com:7400", None),
@@ -263,7 +263,7 @@ mod tests {
     }
 
     #[test]
-    fn without_tls_a_page_cannot_have_its_own_name_lead_here() {
+    fn dns_rebinding_is_refused_without_tls() {
         let unknown = Some(AccessDenied::UnknownHost);
         assert_eq!(distrust(false, "evil.test:7400", Some("http://evil.test:7400")), unknown);
         assert_eq!(distrust(false, "evil.test:7400", None), unknown);
@@ -273,14 +273,14 @@ mod tests {
         assert_eq!(
             distrust(true, "evil.test", None),
             None,
-            "the certificate has the name, or the browser stops"
+            "with TLS, checking the host should be left to the browser"
         );
         let grpc = Request::post("http://rollcall.any/x").version(Version::HTTP_2).body(()).unwrap();
         assert_eq!(origins(&[]).distrust(&grpc), None);
     }
 
     #[test]
-    fn a_long_origin_takes_linear_work() {
+    fn long_origin_takes_linear_work() {
         let origins = Origins::new(vec![OriginPattern::parse("https://*.example.com").unwrap()], Vec::new());
         let origin = |labels| format!("https://{}example.com", "a.".repeat(labels));
         crate::scaling::assert_linear("origin", 20_000, origin, |origin| assert!(origins.allows(origin)));

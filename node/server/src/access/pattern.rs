@@ -64,7 +64,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn a_pattern_is_a_name_or_a_beginning() {
+    fn pattern_matches_exact_name_or_prefix() {
         let matches = |pattern: &str, name: &str| Pattern::read(pattern).unwrap().matches(name, "me");
         assert!(
             matches("*", "x")
@@ -74,10 +74,14 @@ mod tests {
         );
         assert!(!matches("sign", "sign-2") && !matches("sign*", "resign"));
         assert!(matches("{name}", "me") && !matches("{name}", "you"));
-        assert!(!Pattern::OwnName.matches("", ""), "nobody is nobody's own");
+        assert!(!Pattern::OwnName.matches("", ""), "empty name should not match the own-name pattern");
         let shown = |pattern: &str, own: &str| Pattern::read(pattern).unwrap().shown(own);
         assert_eq!(["*", "sign*", "sign", "{name}"].map(|it| shown(it, "me")), ["*", "sign*", "sign", "me"]);
-        assert_eq!(shown("{name}", "*.example.com"), "{name}", "a certificate's name is no pattern");
+        assert_eq!(
+            shown("{name}", "*.example.com"),
+            "{name}",
+            "certificate name should not be shown as a pattern"
+        );
         assert!(Pattern::read("").is_err() && Pattern::read("a*b").is_err() && Pattern::read("a**").is_err());
     }
 }

@@ -40,7 +40,7 @@ mod tests {
     use super::*;
 
     #[tokio::test(start_paused = true)]
-    async fn a_caller_who_asks_too_much_waits_and_others_do_not() {
+    async fn rate_limit_applies_per_caller() {
         let limiter = RequestRateLimiter::new(5);
         let answered = (0..100).filter(|_| limiter.take("greedy").is_ok()).count();
         assert_eq!(answered, 5);

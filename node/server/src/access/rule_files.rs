@@ -189,7 +189,7 @@ mod tests {
     };
 
     #[test]
-    fn a_bad_change_leaves_what_was_there_and_is_said_once() {
+    fn invalid_change_keeps_previous_rules_and_is_reported_once() {
         let folder = tempfile::tempdir().unwrap();
         let path = folder.path().join("access.toml");
         fs::write(&path, "").unwrap();
@@ -197,7 +197,7 @@ mod tests {
         assert_eq!(rules.refresh().unwrap(), Reloaded::Unchanged);
         fs::write(&path, "nonsense = 1").unwrap();
         assert!(rules.refresh().is_err());
-        assert_eq!(rules.refresh().unwrap(), Reloaded::Unchanged, "it was said");
+        assert_eq!(rules.refresh().unwrap(), Reloaded::Unchanged, "the error should be reported only once");
         fs::write(&path, "[[tokens]]\nname = \"a\"\nsha256 = \"short\"").unwrap();
         assert!(rules.refresh().is_err());
         assert!(rules.current().tokens.is_empty());
@@ -207,7 +207,7 @@ mod tests {
     }
 
     #[test]
-    fn what_is_stored_counts_instead_of_the_file_until_it_is_gone() {
+    fn stored_rules_override_file_until_removed() {
         let folder = tempfile::tempdir().unwrap();
         let path = folder.path().join("access.toml");
         let token = |name: &str| format!("[[tokens]]\nname = \"{name}\"\nsha256 = \"{}\"", "0a".repeat(32));
@@ -226,7 +226,7 @@ mod tests {
     }
 
     #[test]
-    fn a_name_without_its_kind_is_revoked_where_it_stands_and_refused_where_it_is_new() {
+    fn revocation_without_kind_applies_on_load_but_fails_check() {
         let folder = tempfile::tempdir().unwrap();
         let path = folder.path().join("access.toml");
         let secret = format!("{:x}", Sha256::digest(b"secret"));
@@ -251,11 +251,15 @@ mod tests {
                 "{revoked}"
             );
         }
-        assert_eq!(judged(rules("\"tokens:*\"")).0.as_deref(), Some("token:shop"), "not everybody");
+        assert_eq!(
+            judged(rules("\"tokens:*\"")).0.as_deref(),
+            Some("token:shop"),
+            "wildcard with an unknown kind should not revoke every identity"
+        );
     }
 
     #[test]
-    fn what_is_wrong_is_said_with_its_line() {
+    fn parse_error_includes_line_number() {
         let folder = tempfile::tempdir().unwrap();
         let path = folder.path().join("access.toml");
         fs::write(&path, "").unwrap();
@@ -264,7 +268,7 @@ mod tests {
     }
 
     #[test]
-    fn an_issuer_whose_keys_were_not_fetched_yet_is_there_and_lets_nobody_in() {
+    fn issuer_loads_before_fetch_and_rejects_invalid_key_sources() {
         let folder = tempfile::tempdir().unwrap();
         let path = folder.path().join("access.toml");
         let issuer = |keys: &str| {
@@ -274,9 +278,9 @@ mod tests {
         let rules = RuleFiles::load(path.clone()).unwrap();
         assert_eq!(rules.urls()[0].url, "https://issuer.test/keys");
         assert!(rules.fetched("https://issuer.test/keys", Bytes::from_static(b"{\"keys\": []}")));
-        assert!(rules.refresh().is_err(), "a set without a key is no key set");
+        assert!(rules.refresh().is_err(), "empty key set should be rejected");
         fs::write(&path, issuer("http://issuer.test/keys")).unwrap();
-        assert!(rules.refresh().is_err(), "keys in plain text are anybody's");
+        assert!(rules.refresh().is_err(), "plaintext key URL should be rejected");
         fs::write(&path, issuer("no-such-file.json")).unwrap();
         assert!(rules.refresh().is_err());
     }

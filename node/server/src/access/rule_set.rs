@@ -191,17 +191,17 @@ mod tests {
     }
 
     #[test]
-    fn callers_without_credentials_are_admitted_by_the_exact_word_alone() {
+    fn only_literal_anyone_matches_anonymous_callers() {
         assert!(is_in("anyone", ANYONE) && is_in("anyone", "token:shop"));
         for members in ["*", "a*", "any*", "anyone*"] {
-            assert!(!is_in(members, ANYONE), "{members} lets strangers in");
+            assert!(!is_in(members, ANYONE), "{members} should not match anonymous callers");
         }
         assert!(is_in("*", "token:shop") && is_in("token:*", "token:shop"));
         assert!(!is_in("a*", "token:shop") && !is_in("jwt:*", "token:shop"));
     }
 
     #[test]
-    fn a_role_for_all_is_none_for_callers_without_credentials() {
+    fn wildcard_role_excludes_anonymous_callers() {
         let role = |members: &str| Role {
             name: "all".to_owned(),
             members: vec![Pattern::read(members).unwrap()],

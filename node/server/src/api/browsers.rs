@@ -109,7 +109,7 @@ mod tests {
     }
 
     #[tokio::test]
-    async fn a_listed_page_may_send_and_read_everything() {
+    async fn allowed_origin_receives_cors_headers() {
         let page = Some("http://localhost:5173");
         let preflight = answer(Method::OPTIONS, page).await;
         assert_eq!(preflight.status(), StatusCode::NO_CONTENT);
@@ -123,7 +123,7 @@ mod tests {
     }
 
     #[tokio::test]
-    async fn other_pages_learn_nothing_and_no_response_is_a_page() {
+    async fn other_origins_get_no_cors_and_responses_are_sandboxed() {
         assert_eq!(answer(Method::OPTIONS, Some("https://evil.test")).await.status(), StatusCode::FORBIDDEN);
         for origin in [None, Some("https://evil.test"), Some("null")] {
             let response = answer(Method::POST, origin).await;

@@ -79,7 +79,7 @@ mod tests {
 
     proptest! {
         #[test]
-        fn any_text_comes_back_as_it_was(text in any::<String>()) {
+        fn arbitrary_string_round_trips(text in any::<String>()) {
             prop_assert_eq!(decode(value(&text).as_bytes()), Some(text.clone()));
             let name = name("rollcall-meta-", &text).unwrap();
             let len = name.as_str().len() - "rollcall-meta-".len() + value(&text).len();
@@ -90,7 +90,7 @@ mod tests {
     }
 
     #[test]
-    fn plain_text_stays_plain() {
+    fn only_unsafe_characters_are_escaped() {
         assert_eq!(value("phone-1 (old); q=\"1\""), "phone-1 (old); q=\"1\"");
         assert_eq!(value("a\r\nset-cookie: b"), "a%0D%0Aset-cookie: b");
         assert_eq!(name("x-", "Trace Id").unwrap(), "x-trace%20id");

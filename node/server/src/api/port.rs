@@ -120,7 +120,7 @@ mod tests {
     }
 
     #[tokio::test]
-    async fn grpc_is_told_from_all_other_requests() {
+    async fn grpc_is_distinguished_from_other_requests() {
         let ok = |body: &str| (StatusCode::OK, body.to_owned());
         for kind in [
             "application/grpc",

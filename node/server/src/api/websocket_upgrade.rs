@@ -189,7 +189,7 @@ mod tests {
     }
 
     #[test]
-    fn a_key_is_answered_as_in_the_example_of_the_rfc() {
+    fn accept_key_matches_rfc_example() {
         let accepted = accept(&mut handshake(AUTHORIZATION, "")).unwrap();
         let response = accepted.response(None);
         assert_eq!(response.status(), StatusCode::SWITCHING_PROTOCOLS);
@@ -198,7 +198,7 @@ mod tests {
     }
 
     #[test]
-    fn a_request_that_is_no_handshake_is_refused_with_the_reason() {
+    fn invalid_handshake_is_refused_with_reason() {
         for (header, value, refused) in [
             (CONNECTION, "close", Refused::NoUpgrade),
             (UPGRADE, "h2c", Refused::NoUpgrade),
@@ -216,17 +216,20 @@ mod tests {
     }
 
     #[test]
-    fn a_token_may_be_a_subprotocol() {
+    fn token_is_accepted_as_subprotocol() {
         let offered = format!("{SUBPROTOCOL}, {TOKEN_PREFIX}{}", URL_SAFE_NO_PAD.encode("secret?>"));
         let mut request = handshake(SEC_WEBSOCKET_PROTOCOL, &offered);
         let accepted = accept(&mut request).unwrap();
         assert_eq!(request.headers()[AUTHORIZATION], "Bearer secret?>");
         assert!(request.headers()[AUTHORIZATION].is_sensitive());
-        assert!(!format!("{:?}", accepted.response(None)).contains(TOKEN_PREFIX), "it is never answered");
+        assert!(
+            !format!("{:?}", accepted.response(None)).contains(TOKEN_PREFIX),
+            "response should not echo the token"
+        );
     }
 
     #[test]
-    fn a_header_counts_before_a_subprotocol_and_what_is_no_token_counts_as_a_wrong_one() {
+    fn header_overrides_subprotocol_and_malformed_token_becomes_empty() {
         let offered = format!("{SUBPROTOCOL}, {TOKEN_PREFIX}*");
         let mut request = handshake(SEC_WEBSOCKET_PROTOCOL, &offered);
         request.headers_mut().insert(AUTHORIZATION, HeaderValue::from_static("Bearer ours"));

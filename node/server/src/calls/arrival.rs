@@ -61,7 +61,7 @@ mod tests {
     }
 
     #[test]
-    fn the_shortest_of_the_transports_deadline_timeout_and_maximum_counts() {
+    fn budget_is_minimum_of_deadline_timeout_and_maximum() {
         assert_eq!(budget(None, None), Duration::from_secs(30));
         assert_eq!(budget(None, Some(5)), Duration::from_secs(5));
         assert_eq!(budget(None, Some(60)), Duration::from_secs(60));
@@ -73,7 +73,7 @@ mod tests {
     }
 
     #[test]
-    fn a_short_deadline_loses_only_a_share() {
+    fn short_deadline_gets_proportional_slack() {
         let arrival = Arrival::now(Some(Duration::from_millis(100)));
         assert_eq!(arrival.call_deadline(None, &limits()) - arrival.at, Duration::from_millis(95));
     }

@@ -135,7 +135,7 @@ mod tests {
     }
 
     #[tokio::test(start_paused = true)]
-    async fn a_caller_who_is_refused_costs_the_group_nothing() {
+    async fn refused_call_does_not_consume_group_rate() {
         let limits = RateLimits { caller_per_second: 2, group_per_second: 3, ..RateLimits::default() };
         let limiter = CallLimiter::new(limits);
         let call = |caller: &Identity, group: &str| {
@@ -144,17 +144,20 @@ mod tests {
         let (greedy, other) = (named("greedy"), named("other"));
         assert!(call(&greedy, "sign").is_ok() && call(&greedy, "sign").is_ok());
         for _ in 0..9 {
-            let refused = call(&greedy, "sign").expect_err("more than its rate");
+            let refused = call(&greedy, "sign").expect_err("call beyond the caller rate should be refused");
             assert!(refused.message.contains("`caller_rate`"), "{refused:?}");
         }
         assert!(call(&other, "sign").is_ok());
-        let refused = call(&other, "sign").expect_err("the group's fourth");
+        let refused = call(&other, "sign").expect_err("fourth call to the group should be refused");
         assert!(refused.message.contains("`group_rate`") && refused.retry_after.is_some(), "{refused:?}");
-        assert!(call(&named("third"), "").is_ok(), "a call of no group counts for none");
+        assert!(
+            call(&named("third"), "").is_ok(),
+            "call without a group should not count against a group rate"
+        );
     }
 
     #[tokio::test(start_paused = true)]
-    async fn a_call_that_another_limit_refuses_does_not_consume_the_caller_rate() {
+    async fn call_refused_by_other_limit_does_not_consume_caller_rate() {
         let limits = RateLimits { caller_per_second: 2, caller_in_flight: 1, group_per_second: 1 };
         let (limiter, caller) = (CallLimiter::new(limits), named("shop"));
         let mut calls = CallsInFlight::default();
@@ -186,7 +189,7 @@ mod tests {
     }
 
     #[test]
-    fn without_a_limit_nobody_is_remembered() {
+    fn callers_are_not_tracked_without_limit() {
         assert!(CallLimiter::new(RateLimits::default()).tables.is_none());
         let limiter = CallLimiter::new(RateLimits { group_per_second: 1, ..RateLimits::default() });
         let mut calls = CallsInFlight::default();

@@ -39,7 +39,7 @@ mod tests {
 
     /// gRPC-specific code must stay in `api`, so that other transports can share these modules.
     #[test]
-    fn calls_access_and_events_know_no_transport() {
+    fn calls_access_and_events_are_transport_independent() {
         let source = Path::new(env!("CARGO_MANIFEST_DIR")).join("src");
         let mut folders = ["calls", "access", "events"].map(|folder| source.join(folder)).to_vec();
         let mut files = 0;
@@ -57,9 +57,14 @@ mod tests {
                     code.contains(concat!("ton", "ic"))
                 };
                 let line = text.lines().position(names_it);
-                assert_eq!(line, None, "{}, counted from 0", path.display());
+                assert_eq!(
+                    line,
+                    None,
+                    "{} refers to the gRPC library (line index starts at 0)",
+                    path.display()
+                );
             }
         }
-        assert!(files > 20, "the folders are elsewhere");
+        assert!(files > 20, "too few source files found; the directories may have moved");
     }
 }

@@ -82,7 +82,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn a_group_may_have_a_capacity_of_its_own() {
+    fn group_capacity_overrides_default() {
         let capacity = GroupCapacity::parse("15, frida=1,a=b=2").unwrap();
         assert_eq!(["phones", "frida", "a=b"].map(|group| capacity.of(group)), [15, 1, 2]);
         for wrong in ["", "0", "frida=1", "15,frida", "15,frida=0", "65537", "1,a=1,a=2"] {

@@ -136,7 +136,7 @@ mod tests {
     }
 
     #[test]
-    fn an_address_is_allowed_with_all_that_is_below_it() {
+    fn allowed_prefix_covers_its_subpaths() {
         for (prefix, url) in [
             ("https://h.test", "https://h.test/"),
             ("https://h.test", "https://H.TEST:443/any?query=1"),
@@ -162,7 +162,7 @@ mod tests {
     }
 
     #[test]
-    fn a_redacted_url_shows_only_its_server_and_cannot_be_stored() {
+    fn redacted_url_shows_only_origin_and_cannot_be_stored() {
         for text in ["https://h.test:8443/T0/secret", "https://h.test:8443?token=secret"] {
             assert_eq!(redacted(text), "https://h.test:8443/<redacted>");
             assert!(WebhookUrl::parse(&redacted(text)).is_err_and(|problem| problem.contains("administer")));
@@ -174,7 +174,7 @@ mod tests {
     }
 
     #[test]
-    fn a_url_that_can_be_read_in_two_ways_is_none() {
+    fn ambiguous_url_is_rejected() {
         for text in [
             "",
             "/in",

@@ -288,7 +288,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn only_what_another_attempt_may_change_is_tried_again() {
+    fn only_transient_failures_are_retried() {
         for outcome in Outcome::ALL {
             let lost = Failure::new(Reason::DeviceLost, outcome, "");
             assert_eq!(is_final(&lost), outcome == Outcome::Executed);
@@ -298,7 +298,7 @@ mod tests {
     }
 
     #[test]
-    fn the_backoff_grows_up_to_a_minute() {
+    fn backoff_doubles_up_to_one_minute() {
         let seconds = |attempt| backoff(attempt).as_secs();
         assert_eq!([1, 2, 3, 6, 7, 100].map(seconds), [1, 2, 4, 32, 60, 60]);
     }

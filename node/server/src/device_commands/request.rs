@@ -124,19 +124,19 @@ mod tests {
     }
 
     fn problem(request: &CommandRequest) -> String {
-        request.check(UnixMillis(1)).expect_err("a problem").field.into_owned()
+        request.check(UnixMillis(1)).expect_err("request should be rejected").field.into_owned()
     }
 
     #[test]
-    fn what_is_absent_has_its_default() {
-        let stored = request().check(UnixMillis(1_000)).expect("it is fine");
+    fn absent_fields_get_defaults() {
+        let stored = request().check(UnixMillis(1_000)).expect("request should be valid");
         assert_eq!((stored.namespace.as_str(), stored.max_attempts, stored.key.len()), ("default", 10, 24));
         assert_eq!(stored.expires_at.0 - stored.created_at.0, 86_400_000);
-        assert_ne!(stored.key, request().check(UnixMillis(1_000)).expect("it is fine").key);
+        assert_ne!(stored.key, request().check(UnixMillis(1_000)).expect("request should be valid").key);
     }
 
     #[test]
-    fn what_cannot_be_kept_is_refused_by_its_field() {
+    fn invalid_request_error_names_the_field() {
         let second = Duration::from_secs(1);
         assert_eq!(problem(&CommandRequest::default()), "group");
         assert_eq!(problem(&CommandRequest { action: String::new(), ..request() }), "action");

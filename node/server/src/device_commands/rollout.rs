@@ -140,7 +140,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn a_larger_wave_contains_a_smaller_one_and_each_key_has_its_own() {
+    fn waves_are_nested_and_differ_per_key() {
         let wave = |key: &str, percent: f64| -> Vec<u32> {
             (0..2_000).filter(|number| is_in_wave(key, &format!("kiosk-{number}"), percent)).collect()
         };

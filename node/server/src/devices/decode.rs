@@ -44,7 +44,7 @@ mod tests {
     }
 
     #[test]
-    fn a_frame_with_too_many_list_elements_is_refused() {
+    fn frame_with_too_many_list_elements_is_refused() {
         assert!(decode_frame(update(MAX_FIELDS)).unwrap_err().contains("list elements"));
     }
 }

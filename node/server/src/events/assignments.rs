@@ -75,7 +75,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn only_the_recent_duties_of_a_dead_node_pass_on() {
+    fn only_recent_assignments_of_dead_node_are_taken_over() {
         let mut assignments = Assignments::new();
         assignments.assign("old", Some(NodeId(1)), UnixMillis(0));
         assignments.assign("recent", Some(NodeId(1)), UnixMillis(5_000));
@@ -87,7 +87,7 @@ mod tests {
     }
 
     #[test]
-    fn a_duty_without_a_publisher_waits_however_long_the_cluster_is_down() {
+    fn assignment_without_publisher_never_expires() {
         let mut assignments = Assignments::new();
         assignments.assign("first", None, UnixMillis(0));
         assignments.assign("second", None, UnixMillis(1_000 * CONFIRMED_AFTER_MS));

@@ -61,7 +61,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn neither_many_small_events_nor_a_few_large_ones_pass_the_bounds() {
+    fn buffer_enforces_event_and_byte_limits() {
         let mut buffer = Buffer::new(Bounds { events: 3, bytes: 10 });
         let add = |buffer: &mut Buffer<usize>, bytes| {
             let has_room = buffer.has_room(bytes);

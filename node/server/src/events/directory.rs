@@ -129,7 +129,7 @@ mod tests {
     }
 
     #[test]
-    fn each_subscriber_gets_every_event_or_learns_of_its_loss() {
+    fn each_event_is_delivered_or_reported_lost() {
         let mailboxes = [(); 2].map(|()| Arc::new(Mailbox::new(HubHandles::default())));
         let subscribers = Subscribers::new(false, mailboxes.to_vec(), 0);
         let event = EncodedEvent::from(Bytes::from_static(b"event"));
@@ -145,7 +145,7 @@ mod tests {
     }
 
     #[test]
-    fn in_a_queue_a_slow_subscriber_leaves_its_events_to_the_others() {
+    fn queue_skips_subscriber_with_full_mailbox() {
         let mailboxes = [(); 3].map(|()| Arc::new(Mailbox::new(HubHandles::default())));
         let subscribers = Subscribers::new(true, mailboxes.to_vec(), 0);
         let event = EncodedEvent::from(Bytes::from_static(b"event"));

@@ -65,7 +65,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn a_star_at_the_end_stands_for_any_rest() {
+    fn trailing_star_matches_any_suffix() {
         let matches =
             |topic: &str, event| Interest { topic: topic.into(), ..Interest::default() }.is_about(event);
         for (topic, event) in

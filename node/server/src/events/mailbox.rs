@@ -171,7 +171,7 @@ mod tests {
     }
 
     #[test]
-    fn hanging_subscribers_of_one_namespace_leave_memory_for_the_others() {
+    fn stalled_subscribers_leave_memory_for_other_namespaces() {
         const EVENT_BYTES: usize = 64 * 1024;
         let event = EncodedEvent::from(Bytes::from(vec![0; EVENT_BYTES]));
         let fill = |budget: &mut Budget, namespace| {
@@ -193,7 +193,7 @@ mod tests {
     }
 
     #[test]
-    fn a_subscriber_learns_where_events_are_missing_and_how_many() {
+    fn subscriber_receives_position_and_size_of_gap() {
         let (mailbox, event) =
             (Mailbox::new(HubHandles::default()), EncodedEvent::from(Bytes::from_static(b"event")));
         let mut lost = 0;
@@ -209,7 +209,11 @@ mod tests {
         for _ in 1..SUBSCRIBER_EVENTS {
             assert_eq!(next(&mailbox), Some((0, Some(5))));
         }
-        assert_eq!(next(&mailbox), Some((3, Some(5))), "the gap is before the event that came after it");
+        assert_eq!(
+            next(&mailbox),
+            Some((3, Some(5))),
+            "loss should be reported with the first event after the gap"
+        );
         mailbox.lose(2);
         assert_eq!([next(&mailbox), next(&mailbox)], [Some((2, None)), None]);
     }

@@ -152,7 +152,7 @@ mod tests {
     }
 
     #[test]
-    fn what_a_slow_node_loses_is_counted_for_each_interest_and_told_where_it_is_missing() {
+    fn losses_are_counted_per_interest_and_reported_at_gap() {
         let outbox = NodeOutbox::new();
         let [one, other] = [InterestId(1), InterestId(2)];
         for _ in 0..RELAY_EVENTS {
@@ -160,7 +160,11 @@ mod tests {
         }
         assert!(!outbox.add(vec![one, other], &EVENT));
         assert!(!outbox.add(vec![one], &EVENT));
-        assert_eq!(next(&outbox), Some((RELAY_MESSAGE_EVENTS, Losses::new())), "these came before the gap");
+        assert_eq!(
+            next(&outbox),
+            Some((RELAY_MESSAGE_EVENTS, Losses::new())),
+            "events before the gap should carry no losses"
+        );
         assert!(outbox.add(vec![one], &EVENT) && outbox.add(vec![other], &EVENT));
         for _ in 1..RELAY_EVENTS / RELAY_MESSAGE_EVENTS {
             assert_eq!(next(&outbox), Some((RELAY_MESSAGE_EVENTS, Losses::new())));
@@ -170,7 +174,7 @@ mod tests {
     }
 
     #[test]
-    fn a_message_ends_at_a_gap_and_the_last_one_is_told_alone() {
+    fn message_ends_at_gap_and_trailing_loss_is_sent_alone() {
         let (outbox, one) = (NodeOutbox::new(), InterestId(1));
         let fill = || (0..=RELAY_EVENTS).take_while(|_| outbox.add(vec![one], &EVENT)).count();
         assert_eq!(fill(), RELAY_EVENTS);
@@ -184,11 +188,11 @@ mod tests {
     }
 
     #[test]
-    fn the_names_of_many_interests_count_as_well() {
+    fn interest_ids_count_against_byte_limit() {
         let outbox = NodeOutbox::new();
         let interests: Vec<_> = (0..1_000).map(InterestId).collect();
         let added = (0..RELAY_EVENTS).take_while(|_| outbox.add(interests.clone(), &EVENT)).count();
         assert_eq!(added, RELAY_BYTES / (8 * interests.len() + EVENT.len()));
-        assert!(!outbox.add(Vec::new(), &EVENT), "it would have room without the losses before it");
+        assert!(!outbox.add(Vec::new(), &EVENT), "pending losses should count against the byte limit");
     }
 }

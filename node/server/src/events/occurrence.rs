@@ -89,9 +89,9 @@ mod tests {
     use super::*;
 
     #[test]
-    fn an_encoded_event_equals_the_generated_message() {
+    fn encoded_event_matches_generated_message() {
         let time = Timestamp { seconds: 1_800_000_000, nanos: 5 };
-        let reason = DisconnectReason::try_from(1).expect("there is such a reason");
+        let reason = DisconnectReason::try_from(1).expect("disconnect reason 1 should exist");
         for (payload, content_type, disconnect_reason) in
             [(vec![7; 300], "text/plain", DisconnectReason::Unspecified), (Vec::new(), "", reason)]
         {

@@ -60,7 +60,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn a_topic_filter_that_would_silently_match_nothing_is_refused() {
+    fn topic_filter_that_cannot_match_is_refused() {
         for topic in
             ["", "*", "door", "door.*", "c++", "room#1", "a>b", "rollcall.*", "rollcall.dis*", CONNECTED]
         {

@@ -372,13 +372,17 @@ mod tests {
     }
 
     #[test]
-    fn one_of_the_nodes_that_stay_speaks_for_a_lost_one() {
+    fn successor_of_lost_node_prefers_other_staying_nodes() {
         let successor = |nodes: &[_], of| successor(nodes, NodeId(of)).map(|node| node.0);
         let nodes = [node(3, true, false), node(1, false, false), node(2, true, true), node(4, true, false)];
         assert_eq!(successor(&nodes, 1), Some(3));
-        assert_eq!(successor(&nodes, 3), Some(4), "it may be up again already");
-        assert_eq!(successor(&nodes[1..3], 1), Some(2), "one that is about to stop, if there is no other");
-        assert_eq!(successor(&nodes[..1], 3), Some(3), "it was alone");
+        assert_eq!(
+            successor(&nodes, 3),
+            Some(4),
+            "another node should be preferred even if the lost node is up again"
+        );
+        assert_eq!(successor(&nodes[1..3], 1), Some(2), "draining node should be chosen if no other is up");
+        assert_eq!(successor(&nodes[..1], 3), Some(3), "sole node should be its own successor");
         assert_eq!(successor(&nodes[1..2], 1), None);
     }
 }

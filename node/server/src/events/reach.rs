@@ -40,9 +40,9 @@ mod tests {
     use super::*;
 
     #[test]
-    fn a_subscription_waits_for_each_node_that_may_answer_and_for_no_other() {
+    fn subscription_waits_only_for_reachable_nodes() {
         let mut nodes = ReachedNodes::default();
-        assert!(nodes.know(1), "this node is alone");
+        assert!(nodes.know(1), "node without peers should not wait");
         nodes.set(NodeId(2), Acknowledged::Knows(0));
         nodes.set(NodeId(3), Acknowledged::Knows(1));
         assert!(!nodes.know(1));

@@ -203,7 +203,7 @@ mod tests {
     }
 
     #[test]
-    fn other_nodes_are_told_of_interests_and_not_of_subscribers() {
+    fn interests_are_advertised_instead_of_individual_subscribers() {
         let mut registrations = Registrations::default();
         let mailboxes: Vec<_> = (0..5).map(|_| mailbox()).collect();
         for (mailbox, (topic, queue)) in
@@ -219,11 +219,11 @@ mod tests {
         assert_eq!(wanted(&registrations), [(1, "door".into(), 1), (2, "light".into(), 1)]);
         registrations.remove(&interest("door", ""), &mailboxes[1]);
         assert_eq!(registrations.add(interest("door", ""), Arc::clone(&mailboxes[1]), None), Ok(()));
-        assert_eq!(wanted(&registrations)[0].0, 4, "an id is never used twice");
+        assert_eq!(wanted(&registrations)[0].0, 4, "interest IDs should not be reused");
     }
 
     #[test]
-    fn each_subscriber_of_a_queue_gets_events_though_the_directory_is_new_for_each() {
+    fn queue_reaches_all_subscribers_across_directory_rebuilds() {
         let mut registrations = Registrations::default();
         let mailboxes = [(); 2].map(|()| mailbox());
         for mailbox in &mailboxes {
@@ -248,7 +248,7 @@ mod tests {
     }
 
     #[test]
-    fn each_namespace_gets_its_quota_or_a_fair_share_of_the_subscribers() {
+    fn namespace_subscribers_are_limited_by_quota_or_fair_share() {
         let mut registrations = Registrations::default();
         let of = |namespace: &str| Interest { namespace: namespace.into(), ..Interest::default() };
         let first = mailbox();
@@ -274,7 +274,7 @@ mod tests {
     }
 
     #[test]
-    fn the_end_of_an_older_stream_does_not_end_the_newer_one() {
+    fn closing_older_stream_keeps_newer_one() {
         let mut registrations = Registrations::default();
         let [older, newer] = [(); 2].map(|()| Arc::new(NodeOutbox::new()));
         registrations.set_node(NodeId(2), Arc::clone(&older), Vec::new());

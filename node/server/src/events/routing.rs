@@ -217,7 +217,7 @@ mod tests {
     }
 
     #[test]
-    fn each_node_gets_an_event_once_with_all_interests_that_it_meets() {
+    fn event_is_routed_once_per_node_with_matching_interests() {
         let labelled = |value: &str| Interest {
             labels: vec![("site".into(), value.into())],
             ..interest("phones", "", "")
@@ -241,7 +241,7 @@ mod tests {
     }
 
     #[test]
-    fn a_queue_gives_each_event_to_one_node_by_the_number_of_its_subscribers() {
+    fn queue_weights_nodes_by_subscriber_count() {
         let queue = || interest("phones", "door", "workers");
         let claims = [(Holder::Here, claim(1, queue(), 1)), (Holder::Node(NodeId(2)), claim(5, queue(), 3))];
         let table = RoutingTable::new(claims.iter().map(|(holder, claim)| (*holder, claim)), 0);
@@ -256,7 +256,7 @@ mod tests {
     }
 
     #[test]
-    fn a_queue_avoids_nodes_without_an_available_member_unless_there_is_no_other() {
+    fn queue_prefers_nodes_with_available_members() {
         let shares = |members: [u32; 2], backlogged: u64| {
             let claims = members.map(|members| claim(1, interest("phones", "door", "workers"), members));
             let table =

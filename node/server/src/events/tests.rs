@@ -72,10 +72,10 @@ impl Relay<'_> {
 }
 
 #[test]
-fn a_node_gets_an_event_once_for_all_its_subscribers() {
+fn event_is_relayed_once_for_all_subscribers_of_node() {
     let (n1, n2) = (EventHub::new("n1"), EventHub::new("n2"));
     let relay = Relay { from: &n1, to: &n2, outbox: Arc::new(NodeOutbox::new()) };
-    let subscribe = |topic| n2.subscribe(interest(topic, ""), None).expect("there is room");
+    let subscribe = |topic| n2.subscribe(interest(topic, ""), None).expect("subscription should be accepted");
     let mut all = [subscribe("door"), subscribe("door"), subscribe("do*")];
     let mut other = subscribe("light");
     relay.tell();
@@ -92,15 +92,16 @@ fn a_node_gets_an_event_once_for_all_its_subscribers() {
     drop((all, other));
     relay.tell();
     say(&n1, "door");
-    assert_eq!(relay.carry(), 0, "nobody listens any more");
+    assert_eq!(relay.carry(), 0, "event without subscribers should not be relayed");
 }
 
 #[test]
-fn a_queue_on_two_nodes_gets_each_event_once() {
+fn queue_across_two_nodes_receives_each_event_once() {
     let (n1, n2) = (EventHub::new("n1"), EventHub::new("n2"));
     let relay = Relay { from: &n1, to: &n2, outbox: Arc::new(NodeOutbox::new()) };
-    let mut here = n1.subscribe(interest("door", "alarms"), None).expect("there is room");
-    let mut there = [(); 2].map(|()| n2.subscribe(interest("door", "alarms"), None).expect("there is room"));
+    let mut here = n1.subscribe(interest("door", "alarms"), None).expect("subscription should be accepted");
+    let mut there = [(); 2]
+        .map(|()| n2.subscribe(interest("door", "alarms"), None).expect("subscription should be accepted"));
     relay.tell();
     for _ in 0..30 {
         say(&n1, "door");
@@ -111,9 +112,10 @@ fn a_queue_on_two_nodes_gets_each_event_once() {
 }
 
 #[test]
-fn a_subscription_that_has_ended_gives_what_waits_and_no_more() {
+fn ended_subscription_yields_only_buffered_events() {
     let hub = EventHub::new("n1");
-    let mut subscription = hub.subscribe(interest("door", ""), None).expect("there is room");
+    let mut subscription =
+        hub.subscribe(interest("door", ""), None).expect("subscription should be accepted");
     say(&hub, "door");
     subscription.end();
     say(&hub, "door");
@@ -121,7 +123,7 @@ fn a_subscription_that_has_ended_gives_what_waits_and_no_more() {
 }
 
 #[test]
-fn a_tap_gets_the_events_of_its_own_node_alone() {
+fn tap_receives_only_local_events() {
     let (n1, n2) = (EventHub::new("n1"), EventHub::new("n2"));
     let relay = Relay { from: &n1, to: &n2, outbox: Arc::new(NodeOutbox::new()) };
     let mut taps = [&n1, &n2].map(|hub| {
@@ -137,7 +139,7 @@ fn a_tap_gets_the_events_of_its_own_node_alone() {
 }
 
 #[test]
-fn a_tap_keeps_its_events_when_its_interest_changes() {
+fn tap_keeps_buffered_events_when_interest_changes() {
     let hub = EventHub::new("n1");
     let (tap, mut reader) = hub.new_tap("default");
     let without_phones =
@@ -152,27 +154,27 @@ fn a_tap_keeps_its_events_when_its_interest_changes() {
 }
 
 #[test]
-fn an_event_is_converted_to_json_once_for_all_subscribers() {
+fn event_is_converted_to_json_once_for_all_subscribers() {
     let hub = EventHub::new("n1");
-    let subscriptions =
-        ["door", "do*"].map(|topic| hub.subscribe(interest(topic, ""), None).expect("there is room"));
+    let subscriptions = ["door", "do*"]
+        .map(|topic| hub.subscribe(interest(topic, ""), None).expect("subscription should be accepted"));
     say(&hub, "door");
     let [first, second] = subscriptions.map(|mut subscription| {
         let Poll::Ready(delivery) = subscription.poll_next(&Context::from_waker(Waker::noop())) else {
-            panic!("no event")
+            panic!("delivery should be ready")
         };
-        delivery.event.expect("an event").json().expect("JSON")
+        delivery.event.expect("delivery should contain an event").json().expect("JSON")
     });
     assert_eq!(first.as_ptr(), second.as_ptr());
 }
 
 #[tokio::test(start_paused = true)]
-async fn a_hanging_member_of_a_queue_gets_no_share_until_it_reads_again() {
+async fn stalled_queue_member_is_skipped_until_it_reads() {
     let (n1, n2) = (EventHub::new("n1"), EventHub::new("n2"));
     let relay = Relay { from: &n1, to: &n2, outbox: Arc::new(NodeOutbox::new()) };
     let background = n2.clone();
     tokio::spawn(async move { background.run().await });
-    let mut hanging = n2.subscribe(interest("door", "work"), None).expect("there is room");
+    let mut hanging = n2.subscribe(interest("door", "work"), None).expect("subscription should be accepted");
     relay.tell();
     let emit = |events| {
         (0..events).for_each(|_| say(&n1, "door"));
@@ -180,12 +182,12 @@ async fn a_hanging_member_of_a_queue_gets_no_share_until_it_reads_again() {
     };
     let mut wanted = n2.wanted();
     emit(SUBSCRIBER_EVENTS / 2);
-    wanted.changed().await.expect("the hub lives");
+    wanted.changed().await.expect("hub should still be running");
     relay.tell();
-    let mut idle = n1.subscribe(interest("door", "work"), None).expect("there is room");
+    let mut idle = n1.subscribe(interest("door", "work"), None).expect("subscription should be accepted");
     emit(10);
     assert_eq!((heard(&mut idle).len(), heard(&mut hanging).len()), (10, SUBSCRIBER_EVENTS / 2));
-    wanted.changed().await.expect("the hub lives");
+    wanted.changed().await.expect("hub should still be running");
     relay.tell();
     emit(10);
     assert_eq!((heard(&mut idle).len(), heard(&mut hanging).len()), (5, 5));
@@ -233,7 +235,7 @@ proptest! {
     fn emitted_equals_delivered_plus_lost(steps in prop::collection::vec(step(), 0..60)) {
         let hubs = [EventHub::new("n1"), EventHub::new("n2")];
         let relays = [0, 1].map(|at| Relay { from: &hubs[at], to: &hubs[1 - at], outbox: Arc::new(NodeOutbox::new()) });
-        let subscribe = |node: usize, topic, queue| hubs[node].subscribe(interest(topic, queue), None).expect("there is room");
+        let subscribe = |node: usize, topic, queue| hubs[node].subscribe(interest(topic, queue), None).expect("subscription should be accepted");
         let (doors, all, presence) = (subscribe(0, "door", ""), subscribe(1, "", ""), subscribe(1, "rollcall.*", ""));
         let (staying, mut members) = (subscribe(0, "door", "work"), Vec::new());
         relays.iter().for_each(Relay::tell);

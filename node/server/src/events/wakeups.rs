@@ -76,7 +76,7 @@ mod tests {
     }
 
     #[test]
-    fn few_subscribers_are_woken_directly_and_a_crowd_in_turns() {
+    fn wakeups_are_batched_above_subscriber_threshold() {
         let (wakeups, woken) = (Wakeups::default(), Arc::new(Woken::default()));
         wakeups.set_subscribers(DIRECT_SUBSCRIBERS);
         wakeups.wake(Arc::clone(&woken).into());

@@ -100,15 +100,19 @@ mod tests {
     use super::*;
 
     #[tokio::test]
-    async fn a_folder_shows_its_disk() {
-        let folder = tempfile::tempdir().expect("a folder");
-        let disk = disk(folder.path().to_owned()).await.expect("a disk");
+    async fn disk_probe_reports_capacity_and_fsync_time() {
+        let folder = tempfile::tempdir().expect("failed to create a temporary directory");
+        let disk = disk(folder.path().to_owned()).await.expect("disk probe should succeed");
         assert!(disk.fsync > Duration::ZERO && disk.free_bytes <= disk.bytes && disk.bytes > 0, "{disk:?}");
-        assert_eq!(fs::read_dir(folder.path()).expect("entries").count(), 0, "nothing is left behind");
+        assert_eq!(
+            fs::read_dir(folder.path()).expect("failed to list the directory").count(),
+            0,
+            "disk probe should leave no files behind"
+        );
     }
 
     #[tokio::test]
-    async fn a_name_without_an_address_says_so() {
+    async fn unresolvable_name_reports_error() {
         let found = names(["localhost:1".to_owned(), "no-such-name.invalid:1".to_owned()]).await;
         assert_eq!(found[0].error, None);
         assert!(found[1].error.is_some(), "{found:?}");

@@ -149,7 +149,7 @@ mod tests {
     }
 
     #[test]
-    fn a_start_that_would_fail_has_a_reason() {
+    fn settings_that_would_fail_startup_are_reported() {
         let folder = tempfile::tempdir().unwrap();
         let path = folder.path().display().to_string();
         let base = [(&table::INSECURE, "true"), (&table::DATA_DIR, path.as_str())];
@@ -163,7 +163,7 @@ mod tests {
     }
 
     #[test]
-    fn an_expiry_within_two_weeks_is_soon() {
+    fn expiry_within_two_weeks_is_reported() {
         let (now, day) = (SystemTime::now(), Duration::from_secs(86_400));
         assert_eq!(ends_soon(now + 15 * day, now), None);
         assert_eq!(ends_soon(now + 13 * day, now), Some(Expiry::In(13)));

@@ -82,7 +82,7 @@ mod tests {
     }
 
     #[test]
-    fn nobody_stays_once_one_has_stopped_and_the_others_will() {
+    fn full_shutdown_is_detected_once_one_voter_has_stopped() {
         let to_stop = |name: &str| {
             let mut other = well(name);
             other.answer = other.answer.map(|answer| VoterStatus { stop_requested: true, ..answer });
@@ -93,24 +93,30 @@ mod tests {
         assert!(nobody_stays(&[down.clone(), to_stop("n3")], false));
         assert!(
             nobody_stays(&[silent, to_stop("n3")], false),
-            "nobody says of a lost quorum's voter that it is down"
+            "unresponsive draining voter should count as stopped even if not marked down"
         );
         assert!(nobody_stays(&[down.clone(), OtherVoter { draining: true, ..well("n3") }], false));
-        assert!(!nobody_stays(&[down, well("n3")], true), "a rollout, with one node down");
-        assert!(!nobody_stays(&[to_stop("n2"), to_stop("n3")], false), "one of them has its turn first");
-        assert!(nobody_stays(&[to_stop("n2")], true), "the third has left with its disk");
-        assert!(!nobody_stays(&[], false), "alone");
+        assert!(
+            !nobody_stays(&[down, well("n3")], true),
+            "rollout with one node down should not count as a full shutdown"
+        );
+        assert!(
+            !nobody_stays(&[to_stop("n2"), to_stop("n3")], false),
+            "voters should take turns while none has stopped"
+        );
+        assert!(nobody_stays(&[to_stop("n2")], true), "voter that left the cluster should count as stopped");
+        assert!(!nobody_stays(&[], false), "single voter should not count as a full shutdown");
     }
 
     #[test]
-    fn a_voter_may_stop_while_all_others_are_well() {
+    fn voter_may_stop_while_all_others_are_healthy() {
         assert_eq!(waits_for(1_000, &[well("n2"), well("n3")]), Vec::<String>::new());
-        assert_eq!(waits_for(1_000, &[]), Vec::<String>::new(), "alone");
+        assert_eq!(waits_for(1_000, &[]), Vec::<String>::new(), "single voter should not wait");
         assert_eq!(waits_for(1_000 + MAX_QUORUM_CHECK_LAG, &[well("n2")]), Vec::<String>::new());
     }
 
     #[test]
-    fn a_voter_waits_for_each_other_with_a_problem() {
+    fn voter_waits_for_each_unhealthy_peer() {
         let ill = [
             (OtherVoter { up: false, ..well("n2") }, "n2 is down"),
             (OtherVoter { draining: true, ..well("n2") }, "n2 is about to stop"),

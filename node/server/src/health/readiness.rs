@@ -230,7 +230,7 @@ mod tests {
     }
 
     #[test]
-    fn a_node_becomes_ready_with_a_leader_and_its_lease() {
+    fn node_becomes_ready_with_leader_and_lease() {
         assert_eq!(judge(&not_ready(), &healthy()), Readiness::Ready);
         for lacking in [
             Observation { joined: false, ..healthy() },
@@ -245,23 +245,23 @@ mod tests {
     }
 
     #[test]
-    fn a_pending_feature_level_delays_readiness_but_never_revokes_it() {
+    fn pending_feature_level_delays_but_never_revokes_readiness() {
         let pending = Observation { level_pending: true, ..healthy() };
         assert!(!judge(&not_ready(), &pending).is_ready());
         assert_eq!(judge(&Readiness::Ready, &pending), Readiness::Ready);
     }
 
     #[test]
-    fn losing_every_leader_degrades_a_ready_node() {
+    fn cluster_wide_quorum_loss_degrades_ready_node() {
         let alone = Observation { has_quorum: false, lease_held: false, ..healthy() };
         let judged = judge(&Readiness::Ready, &alone);
         assert_eq!(judged.to_string(), "degraded\nno leader with a quorum\nthe node has no valid lease");
-        assert!(judge(&judged, &alone).is_ready(), "and it stays so");
+        assert!(judge(&judged, &alone).is_ready(), "degraded node should stay ready");
         assert_eq!(judge(&judged, &healthy()), Readiness::Ready);
     }
 
     #[test]
-    fn a_node_cut_off_from_a_living_leader_is_not_ready() {
+    fn node_partitioned_from_live_leader_is_not_ready() {
         let cut_off = Observation { has_quorum: false, peer_has_leader: true, ..healthy() };
         assert_eq!(judge(&Readiness::Ready, &cut_off).to_string(), "no leader with a quorum");
         let lapsed = Observation { lease_held: false, ..healthy() };
@@ -269,7 +269,7 @@ mod tests {
     }
 
     #[test]
-    fn a_follower_whose_disk_hangs_is_not_ready() {
+    fn follower_with_stalled_disk_is_not_ready() {
         let slow = Observation { writing_for: MAX_WRITE_TIME, ..healthy() };
         assert_eq!(judge(&Readiness::Ready, &slow), Readiness::Ready);
         let stuck = Observation { writing_for: Duration::from_secs(7), ..healthy() };
@@ -278,17 +278,20 @@ mod tests {
     }
 
     #[test]
-    fn the_first_to_notice_that_the_quorum_is_lost_comes_back_when_all_have() {
+    fn node_is_ready_again_once_all_peers_lose_quorum() {
         let first = Observation { has_quorum: false, peer_has_leader: true, ..healthy() };
         let cut_off = judge(&Readiness::Ready, &first);
         assert!(!cut_off.is_ready());
         let all = Observation { peer_has_leader: false, lease_held: false, ..first };
         assert!(judge(&cut_off, &all).is_ready());
-        assert!(!judge(&not_ready(), &all).is_ready(), "a node that starts into this is none");
+        assert!(
+            !judge(&not_ready(), &all).is_ready(),
+            "node that starts without a quorum should not be ready"
+        );
     }
 
     #[test]
-    fn a_draining_node_is_never_ready() {
+    fn draining_node_is_never_ready() {
         let draining = Observation { draining: true, has_quorum: false, ..healthy() };
         assert_eq!(judge(&Readiness::Ready, &draining).to_string(), "draining\nno leader with a quorum");
     }

@@ -92,7 +92,7 @@ mod tests {
     }
 
     #[test]
-    fn a_pod_is_recognized_by_its_address() {
+    fn pod_is_recognized_by_its_address() {
         let found = pod("gate-1-12.gate-1-peers.ns.svc.cluster.local:7402");
         assert_eq!((found.service, found.ordinal), ("gate-1-peers.ns.svc.cluster.local", 12));
         for other in ["", "10.0.0.1:7402", "[::1]:7402", "n-1.example.com:7402", "n-1.a.b.example.com:7402"] {
@@ -109,12 +109,15 @@ mod tests {
     }
 
     #[tokio::test]
-    async fn a_name_is_missing_only_if_the_resolver_says_so() {
+    async fn only_definitive_resolver_error_marks_name_unknown() {
         let silent =
             io::Error::other("failed to lookup address information: Temporary failure in name resolution");
         assert!(!is_unknown(&silent));
         // No name can have an empty label, so the resolver needs no server for this.
-        let error = lookup_host(("no..such.svc.name.", 0)).await.err().expect("the name does not exist");
+        let error = lookup_host(("no..such.svc.name.", 0))
+            .await
+            .err()
+            .expect("lookup of an invalid name should fail");
         assert!(is_unknown(&error), "{error}");
     }
 }

@@ -21,11 +21,11 @@ mod tests {
     use super::beyond_quorum;
 
     #[test]
-    fn a_cluster_tolerates_the_loss_of_voters_beyond_its_quorum() {
+    fn cluster_tolerates_loss_of_voters_beyond_quorum() {
         for (voters, up, tolerance) in
             [(1, 1, 0), (2, 2, 0), (3, 3, 1), (3, 2, 0), (3, 1, 0), (5, 5, 2), (5, 4, 1)]
         {
-            assert_eq!(beyond_quorum(voters, up), tolerance, "{up} of {voters}");
+            assert_eq!(beyond_quorum(voters, up), tolerance, "{up} of {voters} voters up");
         }
         assert_eq!(beyond_quorum(0, 0), 0);
     }

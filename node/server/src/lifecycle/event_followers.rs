@@ -259,11 +259,11 @@ mod tests {
     use super::*;
 
     #[test]
-    fn nodes_that_have_lost_a_stream_together_do_not_come_back_together() {
+    fn relay_reconnect_uses_backoff_with_jitter() {
         let broken = Status::unavailable("the node has ended");
         let [soonest, latest] = [0.0, 1.0].map(|random| pause_after(&broken, 3, random));
         assert!(soonest < latest && latest <= RELAY_BACKOFF_MAX, "{soonest:?}, {latest:?}");
-        assert!(pause_after(&broken, 0, 1.0) < soonest, "it grows");
+        assert!(pause_after(&broken, 0, 1.0) < soonest, "backoff should grow with the number of failures");
         assert_eq!(pause_after(&Status::unimplemented(""), 0, 1.0), RELAY_OLD_NODE_PAUSE);
     }
 }

@@ -44,7 +44,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn each_listener_leaves_its_part_of_the_reserve() {
+    fn each_listener_leaves_file_descriptors_in_reserve() {
         let shares = |limit| {
             let FileShares { devices, services, inner } = FileShares::of(limit);
             [devices, services, inner]

@@ -90,7 +90,7 @@ mod tests {
     }
 
     #[tokio::test(start_paused = true)]
-    async fn responses_say_that_the_connection_ends_from_then_on() {
+    async fn responses_announce_close_after_stop_or_max_age() {
         let age = Instant::now() + Duration::from_secs(60);
         for by_age in [false, true] {
             let ending = CloseSignal { stop: CancellationToken::new(), retires_at: Some(age) };

@@ -103,14 +103,14 @@ mod tests {
     }
 
     #[tokio::test(start_paused = true)]
-    async fn only_a_connection_that_has_made_a_request_may_be_idle() {
+    async fn idle_timeout_applies_only_after_first_request() {
         let timer = HeaderTimer::new(TIMEOUT, ConnectionBudget::new(None));
         assert!(taken(timer.sleep(IDLE)).await < IDLE / 2);
         assert!(taken(timer.sleep(IDLE)).await > IDLE / 2);
     }
 
     #[tokio::test(start_paused = true)]
-    async fn the_headers_of_a_later_request_have_as_much_time_as_those_of_the_first() {
+    async fn header_timeout_also_applies_to_later_requests() {
         let listener = TcpListener::bind("127.0.0.1:0").await.unwrap();
         let mut incoming = incoming(listener, "test", ListenerOptions::default()).unwrap();
         let mut client = TcpStream::connect(incoming.address()).await.unwrap();

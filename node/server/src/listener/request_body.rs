@@ -170,7 +170,7 @@ mod tests {
     }
 
     #[tokio::test(start_paused = true)]
-    async fn a_body_is_read_as_it_was_sent_and_not_copied_if_it_came_at_once() {
+    async fn body_is_read_intact_without_copying_single_chunk() {
         let sent = Bytes::from_static(b"hello");
         let whole = |body| RequestBody::new(body, TIMEOUT, ConnectionBudget::default()).whole(5);
         assert_eq!(whole(Body::from(sent.clone())).await.unwrap().as_ptr(), sent.as_ptr());
@@ -180,18 +180,22 @@ mod tests {
     }
 
     #[tokio::test(start_paused = true)]
-    async fn slow_endless_and_large_bodies_are_refused_at_once() {
+    async fn slow_endless_and_oversized_bodies_are_refused_promptly() {
         let begun = Instant::now();
         assert_eq!(endless(vec![b"a", b"b"]).whole(9).await, Err(BodyError::TooSlow));
         assert_eq!(begun.elapsed(), TIMEOUT);
         assert_eq!(endless(vec![b"abc"; 100]).whole(4).await, Err(BodyError::TooLarge { most: 4 }));
-        assert_eq!(begun.elapsed(), TIMEOUT + Duration::from_secs(2), "the second part was too much");
+        assert_eq!(
+            begun.elapsed(),
+            TIMEOUT + Duration::from_secs(2),
+            "body should be refused at the second chunk"
+        );
         let declared = RequestBody::new(Body::from("hello"), TIMEOUT, ConnectionBudget::default());
         assert_eq!(declared.whole(4).await, Err(BodyError::TooLarge { most: 4 }));
     }
 
     #[tokio::test(start_paused = true)]
-    async fn each_message_of_a_stream_has_a_time_of_its_own() {
+    async fn timeout_restarts_for_each_stream_message() {
         let mut body = endless(vec![b"abc"; 60]);
         // Each chunk holds the end of one message and the start of the next.
         for _ in 0..60 {
@@ -202,7 +206,7 @@ mod tests {
     }
 
     #[tokio::test]
-    async fn a_connection_has_room_for_as_much_as_it_may_hold() {
+    async fn body_exceeding_connection_budget_is_refused() {
         let full = ConnectionBudget::new(Some(64 * 1024));
         let body = Body::from(vec![7; 65 * 1024]);
         assert_eq!(RequestBody::new(body, TIMEOUT, full).whole(1 << 20).await, Err(BodyError::NoRoom));

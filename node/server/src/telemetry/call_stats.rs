@@ -170,7 +170,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn groups_beyond_the_bound_share_a_counter_and_made_up_names_push_none_out() {
+    fn excess_groups_share_counter_and_unknown_groups_displace_none() {
         let recorder = PrometheusBuilder::new().build_recorder();
         let page = metrics::with_local_recorder(&recorder, || {
             let stats = CallStats::new(AccessLog { lines_per_second: 0, slow: Duration::MAX });

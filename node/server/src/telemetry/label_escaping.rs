@@ -54,7 +54,7 @@ mod tests {
 
     proptest! {
         #[test]
-        fn a_label_value_is_rendered_as_the_text_format_specifies(value in "[\\\\\"\nna]{0,8}") {
+        fn label_values_are_escaped_per_prometheus_text_format(value in "[\\\\\"\nna]{0,8}") {
             let recorder = EscapeLabels(PrometheusBuilder::new().build_recorder());
             metrics::with_local_recorder(&recorder, || metrics::counter!("calls", "group" => value.clone()).increment(1));
             let escaped = value.replace('\\', r"\\").replace('"', "\\\"").replace('\n', r"\n");

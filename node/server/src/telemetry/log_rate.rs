@@ -46,12 +46,12 @@ mod tests {
     const SECOND_NS: u64 = 1_000_000_000;
 
     #[test]
-    fn lines_come_at_their_rate_and_say_how_many_were_left_out() {
+    fn lines_are_rate_limited_and_report_suppressed_count() {
         let lines = LogRate::new(2);
         assert_eq!((lines.next_at(0), lines.next_at(0)), (Some(0), Some(0)));
         assert_eq!((lines.next_at(0), lines.next_at(0)), (None, None));
         assert_eq!(lines.next_at(SECOND_NS / 2), Some(2));
         assert_eq!(lines.next_at(SECOND_NS * 6 / 10), None);
-        assert_eq!(LogRate::new(0).next_at(9 * SECOND_NS), None, "no rate, no line");
+        assert_eq!(LogRate::new(0).next_at(9 * SECOND_NS), None, "rate 0 should suppress all lines");
     }
 }

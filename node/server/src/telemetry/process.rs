@@ -96,7 +96,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn times_are_found_behind_any_name() {
+    fn cpu_ticks_are_parsed_despite_parentheses_in_name() {
         let stat = "7 (a) b) S 1 7 7 0 -1 4194560 1 0 0 0 250 30 0 0 20 0 9 0 1 1 1";
         assert_eq!(cpu_ticks(stat), Some(280));
         assert_eq!(cpu_ticks("7 (a"), None);

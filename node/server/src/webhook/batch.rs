@@ -211,12 +211,16 @@ mod tests {
     }
 
     #[test]
-    fn events_wait_for_each_other_for_a_moment_or_until_there_are_many() {
+    fn batch_is_due_after_delay_or_when_full() {
         let (mut batch, start) = (Batch::default(), Instant::now());
         assert_eq!(batch.due(), None);
         batch.add(Some(EVENT), 0, start);
         for _ in 1..WEBHOOK_BATCH_EVENTS {
-            assert_eq!(batch.due(), Some(start + WEBHOOK_BATCH_WAIT), "the first one counts");
+            assert_eq!(
+                batch.due(),
+                Some(start + WEBHOOK_BATCH_WAIT),
+                "delay should start at the first event"
+            );
             batch.add(Some(EVENT), 0, start + WEBHOOK_BATCH_WAIT / 2);
         }
         assert_eq!(batch.due(), Some(start));
@@ -228,7 +232,7 @@ mod tests {
     }
 
     #[test]
-    fn a_batch_is_sent_again_with_longer_pauses_and_given_up_in_the_end() {
+    fn failed_batch_is_retried_with_backoff_then_dropped() {
         let (mut batch, mut now) = (Batch::default(), Instant::now());
         batch.add(Some(EVENT), 2, now);
         batch.add(Some(EVENT), 0, now);
@@ -236,7 +240,7 @@ mod tests {
         while given_up.is_none() {
             assert_eq!(batch.begin_request(), pauses.is_empty());
             given_up = batch.failed(&rejection(false, None), now, 1.0);
-            let due = batch.due().expect("something to send");
+            let due = batch.due().expect("batch should have a request due");
             pauses.push(due - now);
             now = due;
         }
@@ -245,16 +249,24 @@ mod tests {
         batch.add(Some(EVENT), 0, now);
         let body = request(&mut batch);
         assert_eq!((&body["lost"], body["events"].as_array().map(Vec::len)), (&json!(4), Some(1)));
-        assert_eq!(batch.failed(&rejection(false, None), now, 1.0), None, "it has all of its attempts");
+        assert_eq!(
+            batch.failed(&rejection(false, None), now, 1.0),
+            None,
+            "new batch should start with a fresh attempt count"
+        );
         batch.delivered(now);
         batch.add(Some(EVENT), 0, now);
         batch.begin_request();
         batch.failed(&rejection(false, None), now, 1.0);
-        assert_eq!(batch.due(), Some(now + MIN_WEBHOOK_PAUSE), "a success forgets failures");
+        assert_eq!(
+            batch.due(),
+            Some(now + MIN_WEBHOOK_PAUSE),
+            "successful delivery should reset the backoff"
+        );
     }
 
     #[test]
-    fn losses_alone_are_told_too() {
+    fn losses_are_reported_without_events() {
         let (mut batch, now) = (Batch::default(), Instant::now());
         batch.add(None, 7, now);
         assert_eq!(batch.due(), Some(now + WEBHOOK_BATCH_WAIT));
@@ -264,7 +276,7 @@ mod tests {
     }
 
     #[test]
-    fn retry_after_outlasts_a_stop_but_not_a_new_url() {
+    fn retry_after_survives_shutdown_but_not_url_change() {
         for (asked, granted) in
             [(0, MIN_WEBHOOK_PAUSE), (90, Duration::from_secs(90)), (u64::MAX, MAX_RETRY_AFTER)]
         {
@@ -283,7 +295,7 @@ mod tests {
     proptest! {
         /// The server rejects bodies above `limit`, and occasionally fails or is replaced.
         #[test]
-        fn every_event_that_fits_arrives_once_and_in_order_and_the_others_are_counted(
+        fn events_arrive_once_in_order_or_count_as_lost(
             sizes in prop::collection::vec(1..400_usize, 0..40),
             limit in 200..2_000_usize,
             mut troubles in prop::collection::vec(0..4_u8, 0..WEBHOOK_ATTEMPTS as usize),
@@ -300,7 +312,7 @@ mod tests {
                     break;
                 }
                 let body = request(&mut batch);
-                let posted = body["events"].as_array().expect("a list");
+                let posted = body["events"].as_array().expect("`events` should be an array");
                 match troubles.pop() {
                     Some(0) => batch.change_server(),
                     Some(1) => prop_assert_eq!(batch.failed(&rejection(false, None), now, 0.5), None),
@@ -309,7 +321,7 @@ mod tests {
                     }
                     _ => {
                         received.extend(posted.iter().cloned());
-                        lost += body["lost"].as_u64().expect("a number");
+                        lost += body["lost"].as_u64().expect("`lost` should be a number");
                         batch.delivered(now);
                     }
                 }

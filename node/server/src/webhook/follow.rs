@@ -228,7 +228,7 @@ mod tests {
     }
 
     #[test]
-    fn the_webhook_of_a_namespace_leaves_out_its_groups_with_their_own() {
+    fn namespace_webhook_excludes_groups_with_dedicated_webhooks() {
         let stored = stored(
             [("a", ""), ("a", "x"), ("a", "y"), ("b", "z")]
                 .map(|(namespace, group)| (namespace, group.into())),

@@ -146,7 +146,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn an_invalid_file_is_refused_without_quoting_a_value() {
+    fn invalid_file_is_refused_without_quoting_values() {
         let shared_addresses = AllowedAddresses::parse(["https://shared.test/in"]).expect("a URL");
         let file = NamespacesFile { path: PathBuf::new(), shared_addresses, has_shared_secret: false };
         let signed = "signing_secrets = ['whsec_MfKQ9r8GKYqrTwjUPD8ILPZIo2LaLaSw']";

@@ -77,7 +77,7 @@ mod tests {
     }
 
     #[test]
-    fn a_namespace_gets_its_fair_share_or_its_quota() {
+    fn namespace_is_limited_by_fair_share_or_quota() {
         assert!(allows(&[], None, 234, 0) && !allows(&[], None, 235, 0));
         assert!(allows(&[("blue", 234)], None, 15, 0) && !allows(&[("blue", 234)], None, 16, 0));
         assert!(allows(&[], Some(1_000), WEBHOOKS, 0) && !allows(&[], Some(1_000), WEBHOOKS + 1, 0));
@@ -85,7 +85,7 @@ mod tests {
     }
 
     #[test]
-    fn a_namespace_above_its_limit_may_replace_its_webhooks() {
+    fn namespace_above_limit_may_replace_its_webhooks() {
         assert!(allows(&[("red", 250)], None, 1, 1) && !allows(&[("red", 250)], None, 2, 1));
     }
 }

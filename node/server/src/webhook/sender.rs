@@ -108,20 +108,26 @@ mod tests {
 
     /// Posts to a server that sends `head`, announces a body, and never sends it.
     async fn post(head: &str) -> Result<(), Rejection> {
-        let listener = TcpListener::bind((Ipv4Addr::LOCALHOST, 0)).await.expect("a port");
+        let listener =
+            TcpListener::bind((Ipv4Addr::LOCALHOST, 0)).await.expect("failed to bind the listener");
         let target = Target {
-            url: WebhookUrl::parse(&format!("http://{}", listener.local_addr().expect("bound")))
-                .expect("a URL"),
-            secrets: Arc::new(Secrets::read(b"MfKQ9r8GKYqrTwjUPD8ILPZIo2LaLaSw").expect("a secret")),
+            url: WebhookUrl::parse(&format!(
+                "http://{}",
+                listener.local_addr().expect("listener should have a local address")
+            ))
+            .expect("a URL"),
+            secrets: Arc::new(
+                Secrets::read(b"MfKQ9r8GKYqrTwjUPD8ILPZIo2LaLaSw").expect("secret should be valid"),
+            ),
             authorization: None,
         };
         let server = async {
-            let (mut stream, _) = listener.accept().await.expect("a connection");
-            stream.read_u8().await.expect("a request");
+            let (mut stream, _) = listener.accept().await.expect("failed to accept the connection");
+            stream.read_u8().await.expect("failed to read the request");
             stream
                 .write_all(format!("HTTP/1.1 {head}\r\ncontent-length: 9\r\n\r\n").as_bytes())
                 .await
-                .expect("sent");
+                .expect("failed to write the response");
             stream
         };
         let sender = WebhookSender::new();
@@ -129,15 +135,17 @@ mod tests {
     }
 
     #[tokio::test]
-    async fn a_response_is_judged_by_its_head_alone() {
-        post("200 OK").await.expect("it is accepted");
+    async fn response_is_classified_without_reading_body() {
+        post("200 OK").await.expect("status 200 should count as delivered");
         assert!(post("413 Content Too Large").await.is_err_and(|rejection| rejection.is_too_large));
-        let busy = post("429 Too Many Requests\r\nretry-after: 5").await.expect_err("it is rejected");
+        let busy = post("429 Too Many Requests\r\nretry-after: 5")
+            .await
+            .expect_err("status 429 should count as a rejection");
         assert_eq!((busy.is_too_large, busy.retry_after), (false, Some(Duration::from_secs(5))));
     }
 
     #[test]
-    fn retry_after_is_seconds_or_a_date() {
+    fn retry_after_accepts_seconds_or_date() {
         let now = SystemTime::UNIX_EPOCH + Duration::from_secs(60);
         for (text, seconds) in [
             ("5", Some(5)),

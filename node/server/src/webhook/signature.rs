@@ -96,7 +96,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn a_batch_is_signed_as_the_standards_libraries_check_it() {
+    fn signature_matches_standard_webhooks_test_vector() {
         // A test vector from the Standard Webhooks project.
         let secret = "whsec_MfKQ9r8GKYqrTwjUPD8ILPZIo2LaLaSw";
         let sign = |text: &str| {
@@ -111,7 +111,7 @@ mod tests {
     }
 
     #[test]
-    fn what_is_no_secret_is_refused() {
+    fn invalid_secrets_are_refused() {
         let long = format!("{}\n", STANDARD.encode([7; 24])).repeat(WEBHOOK_SECRETS + 1);
         for text in ["", "\n", "hunter2", "whsec_c2hvcnQ=", "whsec_not base64", &long] {
             assert!(Secrets::read(text.as_bytes()).is_err(), "{text}");

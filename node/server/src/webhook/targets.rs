@@ -160,10 +160,10 @@ mod tests {
     "#;
 
     fn targets() -> WebhookTargets {
-        let directory = tempfile::tempdir().expect("a directory");
+        let directory = tempfile::tempdir().expect("failed to create a temporary directory");
         let file = |name: &str, text: &str| {
             let path = directory.path().join(name);
-            fs::write(&path, text).expect("written");
+            fs::write(&path, text).expect("failed to write the file");
             Some(path)
         };
         let settings = WebhookSettings {
@@ -171,7 +171,7 @@ mod tests {
             secret: file("secret", "whsec_MfKQ9r8GKYqrTwjUPD8ILPZIo2LaLaSw"),
             namespaces: file("namespaces", NAMESPACES),
         };
-        WebhookTargets::load(&settings).expect("valid files")
+        WebhookTargets::load(&settings).expect("webhook files should load")
     }
 
     fn webhook(url: &str, topic: &str, secret: &str) -> Webhook {
@@ -179,9 +179,11 @@ mod tests {
     }
 
     #[test]
-    fn a_namespace_may_use_only_its_own_urls_and_secrets() {
-        let (targets, none) =
-            (targets(), WebhookTargets::load(&WebhookSettings::default()).expect("no files"));
+    fn namespace_may_use_only_its_own_urls_and_secrets() {
+        let (targets, none) = (
+            targets(),
+            WebhookTargets::load(&WebhookSettings::default()).expect("default settings should load"),
+        );
         let (shared, red) = ("https://hooks.test/in/boards?key=7", "https://hooks.test/red/boards");
         for (targets, namespace, webhook, refused) in [
             (&targets, "default", webhook(shared, "door*", ""), None),
@@ -213,7 +215,7 @@ mod tests {
             |(namespace, path, secret)| {
                 let target =
                     targets.resolve(namespace, &webhook(&format!("https://hooks.test/{path}"), "", secret));
-                let Ok(target) = target else { panic!("{namespace} is refused") };
+                let Ok(target) = target else { panic!("webhook of {namespace} was refused") };
                 (target.secrets.sign("id", 0, b""), target.authorization)
             },
         );

@@ -57,16 +57,16 @@ fn admit(control: &AccessControl, token: &str) -> BoxFuture<'static, Result<Admi
         Decision::Admitted(admitted) => ready(Ok(admitted)).boxed(),
         Decision::Denied(denied) => ready(Err(denied)).boxed(),
         Decision::Pending(decided) => decided,
-        Decision::Anonymous(_) => panic!("calls need credentials"),
+        Decision::Anonymous(_) => panic!("calls should require credentials"),
     }
 }
 
 #[tokio::test(start_paused = true)]
-async fn a_token_by_a_new_key_waits_for_the_next_fetch() {
+async fn token_signed_by_new_key_waits_for_next_fetch() {
     let folder = tempfile::tempdir().unwrap();
     let (control, (keys, token)) = (control(folder.path()), issued());
     let mut admitted = admit(&control, &token);
-    assert!((&mut admitted).now_or_never().is_none(), "it was judged before the keys were there");
+    assert!((&mut admitted).now_or_never().is_none(), "admission should wait until the keys are fetched");
     assert!(control.rules().unwrap().fetched(KEYS, keys));
     control.refresh().unwrap();
     control.tell_fetches();
@@ -74,12 +74,14 @@ async fn a_token_by_a_new_key_waits_for_the_next_fetch() {
 }
 
 #[tokio::test(start_paused = true)]
-async fn a_request_waits_for_keys_no_longer_than_allowed_and_only_if_one_can_help() {
+async fn key_wait_times_out_and_skips_malformed_tokens() {
     let folder = tempfile::tempdir().unwrap();
     let (control, (_, token)) = (control(folder.path()), issued());
     let begun = tokio::time::Instant::now();
     assert_eq!(admit(&control, &token).await.err(), Some(AccessDenied::Unauthenticated));
     assert_eq!(begun.elapsed(), crate::limits::KEYS_WAIT);
-    let refused = admit(&control, "nonsense").now_or_never().expect("it waits for no key");
+    let refused = admit(&control, "nonsense")
+        .now_or_never()
+        .expect("malformed token should be refused without waiting for keys");
     assert_eq!(refused.err(), Some(AccessDenied::Unauthenticated));
 }

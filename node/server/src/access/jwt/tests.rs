@@ -34,10 +34,10 @@ fn judge(keys: &str, header: Value, exp: Value) -> TokenCheck {
 }
 
 #[test]
-fn times_may_have_fractions() {
+fn fractional_expiry_is_accepted() {
     let header = || json!({ "alg": "EdDSA" });
     let TokenCheck::Good(claims) = judge(&keys(), header(), json!(4_102_444_800.25)) else {
-        panic!("refused")
+        panic!("token with a fractional expiry was refused")
     };
     let end = SystemTime::UNIX_EPOCH + Duration::from_millis(4_102_444_800_250) + CLOCK_SKEW;
     assert_eq!(claims.expires, end);
@@ -47,13 +47,13 @@ fn times_may_have_fractions() {
 }
 
 #[test]
-fn a_token_with_extensions_that_must_be_known_is_refused() {
+fn token_with_critical_extensions_is_refused() {
     let header = json!({ "alg": "EdDSA", "crit": ["b64"], "b64": true });
     assert!(matches!(judge(&keys(), header, json!(4_102_444_800_u64)), TokenCheck::Bad));
 }
 
 #[test]
-fn a_key_set_is_taken_as_people_save_it() {
+fn key_set_accepts_bom_and_crlf_but_not_pem() {
     let good = |keys: String| {
         matches!(judge(&keys, json!({ "alg": "EdDSA" }), json!(4_102_444_800_u64)), TokenCheck::Good(_))
     };
@@ -63,7 +63,7 @@ fn a_key_set_is_taken_as_people_save_it() {
 }
 
 #[test]
-fn an_unsigned_token_with_many_claims_takes_linear_work() {
+fn unsigned_token_with_many_claims_takes_linear_work() {
     let issuer = Issuer::read(toml::from_str(ISSUER).unwrap(), keys().as_bytes()).unwrap();
     let token = |count: usize| {
         let mut object: Map<_, _> = (0..count).map(|number| (number.to_string(), json!("x"))).collect();

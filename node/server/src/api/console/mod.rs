@@ -119,7 +119,7 @@ mod tests {
     }
 
     #[test]
-    fn every_file_of_the_console_is_served() {
+    fn every_console_file_is_served() {
         let folder = Path::new(env!("CARGO_MANIFEST_DIR")).join("../console");
         let names =
             fs::read_dir(folder).unwrap().map(|entry| entry.unwrap().file_name().into_string().unwrap());
@@ -128,11 +128,11 @@ mod tests {
             |name: &String| [".html", ".css", ".js", ".svg"].iter().any(|end| name.ends_with(end));
         let there: BTreeSet<_> = names.filter(is_served).collect();
         let served: BTreeSet<_> = FILES.iter().map(|(name, _)| (*name).to_owned()).collect();
-        assert_eq!(there, served, "the folder has the left ones, files.rs names the right ones");
+        assert_eq!(there, served, "console directory (left) should match the list in files.rs (right)");
     }
 
     #[tokio::test]
-    async fn the_front_page_leads_to_the_console() {
+    async fn root_redirects_to_console() {
         for path in ["/", "/console"] {
             let response = get_page(path, None).await;
             assert_eq!(response.status(), StatusCode::TEMPORARY_REDIRECT, "{path}");
@@ -142,7 +142,7 @@ mod tests {
     }
 
     #[tokio::test]
-    async fn a_file_is_sent_again_only_if_it_has_changed() {
+    async fn file_is_resent_only_if_etag_differs() {
         let first = get_page("/console/", None).await;
         assert_eq!(first.status(), StatusCode::OK);
         assert_eq!(first.headers()["content-type"], "text/html; charset=utf-8");

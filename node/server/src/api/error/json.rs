@@ -192,7 +192,7 @@ mod tests {
 
     proptest! {
         #[test]
-        fn a_status_never_promises_more_than_the_outcome(
+        fn http_status_is_consistent_with_outcome(
             reason in prop::sample::select(Reason::ALL.to_vec()), outcome in prop::sample::select(Outcome::ALL.to_vec()),
             pause in prop::option::of(0_u64..100_000), message in ".{0,40}", device in "\\PC{0,12}",
         ) {
@@ -202,12 +202,12 @@ mod tests {
             let (response, body) = failed(&failure);
             let status = response.status().as_u16();
             if [429, 503].contains(&status) {
-                prop_assert_eq!(outcome, Outcome::NotExecuted, "a stock client repeats it");
+                prop_assert_eq!(outcome, Outcome::NotExecuted, "clients retry this status, so the call should not have executed");
                 prop_assert!(response.headers().contains_key(header::RETRY_AFTER));
             }
-            prop_assert!(status < 500 || status == 503 || reason == Reason::Internal, "{} is no 5xx: {}", reason, status);
+            prop_assert!(status < 500 || status == 503 || reason == Reason::Internal, "{} should not map to 5xx status {}", reason, status);
             if ![424, 500].contains(&status) {
-                prop_assert_eq!(outcome, Outcome::NotExecuted, "{} says that the request was refused", status);
+                prop_assert_eq!(outcome, Outcome::NotExecuted, "status {} should imply that the call did not execute", status);
             }
             prop_assert_eq!(response.headers()[OUTCOME].to_str().unwrap(), outcome.as_str());
             prop_assert_eq!(&body["reason"], &json!(reason.as_str()));
@@ -220,7 +220,7 @@ mod tests {
     }
 
     #[test]
-    fn clients_of_connect_find_the_details() {
+    fn error_body_includes_connect_details() {
         let failure =
             rollcall_router::Failure::not_executed(Reason::NotConnected, "it is away").on_device("phone-9");
         let (response, body) = failed(&failure);

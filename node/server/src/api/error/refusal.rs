@@ -120,7 +120,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn shortening_a_long_message_takes_bounded_memory() {
+    fn truncating_long_message_takes_bounded_memory() {
         let kind = ErrorKind { code: Code::InvalidArgument, reason: "INVALID_ARGUMENT" };
         let refusal = Refusal::new(kind, format!("{} is wrong", "ö".repeat(1 << 20)));
         let memory =

@@ -56,7 +56,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn messages_are_found_however_their_bytes_are_cut() {
+    fn messages_are_decoded_for_any_chunk_size() {
         let sent = [&b"one"[..], b"", b"three"];
         let wire: Vec<u8> = sent.iter().flat_map(|message| frame(END, message)).collect();
         for piece in 1..wire.len() {
@@ -73,7 +73,7 @@ mod tests {
     }
 
     #[test]
-    fn a_message_that_is_too_long_is_known_by_its_head() {
+    fn oversized_message_is_detected_from_prefix() {
         let mut frames = Frames::default();
         frames.push(&frame(0, b"123456")[..PREFIX_BYTES]);
         assert_eq!(frames.next(5), Err(6));

@@ -108,7 +108,7 @@ mod tests {
         let mut pages = Vec::new();
         let mut token = String::new();
         loop {
-            let page = Page::read(size, &token, &["default"]).expect("a page");
+            let page = Page::read(size, &token, &["default"]).expect("page request should be valid");
             let after = names.iter().filter(|name| page.after.as_ref().is_none_or(|after| *name > after));
             let found: Vec<String> = after.take(page.limit()).cloned().collect();
             let (items, next) = page.fill(&found, |name| name, String::clone);
@@ -122,7 +122,7 @@ mod tests {
 
     proptest! {
         #[test]
-        fn pages_together_are_the_whole_list(
+        fn concatenated_pages_equal_full_list(
             names in prop::collection::btree_set("[a-z]{1,4}", 0..40), size in 1..12,
         ) {
             let names: Vec<String> = names.into_iter().collect();
@@ -132,31 +132,32 @@ mod tests {
         }
 
         #[test]
-        fn no_token_is_taken_for_something_else(token in ".{0,40}") {
+        fn arbitrary_token_does_not_panic(token in ".{0,40}") {
             let _ = Page::read(0, &token, &["default"]);
         }
     }
 
     #[test]
-    fn a_page_ends_before_it_is_too_large_for_clients() {
+    fn page_is_cut_at_byte_limit() {
         let names: Vec<String> = (0..7).map(|number| number.to_string()).collect();
-        let page = Page::read(100, "", &[]).expect("a page");
+        let page = Page::read(100, "", &[]).expect("page request should be valid");
         let filled = |bytes: usize| page.fill(&names, |name| name, |_| "x".repeat(bytes));
         let (shown, next) = filled(PAGE_BYTES / 3);
         assert_eq!(
-            (shown.len(), Page::read(0, &next, &[]).expect("a page").after),
+            (shown.len(), Page::read(0, &next, &[]).expect("next page token should be valid").after),
             (2, Some("1".to_owned()))
         );
-        assert_eq!(filled(PAGE_BYTES).0.len(), 1, "one is always there");
+        assert_eq!(filled(PAGE_BYTES).0.len(), 1, "page should hold at least one item");
     }
 
     #[test]
-    fn a_token_of_other_filters_is_refused() {
+    fn token_for_different_filters_is_refused() {
         let items = ["a".to_owned(), "b".to_owned()];
-        let page = Page::read(1, "", &["default", "sign"]).expect("a page");
+        let page = Page::read(1, "", &["default", "sign"]).expect("page request should be valid");
         let (_, token) = page.fill(&items, |name| name, String::clone);
         assert!(Page::read(1, &token, &["default", "sign"]).is_ok());
-        let error = Page::read(1, &token, &["default", "print"]).expect_err("an error");
+        let error = Page::read(1, &token, &["default", "print"])
+            .expect_err("token for different filters should be refused");
         assert_eq!(
             error.to_string(),
             "page_token: was issued for another list: use the same filters for every page"
@@ -165,10 +166,10 @@ mod tests {
     }
 
     #[test]
-    fn sizes_are_bounded() {
-        assert_eq!(Page::read(0, "", &[]).expect("a page").size, PAGE_DEFAULT);
-        assert_eq!(Page::read(1_000, "", &[]).expect("a page").size, MAX_PAGE_SIZE);
-        assert_eq!(Page::read(i32::MAX, "", &[]).expect("a page").size, MAX_PAGE_SIZE);
+    fn page_size_is_bounded() {
+        assert_eq!(Page::read(0, "", &[]).expect("size 0 should be accepted").size, PAGE_DEFAULT);
+        assert_eq!(Page::read(1_000, "", &[]).expect("large size should be accepted").size, MAX_PAGE_SIZE);
+        assert_eq!(Page::read(i32::MAX, "", &[]).expect("large size should be accepted").size, MAX_PAGE_SIZE);
         assert!(Page::read(-1, "", &[]).is_err());
         assert!(Page::read(0, "!!", &[]).is_err());
     }

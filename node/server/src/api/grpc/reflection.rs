@@ -53,7 +53,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn the_methods_whose_callers_send_streams_are_found() {
+    fn request_streams_lists_all_client_streaming_methods() {
         let streams = request_streams();
         let expected = [
             "/rollcall.v1.InvokeService/InvokeStream",
@@ -69,7 +69,7 @@ mod tests {
     }
 
     #[test]
-    fn the_descriptors_build_and_show_the_api_alone() {
+    fn descriptors_build_and_expose_only_public_api() {
         let files = api_files();
         let services: Vec<_> =
             files.file.iter().flat_map(|file| &file.service).map(|service| service.name()).collect();

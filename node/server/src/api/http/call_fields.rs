@@ -133,7 +133,7 @@ mod tests {
     }
 
     #[test]
-    fn every_field_of_a_call_has_its_place() {
+    fn every_invoke_request_field_is_recognized() {
         let files = FileDescriptorSet::decode(FILE_DESCRIPTOR_SET).unwrap().file;
         let mut messages =
             files.iter().filter(|file| file.package() == "rollcall.v1").flat_map(|file| &file.message_type);
@@ -146,7 +146,7 @@ mod tests {
     }
 
     #[test]
-    fn parameters_become_fields() {
+    fn query_parameters_map_to_request_fields() {
         let call = read("device_id=caf%C3%A9%2F1&timeout=5s&connect_wait=200ms&idempotent=true&min_index=7&affinity_key=a+b%2B").unwrap();
         assert_eq!((&*call.device_id, &*call.affinity_key), ("café/1", "a b+"));
         assert_eq!(
@@ -159,7 +159,7 @@ mod tests {
     }
 
     #[test]
-    fn what_is_no_parameter_is_refused_by_name() {
+    fn invalid_parameter_error_names_the_parameter() {
         for (query, expected) in [
             ("device=phone-1", "query: `device` is unknown; valid parameters are"),
             ("group=sign", "query: `group` must be given in the path"),
@@ -180,7 +180,7 @@ mod tests {
     }
 
     #[test]
-    fn metadata_is_any_text() {
+    fn metadata_headers_carry_arbitrary_strings() {
         let mut headers = HeaderMap::new();
         headers.insert("content-type", "text/plain; charset=utf-8".parse().unwrap());
         headers.insert("rollcall-meta-order", header_text::value("50 % für Zoë"));
@@ -195,7 +195,7 @@ mod tests {
     }
 
     #[test]
-    fn a_query_takes_linear_work() {
+    fn query_parsing_takes_linear_work() {
         let query = |size| format!("{}affinity_key={}", "&".repeat(size), "%41+".repeat(size));
         assert_linear("query", 1_000, query, |query| drop(read(query).unwrap()));
     }

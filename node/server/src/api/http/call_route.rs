@@ -239,7 +239,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn a_path_names_one_group_and_one_action() {
+    fn path_must_name_one_group_and_one_action() {
         assert_eq!(target("/v1/groups/a%2Fb/actions/echo"), Some(("a%2Fb", "echo")));
         assert_eq!(target("/v1/groups/actions/actions/actions"), Some(("actions", "actions")));
         for other in [
@@ -255,7 +255,7 @@ mod tests {
     }
 
     #[test]
-    fn names_in_a_path_are_any_text() {
+    fn path_segments_are_percent_decoded() {
         let read = |path: &'static str| call_request(&Uri::from_static(path), &HeaderMap::new());
         let call = read("/v1/groups/a%20b%2Fc/actions/caf%C3%A9?device_id=x").unwrap();
         assert_eq!((&*call.group, &*call.action, &*call.device_id), ("a b/c", "café", "x"));

@@ -124,7 +124,7 @@ mod tests {
 
     proptest! {
         #[test]
-        fn a_list_carries_any_names_and_values(
+        fn list_round_trips_arbitrary_names_and_values(
             metadata in prop::collection::hash_map("[ ,=%+aA_.ö\\x00]{0,6}", any::<String>(), 0..5),
         ) {
             let list = List(&Headers::new(String::new(), metadata.clone())).to_string();
@@ -133,7 +133,7 @@ mod tests {
     }
 
     #[test]
-    fn a_list_entry_replaces_its_copy_for_older_nodes() {
+    fn list_entry_overrides_legacy_header() {
         let metadata = read(&headers(&[
             (LIST, "userId=7 , %C3%96l=1+1"),
             (LIST, "app.version=a=b"),
@@ -147,7 +147,7 @@ mod tests {
     }
 
     #[test]
-    fn a_malformed_list_is_refused() {
+    fn malformed_list_is_refused() {
         for (list, problem) in [("a=1,2", "%2C"), ("a=1,a=2", "more than once"), ("a=%ff", "UTF-8")] {
             let error = read(&headers(&[(LIST, list)])).unwrap_err().to_string();
             assert!(error.contains(problem), "{list}: {error}");

@@ -115,7 +115,7 @@ pub(super) mod tests {
     }
 
     #[test]
-    fn a_reply_fits_into_headers_whatever_the_device_says() {
+    fn device_strings_are_escaped_in_reply_headers() {
         let headers = map(&reply("", "text/plain", &[("Trace Id", "50 % für\r\nZoë ")]));
         for (name, value) in [
             ("rollcall-device-id", "caf%C3%A9/1"),

@@ -114,7 +114,7 @@ mod tests {
     }
 
     #[test]
-    fn the_route_for_calls_has_every_field_of_the_request() {
+    fn call_route_documents_every_request_field() {
         let document = document();
         let parameters = &document["paths"]["/v1/groups/{group}/actions/{action}"]["post"]["parameters"];
         let names: Vec<_> =

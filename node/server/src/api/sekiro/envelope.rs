@@ -73,7 +73,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn an_envelope_is_read_written_and_shown_as_by_sekiro() {
+    fn binary_and_json_forms_match_sekiro() {
         let hi = Envelope { data: Some(Bytes::from_static(b"\"hi\"")), ..Envelope::default() };
         let failed = Envelope::failed(-1, "it failed");
         for (envelope, bytes, shown) in [
@@ -95,14 +95,14 @@ mod tests {
     }
 
     #[test]
-    fn what_is_cut_is_no_envelope() {
+    fn truncated_envelope_is_rejected() {
         for cut in [&b""[..], b"\0\0\0\0", b"\0\0\0\0\0\0\0\x09it", b"\0\0\0\0\xff\xff\xff\xff\0\0\0\0"] {
             assert_eq!(Envelope::decode(Bytes::from_static(cut)), None, "{cut:?}");
         }
     }
 
     #[test]
-    fn invalid_bytes_in_a_message_stay_visible_at_linear_cost() {
+    fn invalid_utf8_is_escaped_with_linear_work() {
         let make = |count: usize| {
             let length = u32::try_from(2 * count).unwrap().to_be_bytes();
             Bytes::from([&[0xff; 4][..], &length, &b"a\xe9".repeat(count), &[0; 4]].concat())

@@ -41,7 +41,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn eight_bytes_tell_the_protocols_apart() {
+    fn protocol_is_detected_from_first_eight_bytes() {
         for (first, protocol) in [
             (b"sekiro01", Protocol::Packets),
             (b"GET / HT", Protocol::Http),

@@ -59,22 +59,22 @@ pub(super) mod tests {
     }
 
     #[test]
-    fn the_limit_applies_after_decompression() {
+    fn limit_applies_to_decompressed_size() {
         assert_eq!(decompress(&gzip(&[7; 1024]), 1024), Ok(vec![7; 1024]));
         assert_eq!(decompress(&gzip(&[7; 1025]), 1024), Err(GunzipError::TooLarge(1024)));
     }
 
     #[test]
-    fn a_bomb_that_declares_a_small_size_is_not_expanded() {
+    fn bomb_declaring_small_size_is_not_expanded() {
         let mut bomb = gzip(&vec![0; 1 << 20]);
         *bomb.last_chunk_mut().unwrap() = 10_u32.to_le_bytes();
         assert_eq!(cost(&bomb), bomb.len());
         let peak = allocation_counter::measure(|| assert!(decompress(&bomb, 1 << 24).is_err())).bytes_max;
-        assert!(peak < 128 * 1024, "{peak} bytes");
+        assert!(peak < 128 * 1024, "peak allocation too large: {peak} bytes");
     }
 
     #[test]
-    fn no_data_is_dropped_silently() {
+    fn extra_members_and_non_gzip_input_are_refused() {
         for data in [[gzip(b"one"), gzip(b"two")].concat(), b"plain text".to_vec(), Vec::new()] {
             assert!(matches!(decompress(&data, 1024), Err(GunzipError::Invalid(_))), "{data:?}");
         }

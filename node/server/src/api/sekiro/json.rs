@@ -217,7 +217,7 @@ mod tests {
     }
 
     #[test]
-    fn members_keep_their_order_and_the_way_they_were_written() {
+    fn members_keep_order_and_formatting() {
         let text = r#" { "b" : 1.10, "a":{"y":[1e400 ,"}"],"x":null} ,"b":"\u4e2d\"","":true } "#;
         let expected = r#"{"b":1.10,"a":{"y":[1e400 ,"}"],"x":null},"b":"\u4e2d\"","":true}"#;
         assert_eq!(object(members(text).unwrap()), expected);
@@ -229,7 +229,7 @@ mod tests {
     }
 
     #[test]
-    fn sorting_goes_to_all_depths_and_changes_no_number() {
+    fn sorting_is_recursive_and_preserves_numbers() {
         let text = r#"{"b":[{"d":1.0,"c":1e2},[],{}],"a":"\u4e2d\u001f\/","b":[{"d":12345678901234567890123,"c":-0}]}"#;
         let expected = "{\"a\":\"中\\u001f/\",\"b\":[{\"c\":-0,\"d\":12345678901234567890123}]}";
         assert_eq!(sorted(text).unwrap(), expected);
@@ -245,7 +245,7 @@ mod tests {
     }
 
     #[test]
-    fn an_object_with_too_many_members_keeps_all_of_them_in_its_own_order() {
+    fn object_with_too_many_members_is_left_unsorted() {
         let members: Vec<_> = (0..=sort::SORTED_MEMBERS).rev().map(|key| format!("\"{key}\":0")).collect();
         let text = format!("{{{}}}", members.join(","));
         assert!(sorted(&text).unwrap() == text);
@@ -274,7 +274,7 @@ mod tests {
         let text = format!("{{\"a\":[{}0]}}", "0,".repeat(50_000));
         let edit = Edit { remove: "", set: ("b", "0") };
         let peak = allocation_counter::measure(|| drop(sorted_object(&text, &edit))).bytes_max;
-        assert!(peak < 2 * text.len() as u64, "{peak} bytes");
+        assert!(peak < 2 * text.len() as u64, "peak allocation too large: {peak} bytes");
     }
 
     fn any_json() -> impl Strategy<Value = Value> {
@@ -295,7 +295,7 @@ mod tests {
 
     proptest! {
         #[test]
-        fn what_is_written_means_the_same(value in prop::collection::btree_map(".{0,4}", any_json(), 0..4)) {
+        fn rewriting_preserves_json_value(value in prop::collection::btree_map(".{0,4}", any_json(), 0..4)) {
             let value: Value = value.into_iter().collect::<serde_json::Map<_, _>>().into();
             for text in [value.to_string(), serde_json::to_string_pretty(&value).unwrap()] {
                 let rebuilt = object(members(&text).unwrap());
@@ -306,7 +306,7 @@ mod tests {
         }
 
         #[test]
-        fn no_text_breaks_it(text in ".{0,40}") {
+        fn arbitrary_input_does_not_panic(text in ".{0,40}") {
             let _ = (members(&text).map(Iterator::count), sorted(&text));
         }
     }

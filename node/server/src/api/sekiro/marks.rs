@@ -130,7 +130,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn marks_are_read_as_they_were_written() {
+    fn marks_round_trip() {
         let call = CallMark::new();
         for mark in [call.clone(), call.asking(FollowUp::Part), call.asking(FollowUp::Number)] {
             assert_eq!(CallMark::of(&mark.headers().into_parts().1), Some(mark));

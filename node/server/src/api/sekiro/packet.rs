@@ -296,7 +296,7 @@ mod tests {
     }
 
     #[test]
-    fn packets_may_come_in_any_pieces() {
+    fn packets_are_decoded_from_single_byte_chunks() {
         let (texts, packets): (Vec<_>, Vec<_>) = recorded().into_iter().unzip();
         let (mut buffer, mut read) = (BytesMut::new(), Vec::new());
         for byte in hex(&texts.concat()) {
@@ -307,7 +307,7 @@ mod tests {
     }
 
     #[test]
-    fn other_protocols_and_wrong_lengths_are_refused_at_once() {
+    fn other_protocols_and_invalid_lengths_are_refused_immediately() {
         for (wrong, why) in [
             ("474554", "sekiro01"),
             ("73656b69726f3031 ffffffff", "invalid length"),
@@ -341,7 +341,7 @@ mod tests {
     }
 
     #[test]
-    fn an_oversized_packet_is_discarded_without_being_buffered() {
+    fn oversized_packet_is_discarded_without_buffering() {
         let small = Packet::new(kind::ANSWER, 3, Bytes::new());
         let bytes = encoded([Packet::new(kind::ANSWER, 2, vec![7; 5_000].into()), small.clone()]);
         let mut read = Vec::new();
@@ -360,7 +360,7 @@ mod tests {
         assert_eq!(codec.decode(&mut bytes).unwrap(), Some(Inbound::Packet(large)));
         assert!(matches!(codec.decode(&mut bytes), Ok(Some(Inbound::Oversized(_)))));
         assert!(codec.decode(&mut bytes).unwrap().is_none());
-        assert!(!bytes.try_reclaim(KEPT_BUFFER_BYTES), "the large allocation is still in use");
+        assert!(!bytes.try_reclaim(KEPT_BUFFER_BYTES), "large buffer should have been released");
     }
 
     #[test]
@@ -382,7 +382,7 @@ mod tests {
 
     proptest! {
         #[test]
-        fn no_bytes_break_it(bytes in prop::collection::vec(any::<u8>(), 0..64)) {
+        fn arbitrary_input_does_not_panic(bytes in prop::collection::vec(any::<u8>(), 0..64)) {
             let length = u32::try_from(bytes.len()).unwrap().to_be_bytes();
             let mut packet = BytesMut::from(&[&MAGIC[..], &length, &bytes].concat()[..]);
             let _ = codec().decode(&mut packet);

@@ -208,7 +208,7 @@ mod tests {
     }
 
     #[test]
-    fn a_body_is_json_or_a_form_whatever_it_is_called() {
+    fn body_format_is_detected_from_content() {
         let object = r#"{"group":"demo","n":1.50,"list":[1, 2],"\ud83d":"\n\ude00"}"#;
         assert_eq!(read(object, "").unwrap(), object);
         assert_eq!(
@@ -221,7 +221,7 @@ mod tests {
     }
 
     #[test]
-    fn forms_are_read_in_their_charset() {
+    fn forms_are_decoded_with_declared_charset() {
         for (body, label, text) in [
             (&b"a=%D6%D0\xce\xc4"[..], "gbk", "中文"),
             (b"a=%D2%BB", "gbk", "一"),
@@ -236,7 +236,7 @@ mod tests {
     }
 
     #[test]
-    fn a_body_that_would_be_garbled_or_dropped_is_refused() {
+    fn undecodable_or_non_object_body_is_refused() {
         for (body, label, cause) in [
             (&b"a=%D6%D0"[..], "", "not valid UTF-8"),
             (b"{\"a\":\"\xe9\"}", "", "not valid UTF-8"),
@@ -254,7 +254,7 @@ mod tests {
     }
 
     #[test]
-    fn a_body_counts_before_the_query_and_the_order_stays() {
+    fn body_overrides_query_and_order_is_preserved() {
         let mut parameters = Parameters::of_query("z=1&group=demo&a=2").unwrap();
         let body = Parameters::of_object(r#"{"b":true,"\u0067roup":"other"}"#).unwrap().unwrap();
         parameters.merge(body).unwrap();
@@ -264,7 +264,7 @@ mod tests {
     }
 
     #[test]
-    fn values_are_texts_whatever_their_kind() {
+    fn values_are_read_as_strings_regardless_of_type() {
         let object = r#"{"a":500,"b":"500","c":"","d":null,"bindClient":"x\ud83d"}"#;
         let parameters = Parameters::of_object(object).unwrap().unwrap();
         let texts = ["a", "b", "c", "d", "e"].map(|name| parameters.text(name));
@@ -274,7 +274,7 @@ mod tests {
     }
 
     #[test]
-    fn the_token_is_found_without_memory_for_other_parameters() {
+    fn token_lookup_does_not_allocate_for_other_parameters() {
         let in_object = object(5_000).replace(r#""a":0"#, r#""sekiro_token":"t 1""#);
         for body in [in_object, form(5_000) + "sekiro%5Ftoken=t+1"] {
             let find = || assert_eq!(find_token(body.as_bytes()), Ok(Some("t 1".to_owned())));
@@ -299,7 +299,7 @@ mod tests {
     }
 
     #[test]
-    fn all_escapes_of_a_form_have_one_charset() {
+    fn all_escapes_in_form_use_one_charset() {
         let gbk = Charset::of("application/x-www-form-urlencoded; charset=GBK").unwrap();
         let read = |body: &str| Parameters::of_body(body.as_bytes(), gbk).unwrap().to_json();
         assert_eq!(read("a=%E4%B8%AD&b=Jos%C3%A9"), r#"{"a":"中","b":"José"}"#);

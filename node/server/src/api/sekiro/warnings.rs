@@ -75,7 +75,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn lines_beyond_the_rate_are_counted_in_the_next_one() {
+    fn suppressed_lines_are_counted_in_next_line() {
         let limiter = Limiter::default();
         assert_eq!((0..100).filter_map(|_| limiter.admit(Duration::ZERO)).count(), 30);
         assert_eq!(limiter.admit(Duration::from_secs(1)), Some(70));

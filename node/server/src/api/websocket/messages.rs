@@ -138,14 +138,14 @@ mod tests {
     }
 
     #[tokio::test]
-    async fn a_binary_message_is_a_frame() {
+    async fn binary_message_decodes_as_frame() {
         let pong = AttachRequest { slot: 0, frame: Some(attach_request::Frame::Pong(Pong { number: 7 })) };
         let (next, fault) = read(Ok(Message::Binary(pong.encode_to_vec().into()))).await;
         assert_eq!((next, fault), (Some(Ok(pong.into())), None));
     }
 
     #[tokio::test]
-    async fn a_message_that_is_no_frame_is_a_fault_with_its_reason() {
+    async fn invalid_message_causes_protocol_error_with_reason() {
         for (message, code, text) in [
             (Message::Text("hello".into()), CloseCode::ProtocolError, "binary"),
             (Message::Binary(vec![7; 9].into()), CloseCode::ProtocolError, "failed to decode a frame"),
@@ -160,7 +160,7 @@ mod tests {
     }
 
     #[tokio::test]
-    async fn only_some_codes_end_a_device_for_good() {
+    async fn only_normal_close_codes_end_stream_cleanly() {
         let close = |code: u16| Ok(Message::Close(Some(CloseFrame { code: code.into(), reason: "".into() })));
         for message in [Ok(Message::Close(None)), close(1000), close(1001)] {
             assert_eq!(read(message).await, (None, None));
@@ -172,9 +172,9 @@ mod tests {
     }
 
     #[test]
-    fn a_long_reason_is_cut_between_characters() {
+    fn long_close_reason_is_truncated_at_char_boundary() {
         let Message::Close(Some(close)) = closing(WebSocketCode::Protocol, &"ä".repeat(100)) else {
-            panic!("another message")
+            panic!("expected a close frame")
         };
         assert_eq!(close.reason.len(), 122);
     }

@@ -120,7 +120,7 @@ mod tests {
     }
 
     #[test]
-    fn a_namespace_overflows_without_affecting_another() {
+    fn namespace_overflow_does_not_affect_other_namespaces() {
         let accounts = flooded();
         assert!(are_shared(&accounts, ["greedy\0a", "greedy\0b"], Duration::ZERO));
         assert!(!are_shared(&accounts, ["modest\0a", "modest\0b"], Duration::ZERO));

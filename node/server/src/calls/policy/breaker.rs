@@ -242,7 +242,7 @@ mod tests {
     const SECOND: Duration = Duration::from_secs(1);
 
     #[test]
-    fn a_breaker_is_kept_while_its_counts_or_its_pause_matter() {
+    fn breaker_is_idle_only_after_window_and_cooldown() {
         let rule = api::BreakerRule { failure_percent: 50, min_calls: 2, ..Default::default() };
         let (terms, breaker) = (BreakerConfig::read(&rule).unwrap(), Breaker::default());
         assert!(breaker.is_idle(Duration::ZERO));

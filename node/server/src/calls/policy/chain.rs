@@ -202,7 +202,7 @@ mod tests {
     }
 
     #[test]
-    fn a_problem_is_named_with_its_place() {
+    fn validation_error_includes_field_path() {
         let from_nowhere =
             CallMatch { addresses: vec!["10.0.0.0/8".into(), "here".into()], ..Default::default() };
         let bad = [
@@ -225,7 +225,7 @@ mod tests {
     }
 
     #[test]
-    fn a_group_takes_from_its_namespace_the_kinds_that_it_has_not() {
+    fn group_inherits_missing_rule_kinds_from_namespace() {
         let namespace = policy([deny("theirs"), limit("theirs-too", 1)]);
         let read = |own: &GroupPolicy| Chain::read(own, Some(&namespace), |_, _| Counter::noop()).unwrap();
         let chain = read(&policy([limit("mine", 5)]));

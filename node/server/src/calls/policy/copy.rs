@@ -84,7 +84,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn a_namespace_cannot_take_all_slots() {
+    fn one_namespace_cannot_take_all_slots() {
         let slots = CopySlots::default();
         let take_all = |namespace| iter::from_fn(|| slots.try_take(namespace)).collect::<Vec<_>>();
         let held = [take_all("greedy"), take_all("modest")];

@@ -76,7 +76,7 @@ impl Script {
     }
 
     fn run(&mut self, line: &str) {
-        let number = |word: &str| word.parse::<u32>().expect("a number");
+        let number = |word: &str| word.parse::<u32>().expect("argument should be a number");
         let words: Vec<&str> = line.split_whitespace().collect();
         match words[..] {
             ["rules", ref rules @ ..] => self.chain = self.read(&rules.join(" ")),
@@ -130,16 +130,20 @@ impl Script {
                     [name, "calls", caller, action, ref details @ ..] => {
                         self.call(name, caller, action, details, now)
                     }
-                    [name, "left"] => drop(self.calls.remove(name).expect("it is in flight")),
+                    [name, "left"] => drop(self.calls.remove(name).expect("named call should be in flight")),
                     [name, "answered"] => {
                         let reply = stored_reply(&"a device's".into(), &Headers::default(), now, now);
                         self.ended(name, Ok(reply), now);
                     }
                     [name, "failed", reason, outcome, ref stage @ ..] => {
-                        let reason =
-                            Reason::ALL.into_iter().find(|it| it.as_str() == reason).expect("a reason");
-                        let outcome =
-                            Outcome::ALL.into_iter().find(|it| it.as_str() == outcome).expect("an outcome");
+                        let reason = Reason::ALL
+                            .into_iter()
+                            .find(|it| it.as_str() == reason)
+                            .expect("failure reason should be known");
+                        let outcome = Outcome::ALL
+                            .into_iter()
+                            .find(|it| it.as_str() == outcome)
+                            .expect("outcome should be known");
                         let stage = stage.first().and_then(|stage| Stage::from_name(stage));
                         self.ended(name, Err(Failure { stage, ..Failure::new(reason, outcome, "") }), now);
                     }
@@ -156,7 +160,7 @@ impl Script {
 
     fn read(&mut self, rules: &str) -> Arc<Chain> {
         let policies = policy_file::read(&format!(r#"{{"policies":[{{"group":"sign","rules":{rules}}}]}}"#));
-        let policy = policies.expect("rules").remove(0);
+        let policy = policies.expect("rules should parse").remove(0);
         if let Err(invalid) = check_rules(&policy) {
             self.say(format_args!("{invalid}"));
             return Arc::clone(&self.chain);
@@ -173,17 +177,20 @@ impl Script {
             match detail.split_once(':').unwrap_or(("", detail)) {
                 ("key", key) => call.affinity_key = Some(key.to_owned()),
                 ("timeout", time) => {
-                    call.deadline = now + Duration::from_millis(time.parse().expect("a time"))
+                    call.deadline = now
+                        + Duration::from_millis(
+                            time.parse().expect("timeout should be a number of milliseconds"),
+                        )
                 }
                 ("from", from) => address = from.parse().ok(),
                 ("device", device) => call.device_id = Some(device.into()),
                 ("label", label) => {
-                    let (key, value) = label.split_once('=').expect("a label");
+                    let (key, value) = label.split_once('=').expect("label should be KEY=VALUE");
                     call.labels.push((key.into(), value.into()));
                 }
                 (_, "idempotent") => call.idempotent = true,
                 (_, entry) => {
-                    let (key, value) = entry.split_once('=').expect("metadata");
+                    let (key, value) = entry.split_once('=').expect("metadata should be KEY=VALUE");
                     metadata.push((key.to_owned(), value.to_owned()));
                 }
             }
@@ -210,7 +217,7 @@ impl Script {
     }
 
     fn ended(&mut self, name: &str, mut result: Result<Reply, Failure>, now: Instant) {
-        let mut ruled = self.calls.remove(name).expect("it is in flight");
+        let mut ruled = self.calls.remove(name).expect("named call should be in flight");
         if let Next::Call(call) = ruled.ended(&mut result, now) {
             self.calls.insert(name.to_owned(), ruled);
             return self.say(format_args!("{name}: made in the group {}", call.group));
@@ -233,7 +240,7 @@ impl Script {
 }
 
 #[test]
-fn rules_do_as_their_scripts_say() {
+fn rules_match_golden_scripts() {
     golden::play("src/calls/policy/golden", || {
         let mut script = Script::new();
         move |line: &str| {

@@ -180,7 +180,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn a_charge_is_reverted_when_a_later_limit_fills_up_after_the_check() {
+    fn charge_is_reverted_when_later_limit_fills_after_check() {
         // One account listed twice passes both checks and fails the second charge, as in a race.
         let limit = Limit { per_second: 1, in_flight: 1, each_caller: false, each_action: false };
         let usage = Arc::<Usage>::default();

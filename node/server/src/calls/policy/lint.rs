@@ -91,7 +91,7 @@ mod tests {
     }
 
     #[test]
-    fn a_rule_without_effect_is_refused_unless_it_is_stored() {
+    fn ineffective_rule_is_refused_unless_already_stored() {
         for (rule, expected) in [
             ("copy.group = 'new*'", "rules[0].copy.group: `new*` is a pattern"),
             ("steer.labels.v = '1*'", "rules[0].steer.labels: `1*` is a pattern"),

@@ -213,7 +213,7 @@ mod tests {
     }
 
     #[test]
-    fn a_share_is_stable_and_grows() {
+    fn larger_percentage_includes_keys_of_smaller_one() {
         let share = |percent| matcher(api::CallMatch { percent: Some(percent), ..Default::default() });
         let headers = Headers::default();
         let has = |percent, key: &str| share(percent).matches(&call(&headers, key));
@@ -225,7 +225,7 @@ mod tests {
     }
 
     #[test]
-    fn the_metadata_that_a_share_goes_by_decides_alone() {
+    fn percent_by_metadata_alone_determines_match() {
         let when = api::CallMatch { percent: Some(50.0), percent_by: "userId".into(), ..Default::default() };
         let by_user = matcher(when);
         let of = |user: &str| Headers::new(String::new(), [("userid".to_owned(), user.to_owned())].into());
@@ -237,7 +237,7 @@ mod tests {
     }
 
     #[test]
-    fn a_second_spelling_does_not_take_a_call_out_of_a_share() {
+    fn duplicate_key_in_different_case_cannot_evade_percentage() {
         let when = api::CallMatch { percent: Some(50.0), percent_by: "user".into(), ..Default::default() };
         let by_user = matcher(when);
         let headers = |entries: &[(&str, u32)]| {
@@ -255,7 +255,7 @@ mod tests {
     }
 
     #[test]
-    fn an_ipv4_mapped_network_matches_ipv4_callers() {
+    fn ipv4_mapped_network_matches_ipv4_callers() {
         for (network, matches) in
             [("::ffff:10.1.2.3", true), ("::ffff:10.0.0.0/104", true), ("::ffff:11.0.0.0/104", false)]
         {

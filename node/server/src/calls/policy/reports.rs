@@ -108,13 +108,14 @@ mod tests {
     use crate::calls::policy::limit::{Limit, begin_all};
 
     #[test]
-    fn a_busy_namespace_does_not_crowd_another_out_of_a_report() {
+    fn busy_namespace_does_not_displace_others_from_report() {
         let (states, now) = (RuleStates::default(), Instant::now());
-        let limit = Limit::read(&LimitRule { in_flight: 1, ..LimitRule::default() }).expect("a limit");
+        let limit = Limit::read(&LimitRule { in_flight: 1, ..LimitRule::default() })
+            .expect("limit rule should be valid");
         for (namespace, accounts) in [("greedy", 3 * USAGES_REPORTED), ("modest", 100)] {
             for number in 0..accounts {
                 let usage = states.usage(&format!("{namespace}\0{number}"), now);
-                begin_all(&[(limit, usage)], 1, 0).expect("the first call");
+                begin_all(&[(limit, usage)], 1, 0).expect("first call should be admitted");
             }
         }
         let reported = report(&states);
@@ -123,7 +124,7 @@ mod tests {
     }
 
     #[tokio::test(start_paused = true)]
-    async fn a_node_has_one_account_whatever_arrives_late_or_after_a_restart() {
+    async fn only_latest_report_of_each_node_counts() {
         let (states, reports, now) = (RuleStates::default(), PeerReports::default(), Instant::now());
         let hear = |incarnation, number, counts: &[(&str, u32)]| {
             let usage = |(name, in_flight): &(&str, u32)| peer::Usage {
@@ -134,7 +135,8 @@ mod tests {
             let usages = counts.iter().map(usage).collect();
             reports.heard(ReportUsageRequest { node_id: 2, usages, incarnation, number }, &states, now);
         };
-        let limit = Limit::read(&LimitRule { in_flight: 3, ..LimitRule::default() }).expect("a limit");
+        let limit = Limit::read(&LimitRule { in_flight: 3, ..LimitRule::default() })
+            .expect("limit rule should be valid");
         let free = |name: &str| {
             let usage = states.usage(name, now);
             let begun =
@@ -147,11 +149,15 @@ mod tests {
         hear(7, 2, &[("a", 2)]);
         assert_eq!((free("a"), free("b")), (1, 3));
         hear(7, 1, &[("a", 1), ("b", 2)]);
-        assert_eq!((free("a"), free("b")), (1, 3), "the older report came late");
+        assert_eq!((free("a"), free("b")), (1, 3), "out-of-order report should be ignored");
         hear(9, 1, &[("b", 1)]);
-        assert_eq!((free("a"), free("b")), (3, 2), "the node was started again");
+        assert_eq!(
+            (free("a"), free("b")),
+            (3, 2),
+            "report after a restart should replace the previous usage"
+        );
         hear(7, 3, &[("a", 3)]);
-        assert_eq!((free("a"), free("b")), (3, 2), "a report of its former life");
+        assert_eq!((free("a"), free("b")), (3, 2), "report from a previous incarnation should be ignored");
         reports.forget_silent(now + 2 * USAGE_EXPIRES);
         assert_eq!((free("a"), free("b")), (3, 3));
     }

@@ -198,7 +198,7 @@ mod tests {
     }
 
     #[test]
-    fn the_oldest_samples_make_room() {
+    fn oldest_samples_are_evicted_first() {
         let samples = Samples::default();
         fill(&samples, "default", SAMPLES + 5, 0);
         let kept = samples.after("default", 0);
@@ -211,7 +211,7 @@ mod tests {
     }
 
     #[test]
-    fn a_namespace_neither_evicts_nor_locks_out_another() {
+    fn namespace_neither_evicts_nor_locks_out_another() {
         let samples = Samples::default();
         fill(&samples, "early", 10, SAMPLE_PAYLOAD_BYTES);
         fill(&samples, "greedy", 2 * SAMPLES, SAMPLE_PAYLOAD_BYTES);
@@ -221,7 +221,7 @@ mod tests {
     }
 
     #[test]
-    fn a_quota_applies_to_kept_and_to_new_samples() {
+    fn quota_applies_to_stored_and_new_samples() {
         let samples = Samples::default();
         fill(&samples, "default", 10, 100);
         samples.set_quotas([("default".into(), 3 * sample(100).bytes())].into());
@@ -233,7 +233,7 @@ mod tests {
     }
 
     #[test]
-    fn secrets_and_long_payloads_are_not_kept() {
+    fn secrets_and_long_payloads_are_stripped() {
         let metadata =
             [("X-Auth", "s3cret"), ("user", "zoe"), ("Set-Cookie", "s3cret"), ("api_token", "s3cret")];
         let metadata = metadata.map(|(key, value)| (key.to_owned(), value.to_owned()));

@@ -95,7 +95,7 @@ mod tests {
     }
 
     #[test]
-    fn the_usual_spellings_of_secrets_are_masked() {
+    fn common_secret_names_and_values_are_masked() {
         let names = "x-api-key api_key X_API_KEY api.key apiKey private-key access_key AWSAccessKeyId jwt key \
                      signingKey key2 pass_word db-pass pwd passphrase X-Hub-Signature-256 sig JSESSIONID \
                      Authorization client_secret refreshToken PIN totp";
@@ -117,7 +117,7 @@ mod tests {
     }
 
     #[test]
-    fn ordinary_metadata_is_kept() {
+    fn ordinary_metadata_is_not_masked() {
         for name in ["user", "tenantId", "traceparent", "keyboard", "design", "ping", "rollcall-fallback"] {
             assert!(!is_masked(name, "größer als"), "{name}");
         }

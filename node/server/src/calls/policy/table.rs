@@ -159,7 +159,7 @@ mod tests {
     }
 
     #[test]
-    fn a_group_may_wait_less_than_the_node_lets_it_and_never_longer() {
+    fn group_timeouts_are_capped_by_node_maximum() {
         assert_eq!(timeouts(None, None), (30 * SECOND, 300 * SECOND));
         assert_eq!(timeouts(Some(5 * SECOND), None), (5 * SECOND, 300 * SECOND));
         assert_eq!(timeouts(None, Some(60 * SECOND)), (30 * SECOND, 60 * SECOND));

@@ -177,7 +177,7 @@ mod tests {
             }
         };
         assert!(tokio::time::timeout(Duration::from_secs(9), hears).await.is_err());
-        announcer.await.expect("it announces all");
+        announcer.await.expect("announcer task should not panic");
         assert_eq!(heard, 2);
     }
 }

@@ -193,12 +193,16 @@ impl Simulation {
     }
 
     fn leave_counted(&mut self, command: DeviceCommandId, next: Stage) {
-        let (_, stage) = self.attempts.iter_mut().find(|(other, _)| other.id == command).expect("an attempt");
+        let (_, stage) = self
+            .attempts
+            .iter_mut()
+            .find(|(other, _)| other.id == command)
+            .expect("command should have an attempt in progress");
         assert_eq!(std::mem::replace(stage, next), Stage::Counted);
     }
 
     fn begin(&mut self, command: Arc<DeviceCommand>) {
-        assert_eq!(self.stage(command.id), None, "one attempt at a time");
+        assert_eq!(self.stage(command.id), None, "command should have at most one attempt at a time");
         assert!(!self.world.is_denied(&command) && !self.world.is_elsewhere(&command));
         let device = command.device_key();
         // Order: only a rule that does not match this command lets it overtake an earlier one.
@@ -209,7 +213,7 @@ impl Simulation {
             let is_ahead = self.stage(earlier.id).is_some_and(|stage| stage != Stage::Withdrawn);
             assert!(
                 is_ahead || is_held && !self.world.is_elsewhere(earlier),
-                "{command:?} overtakes {earlier:?}"
+                "{command:?} overtook {earlier:?}"
             );
         }
         let of_device = self.attempts.iter().filter(|(other, _)| other.device_key() == device).count() as u32;
@@ -218,7 +222,11 @@ impl Simulation {
     }
 
     fn release(&mut self, id: DeviceCommandId) {
-        let at = self.attempts.iter().position(|(command, _)| command.id == id).expect("an attempt");
+        let at = self
+            .attempts
+            .iter()
+            .position(|(command, _)| command.id == id)
+            .expect("command should have an attempt in progress");
         let command = &self.attempts[at].0;
         let device = command.device_key();
         for (earlier, stage) in self.attempts[..at].iter().filter(|(other, _)| other.device_key() == device) {
@@ -226,7 +234,7 @@ impl Simulation {
                 Stage::Started(at) => *at + HEAD_START <= self.now,
                 other => *other == Stage::Replied,
             };
-            assert!(is_ahead, "{id} is released while {} is {stage:?}", earlier.id);
+            assert!(is_ahead, "{id} was released while {} was {stage:?}", earlier.id);
         }
         let mut earlier = self.world.open[&device].iter().filter(|earlier| earlier.id < id);
         let overtaken = earlier.find(|earlier| {
@@ -234,7 +242,7 @@ impl Simulation {
                 && !self.started.contains(&earlier.id)
                 && self.stage(earlier.id) != Some(Stage::Replied)
         });
-        assert!(overtaken.is_none(), "{id} starts before {overtaken:?}");
+        assert!(overtaken.is_none(), "{id} started before {overtaken:?}");
         self.leave_counted(id, Stage::Released);
     }
 
@@ -287,7 +295,7 @@ impl Simulation {
                 return;
             }
         }
-        panic!("the scheduler never comes to rest");
+        panic!("scheduler never became idle");
     }
 
     fn open_actions(&self) -> Vec<&str> {
@@ -384,7 +392,7 @@ impl Simulation {
 proptest! {
     /// The simulation checks the order at every effect.
     #[test]
-    fn commands_start_in_order_and_all_that_no_rule_denies_are_delivered(
+    fn commands_start_in_order_and_are_delivered_unless_denied(
         slots in 1..12u64,
         steps in prop::collection::vec(step(), 0..200),
     ) {
@@ -404,7 +412,7 @@ proptest! {
 }
 
 #[test]
-fn the_window_opens_to_four_slow_commands() {
+fn window_grows_to_four_slow_commands() {
     let mut simulation = Simulation::new(100);
     for _ in 0..10 {
         simulation.store(&device(1), "a", FREE);
@@ -425,7 +433,7 @@ fn the_window_opens_to_four_slow_commands() {
 }
 
 #[test]
-fn a_throttled_command_is_overtaken_only_by_commands_that_its_rule_does_not_match() {
+fn throttled_command_is_overtaken_only_by_unthrottled_ones() {
     let mut simulation = Simulation::new(100);
     let [first, second, free] =
         [LIMITED, LIMITED, FREE].map(|action| simulation.store(&device(1), "a", action));
@@ -450,12 +458,12 @@ fn slow_commands_leave_slots_for_other_groups_and_namespaces() {
 }
 
 #[test]
-fn a_quota_limits_the_attempts_of_a_namespace_until_it_is_raised() {
+fn quota_limits_namespace_attempts_until_raised() {
     let mut simulation = Simulation::new(100);
     simulation.world.quota = Some(0);
     simulation.roll_out("tenant", "a", FREE, 5);
     simulation.roll_out("tenant", "b", FREE, 5);
-    assert_eq!(simulation.scheduler.next_at(), None, "a blocked line is not polled");
+    assert_eq!(simulation.scheduler.next_at(), None, "queue blocked by a quota should not be polled");
     simulation.change_policies(|world| world.quota = Some(3));
     simulation.wait(RETRY);
     assert_eq!(simulation.scheduler.in_flight(), [("tenant".into(), 3)]);
@@ -464,7 +472,7 @@ fn a_quota_limits_the_attempts_of_a_namespace_until_it_is_raised() {
 }
 
 #[test]
-fn a_group_moves_at_its_pace() {
+fn group_attempts_are_paced_after_initial_burst() {
     let mut simulation = Simulation::new(1_000);
     simulation.roll_out("", "a", FREE, 1);
     simulation.wait(RETRY);
@@ -475,7 +483,7 @@ fn a_group_moves_at_its_pace() {
 }
 
 #[test]
-fn held_commands_cost_no_time_of_their_group_and_are_not_polled_one_by_one() {
+fn held_commands_skip_pacing_and_are_not_polled_individually() {
     let mut simulation = Simulation::new(100);
     simulation.world = World { denies: true, refusals: u64::MAX, ..World::default() };
     simulation.roll_out("", "a", DENIED, 1_000);

@@ -60,35 +60,35 @@ mod tests {
     use super::{VoterState::*, *};
 
     #[test]
-    fn a_rolling_update_moves_no_vote() {
+    fn rolling_update_releases_no_vote() {
         for count in [1, 3, 5] {
             for me in 0..count {
                 let mut voters = vec![Staying; count];
                 voters[me] = Stopping;
-                assert_eq!(next_step(&voters, me, true), Step::TakeTurn, "{me} of {count}");
+                assert_eq!(next_step(&voters, me, true), Step::TakeTurn, "voter {me} of {count}");
             }
         }
     }
 
     #[test]
-    fn a_missing_pod_below_one_that_stays_was_not_scaled_away() {
+    fn missing_pod_below_staying_pod_is_not_scale_down() {
         assert_eq!(next_step(&[Staying, Gone, Staying, Stopping, Staying], 3, true), Step::TakeTurn);
         assert_eq!(next_step(&[Gone, Staying, Stopping], 2, true), Step::TakeTurn);
     }
 
     #[test]
-    fn a_restarting_voter_does_not_leave_two_voters() {
+    fn restarting_voter_does_not_shrink_cluster_to_two() {
         assert_eq!(next_step(&[Stopping, Staying, Gone], 0, true), Step::TakeTurn);
     }
 
     #[test]
-    fn the_highest_ordinal_stops_first() {
+    fn highest_ordinal_stops_first() {
         assert_eq!(next_step(&[Stopping; 3], 0, false), Step::WaitFor(2));
         assert_eq!(next_step(&[Stopping; 3], 2, false), Step::TakeTurn);
     }
 
     #[test]
-    fn a_scale_down_goes_on_beside_a_voter_that_is_down_if_a_quorum_remains() {
+    fn scale_down_proceeds_with_down_voter_if_quorum_remains() {
         let five = [Down, Staying, Staying, Stopping, Stopping];
         assert_eq!(next_step(&five, 4, false), Step::TakeTurn);
         assert_eq!(next_step(&five, 4, true), Step::ReleaseVote(4));
@@ -158,7 +158,10 @@ mod tests {
             }
             if moves.is_empty() {
                 assert!(world.has_quorum(), "{context}");
-                assert!(world.pods[replicas..].iter().all(|pod| *pod == Gone), "stuck: {context}");
+                assert!(
+                    world.pods[replicas..].iter().all(|pod| *pod == Gone),
+                    "scale-down is stuck: {context}"
+                );
             }
             open.extend(moves.into_iter().filter(|next| seen.insert(next.clone())));
         }

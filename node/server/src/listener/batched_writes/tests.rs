@@ -75,7 +75,7 @@ fn writes(io: &BatchedWrites<Socket>) -> Vec<Vec<u8>> {
 }
 
 #[test]
-fn flushed_writes_go_out_together_and_leave_no_memory() {
+fn flushed_writes_are_coalesced_and_buffer_is_freed() {
     let mut io = connection(false);
     write(&mut io, b"one", b"1");
     write(&mut io, b"two", b"2");
@@ -88,7 +88,7 @@ fn flushed_writes_go_out_together_and_leave_no_memory() {
 }
 
 #[test]
-fn a_write_that_does_not_fit_goes_out_behind_the_others_without_a_copy() {
+fn large_write_follows_buffered_data_without_copy() {
     let (mut io, large) = (connection(false), vec![7; BATCHED_WRITE_BYTES]);
     write(&mut io, b"one", b"");
     write(&mut io, b"two", &large);
@@ -99,7 +99,7 @@ fn a_write_that_does_not_fit_goes_out_behind_the_others_without_a_copy() {
 }
 
 #[test]
-fn a_shutdown_sends_what_waits() {
+fn shutdown_sends_buffered_data() {
     let mut io = connection(false);
     write(&mut io, b"GOAWAY", b"");
     assert!(Pin::new(&mut io).poll_shutdown(&mut cx()).is_ready());
@@ -107,7 +107,7 @@ fn a_shutdown_sends_what_waits() {
 }
 
 #[test]
-fn nothing_of_http_1_waits() {
+fn http1_writes_are_not_batched() {
     let mut io = connection(true);
     write(&mut io, b"HTTP/1.1 101", b"");
     assert_eq!(writes(&io), [b"HTTP/1.1 101"]);
@@ -118,7 +118,7 @@ proptest! {
     #![proptest_config(ProptestConfig::with_cases(64))]
 
     #[test]
-    fn all_bytes_arrive_in_order_however_little_the_socket_takes(
+    fn partial_writes_deliver_all_bytes_in_order(
         frames in prop::collection::vec((0..20_usize, 0..BATCHED_WRITE_BYTES + 9, any::<bool>()), 0..8),
         rooms in prop::collection::vec(prop_oneof![Just(0), 1..30_usize, 1..100_000_usize], 0..20),
     ) {

@@ -66,7 +66,7 @@ struct Testbed {
 async fn answer(path: String, permits: Arc<Semaphore>) -> Result<Response<Full<Bytes>>, Infallible> {
     match path.as_str() {
         "/wait" => permits.acquire().await.unwrap().forget(),
-        "/panic" => panic!("on purpose"),
+        "/panic" => panic!("intentional panic"),
         "/spin" => {
             poll_fn(|cx| {
                 cx.waker().wake_by_ref();
@@ -118,7 +118,7 @@ impl Testbed {
         sleep(A_WHILE).await;
         let before = self.writes.load(Ordering::Relaxed);
         self.permits.add_permits(requests);
-        for reply in timeout(A_WHILE, join_all(replies)).await.expect("a reply was not sent") {
+        for reply in timeout(A_WHILE, join_all(replies)).await.expect("all replies should be sent") {
             assert_eq!(reply.unwrap().unwrap(), self.server.id().to_string());
         }
         self.writes.load(Ordering::Relaxed) - before
@@ -126,17 +126,17 @@ impl Testbed {
 }
 
 #[tokio::test(start_paused = true)]
-async fn replies_that_are_ready_together_take_one_write() {
+async fn simultaneous_replies_take_one_write() {
     assert_eq!(Testbed::start(1 << 20).await.answer_together(50).await, 1);
 }
 
 #[tokio::test(start_paused = true)]
-async fn more_replies_than_a_turn_or_the_socket_takes_all_arrive() {
+async fn replies_exceeding_turn_or_socket_capacity_all_arrive() {
     assert!(Testbed::start(4_096).await.answer_together(1_000).await > 1);
 }
 
 #[tokio::test(start_paused = true)]
-async fn only_a_stream_that_is_named_runs_inline() {
+async fn only_marked_streams_run_inline() {
     let testbed = Testbed::start(1 << 20).await;
     let (inline, apart) = (testbed.get("/"), testbed.get("/apart"));
     assert_eq!(inline.await.unwrap().unwrap(), testbed.server.id().to_string());
@@ -144,17 +144,17 @@ async fn only_a_stream_that_is_named_runs_inline() {
 }
 
 #[tokio::test(start_paused = true)]
-async fn a_panic_ends_its_stream_alone() {
+async fn panic_resets_only_its_own_stream() {
     let testbed = Testbed::start(1 << 20).await;
     let waiting = testbed.get("/wait");
-    let panicked = timeout(A_WHILE, testbed.get("/panic")).await.expect("the stream is not reset");
+    let panicked = timeout(A_WHILE, testbed.get("/panic")).await.expect("panicking stream should be reset");
     assert!(panicked.unwrap().is_err());
     testbed.permits.add_permits(1);
     assert!(waiting.await.unwrap().is_ok());
 }
 
 #[tokio::test]
-async fn a_stream_that_is_always_ready_holds_up_no_other_stream_or_task() {
+async fn busy_stream_does_not_starve_other_streams_or_tasks() {
     let testbed = Testbed::start(1 << 20).await;
     let _spinning = testbed.get("/spin");
     assert!(testbed.get("/").await.unwrap().is_ok());
@@ -162,7 +162,7 @@ async fn a_stream_that_is_always_ready_holds_up_no_other_stream_or_task() {
 }
 
 #[tokio::test(start_paused = true)]
-async fn the_task_and_its_streams_end_when_the_client_is_gone() {
+async fn task_and_streams_end_when_client_disconnects() {
     let testbed = Testbed::start(1 << 20).await;
     let waiting = testbed.get("/wait");
     sleep(A_WHILE).await;
@@ -171,12 +171,12 @@ async fn the_task_and_its_streams_end_when_the_client_is_gone() {
     drop(requests);
     waiting.abort();
     client.abort();
-    timeout(A_WHILE, server).await.expect("the task goes on").unwrap();
+    timeout(A_WHILE, server).await.expect("connection task should end").unwrap();
     assert_eq!(Arc::strong_count(&permits), 1);
 }
 
 #[tokio::test]
-async fn a_connection_that_always_has_more_to_read_leaves_its_streams_their_turn() {
+async fn continuously_readable_connection_does_not_starve_streams() {
     let executor = StreamExecutor::default();
     let (reply, replied) = oneshot::channel();
     let (ending, ended) = oneshot::channel();
@@ -200,15 +200,15 @@ async fn a_connection_that_always_has_more_to_read_leaves_its_streams_their_turn
     });
     tokio::spawn(ConnectionTask::new(reading, BatchedWrites::new(sink(), Arc::default()), executor));
     ended.await.unwrap();
-    assert!(reads.load(Ordering::Relaxed) < 100, "the stream has waited for {reads:?} turns");
+    assert!(reads.load(Ordering::Relaxed) < 100, "stream was starved for {reads:?} polls");
 }
 
 #[tokio::test(start_paused = true)]
-async fn a_panic_while_a_stream_is_dropped_does_not_end_the_connection() {
+async fn panic_while_dropping_stream_does_not_end_connection() {
     struct Panics;
     impl Drop for Panics {
         fn drop(&mut self) {
-            panic!("on purpose");
+            panic!("intentional panic");
         }
     }
     let (executor, panics) = (StreamExecutor::default(), Panics);

@@ -66,18 +66,22 @@ mod tests {
     const GOOD: &str = "00-4bf92f3577b34da6a3ce929d0e0e4736-00f067aa0ba902b7-01";
 
     #[test]
-    fn a_traceparent_is_read_and_written() {
-        let context = TraceContext::parse(GOOD).expect("it is one");
+    fn traceparent_is_parsed_and_formatted() {
+        let context = TraceContext::parse(GOOD).expect("traceparent should parse");
         assert!(context.is_sampled);
         assert_eq!(context.to_string(), GOOD);
         let other = GOOD.replace("-01", "-00");
-        assert!(!TraceContext::parse(&other).expect("it is one").is_sampled);
+        assert!(!TraceContext::parse(&other).expect("unsampled traceparent should parse").is_sampled);
         let later = format!("{}-more", GOOD.replacen("00", "cc", 1));
-        assert_eq!(TraceContext::parse(&later), Some(context), "a later version says more");
+        assert_eq!(
+            TraceContext::parse(&later),
+            Some(context),
+            "extra fields of a later version should be ignored"
+        );
     }
 
     #[test]
-    fn what_is_no_traceparent_counts_as_none() {
+    fn malformed_traceparent_is_ignored() {
         for odd in [
             "",
             "00",
@@ -96,12 +100,12 @@ mod tests {
 
     proptest! {
         #[test]
-        fn nothing_that_is_sent_panics(text in ".{0,80}") {
+        fn arbitrary_input_does_not_panic(text in ".{0,80}") {
             let _ = TraceContext::parse(&text);
         }
 
         #[test]
-        fn what_is_written_is_read(trace in 1..=u128::MAX, span in 1..=u64::MAX, is_sampled: bool) {
+        fn traceparent_round_trips(trace in 1..=u128::MAX, span in 1..=u64::MAX, is_sampled: bool) {
             let context = TraceContext { trace: trace.into(), span: span.into(), is_sampled };
             prop_assert_eq!(TraceContext::parse(&context.to_string()), Some(context));
         }

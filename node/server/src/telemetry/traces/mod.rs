@@ -178,18 +178,21 @@ mod tests {
     }
 
     #[test]
-    fn a_callers_trace_goes_on_under_a_span_of_the_gateway() {
+    fn caller_trace_continues_under_gateway_span() {
         let (traces, _receiver) = recording(0.0);
         let mut told = headers(PARENT);
-        let trace = traces.begin(&INVOKE, &mut told, Instant::now()).expect("its caller records it");
-        let parent = TraceContext::parse(PARENT).expect("it is one");
+        let trace = traces
+            .begin(&INVOKE, &mut told, Instant::now())
+            .expect("sampled caller trace should be recorded");
+        let parent = TraceContext::parse(PARENT).expect("traceparent should parse");
         assert_eq!((trace.call.trace, trace.parent), (parent.trace, Some(parent.span)));
-        let device = TraceContext::parse(told.get(TRACEPARENT).unwrap()).expect("the device is told");
+        let device = TraceContext::parse(told.get(TRACEPARENT).unwrap())
+            .expect("device should receive a valid traceparent");
         assert_eq!((device.trace, device.span, device.is_sampled), (parent.trace, trace.hop, true));
     }
 
     #[test]
-    fn a_caller_who_does_not_record_is_passed_on_as_he_is() {
+    fn unsampled_traceparent_is_forwarded_unchanged() {
         let (traces, _receiver) = recording(1.0);
         let parent = PARENT.replace("-01", "-00");
         let mut told = headers(&parent);
@@ -197,22 +200,29 @@ mod tests {
         assert_eq!(told.get(TRACEPARENT), Some(parent.as_str()));
         let mut off = headers(PARENT);
         assert!(Traces::default().begin(&INVOKE, &mut off, Instant::now()).is_none());
-        assert_eq!(off.get(TRACEPARENT), Some(PARENT), "a gateway that records nothing passes it on");
+        assert_eq!(
+            off.get(TRACEPARENT),
+            Some(PARENT),
+            "gateway with tracing disabled should forward the traceparent unchanged"
+        );
     }
 
     #[test]
-    fn of_calls_without_a_trace_a_share_is_recorded() {
+    fn calls_without_traceparent_follow_sampling_ratio() {
         let mut untold = Headers::default();
         assert!(
             recording(0.0).0.begin(&INVOKE, &mut untold, Instant::now()).is_none()
                 && untold == Headers::default()
         );
-        let trace = recording(1.0).0.begin(&INVOKE, &mut untold, Instant::now()).expect("all are");
+        let trace = recording(1.0)
+            .0
+            .begin(&INVOKE, &mut untold, Instant::now())
+            .expect("ratio 1.0 should record every call");
         assert!(trace.parent.is_none() && untold.get(TRACEPARENT).is_some());
     }
 
     #[test]
-    fn the_transports_headers_count_where_the_call_itself_names_no_trace() {
+    fn transport_trace_headers_apply_when_call_has_none() {
         let adopted = |parent: &'static str, mut call: Headers| {
             adopt(|key| Some(if key == TRACEPARENT { parent } else { "vendor=1" }), &mut call);
             call

@@ -241,7 +241,7 @@ mod tests {
         Method { system: "grpc", name: "rollcall.v1.InvokeService/Invoke", status: messages::name_of_end };
 
     #[test]
-    fn only_the_servers_own_faults_are_errors_of_its_span() {
+    fn only_server_faults_mark_span_as_error() {
         let rpc = |reason, outcome| {
             let failure = Failure::new(reason, outcome, "why");
             let said = of_rpc(&INVOKE, Some(&failure));
@@ -271,7 +271,7 @@ mod tests {
     }
 
     #[test]
-    fn a_hop_lasts_as_long_as_its_reply_says_and_ends_with_the_call() {
+    fn hop_span_uses_reply_timings_and_ends_with_call() {
         let ms = Duration::from_millis;
         let timings = Timings {
             queue: Some(ms(5)),
@@ -292,6 +292,10 @@ mod tests {
         };
         let began = SystemTime::UNIX_EPOCH;
         assert_eq!(hop_of((began, ms(100)), &Ok(reply.clone())), (began + ms(80), ms(20)));
-        assert_eq!(hop_of((began, ms(15)), &Ok(reply)), (began, ms(15)), "never longer than the call");
+        assert_eq!(
+            hop_of((began, ms(15)), &Ok(reply)),
+            (began, ms(15)),
+            "hop should not be longer than the call"
+        );
     }
 }

@@ -94,12 +94,12 @@ mod tests {
     use super::*;
 
     #[test]
-    fn each_state_is_found_by_its_name() {
+    fn every_command_state_round_trips() {
         for number in 1..=7 {
-            let named = api::CommandState::try_from(number).expect("a state");
+            let named = api::CommandState::try_from(number).expect("state number should be valid");
             assert!(!states(named).is_empty());
             assert!(states(named).iter().all(|found| state(*found) == named), "{named:?}");
         }
-        assert!(api::CommandState::try_from(8).is_err(), "a new state needs a line above");
+        assert!(api::CommandState::try_from(8).is_err(), "extend the range above to cover the new state");
     }
 }

@@ -77,7 +77,7 @@ mod tests {
     }
 
     #[test]
-    fn an_object_with_many_keys_takes_linear_work() {
+    fn object_with_many_keys_takes_linear_work() {
         let json = |count| {
             let entries: Vec<_> = (0..count).map(|n| format!(r#""{n}":"""#)).collect();
             Bytes::from(format!(r#"{{"metadata":{{{}}}}}"#, entries.join(",")))
@@ -88,7 +88,7 @@ mod tests {
     }
 
     #[tokio::test]
-    async fn a_list_with_too_many_elements_is_refused() {
+    async fn list_with_too_many_elements_is_refused() {
         let json = format!(r#"{{"frames":[{}{{}}]}}"#, "{},".repeat(MAX_FIELDS));
         let error = to_proto(message("rollcall.v1.FramePacket"), json.into()).await.unwrap_err();
         assert!(error.contains("list elements"), "{error}");

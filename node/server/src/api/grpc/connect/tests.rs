@@ -68,7 +68,7 @@ fn phone() -> Device {
 }
 
 #[tokio::test]
-async fn json_becomes_protobuf_and_back() {
+async fn json_is_transcoded_to_and_from_protobuf() {
     let listed = ListDevicesResponse { devices: vec![phone()], index: 7, ..Default::default() };
     let seen = Seen::default();
     let router = service(vec![listed.encode_to_vec()], Status::ok(""), Arc::clone(&seen));
@@ -96,7 +96,7 @@ async fn json_becomes_protobuf_and_back() {
 }
 
 #[tokio::test]
-async fn a_stream_is_lines_to_plain_requests_and_frames_to_connect() {
+async fn streams_use_json_lines_or_connect_frames() {
     let event = WatchDevicesResponse { device: Some(phone()), ..Default::default() }.encode_to_vec();
     let (seen, end) = (Seen::default(), Status::unavailable("the node stops"));
     let router = service(vec![event.clone(), event.clone()], end, seen);
@@ -125,10 +125,12 @@ async fn a_stream_is_lines_to_plain_requests_and_frames_to_connect() {
 }
 
 #[tokio::test]
-async fn a_request_that_is_refused_by_its_headers_is_never_read() {
+async fn body_is_not_read_when_headers_are_refused() {
     let router = service(Vec::new(), Status::permission_denied("not you"), Seen::default());
     let unread = Body::from_stream(futures::stream::poll_fn(
-        |_| -> std::task::Poll<Option<Result<Bytes, Infallible>>> { panic!("it was read") },
+        |_| -> std::task::Poll<Option<Result<Bytes, Infallible>>> {
+            panic!("request body should not be read")
+        },
     ));
     let (status, _, body) = ask(router, LIST, "application/json", unread).await;
     let body: Value = serde_json::from_slice(&body).unwrap();
@@ -139,7 +141,7 @@ async fn a_request_that_is_refused_by_its_headers_is_never_read() {
 }
 
 #[tokio::test]
-async fn what_is_wrong_with_a_request_is_said() {
+async fn invalid_request_error_names_the_cause() {
     let router = service(vec![Vec::new()], Status::ok(""), Seen::default());
     for (path, kind, body, status, message) in [
         (LIST, "application/json", r#"{"gruop":"sign"}"#, 400, "gruop"),
@@ -165,7 +167,7 @@ async fn what_is_wrong_with_a_request_is_said() {
 }
 
 #[test]
-fn a_timeout_has_at_most_eight_digits_for_grpc() {
+fn grpc_timeout_has_at_most_eight_digits() {
     let written = |text: &str| grpc_timeout(text).map(|value| value.to_str().unwrap().to_owned());
     assert_eq!(written("0").as_deref(), Some("0m"));
     assert_eq!(written("9999999999").as_deref(), Some("9999999S"));
@@ -173,7 +175,7 @@ fn a_timeout_has_at_most_eight_digits_for_grpc() {
 }
 
 #[tokio::test]
-async fn a_request_message_with_unknown_flags_is_refused() {
+async fn request_message_with_unknown_flags_is_refused() {
     let seen = Seen::default();
     let router = service(Vec::new(), Status::ok(""), Arc::clone(&seen));
     let (_, _, body) = ask(router, WATCH, "application/connect+json", frame(codec::END, b"{}")).await;

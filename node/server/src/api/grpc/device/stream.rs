@@ -156,7 +156,7 @@ mod tests {
             into.extend(pong().encode_to_vec());
             Bytes::new()
         });
-        let mut frame = messages.take().expect("a message");
+        let mut frame = messages.take().expect("writer should hold the pushed message");
         frame.truncate(frame.len() - cut);
         let pieces = [Ok(Frame::data(frame))].into_iter().chain(end.map(Err));
         let frames = FramesFromDevice::new(Body::new(StreamBody::new(stream::iter(pieces))), 100);
@@ -164,7 +164,7 @@ mod tests {
     }
 
     #[tokio::test]
-    async fn a_lost_stream_is_told_from_one_that_has_ended() {
+    async fn lost_stream_is_distinguished_from_clean_end() {
         let frame = || Ok(IncomingFrame::from(pong()));
         assert_eq!(read(0, None).await, [frame()]);
         assert_eq!(read(0, Some(Status::cancelled("given up"))).await, [frame()]);

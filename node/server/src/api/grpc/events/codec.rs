@@ -108,7 +108,7 @@ mod tests {
     use crate::descriptors::{API, to_json};
 
     #[test]
-    fn both_formats_equal_those_of_the_generated_message() {
+    fn protobuf_and_json_match_generated_encoding() {
         let event = Event { device_id: "phone-1".into(), payload: vec![7; 300].into(), ..Event::default() };
         let deliveries =
             [(None, 0), (Some(event.clone()), 0), (Some(event), 300), (None, 1)].map(|(event, lost)| {
@@ -117,8 +117,9 @@ mod tests {
                 (message, SubscribeEventsResponse { event, lost, ending: false })
             });
         let ending = (EventMessage::Ending, SubscribeEventsResponse { ending: true, ..Default::default() });
-        let descriptor =
-            API.get_message_by_name("rollcall.v1.SubscribeEventsResponse").expect("it is in the API");
+        let descriptor = API
+            .get_message_by_name("rollcall.v1.SubscribeEventsResponse")
+            .expect("message should be in the API descriptors");
         for (message, expected) in deliveries.into_iter().chain([ending]) {
             let (mut proto, mut json) = (Vec::new(), Vec::new());
             write_proto(&message, &mut proto);

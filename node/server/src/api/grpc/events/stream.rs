@@ -152,11 +152,11 @@ mod tests {
     use crate::events::{EventHub, Interest};
 
     #[tokio::test(start_paused = true)]
-    async fn all_waiting_events_are_sent_before_the_status() {
+    async fn buffered_events_are_sent_before_final_status() {
         for (notice, announcements) in [(EndNotice::None, 0), (EndNotice::Announced, 1)] {
             let hub = EventHub::new("n1");
             let interest = Interest { namespace: "default".into(), ..Interest::default() };
-            let subscription = hub.subscribe(interest, None).expect("there is room");
+            let subscription = hub.subscribe(interest, None).expect("subscription should be accepted");
             for _ in 0..1_000 {
                 hub.event(DeviceEvent {
                     device: DeviceKey::new("", "d"),

@@ -117,11 +117,11 @@ mod tests {
 
     proptest! {
         #[test]
-        fn it_reads_what_the_message_would(requests in prop::collection::vec(request(), 1..3), further in 15..99_u32) {
+        fn decoding_matches_generated_decoder(requests in prop::collection::vec(request(), 1..3), further in 15..99_u32) {
             let mut bytes = Vec::new();
             for request in requests {
                 // Concatenated messages decode as one message with repeated fields.
-                request.encode(&mut bytes).expect("there is room");
+                request.encode(&mut bytes).expect("encoding into a Vec cannot fail");
                 put_number(further, 300, &mut bytes);
                 put_bytes(further, b"of a newer caller", &mut bytes);
             }
@@ -131,7 +131,7 @@ mod tests {
         }
 
         #[test]
-        fn what_the_message_refuses_is_refused(
+        fn corrupt_input_is_handled_like_generated_decoder(
             request in request(), at: prop::sample::Index, byte: u8, noise in prop::collection::vec(any::<u8>(), 0..20),
         ) {
             let mut bytes = request.encode_to_vec();

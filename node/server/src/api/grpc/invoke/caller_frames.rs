@@ -166,20 +166,20 @@ mod tests {
 
     proptest! {
         #[test]
-        fn frames_are_read_as_their_types_would_read_them(
+        fn decoding_matches_generated_decoder(
             messages in prop::collection::vec(message(), 1..3), further in 5..99_u32,
         ) {
             let mut bytes = Vec::new();
             for message in messages {
                 // Concatenated messages decode as one message with repeated fields.
-                message.encode(&mut bytes).expect("there is room");
+                message.encode(&mut bytes).expect("encoding into a Vec cannot fail");
                 put_number(further, 300, &mut bytes);
             }
             prop_assert_eq!(read_all(bytes.clone()), expected(&bytes));
         }
 
         #[test]
-        fn what_the_types_refuse_is_refused(message in message(), at: prop::sample::Index, byte: u8) {
+        fn corrupt_input_is_handled_like_generated_decoder(message in message(), at: prop::sample::Index, byte: u8) {
             let mut bytes = message.encode_to_vec();
             if !bytes.is_empty() {
                 let at = at.index(bytes.len());
@@ -190,15 +190,15 @@ mod tests {
     }
 
     #[test]
-    fn of_a_packet_that_is_too_long_no_frame_is_handled() {
+    fn oversized_packet_is_refused_before_handling_any_frame() {
         let frames = vec![InvokeStreamRequest::default(); STREAM_CALLS + 1];
         let message = InvokeStreamRequest { tag: 0, kind: Some(Kind::Packet(FramePacket { frames })) };
-        let refused = each(&message.encode_to_vec().into(), |_, _| panic!("a frame is handled"));
+        let refused = each(&message.encode_to_vec().into(), |_, _| panic!("no frame should be handled"));
         assert!(refused.is_err());
     }
 
     #[test]
-    fn a_packet_takes_linear_work() {
+    fn packet_takes_linear_work() {
         let packet = |count| {
             let frames = vec![InvokeStreamRequest { tag: 1, kind: Some(Kind::Cancel(CancelCall {})) }; count];
             let message = InvokeStreamRequest { tag: 0, kind: Some(Kind::Packet(FramePacket { frames })) };
@@ -210,7 +210,7 @@ mod tests {
     }
 
     #[test]
-    fn a_message_with_too_many_fields_is_refused_before_it_is_decoded() {
+    fn message_with_too_many_fields_is_refused_before_decoding() {
         // The second packet forces the fallback to the generated decoder.
         let mut message = Vec::new();
         rollcall_proto::fields::put_bytes(

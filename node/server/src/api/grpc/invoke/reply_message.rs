@@ -144,12 +144,12 @@ mod tests {
 
     proptest! {
         #[test]
-        fn it_reads_as_the_message_would(answer in reply()) {
+        fn encoded_reply_decodes_as_generated_message(answer in reply()) {
             let (head, payload) = framed_reply(answer.clone());
             let whole = [head, payload].concat();
             let (prefix, message) = whole.split_at(PREFIX_BYTES);
             prop_assert_eq!(prefix, [&[0], &(message.len() as u32).to_be_bytes()[..]].concat());
-            prop_assert_eq!(InvokeResponse::decode(message).expect("a message"), invoke_response(answer));
+            prop_assert_eq!(InvokeResponse::decode(message).expect("reply should decode"), invoke_response(answer));
         }
     }
 }

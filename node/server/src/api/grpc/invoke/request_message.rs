@@ -104,7 +104,7 @@ mod tests {
 
     proptest! {
         #[test]
-        fn a_message_is_read_however_it_is_cut(
+        fn message_is_read_for_any_chunk_size(
             message in prop::collection::vec(any::<u8>(), 0..60), part in 1..70_usize,
         ) {
             let whole = framed(0, &message);
@@ -119,7 +119,7 @@ mod tests {
     }
 
     #[test]
-    fn a_message_in_many_parts_takes_linear_work() {
+    fn message_in_many_chunks_takes_linear_work() {
         crate::scaling::assert_linear(
             "unary request",
             4_000,

@@ -181,15 +181,16 @@ mod tests {
         results.into_iter().zip(0..).for_each(|(result, number)| queue.push(number * 300, result));
         assert_eq!(queue.len(), count);
         let messages = std::iter::from_fn(|| queue.take());
-        let read =
-            messages.map(|message| InvokeStreamResponse::decode(message.into_bytes()).expect("a message"));
+        let read = messages.map(|message| {
+            InvokeStreamResponse::decode(message.into_bytes()).expect("message should decode")
+        });
         let read = read.collect();
         assert!(queue.is_empty() && queue.take().is_none());
         read
     }
 
     #[test]
-    fn several_answers_read_as_one_message() {
+    fn packed_results_decode_as_one_message() {
         let failure = Failure::new(Reason::NoDevice, Outcome::NotExecuted, "nobody is there");
         let results = vec![Ok(reply(0)), Ok(reply(100)), Err(failure), Ok(reply(COPIED_BYTES))];
         let expected = results.clone().into_iter().zip(0..).map(|(result, number)| {
@@ -206,7 +207,7 @@ mod tests {
     }
 
     #[test]
-    fn a_reply_that_is_too_large_fails_alone() {
+    fn oversized_reply_fails_only_its_own_call() {
         let read = messages(true, vec![Ok(reply(1)), Ok(reply(MESSAGE_BYTES)), Ok(reply(2))]);
         let answers: Vec<_> = read
             .into_iter()
@@ -224,7 +225,7 @@ mod tests {
     }
 
     #[test]
-    fn answers_together_are_no_longer_than_the_caller_reads() {
+    fn packed_messages_respect_caller_size_limit() {
         let mut queue = ResultQueue::new(true, 1_000);
         (0..10).for_each(|tag| queue.push(tag, Ok(reply(300))));
         let lengths: Vec<_> =
@@ -236,7 +237,7 @@ mod tests {
     }
 
     #[test]
-    fn no_message_has_more_than_it_may_and_a_large_answer_goes_alone() {
+    fn packets_respect_limits_and_large_reply_is_sent_alone() {
         let answers = |sizes: &[usize]| {
             let results = sizes.iter().map(|size| Ok(reply(*size))).collect();
             let messages = messages(true, results);

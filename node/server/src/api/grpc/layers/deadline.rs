@@ -133,7 +133,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn a_grpc_timeout_is_read_by_the_protocol() {
+    fn grpc_timeout_is_parsed_per_specification() {
         assert_eq!(grpc_timeout(b"5S"), Some(Duration::from_secs(5)));
         assert_eq!(grpc_timeout(b"100m"), Some(Duration::from_millis(100)));
         assert_eq!(grpc_timeout(b"99999999H"), Some(Duration::from_secs(99_999_999 * 3_600)));

@@ -316,20 +316,20 @@ mod tests {
                     assert_eq!(status.code(), Code::DeadlineExceeded, "{status:?}");
                     return (taken, begun.elapsed());
                 }
-                None => panic!("it has no end"),
+                None => panic!("body ended instead of timing out"),
             }
         }
     }
 
     #[tokio::test(start_paused = true)]
-    async fn a_request_of_which_nothing_more_arrives_is_ended() {
+    async fn stalled_request_times_out() {
         let one = Progress::of_one(Instant::now());
         assert_eq!(taken(one, &[(1, 3)]).await, (1, TIMEOUT));
         assert_eq!(taken(Progress::of_messages(), &[(60, 3)]).await, (1, Duration::from_secs(70)));
     }
 
     #[tokio::test]
-    async fn a_stream_that_ends_within_a_message_fails() {
+    async fn stream_ending_mid_message_fails() {
         let read = async |wire: &'static [u8]| {
             let body = TimedBody {
                 inner: http_body_util::Full::new(Bytes::from_static(wire)),
@@ -345,25 +345,28 @@ mod tests {
     }
 
     #[test]
-    fn streams_with_timeouts_of_their_own_have_none_here() {
+    fn streams_with_dedicated_timeouts_are_exempt() {
         let mut progress = Progress::of_nobody();
         progress.received(&[0, 0, 1], Instant::now);
         assert_eq!((progress.due(TIMEOUT), progress.room()), (None, 0));
-        assert!(OWN_TIMEOUTS.iter().all(|path| streams_requests(path)), "one is out of date");
+        assert!(
+            OWN_TIMEOUTS.iter().all(|path| streams_requests(path)),
+            "OWN_TIMEOUTS should list only client-streaming methods"
+        );
     }
 
     #[tokio::test(start_paused = true)]
-    async fn a_request_that_arrives_fast_enough_may_take_long() {
+    async fn request_at_minimum_rate_does_not_time_out() {
         let one = Progress::of_one(Instant::now());
         let enough = REQUEST_BYTES_PER_SECOND as usize;
         assert_eq!(taken(one, &[(1, enough); 100]).await.0, 100);
         let one = Progress::of_one(Instant::now());
         let too_slow = taken(one, &[(1, enough / 2); 100]).await.0;
-        assert!((19..21).contains(&too_slow), "{too_slow} parts");
+        assert!((19..21).contains(&too_slow), "slow request timed out after {too_slow} chunks");
     }
 
     #[test]
-    fn a_message_needs_room_for_the_length_in_its_prefix() {
+    fn required_capacity_follows_length_prefix() {
         let mut one = Progress::of_one(Instant::now());
         one.received(&[0, 0, 1], Instant::now);
         assert_eq!(one.room(), 3);
@@ -379,7 +382,7 @@ mod tests {
     proptest! {
         /// The property holds however the messages are split into chunks.
         #[test]
-        fn a_message_has_a_timeout_exactly_while_it_is_incomplete(
+        fn timeout_runs_only_while_message_is_incomplete(
             lengths in prop::collection::vec(0..40_usize, 1..8), cut in 1..50_usize,
         ) {
             let mut wire = Vec::new();
@@ -394,7 +397,7 @@ mod tests {
             for part in wire.chunks(cut) {
                 progress.received(part, Instant::now);
                 sent += part.len();
-                prop_assert_eq!(progress.due(TIMEOUT).is_none(), ends.contains(&sent), "after {} of {:?}", sent, &ends);
+                prop_assert_eq!(progress.due(TIMEOUT).is_none(), ends.contains(&sent), "after {} bytes, with message boundaries at {:?}", sent, &ends);
             }
         }
     }

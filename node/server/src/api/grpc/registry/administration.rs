@@ -236,7 +236,7 @@ mod tests {
     }
 
     #[test]
-    fn an_update_says_what_it_changes() {
+    fn update_mask_must_name_updatable_fields() {
         assert_eq!(mask(&["labels"]), Ok(Mask { labels: true, ..Mask::default() }));
         assert_eq!(mask(&["*"]), Ok(Mask { groups: true, labels: true, enabled: true }));
         assert_eq!(mask(&[]).map_err(|invalid| invalid.field), Err("update_mask".into()));
@@ -244,7 +244,7 @@ mod tests {
     }
 
     #[test]
-    fn an_etag_comes_back_as_it_was_given() {
+    fn etag_round_trips() {
         for etag in [Etag(0), Etag(7), new_etag()] {
             assert_eq!(read_etag(&convert::etag(etag)), Ok(Some(etag)));
         }

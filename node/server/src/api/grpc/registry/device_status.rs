@@ -195,7 +195,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn times_of_a_node_whose_clock_is_wrong_keep_their_distance_from_now() {
+    fn timestamps_are_corrected_for_holder_clock_skew() {
         let (ours, hour) =
             (SystemTime::UNIX_EPOCH + Duration::from_secs(1_000_000), Duration::from_secs(3_600));
         let theirs = ours + hour;
@@ -212,7 +212,7 @@ mod tests {
     }
 
     #[test]
-    fn texts_of_devices_are_for_those_who_may_call_them() {
+    fn failure_details_require_call_permission() {
         let failure = status::to_proto(rollcall_router::Failure::not_executed(
             rollcall_router::Reason::DeviceError,
             "a secret",

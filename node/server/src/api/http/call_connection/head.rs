@@ -195,7 +195,11 @@ mod tests {
             }
         });
         let (mut client, server) = tokio::io::duplex(64 * 1024);
-        client.write_all(bytes).now_or_never().expect("there is room").expect("it is open");
+        client
+            .write_all(bytes)
+            .now_or_never()
+            .expect("input should fit in the duplex buffer")
+            .expect("duplex stream should be open");
         let builder = Builder::new(TokioExecutor::new()).http1_only();
         let mut serving = pin!(builder.serve_connection(TokioIo::new(server), service));
         // hyper yields periodically and finally waits for more input, so poll it a bounded number
@@ -205,7 +209,7 @@ mod tests {
     }
 
     #[test]
-    fn the_headers_of_each_request_are_its_own() {
+    fn headers_do_not_leak_between_requests() {
         let (mut head, mut received) = (head(), BytesMut::new());
         for (kind, body) in [("text/plain", "one"), ("text/plain", "two"), ("text/html", "two"), ("x", "")] {
             received.extend_from_slice(call(7, &format!("Content-TYPE: {kind}\r\n"), body).as_bytes());
@@ -219,7 +223,7 @@ mod tests {
     }
 
     #[test]
-    fn whatever_is_not_plain_or_no_small_call_is_left_to_hyper() {
+    fn unusual_or_large_requests_are_left_to_hyper() {
         let long = "x".repeat(SMALL_CALL_BYTES);
         for other in [
             "GET / HTTP/1.1\r\n\r\n",
@@ -241,7 +245,7 @@ mod tests {
         ] {
             let mut received = BytesMut::from(other);
             assert_eq!(head().next(&mut received), Next::Other, "{other:.200}");
-            assert_eq!(received, other, "nothing is taken");
+            assert_eq!(received, other, "no input should be consumed");
         }
     }
 
@@ -249,7 +253,7 @@ mod tests {
         /// If two parsers disagree, part of one client's request can be mistaken for another
         /// client's request.
         #[test]
-        fn hyper_finds_the_same_calls(odd in odd_request()) {
+        fn parsed_calls_match_hyper(odd in odd_request()) {
             let wire = [call(1, "", "abc"), odd, call(2, "", "")].concat();
             let (mut head, mut received, mut found) = (head(), BytesMut::from(&*wire), Vec::new());
             while let Next::Call(payload) = head.next(&mut received) {
@@ -262,7 +266,7 @@ mod tests {
 
         /// Body bytes are never parsed as a call, however the input is split.
         #[test]
-        fn calls_are_found_one_after_the_other(sizes in prop::collection::vec(0..3_usize, 1..8), cut in 1..400_usize) {
+        fn pipelined_calls_are_parsed_for_any_chunk_size(sizes in prop::collection::vec(0..3_usize, 1..8), cut in 1..400_usize) {
             let inner = call(99, "", "");
             let bodies: Vec<_> = sizes.iter().map(|size| inner.repeat(*size)).collect();
             let wire: String = bodies.iter().enumerate().map(|(number, body)| call(number, "", body)).collect();

@@ -84,7 +84,7 @@ mod tests {
     use crate::api::http::reply_headers::tests::reply;
 
     #[test]
-    fn a_reply_has_the_headers_that_it_has_by_http2() {
+    fn reply_headers_match_http2() {
         let reply = reply("hello", "text/plain", &[("a", "b")]);
         let mut expected = reply_headers::map(&reply);
         browsers::add_headers(&mut expected, None);

@@ -80,7 +80,7 @@ fn call(payload: &str) -> String {
 }
 
 #[tokio::test(start_paused = true)]
-async fn calls_in_one_packet_run_at_once_and_are_answered_in_order() {
+async fn pipelined_calls_run_concurrently_and_reply_in_order() {
     let mut client = TestClient::open().await;
     for _ in 0..2 {
         let read =
@@ -93,7 +93,7 @@ async fn calls_in_one_packet_run_at_once_and_are_answered_in_order() {
 }
 
 #[tokio::test(start_paused = true)]
-async fn whatever_is_no_small_call_is_handed_over_unread() {
+async fn other_requests_are_handed_to_hyper_unread() {
     let page = "GET / HTTP/1.1\r\nhost: a\r\n\r\n";
     let large = call(&"x".repeat(3 * SMALL_CALL_BYTES));
     let late = call("late");
@@ -106,7 +106,7 @@ async fn whatever_is_no_small_call_is_handed_over_unread() {
         }
         let sent = [&*call("second"), other].concat();
         client.send(&sent, "second").await;
-        let mut connection = client.serving.await.unwrap().expect("it is open");
+        let mut connection = client.serving.await.unwrap().expect("connection should be handed over");
         client.stream.shutdown().await.unwrap();
         let mut unread = String::new();
         connection.read_to_string(&mut unread).await.unwrap();
@@ -115,13 +115,14 @@ async fn whatever_is_no_small_call_is_handed_over_unread() {
 }
 
 #[tokio::test(start_paused = true)]
-async fn a_call_that_breaks_off_is_handed_over_at_once() {
+async fn truncated_call_is_handed_over_immediately() {
     let (begun, whole) = (Instant::now(), call("late"));
     for part in [&whole[..30], &whole[..whole.len() - 1]] {
         let mut client = TestClient::open().await;
         client.stream.write_all(part.as_bytes()).await.unwrap();
         client.stream.shutdown().await.unwrap();
-        let mut connection = client.serving.await.unwrap().expect("hyper has to answer");
+        let mut connection =
+            client.serving.await.unwrap().expect("connection should be handed over so that hyper responds");
         let mut unread = String::new();
         connection.read_to_string(&mut unread).await.unwrap();
         assert_eq!(unread, part);
@@ -130,7 +131,7 @@ async fn a_call_that_breaks_off_is_handed_over_at_once() {
 }
 
 #[tokio::test(start_paused = true)]
-async fn a_client_that_hangs_up_cancels_its_call() {
+async fn client_disconnect_cancels_call() {
     for before in [String::new(), call("first")] {
         let mut client = TestClient::open().await;
         client.stream.write_all([before, call("never")].concat().as_bytes()).await.unwrap();
@@ -141,14 +142,16 @@ async fn a_client_that_hangs_up_cancels_its_call() {
 }
 
 #[tokio::test(start_paused = true)]
-async fn calls_go_on_while_the_client_does_not_read() {
+async fn calls_progress_while_client_is_not_reading() {
     let mut client = TestClient::open().await;
     client.stream.write_all([call("long"), call("later")].concat().as_bytes()).await.unwrap();
-    timeout(Duration::from_secs(60), client.cancelled.cancelled()).await.expect("the second call ends");
+    timeout(Duration::from_secs(60), client.cancelled.cancelled())
+        .await
+        .expect("second call should complete");
 }
 
 #[tokio::test(start_paused = true)]
-async fn a_connection_that_is_to_end_has_time_for_one_more_call() {
+async fn closing_connection_accepts_one_more_call() {
     for calls in [true, false] {
         let mut client = TestClient::open().await;
         assert!(!client.send(&call("first"), "first").await.contains("connection: close"));
@@ -163,7 +166,7 @@ async fn a_connection_that_is_to_end_has_time_for_one_more_call() {
 }
 
 #[tokio::test(start_paused = true)]
-async fn an_idle_connection_is_closed_in_the_end() {
+async fn idle_connection_is_closed_after_timeout() {
     let mut client = TestClient::open().await;
     client.send(&call("first"), "first").await;
     let begun = Instant::now();

@@ -169,7 +169,7 @@ mod tests {
     }
 
     #[test]
-    fn a_body_is_decoded_as_its_headers_say_or_refused() {
+    fn body_is_decoded_per_headers_or_refused() {
         let json = "application/json";
         let expected = Ok(r#"{"a":"中"}"#.to_owned());
         assert_eq!(read("Application/JSON; charset=GBK", "GZIP", &gzip(b"{\"a\":\"\xd6\xd0\"}")), expected);

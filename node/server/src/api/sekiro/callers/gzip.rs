@@ -38,7 +38,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn clients_say_what_they_accept() {
+    fn gzip_support_is_read_from_accept_encoding() {
         let accepts =
             |value: &str| is_accepted(&HeaderMap::from_iter([(ACCEPT_ENCODING, value.parse().unwrap())]));
         assert!(accepts("gzip, deflate") && accepts("br;q=1.0, GZIP;q=0.8"));

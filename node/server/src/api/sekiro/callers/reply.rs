@@ -280,7 +280,7 @@ mod tests {
     }
 
     #[test]
-    fn failures_have_the_texts_that_scripts_compare() {
+    fn failure_messages_match_sekiro() {
         let target = |client_id: Option<&str>| Target {
             group: "demo".to_owned(),
             client_id: client_id.map(str::to_owned),
@@ -323,7 +323,7 @@ mod tests {
     }
 
     #[test]
-    fn a_pages_object_is_sorted_and_has_the_pages_id() {
+    fn page_reply_is_sorted_and_includes_client_id() {
         let page = || Headers::new(String::new(), ReplyForm::Page.metadata(false));
         for (object, expected) in [
             (
@@ -340,7 +340,7 @@ mod tests {
     }
 
     #[test]
-    fn new_devices_answer_like_old_ones() {
+    fn rollcall_device_replies_use_sekiro_format() {
         let of = |kind: &str| Headers::new(kind.to_owned(), HashMap::new());
         for (kind, payload, expected) in [
             ("", "hi", r#"{"clientId":"tab-1","message":null,"status":0,"data":"hi"}"#),
@@ -357,7 +357,7 @@ mod tests {
     }
 
     #[test]
-    fn a_binary_caller_gets_what_a_binary_device_has_sent() {
+    fn binary_reply_reaches_binary_caller_unchanged() {
         let envelope = Envelope { data: Some(Bytes::from_static(b"1")), ..Envelope::default() }.encode();
         let headers = Headers::new(envelope::CONTENT_TYPE.to_owned(), ReplyForm::Packet.metadata(false));
         let packet =
@@ -370,7 +370,7 @@ mod tests {
     }
 
     #[test]
-    fn replies_are_read_in_their_charset() {
+    fn replies_are_decoded_with_declared_charset() {
         let gbk = "application/json; charset=GBK";
         let payload = || Bytes::from_static(b"{\"a\":\"\xd2\xbb\\u4e2d\"}");
         let of_phone = Headers::new(gbk.to_owned(), ReplyForm::Packet.metadata(false));
@@ -382,14 +382,14 @@ mod tests {
     }
 
     #[test]
-    fn the_parts_of_a_json_stream_are_not_rewritten() {
+    fn json_stream_parts_are_not_rewritten() {
         let headers = Headers::new("application/json".to_owned(), ReplyForm::Packet.metadata(true));
         let line = "{\"b\":1,\"a\":2}\n";
         assert_eq!(shown(Reply::of_device("c", &headers, line.into(), Extent::Part)).1, line);
     }
 
     #[test]
-    fn a_list_costs_linear_work() {
+    fn list_reply_takes_linear_work() {
         let names = |count: usize| vec!["phone".to_owned(); count];
         crate::scaling::assert_linear("list", 500, names, |names| {
             Reply::from(ServerReply::list(names.clone())).into_http();

@@ -123,7 +123,7 @@ mod tests {
     }
 
     #[test]
-    fn answers_are_read_as_all_clients_write_them() {
+    fn replies_of_all_client_variants_are_decoded() {
         let data =
             |kind: &str| Ok(DeviceReply::Packet { content_type: kind.to_owned(), data: "data".into() });
         let compressed = [(header::CONTENT_TYPE, "text/plain"), (header::COMPRESSION, GZIP)];

@@ -142,7 +142,7 @@ mod tests {
     }
 
     #[test]
-    fn calls_and_answers_are_written_as_sekiro_writes_them() {
+    fn calls_and_replies_use_sekiro_wire_format() {
         for (parameters, expected) in
             [(r#"{"action":"a"}"#, r#"{"__sekiro_seq__":2,"action":"a"}"#), ("{}", r#"{"__sekiro_seq__":2}"#)]
         {
@@ -153,7 +153,7 @@ mod tests {
     }
 
     #[test]
-    fn fragments_are_joined_in_any_order_and_within_an_emoji() {
+    fn fragments_join_out_of_order_and_across_surrogate_pairs() {
         let messages = [
             fragment(2, 3, ""),
             fragment(0, 3, r#"{\"a\":\"\\n\ud83d"#),
@@ -202,7 +202,7 @@ mod tests {
     }
 
     #[test]
-    fn what_is_no_answer_ends_the_connection() {
+    fn message_that_is_not_a_reply_closes_connection() {
         for wrong in ["hello", "[]", "{}", r#"{"__sekiro_seq__":0}"#, r#"{"__sekiro_seq__":-1}"#] {
             assert_eq!(read_text(wrong), Err(Fault::Violation(NOT_A_REPLY.to_owned())), "{wrong}");
         }
@@ -211,9 +211,9 @@ mod tests {
     }
 
     #[test]
-    fn a_long_reason_fits_into_a_close_frame() {
+    fn long_close_reason_is_truncated_to_fit() {
         let Some(Message::Close(Some(frame))) = Pages::closing(&Fault::TooLarge("é".repeat(100))) else {
-            panic!("no close frame")
+            panic!("expected a close frame")
         };
         assert_eq!((frame.code, frame.reason.len()), (CloseCode::Size, 122));
     }

@@ -124,7 +124,7 @@ mod tests {
     }
 
     #[test]
-    fn callers_of_rollcall_get_the_data_or_an_error() {
+    fn rollcall_callers_receive_data_or_error() {
         let page = |text: &str| DeviceReply::Page(text.to_owned());
         for (answer, expected) in [
             (envelope(0, None, r#"{"b": 1.0}"#), Ok(r#"{"b": 1.0}"#)),

@@ -75,7 +75,7 @@ fn frame(effects: Effects) -> attach_request::Frame {
 
 /// Returns the payload and the error of the single result.
 fn result(effects: Effects) -> (String, String) {
-    let Frame::Result(result) = frame(effects) else { panic!("another frame") };
+    let Frame::Result(result) = frame(effects) else { panic!("expected a result frame") };
     let error = result.error.map(|error| error.message).unwrap_or_default();
     (String::from_utf8_lossy(&result.payload).into_owned(), error)
 }
@@ -92,7 +92,7 @@ fn answer(data: &'static str) -> DeviceReply {
 }
 
 #[test]
-fn a_call_of_any_caller_has_group_and_action_among_its_parameters() {
+fn call_parameters_always_include_group_and_action() {
     let mut player = Player::new(15, UnknownActions::Perhaps);
     for (number, payload, expected) in [
         (2, r#"{"group":"demo","action":"echo","b":1.0}"#, r#"{"group":"demo","action":"echo","b":1.0}"#),
@@ -104,11 +104,15 @@ fn a_call_of_any_caller_has_group_and_action_among_its_parameters() {
         assert_eq!(called(player.call(1, payload, None)), (number, expected.to_owned()));
     }
     assert_eq!(result(player.device(FromDevice::Reply(4, answer("\"hi\""), false))).0, "\"hi\"");
-    assert_eq!(player.device(FromDevice::Reply(4, answer("1"), false)), Effects::default(), "it came twice");
+    assert_eq!(
+        player.device(FromDevice::Reply(4, answer("1"), false)),
+        Effects::default(),
+        "duplicate reply should be ignored"
+    );
 }
 
 #[test]
-fn callers_of_sekiro_hear_the_number_of_a_call_that_was_lost_or_late() {
+fn sekiro_callers_get_number_of_lost_or_late_call() {
     let mut player = Player::new(15, UnknownActions::Perhaps);
     let (late, lost_call) = (CallMark::new(), CallMark::new());
     player.call(1, "{}", Some(&late));
@@ -122,11 +126,15 @@ fn callers_of_sekiro_hear_the_number_of_a_call_that_was_lost_or_late() {
     assert_eq!(result(player.call(5, "", Some(&lost_call.asking(FollowUp::Number)))).0, "0");
     let mut effects = Effects::default();
     player.session.lost(&mut effects);
-    assert_eq!(result(effects).1, lost(3), "the node tells the other caller");
+    assert_eq!(
+        result(effects).1,
+        lost(3),
+        "session should fail only the Sekiro caller's call and leave the other to the node"
+    );
 }
 
 #[test]
-fn a_device_that_may_hang_gives_no_sign_of_life_by_the_number_of_a_call() {
+fn call_number_lookup_is_refused_for_unresponsive_device() {
     let mut player = Player::new(15, UnknownActions::Perhaps);
     let mark = CallMark::new();
     for tag in 1..4 {
@@ -134,13 +142,13 @@ fn a_device_that_may_hang_gives_no_sign_of_life_by_the_number_of_a_call() {
         player.node(NodeFrame::Cancel(Cancel { tag, ..Cancel::default() }));
     }
     let Frame::Refused(refused) = frame(player.call(9, "", Some(&mark.asking(FollowUp::Number)))) else {
-        panic!("it was answered")
+        panic!("expected the lookup to be refused")
     };
     assert_eq!((refused.reason(), refused.message.as_str()), (RefusedReason::ActionUnknown, "2"));
 }
 
 #[test]
-fn an_answer_in_parts_is_given_part_by_part_or_whole() {
+fn multipart_reply_is_streamed_or_joined() {
     let mut player = Player::new(15, UnknownActions::Perhaps);
     let part =
         |text: &'static str| DeviceReply::Packet { content_type: "text/plain".to_owned(), data: text.into() };
@@ -156,26 +164,29 @@ fn an_answer_in_parts_is_given_part_by_part_or_whole() {
     assert_eq!(result(player.device(more(2, part("b"), true))).0, "b");
     assert_eq!(player.device(more(2, part("c"), false)), Effects::default());
     assert_eq!(result(player.call(4, "", Some(&next))).0, "c");
-    assert!(!result(player.call(5, "", Some(&next))).1.is_empty(), "there is no other");
+    assert!(
+        !result(player.call(5, "", Some(&next))).1.is_empty(),
+        "requesting a part after the last should fail"
+    );
     assert!(!player.session.has_timers());
 }
 
 #[test]
-fn a_device_whose_place_was_taken_waits_until_it_is_free() {
+fn superseded_device_reattaches_once_its_id_is_free() {
     let mut player = Player::new(15, UnknownActions::Answered);
-    assert!(!player.session.has_timers(), "an idle device costs no time");
+    assert!(!player.session.has_timers(), "idle device should have no timers");
     player.node(NodeFrame::Superseded(Superseded::default()));
     for _ in 0..9 {
         assert_eq!(player.after(Duration::from_secs(2), false), Effects::default());
     }
     let Frame::Attach(attach) = frame(player.after(Duration::from_secs(2), true)) else {
-        panic!("no attach")
+        panic!("expected an attach frame")
     };
     assert_eq!(attach.attach_number, 2);
 }
 
 #[test]
-fn a_refused_device_tries_again_more_and_more_seldom_on_the_same_connection() {
+fn refused_attach_retries_with_backoff_on_same_connection() {
     let mut player = Player::new(15, UnknownActions::Answered);
     let refused = |code: CloseCode| {
         NodeFrame::AttachRefused(device::AttachRefused {
@@ -190,11 +201,14 @@ fn a_refused_device_tries_again_more_and_more_seldom_on_the_same_connection() {
         waited.push(seconds);
     }
     assert!(waited.is_sorted() && waited[0] <= 2 && (30..=60).contains(&waited[7]), "{waited:?}");
-    assert!(player.node(refused(CloseCode::Unavailable)).ends, "another node may take it");
+    assert!(
+        player.node(refused(CloseCode::Unavailable)).ends,
+        "connection should close so that the device can try another node"
+    );
 }
 
 #[test]
-fn a_device_that_leaves_answers_what_it_has() {
+fn leaving_device_completes_calls_in_flight() {
     for by_itself in [true, false] {
         let mut player = Player::new(15, UnknownActions::Answered);
         player.call(1, "{}", None);
@@ -205,17 +219,22 @@ fn a_device_that_leaves_answers_what_it_has() {
             player.node(NodeFrame::GoAway(go_away))
         };
         assert_eq!(left, Effects::default());
-        let Frame::Refused(refused) = frame(player.call(2, "{}", None)) else { panic!("not refused") };
+        let Frame::Refused(refused) = frame(player.call(2, "{}", None)) else {
+            panic!("expected the new call to be refused")
+        };
         assert_eq!(refused.reason(), RefusedReason::Stopping);
         let last = player.device(FromDevice::Reply(2, answer("1"), false));
         assert!(matches!(last.frames[1].frame, Some(Frame::Detach(_))));
-        assert_eq!(last.ends, !by_itself, "otherwise it closes the connection itself");
+        assert_eq!(
+            last.ends, !by_itself,
+            "session should close the connection only if the node initiated the drain"
+        );
         assert!(player.after(Duration::from_secs(15), false).ends);
     }
 }
 
 #[test]
-fn a_health_call_is_one_of_an_unknown_action() {
+fn health_call_is_sent_as_unknown_action() {
     let health = |tag| {
         NodeFrame::Call(Box::new(Call { tag, action: "rollcall.health".to_owned(), ..Call::default() }))
     };
@@ -225,18 +244,30 @@ fn a_health_call_is_one_of_an_unknown_action() {
         (2, r#"{"group":"demo","action":"rollcall.health"}"#.to_owned())
     );
     let Frame::Refused(refused) = frame(player.after(Duration::from_secs(2), false)) else {
-        panic!("not refused")
+        panic!("expected the health call to be refused")
     };
-    assert_eq!(refused.reason(), RefusedReason::ActionUnknown, "nothing follows from its silence");
+    assert_eq!(
+        refused.reason(),
+        RefusedReason::ActionUnknown,
+        "missing reply should not count as a health failure yet"
+    );
     player.node(health(2));
     let unknown = DeviceReply::Page(r#"{"status":-1,"message":"unknown action"}"#.to_owned());
-    assert_eq!(result(player.device(FromDevice::Reply(3, unknown, false))).1, "", "its handlers run");
+    assert_eq!(
+        result(player.device(FromDevice::Reply(3, unknown, false))).1,
+        "",
+        "error reply should count as healthy"
+    );
     player.node(health(3));
-    assert_eq!(player.after(Duration::from_secs(2), false), Effects::default(), "now its silence counts");
+    assert_eq!(
+        player.after(Duration::from_secs(2), false),
+        Effects::default(),
+        "missing reply should count once the device has replied to a health call"
+    );
 }
 
 #[test]
-fn a_device_for_one_message_at_a_time_gets_no_two() {
+fn single_capacity_device_gets_one_message_at_a_time() {
     let mut player = Player::new(1, UnknownActions::Perhaps);
     let ping = || NodeFrame::Ping(Ping { number: 9 });
     assert_eq!(player.node(ping()).messages, [ToDevice::Heartbeat]);
@@ -244,10 +275,16 @@ fn a_device_for_one_message_at_a_time_gets_no_two() {
     let answered = player.device(FromDevice::Heartbeat);
     assert!(matches!(answered.frames[0].frame, Some(Frame::Pong(Pong { number: 9 }))));
     assert!(matches!(answered.messages[..], [ToDevice::Call(2, _)]));
-    assert!(matches!(frame(player.node(ping())), Frame::Pong(_)), "it is not asked while it runs a call");
+    assert!(
+        matches!(frame(player.node(ping())), Frame::Pong(_)),
+        "session should reply to pings itself while a call runs"
+    );
     assert_eq!(player.node(NodeFrame::Cancel(Cancel { tag: 1, ..Cancel::default() })), Effects::default());
     let last = player.device(FromDevice::Reply(2, answer("1"), false));
-    assert!(matches!(frame(last), Frame::Cancelled(_)), "its place is free now");
+    assert!(
+        matches!(frame(last), Frame::Cancelled(_)),
+        "late reply should release the cancelled call's capacity"
+    );
 }
 
 fn text_part(data: impl Into<Bytes>) -> DeviceReply {
@@ -259,7 +296,7 @@ fn first_of_two(number: i32, bytes: usize) -> FromDevice {
 }
 
 #[test]
-fn fragments_are_kept_only_while_their_call_runs() {
+fn fragments_are_freed_when_their_call_ends() {
     let mut player = Player::new(15, UnknownActions::Answered);
     let kept = allocation_counter::measure(|| {
         for number in 2..1_000 {
@@ -273,7 +310,7 @@ fn fragments_are_kept_only_while_their_call_runs() {
 }
 
 #[test]
-fn all_incomplete_replies_of_a_device_share_one_buffer() {
+fn incomplete_replies_share_one_buffer_per_device() {
     const BYTES: usize = 15 << 20;
     let mut player = Player::new(15, UnknownActions::Answered);
     for tag in 2..8 {
@@ -290,7 +327,7 @@ fn all_incomplete_replies_of_a_device_share_one_buffer() {
 }
 
 #[test]
-fn unfinished_streams_are_bounded_in_number() {
+fn unfinished_stream_count_is_bounded() {
     let mut player = Player::new(15, UnknownActions::Perhaps);
     let mut number = 1;
     let mut begin = |player: &mut Player| {
@@ -307,7 +344,7 @@ fn unfinished_streams_are_bounded_in_number() {
 }
 
 #[test]
-fn empty_parts_count_against_the_limit_of_a_stream() {
+fn empty_parts_count_against_stream_limit() {
     let mut player = Player::new(15, UnknownActions::Perhaps);
     let mark = CallMark::new();
     player.call(1, "{}", Some(&mark));
@@ -316,7 +353,7 @@ fn empty_parts_count_against_the_limit_of_a_stream() {
 }
 
 #[test]
-fn a_stream_with_a_lost_part_fails_instead_of_succeeding_without_it() {
+fn stream_with_lost_part_fails() {
     let mut player = Player::new(15, UnknownActions::Perhaps);
     let mark = CallMark::new();
     for (number, mark) in [(2, None), (3, None), (4, Some(&mark))] {
@@ -331,7 +368,7 @@ fn a_stream_with_a_lost_part_fails_instead_of_succeeding_without_it() {
 }
 
 #[test]
-fn a_stream_of_envelopes_reaches_a_rollcall_caller_whole() {
+fn envelope_stream_is_joined_for_rollcall_caller() {
     let mut player = Player::new(15, UnknownActions::Perhaps);
     player.call(1, "{}", None);
     player.device(FromDevice::Reply(2, answer("[1]"), true));
@@ -340,7 +377,7 @@ fn a_stream_of_envelopes_reaches_a_rollcall_caller_whole() {
 }
 
 #[test]
-fn streams_and_given_up_calls_cost_linear_work() {
+fn streams_and_cancelled_calls_take_linear_work() {
     let run = |count: &i32| {
         let mut player = Player::new(15, UnknownActions::Perhaps);
         let mark = CallMark::new();
@@ -361,7 +398,7 @@ fn streams_and_given_up_calls_cost_linear_work() {
 }
 
 #[test]
-fn the_reason_of_a_refusal_is_reported() {
+fn attach_refusal_reason_is_reported() {
     let mut player = Player::new(15, UnknownActions::Answered);
     let refused = device::AttachRefused {
         code: CloseCode::Invalid.into(),
