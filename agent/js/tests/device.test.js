@@ -93,7 +93,10 @@ withDevice('converts payloads by content type and reports handler errors', {
 
 const waiting = door();
 
-withDevice('refuses inadmissible calls with the matching reason', { capacity: 1, actions: { wait: () => waiting.opened }, attached: { epoch: 5n, welcome: { maxPayloadBytes: 100 } } }, async ({ line, device }) => {
+withDevice('refuses inadmissible calls with the matching reason', {
+  capacity: 1, actions: { wait: () => waiting.opened },
+  attached: { epoch: 5n, welcome: { maxPayloadBytes: 100 } },
+}, async ({ line, device }) => {
   const refusal = async (fields, action = 'wait') => {
     line.call(9, action, 'x', { epoch: 5n, ...fields });
     return (await line.next('refused')).reason;
@@ -112,7 +115,9 @@ withDevice('refuses inadmissible calls with the matching reason', { capacity: 1,
   waiting.open();
 });
 
-withDevice('the wildcard handler receives unregistered actions', { actions: { echo: () => 'own', '*': (_, { action }) => action } }, async ({ line }) => {
+withDevice('the wildcard handler receives unregistered actions', {
+  actions: { echo: () => 'own', '*': (_, { action }) => action },
+}, async ({ line }) => {
   const answers = { echo: '"own"', toString: '"toString"', 'rollcall.health': '' };
   for (const [at, [action, expected]] of Object.entries(answers).entries()) {
     line.call(at + 1, action, '');
@@ -194,7 +199,10 @@ test('small frames overtake the chunks of a large result', async (t) => {
     else parts.push(part.chunk.data);
     last = !!part.chunk?.last;
   }
-  assert.ok(pongAt > 0 && pongAt < parts.length / 2, `Pong should overtake the result, but arrived after ${pongAt} of ${parts.length} chunks`);
+  assert.ok(
+    pongAt > 0 && pongAt < parts.length / 2,
+    `Pong should overtake the result, but arrived after ${pongAt} of ${parts.length} chunks`,
+  );
   assert.ok(Buffer.concat(parts).equals(bytes));
 });
 
@@ -273,7 +281,11 @@ test('an idempotent call runs once', async (t) => {
   line.send({ slot: 1, cancel: { tag: 1 } });
   assert.equal((await line.next('cancelled')).tag, 1);
   line.call(4, 'work');
-  assert.equal((await line.next('refused')).reason, RefusedReason.BUSY, 'shared execution should still count against capacity');
+  assert.equal(
+    (await line.next('refused')).reason,
+    RefusedReason.BUSY,
+    'shared execution should still count against capacity',
+  );
   gate.open();
   const answers = [await line.next('result')];
   line.call(5, 'work', 'x', same);
@@ -299,7 +311,11 @@ test('GoAway attaches to another node before closing the old connection', async 
   line.call(1, 'now', '', { epoch: 2n });
   await line.next('result');
   old.call(3, 'now');
-  assert.equal((await old.next('refused')).reason, RefusedReason.STALE_EPOCH, 'old connection should refuse calls after the move');
+  assert.equal(
+    (await old.next('refused')).reason,
+    RefusedReason.STALE_EPOCH,
+    'old connection should refuse calls after the move',
+  );
   old.send({ slot: 1, superseded: { winnerEpoch: 2n, sameInstance: true } });
   gate.open();
   assert.equal(text((await old.next('result')).payload), '"done"');
@@ -338,7 +354,9 @@ test('a rejected token is retried with a long backoff', async (t) => {
   assert.ok(retryIn >= 1_000 && retryIn <= 2_000, `${retryIn}`);
 });
 
-withDevice('reconnects after a heartbeat timeout', { actions: {}, attached: { welcome: { heartbeatInterval: { seconds: 0n, nanos: 50_000_000 } } } }, async ({ node, line, states }) => {
+withDevice('reconnects after a heartbeat timeout', {
+  actions: {}, attached: { welcome: { heartbeatInterval: { seconds: 0n, nanos: 50_000_000 } } },
+}, async ({ node, line, states }) => {
   assert.equal(await line.closed.next('the connection to close'), 4_000);
   await (await node.accept()).attach();
   assert.match(states[1].why, /heartbeat timeout: no frame received for two heartbeat intervals/);

@@ -67,7 +67,11 @@ class World {
   /** The device's only action. */
   work = ({ id }, { signal }) => {
     const call = this.calls[id];
-    this.#check(() => assert.deepEqual([call.runs, call.end], [0, undefined], 'handler ran twice or after its call ended'));
+    this.#check(() => assert.deepEqual(
+      [call.runs, call.end],
+      [0, undefined],
+      'handler ran twice or after its call ended',
+    ));
     call.runs += 1;
     return new Promise((resolve, reject) => {
       this.running.set(id, () => {
@@ -139,7 +143,10 @@ class World {
     if (credit) here(credit.tag).hasCredit = true;
     if (result) {
       const call = named(result.token);
-      assert.ok(result.tag ? call === here(result.tag) : call.socket !== socket, 'result tag and token refer to different calls');
+      assert.ok(
+        result.tag ? call === here(result.tag) : call.socket !== socket,
+        'result tag and token refer to different calls',
+      );
       this.#end(call, 'answered', 1);
       const missing = result.payloadBytes - result.payload.length;
       if (missing) {
@@ -174,7 +181,10 @@ class World {
   #end(call, end, runs) {
     assert.equal(call.runs, runs, `wrong number of handler runs for a call that was ${end}`);
     // A result may be replayed, because the connection may have been dead.
-    assert.ok(!call.end || (call.end === 'answered' && end === 'answered'), `call ended twice: ${call.end}, then ${end}`);
+    assert.ok(
+      !call.end || (call.end === 'answered' && end === 'answered'),
+      `call ended twice: ${call.end}, then ${end}`,
+    );
     call.end = end;
   }
 }
@@ -210,5 +220,9 @@ test('no call runs twice or is lost under random disconnects', async (t) => {
     }
     for (const { end } of world.calls) ends.add(end);
   }
-  assert.deepEqual([...ends].sort(), ['answered', 'cancelled', 'forgotten', 'refused'], 'simulation should cover every way a call can end');
+  assert.deepEqual(
+    [...ends].sort(),
+    ['answered', 'cancelled', 'forgotten', 'refused'],
+    'simulation should cover every way a call can end',
+  );
 });

@@ -21,7 +21,11 @@ test('frame parsing is independent of chunk boundaries', () => {
     const reader = new FrameReader(1_000);
     const messages = [];
     for (let at = 0; at < frames.length; at += size) messages.push(...reader.read(frames.subarray(at, at + size)));
-    assert.deepEqual(messages.map(({ opcode, payload }) => [opcode, [...payload]]), expected, `wrong messages with chunk size ${size}`);
+    assert.deepEqual(
+      messages.map(({ opcode, payload }) => [opcode, [...payload]]),
+      expected,
+      `wrong messages with chunk size ${size}`,
+    );
   }
 });
 
