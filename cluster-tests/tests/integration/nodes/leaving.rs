@@ -112,7 +112,7 @@ async fn drain_that_risks_quorum_waits_and_can_be_cancelled() -> anyhow::Result<
     asked.logged("drain cancelled by the operator").await?;
 
     let mut waiting = leader.start_cli("drain-again", &drain, cluster.scratch()).await?;
-    says(&waiting, "waits").await?;
+    says(&waiting, "is waiting").await?;
     down.start()?;
     let status = waiting.wait(HEAL_TIMEOUT).await?;
     ensure!(status.success(), "{}", waiting.output());
