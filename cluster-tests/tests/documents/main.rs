@@ -155,7 +155,7 @@ async fn documented_commands_with_credentials_succeed() -> anyhow::Result<()> {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn the_service_in_rust_works() -> anyhow::Result<()> {
+async fn rust_caller_example_works() -> anyhow::Result<()> {
     let cluster = Cluster::start(3).await?;
     let held = devices(&cluster).await?;
     let nodes = cluster.nodes.iter().map(|node| node.api_url());

@@ -4,7 +4,7 @@
 //! After each run, the router must still serve other devices and must have released all state from
 //! the run.
 //!
-//! `tests/strangers.rs` runs a fixed set of inputs in every test run, and `cluster-tests/fuzz` runs
+//! `tests/fuzz_corpus.rs` runs a fixed set of inputs in every test run, and `cluster-tests/fuzz` runs
 //! the same harnesses under a fuzzer.
 
 #![allow(dead_code, reason = "each fuzz target uses only one harness")]

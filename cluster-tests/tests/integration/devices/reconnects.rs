@@ -272,8 +272,7 @@ async fn new_device_process_fails_pending_calls_immediately() -> anyhow::Result<
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn a_token_is_worth_nothing_after_its_window_and_a_replayed_attach_nothing_ever() -> anyhow::Result<()>
-{
+async fn expired_resume_token_and_replayed_attach_are_rejected() -> anyhow::Result<()> {
     let cluster = CLUSTER.acquire().await?;
     let proxy = Proxy::to(cluster.nodes[1].device_socket())?;
     let first = RawProfile::new("watched", "watched");
@@ -318,7 +317,7 @@ async fn a_token_is_worth_nothing_after_its_window_and_a_replayed_attach_nothing
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn a_stolen_token_resumes_nothing() -> anyhow::Result<()> {
+async fn stolen_token_cannot_resume_session() -> anyhow::Result<()> {
     let cluster = CLUSTER.acquire().await?;
     let url = cluster.nodes[1].device_url();
     let victim = RawProfile::new("victim", "victims");

@@ -183,7 +183,7 @@ async fn total(cluster: &SharedClusterGuard, name: &str) -> anyhow::Result<f64> 
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn two_devices_with_one_id_take_turns_that_grow_and_calls_go_on() -> anyhow::Result<()> {
+async fn duplicate_device_id_takeovers_are_damped_and_calls_continue() -> anyhow::Result<()> {
     const REFUSED: &str = r#"rollcall_device_attaches_refused_total{reason="CLOSE_CODE_SUPERSEDED"}"#;
     let cluster = CLUSTER.acquire().await?;
     let (begun, refused) = (Instant::now(), total(&cluster, REFUSED).await?);

@@ -218,7 +218,7 @@ async fn batches_are_signed_and_retried_until_accepted() -> anyhow::Result<()> {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn a_policy_makes_no_node_reach_what_its_operator_has_not_allowed() -> anyhow::Result<()> {
+async fn webhook_url_outside_allowlist_is_rejected() -> anyhow::Result<()> {
     let mut receiver = Receiver::start().await?;
     let cluster = ClusterPlan::of(1).start().await?;
     let node = &cluster.nodes[0];

@@ -21,7 +21,7 @@ async fn testimony(api: &Api, of: &str, device_id: &str, given: Option<u64>) -> 
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn a_member_of_another_cluster_cannot_come_in() -> anyhow::Result<()> {
+async fn member_of_another_cluster_cannot_join() -> anyhow::Result<()> {
     let ours = Cluster::start(3).await?;
     let theirs = ClusterPlan::of(1).beside_another().start().await?;
     let device = DeviceBuilder::new("ours", "ours").attach(&[ours.nodes[0].device_url()]).await?;
@@ -66,7 +66,7 @@ async fn a_member_of_another_cluster_cannot_come_in() -> anyhow::Result<()> {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn a_stranger_at_the_address_of_a_lost_node_is_not_taken_for_it() -> anyhow::Result<()> {
+async fn foreign_node_at_a_lost_nodes_address_is_rejected() -> anyhow::Result<()> {
     let ours = Cluster::start(3).await?;
     let theirs = ClusterPlan::of(1).beside_another().start().await?;
     // Start a foreign node at the address of one of our nodes, with the same name and node ID.

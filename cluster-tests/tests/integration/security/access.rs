@@ -20,7 +20,7 @@ use serde_json::json;
 use tonic::{Code, Status};
 
 #[tokio::test(flavor = "multi_thread")]
-async fn what_is_not_allowed_is_denied_whether_it_exists_or_not() -> anyhow::Result<()> {
+async fn denial_does_not_reveal_whether_the_target_exists() -> anyhow::Result<()> {
     let secured = SecuredCluster::open().await?;
     let device = secured.device_builder("phone-1", "sign", "phone-1")?.attach(&secured.devices()).await?;
     let mut words = Vec::new();
@@ -108,7 +108,7 @@ async fn what_is_not_allowed_is_denied_whether_it_exists_or_not() -> anyhow::Res
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn who_administers_a_group_changes_its_devices_and_no_others() -> anyhow::Result<()> {
+async fn group_admin_can_change_only_that_groups_devices() -> anyhow::Result<()> {
     let secured = SecuredCluster::open().await?;
     let own = secured.device_builder("phone-1", "sign", "phone-1")?.attach(&secured.devices()).await?;
     let others = DeviceBuilder::new("phone-2", "bank")
@@ -160,7 +160,7 @@ async fn who_administers_a_group_changes_its_devices_and_no_others() -> anyhow::
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn a_device_is_who_its_credentials_say() -> anyhow::Result<()> {
+async fn device_identity_must_match_its_credentials() -> anyhow::Result<()> {
     let secured = SecuredCluster::open().await?;
     let own = secured.device_builder("phone-1", "sign", "phone-1")?.attach(&secured.devices()).await?;
     for (what, device_id, group) in
@@ -205,7 +205,7 @@ async fn too_many(ask: impl AsyncFn() -> Result<(), Status>) -> anyhow::Result<(
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn who_calls_too_fast_is_told_to_wait_and_others_are_not() -> anyhow::Result<()> {
+async fn caller_rate_limit_affects_only_the_offender() -> anyhow::Result<()> {
     let plan = ClusterPlan::of(1).flag("caller-rate", "20");
     let secured = SecuredCluster::with(plan, "keys.json", TokenIssuer::new()?).await?;
     let device = secured.device_builder("phone-1", "sign", "phone-1")?.attach(&secured.devices()).await?;

@@ -64,7 +64,7 @@ fn cancelled_calls(count: u32) -> Vec<u8> {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn calls_that_are_cancelled_together_leave_the_others_of_their_connection() -> anyhow::Result<()> {
+async fn mass_cancellation_spares_other_calls_on_the_connection() -> anyhow::Result<()> {
     attack("cancelled", async |port| {
         let mut raw = RawHttp2::handshake(port).await?;
         raw.flood(&cancelled_calls(100), 1).await;
@@ -74,7 +74,7 @@ async fn calls_that_are_cancelled_together_leave_the_others_of_their_connection(
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn streams_that_are_reset_at_once_cost_the_connection() -> anyhow::Result<()> {
+async fn rapid_reset_closes_the_connection() -> anyhow::Result<()> {
     attack("reset", async |port| goes_too_far(port, &cancelled_calls(1_000)).await).await?;
     let cluster = CLUSTER.acquire().await?;
     for listener in ["services", "devices", "peers", "pages"] {
@@ -85,7 +85,7 @@ async fn streams_that_are_reset_at_once_cost_the_connection() -> anyhow::Result<
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn empty_frames_cost_the_connection() -> anyhow::Result<()> {
+async fn empty_frame_flood_closes_the_connection() -> anyhow::Result<()> {
     attack("empty", async |port| {
         let begin = frame(Kind::Headers, END_HEADERS, 1, &headers(INVOKE));
         goes_too_far(port, &[begin, frame(Kind::Data, 0, 1, &[]).repeat(200)].concat()).await
@@ -94,7 +94,7 @@ async fn empty_frames_cost_the_connection() -> anyhow::Result<()> {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn headers_without_an_end_cost_the_connection() -> anyhow::Result<()> {
+async fn continuation_flood_closes_the_connection() -> anyhow::Result<()> {
     attack("continuation", async |port| {
         let mut more = Vec::new();
         for number in 0..3 {
@@ -107,7 +107,7 @@ async fn headers_without_an_end_cost_the_connection() -> anyhow::Result<()> {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn pings_and_settings_without_an_end_are_borne() -> anyhow::Result<()> {
+async fn ping_and_settings_floods_are_tolerated() -> anyhow::Result<()> {
     // The HTTP/2 library has no limit for these frames. It acknowledges each before reading more,
     // so they cost the sender as much as the node.
     attack("flood", async |port| {
@@ -122,7 +122,7 @@ async fn pings_and_settings_without_an_end_are_borne() -> anyhow::Result<()> {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn headers_that_are_too_large_are_refused() -> anyhow::Result<()> {
+async fn oversized_headers_are_refused() -> anyhow::Result<()> {
     attack("bomb", async |port| {
         let mut raw = RawHttp2::handshake(port).await?;
         let mut block = headers(INVOKE);
@@ -142,7 +142,7 @@ async fn wait_for(raw: &mut RawHttp2) -> anyhow::Result<()> {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn frames_and_messages_that_are_too_large_are_refused() -> anyhow::Result<()> {
+async fn oversized_frames_and_messages_are_refused() -> anyhow::Result<()> {
     attack("oversized", async |port| {
         // A frame above the maximum size.
         let mut raw = RawHttp2::handshake(port).await?;
@@ -158,7 +158,7 @@ async fn frames_and_messages_that_are_too_large_are_refused() -> anyhow::Result<
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn who_is_slow_to_say_anything_or_takes_no_answers_is_cut_off() -> anyhow::Result<()> {
+async fn slow_writers_and_slow_readers_are_disconnected() -> anyhow::Result<()> {
     // Run both concurrently, because both wait for timeouts.
     tokio::try_join!(says_nothing(), takes_nothing()).map(drop)
 }
@@ -204,7 +204,7 @@ async fn takes_nothing() -> anyhow::Result<()> {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn messages_that_come_byte_by_byte_are_cut_off() -> anyhow::Result<()> {
+async fn trickled_messages_time_out() -> anyhow::Result<()> {
     attack("dribble", async |port| {
         let mut slow = JoinSet::new();
         for path in [INVOKE, STREAM, ATTACH, VOTE] {
@@ -251,7 +251,7 @@ async fn all_are_cut(connections: Vec<TcpStream>) -> anyhow::Result<()> {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn ten_thousand_handshakes_without_an_end_keep_nobody_out() -> anyhow::Result<()> {
+async fn stalled_handshakes_do_not_block_other_clients() -> anyhow::Result<()> {
     let cluster = ClusterPlan::of(1).secured().start().await?;
     let (node, background) = (&cluster.nodes[0], BackgroundCaller::begin(&cluster, "crowd").await?);
     let half_open = half_open(node, 2..7, 1_000).await?;
@@ -267,7 +267,7 @@ async fn ten_thousand_handshakes_without_an_end_keep_nobody_out() -> anyhow::Res
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn an_address_has_no_more_handshakes_than_it_may() -> anyhow::Result<()> {
+async fn concurrent_handshakes_are_limited_per_address() -> anyhow::Result<()> {
     let cluster = ClusterPlan::of(1).secured().flag("address-handshakes", "50").start().await?;
     let (node, background) = (&cluster.nodes[0], BackgroundCaller::begin(&cluster, "handshake").await?);
     let half_open = half_open(node, 2..3, 150).await?;

@@ -79,7 +79,7 @@ async fn is_forbidden(device: &TestDevice) -> anyhow::Result<()> {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn a_one_time_token_gives_one_device_a_key_and_nobody_else_is_that_device() -> anyhow::Result<()> {
+async fn enrolment_token_binds_one_key_to_one_device() -> anyhow::Result<()> {
     let secured = EnrolmentCluster::open(3).await?;
     let (token, made) = secured.token("phone-1", "phone-1.token", "1h").await?;
     refused(secured.enrol("phone-2", "two", &token).await)
@@ -146,7 +146,7 @@ async fn a_one_time_token_gives_one_device_a_key_and_nobody_else_is_that_device(
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn who_administers_another_group_takes_no_device_by_its_absence() -> anyhow::Result<()> {
+async fn group_admin_cannot_claim_another_groups_offline_device() -> anyhow::Result<()> {
     let secured = EnrolmentCluster::open(1).await?;
     let (token, _) = secured.token("phone-1", "phone-1.token", "1h").await?;
     // The device has a key but has never connected, so the registry has no device record for it.
@@ -174,7 +174,7 @@ async fn who_administers_another_group_takes_no_device_by_its_absence() -> anyho
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn a_one_time_token_ends_by_its_time_or_when_it_is_taken_back() -> anyhow::Result<()> {
+async fn enrolment_token_expires_and_can_be_revoked() -> anyhow::Result<()> {
     let secured = EnrolmentCluster::open(1).await?;
     let node = &secured.cluster.nodes[0];
     let begun = SystemTime::now();

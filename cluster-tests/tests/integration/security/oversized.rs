@@ -18,7 +18,7 @@ static CLUSTER: SharedCluster = SharedCluster::new(|| ClusterPlan::of(1));
 const KILOBYTE: usize = 1024;
 
 #[tokio::test(flavor = "multi_thread")]
-async fn credentials_longer_than_headers_may_be_are_refused() -> anyhow::Result<()> {
+async fn credentials_beyond_the_header_limit_are_refused() -> anyhow::Result<()> {
     let cluster = CLUSTER.acquire().await?;
     let background = BackgroundCaller::begin(&cluster, "headers").await?;
     let api = cluster.nodes[0].api()?;
@@ -35,7 +35,7 @@ async fn credentials_longer_than_headers_may_be_are_refused() -> anyhow::Result<
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn fields_of_requests_that_are_too_large_are_named() -> anyhow::Result<()> {
+async fn errors_name_the_oversized_field() -> anyhow::Result<()> {
     let cluster = CLUSTER.acquire().await?;
     let background = BackgroundCaller::begin(&cluster, "fields").await?;
     let api = cluster.nodes[0].api()?;
@@ -66,7 +66,7 @@ async fn fields_of_requests_that_are_too_large_are_named() -> anyhow::Result<()>
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn a_device_that_says_too_much_of_itself_is_refused() -> anyhow::Result<()> {
+async fn oversized_device_profile_is_refused() -> anyhow::Result<()> {
     let cluster = CLUSTER.acquire().await?;
     let background = BackgroundCaller::begin(&cluster, "profile").await?;
     let mut device = RawDevice::handshake(&cluster.nodes[0].device_url()).await?;
@@ -107,7 +107,7 @@ async fn a_device_that_says_too_much_of_itself_is_refused() -> anyhow::Result<()
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn a_token_without_an_end_renews_nothing_and_costs_nothing() -> anyhow::Result<()> {
+async fn oversized_renewal_token_is_refused_cheaply() -> anyhow::Result<()> {
     let scratch = Scratch::new("rules")?;
     let rules = scratch.path().join("access.toml");
     let anybody = r#"allow = [{ may = ["invoke", "read", "administer", "attach"], namespaces = ["*"], groups = ["*"], actions = ["*"], devices = ["*"] }]"#;

@@ -44,7 +44,7 @@ static STRICT: SharedCluster = SharedCluster::new(|| {
 });
 
 #[tokio::test(flavor = "multi_thread")]
-async fn an_address_has_no_more_connections_than_it_may() -> anyhow::Result<()> {
+async fn connections_are_limited_per_address() -> anyhow::Result<()> {
     let cluster = ClusterPlan::of(1).flag("address-connections", "40").start().await?;
     let (node, background) = (&cluster.nodes[0], BackgroundCaller::begin(&cluster, "address").await?);
     background.makes_progress().await?;
@@ -65,7 +65,7 @@ async fn an_address_has_no_more_connections_than_it_may() -> anyhow::Result<()> 
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn an_address_opens_connections_no_faster_than_it_may() -> anyhow::Result<()> {
+async fn connection_rate_is_limited_per_address() -> anyhow::Result<()> {
     let cluster = ClusterPlan::of(1).flag("address-rate", "5").start().await?;
     let (node, background) = (&cluster.nodes[0], BackgroundCaller::begin(&cluster, "hurry").await?);
     let mut hasty = Vec::new();
@@ -95,7 +95,7 @@ fn two_callers(cluster: &Cluster, name: &str) -> anyhow::Result<[Api; 2]> {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn an_identity_has_no_more_connections_than_it_may() -> anyhow::Result<()> {
+async fn connections_are_limited_per_identity() -> anyhow::Result<()> {
     let cluster = STRICT.acquire().await?;
     let [_, modest] = two_callers(&cluster, "crowd")?;
     let (node, background) = (&cluster.nodes[0], BackgroundCaller::begin(&cluster, "identity").await?);
@@ -121,7 +121,7 @@ async fn an_identity_has_no_more_connections_than_it_may() -> anyhow::Result<()>
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn a_caller_has_no_more_calls_in_flight_than_it_may() -> anyhow::Result<()> {
+async fn calls_in_flight_are_limited_per_caller() -> anyhow::Result<()> {
     let cluster = STRICT.acquire().await?;
     let [greedy, modest] = two_callers(&cluster, "flight")?;
     let (node, background) = (&cluster.nodes[0], BackgroundCaller::begin(&cluster, "in-flight").await?);
@@ -150,7 +150,7 @@ async fn a_caller_has_no_more_calls_in_flight_than_it_may() -> anyhow::Result<()
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn a_group_is_called_no_faster_than_its_rate_by_all_callers_together() -> anyhow::Result<()> {
+async fn group_rate_applies_across_callers() -> anyhow::Result<()> {
     let cluster = STRICT.acquire().await?;
     let callers = two_callers(&cluster, "rate")?;
     let (node, background) = (&cluster.nodes[0], BackgroundCaller::begin(&cluster, "calm").await?);
@@ -177,7 +177,7 @@ async fn a_group_is_called_no_faster_than_its_rate_by_all_callers_together() -> 
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn a_connection_carries_no_more_devices_than_it_may() -> anyhow::Result<()> {
+async fn devices_are_limited_per_connection() -> anyhow::Result<()> {
     const MAX: u32 = 20;
     let cluster = NARROW.acquire().await?;
     let (node, background) = (&cluster.nodes[0], BackgroundCaller::begin(&cluster, "slots").await?);
@@ -194,7 +194,7 @@ async fn a_connection_carries_no_more_devices_than_it_may() -> anyhow::Result<()
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn a_connection_has_no_more_requests_at_once_than_it_may() -> anyhow::Result<()> {
+async fn concurrent_requests_are_limited_per_connection() -> anyhow::Result<()> {
     const MAX: u32 = 200;
     let cluster = NARROW.acquire().await?;
     let (node, background) = (&cluster.nodes[0], BackgroundCaller::begin(&cluster, "streams").await?);
@@ -209,7 +209,7 @@ async fn a_connection_has_no_more_requests_at_once_than_it_may() -> anyhow::Resu
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn a_crowd_behind_one_address_waits_and_others_come_in() -> anyhow::Result<()> {
+async fn connection_burst_from_one_address_does_not_delay_others() -> anyhow::Result<()> {
     retry_if_stalled(wait_in_a_crowd).await
 }
 
@@ -235,7 +235,7 @@ async fn wait_in_a_crowd() -> anyhow::Result<()> {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn a_device_connection_that_attaches_nothing_is_cut() -> anyhow::Result<()> {
+async fn device_connection_without_attach_is_closed() -> anyhow::Result<()> {
     let cluster = NARROW.acquire().await?;
     let (node, background) = (&cluster.nodes[0], BackgroundCaller::begin(&cluster, "idle").await?);
     let idle = RawHttp2::handshake(node.addresses.device).await?;
@@ -272,7 +272,7 @@ async fn exceeded(node: &Node, what: &str) -> anyhow::Result<()> {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn a_caller_that_reads_no_answers_is_given_no_more() -> anyhow::Result<()> {
+async fn unread_replies_are_limited_per_connection() -> anyhow::Result<()> {
     let cluster = NARROW.acquire().await?;
     let (node, background) = (&cluster.nodes[0], BackgroundCaller::begin(&cluster, "answers").await?);
     let device = talkative(&cluster).await?;
@@ -304,7 +304,7 @@ async fn a_caller_that_reads_no_answers_is_given_no_more() -> anyhow::Result<()>
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn half_sent_requests_have_no_more_room_than_their_connection_may_take() -> anyhow::Result<()> {
+async fn partial_requests_are_limited_by_connection_bytes() -> anyhow::Result<()> {
     let cluster = NARROW.acquire().await?;
     let (node, background) = (&cluster.nodes[0], BackgroundCaller::begin(&cluster, "requests").await?);
     let mut greedy = RawHttp2::handshake(node.addresses.api).await?;

@@ -60,7 +60,7 @@ async fn revoked_permissions_take_effect_on_reload() -> anyhow::Result<()> {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn one_of_many_is_revoked_and_the_others_stay() -> anyhow::Result<()> {
+async fn revoking_one_credential_keeps_the_others() -> anyhow::Result<()> {
     let secured = SecuredCluster::open().await?;
     let stolen = secured.device_builder("phone-1", "sign", "phone-1")?.attach(&secured.devices()).await?;
     let other = secured.device_builder("phone-2", "sign", "phone-2")?.attach(&secured.devices()).await?;
@@ -76,7 +76,7 @@ async fn one_of_many_is_revoked_and_the_others_stay() -> anyhow::Result<()> {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn an_authority_that_is_withdrawn_vouches_for_no_open_connection() -> anyhow::Result<()> {
+async fn removing_a_ca_ends_its_open_connections() -> anyhow::Result<()> {
     let secured = SecuredCluster::open().await?;
     let device = secured.device_builder("phone-1", "sign", "phone-1")?.attach(&secured.devices()).await?;
     // Use one connection throughout.
@@ -101,7 +101,7 @@ async fn an_authority_that_is_withdrawn_vouches_for_no_open_connection() -> anyh
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn what_was_opened_by_a_certificate_ends_with_it_unless_there_is_a_new_one() -> anyhow::Result<()> {
+async fn streams_end_when_their_certificate_expires_unless_renewed() -> anyhow::Result<()> {
     retry_if_stalled(outlive_a_certificate).await
 }
 

@@ -41,7 +41,7 @@ fn key(path: &Path) -> anyhow::Result<String> {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn no_secret_is_in_a_log_a_metric_or_a_printed_setting() -> anyhow::Result<()> {
+async fn secrets_stay_out_of_logs_metrics_and_printed_settings() -> anyhow::Result<()> {
     let cluster = CLUSTER.acquire().await?;
     let (node, certificates, scratch) =
         (&cluster.nodes[0], cluster.certificates()?, cluster.scratch().path());
@@ -105,7 +105,7 @@ fn mode(path: &Path) -> anyhow::Result<u32> {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn keys_and_data_are_their_owners_alone_and_a_crash_leaves_neither() -> anyhow::Result<()> {
+async fn keys_and_data_are_private_and_never_dumped() -> anyhow::Result<()> {
     let cluster = CLUSTER.acquire().await?;
     let (node, certificates) = (&cluster.nodes[0], cluster.certificates()?);
     ensure!(mode(&node.data_dir)? == 0o700, "data directory should have mode 0700");
@@ -126,7 +126,7 @@ async fn keys_and_data_are_their_owners_alone_and_a_crash_leaves_neither() -> an
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn a_data_folder_has_one_process() -> anyhow::Result<()> {
+async fn data_directory_is_locked_to_one_process() -> anyhow::Result<()> {
     let cluster = CLUSTER.acquire().await?;
     let node = &cluster.nodes[0];
     let ports = ["--api-addr", "--device-addr", "--peer-addr", "--http-addr"];

@@ -37,7 +37,7 @@ const DAY_S: f64 = 86_400.0;
 static CLUSTER: SharedCluster = SharedCluster::new(|| ClusterPlan::of(3).secured());
 
 #[tokio::test(flavor = "multi_thread")]
-async fn a_cluster_speaks_by_tls_alone() -> anyhow::Result<()> {
+async fn cluster_accepts_only_tls() -> anyhow::Result<()> {
     let cluster = CLUSTER.acquire().await?;
     let (node, certificates) = (&cluster.nodes[0], cluster.certificates()?);
     let device = DeviceBuilder::new("phone", "phones").access(certificates.access(Some("harness"))?);
@@ -83,7 +83,7 @@ async fn refuses_plain_text(node: &Node, port: u16) -> anyhow::Result<bool> {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn the_newest_version_that_both_speak_is_taken_and_no_old_one() -> anyhow::Result<()> {
+async fn newest_common_tls_version_is_used_and_old_ones_are_refused() -> anyhow::Result<()> {
     const TLS_1_3: u16 = 0x0304;
     const TLS_1_2: u16 = 0x0303;
     const TLS_1_1: u16 = 0x0302;
@@ -99,7 +99,7 @@ async fn the_newest_version_that_both_speak_is_taken_and_no_old_one() -> anyhow:
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn who_is_no_node_of_this_cluster_is_refused_at_the_peer_port() -> anyhow::Result<()> {
+async fn peer_port_refuses_non_members() -> anyhow::Result<()> {
     let cluster = CLUSTER.acquire().await?;
     let (node, ours) = (&cluster.nodes[0], cluster.certificates()?);
     let scratch = Scratch::new("strangers")?;
@@ -170,7 +170,7 @@ async fn peer_port(node: &Node, ca: &Path, identity: Option<IdentityFiles>) -> a
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn a_nodes_certificate_administers_nothing() -> anyhow::Result<()> {
+async fn node_certificate_grants_no_api_permissions() -> anyhow::Result<()> {
     let cluster = CLUSTER.acquire().await?;
     let (node, ours) = (&cluster.nodes[0], cluster.certificates()?);
     // Simulate a removed node whose certificate is still valid.
@@ -193,7 +193,7 @@ async fn a_nodes_certificate_administers_nothing() -> anyhow::Result<()> {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn a_node_that_says_it_is_of_another_cluster_is_refused_and_noted() -> anyhow::Result<()> {
+async fn node_claiming_another_cluster_is_refused_and_audited() -> anyhow::Result<()> {
     let cluster = CLUSTER.acquire().await?;
     let (node, ours) = (&cluster.nodes[0], cluster.certificates()?);
     // Both clusters share a CA, so the certificate does not identify the node as foreign.
@@ -209,7 +209,7 @@ async fn a_node_that_says_it_is_of_another_cluster_is_refused_and_noted() -> any
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn nobody_speaks_as_a_node_whose_certificate_he_does_not_have() -> anyhow::Result<()> {
+async fn peer_cannot_impersonate_another_node() -> anyhow::Result<()> {
     let cluster = CLUSTER.acquire().await?;
     let (node, ours) = (&cluster.nodes[0], cluster.certificates()?);
     let members = node.api()?.nodes().await?;
@@ -230,7 +230,7 @@ async fn nobody_speaks_as_a_node_whose_certificate_he_does_not_have() -> anyhow:
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn a_node_tells_nothing_to_another_host_that_answers_at_a_peers_address() -> anyhow::Result<()> {
+async fn node_sends_nothing_to_an_impostor_at_a_peer_address() -> anyhow::Result<()> {
     let mut cluster = ClusterPlan::of(1).secured().prepare().await?;
     let joining = cluster.add_node()?;
     let (absent, ours) = (&cluster.nodes[0], cluster.certificates()?);
@@ -259,7 +259,7 @@ async fn a_node_tells_nothing_to_another_host_that_answers_at_a_peers_address() 
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn a_wrong_client_certificate_is_refused_and_none_is_welcome() -> anyhow::Result<()> {
+async fn client_certificate_is_optional_but_must_be_valid() -> anyhow::Result<()> {
     let cluster = CLUSTER.acquire().await?;
     let (node, ours) = (&cluster.nodes[1], cluster.certificates()?);
     let asked = async |access: &Access| Api::at(&node.name, &node.api_url(), access)?.cluster().await;
@@ -278,7 +278,7 @@ async fn a_wrong_client_certificate_is_refused_and_none_is_welcome() -> anyhow::
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn nothing_is_plain_by_accident() -> anyhow::Result<()> {
+async fn plaintext_requires_an_explicit_opt_in() -> anyhow::Result<()> {
     let scratch = Scratch::new("accident")?;
     let (cli, folder) = (Cli::new().await?, scratch.folder("data")?.display().to_string());
     let bare = cli.run(&["serve", "--data-dir", &folder, "--bootstrap-expect", "1"]).await?;

@@ -47,7 +47,7 @@ fn tokens_by(issuer: &TokenIssuer, algorithm: Algorithm) -> anyhow::Result<(Toke
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn a_token_that_does_not_hold_is_refused_like_none() -> anyhow::Result<()> {
+async fn invalid_token_is_refused_like_a_missing_one() -> anyhow::Result<()> {
     let secured = SecuredCluster::open().await?;
     let device = secured.device_builder("phone-1", "sign", "phone-1")?.attach(&secured.devices()).await?;
     let (echo, issuer) = (call("sign", "echo"), &secured.issuer);
@@ -116,7 +116,7 @@ async fn a_token_that_does_not_hold_is_refused_like_none() -> anyhow::Result<()>
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn what_lasts_ends_with_its_credentials_unless_they_are_renewed() -> anyhow::Result<()> {
+async fn streams_end_when_their_token_expires_unless_renewed() -> anyhow::Result<()> {
     let secured = SecuredCluster::open().await?;
     // With the allowed clock skew of 30 s, these tokens all expire together in 12 s.
     let end = seconds_from_now(-18);
@@ -292,7 +292,7 @@ fn noted(log: &str) -> (u64, u64) {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn a_scan_fills_no_log_and_each_refusal_is_counted() -> anyhow::Result<()> {
+async fn token_scan_is_counted_without_flooding_the_log() -> anyhow::Result<()> {
     /// The log's rate limit, in lines per second.
     const RATE: f64 = 20.0;
     let secured = SecuredCluster::open().await?;

@@ -19,7 +19,7 @@ static CLUSTER: SharedCluster = SharedCluster::new(|| ClusterPlan::of(1));
 const WATCHES: usize = 300;
 
 #[tokio::test(flavor = "multi_thread")]
-async fn a_connection_watches_health_a_hundred_times_at_most() -> anyhow::Result<()> {
+async fn health_watches_are_limited_per_connection() -> anyhow::Result<()> {
     let cluster = CLUSTER.acquire().await?;
     let background = BackgroundCaller::begin(&cluster, "health").await?;
     let health = HealthClient::new(cluster.nodes[0].api()?.channel);
@@ -37,7 +37,7 @@ async fn a_connection_watches_health_a_hundred_times_at_most() -> anyhow::Result
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn who_enrols_has_no_room_for_megabytes() -> anyhow::Result<()> {
+async fn enrolment_requests_have_a_small_size_limit() -> anyhow::Result<()> {
     let cluster = CLUSTER.acquire().await?;
     let background = BackgroundCaller::begin(&cluster, "enrols").await?;
     let channel = Endpoint::from_shared(cluster.nodes[0].device_url())?.connect().await?;
@@ -50,7 +50,7 @@ async fn who_enrols_has_no_room_for_megabytes() -> anyhow::Result<()> {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn who_shows_many_tokens_that_are_wrong_has_few_of_them_looked_at() -> anyhow::Result<()> {
+async fn verification_of_invalid_tokens_is_rate_limited() -> anyhow::Result<()> {
     let secured = SecuredCluster::open().await?;
     let device = secured.device_builder("phone-1", "sign", "phone-1")?.attach(&secured.devices()).await?;
     let forged = TokenIssuer::new()?.sign(&claims());

@@ -62,7 +62,7 @@ async fn call_and_reload_a_page() -> anyhow::Result<()> {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn a_page_of_a_foreign_origin_can_neither_call_nor_be_a_device() -> anyhow::Result<()> {
+async fn foreign_origin_can_neither_call_nor_attach() -> anyhow::Result<()> {
     let Some(web) = Web::open().await? else { return Ok(()) };
     let node = &web.cluster.nodes[0];
     let device = web.device("tab-2", &node.device_url()).await?;
