@@ -203,7 +203,11 @@ async fn config_check_validates_policy_file_without_cluster() {
         (rule(r#"{"name": "typo", "limit": {"per_secnd": 5}}"#), 2, "per_secnd"),
         (rule(r#"{"name": "empty"}"#), 2, "policies[0].rules[0]"),
         (rule(r#"{"name": "c", "copy": {"group": "a*"}}"#), 0, "warning: "),
-        (r#"{"policies": [{"group": "a"}, {"group": "a", "namespace": "default"}]}"#.to_owned(), 2, "twice"),
+        (
+            r#"{"policies": [{"group": "a"}, {"group": "a", "namespace": "default"}]}"#.to_owned(),
+            2,
+            "more than once",
+        ),
     ] {
         std::fs::write(&file, &text).expect("failed to write the policy file");
         let mut check = rollcall();
