@@ -32,6 +32,7 @@ const BY_READINESS: &[&str] = &[
     "rollcall.v1.RegistryService",
     "rollcall.v1.CommandService",
     "rollcall.v1.ClusterService",
+    "rollcall.v1.EventService",
 ];
 /// The service name that reports `SERVING` whenever the process responds.
 const LIVENESS: &str = "liveness";
@@ -88,4 +89,16 @@ fn serving(service: &str, readiness: &Readiness) -> ServingStatus {
 
 fn answer(status: ServingStatus) -> HealthCheckResponse {
     HealthCheckResponse { status: status as i32 }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn every_api_service_reports_its_health() {
+        for service in crate::descriptors::API.services() {
+            assert!(BY_READINESS.contains(&service.full_name()), "{}", service.full_name());
+        }
+    }
 }
