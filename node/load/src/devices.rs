@@ -124,7 +124,8 @@ impl Fleet {
             return Ok(());
         }
         let problem = self.counts.problem.lock().clone();
-        let problem = problem.unwrap_or_else(|| "no node responded to the others".to_owned());
+        let problem =
+            problem.unwrap_or_else(|| "the remaining devices received no response from any node".to_owned());
         Err(format!("only {} of {} simulated devices are attached: {problem}", attached(), self.devices))
     }
 

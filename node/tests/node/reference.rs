@@ -41,8 +41,10 @@ fn row(command: &Command, argument: &Arg) -> Option<String> {
     words.extend(long.map(|long| format!("--{long}")));
     words.extend(takes_value.then(|| placeholder(argument)));
     let mut help = argument.get_long_help().or(argument.get_help())?.to_string().replace('\n', " ");
-    if let Some(default) =
-        argument.get_default_values().first().filter(|default| takes_value && !default.is_empty())
+    if let Some(default) = argument
+        .get_default_values()
+        .first()
+        .filter(|default| takes_value && !default.is_empty() && !argument.is_hide_default_value_set())
     {
         write!(help, " [default: {}]", default.to_string_lossy()).expect("writing to a String cannot fail");
     }
