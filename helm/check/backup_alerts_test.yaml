@@ -1,5 +1,5 @@
 # promtool's unit tests of the backup alerts, for a release `rel` in the namespace `ns`. The series are
-# those of kube-state-metrics. Timestamps are seconds since the start of the test; 288 samples are a day.
+# those of kube-state-metrics. Timestamps are seconds since the start of the test; 288 samples span one day.
 rule_files: [backup_rules.yaml]
 evaluation_interval: 5m
 tests:

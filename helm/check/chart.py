@@ -1,4 +1,6 @@
-"""Checks without a cluster that each values file renders valid, consistent objects, and that bad-* files are rejected.
+"""Checks, without a cluster, that each values file in ci/ renders valid and consistent objects.
+
+Files named bad-* must be rejected instead.
 
 usage: chart.py CUSTOM_OBJECTS_FILE   (writes the custom resources to that file, for crds.mjs)
 """
@@ -47,7 +49,7 @@ def valid(name, objects, custom):
 
 
 def distinct(name, objects):
-    """Every object has a unique kind and name, and is in the release's namespace."""
+    """Checks that every object has a unique kind and name, and is in the release's namespace."""
     ids = [(one["kind"], one["metadata"]["name"]) for one in objects]
     report.demand(len(ids) == len(set(ids)), f"{name}: duplicate object: {ids}")
     for one in objects:
@@ -55,7 +57,11 @@ def distinct(name, objects):
 
 
 def restricted(name, objects):
-    """Pods meet the `restricted` Pod Security Standard, have a read-only root, and mount no ServiceAccount token."""
+    """Checks that pods meet the `restricted` Pod Security Standard.
+
+    Pods must also mount no ServiceAccount token, and the chart's own containers must have a
+    read-only root file system.
+    """
     for pod, _, spec in pod_specs(objects):
         where, security = f"{name}: pod {pod}", spec.get("securityContext", {})
         report.demand(security.get("runAsNonRoot") is True, f"{where} may run as root")
@@ -74,11 +80,16 @@ def restricted(name, objects):
 
 
 def fits(name, objects):
-    """All references resolve: selectors to pods, target ports to container ports, and `$(NAME)` to variables."""
+    """Checks that the objects are consistent with each other.
+
+    Selectors must match pods, target ports must exist, and each `$(NAME)` must refer to an earlier
+    variable. Termination grace periods must leave a node enough time to drain.
+    """
     nodes, tasks = nodes_and_tasks(objects)
     for service in of_kind(objects, "Service"):
         spec, where = service["spec"], f"{name}: Service {service['metadata']['name']}"
-        # Kubernetes itself adds the pod's name.
+        # Ignore the pod name label. Kubernetes adds it at run time, so the template does not have
+        # it.
         selector = {key: value for key, value in spec["selector"].items() if not key.startswith("statefulset.")}
         report.demand(all(selected(labels, selector) for labels, _ in nodes), f"{where} does not select all nodes")
         report.demand(not any(selected(labels, selector) for labels, _ in tasks), f"{where} selects a Job's pod")
@@ -116,7 +127,8 @@ def fits(name, objects):
             known.add(variable["name"])
 
 
-# The setting variables that the first release uses. A chart upgrade may keep that release's image, which rejects others.
+# The `ROLLCALL_*` environment variables that the first release uses. A chart upgrade may keep that
+# release's image, which rejects unknown variables.
 RELEASED_VARIABLES = {
     "ROLLCALL_" + name
     for name in (
@@ -127,7 +139,11 @@ RELEASED_VARIABLES = {
 
 
 def from_the_first_release():
-    """`helm upgrade --reuse-values` from the first release renders, and changes no immutable StatefulSet field."""
+    """Checks `helm upgrade --reuse-values` from the first release.
+
+    The chart must render with that release's values, and must not change an immutable StatefulSet
+    field.
+    """
     with tempfile.TemporaryDirectory(prefix="rollcall-released-") as folder:
         released = pathlib.Path(folder) / "rollcall"
         shutil.copytree(CHART, released)
@@ -167,7 +183,7 @@ def in_parent(values, *wanted):
 
 
 def as_dependency():
-    """As a dependency, the chart honours its condition and the `global` values."""
+    """Checks that the chart, when used as a dependency, honours its `condition` and the `global` values."""
     wanted = {"condition": "rollcall.enabled"}
     everywhere = {"imageRegistry": "mirror.example.com", "imagePullSecrets": ["mirror"], "storageClass": "fast", "other": 1}
     learners = {"replicas": 1, "persistence": {"storageClassName": "own"}}
@@ -187,7 +203,7 @@ def as_dependency():
 
 
 def twice_in_one_release():
-    """Two aliases of the chart in one release are separate clusters, whose Services select only their own pods."""
+    """Checks that two aliases of the chart in one release have Services that select only their own pods."""
     values = {"rollcall": TRIAL, "rollcall-eu": TRIAL | {"selectorName": "rollcall-eu"}}
     objects = in_parent(values, {}, {"alias": "rollcall-eu"})
     pods = list(pod_specs(objects))
@@ -199,23 +215,24 @@ def twice_in_one_release():
 
 
 def names_are_short_enough():
-    """The longest release name that Helm allows still produces valid object names."""
+    """Checks that the longest release name that Helm allows still produces valid object names."""
     values = TRIAL | {"learners": {"replicas": 1}, "device": {"external": "perPod", "perPod": {"hostname": "{pod}"}}}
     for one in render(values, release="r" * 53)[0]:
-        # A StatefulSet's pods have a label that consists of its name and a ten-character revision hash.
+        # A StatefulSet's pods get a label with its name, a hyphen and a ten-character revision
+        # hash. That label must fit in 63 characters.
         most = 52 if one["kind"] == "StatefulSet" else 63
         name = one["metadata"]["name"]
         report.demand(len(name) <= most, f"{one['kind']} {name}: the name has {len(name)} characters")
 
 
 def versions_agree():
-    """The chart's appVersion matches the Cargo workspace's version."""
+    """Checks that the chart's `appVersion` matches the Cargo workspace's version."""
     workspace = re.search(r'\[workspace.package\]\nversion = "(.*)"', (ROOT / "Cargo.toml").read_text())[1]
     report.demand(METADATA["appVersion"] == workspace, f"appVersion is {METADATA['appVersion']}, but Cargo.toml has {workspace}")
 
 
 def refused(name, error):
-    """A values file is rejected with exactly the errors in its `# refused:` comments."""
+    """Checks that a rejected values file failed with exactly the errors listed in its `# refused:` comments."""
     if not report.demand(name.startswith("bad-"), f"{name}: {error}"):
         return
     by_schema = [line for line in re.findall(r"^ *- (at .*)$", error, re.MULTILINE) if not line.endswith("'allOf' failed")]

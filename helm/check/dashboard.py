@@ -18,30 +18,33 @@ report = Report()
 
 
 def dashboard():
-    """The dashboard as the chart ships it."""
+    """Loads the dashboard JSON that the chart ships."""
     return json.loads((CHART / "dashboards" / "rollcall.json").read_text())
 
 
 def queries(board):
-    """(panel's title, expression) of every query."""
+    """Yields (panel title, PromQL expression) for every query."""
     for panel in board["panels"]:
         for target in panel.get("targets", []):
             yield panel["title"], target["expr"]
 
 
 def concrete(expression, job=".+", instance=".+"):
-    """The expression with Grafana's variables filled in."""
+    """Returns `expression` with Grafana's variables replaced by concrete values."""
     everywhere = expression.replace("$__rate_interval", "1m").replace("$namespace", ".*")
     return everywhere.replace("$job", job).replace("$instance", instance)
 
 
 def variables(board):
-    """Checks the variables that the linter requires, and `namespace`, which separates releases with the same name."""
+    """Checks the template variables that the linter requires, and the `namespace` variable.
+
+    `namespace` distinguishes releases that have the same name.
+    """
     known = {one["name"]: one for one in board["templating"]["list"]}
     report.demand(list(known) == ["datasource", "namespace", "job", "instance"], f"variables: {list(known)}")
     report.demand(known["datasource"]["type"] == "datasource", "the datasource variable has the wrong type")
     report.demand(known["datasource"]["label"] == "Data source", "the datasource variable has the wrong label")
-    # Nodes outside Kubernetes have no namespace.
+    # Nodes outside Kubernetes have no `namespace` label, so "All" must also match an empty value.
     for name, everything in (("namespace", ".*"), ("job", ".+"), ("instance", ".+")):
         one = known[name]
         report.demand(one["label"] == name.capitalize(), f"{name}: wrong label")
@@ -50,7 +53,7 @@ def variables(board):
 
 
 def panels(board):
-    """Every panel has a title, description, unit and data source, a unique ID, and overlaps no other panel."""
+    """Checks that every panel has a title, description, unit, data source and unique ID, and that none overlap."""
     shown = [panel for panel in board["panels"] if panel["type"] != "row"]
     report.demand(board["panels"][0]["type"] == "row", "the first panels are not in a row")
     ids = [panel["id"] for panel in board["panels"]]

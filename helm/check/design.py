@@ -29,7 +29,7 @@ def problems(objects, values):
 
 
 def start(objects):
-    """Pods start in parallel, and only the peers and metrics Services include nodes that are not ready."""
+    """Checks that pods start in parallel, and that only the peers and metrics Services include unready nodes."""
     for one in of_kind(objects, "StatefulSet"):
         if one["spec"]["podManagementPolicy"] != "Parallel":
             yield f"the pods of {one['metadata']['name']} wait for each other"
@@ -40,7 +40,7 @@ def start(objects):
 
 
 def defaults(objects):
-    """By default, volumes are retained and the nodes are spread across hosts and zones."""
+    """Checks that, by default, volumes are retained and the nodes are spread across hosts and zones."""
     for one in of_kind(objects, "StatefulSet"):
         spec, pod = one["spec"], one["spec"]["template"]["spec"]
         if set(spec["persistentVolumeClaimRetentionPolicy"].values()) != {"Retain"}:
@@ -54,13 +54,17 @@ def defaults(objects):
 
 
 def admitted(policy, port):
-    """The sources that may connect to a port, or None if all may."""
+    """Returns the sources that `policy` allows to connect to `port`, or None if the port is open to all."""
     rules = [rule for rule in policy["spec"]["ingress"] if port in [one["port"] for one in rule["ports"]]]
     return None if any("from" not in rule for rule in rules) else [source for rule in rules for source in rule["from"]]
 
 
 def network(objects, said):
-    """The NetworkPolicy admits only the release's pods, on the ports that they need, and the sources in the values."""
+    """Checks the ingress rules of the NetworkPolicy against `said`, the `networkPolicy` values.
+
+    Each port must admit the release's pods that need it and the sources configured for it. A
+    restricted port must not admit unrelated pods.
+    """
     nodes, helpers = ([labels for labels, _ in pods] for pods in nodes_and_tasks(objects))
     others = said.get("peersFrom", [])
     ways = {
@@ -94,7 +98,11 @@ def network(objects, said):
 
 
 def task_egress(objects, values):
-    """With `egress.enabled`, a policy lets each Job's pod reach the API and DNS. Without it, no policy restricts them."""
+    """Checks the egress rules of Job and test pods.
+
+    With `egress.enabled`, a NetworkPolicy must let them reach the API and DNS. Otherwise no policy
+    may restrict them.
+    """
     expected = values.get("enabled", False) and values.get("egress", {}).get("enabled", False)
     policies = [one["spec"] for one in of_kind(objects, "NetworkPolicy") if not hook_events(one)]
     for name, labels, _ in pod_specs(of_kind(objects, "Job", "CronJob", "Pod")):
@@ -105,7 +113,7 @@ def task_egress(objects, values):
 
 
 def certificates(objects):
-    """With cert-manager, every host name that a client is given is in the certificate of that listener."""
+    """Checks that each host name given to clients is in the cert-manager certificate of the matching listener."""
     names = {one["spec"]["secretName"]: one["spec"].get("dnsNames", []) for one in of_kind(objects, "Certificate")}
     if not names:
         return
@@ -123,7 +131,7 @@ def certificates(objects):
 
 
 def protocols(objects):
-    """Services, Ingresses and routes declare the protocol that the nodes use, including whether it has TLS."""
+    """Checks that Services, Ingresses and routes declare the protocol that the nodes use, with or without TLS."""
     probe = of_kind(objects, "StatefulSet")[0]["spec"]["template"]["spec"]["containers"][0]["livenessProbe"]
     tls = probe["httpGet"]["scheme"] == "HTTPS"
     config = of_kind(objects, "StatefulSet")[0]["spec"]["template"]["metadata"]["annotations"]["rollcall/config"]
@@ -154,7 +162,7 @@ def protocols(objects):
 
 
 def ways_in(objects):
-    """Every Ingress and route targets an existing port, and allows long calls and connections."""
+    """Checks that every Ingress and route targets an existing port, and allows long-lived calls and connections."""
     ports = {(one["metadata"]["name"], port[key]) for one in of_kind(objects, "Service")
              for port in one["spec"]["ports"] for key in ("name", "port")}
     for ingress in of_kind(objects, "Ingress"):
@@ -173,13 +181,17 @@ def ways_in(objects):
         for rule in route["spec"]["rules"]:
             if any((backend["name"], backend["port"]) not in ports for backend in rule["backendRefs"]):
                 yield f"{route['kind']} {route['metadata']['name']} targets a missing port: {rule['backendRefs']}"
-            # Only an HTTPRoute has a timeout field. Many Gateways default to 15 s.
+            # Many Gateways default to a 15 s timeout, so it must be disabled. GRPCRoute has no such
+            # field.
             if route["kind"] == "HTTPRoute" and rule["timeouts"] != {"request": "0s"}:
                 yield f"HTTPRoute {route['metadata']['name']} has a request timeout"
 
 
 def places(objects, values):
-    """Every pod has the configured scheduling constraints. Without them, a Job could stay pending on dedicated machines."""
+    """Checks that every pod has the configured scheduling constraints.
+
+    Without them, a Job could stay pending in a cluster whose machines are all dedicated (tainted).
+    """
     for name, _, spec in pod_specs(objects):
         own = values.get("learners", {}) if name.endswith("-learner") else {}
         for key in ("nodeSelector", "tolerations"):
@@ -198,7 +210,7 @@ def places(objects, values):
 
 
 def tasks(objects, values):
-    """Jobs and tests can run under a quota, and before the release's ServiceAccount exists."""
+    """Checks that Jobs and test pods can run under a ResourceQuota, and before the ServiceAccount is created."""
     account = values.get("serviceAccount", {})
     existing = None if account.get("create", True) else account.get("name")
     for name, _, spec in pod_specs(of_kind(objects, "Job", "CronJob", "Pod")):
@@ -211,13 +223,16 @@ def tasks(objects, values):
 
 
 def hook_events(one):
-    """The Helm events for which an object is a hook; empty for an ordinary object."""
+    """Returns the Helm events that trigger the hook object `one`, or an empty set if it is not a hook."""
     events = one["metadata"].get("annotations", {}).get("helm.sh/hook")
     return set(events.split(",")) if events else set()
 
 
 def hooks(objects):
-    """Rollbacks and uninstalls have no hooks: one whose pod cannot run would leave the release locked."""
+    """Checks that there are no rollback or uninstall hooks.
+
+    If the pod of such a hook could not run, the release would stay locked.
+    """
     for one in objects:
         for event in hook_events(one) - {"post-install", "pre-upgrade", "post-upgrade", "test"}:
             yield f"{one['kind']} {one['metadata']['name']} is a {event} hook"

@@ -12,7 +12,7 @@ METADATA = yaml.safe_load((CHART / "Chart.yaml").read_text())
 
 
 class Strict(yaml.SafeLoader):
-    """A YAML loader that rejects duplicate keys, for which Kubernetes might use either value."""
+    """A YAML loader that rejects duplicate keys, because Kubernetes might use either value."""
 
 
 def _mapping(loader, node, deep=False):
@@ -27,7 +27,10 @@ Strict.add_constructor(yaml.resolver.BaseResolver.DEFAULT_MAPPING_TAG, _mapping)
 
 
 def render(values=None, release="rel", namespace="ns", upgrade=False, folder=CHART):
-    """(objects, notes) of a release. Raises helm.HelmError where Helm would refuse."""
+    """Renders the chart and returns (objects, text of NOTES.txt).
+
+    Raises `helm.HelmError` if Helm rejects the values.
+    """
     with helm.Chart.load(str(folder)) as chart:
         chart.validate_schema(values or {})
         files = chart.render(values or {}, name=release, namespace=namespace, is_upgrade=upgrade)
@@ -45,19 +48,19 @@ TRIAL = {"insecure": True}
 
 
 def value_sets():
-    """(name, values) of a minimal trial, and of every file in ci/."""
+    """Yields (name, values) for the minimal `TRIAL` values and for every file in ci/."""
     yield "trial", TRIAL
     for path in sorted((CHART / "ci").glob("*.yaml")):
         yield path.stem, yaml.safe_load(path.read_text())
 
 
 def of_kind(objects, *kinds):
-    """The objects whose kind is one of `kinds`."""
+    """Returns the objects whose kind is one of `kinds`."""
     return [one for one in objects if one["kind"] in kinds]
 
 
 def pod_specs(objects):
-    """(name, labels, spec) of everything that becomes a pod."""
+    """Yields (name, labels, pod spec) for every Pod, StatefulSet, Job and CronJob."""
     for one in objects:
         if one["kind"] == "Pod":
             yield one["metadata"]["name"], one["metadata"]["labels"], one["spec"]
@@ -67,24 +70,24 @@ def pod_specs(objects):
 
 
 def nodes_and_tasks(objects):
-    """(labels, spec) of the pods that are nodes, and of all others."""
+    """Returns two lists of (labels, pod spec): one for the Rollcall nodes, and one for Job and test pods."""
     pods = {kind: list(pod_specs(of_kind(objects, *kinds))) for kind, kinds in
             (("nodes", ["StatefulSet"]), ("tasks", ["Pod", "Job", "CronJob"]))}
     return tuple([(labels, spec) for _, labels, spec in pods[kind]] for kind in ("nodes", "tasks"))
 
 
 def selected(labels, selector):
-    """Whether labels match an equality-based selector."""
+    """Returns whether `labels` match the equality-based `selector`."""
     return all(labels.get(key) == value for key, value in selector.items())
 
 
 def containers(spec):
-    """All containers of a pod's spec."""
+    """Returns the init containers and the regular containers of a pod spec."""
     return spec.get("initContainers", []) + spec["containers"]
 
 
 def variables(container, pod):
-    """The container's environment variables as Kubernetes sets them in a pod of this name."""
+    """Returns the container's environment variables as Kubernetes would set them in the pod named `pod`."""
     known = {}
     for variable in container.get("env", []):
         field = variable.get("valueFrom", {}).get("fieldRef", {}).get("fieldPath", "")
@@ -101,7 +104,10 @@ def variables(container, pod):
 
 
 def covers(names, host):
-    """Whether a certificate with these DNS names is valid for a host. `*` matches one label."""
+    """Returns whether a certificate with the DNS names `names` is valid for `host`.
+
+    A wildcard matches exactly one DNS label.
+    """
     return host in names or f"*.{host.partition('.')[2]}" in names
 
 

@@ -16,18 +16,18 @@ from rendering import CHART, ROOT, TRIAL, Report, of_kind, render
 report = Report()
 ON = TRIAL | {"monitoring": {"rules": {"enabled": True}}}
 BACKUP = {"backup": {"enabled": True, "existingClaim": "backups"}}
-# Each file of unit tests, and the file of rules that it loads.
+# Maps each promtool unit test file to the rule file that it loads.
 TESTS = {"alerts_test.yaml": "rules.yaml", "backup_alerts_test.yaml": "backup_rules.yaml"}
 
 
 def rules_of(values):
-    """The rules of the first group of a release."""
+    """Renders the chart with `values` and returns the rules in the first group of its PrometheusRule."""
     rule = of_kind(render(values)[0], "PrometheusRule")[0]
     return rule["spec"]["groups"][0]["rules"]
 
 
 def check_defaults(alerts):
-    """Each alert's `defaults`, which apply after `--reuse-values`, match values.yaml."""
+    """Checks that each alert's `defaults`, which apply after `--reuse-values`, match values.yaml."""
     values = yaml.safe_load((CHART / "values.yaml").read_text())["alerts"]
     for alert in alerts:
         name = alert["alert"]
@@ -35,7 +35,7 @@ def check_defaults(alerts):
 
 
 def declared_metrics():
-    """The metric names declared in the Rust sources."""
+    """Returns the metric names declared in the Rust sources."""
     names = set()
     for crate in [*ROOT.glob("*/src"), *ROOT.glob("proto/*/src"), *ROOT.glob("node/*/src")]:
         for path in crate.glob("**/metric*.rs"):
@@ -44,7 +44,7 @@ def declared_metrics():
 
 
 def metrics_in(text):
-    """The metric names in an expression, without the suffixes of histogram series."""
+    """Returns the metric names in an expression, without the suffixes of histogram series."""
     return {re.sub(r"_(bucket|sum|count)$", "", name) for name in re.findall(r"\b(?:rollcall|grpc_server)_[a-z_]+\b", text)}
 
 

@@ -14,7 +14,7 @@ report = Report()
 
 
 def environment(pod, spec):
-    """The node's environment variables, as Kubernetes would set them."""
+    """Returns the node's environment variables as Kubernetes would set them."""
     literal = {one["name"]: one["value"] for one in containers(spec)[0].get("env", []) if "value" in one}
     return {name: value.replace("$(POD_NAME)", pod).replace("$(POD_INDEX)", "0") for name, value in literal.items()}
 
@@ -31,7 +31,8 @@ def main():
             with tempfile.NamedTemporaryFile("w", suffix=".toml") as file:
                 file.write(one["spec"]["template"]["metadata"]["annotations"]["rollcall/config"])
                 file.flush()
-                # The files that the configuration refers to exist only in Secrets.
+                # Skip the files that the configuration refers to, because they exist only in
+                # Secrets.
                 command = [rollcall, "config", "check", "--without-files", "--config", file.name]
                 done = subprocess.run(command, env=environment(pod, one["spec"]["template"]["spec"]), capture_output=True, text=True)
             report.demand(done.returncode == 0, f"{name}: {pod}: {done.stdout}{done.stderr}")

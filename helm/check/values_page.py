@@ -27,7 +27,7 @@ report = Report()
 
 
 def default(values, path):
-    """The default at `path` as JSON, abbreviated if it is long. None if the value does not exist."""
+    """Returns the default at `path` as JSON, abbreviated if it is long, or None if the value does not exist."""
     for key in path.split("."):
         if not isinstance(values, dict) or key not in values:
             return None
@@ -37,7 +37,7 @@ def default(values, path):
 
 
 def leaves(values, documented, path=""):
-    """The paths of all values, without descending into objects that are documented as a whole."""
+    """Yields the paths of all values, without descending into objects that are documented as a whole."""
     for key, value in values.items():
         whole = f"{path}{key}"
         if isinstance(value, dict) and value and whole not in documented:
@@ -53,7 +53,7 @@ def filled(text):
 
 
 def page(text):
-    """The Markdown page for the contents of values.yaml."""
+    """Returns the Markdown page generated from `text`, the contents of values.yaml."""
     values, parts, documented, prose = yaml.safe_load(text), [HEAD], set(), []
     for line in re.findall(r"^## ?(.*)$", text, re.MULTILINE):
         # Links in values.yaml are relative to the repository root.

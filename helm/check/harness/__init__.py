@@ -1,4 +1,7 @@
-"""What scenarios use to act on the test cluster and to observe it. `scenarios/conftest.py` has the fixtures."""
+"""Helpers that scenarios use to control and observe the test cluster.
+
+The pytest fixtures are in `scenarios/conftest.py`.
+"""
 
 from .documents import CHART, INSTALL_GUIDE, OPERATIONS_GUIDE, RESOURCES_GUIDE, ROOT, code_block, code_blocks
 from .namespace import RESTRICTED, Namespace, Result

@@ -1,4 +1,4 @@
-"""Describes a namespace after a scenario has failed in it."""
+"""Collects diagnostics from the namespace of a failed scenario."""
 
 from .namespace import Namespace
 
@@ -8,12 +8,12 @@ LINE_WIDTH = 400
 
 
 def describe(namespace: Namespace) -> str:
-    """The workloads, warnings, the kubelet's journal, and the ends of the newest logs."""
+    """Returns a report of the workloads, warning events, kubelet journal and the tail of the newest logs."""
     workloads = namespace.run("kubectl", "get", "statefulsets,jobs,pods,pvc", check=False, quiet=True).output
     warnings = [
         f"{event['involvedObject']['name']}: {event['reason']}: {event.get('message')}"
         for event in namespace.items("events")
-        # Every new pod waits briefly for its volume.
+        # Omit this warning, which is harmless: every new pod waits briefly for its volume.
         if event["type"] == "Warning" and "unbound immediate" not in event.get("message", "")
     ]
     journal = [

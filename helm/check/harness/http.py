@@ -1,4 +1,4 @@
-"""HTTP requests to the API server, the kubelet and pods. Polling this way is far cheaper than running kubectl."""
+"""HTTP requests to the API server, the kubelet and pods, which are far cheaper for polling than kubectl."""
 
 import json
 import ssl
@@ -7,7 +7,7 @@ import urllib.request
 
 from testcluster.config import API_URL, TOKEN, Json
 
-# Pods are addressed by IP, which their certificates do not contain.
+# Skip certificate verification: pods are addressed by IP, which their certificates do not contain.
 _UNVERIFIED = ssl.SSLContext(ssl.PROTOCOL_TLS_CLIENT)
 _UNVERIFIED.check_hostname, _UNVERIFIED.verify_mode = False, ssl.CERT_NONE
 
@@ -19,7 +19,7 @@ def fetch(request: str | urllib.request.Request) -> str:
 
 
 def api(method: str, path: str, body: Json | None = None) -> Json | None:
-    """Calls the API server. Returns None if the object does not exist."""
+    """Sends a request to the API server and returns the response, or None if the object does not exist."""
     content_type = "application/merge-patch+json" if method == "PATCH" else "application/json"
     headers = {"Authorization": f"Bearer {TOKEN}", "Content-Type": content_type}
     data = None if body is None else json.dumps(body).encode()

@@ -19,7 +19,8 @@ from .documents import ROOT
 from .waiting import TIMEOUT, log, wait_until
 
 RESTRICTED = {"pod-security.kubernetes.io/enforce": "restricted"}
-# The API groups of the resources that `get` and `items` accept besides the core group's.
+# The API group of each resource that `get` and `items` accept. Unlisted resources are in the core
+# group.
 GROUPS = {
     "statefulsets": "apps",
     "jobs": "batch",
@@ -34,7 +35,7 @@ GROUPS = {
 
 @dataclass(frozen=True)
 class Result:
-    """The outcome of a command."""
+    """The exit code and output of a command."""
 
     code: int
     stdout: str
@@ -42,16 +43,20 @@ class Result:
 
     @property
     def output(self) -> str:
-        """Both streams."""
+        """Returns stdout followed by stderr."""
         return self.stdout + self.stderr
 
     def json(self) -> Any:
-        """Parses stdout."""
+        """Parses stdout as JSON."""
         return json.loads(self.stdout)
 
 
 class Namespace:
-    """Commands run in `directory`, with this namespace as the current one and the chosen Helm on the PATH."""
+    """A Kubernetes namespace in which a scenario runs commands.
+
+    Commands run in `directory`. Their kubeconfig defaults to this namespace, and Helm
+    `helm_version` is first on their PATH.
+    """
 
     def __init__(self, cluster: Config, name: str, directory: Path, helm_version: int) -> None:
         self.cluster, self.name, self.directory, self.helm_version = cluster, name, directory, helm_version
@@ -59,7 +64,7 @@ class Namespace:
         self._kubeconfig = directory / "kubeconfig"
 
     def create(self, labels: dict[str, str]) -> None:
-        """Creates the namespace. Its pods run the binaries in $BINARIES."""
+        """Creates the namespace, and configures its pods to run the binaries in $BINARIES."""
         self._kubeconfig.touch(0o600)
         self._kubeconfig.write_text(self.cluster.kubeconfig(self.name))
         annotations = {BINARIES_ANNOTATION: os.environ["BINARIES"]}
@@ -75,23 +80,23 @@ class Namespace:
             http.api("DELETE", f"{self._path}/pods/{pod['metadata']['name']}", {"gracePeriodSeconds": 0})
 
     def label(self, labels: dict[str, str | None]) -> None:
-        """Sets labels of the namespace. None removes a label."""
+        """Sets the namespace's labels, removing those whose value is None."""
         http.api("PATCH", self._path, {"metadata": {"labels": labels}})
 
     def use_binaries(self, directory: Path, image_tag: str) -> None:
-        """Makes new pods with the image tag `image_tag` run other binaries."""
+        """Makes new pods with the image tag `image_tag` run the binaries in `directory`."""
         annotations = {f"{BINARIES_ANNOTATION}.{image_tag}": str(directory)}
         http.api("PATCH", self._path, {"metadata": {"annotations": annotations}})
 
     @property
     def environment(self) -> dict[str, str]:
-        """The environment of commands."""
+        """The environment variables that `run` passes to commands."""
         path = [str(ROOT / f"target/ci/helm{self.helm_version}/bin"), os.environ["BINARIES"], os.environ["PATH"]]
         inherited = {name: value for name, value in os.environ.items() if not name.startswith("ROLLCALL_")}
         return inherited | {"PATH": os.pathsep.join(path), "KUBECONFIG": str(self._kubeconfig)}
 
     def run(self, *command: str | Path, stdin: str = "", check: bool = True, quiet: bool = False) -> Result:
-        """Runs a command outside any pod. It can resolve Services, and no NetworkPolicy applies to it."""
+        """Runs a command outside any pod, where it can resolve Service names and is exempt from NetworkPolicies."""
         began, words = time.monotonic(), [str(word) for word in command]
         done = subprocess.run(
             words,
@@ -120,7 +125,7 @@ class Namespace:
         return self.run("helm", *arguments, check=check)
 
     def shell(self, script: str, *, check: bool = True) -> Result:
-        """Runs a Bash script, such as a document's code block, up to its first failing command."""
+        """Runs a Bash script, such as a code block from the documentation, stopping at the first failure."""
         return self.run("bash", "-euo", "pipefail", "-c", script, check=check)
 
     def apply(self, manifest: Json) -> None:
@@ -143,27 +148,30 @@ class Namespace:
         http.api("POST", self._collection("networkpolicies"), {"metadata": {"name": "deny-all"}, "spec": spec})
 
     def get(self, resource: str, name: str) -> Json | None:
-        """Reads an object. `resource` is a plural such as `pods`."""
+        """Returns an object, or None if it does not exist.
+
+        `resource` is a plural name such as `pods`.
+        """
         return http.api("GET", f"{self._collection(resource)}/{name}")
 
     def require(self, resource: str, name: str) -> Json:
-        """Reads an object that must exist."""
+        """Returns an object, and asserts that it exists."""
         found = self.get(resource, name)
         assert found, f"{resource}/{name} does not exist"
         return found
 
     def items(self, resource: str) -> list[Json]:
-        """Lists objects."""
+        """Returns all objects of type `resource` in the namespace."""
         listing = http.api("GET", self._collection(resource))
         assert listing, f"unknown resource {resource}"
         return list(listing["items"])
 
     def secret(self, name: str, key: str) -> bytes:
-        """Reads one value of a Secret."""
+        """Returns the decoded value of `key` in the Secret `name`."""
         return base64.b64decode(self.require("secrets", name)["data"][key])
 
     def run_pod(self, name: str, container: Json, volumes: list[Json] | None = None) -> None:
-        """Starts a pod with one container that meets the `restricted` standard, and waits until it runs."""
+        """Starts a single-container pod that meets the `restricted` standard, and waits until it is running."""
         privileges = {"allowPrivilegeEscalation": False, "capabilities": {"drop": ["ALL"]}}
         identity = {"runAsNonRoot": True, "runAsUser": 10001, "runAsGroup": 10001}
         spec = {
@@ -188,20 +196,29 @@ class Namespace:
         wait_until(lambda: not self.items("pods"), "all pods are gone")
 
     def crash(self, pod: str, container: str = "rollcall", *, hold: bool = False) -> None:
-        """Sends SIGKILL to a container. With `hold` it stays down until `resume`."""
+        """Sends SIGKILL to a container.
+
+        With `hold`, the container is not restarted until `resume` is called.
+        """
         self._ask_kubelet(f"crash/{self.name}/{pod}/{container}{'?hold' if hold else ''}")
 
     def resume(self, pod: str, container: str = "rollcall") -> None:
-        """Lets the kubelet restart a container that `crash` holds down."""
+        """Lets the kubelet restart a container that was killed by `crash` with `hold`."""
         self._ask_kubelet(f"resume/{self.name}/{pod}/{container}")
 
     def journal(self, *events: journal.Event, pod: str | None = None) -> list[journal.Entry]:
-        """What the kubelet has recorded, also about deleted pods, optionally filtered by event and pod name."""
+        """Returns the container events that the kubelet has recorded, including those of deleted pods.
+
+        `events` and `pod` optionally filter the result.
+        """
         entries = journal.read(self.cluster, self.name)
         return [one for one in entries if (not events or one.event in events) and pod in (None, one.pod)]
 
     def logs(self, pod: str, container: str = "*", *, prestop: bool = False) -> str:
-        """The output of containers or their preStop hooks, also of deleted pods. Names are glob patterns."""
+        """Returns the output of containers, or of their preStop hooks, including those of deleted pods.
+
+        `pod` and `container` are glob patterns.
+        """
         files = (self.cluster.logs / self.name).glob(f"{pod}_*_{container}_{'prestop' if prestop else '[0-9]*'}.log")
         return "".join(file.read_text() for file in sorted(files, key=lambda file: file.stat().st_mtime))
 

@@ -19,7 +19,10 @@ PROGRAMS = Path(os.environ["PROMETHEUS"])
 
 
 class Prometheus:
-    """A context manager. The targets get the labels that the chart's monitors would give them."""
+    """A context manager that runs Prometheus.
+
+    Scrape targets get the labels that the chart's ServiceMonitor or PodMonitor would add.
+    """
 
     def __init__(self, release: Release) -> None:
         self._release, self._directory = release, release.namespace.directory
@@ -37,7 +40,8 @@ class Prometheus:
             for pod in self._release.pod_uids()
         ]
         config = {
-            # An unoptimized node needs about half a second for a scrape.
+            # The timeout is generous because a debug build takes about half a second to serve a
+            # scrape.
             "global": {"scrape_interval": "5s", "scrape_timeout": "5s", "evaluation_interval": "2s"},
             "rule_files": ["rules.json"],
             "scrape_configs": [{"job_name": self._release.fullname, "static_configs": targets}],
@@ -57,7 +61,7 @@ class Prometheus:
         self._process.wait()
 
     def get(self, path: str, **parameters: str) -> Json:
-        """The `data` of a response of the HTTP API."""
+        """Queries the Prometheus HTTP API and returns the `data` field of the response."""
         url = f"http://{self._address}/api/v1/{path}?{urllib.parse.urlencode(parameters)}"
         try:
             return dict(json.loads(http.fetch(url))["data"])
@@ -65,7 +69,7 @@ class Prometheus:
             raise AssertionError(f"{path} {parameters}: {error.read().decode()}") from None
 
     def query(self, expression: str) -> list[Json]:
-        """The series of an instant query."""
+        """Runs an instant query and returns the resulting series."""
         return list(self.get("query", query=expression)["result"])
 
     def wait_for(self, expression: str) -> None:

@@ -12,7 +12,7 @@ from .documents import CHART, OPERATIONS_GUIDE, code_block
 from .namespace import Namespace, Result
 from .waiting import TIMEOUT, log, wait_until
 
-# Shortens only the waiting of a rollout. Every step of it still happens.
+# Values that shorten the delays in a rollout without skipping any of its steps.
 FAST: Json = {
     "minReadySeconds": 1,
     "preStopSleepSeconds": 2,
@@ -43,7 +43,11 @@ def merged(base: Json, overrides: Json) -> Json:
 
 
 class Release:
-    """`values` applies to every install and upgrade. The values passed to one of them apply only to that one."""
+    """A Helm release in a test namespace.
+
+    `self.values` applies to every install and upgrade. Values passed to `install` or `upgrade`
+    apply only to that call.
+    """
 
     def __init__(self, namespace: Namespace, name: str = "rollcall", fullname: str | None = None) -> None:
         self.namespace, self.name = namespace, name
@@ -57,7 +61,10 @@ class Release:
         self.values = merged(self.values, values)
 
     def secure(self, *, token: bool = True) -> None:
-        """Configures TLS from cert-manager and access rules. Without `token` the pods get no credentials."""
+        """Configures TLS through cert-manager, and access rules.
+
+        If `token` is false, the pods get no credentials.
+        """
         rules = self.namespace.run("rollcall", "token", "make", "operator", "--out", "token").stdout
         (self.namespace.directory / "access.toml").write_text(rules + OPERATOR_ROLE)
         self.namespace.kubectl("create", "secret", "generic", "rollcall-rules", "--from-file=access.toml")
@@ -68,7 +75,7 @@ class Release:
         self.configure({"insecure": False, "access": access, "tls": tls})
 
     def values_file(self, values: Json | None = None) -> Path:
-        """Writes `self.values`, overridden by `values`, to a file."""
+        """Writes `self.values`, overridden by `values`, to a file and returns its path."""
         file = self.namespace.directory / f"{self.name}-values.json"
         file.write_text(json.dumps(merged(self.values, values or {})))
         if values:
@@ -76,7 +83,11 @@ class Release:
         return file
 
     def install(self, values: Json | None = None, *flags: str, chart: Path = CHART, check: bool = True) -> Result:
-        """Runs `helm install`. Like `upgrade` and `rollback`, it does not wait for the pods: see `wait_settled`."""
+        """Runs `helm install`.
+
+        Like `upgrade` and `rollback`, this does not wait for the pods by default. Use
+        `wait_settled` for that.
+        """
         return self._helm("install", str(chart), f"--values={self.values_file(values)}", *flags, check=check)
 
     def upgrade(self, values: Json | None = None, *flags: str, chart: Path = CHART, check: bool = True) -> Result:
@@ -96,11 +107,15 @@ class Release:
         return self._helm("test", *flags, check=check)
 
     def history(self) -> list[str]:
-        """The status of each revision, oldest first."""
+        """Returns the status of each revision, oldest first."""
         return [one["status"] for one in self.namespace.helm("history", self.name, "--output=json").json()]
 
     def follow_guide(self, containing: str) -> Result:
-        """Runs the block of the operations guide that contains a string. Its `helm upgrade …` uses `self.values`."""
+        """Runs the code block of the operations guide that contains the string `containing`.
+
+        The placeholder `helm upgrade …` is replaced by an upgrade of this release with
+        `self.values`.
+        """
         upgrade = shlex.join(["helm", "upgrade", self.name, str(CHART), f"--values={self.values_file()}"])
         block = code_block(OPERATIONS_GUIDE, containing).replace("helm upgrade …", upgrade)
         return self.namespace.shell(code_block(OPERATIONS_GUIDE, "rc() {") + block)
@@ -110,38 +125,41 @@ class Release:
         return self.namespace.helm(command, f"--timeout={TIMEOUT}s", self.name, *arguments, check=check)
 
     def pod(self, pod: int | str) -> str:
-        """The name of a pod, given its suffix: an ordinal, or a string such as `learner-0`."""
+        """Returns the name of a pod, given its suffix: an ordinal, or a string such as `learner-0`."""
         return f"{self.fullname}-{pod}"
 
     def pod_uids(self) -> dict[str, str]:
-        """The UID of each node's pod by name. Compare two results to see which pods were replaced."""
+        """Returns the UID of each node's pod, keyed by pod name.
+
+        Compare two results to see which pods were replaced.
+        """
         names = (self.fullname, f"{self.fullname}-learner")
         pods = [pod["metadata"] for pod in self.namespace.items("pods")]
         return {pod["name"]: pod["uid"] for pod in pods if pod.get("generateName", "").removesuffix("-") in names}
 
     def is_ready(self, pod: int | str) -> bool:
-        """Whether a pod exists, is ready, and is not terminating."""
+        """Returns whether a pod exists, is ready, and is not terminating."""
         found = self.namespace.get("pods", self.pod(pod))
         return found is not None and _is_available(found)
 
     def is_settled(self) -> bool:
-        """Whether the StatefulSets have exactly the pods they should have, all of them up to date and ready."""
+        """Returns whether each StatefulSet has its desired number of pods, all up to date and ready."""
         names = (self.fullname, f"{self.fullname}-learner")
         sets = [one for one in self.namespace.items("statefulsets") if one["metadata"]["name"] in names]
         pods = self.namespace.items("pods")
         return bool(sets) and all(_is_rolled_out(one, pods) for one in sets)
 
     def wait_settled(self, timeout: float = TIMEOUT) -> None:
-        """Waits until `is_settled`."""
+        """Waits until `is_settled` returns true."""
         wait_until(self.is_settled, "all pods are up to date and ready", timeout=timeout)
 
     def rollcall(self, *arguments: str, pod: int | str = 0, check: bool = True) -> Result:
-        """Runs the CLI in a node's pod, with the credentials that the pod has."""
+        """Runs the CLI inside a node's pod, using that pod's credentials."""
         command = ["exec", self.pod(pod), "--container=rollcall", "--", "rollcall", *arguments]
         return self.namespace.kubectl(*command, check=check)
 
     def client(self, *arguments: str, check: bool = True, quiet: bool = False) -> Result:
-        """Runs the CLI outside the pods against the API Service, with the token of `secure` if there is one."""
+        """Runs the CLI outside the pods against the API Service, using the token that `secure` created, if any."""
         namespace, flags = self.namespace, []
         if tls := namespace.get("secrets", f"{self.fullname}-tls"):
             ca = namespace.directory / f"ca-{tls['metadata']['uid']}.crt"
@@ -152,7 +170,10 @@ class Release:
         return namespace.run("rollcall", *arguments, f"--addr={address}:7400", *flags, check=check, quiet=quiet)
 
     def query(self, *arguments: str) -> Json:
-        """The JSON output of a read-only command. Waits for an answer, as the Service may lag behind the pods."""
+        """Runs a read-only CLI command and returns its JSON output.
+
+        Retries until the command succeeds, because the Service's endpoints may lag behind the pods.
+        """
 
         def answer() -> Json | None:
             result = self.client(*arguments, "--output=json", check=False, quiet=True)
@@ -161,11 +182,11 @@ class Release:
         return answer() or wait_until(answer, f"`rollcall {' '.join(arguments)}` succeeds")
 
     def status(self) -> Json:
-        """The output of `rollcall cluster status`."""
+        """Returns the output of `rollcall cluster status`."""
         return self.query("cluster", "status")
 
     def nodes(self) -> dict[str, Json]:
-        """The output of `rollcall nodes list`, by node name."""
+        """Returns the output of `rollcall nodes list`, keyed by node name."""
         return {node["name"]: node for node in self.query("nodes", "list")["nodes"]}
 
     def wait_voters(self, count: int) -> None:
@@ -173,12 +194,12 @@ class Release:
         wait_until(lambda: self.status()["voters"] == count, f"the cluster has {count} voters")
 
     def try_write(self) -> tuple[str, Result]:
-        """Tries once to register a new device. Returns its ID and the command's result."""
+        """Makes one attempt to register a new device, and returns the device ID and the command's result."""
         device = f"device-{next(self._device_numbers)}"
         return device, self.client("devices", "create", device, f"--group={DEVICE_GROUP}", check=False, quiet=True)
 
     def write(self) -> str:
-        """Waits until the cluster has committed a new device, and returns its ID."""
+        """Registers a new device, retrying until a write succeeds, and returns the device ID."""
 
         def attempt() -> str | None:
             device, result = self.try_write()
@@ -189,18 +210,18 @@ class Release:
         return wait_until(attempt, "a write succeeds")
 
     def devices(self) -> set[str]:
-        """The IDs of the devices that `write` and `Writer` have registered."""
+        """Returns the IDs of the devices that `write` and `Writer` have registered."""
         return {one["device_id"] for one in self.query("devices", "list", f"--group={DEVICE_GROUP}")["devices"]}
 
     def metrics_page(self, pod: int | str = 0) -> str:
-        """The body of a node's /metrics."""
+        """Returns the body of a node's `/metrics` response."""
         found = self.namespace.require("pods", self.pod(pod))
         node = next(one for one in found["spec"]["containers"] if one["name"] == "rollcall")
         scheme = node["readinessProbe"]["httpGet"]["scheme"].lower()
         return http.fetch(f"{scheme}://{bracketed(found['status']['podIP'])}:7403/metrics")
 
     def metrics(self, pod: int | str = 0) -> dict[str, float]:
-        """A node's samples, keyed as on the page: `name` or `name{label="value"}`."""
+        """Returns a node's metric samples, keyed by `name` or `name{label="value"}`."""
         samples = (line.rpartition(" ") for line in self.metrics_page(pod).splitlines() if line and line[0] != "#")
         return {series: float(value) for series, _, value in samples}
 

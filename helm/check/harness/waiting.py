@@ -6,12 +6,13 @@ from typing import TypeVar
 
 T = TypeVar("T")
 
-# Only a failing scenario waits this long, so it can be generous enough for an overloaded machine.
+# The default timeout in seconds. It is generous to allow for an overloaded machine, and only a
+# failing scenario waits this long.
 TIMEOUT = 240
 
 
 def log(message: str) -> None:
-    """Prints a step. pytest shows the steps of failed scenarios, and all steps with `-s`."""
+    """Prints a timestamped message, which pytest shows if the scenario fails or `-s` is given."""
     print(time.strftime("%H:%M:%S"), message, flush=True)
 
 

@@ -1,4 +1,4 @@
-"""Writes to a Rollcall cluster in the background while a scenario disturbs it."""
+"""Writes to a Rollcall cluster in the background while a scenario restarts, scales or crashes its nodes."""
 
 import threading
 import time
@@ -8,7 +8,8 @@ from typing import Self
 from .release import Release
 from .waiting import log, wait_until
 
-# A single attempt may fail during an election. A write fails if no attempt succeeds for this many seconds.
+# A write counts as failed only if no attempt succeeds for this many seconds, because a single
+# attempt may fail during an election.
 PATIENCE = 30
 
 
@@ -40,7 +41,8 @@ class Writer:
         if error_type is None:
             assert self._may_fail or not self.failed_writes, f"{self.failed_writes} writes failed"
             self.acknowledged.add(self._release.write())
-            # A read through the Service may reach a follower that has not applied the last write yet.
+            # Poll, because a read through the Service may reach a follower that has not applied the
+            # last write yet.
             wait_until(lambda: self.acknowledged <= self._release.devices(), "all acknowledged writes are visible")
 
     def _run(self) -> None:

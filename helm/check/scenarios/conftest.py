@@ -1,4 +1,4 @@
-"""Options and fixtures of the scenarios. Run them with `helm/check/cluster`."""
+"""Pytest options and fixtures for the scenarios, which are run with `helm/check/cluster`."""
 
 import os
 import re
@@ -54,7 +54,7 @@ def pytest_runtest_makereport(item, call):
 
 @pytest.fixture
 def make_namespace(request, tmp_path, helm_version):
-    """A function that creates a namespace, optionally with labels and a fixed name."""
+    """Provides a function that creates a namespace, optionally with labels and a fixed name."""
     created = request.node.stash.setdefault(NAMESPACES, [])
 
     def make(labels=None, name=None):

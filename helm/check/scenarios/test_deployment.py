@@ -1,4 +1,4 @@
-"""Other ways and places to deploy the chart: as a dependency, by Argo CD, under a quota, and across zones."""
+"""Tests deploying the chart as a dependency, with Argo CD, under a quota, and across zones."""
 
 import json
 import re
@@ -42,7 +42,7 @@ def test_two_aliases_in_a_parent_chart(namespace):
 
 
 def test_sync_as_argo_cd_does(namespace, release):
-    """Argo CD renders without access to the cluster, and runs pre-upgrade hooks before the first sync too."""
+    """Mimics Argo CD, which renders without cluster access and runs pre-upgrade hooks even on the first sync."""
 
     def render(*flags):
         values = f"--values={release.values_file()}"
@@ -53,7 +53,8 @@ def test_sync_as_argo_cd_does(namespace, release):
     namespace.kubectl("apply", "--server-side", "--filename=-", stdin=render("--no-hooks"))
     release.wait_settled()
     release.write()
-    # `kubectl diff` reads the object twice, and would show a change of its status in between.
+    # Wait for the status to settle. `kubectl diff` reads the object twice, and would report a
+    # status change between the two reads as a difference.
     wait_until(
         lambda: namespace.require("statefulsets", "rollcall")["status"].get("availableReplicas") == 3,
         "the StatefulSet's status is final",
@@ -69,7 +70,8 @@ def test_jobs_fit_a_quota_that_requires_limits(namespace, release):
     release.install(None, "--wait")
     release.test()
 
-    # The hooks run before the upgrade creates the new ServiceAccount.
+    # The hooks must work without the new ServiceAccount, because they run before the upgrade
+    # creates it.
     release.upgrade({"scaleDown": "askAlways", "serviceAccount": {"name": "own"}})
     release.wait_settled()
     release.rollback(1)

@@ -1,4 +1,4 @@
-"""An upgrade repairs a first install that never became ready, and unusual names and settings install."""
+"""Tests that an upgrade repairs an install that never became ready, and that unusual names and settings work."""
 
 import secrets
 
@@ -10,7 +10,7 @@ MISSING_IMAGE = {"image": {"repository": "registry.example.com/missing"}}
 
 
 def install_stalled(release, values):
-    """Installs, and waits until the StatefulSet reports all its pods."""
+    """Installs the release, and waits until its three pods exist, whether or not they are ready."""
     release.install(values)
     wait_until(lambda: release.namespace.require("statefulsets", "rollcall")["status"]["replicas"] == 3, "pods exist")
 
@@ -28,7 +28,7 @@ def test_upgrade_repairs_a_wrong_image(namespace, release):
     release.write()
     assert uids(namespace, "persistentvolumeclaims") == claims
 
-    # With ready pods, an upgrade leaves the StatefulSet in place.
+    # Once pods are ready, an upgrade must not recreate the StatefulSet.
     sets = uids(namespace, "statefulsets")
     release.upgrade({"configCheck": False})
     assert uids(namespace, "statefulsets") == sets
@@ -39,7 +39,8 @@ def test_upgrade_repairs_a_wrong_image(namespace, release):
     [
         {"clusterDomain": "wrong.example"},
         {"extraVolumes": [{"name": "absent", "secret": {"secretName": "absent"}}]},
-        # Only one machine, as in kind: one pod runs and waits for the others.
+        # Simulates a single machine, as in kind: one pod runs and waits for peers that cannot be
+        # scheduled.
         {"nodeSelector": {"kubernetes.io/hostname": "node-1"}},
     ],
     ids=["domain", "secret", "one-machine"],
@@ -97,7 +98,8 @@ def test_node_without_a_volume_rejoins_after_a_crash(namespace, release):
     release.wait_voters(3)
     device, before = release.write(), release.nodes()["rollcall-1"]
 
-    # The node has no chance to leave the cluster, and its data is deleted with the pod.
+    # Crash the node first, so that it cannot leave the cluster before its data is deleted with the
+    # pod.
     namespace.crash("rollcall-1", hold=True)
     namespace.kubectl("delete", "pod", "rollcall-1", "--grace-period=1", "--wait=false")
     release.wait_settled()

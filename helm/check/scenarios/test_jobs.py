@@ -1,4 +1,4 @@
-"""The chart's Jobs and its test pod work in restrictive namespaces, and leave nothing behind."""
+"""Tests that the chart's Jobs and test pod work in restrictive namespaces, and are cleaned up."""
 
 import re
 
@@ -15,19 +15,19 @@ BAD_SETTING = {"config": {"default_timeout": "banana"}}
 
 
 def back_up(namespace, name="backup"):
-    """Runs the CronJob once, and returns whether it succeeded."""
+    """Runs the backup CronJob once, and returns whether it succeeded."""
     namespace.kubectl("create", "job", name, "--from=cronjob/rollcall-backup")
     return namespace.wait_for_job(name)
 
 
 def run_every_job(release):
-    """Installs and upgrades so that each kind of Job and the test pod have to succeed."""
+    """Installs, upgrades and tests the release, asserting that each kind of Job and the test pod succeed."""
     release.configure({"replicas": 1} | POLICIES | BACKUP)
     release.namespace.create_claim("rollcall-backups")
     release.install({}, "--wait")
     release.upgrade({"scaleDown": "askAlways"}, "--wait", "--wait-for-jobs")
     assert back_up(release.namespace)
-    # The backup alerts read this field.
+    # The backup alerts depend on `lastSuccessfulTime`.
     wait_until(
         lambda: release.namespace.require("cronjobs", "rollcall-backup")["status"].get("lastSuccessfulTime"),
         "the CronJob records the success",
@@ -49,7 +49,7 @@ def test_scale_down_check_before_its_network_policy_exists(namespace, release):
     namespace.deny_all_traffic()
     release.configure({"replicas": 1} | EGRESS)
     release.install({}, "--wait")
-    # Older charts did not have this policy.
+    # Simulate an upgrade from an older chart, which did not have this NetworkPolicy.
     namespace.kubectl("delete", "networkpolicy", "rollcall-jobs")
     release.upgrade({"scaleDown": "askAlways"})
     assert not namespace.get("networkpolicies", "rollcall-scale-down")
@@ -111,7 +111,7 @@ def test_jobs_follow_affinity_and_priority(namespace, release):
         return {"requiredDuringSchedulingIgnoredDuringExecution": {"nodeSelectorTerms": [term]}}
 
     def placement(values):
-        # A failed check keeps its pod.
+        # Make the config check fail, so that its pod is kept and can be inspected.
         assert release.upgrade(values | BAD_SETTING, check=False).code != 0
         job = namespace.require("jobs", "rollcall-config-check")["metadata"]["uid"]
         [pod] = [one for one in namespace.items("pods") if one["metadata"]["ownerReferences"][0]["uid"] == job]
@@ -123,7 +123,7 @@ def test_jobs_follow_affinity_and_priority(namespace, release):
     release.configure({"replicas": 1, "nodeAffinity": on("node-2"), "priorityClassName": high})
     release.install({}, "--wait")
 
-    # The node's anti-affinity must not keep the Job off the only permitted machine.
+    # The Rollcall pod's anti-affinity must not keep the Job off the only permitted machine.
     assert placement({}) == ("node-2", high)
     assert placement({"affinity": {"nodeAffinity": on("node-1")}}) == ("node-1", high)
     assert placement({"jobs": {"affinity": {"nodeAffinity": on("node-3")}, "priorityClassName": low}}) == (

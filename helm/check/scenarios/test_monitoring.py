@@ -1,4 +1,4 @@
-"""A real Prometheus finds in real nodes what the alerts, the dashboard and the metrics catalog expect."""
+"""Tests the alerts, the dashboard and the metrics catalog against a real Prometheus that scrapes real nodes."""
 
 import re
 
@@ -15,7 +15,7 @@ VALUES = {
     "monitoring": {"rules": {"enabled": True}},
     "alerts": {"RollcallCallP99": {"enabled": True}},
 }
-# These may rightly fire on a busy machine, regardless of what the scenario does.
+# Alerts that the test ignores, because they can legitimately fire on a busy machine.
 LOAD_ALERTS = {
     "RollcallLeaderFlapping",
     "RollcallLeaseAtRisk",
@@ -23,7 +23,7 @@ LOAD_ALERTS = {
     "RollcallCallP99",
     "RollcallDiskFillsIn4h",
 }
-# Nodes without TLS do not export this. test_security.py covers it.
+# Nodes without TLS do not export this metric, so test_security.py covers it instead.
 CERTIFICATE_METRIC = "rollcall_certificate_expiry_timestamp_seconds"
 
 
@@ -54,12 +54,12 @@ def test_alerts_and_dashboard_match_the_nodes(namespace, release):
 
 
 def repeat_until(release, reason, *command):
-    """Waits for a definite outcome. During an election a command fails with NO_LEADER instead."""
+    """Repeats a command until it fails with `reason`, because during an election it fails with NO_LEADER instead."""
     wait_until(lambda: reason in release.client(*command, check=False).stderr, f"the command fails with {reason}")
 
 
 def cause_failures(release, prometheus):
-    """Some series exist only after a failed call and a refused device."""
+    """Causes a failed call and a refused device connection, because some series exist only after those events."""
     repeat_until(release, "NO_DEVICE", "invoke", "nobody", "echo")
     repeat_until(release, "ALREADY_EXISTS", "devices", "create", "disabled", "--group=nobody", "--disabled")
     arguments = ["--server=http://rollcall-device:7401", "--device-id=disabled", "--group=nobody", "--action=echo=echo"]
@@ -69,7 +69,7 @@ def cause_failures(release, prometheus):
 
 
 def crash_a_follower(release, prometheus):
-    """Exactly the alerts for a lost node become active, and they clear when it is back."""
+    """Crashes a follower, and checks that exactly the expected alerts become active and clear after its restart."""
 
     def alerts():
         active = {series["metric"]["alertname"] for series in prometheus.query("ALERTS")}
@@ -89,7 +89,7 @@ def crash_a_follower(release, prometheus):
 
 
 def check_rules(prometheus):
-    """Every rule evaluates, and every label that it selects by exists on the metric."""
+    """Checks that every rule evaluates, and that every label in its selectors exists on the metric."""
     for group in prometheus.get("rules")["groups"]:
         for rule in group["rules"]:
             assert rule["health"] == "ok", f"{rule['name']}: {rule.get('lastError')}"
@@ -100,7 +100,7 @@ def check_rules(prometheus):
 
 
 def check_dashboard(prometheus):
-    """Every query is valid, and those over the nodes' metrics return data."""
+    """Checks that every dashboard query is valid, and that queries of Rollcall's metrics return data."""
     for title, expression in queries(dashboard()):
         query = concrete(expression)
         if not prometheus.query(query) and re.search("rollcall_|grpc_", query):
@@ -108,7 +108,7 @@ def check_dashboard(prometheus):
 
 
 def check_catalog(release, pod):
-    """The node's metrics pass promtool's lint and are documented with the right type."""
+    """Checks that the node's metrics pass promtool's lint and are documented with the right type."""
     page = release.metrics_page(pod)
     assert not release.namespace.run(PROGRAMS / "promtool", "check", "metrics", stdin=page).output.strip()
     catalog = (ROOT / "docs/reference/metrics.md").read_text()

@@ -1,4 +1,4 @@
-"""The value `policies` in installs, upgrades and rollbacks."""
+"""Tests the chart value `policies` in installs, upgrades and rollbacks."""
 
 import pytest
 from test_released_charts import released_chart
@@ -20,13 +20,13 @@ def release(release):
 
 
 def rules(release, namespace="default"):
-    """The names of the rules in force, by group."""
+    """Returns the names of the active policy rules, keyed by group."""
     policies = release.query("groups", "policies", f"--namespace={namespace}")["policies"]
     return {one["group"]: [rule["name"] for rule in one.get("rules", [])] for one in policies}
 
 
 def revision_job(namespace):
-    """The name of the only Job that belongs to a revision."""
+    """Returns the name of the Job that applies a revision's policies, and fails unless there is exactly one."""
     [name] = [one["metadata"]["name"] for one in namespace.items("jobs") if "-policies-" in one["metadata"]["name"]]
     return name
 
@@ -106,7 +106,8 @@ def test_typo_is_refused_before_any_pod_is_replaced(namespace, release):
 
 def test_atomic_upgrade_that_times_out_restores_policies(namespace, release):
     release.install({"policies": [FAIR]}, "--wait")
-    # The learner never becomes ready, while the voter applies the new policies.
+    # The learner cannot be scheduled, so the upgrade times out after the voter has applied the new
+    # policies.
     values = {"policies": [denied("new")], "learners": {"replicas": 1, "nodeSelector": {"disk": "none"}}}
     assert release.upgrade(values, atomic(namespace), "--timeout=40s", check=False).code != 0
     assert release.history()[-2:] == ["failed", "deployed"]

@@ -1,4 +1,4 @@
-"""The commands of the chart's README and of the install guide, as a reader runs them."""
+"""Runs the commands in the chart's README and in the install guide as a reader would."""
 
 import re
 
@@ -7,13 +7,14 @@ import pytest
 from harness import CHART, INSTALL_GUIDE, RESTRICTED, ROOT, code_block, code_blocks
 
 README = CHART / "README.md"
-# Strings that identify the blocks of the two pages.
+# Each string below identifies one code block in the README or the install guide.
 NEEDS_DOCKER = {README: "kind create cluster", INSTALL_GUIDE: "docker push"}
 FORWARD = "port-forward service/rollcall-api"
 TRIAL = ["--set insecure=true", FORWARD, "ws://127.0.0.1"]
 PRODUCTION = ["openssl rand", "selfSigned", "production.yaml", FORWARD, "wss://localhost"]
 
-# Replaces `kubectl port-forward` with a relay to the Service, and ends the background jobs with the script.
+# Replaces `kubectl port-forward` with a relay to the Service, and kills background jobs when the
+# script exits.
 PRELUDE = """
 trap 'kill $(jobs -p)' EXIT
 kubectl() {
@@ -24,14 +25,18 @@ kubectl() {
 
 
 def follow(namespace, page, steps):
-    """Runs blocks in one shell, in a directory that looks like the repository's root, and returns the output."""
+    """Runs the code blocks `steps` of `page` in one shell, and returns their output.
+
+    The working directory mimics the repository root.
+    """
     for directory in ("helm", "agent"):
         (namespace.directory / directory).symlink_to(ROOT / directory)
     script = "".join(code_block(page, step) for step in steps)
     return namespace.shell(f"NAMESPACE={namespace.name}{PRELUDE}{script}").stdout
 
 
-# One test with one version of Helm, because the commands use fixed local ports.
+# The commands use fixed local ports and cannot run in parallel, so a single test with a single Helm
+# version covers both pages.
 @pytest.mark.helm(4)
 def test_trial_and_production_install_end_with_a_call(make_namespace):
     for page, steps in ((README, TRIAL), (INSTALL_GUIDE, PRODUCTION)):

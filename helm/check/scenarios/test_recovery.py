@@ -1,4 +1,4 @@
-"""Backups, and the recovery procedures from the operations guide, using its commands."""
+"""Tests backups and the recovery procedures, using the commands in the operations guide."""
 
 import pytest
 
@@ -32,7 +32,7 @@ def wait_for_new_cluster(release, previous_id):
 def test_restore_from_the_cronjobs_backup(namespace, release):
     namespace.create_claim("rollcall-backups")
     policy = {"group": "phones", "rules": [{"name": "few", "limit": {"in_flight": 9}}]}
-    # A schedule that practically never fires leaves the manual backup as the only one.
+    # Schedule the CronJob for February 29, so that the manual backup is the only one.
     release.install({"backup": BACKUP | {"schedule": "0 0 29 2 *"}, "policies": [policy]})
     release.wait_settled()
     release.wait_voters(3)
@@ -101,7 +101,7 @@ def test_recovery_after_two_of_three_volumes_are_lost(namespace, release):
     release.wait_settled()
     release.wait_voters(3)
     device, cluster_id = release.write(), release.status()["cluster_id"]
-    # Recovery keeps only what the surviving node has stored.
+    # Wait for the write to reach rollcall-0, because recovery keeps only the surviving node's data.
     wait_until(lambda: device in release.rollcall("devices", "list").stdout, "rollcall-0 has the write")
 
     for pod in ("rollcall-1", "rollcall-2"):

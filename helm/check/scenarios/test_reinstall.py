@@ -1,4 +1,4 @@
-"""Deleting a release or its StatefulSet never blocks, and the cluster continues from its volumes."""
+"""Tests that deleting a release or its StatefulSet never blocks, and that the cluster restarts from its volumes."""
 
 import time
 
@@ -20,7 +20,8 @@ def assert_stopped_cleanly(namespace):
     assert {entry.code for entry in namespace.journal("prestop", "exited") if entry.container == "rollcall"} == {0}
 
 
-# The old pods still hold their names, and within a few seconds may or may not have noticed the uninstall.
+# The reinstall starts while the old pods are still terminating. The two delays cover pods that have
+# and have not yet detected the uninstall.
 @pytest.mark.parametrize("pause", [pytest.param(0, marks=pytest.mark.short), 3])
 def test_reinstall_continues_with_the_same_data(namespace, running, pause):
     device, cluster_id = running.write(), running.status()["cluster_id"]
@@ -36,7 +37,8 @@ def test_reinstall_continues_with_the_same_data(namespace, running, pause):
     assert running.status()["cluster_id"] == cluster_id
     assert device in running.devices()
 
-    # A pod that waited for its turn would do so for `preStopTurnSeconds`, which is longer than this wait.
+    # On uninstall, pods must not wait to stop one at a time. If they did, `preStopTurnSeconds`
+    # would exceed the timeout of `wait_for_no_pods`.
     running.uninstall()
     namespace.wait_for_no_pods()
     assert_stopped_cleanly(namespace)
@@ -52,7 +54,7 @@ def test_namespace_deletion_does_not_wait_for_turns(namespace):
 def test_deleted_statefulset_is_recreated_by_an_upgrade(namespace, running):
     before = running.pod_uids()
 
-    # The pods stop together because no successor can take their names, so there is an outage.
+    # Writes may fail: without a StatefulSet to replace them one by one, the pods all stop together.
     with Writer(running, may_fail=True):
         namespace.kubectl("delete", "statefulset", "rollcall")
         running.upgrade()

@@ -1,4 +1,4 @@
-"""Upgrades from the charts of earlier releases, and rollbacks to them. The pods run the current binaries."""
+"""Tests upgrades from, and rollbacks to, the charts of earlier releases, all with the current binaries."""
 
 import shlex
 
@@ -6,7 +6,8 @@ import pytest
 
 from harness import ROOT, Writer, wait_until
 
-# The pods of the first release mount a ConfigMap. Later ones carry their settings in an annotation.
+# The first release's pods read their settings from a ConfigMap. Later releases use a pod
+# annotation.
 FIRST_RELEASE = "e50a214"
 RELEASES = [FIRST_RELEASE, "1e6f5c6b"]
 

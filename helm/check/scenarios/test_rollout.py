@@ -1,4 +1,4 @@
-"""Pods are replaced without losing the quorum or an acknowledged write."""
+"""Tests that pods are replaced without losing quorum or an acknowledged write."""
 
 import pytest
 
@@ -31,7 +31,8 @@ def test_rollout_waits_for_a_node_that_is_down(namespace, release):
     with Writer(release):
         namespace.crash("rollcall-0", hold=True)
         release.upgrade(NEW_REVISION)
-        # The StatefulSet controller deletes rollcall-2 regardless. Its preStop hook keeps it running.
+        # The StatefulSet controller deletes rollcall-2 even though rollcall-0 is down. The preStop
+        # hook must keep rollcall-2 running to preserve quorum.
         wait_until(lambda: "waiting" in namespace.logs("rollcall-2", prestop=True), "rollcall-2 waits for its turn")
         release.write()
         assert not namespace.journal("exited", pod="rollcall-2")
@@ -94,7 +95,8 @@ def test_invalid_setting_never_takes_down_more_than_one_pod(namespace, release):
     assert "max_timeout" in namespace.kubectl("logs", "job/rollcall-config-check").stdout
     assert release.pod_uids() == before
 
-    # Without the check, the rollout stops at its first pod, and the others keep their settings across a crash.
+    # Without the config check, the rollout stalls at the first replaced pod. The remaining pods
+    # keep their old settings, even after a crash.
     release.upgrade(INVALID_SETTING | {"configCheck": False})
     wait_until(lambda: restarts(namespace, "rollcall-2"), "the new rollcall-2 fails to start")
     namespace.crash("rollcall-1")
@@ -111,7 +113,8 @@ def test_pod_keeps_its_settings_after_a_partly_applied_upgrade(namespace, releas
     release.install({"replicas": 1})
     release.wait_settled()
 
-    # Helm updates the ConfigMap before Kubernetes refuses to change the StatefulSet's volumes.
+    # This upgrade is applied only in part: Helm updates the ConfigMap, and then Kubernetes rejects
+    # the change to the StatefulSet's volumes.
     refused = {"replicas": 1, "persistence": {"size": "30Gi"}, "config": {"max_payload": 777777}}
     assert "Forbidden" in release.upgrade(refused, check=False).output
     namespace.kubectl("delete", "pod", "rollcall-0")

@@ -1,4 +1,4 @@
-"""No way of removing replicas loses the quorum, and no rollback needs an extra pod."""
+"""Tests that every way of removing replicas preserves quorum, and that rollbacks need no extra pod."""
 
 import pytest
 
@@ -6,7 +6,7 @@ from harness import Writer, wait_until
 
 
 def grow(release, before, after):
-    """Installs `before` replicas as revision 1, and upgrades to `after`."""
+    """Installs `before` replicas as revision 1, and upgrades to `after` replicas."""
     release.install({"replicas": before})
     release.wait_settled()
     release.upgrade({"replicas": after})
@@ -25,7 +25,7 @@ def voters(release):
 
 
 def expect_voters(release, replicas):
-    """Waits until exactly the remaining pods vote, and the cluster commits."""
+    """Waits until a write succeeds and the voters are exactly the first `replicas` pods."""
     release.wait_settled()
     release.write()
     remaining = {release.pod(ordinal) for ordinal in range(replicas)}
@@ -39,7 +39,8 @@ def test_rollback_to_one_replica_needs_no_token_and_no_egress(namespace, release
     namespace.deny_all_traffic()
     grow(release, 1, 3)
 
-    # The remaining node restarts with its previous settings, so writes pause.
+    # Writes may fail, because the rollback restarts the only remaining node with its previous
+    # settings.
     with Writer(release, may_fail=True):
         release.rollback(1)
         expect_voters(release, 1)
@@ -54,7 +55,7 @@ def test_rollback_to_three_replicas_keeps_committing(release):
         release.rollback(1, "--no-hooks")
         expect_voters(release, 3)
 
-    # The released voters return with their volumes and vote again.
+    # The two removed nodes restart from their retained volumes and become voters again.
     with Writer(release):
         release.upgrade({"replicas": 5})
         expect_voters(release, 5)
@@ -124,7 +125,8 @@ def test_uninstall_under_default_deny_does_not_wait_for_turns(namespace, release
     namespace.deny_all_traffic()
     install(release, 3)
 
-    # This deletes the policy that lets the nodes reach DNS and each other.
+    # Uninstalling deletes the NetworkPolicy that lets the nodes reach DNS and each other. The pods
+    # must still stop promptly.
     release.uninstall()
     namespace.wait_for_no_pods()
 

@@ -1,4 +1,4 @@
-"""TLS from cert-manager, access rules and a token, and changing them while the nodes run."""
+"""Tests TLS from cert-manager, access rules and tokens, including changes to them while the nodes run."""
 
 import json
 
@@ -11,7 +11,7 @@ EXPIRY = "rollcall_certificate_expiry_timestamp_seconds"
 
 
 def expiries(release, pod):
-    """When the certificate of each of a node's listeners expires."""
+    """Returns the certificate expiry time of each of a node's listeners, keyed by metric series."""
     return {series: value for series, value in release.metrics(pod).items() if series.startswith(EXPIRY)}
 
 
@@ -31,7 +31,7 @@ def test_secured_release_admits_its_jobs_and_survives_renewal(namespace, release
     release.wait_voters(3)
     before = release.pod_uids()
 
-    # The test pod and the hooks have only the credentials that the chart mounts.
+    # The test pod and the hooks must succeed using only the credentials that the chart mounts.
     release.test()
     assert "hello from helm test" in namespace.logs("rollcall-test", "call")
     release.upgrade({"scaleDown": "askAlways", "policies": [{"group": "phones", "default_timeout": "7s"}]})
@@ -53,7 +53,8 @@ def test_secured_release_admits_its_jobs_and_survives_renewal(namespace, release
     old = expiries(release, 0)
     assert len(old) == 3
     release.upgrade({"tls": {"certManager": {"duration": "4000h"}}})
-    # The preStop hook reads the new certificate while its node may still serve the old one.
+    # Delete a pod during the renewal. Its preStop hook must work even if it reads the new
+    # certificate while the node still serves the old one.
     namespace.kubectl("delete", "pod", "rollcall-0")
     assert "this node can now be stopped safely" in namespace.logs("rollcall-0", "rollcall")
     assert [entry.code for entry in namespace.journal("prestop", "exited", pod="rollcall-0")] == [0, 0]

@@ -1,16 +1,16 @@
-"""What the chart decides before an upgrade, based on the objects and nodes that already exist."""
+"""Tests the chart's pre-upgrade checks, which inspect the existing objects and nodes."""
 
 import pytest
 import yaml
 
 from harness import wait_until
 
-# For scenarios that need the release's objects but no running nodes.
+# Values that make the pods unschedulable, for scenarios that need only the release's objects.
 NO_NODES = {"nodeSelector": {"machine": "none"}, "configCheck": False}
 
 
 def dry_run(release, values):
-    """The hooks and the ordinary objects that an upgrade would apply, each by (kind, name)."""
+    """Returns the pre-upgrade hooks and the regular objects that an upgrade would apply, keyed by (kind, name)."""
     result = release.upgrade(values, "--dry-run=server", "--output=json").json()
     hooks = "\n---\n".join(hook["manifest"] for hook in result.get("hooks", []) if "pre-upgrade" in hook["events"])
     return tuple(
@@ -55,7 +55,7 @@ def test_scale_down_check_refuses_to_remove_voters(namespace, release):
 
 
 def test_scale_down_check_fails_if_no_node_answers(namespace, release):
-    # The nodes wait for volumes of a class that nothing provisions.
+    # Keep the nodes from starting, by requesting volumes that are never provisioned.
     release.configure({"persistence": {"storageClassName": "-"}, "configCheck": False})
     release.install()
 
@@ -67,7 +67,8 @@ def test_scale_down_check_fails_if_no_node_answers(namespace, release):
 def test_renaming_the_nodes_is_refused(namespace, release):
     release.configure(NO_NODES)
     release.install()
-    # Neither another chart's StatefulSet nor that of another alias in the release counts as a previous name.
+    # The check must not mistake the StatefulSet of another chart, or of another alias in this
+    # release, for a renamed one.
     own = namespace.require("statefulsets", "rollcall")
     labels = own["metadata"]["labels"]
     alias_labels = labels | {"helm.sh/chart": labels["helm.sh/chart"].replace("rollcall", "rollcall-eu")}
@@ -112,7 +113,8 @@ def test_configmap_is_frozen_while_old_pods_may_mount_it(namespace, release):
 
         wait_until(reported, f"{count} of 3 pods are up to date")
 
-    # With OnDelete, `currentRevision` stays the old one even after all pods were replaced.
+    # With OnDelete, `currentRevision` is not updated even after all pods are replaced, so the chart
+    # cannot rely on it.
     release.configure(NO_NODES | {"updateStrategy": "OnDelete"})
     release.install()
     wait_for_updated_pods(3)

@@ -21,7 +21,7 @@ STARTUP_TIMEOUT = 300
 
 
 async def _mount(config: Config) -> None:
-    """Mounts the scratch directory, and lets scenarios resolve the names of Services."""
+    """Mounts the scratch directory, and a resolv.conf that lets scenarios resolve Service names."""
     await commands.run("mount", "--no-mtab", "--types", "tmpfs", "tmpfs", str(config.scratch))
     (config.scratch / "tmp").mkdir()
     resolver = config.scratch / "resolv.conf"
@@ -38,9 +38,9 @@ async def _run(config: Config) -> None:
         connector=aiohttp.TCPConnector(ssl=ssl.create_default_context(cafile=config.certificate)),
         headers={"Authorization": f"Bearer {TOKEN}"},
         timeout=aiohttp.ClientTimeout(),
-        read_bufsize=2**22,  # A watch event is one line.
+        read_bufsize=2**22,  # Each watch event is a single line, which must fit in the buffer.
     )
-    # If any task fails, the process exits and takes the whole cluster with it.
+    # If any task fails, this process (PID 1) exits, which stops the whole cluster.
     async with session, asyncio.TaskGroup() as tasks, asyncio.timeout(STARTUP_TIMEOUT):
         api = Api(session)
         cache = Cache(api)

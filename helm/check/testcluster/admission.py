@@ -6,9 +6,11 @@ from collections.abc import Callable
 
 from .config import Config, Json
 
-# Adds a proxy that never exits to every pod that does not opt out, as Istio and Linkerd do.
+# Enables a webhook that injects a proxy sidecar into every pod that does not opt out, as Istio and
+# Linkerd do. The proxy never exits.
 MESH_LABEL = "testcluster/mesh"
-# Assigns ASSIGNED_ID as the user and fsGroup and rejects pods that ask for others, as OpenShift does.
+# Enables a webhook that sets `runAsUser` and `fsGroup` to `ASSIGNED_ID` and rejects pods that
+# request other IDs, as OpenShift does.
 ASSIGN_IDS_LABEL = "testcluster/assign-ids"
 ASSIGNED_ID = 1000680000
 
@@ -39,13 +41,13 @@ WEBHOOKS: dict[str, Callable[[Json], Json]] = {MESH_LABEL: _inject_proxy, ASSIGN
 
 
 def review(label: str, request: Json) -> Json:
-    """Answers the AdmissionReview `request` for the webhook that `label` enables."""
+    """Returns the response to the AdmissionReview `request` from the webhook that `label` enables."""
     response = WEBHOOKS[label](request["request"]["object"]) | {"uid": request["request"]["uid"]}
     return {"apiVersion": "admission.k8s.io/v1", "kind": "AdmissionReview", "response": response}
 
 
 def registration(config: Config) -> Json:
-    """The MutatingWebhookConfiguration for all webhooks."""
+    """Returns the MutatingWebhookConfiguration that registers all webhooks."""
     ca = base64.b64encode(config.certificate.read_bytes()).decode()
     webhooks = [
         {

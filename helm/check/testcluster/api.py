@@ -1,4 +1,4 @@
-"""A Kubernetes API client, and caches that watches keep current."""
+"""A Kubernetes API client, and object caches that are kept up to date by watches."""
 
 import asyncio
 import json
@@ -14,7 +14,7 @@ log = logging.getLogger(__name__)
 
 
 def timestamp() -> str:
-    """The current time in the API's format."""
+    """Returns the current time in the Kubernetes API's format."""
     return datetime.now(UTC).strftime("%Y-%m-%dT%H:%M:%SZ")
 
 
@@ -33,22 +33,22 @@ class Api:
         await self._write("PATCH", path, body, "application/strategic-merge-patch+json")
 
     async def delete(self, path: str, uid: str) -> None:
-        """Deletes an object immediately, unless another one has taken its name."""
+        """Deletes an object immediately, unless it has been replaced by one with a different UID."""
         await self._write("DELETE", path, {"gracePeriodSeconds": 0, "preconditions": {"uid": uid}}, "application/json")
 
     async def _write(self, method: str, path: str, body: Json, content_type: str) -> None:
         headers = {"Content-Type": content_type}
         async with self.session.request(method, path, data=json.dumps(body), headers=headers) as response:
             text = await response.text()
-        # Callers act on caches. If the object is gone, exists already or was replaced, the watch
-        # event that makes them reconcile again is on its way.
+        # Ignore errors caused by a stale cache: the object was deleted, already exists or was
+        # replaced. A watch event will follow and make the caller reconcile again.
         stale = response.status in (404, 409) or "NamespaceTerminating" in text or '"metadata.uid"' in text
         if not response.ok and not stale:
             raise RuntimeError(f"{method} {path}: {response.status}: {text}")
 
 
 class Informer:
-    """All objects of one kind."""
+    """A cache of all objects of one kind, kept up to date by a watch."""
 
     def __init__(self, api: Api, path: str, field_selector: str = "") -> None:
         self._api, self._path, self._field_selector = api, path, field_selector
@@ -59,11 +59,14 @@ class Informer:
         return iter(list(self._objects.values()))
 
     def get(self, namespace: str, name: str) -> Json | None:
-        """Looks up an object. `namespace` is empty for cluster-scoped kinds."""
+        """Returns a cached object, or None if it does not exist.
+
+        `namespace` is empty for cluster-scoped kinds.
+        """
         return self._objects.get((namespace, name))
 
     async def run(self) -> None:
-        """Lists and watches forever. The API server ends every watch after some time."""
+        """Lists and watches in an endless loop, because the API server closes every watch eventually."""
         while True:
             try:
                 await self._list_and_watch()
@@ -120,7 +123,7 @@ class Cache:
 
 
 async def reconcile_forever(reconcile: Callable[[], Awaitable[None]], *informers: Informer) -> None:
-    """Calls `reconcile` after changes in `informers`. Changes that arrive close together share a call."""
+    """Calls `reconcile` whenever one of `informers` changes, coalescing bursts of changes into one call."""
     changed = asyncio.Event()
     for informer in informers:
         informer.listeners.append(changed.set)

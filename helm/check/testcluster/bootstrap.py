@@ -6,7 +6,7 @@ from .config import KUBELET_PORT, Config, Json
 from .provisioner import DRIVER
 
 MACHINES = 6
-# Defined without schemas: crds.mjs validates these objects against those of their projects.
+# These CRDs have no schemas. crds.mjs validates the objects against the upstream schemas instead.
 CUSTOM_RESOURCES = {
     "cert-manager.io": {"Certificate": "certificates", "Issuer": "issuers"},
     "monitoring.coreos.com": {
@@ -39,7 +39,7 @@ async def create_objects(config: Config, api: Api) -> None:
 def _crd(group: str, kind: str, plural: str) -> Json:
     schema = {"openAPIV3Schema": {"type": "object", "x-kubernetes-preserve-unknown-fields": True}}
     return {
-        # Groups below k8s.io require this annotation.
+        # API groups under k8s.io require this annotation.
         "metadata": {"name": f"{plural}.{group}", "annotations": {"api-approved.kubernetes.io": "unapproved"}},
         "spec": {
             "group": group,

@@ -1,7 +1,8 @@
 """Simulates cert-manager.
 
 A Certificate is issued when its Secret is missing or its spec has changed. Self-signed and CA
-Issuers work as usual. Every ClusterIssuer is assumed to exist and stands for one built-in CA.
+Issuers work as in cert-manager. Every ClusterIssuer is assumed to exist, and signs with the same
+built-in CA.
 """
 
 import base64
@@ -15,7 +16,7 @@ ISSUED_FOR = "testcluster/issued-for"
 
 
 class CertManager:
-    """Keeps the Secret of every Certificate current."""
+    """Keeps the Secret of every Certificate up to date."""
 
     def __init__(self, api: Api, cache: Cache) -> None:
         self._api, self._cache = api, cache
@@ -43,7 +44,7 @@ class CertManager:
                 await self._api.create(path, {"metadata": metadata, "type": "kubernetes.io/tls", "data": data})
 
     def _issue(self, namespace: str, spec: Json) -> dict[str, str] | None:
-        """The data of the Secret, or None while the issuer is not ready."""
+        """Issues a certificate and returns the data for its Secret, or None if the issuer is not ready."""
         reference = spec["issuerRef"]
         ca: KeyPair | None
         if reference.get("kind") == "ClusterIssuer":

@@ -12,8 +12,8 @@ API_URL = "https://127.0.0.1:6443"
 KUBELET_PORT = 10250
 # Not a secret: the API server is reachable only from the cluster's network namespace.
 TOKEN = "admin"
-# The namespace annotation with the directory of the binaries for its pods. With `.TAG` appended it
-# applies to one image tag.
+# The namespace annotation that names the directory of the binaries that the namespace's pods run.
+# With `.TAG` appended, the annotation applies only to images with that tag.
 BINARIES_ANNOTATION = "testcluster/binaries"
 
 
@@ -45,7 +45,7 @@ class Config:
 
     @property
     def gateway(self) -> str:
-        """The address of all machines, of the DNS server, and of the pods' default route."""
+        """The IP address shared by all machines, the DNS server and the pods' default gateway."""
         return "fd00:244::1" if self.ipv6 else "10.244.0.1"
 
     @property
@@ -60,12 +60,12 @@ class Config:
 
     @property
     def logs(self) -> Path:
-        """The control plane's logs, and a subdirectory for each namespace."""
+        """The log directory, with the control plane's logs and a subdirectory for each namespace."""
         return self.directory / "logs"
 
     @property
     def scratch(self) -> Path:
-        """A tmpfs that disappears with the cluster."""
+        """The mount point of a tmpfs that is discarded when the cluster stops."""
         return self.directory / "scratch"
 
     @property
@@ -75,15 +75,15 @@ class Config:
 
     @property
     def key(self) -> Path:
-        """The key of `certificate`, which also signs service account tokens."""
+        """The private key of `certificate`, which also signs service account tokens."""
         return self.directory / "server.key"
 
     def pod_address(self, number: int) -> str:
-        """The address of the cluster's `number`th pod. Addresses are never reused."""
+        """Returns the IP address of the cluster's `number`th pod, so addresses are never reused."""
         return str(ipaddress.ip_address(self.gateway) + number)
 
     def kubeconfig(self, namespace: str) -> str:
-        """A kubeconfig whose current namespace is `namespace`."""
+        """Returns a kubeconfig whose default namespace is `namespace`."""
         cluster = {"server": API_URL, "certificate-authority": str(self.certificate)}
         context = {"cluster": "test", "user": "admin", "namespace": namespace}
         return json.dumps(

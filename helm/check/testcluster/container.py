@@ -17,15 +17,16 @@ from .config import Json
 from .inputs import expand
 from .journal import Journal
 
-# The kubelet backs off for up to five minutes by default, which would only make scenarios slower.
+# The maximum restart backoff in seconds. The real kubelet's default of five minutes would only slow
+# the scenarios down.
 MAX_BACKOFF = 10
-# The time between SIGTERM and SIGKILL if the grace period is already over.
+# Seconds between SIGTERM and SIGKILL if the grace period has already expired.
 MIN_GRACE = 2
 
 
 @dataclass(frozen=True)
 class Runtime:
-    """How to run a process in a container."""
+    """The command line, environment and pod address used to run processes in a container."""
 
     enter: list[str]
     command: list[str]
@@ -34,7 +35,7 @@ class Runtime:
 
 
 class Container:
-    """One container of a pod. `on_change` is called when its status changes."""
+    """One container of a pod, which calls `on_change` whenever its status changes."""
 
     def __init__(self, spec: Json, grace_period: int, journal: Journal, on_change: Callable[[], None]) -> None:
         self.spec, self.name = spec, str(spec["name"])
@@ -60,7 +61,7 @@ class Container:
         return "running" in self.state
 
     def status(self) -> Json:
-        """The ContainerStatus."""
+        """Returns the Kubernetes ContainerStatus."""
         return {
             "name": self.name,
             "image": self.spec["image"],
@@ -73,11 +74,11 @@ class Container:
         }
 
     def log_file(self, *, previous: bool = False) -> Path:
-        """The output of the latest run, or of the last one that has ended."""
+        """Returns the log file of the latest run or, with `previous`, of the latest run that has exited."""
         return self._journal.log_file(self.name, self.restarts - (previous and self.running))
 
     def set_waiting(self, reason: str, message: str = "") -> None:
-        """Reports why the container is not running."""
+        """Sets the container's state to `waiting`, with the reason why it is not running."""
         if self.state != (state := {"waiting": {"reason": reason, "message": message}}):
             self.state = state
             self._journal.record(self.name, "waiting", message=f"{reason} {message}")
@@ -97,7 +98,7 @@ class Container:
             self.restarts += 1
 
     async def spawn(self, command: list[str], stdin: int, stdout: int | IO[bytes], stderr: int) -> Process:
-        """Starts a process in the container. It is killed when the main process exits."""
+        """Starts a process in the container, to be killed when the main process exits."""
         assert self.runtime
         process = await asyncio.create_subprocess_exec(
             *self.runtime.enter, *command, env=self.runtime.environment, stdin=stdin, stdout=stdout, stderr=stderr

@@ -1,4 +1,4 @@
-"""Starts the real programs: etcd, the API server, the controller manager, the scheduler and CoreDNS."""
+"""Runs the real control plane: etcd, the API server, the controller manager, the scheduler and CoreDNS."""
 
 import asyncio
 from subprocess import DEVNULL, STDOUT
@@ -75,7 +75,7 @@ async def run_controllers(config: Config) -> None:
     kubeconfig, corefile = config.directory / "kubeconfig", config.directory / "Corefile"
     corefile.write_text(COREFILE.format(domain=config.domain, gateway=config.gateway, kubeconfig=kubeconfig))
     common = [f"--kubeconfig={kubeconfig}", "--leader-elect=false", "--secure-port=0"]
-    # The simulated machines never fail, so they send no heartbeats.
+    # Disable the node lifecycle controller, because the simulated machines send no heartbeats.
     manager = ["--controllers=*,-node-lifecycle-controller", "--kube-api-qps=200", "--kube-api-burst=400"]
     await asyncio.gather(
         _run(config, "kube-controller-manager", [*common, *manager]),
@@ -96,7 +96,8 @@ async def wait_for(api: Api, path: str) -> None:
 
 async def _run(config: Config, program: str, arguments: list[str]) -> None:
     with (config.logs / f"{program}.log").open("wb") as log:
-        # Pods get the CPU first: Rollcall's election timeout is far shorter than any timeout of these programs.
+        # Run at a lower CPU priority than the pods, because Rollcall's election timeout is far
+        # shorter than any control plane timeout.
         command = ["nice", "--adjustment=5", program, *arguments]
         process = await asyncio.create_subprocess_exec(*command, stdin=DEVNULL, stdout=log, stderr=STDOUT)
     raise RuntimeError(f"{program} exited with {await process.wait()}")

@@ -1,7 +1,8 @@
-"""Stands in for container images.
+"""Simulates container images.
 
 - An image with `missing` in its reference cannot be pulled.
-- An image with `rollcall` in its reference has the two binaries and no shell, like the Dockerfile's.
+- An image with `rollcall` in its reference contains `rollcall` and `rollcall-agent` but no shell,
+  like the real image.
 - Any other image is BusyBox.
 """
 
@@ -18,7 +19,7 @@ from .sandbox import Mount
 
 @dataclass(frozen=True)
 class Image:
-    """An image's programs and defaults."""
+    """An image's binaries, and its default entrypoint, arguments and user."""
 
     programs: list[Mount]
     applets: list[str]
@@ -27,7 +28,7 @@ class Image:
     user: int
 
     def unpack(self, layer: Path) -> list[Mount]:
-        """Creates the image's files in `layer`, and returns the mounts that complete it."""
+        """Creates the image's files in `layer`, and returns the bind mounts for its binaries and libraries."""
         for directory in ("bin", "etc", "tmp"):
             (layer / directory).mkdir(parents=True)
         (layer / "tmp").chmod(0o1777)

@@ -1,4 +1,4 @@
-"""Resolves what a pod reads from the API: Secrets, ConfigMaps, its own fields, and environment variables."""
+"""Resolves a pod's inputs: Secrets, ConfigMaps, downward API fields and environment variables."""
 
 import base64
 import re
@@ -12,7 +12,11 @@ class MissingInputError(Exception):
 
 
 def data_of(cache: Cache, pod: Json, kind: str, reference: Json, keys: list[str]) -> dict[str, bytes]:
-    """The data of a `secret` or `configMap`, which must have `keys` unless the reference is optional."""
+    """Returns the data of a `secret` or `configMap`.
+
+    Raises MissingInputError if the object or one of `keys` is missing, unless the reference is
+    optional.
+    """
     name = reference.get("secretName") or reference["name"]
     found = (cache.secrets if kind == "secret" else cache.config_maps).get(pod["metadata"]["namespace"], name)
     entries = (found or {}).get("data", {})
@@ -33,7 +37,7 @@ def field_of(pod: Json, path: str) -> str:
 
 
 def environment_of(cache: Cache, pod: Json, container: Json) -> dict[str, str]:
-    """A container's variables from `envFrom` and `env`."""
+    """Returns a container's environment variables from `envFrom` and `env`."""
     variables: dict[str, str] = {}
     for source in container.get("envFrom", []):
         kind = "secret" if "secretRef" in source else "configMap"
@@ -55,5 +59,5 @@ def environment_of(cache: Cache, pod: Json, container: Json) -> dict[str, str]:
 
 
 def expand(text: str, variables: dict[str, str]) -> str:
-    """Replaces `$(NAME)` as Kubernetes does: unknown names stay, and `$$` is a literal `$`."""
+    """Expands `$(NAME)` as Kubernetes does: unknown names are left unchanged, and `$$` is a literal `$`."""
     return re.sub(r"\$\$|\$\((\w+)\)", lambda use: variables.get(use[1], use[0]) if use[1] else "$", text)

@@ -1,4 +1,4 @@
-"""Records what happens to containers. Unlike a pod's status, the record outlives the pod."""
+"""Records container lifecycle events in a journal that, unlike a pod's status, outlives the pod."""
 
 import json
 from dataclasses import asdict, dataclass
@@ -13,7 +13,11 @@ Event = Literal["waiting", "started", "ready", "unready", "unhealthy", "prestop"
 
 @dataclass(frozen=True)
 class Entry:
-    """One event. `prestop` and `exited` have an exit code; `error` is a failure of the simulation itself."""
+    """One container event.
+
+    `prestop` and `exited` events have an exit code. `error` means that the simulation itself
+    failed.
+    """
 
     time: str
     pod: str
@@ -25,7 +29,7 @@ class Entry:
 
 
 class Journal:
-    """Writes the events of one pod, and names its log files."""
+    """Records the events of one pod, and provides the paths of its log files."""
 
     def __init__(self, config: Config, pod: Json) -> None:
         metadata = pod["metadata"]
@@ -40,12 +44,12 @@ class Journal:
             file.write(json.dumps(asdict(entry)) + "\n")
 
     def log_file(self, container: str, run: int | Literal["prestop"]) -> Path:
-        """The output of a container after `run` restarts, or of its preStop hook."""
+        """Returns the log file of a container after `run` restarts, or of its preStop hook."""
         return self._directory / f"{self._pod}_{self._uid[:8]}_{container}_{run}.log"
 
 
 def read(config: Config, namespace: str) -> list[Entry]:
-    """All entries of a namespace, oldest first."""
+    """Returns all journal entries of a namespace, oldest first."""
     path = config.logs / namespace / "journal.jsonl"
     lines = path.read_text().split("\n")[:-1] if path.exists() else []  # The last line may be incomplete.
     return [Entry(**json.loads(line)) for line in lines]

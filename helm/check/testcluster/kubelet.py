@@ -1,4 +1,4 @@
-"""Simulates the kubelets of all machines: runs every pod that the scheduler has placed."""
+"""Simulates the kubelets of all machines by running every scheduled pod."""
 
 import asyncio
 
@@ -10,7 +10,7 @@ from .pod import Pod
 
 
 class Kubelet:
-    """Starts a `Pod` for each scheduled pod, and passes changes on to it."""
+    """Starts a `Pod` for each scheduled pod, and forwards manifest changes to it."""
 
     def __init__(self, config: Config, api: Api, cache: Cache, network: Network) -> None:
         self._config, self._api, self._cache, self._network = config, api, cache, network

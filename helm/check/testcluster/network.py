@@ -1,8 +1,9 @@
 """Simulates kube-proxy and a CNI plugin.
 
-Every pod has a veth pair to the cluster's network namespace, which routes between them and has no
-route to anywhere else. One nftables table implements Services and NetworkPolicies. Traffic from
-that namespace, like a machine's traffic to its pods, is exempt from policies.
+Every pod is connected to the cluster's network namespace by a veth pair. That namespace routes
+between the pods and has no external route. One nftables table implements Services and
+NetworkPolicies. Traffic that originates in the cluster's namespace is exempt from policies, like a
+real machine's traffic to its pods.
 """
 
 import asyncio
@@ -18,7 +19,7 @@ from .sandbox import Sandbox
 
 
 class Network:
-    """Connects pods, and keeps the nftables table current."""
+    """Connects pods to the network, and keeps the nftables table up to date."""
 
     def __init__(self, config: Config, cache: Cache) -> None:
         self._config, self._cache = config, cache
@@ -44,7 +45,7 @@ class Network:
         await commands.run("ip", "-batch", "-", stdin="\n".join(script))
 
     async def attach(self, pod: Json, sandbox: Sandbox) -> str:
-        """Connects a pod and returns its address. Its policies are in force when this returns."""
+        """Connects a pod to the network, and returns its IP address once its NetworkPolicies are enforced."""
         number = next(self._numbers)
         address, gateway, link = self._config.pod_address(number), self._config.gateway, f"pod{number}"
         outside = [
@@ -67,7 +68,7 @@ class Network:
         return address
 
     def detach(self, address: str) -> None:
-        """Forgets a pod. Its veth pair disappears with its sandbox."""
+        """Stops tracking a pod, whose veth pair is removed together with its sandbox."""
         self._pods.pop(address, None)
 
     async def run(self) -> None:
@@ -105,7 +106,8 @@ class Network:
             "dns_egress_policies": ("filter hook input priority 0", egress),
             "ingress_policies": ("filter hook forward priority 0", ingress),
         }
-        # nft applies the file as one transaction.
+        # nft applies the file as one transaction, so the flush never leaves the network without
+        # rules.
         lines = ["flush ruleset", f"table {family} cluster {{"]
         for name, (hook, rules) in chains.items():
             lines += [f"chain {name} {{", f"type {hook};", *rules, "}"]
@@ -123,7 +125,7 @@ class Network:
             yield Endpoint(address, namespace, labels_of(namespace), pod["metadata"].get("labels", {}), ports)
 
     def _service_ports(self) -> Iterator[tuple[str, list[tuple[str, int]]]]:
-        """The nftables match and the backends of each port of each Service that has a cluster IP."""
+        """Yields (nftables match, backends) for each port of each Service that has a cluster IP."""
         slices: dict[tuple[str, str], list[Json]] = {}
         for one in self._cache.endpoint_slices:
             service_name = one["metadata"].get("labels", {}).get("kubernetes.io/service-name")

@@ -1,4 +1,4 @@
-"""Translates NetworkPolicies into nftables rules. `ipBlock.except` is not supported."""
+"""Translates NetworkPolicies into nftables rules, without support for `ipBlock.except`."""
 
 from collections.abc import Iterable, Iterator
 from dataclasses import dataclass, field
@@ -9,7 +9,7 @@ from .config import Json
 
 @dataclass(frozen=True)
 class Endpoint:
-    """What a policy can select a pod by."""
+    """The attributes of a pod that a NetworkPolicy can match."""
 
     address: str
     namespace: str
@@ -21,7 +21,10 @@ class Endpoint:
 def rules(
     policies: Iterable[Json], endpoints: list[Endpoint], direction: Literal["Ingress", "Egress"], family: str
 ) -> list[str]:
-    """The rules of one direction: pods that any policy selects get only the traffic that some policy allows."""
+    """Returns the nftables rules for `direction`.
+
+    If any policy selects a pod, that pod's traffic is dropped unless a policy allows it.
+    """
     own, other, peers_key = ("daddr", "saddr", "from") if direction == "Ingress" else ("saddr", "daddr", "to")
     accepted, isolated = set(), set()
     for policy in policies:
@@ -48,7 +51,7 @@ def rules(
 def _peers(
     peers: list[Json] | None, namespace: str, endpoints: list[Endpoint], family: str
 ) -> Iterator[tuple[str, Endpoint | None]]:
-    """The addresses or CIDRs that a rule allows, each with its pod if it has one."""
+    """Yields each address or CIDR that a rule allows, together with its pod, or None for a CIDR."""
     if not peers:
         yield "::/0" if family == "ip6" else "0.0.0.0/0", None
         return

@@ -44,7 +44,7 @@ class KeyPair:
 
 
 def issue(spec: Json, ca: KeyPair | None = None) -> KeyPair:
-    """Issues a certificate for the `spec` of a cert-manager Certificate. Without `ca` it is self-signed."""
+    """Issues a certificate for the `spec` of a cert-manager Certificate, self-signed if `ca` is None."""
     key = ec.generate_private_key(ec.SECP256R1())
     signer = ca.key if ca else key
     subject = x509.Name([x509.NameAttribute(NameOID.COMMON_NAME, spec["commonName"])] if "commonName" in spec else [])

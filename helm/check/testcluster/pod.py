@@ -1,4 +1,4 @@
-"""A pod's lifecycle, from its volumes and sandbox to its deletion."""
+"""A pod's lifecycle, from the creation of its volumes and sandbox to its deletion."""
 
 import asyncio
 import contextlib
@@ -47,7 +47,7 @@ class Pod:
         self._conditions: dict[str, Json] = {}
 
     def update(self, manifest: Json | None) -> None:
-        """Takes the current manifest, or None if the pod was force-deleted."""
+        """Applies the pod's latest manifest, which is None if the pod was force-deleted."""
         self._manifest = manifest or self._manifest
         grace_period = manifest["metadata"].get("deletionGracePeriodSeconds") if manifest else 0
         if grace_period is None:
@@ -74,7 +74,8 @@ class Pod:
                 reporting.cancel()
             await self._report()
         except Exception:
-            # Fails the scenario that owns the namespace instead of the whole cluster.
+            # Record the error instead of raising it, so that only this namespace's scenario fails
+            # and the cluster keeps running.
             self._journal.record("", "error", message=traceback.format_exc())
             await asyncio.gather(*(container.kill() for container in self.containers.values()))
             await self._sandbox.close()
@@ -146,7 +147,7 @@ class Pod:
         return Runtime([*self._sandbox.enter, *chroot], command, self._environment(container), self._address)
 
     async def _run_containers(self) -> None:
-        """Returns when all containers have finished, or an init container has failed for good."""
+        """Runs the containers until all have finished, or an init container has failed permanently."""
         policy = self._spec["restartPolicy"]
         sidecars = []
         try:
@@ -177,7 +178,7 @@ class Pod:
     async def _report_changes(self) -> None:
         while True:
             await self._status_changed.wait()
-            await asyncio.sleep(0.1)  # Changes come in bursts.
+            await asyncio.sleep(0.1)  # Coalesce a burst of changes into one status update.
             self._status_changed.clear()
             await self._report()
 

@@ -9,7 +9,7 @@ from .config import Json, bracketed
 
 
 async def verdicts(probe: Json, container: Json, address: str) -> AsyncIterator[tuple[bool, str]]:
-    """Probes periodically, and yields (success, response) whenever a threshold is met."""
+    """Probes periodically, and yields (success, response) whenever the success or failure threshold is met."""
     get = probe["httpGet"]
     ports = {port.get("name"): port["containerPort"] for port in container.get("ports", [])}
     url = f"{get['scheme'].lower()}://{bracketed(address)}:{ports.get(get['port'], get['port'])}{get['path']}"

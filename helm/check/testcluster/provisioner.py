@@ -11,7 +11,7 @@ DRIVER = "testcluster.example.com"
 
 
 def volume_directory(config: Config, name: str) -> Path:
-    """The directory that holds a PersistentVolume's data."""
+    """Returns the directory that holds a PersistentVolume's data."""
     return config.scratch / "volumes" / name
 
 

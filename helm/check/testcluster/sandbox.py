@@ -19,7 +19,7 @@ class Mount:
 
 
 class Sandbox:
-    """Namespaces that last as long as an idle process does, like those of a pause container."""
+    """A pod's Linux namespaces, kept alive by an idle process that acts as the pause container."""
 
     def __init__(self) -> None:
         self._process: asyncio.subprocess.Process | None = None
@@ -41,17 +41,17 @@ class Sandbox:
 
     @property
     def pid(self) -> int:
-        """The process that holds the namespaces."""
+        """The PID of the idle process that keeps the namespaces alive."""
         assert self._process
         return self._process.pid
 
     @property
     def enter(self) -> list[str]:
-        """The prefix that runs a command in the namespaces."""
+        """The command prefix that runs a command inside the namespaces."""
         return ["nsenter", f"--target={self.pid}", "--net", "--mount", "--uts"]
 
     async def mount_root(self, layer: Path, root: Path, mounts: list[Mount], *, read_only: bool) -> None:
-        """Mounts the directory `layer` at `root`, and /proc, some devices and `mounts` on top of it."""
+        """Mounts the directory `layer` at `root`, then mounts /proc, a few devices and `mounts` inside it."""
         devices = [Mount(Path("/dev", name), f"/dev/{name}", read_only=False) for name in ("null", "zero", "urandom")]
         mounts = sorted([*devices, Mount(Path("/proc"), "/proc"), *mounts], key=lambda mount: mount.target)
         root.mkdir()

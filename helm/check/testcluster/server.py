@@ -15,7 +15,7 @@ from .container import Container
 from .kubelet import Kubelet
 
 KUBELET = web.AppKey("kubelet", Kubelet)
-# The first byte of each message of the protocol v5.channel.k8s.io.
+# Channel IDs of the v5.channel.k8s.io WebSocket protocol, sent as the first byte of each message.
 STDIN, STDOUT, STDERR, STATUS, CLOSE = (bytes([channel]) for channel in (0, 1, 2, 3, 255))
 
 
@@ -59,7 +59,7 @@ async def _logs(request: web.Request) -> web.Response:
 
 
 async def _crash(request: web.Request) -> web.Response:
-    """Kills a container. With `?hold` it is not restarted until `/resume`."""
+    """Kills a container and, with `?hold`, prevents its restart until `/resume` is requested."""
     container = _running_container(request)
     if "hold" in request.query:
         container.may_restart.clear()

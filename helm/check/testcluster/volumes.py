@@ -15,7 +15,7 @@ FILE_SOURCES = ("secret", "configMap", "downwardAPI")
 
 
 class Volumes:
-    """The volumes of one pod. Kinds that are not simulated are empty directories."""
+    """The volumes of one pod, where unsupported volume types become empty directories."""
 
     def __init__(self, config: Config, cache: Cache, directory: Path) -> None:
         self._config, self._cache, self._directory = config, cache, directory
@@ -23,7 +23,7 @@ class Volumes:
         self.paths: dict[str, Path] = {}
 
     def sync(self, pod: Json) -> None:
-        """Creates the volumes, or updates their files. Raises MissingInputError if a source is missing."""
+        """Creates the volumes or updates their files, and raises MissingInputError if a source is missing."""
         group = pod["spec"].get("securityContext", {}).get("fsGroup")
         for volume in pod["spec"].get("volumes", []):
             name = volume["name"]
