@@ -1,11 +1,14 @@
-"""A service in Python: plain grpcio, and no stubs. The node says by reflection what it can be asked.
+"""A Python caller that uses plain grpcio, with server reflection instead of generated stubs.
 
-caller.py NODE GROUP   calls the group's devices in every way, and checks what comes back. Needs grpcio,
-grpcio-reflection and grpcio-status. Prints what it saw, a line for each way.
-caller.py NODE GROUP once|idempotent   calls without a pause, several calls at once, until its standard input ends: calls that
-may run once only, or idempotent ones. Prints how many were answered, how many failed and how, and how many it sent again.
+`caller.py NODE GROUP` makes each kind of call to the group's devices, checks the results and prints
+one line per kind.
 
-NODE is anything that gRPC takes for a target; `ipv4:HOST:PORT,HOST:PORT` names several nodes.
+`caller.py NODE GROUP once|idempotent` makes concurrent calls until standard input closes. The calls
+are non-idempotent (`once`) or idempotent. It prints the number of replies, failures (by cause) and
+retries.
+
+NODE is a gRPC target, such as `ipv4:HOST:PORT,HOST:PORT` for several nodes. Requires grpcio,
+grpcio-reflection and grpcio-status.
 """
 
 import collections
@@ -26,13 +29,14 @@ from grpc_reflection.v1alpha.proto_reflection_descriptor_database import ProtoRe
 from grpc_status import rpc_status
 
 SERVICE = "rollcall.v1.InvokeService"
-# For all calls. gRPC sends again by itself only what no node has looked at.
+# A service config that is safe for all calls. Without a retry policy, gRPC retries only requests
+# that no node has processed.
 ONCE = {
     "loadBalancingConfig": [{"round_robin": {}}],
     "methodConfig": [{"name": [{"service": SERVICE}], "waitForReady": True}],
 }
-# For idempotent calls that have a request_id, and for no others: UNAVAILABLE is also what gRPC says when a connection breaks, and
-# then the call may have run.
+# A service config only for idempotent calls that have a `request_id`. gRPC also reports UNAVAILABLE
+# when a connection breaks, in which case the call may have run.
 IDEMPOTENT = {
     "loadBalancingConfig": [{"round_robin": {}}],
     "methodConfig": [
@@ -54,7 +58,7 @@ ATTEMPTS = 4
 
 
 class Calls:
-    """InvokeService, as the node describes it."""
+    """A client for `InvokeService`, built from the descriptors that the node serves by reflection."""
 
     def __init__(self, channel):
         pool = DescriptorPool(ProtoReflectionDescriptorDatabase(channel))
@@ -76,7 +80,7 @@ class Calls:
 
 
 def told(error):
-    """The reason and the outcome that a node gave. Without a node's word the call may have run."""
+    """Returns the error's reason and outcome. Without an `ErrorInfo` from a node, the outcome is UNKNOWN."""
     status = rpc_status.from_call(error)
     infos = [detail for detail in status.details if detail.Is(error_details_pb2.ErrorInfo.DESCRIPTOR)] if status else []
     if not infos:
@@ -89,7 +93,7 @@ def told(error):
 
 
 def failure_of(call):
-    """The code, the reason and the outcome of a call that must fail."""
+    """Makes a call that must fail, and returns its status code, reason and outcome."""
     try:
         answer = call()
     except grpc.RpcError as error:
@@ -98,11 +102,11 @@ def failure_of(call):
 
 
 def without_a_pause(calls, group, kind):
-    """Eight callers on one channel, until the standard input ends."""
+    """Runs eight concurrent callers on one channel until standard input closes."""
     message, stopped, ends = calls.message("InvokeRequest"), threading.Event(), collections.Counter()
 
     def answered(request, seen):
-        """Sends a call again only if a node says that it did not run."""
+        """Sends a call, and retries it only if a node reports that it was not executed."""
         for attempt in range(1, ATTEMPTS + 1):
             try:
                 return calls.invoke(request, timeout=30)
@@ -140,7 +144,7 @@ def main(node, group, kind=None):
         ("grpc.service_config", json.dumps(IDEMPOTENT if kind == "idempotent" else ONCE)),
         ("grpc.keepalive_time_ms", 20_000),
         ("grpc.max_receive_message_length", 17 << 20),
-        # Else it would be all of NODE, and a list of addresses is none.
+        # The authority defaults to NODE, but a list of addresses is not a valid authority.
         ("grpc.default_authority", "rollcall"),
     ]
     with grpc.insecure_channel(node, options=options) as channel:

@@ -1,4 +1,4 @@
-"""Calls the group `connect-python` with Connect's Python client, and prints what it saw as JSON.
+"""Calls the group `connect-python` with Connect's Python client, and prints the results as JSON.
 
 The client compresses requests with gzip by default. Arguments: the node's URL and a descriptor set.
 """

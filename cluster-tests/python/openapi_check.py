@@ -28,7 +28,8 @@ GENERATED_REQUESTS = 12
 DEVICE = {"device_id": "phone-1"}
 CALL = {"group": "sign", "action": "echo", "payload": "aGk="}
 POLICY = {"group": "sign", "max_timeout": "1s", "rules": [{"name": "keep", "sample": {"answered": True, "payloads": True}}]}
-# Random requests rarely succeed. These do, in this order, so that responses with content are checked too.
+# Random requests rarely succeed. These examples succeed when sent in this order, so that successful
+# responses are checked too.
 EXAMPLES = [
     ("SetGroupPolicy", {"policy": POLICY}),
     ("SetGroupPolicy", {"policy": POLICY, "update_mask": "maxTimeout,rules"}),
@@ -43,7 +44,8 @@ EXAMPLES = [
     *((name, {}) for name in OPERATIONS if name.startswith("List")),
     *((name, {}) for name in ["GetCluster", "GetActivity", "WhoAmI", "ExamineNode", "GetNamespaceUsage"]),
 ]
-# Schemathesis reads a response to its end, so streams are checked line by line. `DrainNode` ends the node's service.
+# Streaming methods are checked separately, line by line, because Schemathesis reads a response to
+# its end. `DrainNode` is checked last, because it takes the node out of service.
 STREAMS = {
     "Broadcast": CALL,
     "WatchDevices": {},
@@ -72,7 +74,7 @@ def check_generated(operation):
     )
     @given(operation.as_strategy())
     def run(case):
-        # The node would post events to the URL of a webhook.
+        # Skip requests that set a webhook, because the node would post events to the generated URL.
         if '"webhook"' not in json.dumps(case.body, default=repr):
             check(case)
 

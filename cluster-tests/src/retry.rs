@@ -1,8 +1,8 @@
 //! Reruns a failed test, but only if the machine stalled while it ran.
 //!
-//! Some tests assert that no call fails or no election happens, which a stall of a second breaks
-//! too. A test is never rerun after a node has crashed, nor after a panic: use `assert!` for a
-//! safety property that no stall could excuse.
+//! Some tests assert that no call fails or no election happens, and a one-second stall can make
+//! them fail without a bug. A test is never rerun after a node has crashed or after a panic. Use
+//! `assert!` for a safety property that must hold even during a stall.
 
 use std::{
     fmt::Display,
@@ -12,7 +12,7 @@ use std::{
 
 use crate::host::stall::{Delay, STALL, StallMeter};
 
-/// The most runs of one test.
+/// The maximum number of runs of one test.
 pub const MAX_ATTEMPTS: u64 = 3;
 
 tokio::task_local! {
@@ -24,16 +24,17 @@ struct Attempt {
     crash: OnceLock<String>,
 }
 
-/// Whether the failure of an attempt may be blamed on the machine.
+/// Whether a stall of the machine can explain a failed attempt.
 #[derive(Debug)]
 pub enum Verdict {
     /// The machine stalled, and no node crashed.
     Stalled(Delay),
-    /// The failure counts, for this reason.
+    /// The failure is not retried, for the given reason.
     Genuine(String),
 }
 
-/// Runs `test`, and again after each failure during which the machine stalled.
+/// Runs `test`, and retries it if it fails while the machine stalled, up to `MAX_ATTEMPTS` runs in
+/// total.
 pub async fn retry_if_stalled<T>(test: impl AsyncFn() -> anyhow::Result<T>) -> anyhow::Result<T> {
     let mut attempts = 1;
     loop {
@@ -68,20 +69,21 @@ pub async fn measure<T>(
     ATTEMPT.scope(Attempt { meter: StallMeter::start(), crash: OnceLock::new() }, judged).await
 }
 
-/// Writes a `RETRY:` line, which CI counts. It bypasses libtest's capture, so that the log of a
-/// successful run has it.
+/// Writes a `RETRY:` line, which CI counts. It bypasses libtest's output capture, so that the line
+/// also appears in the log of a successful run.
 pub fn report_retry(reason: impl Display) {
     let test = std::thread::current();
     // If stderr is closed, there is nowhere to report that.
     let _ = writeln!(io::stderr(), "RETRY: {}: {reason}", test.name().unwrap_or_default());
 }
 
-/// Forbids a retry of the current attempt, if there is one.
+/// Records a node crash, which prevents a retry. Does nothing outside of an attempt.
 pub(crate) fn record_crash(crash: &anyhow::Error) {
     let _ = ATTEMPT.try_with(|attempt| attempt.crash.set(format!("{crash:#}")));
 }
 
-/// Discards the stalls so far, because the test was only waiting for its turn to run a cluster.
+/// Discards the stalls measured so far. Stalls while the test was waiting for a cluster slot cannot
+/// explain a failure.
 pub(crate) fn forget_stalls() {
     let _ = ATTEMPT.try_with(|attempt| attempt.meter.reset());
 }
@@ -108,7 +110,7 @@ mod tests {
         ATTEMPT.with(|attempt| attempt.meter.inject(STALL));
     }
 
-    /// The number of runs of a test that always fails after `event`.
+    /// Returns how many times a test is run if it always calls `event` and then fails.
     async fn runs_after(event: impl Fn()) -> u64 {
         let runs = Cell::new(0);
         let result: anyhow::Result<()> = retry_if_stalled(async || {

@@ -11,8 +11,8 @@ pub(crate) const SAMPLE: Duration = Duration::from_millis(1_500);
 pub(crate) const WARM_UP: Duration = Duration::from_millis(300);
 /// Duration of one trial when tuning the number of connections.
 pub(crate) const TUNING: Duration = Duration::from_millis(500);
-/// Number of interleaved trials per connection count. Trials vary more than the connection counts
-/// do.
+/// Number of interleaved trials per connection count. Several are needed because the noise between
+/// trials exceeds the difference between connection counts.
 pub(crate) const TUNING_PASSES: usize = 4;
 /// Time allowed for callers to finish after a sample. A call that takes longer is considered lost.
 pub(crate) const END_TIMEOUT: Duration = Duration::from_secs(35);
@@ -42,9 +42,9 @@ pub(crate) const DEVICES_PER_NODE: usize = 4;
 pub(crate) const DEVICE_CAPACITY: u32 = 4_096;
 /// Number of concurrent calls through one node in the in-flight benchmark.
 pub(crate) const IN_FLIGHT: usize = 100_000;
-/// Number of streams for those calls. One stream carries at most 10,000.
+/// Number of streams that carry the `IN_FLIGHT` calls. One stream carries at most 10,000.
 pub(crate) const IN_FLIGHT_STREAMS: usize = 16;
-/// Time allowed until all of those calls are in flight.
+/// Time allowed until all `IN_FLIGHT` calls have started.
 pub(crate) const IN_FLIGHT_TIMEOUT: Duration = Duration::from_secs(15);
 /// Duration of a long call, matching the longest calls of real workloads.
 pub(crate) const CALL_LASTS: Duration = Duration::from_secs(20);
@@ -71,7 +71,7 @@ pub(crate) const EVENTS_OUTSTANDING: u64 = 8_192;
 pub(crate) const EVENTS_AT_ONCE: u64 = 1_024;
 /// Number of devices on the node that is killed in `bench storm`.
 pub(crate) const STORM_DEVICES: usize = 10_000;
-/// Number of those devices that connect concurrently during setup.
+/// Number of `bench storm` devices that connect concurrently during setup.
 pub(crate) const STORM_OPENING: usize = 256;
 /// Duration of the latency measurements before and after the node is killed. It exceeds the time
 /// that the devices need to reconnect.
@@ -128,7 +128,7 @@ pub(crate) const FILL_FIRST: u64 = 1 << 24;
 pub(crate) const TXN_KEYS: usize = 128;
 /// Session changes per second in the open-loop measurement.
 pub(crate) const CHANGE_RATE: usize = 1_000;
-/// Duration of that measurement, long enough for a meaningful p99.
+/// Duration of the open-loop measurement of session changes, long enough for a meaningful p99.
 pub(crate) const CHANGE_WINDOW: Duration = Duration::from_secs(3);
 /// Devices per shared connection: the maximum that a node accepts.
 pub(crate) const SLOTS: u32 = 1_024;
@@ -143,17 +143,19 @@ pub(crate) const GROWTH_GROUPS: u64 = 100;
 pub(crate) const ATTACHING_CONNECTIONS: usize = 2;
 /// Delay before refused devices retry, measured from the last frame received on their connection.
 pub(crate) const ATTACH_AGAIN: Duration = Duration::from_secs(1);
-/// Devices registered per command to the child, which takes at most a tenth of [`CHILD_TIMEOUT`].
+/// Devices registered per command to the child process. One such command takes at most a tenth of
+/// [`CHILD_TIMEOUT`].
 pub(crate) const RECORDS_AT_ONCE: usize = 1_000_000;
 /// Memory used by one connected device, in its node and the simulating process together.
 pub(crate) const SESSION_BYTES: u64 = 3 * 1024;
-/// Connected devices may use the free memory divided by this. Snapshots and listings need the rest.
+/// Divisor that limits the memory of connected devices to a share of the free memory. Snapshots and
+/// listings need the rest.
 pub(crate) const FREE_MEMORY_SHARE: u64 = 2;
-/// Time that a cluster must be idle before it is measured, because nodes remember overload for a
-/// second.
+/// Time that a cluster must be idle before it is measured, because a node's overload state lasts
+/// for another second after the load ends.
 pub(crate) const GROWTH_SETTLED: Duration = Duration::from_secs(3);
-/// Duration of the slow start that ramps reconnected devices up to their full share. Nodes update
-/// each device several times during it.
+/// Duration of the slow start, which ramps reconnected devices up to their full share of calls.
+/// Nodes update each device several times during the ramp.
 pub(crate) const GROWTH_SLOW_START: Duration = Duration::from_secs(10);
 /// Combined CPU usage, in cores, below which a cluster counts as idle. Writing a snapshot exceeds
 /// it.

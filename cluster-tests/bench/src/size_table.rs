@@ -7,7 +7,8 @@ use serde_json::{Value, json};
 
 use crate::report::{grouped, number};
 
-/// Growth factor from which a figure is highlighted. Smaller factors can be noise from other load.
+/// A figure is highlighted if its growth is at least this multiple of the expected growth. Smaller
+/// factors can be noise from other load.
 const TOO_FAST: f64 = 1.5;
 /// The characters of a sparkline, from lowest to highest.
 const STEPS: [char; 8] = ['▁', '▂', '▃', '▄', '▅', '▆', '▇', '█'];

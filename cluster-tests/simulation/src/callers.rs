@@ -50,7 +50,7 @@ pub(crate) struct Callers {
     count: u64,
     /// Idempotent calls to send again, each with its due time and a different machine.
     again: Vec<(Duration, usize, Request)>,
-    /// The machines and devices between which a probe has succeeded.
+    /// The `(machine, device)` pairs for which a probe call has succeeded.
     reached: Arc<Mutex<BTreeSet<(usize, usize)>>>,
 }
 
@@ -210,8 +210,8 @@ async fn call(
     let (name, device) = (request.name(), call.device_id.clone().unwrap_or_default());
     let look = || {
         let (view, now) = (node.registry.view(), journal.now());
-        // A restarted node's replica may lag behind its previous state until the node has
-        // registered.
+        // Do not record reads until the node has registered. Before that, a restarted node's
+        // replica may be older than it was before the restart.
         if device.is_empty() || node.registry.incarnation() == Incarnation(0) {
             return;
         }

@@ -50,9 +50,9 @@ pub(crate) fn check(cluster: &Cluster, scenario: &Scenario) -> Vec<Violation> {
     .concat()
 }
 
-/// Returns the journal's executions, attributed to agent instances. The journal treats each
-/// connection as a separate process, because these devices do not deduplicate calls across
-/// connections, but capacity applies to the whole instance.
+/// Returns the journal's executions, attributed to agent instances, because capacity applies to a
+/// whole instance. The journal itself treats each connection as a separate process, because
+/// simulated devices do not deduplicate calls across connections.
 fn by_instance(cluster: &Cluster) -> Vec<Execution> {
     let executions = cluster.journal.executions().into_iter().zip(&cluster.devices.stats.instances);
     executions.map(|(execution, instance)| Execution { process: *instance, ..execution }).collect()

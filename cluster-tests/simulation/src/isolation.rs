@@ -1,6 +1,6 @@
 //! The long isolation that every run includes. One machine is partitioned for longer than a lease
-//! lasts, while interfering faults are suppressed. Its incarnation ends, and the node must detect
-//! the loss of its lease in time.
+//! lasts, while interfering faults are suppressed. The other machines end the isolated node's
+//! incarnation, and the node must detect the loss of its lease in time.
 
 use std::time::Duration;
 

@@ -62,6 +62,6 @@ pub const SLOW_DISK_DELAY: Duration = Duration::from_millis(600);
 
 /// The log size that triggers a snapshot, about a few seconds of the registry workload.
 pub const SNAPSHOT_EVERY_BYTES: u64 = 3 * 1024;
-/// The log bytes retained after a snapshot. It is small so that a node that was down needs the
-/// snapshot to catch up.
+/// The log bytes retained after a snapshot. The value is small so that a node that was down needs
+/// the snapshot to catch up.
 pub const KEEP_BYTES: u64 = 512;

@@ -32,7 +32,8 @@ use crate::{
     rng::SeededRng,
 };
 
-/// A machine that lags by more than this was paused, so its clock jumps forward.
+/// If a machine's clock lags behind simulated time by more than this, the machine was paused, and
+/// its clock jumps forward.
 const JUMP: Duration = Duration::from_millis(100);
 
 /// A node's own view of its lease.
@@ -138,8 +139,8 @@ impl Machine {
         let lost = self.disk.unsynced();
         self.disk.crash();
         run_in(process.environment.clone(), || {
-            // Sessions and connections form reference cycles that would keep the data directory
-            // open.
+            // Drain the router to break the reference cycles between sessions and connections,
+            // which would keep the data directory open.
             process.runtime.block_on(process.node.router.drain(Duration::ZERO));
             // Dropping the runtime cancels all of the node's tasks.
             drop(process.node);

@@ -24,7 +24,7 @@ struct Lines {
     count: u64,
     /// The text of the lines, if requested.
     kept: Option<Vec<String>>,
-    /// Lines that [`Trace::in_order`] will sort.
+    /// While [`Trace::in_order`] runs, collects the lines that it will sort.
     unordered: Option<Vec<String>>,
 }
 

@@ -98,9 +98,9 @@ fn each_mutation_is_detected_by_its_invariant() -> anyhow::Result<()> {
 
 #[test]
 fn disk_losing_acknowledged_writes_is_detected() -> anyhow::Result<()> {
-    // Seeds 0 and 1 do not detect this mutation.
+    // Start at seed 2, because seeds 0 and 1 do not detect this mutation.
     for seed in 2..18 {
-        // The invariant that fails depends on the writes that were lost.
+        // Accept any violation, because the invariant that fails depends on which writes were lost.
         if !run(&Scenario { mutation: Mutation::DisksClaim, ..Scenario::of(seed) })?.violations.is_empty() {
             return Ok(());
         }

@@ -146,7 +146,8 @@ impl RawHttp2 {
                     _ = clock.tick() => frame(Kind::Data, 0, stream, &[0]),
                     Some(ping) = pings.recv() => frame(Kind::Ping, ACK, 0, &ping),
                 };
-                // Only the reader determines when the exchange is over.
+                // After a write error, wait forever: the reader reports when the node has closed
+                // the stream or connection.
                 if writer.write_all(&next).await.is_err() {
                     std::future::pending::<()>().await;
                 }

@@ -17,8 +17,8 @@ use crate::{Cluster, ClusterPlan, retry};
 pub struct SharedCluster {
     cluster: Mutex<Option<Arc<Cluster>>>,
     plan: fn() -> ClusterPlan,
-    /// One slot shared by all tests that use the cluster. It is released while the cluster is
-    /// unused, because other tests may be waiting.
+    /// The cluster slot, shared by all tests that use this cluster. The slot is released while the
+    /// cluster is unused, because other tests may be waiting for one.
     cluster_slot: Mutex<Weak<ClusterSlot>>,
 }
 
@@ -51,7 +51,7 @@ impl SharedCluster {
 
     /// Stops the cluster if it is unused, and returns whether it did.
     fn has_ended(&self) -> bool {
-        // A test that holds the lock is about to use the cluster.
+        // If the lock is held, a test is about to use the cluster.
         let Ok(mut cluster) = self.cluster.try_lock() else { return false };
         cluster.take_if(|cluster| Arc::strong_count(cluster) == 1).is_some()
     }

@@ -34,7 +34,8 @@ impl Damage {
         let log = node.data_dir.join("log").join("db");
         match self {
             Self::Empty => node.wipe(),
-            // sled may have written several copies of the entry and can read any of them.
+            // Corrupt every copy of the entry, because sled may have written several and can read
+            // any of them.
             Self::Log => change(&log, |bytes| {
                 places(bytes, device_id).into_iter().for_each(|place| bytes[place] ^= 1);
             }),

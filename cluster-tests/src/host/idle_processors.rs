@@ -9,8 +9,8 @@ use anyhow::Context;
 
 use crate::{cluster::slot::try_lock, limits};
 
-/// A running measurement of CPU idle time. A machine-wide lock serializes measurements, so that
-/// each includes the load of the cluster admitted by the previous one.
+/// A running measurement of CPU idle time. A machine-wide lock allows one measurement at a time, so
+/// that each measurement includes the load of the most recently admitted cluster.
 #[derive(Debug)]
 pub(crate) struct IdleLook {
     since: Instant,

@@ -1,12 +1,13 @@
-//! Measures whether the machine stalled: evidence that a test failed through no fault of the code.
+//! Measures whether the machine stalled, which is evidence that a test failure was not caused by
+//! the code.
 //!
-//! Three things are measured while a test runs:
+//! Three delays are measured while a test runs:
 //!
 //! - how late a thread wakes from a sleep, which shows a paused or throttled machine;
 //! - how long an fsync takes, which shows a stalled disk;
 //! - how long each thread of the test and of its child processes waited for a CPU.
 //!
-//! A node that is slow because it computes or blocks shows up in none of them.
+//! A node that is slow because it computes or blocks does not affect these measurements.
 
 use std::{
     collections::{BTreeSet, HashMap},
@@ -52,7 +53,7 @@ impl fmt::Display for Delay {
     }
 }
 
-/// Measures until it is dropped.
+/// Measures stalls of the machine in the background, until dropped.
 #[derive(Debug)]
 pub(crate) struct StallMeter {
     longest: Arc<Mutex<Delay>>,
@@ -69,7 +70,7 @@ impl StallMeter {
         Self { longest }
     }
 
-    /// Forgets the measurements so far.
+    /// Discards the measurements so far.
     pub(crate) fn reset(&self) {
         *self.longest.lock() = Delay::default();
     }
@@ -79,12 +80,12 @@ impl StallMeter {
         *self.longest.lock()
     }
 
-    /// Waits until the measurements cover the present.
+    /// Waits until delays that have just ended appear in the measurements.
     pub(crate) async fn catch_up() {
         tokio::time::sleep(PERIOD + SLEEP).await;
     }
 
-    /// A meter that only has injected delays.
+    /// Creates a meter without probes, which reports only the delays that a test injects.
     #[cfg(test)]
     pub(crate) fn idle() -> Self {
         Self { longest: Arc::default() }
@@ -96,7 +97,7 @@ impl StallMeter {
     }
 }
 
-/// Returns false once the meter has been dropped.
+/// Records a delay if it is the longest so far. Returns `false` once the meter has been dropped.
 fn record(longest: &Weak<Mutex<Delay>>, duration: Duration, cause: &'static str) -> bool {
     let Some(longest) = longest.upgrade() else { return false };
     let mut longest = longest.lock();
@@ -117,7 +118,8 @@ fn measure_sleeps(longest: &Weak<Mutex<Delay>>) {
 }
 
 fn measure_disk(longest: &Weak<Mutex<Delay>>) {
-    // In the directory of the nodes' data. Without the file there is no evidence, and so no retry.
+    // Probe the temporary directory, which also holds the nodes' data. If the file cannot be
+    // created, disk stalls are not measured and cannot cause a retry.
     let Ok(mut file) = tempfile::tempfile() else { return };
     measure_fsyncs(longest, || file.write_all(b".").and_then(|()| file.sync_data()));
 }
@@ -145,7 +147,7 @@ fn measure_cpu_waits(longest: &Weak<Mutex<Delay>>) {
     }
 }
 
-/// For each thread, the total time for which it was runnable and had no CPU.
+/// Returns the total time that each thread has spent runnable but waiting for a CPU.
 fn run_queue_waits() -> HashMap<PathBuf, Duration> {
     let mut pids = CHILDREN.lock().clone();
     pids.insert(std::process::id());
@@ -164,7 +166,7 @@ mod tests {
     use super::*;
     use crate::not_run;
 
-    /// Runs a single probe, so that the others cannot report a delay in its place.
+    /// Creates a meter that runs only `probe`, so that any reported delay comes from that probe.
     fn meter_with(probe: impl FnOnce(&Weak<Mutex<Delay>>) + Send + 'static) -> StallMeter {
         let meter = StallMeter::idle();
         let longest = Arc::downgrade(&meter.longest);
@@ -184,7 +186,8 @@ mod tests {
     #[test]
     fn a_paused_process_is_a_stall() -> io::Result<()> {
         const IS_CHILD: &str = "ROLLCALL_TESTS_PAUSE_SELF";
-        // The pause would disturb the other tests, so this one reruns itself in a child process.
+        // Pausing this process would disturb other tests, so this test reruns itself in a child
+        // process.
         if env::var_os(IS_CHILD).is_none() {
             let test = ["--exact", "host::stall::tests::a_paused_process_is_a_stall"];
             let child = Command::new(env::current_exe()?).args(test).env(IS_CHILD, "1").output()?;

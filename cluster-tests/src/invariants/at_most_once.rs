@@ -15,7 +15,7 @@ pub fn at_most_once(calls: &[CallRecord], executions: &[Execution]) -> Vec<Viola
         calls.iter().map(|call| (call.request_id.as_str(), call.idempotent)).collect();
     let mut by_call: HashMap<(&str, &str, u64), Vec<&Execution>> = HashMap::new();
     for execution in executions {
-        // An unknown call counts as not idempotent.
+        // Treat an execution without a recorded call as non-idempotent.
         let repeatable = idempotent.get(execution.request_id.as_str()).copied().unwrap_or(false);
         let (device, process) =
             if repeatable { (execution.device_id.as_str(), execution.process) } else { ("", 0) };

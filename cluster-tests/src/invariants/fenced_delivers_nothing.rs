@@ -45,9 +45,9 @@ pub fn fenced_delivers_nothing(
             answered_by.entry(*epoch).or_default().push((*at, node));
         }
     }
-    // A device that has moved submits earlier replies through its new holder. Epochs with replies
-    // from several nodes therefore cannot be attributed. Replies after the fence began are ignored
-    // too, because devices may have moved to or from the node.
+    // Attribute an epoch to the node only if no other node replied under it, because a device that
+    // has moved submits earlier replies through its new holder. Ignore replies after the fence
+    // began, because devices may have moved to or from the node.
     let held = |epoch: u64, time: &FencedNode| {
         let answers = answered_by.get(&epoch).into_iter().flatten();
         let mut before =

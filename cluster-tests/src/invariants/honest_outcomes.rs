@@ -9,8 +9,8 @@ use crate::history::{CallOutcome, CallRecord, Ending, Execution};
 const NAME: &str = "honest_outcomes";
 
 /// Checks reported outcomes against recorded executions. Failures that did not come from the
-/// gateway are ignored. Attempts that share a request id each have an outcome, so an execution
-/// contradicts them only if all report `NOT_EXECUTED`.
+/// gateway are ignored. If several attempts share a request id, an execution is a violation only if
+/// all of them report `NOT_EXECUTED`.
 pub fn honest_outcomes(calls: &[CallRecord], executions: &[Execution]) -> Vec<Violation> {
     let ran: HashSet<&str> = executions.iter().map(|execution| execution.request_id.as_str()).collect();
     let may_have_run =

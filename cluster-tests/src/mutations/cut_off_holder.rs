@@ -36,8 +36,8 @@ pub(super) const WITHOUT_END: Mutation = Mutation {
     ..WITHOUT_MARGIN
 };
 
-/// Slightly less than the time by which a clock that is slow by a ninth overruns the lease, if
-/// there is no margin.
+/// How long calls continue after the lease has expired. Without the lease margin, a holder whose
+/// clock is slow by a ninth overruns its lease by slightly more than this.
 const BEYOND: Duration = Duration::from_millis(400);
 const PACE: Duration = Duration::from_millis(25);
 

@@ -63,8 +63,9 @@ impl RunReport {
     }
 }
 
-/// Returns whether `ending` shows that the loss was detected. A reply via another node comes from
-/// the device's next session, while one via the lost holder was already in flight.
+/// Returns whether `ending` shows that the loss was detected. A reply via another node does,
+/// because it comes from the device's next session. A reply via the lost holder does not, because
+/// it was already in flight.
 fn shows_loss(ending: &Ending, holder: &str) -> bool {
     match ending {
         Ending::Replied { node, .. } => node != holder,

@@ -31,7 +31,8 @@ pub(super) const SCENARIO: Scenario = Scenario {
     number: 5,
     event: "the holder in a minority partition",
     environments: &[Environment::OwnNetwork, Environment::OwnNetworkFenced, Environment::Faults],
-    // The environments rotate, so this includes about twenty partitions.
+    // Two of the three environments partition the network, so about twenty of these runs are
+    // partitions.
     valid_runs_wanted: 27,
     targets: &TARGETS,
     run_once: |testbed| run_once(testbed).boxed_local(),

@@ -77,11 +77,13 @@ async fn run_once(testbed: &mut TestBed) -> anyhow::Result<RunReport> {
         let what = format!("{elections} elections, {needed} needed: term {before} became {after}");
         violations.push(Violation::of("at_most_one_extra_election", what));
     }
-    // The other nodes' leases outlast one election, but not necessarily two.
+    // Check the other nodes' devices only if there was no extra election. Those nodes' leases
+    // outlast one election, but not necessarily two.
     if elections <= needed {
         violations.extend(disturbed(testbed, &elsewhere, &others, cut_at));
     }
-    // The node still has one connected device, and incoming forwards would still arrive.
+    // Check fencing on the background traffic: the node still has one connected device, and
+    // forwarded calls can still reach the node.
     let background = testbed.background.journal.calls();
     violations.extend(fenced_delivers_nothing(
         &background,

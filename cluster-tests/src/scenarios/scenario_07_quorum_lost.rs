@@ -108,8 +108,8 @@ async fn all_cut_off(testbed: &mut TestBed) -> anyhow::Result<RunReport> {
         let why = format!("no call came to a node after its lease, of {}", forwarded.len());
         return Ok(RunReport::new(Validity::Inconclusive(why), violations));
     }
-    // Followers detect the loss through their leases, because the previous leader still responds on
-    // links.
+    // Followers detect the loss of quorum only through their leases, because the previous leader
+    // still responds on its links.
     let outcome = without.outcome("loss known by all who are cut off", violations, &own);
     Ok(outcome.counted("forwards refused after the lease", refused, late.len()))
 }
@@ -151,8 +151,8 @@ impl Leaderless {
         })
         .await?;
         let mut seen = Self { known: since.elapsed(), connects: 0, violations: Vec::new() };
-        // The first node to detect the loss is briefly not ready, because the peers that it queried
-        // had not detected it yet.
+        // The first node to detect the loss of quorum is briefly not ready, because the peers that
+        // it queried have not detected the loss yet. Wait until all nodes are ready.
         wait_until("all nodes are ready endpoints", SPREAD_TIMEOUT, async || {
             for node in nodes {
                 is_endpoint(node).await?;

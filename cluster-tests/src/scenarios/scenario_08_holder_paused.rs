@@ -66,7 +66,8 @@ async fn run_once(testbed: &mut TestBed) -> anyhow::Result<RunReport> {
     }
     // Queue calls at the paused node. On resuming, it handles them with outdated routes.
     let by_sleeper = testbed.open_loop(slice::from_ref(&sleeper), &moving, AWAKE)?;
-    // The node may keep serving local callers unless it is configured to fence.
+    // Call through the paused node only if it is configured to fence. Otherwise it may keep serving
+    // local callers.
     if testbed.environment() == Environment::Fenced {
         testbed.background.call_through_home(&sleeper)?;
     }
@@ -85,7 +86,8 @@ async fn run_once(testbed: &mut TestBed) -> anyhow::Result<RunReport> {
     by_sleeper.ended().await;
 
     let mut violations = testbed.check(load).await;
-    // No device has a reason to move again.
+    // A device that opens another session after the node resumed must have lost its session to that
+    // node.
     let stolen = moving.iter().filter(|device| !testbed.back_after(&[(*device).clone()], woke_at).is_empty());
     violations.extend(stolen.map(|device| {
         Violation::of(
@@ -94,7 +96,8 @@ async fn run_once(testbed: &mut TestBed) -> anyhow::Result<RunReport> {
         )
     }));
     let calls = testbed.journal.calls();
-    // This includes the paused node's callers, whose connections survive the pause.
+    // Also check calls made through the paused node, because its callers' connections survive the
+    // pause.
     violations.extend(untyped(&calls, &moving, paused_at));
     violations.extend(disturbed(testbed, &elsewhere, &through, paused_at));
     let ended_later = |call: &CallRecord| call.ended.as_ref().is_some_and(|(at, _)| *at > paused_at);

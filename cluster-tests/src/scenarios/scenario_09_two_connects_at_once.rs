@@ -18,8 +18,9 @@ use crate::{
     wait_until,
 };
 
-/// The maximum delay of the second connect, as a multiple of a measured connect time. On both fast
-/// and busy machines, the loser is then admitted in some runs and not in others.
+/// The maximum delay of the second connect, as a multiple of a measured connect time. With this
+/// value, the losing connection gets a session in some runs and not in others, on both fast and
+/// busy machines.
 const MAX_APART: f64 = 2.0;
 
 pub(super) const SCENARIO: Scenario = Scenario {

@@ -18,7 +18,7 @@ pub(super) const SCENARIO: Scenario = Scenario {
     number: 12,
     event: "a voter's disk lost or damaged",
     environments: &[Environment::Loopback],
-    // Five of these runs wipe the whole disk.
+    // Half of these runs wipe the whole disk (see `DAMAGES`).
     valid_runs_wanted: 10,
     targets: &[],
     run_once: |testbed| run_once(testbed).boxed_local(),

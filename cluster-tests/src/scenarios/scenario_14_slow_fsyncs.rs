@@ -23,8 +23,9 @@ use crate::{
 /// How long the disk is slow: longer than a lease.
 const SLOW: Duration = Duration::from_secs(6);
 
-/// The target for a connect: four fsyncs plus a margin. A connect waits for the previous batch and
-/// its own, and each batch waits for the running fsync and its own.
+/// The target for a connect: four fsyncs plus a margin. A connect waits for two batches: the
+/// previous one and the one that contains it. Each batch waits for the fsync in progress and then
+/// for a new fsync.
 const CONNECT: Duration = Duration::from_millis(2_250);
 
 pub(super) const SCENARIO: Scenario = Scenario {

@@ -32,13 +32,15 @@ use crate::{
     testbed::{Environment, LoadPlan, TestBed},
 };
 
-/// The number of calls to each of the two devices. It is also their capacity, so the node writes
-/// until flow control blocks it, which takes three calls on an unread stream.
+/// The number of calls to each of the two devices, and also their capacity. The node therefore
+/// writes calls until flow control blocks it, which happens after three calls on a stream that is
+/// not read.
 const CALLS: u32 = 60;
 const PAYLOAD_BYTES: usize = 20_000;
 /// The delay between these calls, so that sending them does not slow down other calls.
 const PACE: Duration = Duration::from_millis(5);
-/// Longer than two heartbeats, after which the node has dropped the device that does not read.
+/// The timeout of calls to the two devices. It exceeds two heartbeats, after which the node has
+/// dropped the device that does not read.
 const TIMEOUT: prost_types::Duration = prost_types::Duration { seconds: 3, nanos: 0 };
 /// The baseline phase lasts as long as the failing calls, so that both phases have similar sample
 /// counts.
@@ -80,7 +82,8 @@ async fn run_once(testbed: &mut TestBed) -> anyhow::Result<RunReport> {
     let until = testbed.journal.now();
     let given_up = metric(&holder, LOST).await? - lost;
     drop(devices);
-    // Neither device detaches, so the node would keep their calls until they can no longer resume.
+    // Disconnect both devices explicitly. They never detach, so the node would otherwise keep their
+    // calls until the resume window ends.
     for device_id in names {
         let request = DisconnectDeviceRequest { device_id, ..Default::default() };
         let _gone_already = caller.api()?.registry.disconnect_device(request).await;

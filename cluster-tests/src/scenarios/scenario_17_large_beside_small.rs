@@ -28,7 +28,7 @@ use crate::{
 };
 
 const REPLY_BYTES: usize = 500_000;
-/// The number of callers that request large replies, followed by the number of long calls.
+/// `LARGE` callers request large replies, while `LONG` long calls are in flight.
 const LARGE: usize = 4;
 const LONG: usize = 50;
 /// The delay between one caller's large calls. It limits the total to about 50 MB/s, which leaves

@@ -17,9 +17,9 @@ use crate::{
 };
 
 const LONG_CALL: Duration = Duration::from_millis(3_000);
-/// The target for exiting: `drain_grace` (10 s on the test bed) plus at most 4 s, two for closing
-/// connections and two for trying to notify the cluster. `drain_grace` is reserved for calls in
-/// flight: by default it equals their deadline, so the other steps must not shorten it.
+/// The target for exiting: `drain_grace` (10 s on the test bed), plus 2 s for closing connections
+/// and 2 s for trying to notify the cluster. These two steps must not shorten `drain_grace`, which
+/// is reserved for calls in flight and by default equals their deadline.
 /// `docs/operating/membership.md` recommends that supervisors allow 15 s for these steps.
 const GRACE: Duration = Duration::from_millis(14_000);
 

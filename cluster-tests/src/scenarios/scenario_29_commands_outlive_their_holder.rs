@@ -18,8 +18,8 @@ use crate::{
     wait_until,
 };
 
-/// The duration of the commands that are running at the kill; longer than the devices take to
-/// reattach.
+/// The duration of the commands that are running when the holder is killed. It exceeds the time
+/// that the devices need to reattach.
 const LONG: Duration = Duration::from_millis(3_000);
 /// The number of commands queued per device before the kill, and again after it.
 const WAITING: usize = 5;

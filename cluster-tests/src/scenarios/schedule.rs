@@ -12,10 +12,10 @@ use crate::{results::RunStats, testbed::Environment};
 const ROUNDS: f64 = 4.0;
 /// The estimated duration of a scenario that has not run yet.
 const FIRST_RUN: Duration = Duration::from_secs(15);
-/// For scheduling, this many runs count as one valid run, so that a scenario whose fault has no
-/// effect does not starve the others.
+/// For scheduling, this many inconclusive runs count as one valid run, so that a scenario whose
+/// fault has no effect does not starve other scenarios.
 const INCONCLUSIVE_PER_VALID: u32 = 3;
-/// The remaining time required for an unhurried run.
+/// The remaining time required for a run with long fault durations.
 const UNHURRIED: Duration = Duration::from_secs(150);
 
 /// The next run.
@@ -24,8 +24,8 @@ pub struct NextRun<'a> {
     /// The scenario to run.
     pub scenario: &'a Scenario,
     pub environment: Environment,
-    /// Whether to use long fault durations. Set from the last required run on, if enough time
-    /// remains.
+    /// Whether to use long fault durations. Set for a scenario's last required run and all later
+    /// runs, if enough time remains.
     pub is_unhurried: bool,
 }
 

@@ -9,9 +9,9 @@ use super::{NodeUsage, Resource};
 const MEMORY_PERCENT: u64 = 15;
 /// Minimum memory tolerance, for small nodes in which allocator caches are a larger share.
 const MEMORY_BYTES: u64 = 24 << 20;
-/// Tolerance for peer connections, which are opened on demand and then stay open.
+/// Tolerance for open files. Peer connections are opened on demand and then stay open.
 const FILES: u64 = 8;
-/// Tolerance for the few tasks of each such connection.
+/// Tolerance for tasks. Each peer connection that is opened on demand adds a few.
 const TASKS: u64 = 32;
 /// Relative tolerance for the data directory. The log grows between snapshots, and sled reclaims
 /// space late.
@@ -40,8 +40,9 @@ impl Comparison {
     }
 }
 
-/// Compares a node's usage before and after a churn phase of length `churn`. A node that was
-/// restarted uses less. The heap is omitted if the node does not report it.
+/// Compares a node's usage before and after a churn phase of length `churn`. Only growth is
+/// limited, because a node that was restarted uses less than before. The heap is omitted if the
+/// node does not report it.
 pub fn compare(before: &NodeUsage, after: &NodeUsage, churn: Duration) -> Vec<Comparison> {
     let compared = |resource| {
         let (before, after_it) = (before.of(resource), after.of(resource));

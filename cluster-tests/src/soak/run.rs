@@ -63,7 +63,7 @@ impl Soak {
             seed,
             churn,
             warm_up: Duration::from_secs(300),
-            // Nodes remember idempotent calls for two minutes.
+            // Longer than the two minutes for which nodes retain idempotent calls.
             quiet: Duration::from_secs(150),
             history: WATCH_HISTORY,
             devices: 200,
@@ -80,7 +80,7 @@ impl Soak {
         Self {
             churn: Duration::from_secs(20),
             warm_up: Duration::from_secs(3),
-            // Gauges are refreshed every five seconds.
+            // Longer than the five seconds between refreshes of the nodes' gauges.
             quiet: Duration::from_secs(6),
             history: 1_000,
             devices: 40,

@@ -63,7 +63,8 @@ impl fmt::Display for Resource {
 
 const HEAP: &str = "process_heap_bytes";
 const TASKS: &str = "rollcall_runtime_tasks";
-/// The gauges of [`Resource::Pending`] besides those of calls. Without devices and callers, each is zero.
+/// The gauges that count towards [`Resource::Pending`], in addition to the gauges of pending calls.
+/// Without devices and callers, each is zero.
 const PENDING: [&str; 6] = [
     "rollcall_connections_waiting",
     "rollcall_device_sessions",
@@ -92,7 +93,7 @@ impl NodeUsage {
         let gauges = PENDING_CALLS.iter().chain(&PENDING);
         let heap = cfg!(feature = "jemalloc").then_some(&HEAP);
         for name in gauges.clone().chain(&[TASKS]).chain(heap) {
-            // A renamed gauge would otherwise silently read as zero.
+            // Check that the gauges exist, because a renamed gauge would silently read as zero.
             ensure!(
                 Series::of_page(&page).any(|series| series.name == *name),
                 "{} does not export the metric {name}",

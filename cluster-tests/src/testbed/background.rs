@@ -38,7 +38,7 @@ use crate::{
 const GROUP: &str = "plain";
 /// The default capacity of a [`crate::RawProfile`].
 const CAPACITY: usize = 1;
-/// Callers per device, which exceeds its capacity.
+/// Callers per device. There are more callers than the device has capacity for.
 const CALLERS: usize = 3;
 /// One in this many calls is idempotent and is sent through two nodes concurrently.
 const TWICE_ONE_IN: u64 = 3;
@@ -46,9 +46,10 @@ const TIMEOUT: prost_types::Duration = prost_types::Duration { seconds: 5, nanos
 /// How long a caller waits beyond the call's deadline. The gateway must respond before then.
 const CALLER_TIMEOUT: Duration = Duration::from_secs(5);
 const PACE: Duration = Duration::from_millis(50);
-/// The handler duration of late calls, which queue behind each other.
+/// The handler duration of the calls tracked in `Late`, which queue behind each other.
 const LATE_MS: u64 = 300;
-/// Longer than a node's isolation, so that calls queued there do not simply expire.
+/// The timeout of the calls tracked in `Late`. It outlasts a node's isolation, so that calls queued
+/// on that node do not simply expire.
 const LATE_TIMEOUT: prost_types::Duration = prost_types::Duration { seconds: 20, nanos: 0 };
 /// The time after which the origin has forwarded a call, if the device is attached.
 const ON_ITS_WAY: Duration = Duration::from_millis(200);
@@ -63,7 +64,7 @@ pub struct BackgroundTraffic {
     late: Mutex<Late>,
 }
 
-/// Late calls, which may stay pending for the duration of a fault.
+/// "Late" calls: background calls that may stay pending for the whole duration of a fault.
 #[derive(Debug, Default)]
 struct Late {
     /// Request ids of calls that were in flight to a stream when its device abandoned it.
@@ -89,8 +90,8 @@ impl BackgroundTraffic {
         let nodes: Vec<_> =
             nodes.iter().map(|node| Ok((node.clone(), node.api()?))).collect::<anyhow::Result<_>>()?;
         for device in &self.devices {
-            // Avoid the device's home node. It may not have detected that the device moved, and no
-            // other node could refuse its calls.
+            // Do not call through the device's home node. That node may not have detected that the
+            // device moved, and its local calls pass through no other node that could refuse them.
             let others = nodes.iter().filter(|(node, _)| node.name != device.home);
             let entry_points: Vec<_> = others.map(|(_, api)| api.clone()).collect();
             for first in 0..CALLERS {

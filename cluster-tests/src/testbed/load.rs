@@ -205,8 +205,8 @@ pub(super) async fn read_until(stop: Arc<AtomicBool>, api: Api, devices: Vec<Str
             let session = answer.into_inner().device.and_then(|device| device.session);
             journal.saw(device, from, Observation::Read(session.map(|session| session.epoch)));
         }
-        // Alternate between reading the node's current state, by which it routes, and requiring the
-        // highest index observed on any node.
+        // Alternate between two kinds of read: the node's current state, which it uses for routing,
+        // and a read that requires the highest index observed on any node.
         let is_first_round = (number / devices.len()).is_multiple_of(2);
         let min_index = if is_first_round { 0 } else { journal.newest_index() };
         // Nothing is recorded if the node is down or lagging.

@@ -17,7 +17,7 @@ use crate::{
 
 impl TestBed {
     /// Checks one replica against the model's invariants and the state after the previous run. One
-    /// suffices, because the replicas' hashes have already been compared.
+    /// replica suffices, because the replicas' hashes have already been compared.
     pub(super) async fn check_registry(&self) -> Vec<Violation> {
         let (node, state) = match self.registry().await {
             Ok(read) => read,

@@ -68,7 +68,8 @@ impl ClosedLoop {
         });
     }
 
-    /// Adds a caller that runs `call` with the numbers from 0, and waits for `delay` after each.
+    /// Adds a caller that runs `call(0)`, `call(1)` and so on, and waits for `delay` after each
+    /// call.
     pub fn spawn_fn<F>(&mut self, delay: Duration, call: impl FnMut(u64) -> F + Send + 'static)
     where
         F: Future<Output = anyhow::Result<()>> + Send,
@@ -76,7 +77,8 @@ impl ClosedLoop {
         self.spawn(FnCaller { call, number: 0, delay });
     }
 
-    /// Adds a task with a loop of its own, which must end once its argument becomes true.
+    /// Adds a task that runs its own loop. The task must exit once the stop flag passed to it is
+    /// set.
     pub fn spawn_task<F>(&mut self, task: impl FnOnce(Arc<AtomicBool>) -> F)
     where
         F: Future<Output = ()> + Send + 'static,

@@ -18,9 +18,9 @@ use tokio::{
     time::sleep,
 };
 
-/// The most bytes that are forwarded in one piece.
+/// The maximum number of bytes forwarded in one chunk.
 const BUFFER_BYTES: usize = 64 * 1024;
-/// Enough for a test that reconnects hundreds of devices concurrently.
+/// The listen backlog, large enough for a test that reconnects hundreds of devices concurrently.
 const BACKLOG: u32 = 1_024;
 
 /// How the proxy treats its connections.
@@ -28,13 +28,13 @@ const BACKLOG: u32 = 1_024;
 pub enum ProxyMode {
     /// Forwards bytes immediately.
     Forward,
-    /// Delays each piece of up to 64 KiB. Pieces stay in order, so their delays add up.
+    /// Delays each chunk of up to 64 KiB. Chunks stay in order, so their delays add up.
     Delay(Duration),
     /// Forwards at most `bytes` per `interval`, in each direction of each connection.
     Throttle {
-        /// From 1 to 64 KiB.
+        /// The chunk size, between 1 byte and 64 KiB.
         bytes: usize,
-        /// The delay of each piece.
+        /// The delay of each chunk.
         interval: Duration,
     },
     /// Keeps connections open and forwards nothing, like a host that has lost its network.
@@ -52,7 +52,8 @@ pub struct ProxyOptions {
     pub source: Option<Ipv4Addr>,
     /// Sent to the server at the start of each connection, such as a PROXY protocol header.
     pub header: Vec<u8>,
-    /// The receive buffer for clients. With a small one, a stall soon blocks the client's writes.
+    /// The receive buffer size of client connections. With a small buffer, a stall soon blocks the
+    /// client's writes.
     pub recv_buffer_bytes: Option<u32>,
 }
 
@@ -124,7 +125,8 @@ async fn accept(
     }
 }
 
-/// Serves one connection, until both sides have closed it, one has failed, or it is reset.
+/// Serves one connection until both sides have closed it, either side fails, or the proxy resets
+/// it.
 async fn serve(
     mut client: TcpStream,
     server: SocketAddr,

@@ -23,7 +23,8 @@ pub async fn connect(address: &str, path: &str, headers: &str) -> anyhow::Result
          sec-websocket-version: 13\r\nsec-websocket-key: dGhlIHNhbXBsZSBub25jZQ==\r\n{headers}\r\n"
     );
     stream.write_all(request.as_bytes()).await?;
-    // One byte at a time, because the first message may follow the head in the same segment.
+    // Read one byte at a time, because the first message may follow the response head in the same
+    // TCP segment.
     let mut head = Vec::new();
     while !head.ends_with(b"\r\n\r\n") {
         head.push(stream.read_u8().await.context("no response to the WebSocket handshake")?);

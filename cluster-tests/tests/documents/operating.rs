@@ -62,7 +62,7 @@ async fn runbooks_recover_node_after_disk_loss() -> anyhow::Result<()> {
     let cluster = Cluster::start(3).await?;
     let (lost, scratch) = (cluster.node("n3")?, Scratch::new("runbooks")?);
     let mut runbooks = to_run(OPERATING, &[WITHOUT_N3])?;
-    // Several runbooks use the same command.
+    // Run each command only once, although several runbooks contain it.
     runbooks.dedup_by(|one, another| one.0.text == another.0.text);
     for (number, (block, how)) in runbooks.into_iter().enumerate() {
         lost.kill9()?;
@@ -116,7 +116,8 @@ async fn documented_kubernetes_commands_succeed_in_order() -> anyhow::Result<()>
         cluster.node(removed)?.ended(HEAL_TIMEOUT).await?;
     }
 
-    // The first pod's volume holds a staged restore. Restart all pods, the others with empty volumes.
+    // The first pod's volume holds a staged restore. Restart all pods, with empty volumes for every
+    // pod but the first.
     let (founder, other) = (cluster.node("n1")?, cluster.node("n2")?);
     let former = founder.api()?.cluster().await?.cluster_id;
     founder.kill9()?;

@@ -59,7 +59,7 @@ pub(crate) async fn run(block: &Block, how: &str, meaning: &Meaning, folder: &Pa
     let (log, answers) = (folder.join("output"), folder.join("answers"));
     fs::write(&answers, "yes\n")?;
     let output = File::create(&log)?;
-    // Use a file, because a background process would keep a pipe open.
+    // Capture the output in a file, because a background process would keep a pipe open.
     command.current_dir(folder).env("PATH", path).process_group(0).kill_on_drop(true);
     command.stdin(File::open(answers)?).stdout(output.try_clone()?).stderr(output);
     let mut child = command.spawn().with_context(|| place.clone())?;

@@ -55,7 +55,7 @@ fn substitutions(output: &str, base: u16) -> anyhow::Result<Meaning> {
         kill.with_context(|| format!("no `kill -9` command in the output of `rollcall dev`:\n{output}"))?;
     let mut meaning = Meaning::from([
         ("kill -9 N2_PID".to_owned(), kill.trim().to_owned()),
-        // This entry also sets `ROLLCALL_ADDR`.
+        // This substitution also applies to the value of `ROLLCALL_ADDR`.
         ("http://127.0.0.1:7400".to_owned(), format!("http://127.0.0.1:{base}")),
     ]);
     for offset in [1, 10, 11, 20, 21] {

@@ -1,7 +1,7 @@
 //! Reads the corpora of `cluster-tests/fuzz`, which has one directory per target.
 //!
-//! Seeds have descriptive file names, and the fuzzer found the other files. Every run of the smoke
-//! test replays all of them.
+//! Seeds have descriptive file names. All other files are inputs that the fuzzer found. Every run
+//! of the smoke test replays both kinds.
 
 use std::{collections::BTreeMap, fs, path::PathBuf};
 

@@ -43,8 +43,8 @@ fn times(tries: usize) -> usize {
     if std::env::var_os("ROLLCALL_LONG").is_some() { 5 * tries } else { tries }
 }
 
-/// Methods that are destructive by design. A cluster trusts its members, which write the log and
-/// the access rules, and an operator may stop a node.
+/// Methods that are not fuzzed, because they are destructive by design. A cluster trusts its
+/// members, which write the log and the access rules, and an operator may stop a node.
 const MEANT: [&str; 4] = [
     "/rollcall.peer.v1.RaftService/",
     "/rollcall.peer.v1.MembershipService/Propose",

@@ -48,7 +48,7 @@ pub(crate) struct Options {
 /// Delay before reconnecting after a failed connection attempt.
 const RETRY_DELAY: Duration = Duration::from_millis(50);
 
-/// Attacks until the parent sends a line, then reports the attack's rate (or the number of
+/// Attacks until the parent sends a line on stdin. Then reports the attack's rate (or the number of
 /// half-open connections) and waits for the parent to exit.
 pub(crate) async fn serve(options: Options) -> anyhow::Result<()> {
     let mut commands = commands();

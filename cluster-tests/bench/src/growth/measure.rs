@@ -86,7 +86,7 @@ pub(super) async fn measure(size: Size, connected_percent: u64) -> anyhow::Resul
     last.kill9()?;
     let restart = start_and_wait(last, size.devices).await?;
     last.kill9()?;
-    // If the killed node was the leader, the others must first elect a new one.
+    // If the killed node was the leader, the remaining nodes must first elect a new leader.
     cluster.leader(HEAL_TIMEOUT).await?;
     run_cli(&cluster.nodes[0], &["nodes", "remove", &last.name]).await?;
     last.wipe()?;

@@ -27,9 +27,9 @@ pub(super) struct Load {
     stop: tokio_util::sync::CancellationToken,
 }
 
-/// Timeout of a signature call.
+/// Timeout of a signature call: a short call with a small payload.
 const SIGNATURE_TIMEOUT: Duration = Duration::from_secs(2);
-/// Timeout of a business call, whose handler runs for 20 s.
+/// Timeout of a business call: a long call whose handler runs for 20 s.
 const BUSINESS_TIMEOUT: Duration = Duration::from_secs(30);
 /// Grace period after a call's deadline before its result counts as late.
 const SLACK: Duration = Duration::from_millis(500);

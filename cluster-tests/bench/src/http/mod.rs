@@ -1,8 +1,8 @@
 //! `bench http`: measures the throughput of plain HTTP calls on three nodes. The goal for a device
 //! on the same node is 60% of the rate of a bare hyper echo server.
 //!
-//! Each caller has a dedicated connection, so calls reach a device's stream one at a time. The
-//! stream therefore yields before it writes a single call
+//! Each caller has a dedicated connection, so calls reach a device's stream one at a time. To batch
+//! them, the stream yields to other tasks before it writes a single call
 //! (`node/server/src/api/grpc/device/stream.rs`). Running the stream in a separate task improved
 //! throughput less.
 

@@ -84,8 +84,8 @@ async fn stop_the_clock() -> anyhow::Result<mpsc::Sender<()>> {
     let (hold, held) = mpsc::channel();
     spawn_blocking(move || held.recv());
     tokio::time::pause();
-    // Leases use a separate clock. Let them expire here rather than during a measurement. The nodes
-    // are configured to serve without them.
+    // Leases use a clock that is not paused. Wait for them to expire now, so that the expiry does
+    // not fall into a measurement. The nodes are configured to serve without a lease.
     spawn_blocking(|| std::thread::sleep(LEASE_TTL)).await?;
     Ok(hold)
 }

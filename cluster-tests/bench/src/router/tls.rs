@@ -65,8 +65,8 @@ pub(super) async fn measure(setup: &Setup, report: &mut Report) -> anyhow::Resul
     Ok(())
 }
 
-/// Returns the nodes' CPU seconds per second over `window`. It skips the warm-up of a load that
-/// starts at the same time.
+/// Returns the nodes' average CPU usage over `window`, in cores. Waits for `WARM_UP` first, to
+/// exclude the warm-up of the load that runs concurrently.
 async fn used(nodes: &[Arc<Node>], window: Duration) -> anyhow::Result<f64> {
     sleep(WARM_UP).await;
     let (before, begun) = (processor::seconds(nodes)?, Instant::now());

@@ -11,7 +11,7 @@ use super::{
 
 /// Raft heartbeats per second to each follower.
 const HEARTBEATS: f64 = 10.0;
-/// Number of voters per log. Only voters can lead.
+/// Number of voters per Raft log. Only a voter can become the leader.
 const VOTERS: f64 = 5.0;
 /// Number of zones. In a partially replicated design, each row is stored on one node per zone.
 const ZONES: usize = 3;

@@ -196,7 +196,7 @@ impl Device {
         let since = match connected.phase {
             Phase::Handshake => None,
             Phase::Attaching(since) => Some(since),
-            // The node may register the session again.
+            // Record a possible open, because the node may still register the session again.
             Phase::Attached { .. } => self.newest.as_ref().map(|(_, since)| *since),
         };
         if let Some(since) = since {
@@ -333,7 +333,8 @@ impl Device {
         if let Some(finished) =
             self.finished.iter().find(|finished| finished.received.is_named_by(cancel, connection))
         {
-            // The cancel arrived after the call had finished.
+            // The cancellation arrived after the call had finished, so the device discards the
+            // call.
             return context.journal.forgotten(finished.received.execution);
         }
         let is_named_by = |running: &RunningCall| running.received.is_named_by(cancel, connection);

@@ -259,7 +259,7 @@ impl Core {
         }
     }
 
-    /// Ends all streams of a machine, and drops most of its packets.
+    /// Ends all streams of a crashed machine, and drops their packets in flight except for resets.
     pub(super) fn crashed(&mut self, machine: usize, kind: CrashKind) {
         self.listening[machine] = None;
         let of: Vec<u64> = self

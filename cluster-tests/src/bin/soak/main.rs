@@ -53,7 +53,7 @@ async fn soak(cli: Cli) -> anyhow::Result<ExitCode> {
     };
     let churn = Duration::try_from_secs_f64(cli.minutes * 60.0).context("invalid value for --minutes")?;
     eprintln!("seed {seed}; progress goes to {}", cli.progress.display());
-    // Take no cluster slot, so that tests can still use both.
+    // Do not acquire a cluster slot, so that concurrent tests can still use all slots.
     let soaked = Soak::lasting(churn, seed, cli.progress).run(cluster_plan().beside_another()).await?;
     println!("{}", report(&soaked));
     if let (Some(file), Some(from)) = (&cli.results, &from) {

@@ -29,7 +29,8 @@ pub(in crate::soak) async fn restart_node(
     cluster.settled(TIMEOUT).await?;
     for node in &targets.nodes {
         let asked = node.api()?.cluster.rebalance_node(RebalanceNodeRequest::default()).await;
-        // An overloaded node may refuse.
+        // Count zero moved devices if the node refuses the request, which an overloaded node may
+        // do.
         targets.tally.add_many(ChurnEvent::Moved, asked.map_or(0, |answer| answer.into_inner().asked));
     }
     Ok(())

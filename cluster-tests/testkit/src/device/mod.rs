@@ -41,7 +41,7 @@ pub struct RawDevice {
     welcome: Welcome,
 }
 
-/// The result that returns the payload of `call`.
+/// Returns a result that echoes the payload of `call`.
 pub fn echo(call: Call) -> CallResult {
     CallResult {
         tag: call.tag,
@@ -177,7 +177,7 @@ impl RawDevice {
 
     /// Ends the stream, and with it all its sessions. Waits until the node has ended it too.
     pub async fn leave(self) {
-        // An unresponsive node will notice the closed connection later.
+        // Ignore a timeout: an unresponsive node detects the closed connection later.
         let _ = timeout(RECV_TIMEOUT, self.transport.close()).await;
     }
 
@@ -192,7 +192,7 @@ impl RawDevice {
         while let Some(AttachResponse { slot, frame }) = self.transport.next().await? {
             match frame.ok_or_else(|| Status::internal("received a frame of an unknown type"))? {
                 Down::Ping(ping) => {
-                    // Even if the pong cannot be sent, frames may be left to read.
+                    // Ignore a failure to send the pong, because there may still be frames to read.
                     let _ = self.send(0, Up::Pong(Pong { number: ping.number }));
                 }
                 frame => return Ok(Some((slot, frame))),
@@ -231,7 +231,7 @@ impl RawDevice {
         up.send(message).context("the connection is closed")
     }
 
-    /// Returns the next WebSocket message as it is, without replying to a ping frame in it.
+    /// Returns the next raw WebSocket message. Does not reply if the message contains a ping frame.
     pub async fn recv_message(&mut self) -> anyhow::Result<Message> {
         let Transport::WebSocket { down, .. } = &mut self.transport else { bail!("not a WebSocket") };
         let message = timeout(RECV_TIMEOUT, down.next()).await.context("received no message")?;

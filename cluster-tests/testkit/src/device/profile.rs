@@ -14,14 +14,14 @@ pub struct RawProfile {
     pub instance: u64,
     /// Must increase with each attach of an instance.
     pub attach_number: u64,
-    /// The most concurrent calls.
+    /// The maximum number of concurrent calls.
     pub capacity: u32,
     /// The fields that describe the previous session, if there was one.
     pub previous: Attach,
 }
 
 impl RawProfile {
-    /// The first attach of a new instance, with a capacity of 1.
+    /// Creates the profile for the first attach of a new instance, with a capacity of 1.
     pub fn new(device_id: &str, group: &str) -> Self {
         Self {
             device_id: device_id.into(),
@@ -33,7 +33,8 @@ impl RawProfile {
         }
     }
 
-    /// The next attach, which resumes the session `attached` and reports no running calls.
+    /// Returns the profile for the next attach, which resumes the session `attached` and reports no
+    /// running calls.
     #[must_use]
     pub fn returning(mut self, attached: &Attached) -> Self {
         self.attach_number += 1;

@@ -21,7 +21,8 @@ use super::{ATTACH_PATH, SUBPROTOCOL};
 use crate::websocket::{self, WebSocket};
 
 const CONNECT_TIMEOUT: Duration = Duration::from_secs(5);
-/// Above every limit of a node, so that a test hits the node's limit and not the client's.
+/// The client's message size limit. It exceeds every limit of a node, so that tests reach the
+/// node's limit first.
 const MAX_MESSAGE_BYTES: usize = 256 * 1024 * 1024;
 
 /// Outgoing frames are queued without a bound, so that a test can send any number of frames before
@@ -79,7 +80,7 @@ impl Transport {
         let (up, messages) = mpsc::unbounded_channel();
         let mut writer = JoinSet::new();
         writer.spawn(async move {
-            // After an error, the next send fails.
+            // Ignore a write error here. The test observes it when its next send fails.
             let _ = UnboundedReceiverStream::new(messages).map(Ok).forward(sink).await;
         });
         Self::WebSocket { up, down, writer }

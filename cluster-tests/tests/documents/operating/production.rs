@@ -18,14 +18,14 @@ use crate::{
 };
 
 pub(super) const ON_THREE_MACHINES: &str = "on three machines";
-/// Like the previous marker, but the CA signs the CSRs after the block has run.
+/// Like `ON_THREE_MACHINES`, but the CA signs the CSRs after the block has run.
 pub(super) const THEN_THE_CA_SIGNS: &str = "on three machines, then the CA signs";
 
 const PAGES: [&str; 2] = ["docs/operating/production.md", "docs/operating/upgrades.md"];
 const MACHINES: [(&str, &str); 3] =
     [("n1.example.com", "127.0.0.11"), ("n2.example.com", "127.0.0.12"), ("n3.example.com", "127.0.0.13")];
 
-/// Runs after the pages, and checks what they promise about the cluster.
+/// A script that runs after the pages' commands, and checks that the cluster behaves as documented.
 const CHECKS: &str = r#"
 status() { curl -s -o /dev/null -w '%{http_code}' --cacert ca.pem -X POST "$@"; }
 groups=https://$N1:7400/v1/groups
@@ -46,7 +46,8 @@ async fn production_guide_builds_secured_upgradable_cluster() -> anyhow::Result<
         not_run("the production guide needs OpenSSL 3 and curl");
         return Ok(());
     }
-    // Only reserves ports. All three machines use those of the first node, on their own address.
+    // This cluster is never started and only reserves ports. All three machines use the first
+    // node's ports, each on a different address.
     let reserved = ClusterPlan::of(1).prepare().await?;
     let ports = reserved.nodes[0].addresses;
     let scratch = Scratch::new("production")?;
@@ -79,7 +80,8 @@ async fn unit_file_passes_systemd_analyze() -> anyhow::Result<()> {
     let path = scratch.path().join("rollcall.service");
     fs::write(&path, unit)?;
     let output = Command::new(analyze).arg("verify").arg(&path).output().await?;
-    // Unknown keys and invalid values are only warnings, which do not affect the exit code.
+    // Check the output too, because unknown keys and invalid values are only warnings that do not
+    // affect the exit code.
     let report = String::from_utf8_lossy(&output.stderr);
     ensure!(output.status.success() && !report.contains("rollcall.service"), "{report}");
     scratch.discard()

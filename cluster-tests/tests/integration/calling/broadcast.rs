@@ -177,7 +177,7 @@ async fn broadcast_respects_rate_limit() -> anyhow::Result<()> {
     let request = BroadcastRequest { rate_per_second: 20, ..to_group("paced", "echo", "") };
     let (_, summary) = broadcast(&cluster.nodes[0], request).await?;
     let total = Duration::try_from(summary.total.context("summary has no total duration")?)?;
-    // Eleven intervals of 50 ms, minus a tolerance of 10 ms.
+    // Twelve calls at 20 per second take eleven intervals of 50 ms. Allow a tolerance of 10 ms.
     ensure!(summary.answered == 12 && total >= Duration::from_millis(540), "{summary:?}");
     cluster.finish().await
 }

@@ -110,9 +110,8 @@ async fn limit(node: &Node, group: &str, default_ms: Option<u64>, max_ms: Option
     Ok(())
 }
 
-/// Returns the remaining time that `device` receives with `request`. The device replies
-/// immediately, but on a loaded machine the call can expire before delivery or before the reply,
-/// and is then repeated.
+/// Returns the remaining time that `device` receives with `request`. Retries if the call expires,
+/// which can happen on a loaded machine even though the device replies immediately.
 async fn time_given(node: &Node, device: &mut RawDevice, request: InvokeRequest) -> anyhow::Result<Duration> {
     loop {
         let asked = node.start_call(request.clone())?;
@@ -193,8 +192,8 @@ async fn call_that_expires_in_queue_is_never_delivered() -> anyhow::Result<()> {
         let waiting = InvokeRequest { timeout: millis(300), ..call("queued", "echo") };
         let (late, _) = refused(through, waiting).await?;
         ensure!(late.code == Code::DeadlineExceeded && late.reason == "DEADLINE", "{late:?}");
-        // On a loaded machine, an origin other than the holder may receive the call's stage too
-        // late.
+        // Require the stage only if the origin is the holder. On a loaded machine, another origin
+        // may receive the holder's stage report after the deadline.
         let said = late.outcome == "NOT_EXECUTED" && late.metadata["stage"] == "queue";
         ensure!(said || through.name != holder.name, "{late:?}");
         device.send(1, result_of(&given))?;

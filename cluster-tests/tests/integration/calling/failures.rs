@@ -143,8 +143,8 @@ async fn exceed_a_deadline() -> anyhow::Result<()> {
         let refused = refusal(node.api()?.call(slow).await)?;
         let took = begun.elapsed();
         ensure!(refused.brief() == (Code::DeadlineExceeded, "DEADLINE", "UNKNOWN"), "{refused:?}");
-        // On a loaded machine, an origin other than the holder may receive the call's stage too
-        // late.
+        // If the origin is not the holder, also accept `forward`. On a loaded machine, the holder's
+        // stage report may arrive too late.
         let stages = if node.name == "n1" { &["device"][..] } else { &["device", "forward"] };
         ensure!(refused.metadata.get("stage").is_some_and(|stage| stages.contains(&&**stage)), "{refused:?}");
         ensure!(

@@ -174,8 +174,8 @@ async fn handler_running_past_ttl_can_be_cancelled() -> anyhow::Result<()> {
     let commands = CommandClient::of(&cluster.nodes[0])?;
     let request = || SendCommandRequest { ttl: millis(3_000), ..sleep("late", 600_000, 3_600_000, 1) };
     let running = commands.store(request()).await?;
-    // The device has a capacity of one, so the second command waits. Its expiry shows that the
-    // `ttl` has passed.
+    // Send a second command, which waits because the device has a capacity of one. When it expires,
+    // the `ttl` of the running command has passed too.
     commands.until(&commands.store(request()).await?, CommandState::Expired).await?;
     ensure!(commands.get(&running).await?.state() == CommandState::Running);
     commands.cancel(&running).await?;

@@ -1,5 +1,5 @@
 //! Tests a node that is paused until its lease expires. Devices that moved stay on their new node,
-//! and the others do not have to reconnect.
+//! and devices that stayed do not have to reconnect.
 
 use std::{fs, time::Duration};
 
@@ -143,7 +143,8 @@ async fn pause_fences_node_only_after_lease_expires() -> anyhow::Result<()> {
     let (_, before) = device.attached(SPREAD_TIMEOUT).await?;
     cluster.caught_up(SPREAD_TIMEOUT).await?;
     for length in WITHIN_A_LEASE {
-        // A link that went silent accepts no calls until the next heartbeat.
+        // Wait for the link to recover. After a pause, it accepts no calls until the next
+        // heartbeat.
         let again = "calls reach the node that slept";
         wait_until(again, HEAL_TIMEOUT, async || awake.api()?.echo("lapse", "sleeps").await).await?;
         let api = awake.api()?;

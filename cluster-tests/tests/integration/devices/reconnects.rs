@@ -119,7 +119,8 @@ async fn calls_survive_device_moving_to_another_node() -> anyhow::Result<()> {
 
 #[tokio::test(flavor = "multi_thread")]
 async fn agent_detects_half_open_connection_and_fails_over() -> anyhow::Result<()> {
-    // The agent first retries its last working node, which would use up most of the usual window.
+    // Use a long resume window. The agent first retries its last working node, which would use up
+    // most of the usual window.
     let cluster = with_window("60s").start().await?;
     let proxy = Proxy::to(cluster.nodes[1].device_socket())?;
     let device = device(&cluster, "stalled", &[proxy.url(), cluster.nodes[2].device_url()]).await?;
@@ -340,7 +341,7 @@ async fn stolen_token_cannot_resume_session() -> anyhow::Result<()> {
         RawProfile { instance: victim.instance.wrapping_add(1), ..victim.clone() }.returning(&session);
     let (claimed, stolen) = RawDevice::attached(&url, &thief.finished(&taken.token)).await?;
     ensure!(!stolen.resumed && stolen.epoch > session.epoch, "{stolen:?}");
-    // The reply that the caller expects.
+    // Forge the reply that the caller expects.
     let payload = taken.payload.clone();
     let forged = CallResult {
         tag: 0,

@@ -236,7 +236,8 @@ async fn repeatedly_restarting_device_is_always_admitted() -> anyhow::Result<()>
     for node in &cluster.nodes[..2] {
         proxies.push(Proxy::to(node.device_socket())?);
     }
-    // The eighth consecutive takeover would lock the other device out for more than 30 seconds.
+    // Restart eight times. If the restarts were damped as takeovers between two devices, the eighth
+    // would cause a lockout of more than 30 seconds.
     let mut dead = Vec::new();
     for life in 0..8 {
         let way = &proxies[life % 2];

@@ -102,7 +102,8 @@ async fn disconnects_are_published_when_node_and_successor_both_fail() -> anyhow
     let cluster = Cluster::start(5).await?;
     let mut nodes = cluster.nodes[0].api()?.nodes().await?;
     nodes.sort_by_key(|node| node.node_id);
-    // The two nodes with the lowest IDs are each other's successor.
+    // A lost node's successor publishes its disconnect events. Fail the two nodes with the lowest
+    // IDs, because they are each other's successor.
     let lost = [cluster.node(&nodes[0].name)?, cluster.node(&nodes[1].name)?];
     let mut devices = Vec::new();
     for node in &lost {

@@ -83,8 +83,9 @@ async fn remote_subscribers_receive_events_once_in_order() -> anyhow::Result<()>
 #[tokio::test(flavor = "multi_thread")]
 async fn queue_distributes_events_among_subscribers_across_nodes() -> anyhow::Result<()> {
     const EVENTS: usize = 300;
-    /// Slightly less than a third, because the round robin restarts whenever a subscription ends,
-    /// including those of the previous test.
+    /// The minimum number of events per subscriber. It is slightly less than a third, because the
+    /// round robin restarts whenever a subscription ends, including subscriptions of the previous
+    /// test.
     const SHARE: usize = 90;
     let cluster = CLUSTER.acquire().await?;
     let [n1, n2, n3] = three(&cluster)?;

@@ -174,7 +174,7 @@ async fn batches_are_signed_and_retried_until_accepted() -> anyhow::Result<()> {
 
     let device = DeviceBuilder::new("front", GROUP).attach(&[n2.device_url()]).await?;
     device.emit("other", "not wanted".to_owned())?;
-    // The nodes apply the policy after a short delay.
+    // Emit until an event is posted, because the nodes apply the policy after a short delay.
     let first = loop {
         device.emit("door", "first".to_owned())?;
         if let Ok(posted) = receiver.posted.try_recv() {
@@ -320,7 +320,7 @@ async fn corrected_webhook_receives_pending_events_once_in_acceptable_batches() 
     emitted[..20].iter().try_for_each(|payload| device.emit("door", payload.clone()))?;
     let failed = old.next().await?;
     ensure!(failed.header("authorization").is_empty(), "{failed:?}");
-    // These wait behind the batch that is retried.
+    // These events queue behind the batch that is being retried.
     emitted[20..].iter().try_for_each(|payload| device.emit("door", payload.clone()))?;
 
     new.answers.lock().push_back(StatusCode::PAYLOAD_TOO_LARGE);

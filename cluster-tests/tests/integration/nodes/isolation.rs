@@ -46,8 +46,8 @@ async fn serves(isolation: &str, own: Served, forwarded: Served) -> anyhow::Resu
     cluster.finish().await
 }
 
-/// Waits until the metric reports the lease as held. The metric lags, so an earlier zero would not
-/// indicate a lapse.
+/// Waits until the metric reports the lease as held. The metric lags, so without this wait a zero
+/// could mean that it has not been updated yet rather than that the lease has expired.
 async fn lease_held(holder: &Node) -> anyhow::Result<()> {
     wait_until("the metric reports the holder's lease as held", HEAL_TIMEOUT, async || {
         let left = lease_left(holder).await?;

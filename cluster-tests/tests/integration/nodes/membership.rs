@@ -368,7 +368,8 @@ async fn restore_old_disks() -> anyhow::Result<()> {
     let (leader, set_back, other) = cluster.leader_and_two_others().await?;
     let copies = cluster.scratch().folder("copies")?;
 
-    // Copy the disk during the node's current run, so that only a short log reveals the rollback.
+    // Copy the disk without restarting the node. The copy then has the current start count, so only
+    // its shorter log reveals the rollback.
     set_back.pause()?;
     set_back.copy_disk(&copies.join("within"))?;
     set_back.resume()?;

@@ -229,8 +229,8 @@ async fn stale_close_from_resumed_node_is_ignored() -> anyhow::Result<()> {
         let new = DeviceBuilder::new(&device_id, "movable").attach(&[awake.device_url()]).await?;
         let (_, epoch) = new.attached(SPREAD_TIMEOUT).await?;
         ensure!(epoch > first.epoch, "epoch {epoch} should be greater than {}", first.epoch);
-        // When it resumes, the node first reads the detach of the old session, before it has
-        // applied the new one.
+        // When the node resumes, it reads the old session's detach before it has applied the new
+        // session.
         old.send(1, Up::Detach(Detach { reason: "over".into() }))?;
         sleeper.resume()?;
         cluster.caught_up(SPREAD_TIMEOUT).await?;

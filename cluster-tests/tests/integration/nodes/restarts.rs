@@ -11,8 +11,8 @@ use rollcall_cluster_tests::{
 use rollcall_proto::api::ListDevicesRequest;
 use tokio::task::JoinSet;
 
-/// The number of connections that attach devices concurrently, and of devices per connection (at
-/// most 1,024).
+/// `CONNECTIONS` connections attach devices concurrently, with `SLOTS` devices each. A node accepts
+/// at most 1,024 devices per connection.
 const CONNECTIONS: usize = 10;
 const SLOTS: usize = 1_000;
 
@@ -107,8 +107,8 @@ async fn acknowledged_attaches_survive_crash_of_all_nodes() -> anyhow::Result<()
         }
     });
     let opened = try_join_all(opening).await?;
-    // Killing a process does not discard the kernel's page cache. The mutation that skips fsync
-    // covers durability on disk.
+    // Killing a process does not discard the kernel's page cache, so this does not test fsync. The
+    // mutation test that skips fsync does.
     cluster.nodes.iter().try_for_each(|node| node.kill9())?;
     let opened = opened.into_iter().flat_map(|(_, profiles)| profiles);
     let acknowledged: BTreeSet<_> = opened.map(|profile| profile.device_id).collect();

@@ -14,7 +14,7 @@ async fn resource_usage_does_not_grow_under_churn() -> anyhow::Result<()> {
     let soaked = Soak::brief(seed, scratch.path().join("progress.tsv")).run(cluster_plan()).await?;
     eprintln!("{}", report(&soaked));
     ensure!(soaked.grown().is_empty(), "{}", soaked.verdict());
-    // Short-lived devices may spread evenly on their own, so none may have been moved.
+    // Do not require `Moved` events. Short-lived devices may spread evenly without rebalancing.
     let missing: Vec<_> = soaked.missing().into_iter().filter(|what| *what != ChurnEvent::Moved).collect();
     ensure!(missing.is_empty(), "churn events never occurred: {missing:?}");
     scratch.discard()

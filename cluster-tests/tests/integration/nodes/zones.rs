@@ -37,7 +37,8 @@ async fn voters_span_zones_and_calls_prefer_local_zone() -> anyhow::Result<()> {
     ensure!(listed.stdout.lines().next().is_some_and(|header| header.contains("ZONE")), "{listed:?}");
 
     let near = DeviceBuilder::new("near", "zoned").attach(&[two.device_url()]).await?;
-    // The zone contains half of the nodes and half of the devices.
+    // Attach a second device in another zone. The caller's zone then has half of the nodes and half
+    // of the devices.
     let far = DeviceBuilder::new("far", "zoned").attach(&[four.device_url()]).await?;
     let api = one.api()?;
     wait_until("calls through n1 stay in its zone", SPREAD_TIMEOUT, async || {

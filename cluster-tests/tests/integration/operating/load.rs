@@ -72,8 +72,8 @@ async fn simulated_devices_reply_and_reconnect() -> anyhow::Result<()> {
     let report = cluster.nodes[0].cli(&[&bench[..], &devices, &servers, &["--html", &page]].concat()).await?;
     let json = report.json()?;
     let (summary, simulated) = (&json["summary"], &json["devices"]);
-    // A loaded machine may send some calls too late. No call may reach a node before the devices
-    // are in its registry.
+    // Require only half of the calls to succeed, because a loaded machine may send some too late.
+    // No call may reach a node before the devices are in that node's registry.
     ensure!(summary["calls"] == 2_200 && summary["answered"].as_u64() > Some(1_100), "{summary}");
     ensure!(!json["calls"]["failures"].to_string().contains("NO_DEVICE"), "{json}");
     ensure!(

@@ -94,7 +94,7 @@ async fn denial_does_not_reveal_whether_the_target_exists() -> anyhow::Result<()
     let removed =
         api.cluster.clone().remove_node(rollcall_proto::api::RemoveNodeRequest { name: "n1".into() }).await;
     refused(&removed.map(drop), Code::PermissionDenied).context("removing a node should be denied")?;
-    // Operators have this permission, and the audit log records the request.
+    // Operators may list and create devices, and the audit log records the creation.
     secured.cluster.nodes[0].api()?.registry.clone().list_devices(ListDevicesRequest::default()).await?;
     let create = CreateDeviceRequest { device_id: "theirs".into(), ..Default::default() };
     secured.cluster.nodes[0].api()?.registry.clone().create_device(create).await?;

@@ -108,8 +108,8 @@ async fn continuation_flood_closes_the_connection() -> anyhow::Result<()> {
 
 #[tokio::test(flavor = "multi_thread")]
 async fn ping_and_settings_floods_are_tolerated() -> anyhow::Result<()> {
-    // The HTTP/2 library has no limit for these frames. It acknowledges each before reading more,
-    // so they cost the sender as much as the node.
+    // The HTTP/2 library has no limit for PING and SETTINGS frames. It acknowledges each frame
+    // before reading more, so a flood costs the sender as much as the node.
     attack("flood", async |port| {
         for flood in [frame(Kind::Ping, 0, 0, &[7; 8]), frame(Kind::Settings, 0, 0, &[])] {
             let mut raw = RawHttp2::handshake(port).await?;
@@ -159,7 +159,7 @@ async fn oversized_frames_and_messages_are_refused() -> anyhow::Result<()> {
 
 #[tokio::test(flavor = "multi_thread")]
 async fn slow_writers_and_slow_readers_are_disconnected() -> anyhow::Result<()> {
-    // Run both concurrently, because both wait for timeouts.
+    // Run the two attacks concurrently, because each mostly waits for timeouts.
     tokio::try_join!(says_nothing(), takes_nothing()).map(drop)
 }
 
@@ -192,7 +192,7 @@ async fn takes_nothing() -> anyhow::Result<()> {
     let (node, background) = (&cluster.nodes[0], BackgroundCaller::begin(&cluster, "greedy").await?);
     let mut greedy = TcpStream::connect(("127.0.0.1", node.addresses.http)).await?;
     let question = b"GET /metrics HTTP/1.1\r\nhost: here\r\n\r\n".repeat(100);
-    // Write until the node stops reading too.
+    // Send requests without reading the responses, until the node stops reading.
     while let Ok(asked) = timeout(Duration::from_secs(2), greedy.write_all(&question)).await {
         asked.context("connection closed before the node stopped reading")?;
     }

@@ -36,8 +36,8 @@ fn keep_calling(cluster: &Cluster, access: &Access) -> anyhow::Result<ClosedLoop
 }
 
 /// Waits until every node has reloaded its certificates `time` times. Sends SIGHUP to the first
-/// node, or to all nodes if `all_are_told` is set because there is no time to wait for their
-/// periodic check.
+/// node, while the other nodes reload at their periodic check. If `all_are_told` is set, sends
+/// SIGHUP to all nodes to avoid that delay.
 async fn taken_over(cluster: &Cluster, time: f64, all_are_told: bool) -> anyhow::Result<()> {
     for (number, node) in cluster.nodes.iter().enumerate() {
         if number == 0 || all_are_told {
@@ -172,7 +172,8 @@ async fn invalid_certificate_file_keeps_previous_certificate() -> anyhow::Result
     })
     .await?;
     node.logged("n1.pem does not contain a certificate").await?;
-    // Each of these opens a new connection.
+    // Both checks open new connections, which shows that the node still uses its previous
+    // certificate.
     node.api()?.cluster().await?;
     cluster.settled(HEAL_TIMEOUT).await?;
     fs::write(certificates.file("n1.pem"), good)?;

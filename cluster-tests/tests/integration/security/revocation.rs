@@ -79,7 +79,7 @@ async fn revoking_one_credential_keeps_the_others() -> anyhow::Result<()> {
 async fn removing_a_ca_ends_its_open_connections() -> anyhow::Result<()> {
     let secured = SecuredCluster::open().await?;
     let device = secured.device_builder("phone-1", "sign", "phone-1")?.attach(&secured.devices()).await?;
-    // Use one connection throughout.
+    // Reuse one connection, to check that removing the CA also affects established connections.
     let caller = secured.cluster.nodes[0].api()?;
     caller.call(call("sign", "echo")).await?;
     let trusted = secured.cluster.certificates()?.file("client-ca.pem");
@@ -134,7 +134,7 @@ async fn outlive_a_certificate() -> anyhow::Result<()> {
     let ended =
         timeout(lasts + PROMISED, end).await.context("watch should end when the certificate expires")?;
     refused(&ended, Code::Unauthenticated)?;
-    // Certificate expiry has a resolution of one second.
+    // Add a second, because certificate expiry has a resolution of one second.
     let held = begun.elapsed() + Duration::from_secs(1);
     ensure!(held >= lasts, "watch ended after {held:?}, before the certificate expired");
     let expired = caller.call(call("sign", "echo")).await.map(drop);

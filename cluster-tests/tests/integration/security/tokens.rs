@@ -196,7 +196,7 @@ async fn agent_reloads_token_before_expiry_and_on_reconnect() -> anyhow::Result<
 
     let new = token("phone-1", seconds_from_now(600));
     fs::write(&file, &new)?;
-    // A second device has no new token, so its disconnect marks the expiry.
+    // A second device gets no new token, so its disconnect shows when the old tokens have expired.
     let other =
         DeviceBuilder::new("phone-2", "sign").access(secured.token("phone-2", &token("phone-2", end))?);
     let other = other.attach(&secured.devices()).await?;

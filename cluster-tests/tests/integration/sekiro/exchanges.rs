@@ -97,7 +97,8 @@ async fn run_every_exchange() -> anyhow::Result<()> {
         r#"{"clientId":"phone-1","message":"it failed","status":-1,"data":null}"#,
     )?;
 
-    // Long enough that only a stall keeps the holder from reporting which device it chose.
+    // The timeout is long enough for the holder to report which device it chose, unless the machine
+    // stalls.
     let path = "/business/invoke?group=demo&action=a&invoke_timeout=1500";
     let late = get(here, path).await?;
     is("silence", &late, r#"{"clientId":"phone-1","message":"timeout","ok":false,"seq":4,"status":-1}"#)?;

@@ -108,7 +108,8 @@ async fn closed_pages(here: &str, node: &Node) -> anyhow::Result<()> {
     let (closed, answered) = tokio::join!(
         async {
             let (number, _) = page.called().await?;
-            // The node may close the connection before all of it is written.
+            // Ignore write errors, because the node may close the connection before the write
+            // completes.
             let _ =
                 page.send(json!({"__sekiro_seq__": number, "data": "x".repeat(TOO_LARGE)}).to_string()).await;
             page.closed().await
@@ -121,7 +122,8 @@ async fn closed_pages(here: &str, node: &Node) -> anyhow::Result<()> {
     logs(node, "a reply exceeds `max_payload`").await?;
 
     let mut page = Page::register(here, "/register?group=web&clientId=deaf").await?;
-    // Far more than the socket buffers hold. The node may close the connection before the end.
+    // Send far more pings than the socket buffers hold. Ignore write errors, because the node may
+    // close the connection first.
     let _ = page.ping(200_000).await;
     logs(node, "pongs unread").await
 }
@@ -130,8 +132,9 @@ async fn closed_pages(here: &str, node: &Node) -> anyhow::Result<()> {
 /// memory.
 async fn unauthenticated_packets(here: &str, node: &Node) -> anyhow::Result<()> {
     let large = packet(0x31, 1, &[], &vec![b' '; 1 << 20]);
-    // The budget covers two such packets. Their connections are closed after `request_timeout` and
-    // the next two are admitted. The others time out while waiting.
+    // The memory budget covers two such packets. The first two connections are closed after
+    // `request_timeout`, and the next two are admitted. The remaining connections time out while
+    // waiting.
     let stall = async || {
         let mut stranger = binary_caller(here).await?;
         stranger.send(&large[..100]).await?;

@@ -16,7 +16,8 @@ async fn hidden_tab_stays_callable() -> anyhow::Result<()> {
     retry_if_stalled(async || stays_callable("hidden-tab", 1).await).await
 }
 
-/// After five minutes, Chromium runs the timers of a hidden page only once a minute.
+/// Runs for ten minutes, because after five minutes Chromium runs the timers of a hidden page only
+/// once a minute.
 #[tokio::test(flavor = "multi_thread")]
 #[ignore = "it takes ten minutes"]
 async fn hidden_tab_stays_callable_for_ten_minutes() -> anyhow::Result<()> {
