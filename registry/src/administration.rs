@@ -89,7 +89,7 @@ async fn propose(raft_node: &RaftNode, command: &Arc<Command>) -> Result<LogInde
     }
 }
 
-/// What the proposal attempts so far imply about the change.
+/// Whether a leader may have accepted the change in any attempt so far.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 enum Attempts {
     /// No leader has accepted the change.
@@ -138,7 +138,8 @@ impl Attempts {
         };
         let is_temporary = matches!(
             error,
-            // A new cluster raises its feature level shortly after bootstrap.
+            // `AboveLevel` is retried because a new cluster raises its feature level shortly after
+            // bootstrap.
             AdminError::Unknown | AdminError::NoLeader { .. } | AdminError::AboveLevel { .. }
         );
         match self {

@@ -76,8 +76,8 @@ impl Registry {
             sleep(LEAVE_RETRY).await;
         }
         if let Err(error) = self.inner.folder.mark_left() {
-            // On its next start the node learns of the removal from its peers and archives the old
-            // data.
+            // This is not fatal. On its next start the node learns of the removal from its peers
+            // and archives the old data.
             tracing::warn!(%error, "failed to mark the data directory as removed from the cluster");
         }
         Ok(())

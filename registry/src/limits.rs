@@ -12,9 +12,10 @@ pub const BATCH_BYTES: usize = 448 * 1024;
 /// Minimum sleep of the batcher's task. It adds no latency to an idle batcher, which proposes a
 /// change immediately unless a large batch has just completed.
 pub const BATCH_TICK: Duration = Duration::from_millis(1);
-/// After a batch of at least this many changes, the next batch waits up to [`BATCH_REGROUP`] for
-/// equally many. The submitters send their next changes one by one; without the delay, the first
-/// change would form a batch by itself and hold up all the others.
+/// After a batch of at least this many changes, the next batch waits up to [`BATCH_REGROUP`] to
+/// reach the same size. The submitters send their next changes one by one. Without the delay, the
+/// first change would form a batch by itself, and the remaining changes would have to wait for that
+/// batch.
 pub const BATCH_REGROUP_FROM: usize = 128;
 /// How long to wait for more changes after a large batch.
 pub const BATCH_REGROUP: Duration = Duration::from_millis(1);
@@ -44,15 +45,16 @@ pub const GROUP_ACTIONS: usize = 100;
 /// A device listing reads ahead `1 / LIST_AHEAD_SHARE` of all ids. A complete listing therefore
 /// scans the table about 16 times, regardless of the number of pages.
 pub const LIST_AHEAD_SHARE: usize = 16;
-/// Maximum number of listings with a read-ahead buffer; a new one evicts the oldest. Each costs 2
-/// bytes per row, or 5 if ids are longer than 24 bytes, and twice that while many devices are being
-/// created.
+/// Maximum number of listings with a read-ahead buffer. At the limit, a new listing can only evict
+/// an idle buffer. Each buffer costs 2 bytes per row, or 5 if ids are longer than 24 bytes, and
+/// twice that while many devices are being created.
 pub const LISTS_AHEAD: usize = 4;
 /// One in this many chunks is sampled to estimate the length and id distribution of a listing. Rows
 /// are placed by hash, so every chunk is an unbiased sample.
 pub const LIST_SAMPLE: usize = 256;
-/// Maximum number of a group's devices that are read while blocking the next entry, which takes
-/// about a millisecond. Larger groups are listed by scanning all rows.
+/// Maximum size of a group that is listed through the group index. The apply loop is blocked during
+/// the read, which takes about a millisecond at this size. Larger groups are listed by scanning all
+/// rows.
 pub const GROUP_ROWS_AT_ONCE: usize = 10_000;
 /// Maximum number of attempts to read a group's member list. A read is retried if rows moved
 /// meanwhile, for example because a shard grew, since it may then have missed members.
@@ -76,8 +78,8 @@ pub const SNAPSHOT_RECORD_BYTES: usize = 1024 * 1024;
 /// again.
 pub const WATCH_HISTORY: usize = 65_536;
 /// Number of sessions of failed nodes retained for watches, in addition to the events, at about 48
-/// bytes each. Beyond this the oldest history is dropped. If a single node held more, watchers must
-/// list the devices again.
+/// bytes each. Beyond this the oldest history is dropped. If a single failed node held more
+/// sessions than this, watchers must list the devices again.
 pub const WATCH_LOST_SESSIONS: u64 = 1 << 20;
 /// Number of events that a watch copies from the history per lock acquisition.
 pub const WATCH_AHEAD: usize = 256;
@@ -162,9 +164,9 @@ pub const MEMBER_TEXT_BYTES: usize = 1024;
 pub const LOG_FLUSH_BYTES: usize = 8 * 1024 * 1024;
 /// A large log write is flushed after every this many bytes.
 ///
-/// sled reuses file space without waiting for the data that superseded it to be fsynced, so after
-/// 512 KiB of its own writes, a power failure could lose both copies. sled writes several times as
-/// much as it is given.
+/// sled reuses file space without waiting for the data that superseded it to be fsynced. Once sled
+/// has written 512 KiB without an fsync, a power failure could lose both the old and the new copy.
+/// This limit is lower because sled writes several times as many bytes as it is given.
 pub const LOG_SYNC_BYTES: usize = 128 * 1024;
 /// Bytes counted towards [`LOG_SYNC_BYTES`] per deleted key, because sled rewrites the whole page.
 pub const LOG_REMOVAL_BYTES: usize = 2 * 1024;
@@ -174,9 +176,9 @@ pub const LOG_WRITE_BYTES: usize = 2 * 1024 * 1024;
 /// Maximum number of keys deleted per write during a purge or truncation. Readers block during the
 /// write.
 pub const LOG_WRITE_DELETES: usize = 1_024;
-/// Number of purged keys deleted with each flush, or twice the number that the flush adds if that
-/// is more. Deletion thus outpaces new entries, needs no fsync of its own, and delays appends by a
-/// few milliseconds at most.
+/// Number of purged keys deleted with each flush. A flush that adds many keys deletes twice as many
+/// as it adds, if that is more. Deletion thus outpaces new entries, needs no fsync of its own, and
+/// delays appends by a few milliseconds at most.
 pub const LOG_SWEEP_KEYS: usize = LOG_SYNC_BYTES / LOG_REMOVAL_BYTES;
 /// Maximum entry bytes returned by one log read, unless a single entry is larger. Keeps an append
 /// RPC below 2 MiB.
@@ -207,8 +209,8 @@ pub const BACKUP_BUILD_TIMEOUT: Duration = Duration::from_secs(120);
 /// Interval at which a backup repeats its snapshot request, because a build that was already in
 /// progress may be too old.
 pub const BACKUP_RETRY: Duration = Duration::from_millis(100);
-/// The gap between the last log index of a backup and the first of the restored cluster. It keeps
-/// the new indexes above those of the old cluster even if that keeps running.
+/// The gap between the last log index of a backup and the first index of the restored cluster. It
+/// keeps the new indexes above those of the old cluster even if the old cluster keeps running.
 pub const INDEX_LEAP: u64 = 1 << 32;
 /// The corresponding gap for epochs, which embed the index. After 500 restores, epochs are still
 /// below 2^53, the largest integer that every JSON parser represents exactly.
@@ -276,15 +278,16 @@ pub const RAFT_ELECTION_MIN: Duration = Duration::from_millis(400);
 /// Maximum election timeout.
 pub const RAFT_ELECTION_MAX: Duration = Duration::from_millis(650);
 /// How long a leader without a quorum suspends its heartbeats, so that followers that can reach
-/// each other elect a new leader. Covers one leader lease and two election timeouts. The leader
-/// then alternates between sending and suspending for this duration.
+/// each other elect a new leader. Covers one leader lease and two election timeouts. Until it
+/// regains a quorum, the leader alternates between sending and suspending heartbeats, each for this
+/// duration.
 pub const RAFT_QUIET: Duration = Duration::from_millis(1_950);
 /// Number of entries that triggers a snapshot when the state is small. See
 /// [`SNAPSHOT_BYTES_PER_ENTRY`].
 pub const SNAPSHOT_EVERY_ENTRIES: u64 = 20_000;
-/// Scales the entry thresholds with the state. For every this many bytes of the newest snapshot,
-/// one more entry is allowed before the next snapshot and one more is retained behind it. Replaying
-/// an entry at startup takes about as long as restoring this many bytes.
+/// Scales `SNAPSHOT_EVERY_ENTRIES` and `SNAPSHOT_KEEP_ENTRIES` with the size of the state: each is
+/// raised to the newest snapshot's size divided by this value, if that is larger. Replaying one
+/// entry at startup takes about as long as restoring this many snapshot bytes.
 ///
 /// Without scaling, a cluster of ten million devices would write a gigabyte for every 20,000
 /// connects or disconnects, and a follower would fall behind the retained log while installing such
@@ -336,10 +339,10 @@ pub const ROLLBACK_CHECK_EVERY: Duration = Duration::from_millis(200);
 const _: () = assert!(RAFT_HEARTBEAT.as_millis() * 4 <= RAFT_ELECTION_MIN.as_millis());
 const _: () = assert!(RAFT_ELECTION_MAX.as_millis() < LEASE_TTL.as_millis());
 const _: () = assert!(RAFT_ELECTION_MAX.as_millis() * 3 <= RAFT_QUIET.as_millis());
-// A leader renews leases only if a quorum has responded within an election timeout, and a node
-// measures its lease from when it sent the heartbeat. The last lease granted by a deposed leader
-// therefore expires before a new leader can end that incarnation. The margin covers the difference,
-// plus clock drift during one lease.
+// The last lease granted by a deposed leader must expire before a new leader can end that
+// incarnation. A leader renews leases only if a quorum has responded within an election timeout,
+// and a node measures its lease from when it sent the heartbeat. `LEASE_MARGIN` must therefore
+// cover that election timeout, plus clock drift during one lease.
 const _: () = assert!(RAFT_ELECTION_MIN.as_millis() <= LEASE_MARGIN.as_millis());
 const _: () = assert!((LEASE_MARGIN.as_millis() + RAFT_ELECTION_MAX.as_millis()) * 2 < LEASE_TTL.as_millis());
 const _: () = assert!(SNAPSHOT_PROGRESS.as_millis() * 2 < SNAPSHOT_DEADLINE.as_millis());

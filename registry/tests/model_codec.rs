@@ -143,7 +143,8 @@ proptest! {
 
     #[test]
     fn arbitrary_commands_apply_without_panic(commands in vec(any_command(), 0..20)) {
-        // Even after extreme numbers and names, whether rejected or not, the state must round-trip.
+        // The state must round-trip through a snapshot after commands with extreme numbers and
+        // names, whether or not they were rejected.
         let mut all = running_cluster();
         all.extend(commands);
         let bytes = snapshot_of(&all);

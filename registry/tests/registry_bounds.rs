@@ -88,7 +88,8 @@ async fn one_time_devices_do_not_grow_directory_or_snapshots() {
         }
         after.push((folder_bytes(&setup.dir.join("snapshots")), folder_bytes(&setup.dir)));
     }
-    // Encoded indexes and epochs occasionally grow by a byte.
+    // Allow a small difference in snapshot size, because encoded indexes and epochs occasionally
+    // grow by a byte.
     let (snapshot, _) = after[0];
     assert!(after.iter().all(|(bytes, _)| bytes.abs_diff(snapshot) <= 32), "{after:?}");
     node.stop().await;

@@ -33,7 +33,7 @@ async fn wiped_founder_does_not_bootstrap_again() {
     std::fs::remove_dir_all(root.path().join("n1")).unwrap();
     let mut others = vec![serve(&setups[1], &setups, 3).await, serve(&setups[2], &setups, 3).await];
     let mut wiped = start(&setups[0], &setups, 3).await;
-    // Start the others only after the wiped node has polled several times.
+    // Start the other nodes only after the wiped node has polled several times.
     tokio::time::sleep(3 * JOIN_EVERY).await;
     others.iter_mut().for_each(crate::cluster::Node::join);
     for node in &mut others {

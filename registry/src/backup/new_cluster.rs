@@ -109,15 +109,16 @@ impl SourceCluster<'_> {
         let former = scan.cluster.as_ref();
         let next = former.map_or(0, |cluster| cluster.next_node.0);
         let node = next.max(scan.highest_node.saturating_add(1)).max(1);
-        // The old cluster may have assigned epochs in the entry after the last one in the records.
+        // Start from the next entry's first epoch, which is above every epoch that the old cluster
+        // had assigned as of the last entry.
         let base = former.map_or(0, |cluster| cluster.epoch_base);
         let given = Epoch::new(base, LogIndex(self.last_log_id.index.saturating_add(1)), 0);
         let highest = given.0.max(scan.highest_epoch);
         let epochs = highest.checked_add(EPOCH_LEAP).ok_or(BackupError::Exhausted("epochs"))?;
         let index =
             self.last_log_id.index.checked_add(INDEX_LEAP).ok_or(BackupError::Exhausted("indexes"))?;
-        // An epoch embeds the index of its entry, so the index leap already covers part of the
-        // epoch leap.
+        // An epoch embeds the index of its entry, so skipping `INDEX_LEAP` indexes already raises
+        // the epochs. `epoch_base` only has to supply the remainder of `EPOCH_LEAP`.
         let epoch_base = base.max(epochs.saturating_sub(Epoch::new(0, LogIndex(index), 0).0));
         let new = NewCluster {
             cluster: ClusterId(rand::random()),
@@ -132,8 +133,8 @@ impl SourceCluster<'_> {
     }
 }
 
-/// Writes an empty log that ends at the snapshot, and a vote from which the only voter campaigns in
-/// the next term.
+/// Writes an empty log that ends at the snapshot, and an initial vote. The only voter then starts
+/// an election in the next term.
 fn write_log(folder: &DataDir, at: StoredLogId) -> Result<(), StorageError> {
     let log = SledLog::open(folder)?;
     futures::executor::block_on(async {

@@ -75,7 +75,8 @@ impl Survivor {
         if !folder.is_dir() {
             return Err(none());
         }
-        // Error messages include the node name, so read it first and then reopen the directory.
+        // `DataDir` needs the node name for its error messages. Open the directory with a
+        // placeholder to read the name, then reopen it.
         let identity = identity::load(&DataDir::open(folder, "of this folder")?)?.ok_or_else(none)?;
         let dir = DataDir::open(folder, &identity.name)?;
         let replica = Replica::read(&dir)?;

@@ -49,8 +49,9 @@ impl RecordRewriter {
             // The record keeps its epoch, instance and attach number, so that stale attaches are
             // still rejected.
             Kind::Device(device) => vec![Kind::Device(self.without_session(device))],
-            // Device commands are copied unchanged. An attempt in flight has an unknown outcome,
-            // and because its node never comes up again, the command is redelivered.
+            // Device commands are copied unchanged. An attempt in flight has an unknown outcome.
+            // Its command is redelivered, because the node that sent it does not exist in the new
+            // cluster.
             other => vec![other],
         }
     }

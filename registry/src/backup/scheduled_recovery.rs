@@ -12,7 +12,8 @@ use std::{
 use super::{BackupError, Survivor};
 use crate::storage::StorageError;
 
-/// A scheduled recovery expires after this long, because quorum may have been regained since.
+/// A scheduled recovery expires after this long, because the cluster may have regained its quorum
+/// in the meantime.
 const EXPIRES_AFTER: Duration = Duration::from_secs(3_600);
 /// The name of the marker file.
 const FILE: &str = "recover-at-next-start";
@@ -54,7 +55,8 @@ pub(crate) fn recover_if_scheduled(folder: &Path) -> Result<(), BackupError> {
         former = %report.cluster, cluster = %new.cluster, last_log = %report.last_log, given_up = report.lost_voters.join(", "),
         devices = new.devices, "ran the scheduled recovery: created a new cluster from this node's data"
     );
-    // After a crash before this point, the next start repeats the recovery on the new cluster.
+    // Remove the marker file last. If the node crashes before this point, the next start repeats
+    // the recovery on the new cluster.
     Ok(remove()?)
 }
 

@@ -55,7 +55,8 @@ pub struct Batcher {
     /// Set after a large batch. Its submitters are likely to send further changes soon, and a short
     /// delay keeps those in a single batch.
     regroup: Option<Regroup>,
-    /// A lower bound on all submitters' deadlines. Avoids scanning thousands of them on every poll.
+    /// A lower bound on all submitters' deadlines. Avoids scanning thousands of deadlines on every
+    /// poll.
     first_deadline: Option<BootInstant>,
 }
 
@@ -140,7 +141,8 @@ impl Batcher {
         if self.incarnation == Some(incarnation) {
             return;
         }
-        // From now on the state machine rejects every batch of the previous incarnation.
+        // Fail the batch in flight, because the state machine now rejects every batch of the
+        // previous incarnation.
         self.fail_in_flight(effects);
         self.incarnation = Some(incarnation);
         self.last_number = BatchNumber(0);
@@ -244,7 +246,7 @@ impl Batcher {
     }
 
     fn gather(&mut self, incarnation: Incarnation) -> InFlight {
-        // The log caches recent entries in memory, so avoid excess capacity.
+        // Allocate no more capacity than needed, because the log keeps recent batches in memory.
         let most = self.queue.len().min(BATCH_CHANGES);
         let (mut changes, mut waiting) = (Vec::with_capacity(most), Vec::with_capacity(most));
         let mut bytes = 0;

@@ -85,7 +85,8 @@ impl Worker {
                         return;
                     }
                     self.submit(&mut submissions);
-                    // Also take closes here, or a burst of opens would starve them.
+                    // Also receive closes here. The `select!` is biased, so a burst of opens would
+                    // otherwise starve them.
                     self.close_some(&mut closed);
                 }
                 count = closed.recv_many(&mut closes, BATCH_CHANGES), if has_room => {

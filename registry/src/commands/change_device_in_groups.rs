@@ -105,7 +105,7 @@ impl LogCommand for ChangeDeviceInGroups {
         let is_covered = |groups: &[CompactString]| groups.iter().all(|group| self.groups.contains(group));
         let key = state.founded()?.settings.enrolments.devices.get(&self.device);
         let key_is_covered = key.is_none_or(|key| is_covered(&key.groups));
-        // A device without groups can join any group, so it is never covered.
+        // A device without groups can join any group, so the check always fails for it.
         let record_is_covered =
             state.writer.find(&self.device).row().is_none_or(|row| {
                 !row.class.profile.groups.is_empty() && is_covered(&row.class.profile.groups)

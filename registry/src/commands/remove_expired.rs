@@ -28,7 +28,7 @@ use crate::{
 pub struct RemoveExpired {
     /// Records used at or after this time are kept.
     pub cutoff: UnixMillis,
-    /// The proposer's wall-clock time. A record without a disconnect time is assigned this one.
+    /// The proposer's wall-clock time. Stored as the disconnect time of records that have none.
     pub at: UnixMillis,
     /// The candidates, at most [`crate::limits::GC_ROWS`].
     pub devices: Vec<DeviceKey>,
@@ -74,7 +74,8 @@ impl LogCommand for RemoveExpired {
 
 impl RemoveExpired {
     fn remove(&self, writer: &mut Writer, device: &DeviceKey) -> Option<Event> {
-        // A duplicate of this entry must not remove a record whose timestamp the original set.
+        // Cap the cutoff at `self.at`. This entry stores `self.at` in records without a disconnect
+        // time, and a duplicate of the entry must not then remove those records.
         let cutoff = self.cutoff.min(self.at);
         let entry = writer.find(device);
         let row = entry.row()?;

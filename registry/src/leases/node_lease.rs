@@ -66,8 +66,8 @@ impl NodeLease {
         if self.incarnation() == incarnation {
             let until = sent + ttl.saturating_sub(margin());
             self.holds_until.fetch_max(until.as_millis(), Ordering::AcqRel);
-            // The apply task may have ended the incarnation concurrently, in which case the line
-            // above overwrote its zero.
+            // The apply task may have ended the incarnation and cleared `holds_until` concurrently.
+            // In that case `fetch_max` may have overwritten the cleared value, so clear it again.
             if self.incarnation() != incarnation {
                 self.holds_until.store(0, Ordering::Release);
             }

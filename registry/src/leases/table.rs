@@ -22,8 +22,8 @@ pub struct LeaseTable {
     last_tick: Option<BootInstant>,
     /// The time of the last tick or pause.
     last_call: Option<BootInstant>,
-    /// No lease is granted before this time. Set after a suspend, because the leader's last quorum
-    /// acknowledgement may predate it.
+    /// No lease is granted before this time. Set when the machine resumes from a suspend, because
+    /// the last quorum acknowledgement may be from before the suspend.
     quiet_until: BootInstant,
 }
 
@@ -200,7 +200,7 @@ mod tests {
         assert_eq!(renew(&mut table, 60_002), None);
         tick_until(&mut table, 60_201, 60_401);
         assert_eq!(renew(&mut table, 60_402), Some(LeaseRenewal::Granted(LEASE_TTL)));
-        // The same applies if the leader had no quorum before or after the suspend.
+        // Grants are also delayed if the leader had no quorum before or after the suspend.
         table.pause(at(90_000));
         table.tick(&[(N1, FIRST)], at(90_001));
         assert_eq!(renew(&mut table, 90_002), None);

@@ -105,8 +105,8 @@ pub fn next_step(
             "accepted the proposal of {candidate}; waiting for it to found the cluster"
         ));
     }
-    // This node has not consented: either it was not asked, or it has since lost its data
-    // directory.
+    // Wait if another node has consented to a proposal but this node has not. Either this node was
+    // not asked, or it has since lost its data directory.
     let earlier = members.values().find(|it| it.name != me.name && it.consented_to.is_some());
     if let (None, Some(earlier)) = (&me.consented_to, earlier) {
         let candidate = earlier.consented_to.as_deref().unwrap_or_default();

@@ -46,8 +46,9 @@ pub(crate) fn caught_up(matched: Option<u64>, last_log: u64) -> bool {
 #[derive(Debug, Default)]
 pub struct PromotionTracker {
     fit_since: BTreeMap<NodeId, BootInstant>,
-    /// When each incarnation was first observed. An ended incarnation never returns, so one that is
-    /// up now has been up ever since, even if this node missed some of that time.
+    /// When each incarnation was first observed. An ended incarnation never restarts. An
+    /// incarnation that is up now has therefore been up since this time, even if this node did not
+    /// observe it continuously.
     seen_since: BTreeMap<(NodeId, Incarnation), BootInstant>,
 }
 

@@ -25,7 +25,7 @@ pub struct VoteExchange {
 }
 
 /// Returns the number of voters that may fail together with a member of `zone`. A member without a
-/// zone is assumed to share a failure domain with all of them.
+/// zone is assumed to share a failure domain with every voter.
 pub fn voters_beside(zone: &str, voters: &[ZonedMember]) -> usize {
     if zone.is_empty() {
         return voters.len();
@@ -37,14 +37,16 @@ pub fn voters_beside(zone: &str, voters: &[ZonedMember]) -> usize {
 /// learners that are ready for promotion. The leader is never demoted.
 ///
 /// Returns `None` until the zones of all voters are known. Otherwise, a rolling restart that
-/// introduces zones would trigger exchanges that are undone once the last nodes report theirs.
+/// introduces zones would trigger exchanges that are undone once the remaining nodes report their
+/// zones.
 pub fn exchange(voters: &[ZonedMember], learners: &[ZonedMember], leader: NodeId) -> Option<VoteExchange> {
     if voters.iter().any(|voter| voter.zone.is_empty()) {
         return None;
     }
     let beside = |member: &ZonedMember| voters_beside(&member.zone, voters);
     let learner = learners.iter().min_by_key(|learner| (beside(learner), learner.id))?;
-    // An exchange requires a zone with two voters, at least one of which is not the leader.
+    // Excluding the leader never prevents an exchange: the voter's zone must have at least two
+    // voters, so one of them is not the leader.
     let others = voters.iter().filter(|voter| voter.id != leader);
     let voter = others.max_by_key(|voter| (beside(voter), voter.id))?;
     (beside(voter) >= beside(learner) + 2).then_some(VoteExchange { voter: voter.id, learner: learner.id })

@@ -140,7 +140,8 @@ impl Enrolment {
 pub(crate) struct Enrolments {
     pub(crate) tokens: ShardedMap<TokenDigest, EnrolmentToken>,
     pub(crate) devices: ShardedMap<DeviceKey, Enrolment>,
-    /// Counts revoked and replaced keys. Holders revalidate their sessions when it increases.
+    /// Counts revoked and replaced keys. When the count increases, each node revalidates the
+    /// sessions that it holds.
     pub(crate) revocations: u64,
 }
 

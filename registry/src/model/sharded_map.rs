@@ -84,7 +84,8 @@ impl<K: Ord + Hash + Clone, V> ShardedMap<K, V> {
     }
 }
 
-/// Deterministic across processes, although no persisted data depends on it.
+/// Returns the shard for `key`. The result is the same in every process, although no persisted data
+/// depends on that.
 fn shard_of(key: &impl Hash) -> usize {
     let mut hasher = DefaultHasher::new();
     key.hash(&mut hasher);

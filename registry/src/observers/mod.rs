@@ -41,7 +41,7 @@ impl Observers {
         });
     }
 
-    /// Adds an observer that is notified before all others, because they depend on it.
+    /// Adds an observer that is notified first. Use this if other observers depend on its effects.
     pub(crate) fn add_first(&self, observer: Arc<dyn ApplyObserver>) {
         self.observers.rcu(|observers| {
             std::iter::once(&observer).chain(observers.iter()).map(Arc::clone).collect::<Vec<_>>()

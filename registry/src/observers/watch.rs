@@ -152,8 +152,8 @@ impl WatchHistory {
 
 impl ApplyObserver for WatchHistory {
     fn applied(&self, index: LogIndex, events: &[Event]) {
-        // An entry that ends an incarnation has no other device events. Look up its sessions before
-        // taking the lock.
+        // If the entry ends an incarnation, look up the lost sessions before taking the lock. Such
+        // an entry has no other device events.
         let ended = events.iter().find_map(|event| match event {
             Event::NodeDown { node, incarnation, sessions, .. } if *sessions > 0 => {
                 Some((*node, *incarnation, *sessions))

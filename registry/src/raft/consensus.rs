@@ -217,7 +217,7 @@ impl Consensus {
         if command > cluster { Err(LeaderError::AboveLevel { command, cluster }) } else { Ok(()) }
     }
 
-    /// Fills in the `min_log_position` of a `NodeDown`, which only the leader has.
+    /// Fills in the `min_log_position` of a `NodeDown`. Only the leader tracks that position.
     fn with_min_log_position(&self, command: LoggedCommand) -> LoggedCommand {
         match command.command() {
             Command::NodeDown(down) if down.min_log_position.is_none() => {
@@ -236,8 +236,8 @@ impl Consensus {
     ) -> LeaderError {
         match error {
             RaftError::APIError(ClientWriteError::ForwardToLeader(forward)) => {
-                // A leader without a quorum reports no leader, but it is still the node to retry
-                // on.
+                // A leader without a quorum rejects writes without naming a leader. Fall back to
+                // the known leader, so that the caller retries there.
                 let leader = forward.leader_id.map(NodeId).or_else(|| self.leader());
                 LeaderError::NotLeader(leader)
             }
@@ -343,14 +343,14 @@ fn config() -> Result<Config, openraft::ConfigError> {
         election_timeout_min: millis(RAFT_ELECTION_MIN),
         election_timeout_max: millis(RAFT_ELECTION_MAX),
         enable_pre_vote: Some(true),
-        // Otherwise a leader that reaches only a minority would prevent that minority from voting
-        // for a new leader.
+        // A leader without a quorum periodically suspends its heartbeats. Otherwise the followers
+        // that it still reaches would refuse to vote for a new leader.
         quorum_loss_probe_interval: Some(millis(RAFT_QUIET)),
         // Elections are enabled once the rollback check has passed.
         enable_elect: false,
-        // A leader replicates entries before they reach its own disk. If it crashed and resumed
-        // leadership in the same term, it would write different entries under log ids that its
-        // followers already have.
+        // A restarted leader must win a new election, because a leader replicates entries before
+        // they reach its own disk. If it crashed and resumed leadership in the same term, it would
+        // write different entries under log ids that its followers already have.
         enable_leader_restore: Some(false),
         install_snapshot_timeout: millis(SNAPSHOT_DEADLINE),
         max_payload_entries: 1_024,

@@ -98,8 +98,8 @@ async fn start(inner: &Arc<Inner>) -> Result<RaftNode, StartError> {
     let (leader_known, leader_later) = watch::channel(None::<LeaderClient>);
     let propose = propose_later(leader_later);
     let (batcher, batching) = batcher::spawn(member_id.node, propose, epochs(view.clone()));
-    // This observer must run first, because the others read this node's incarnation when they
-    // receive its `NodeUp` event.
+    // This observer must run first, because the other observers read this node's incarnation when
+    // they receive its `NodeUp` event.
     inner.observers.add_first(Arc::new(LocalObserver {
         node: member_id.node,
         boot: inner.folder.boot(),

@@ -65,7 +65,8 @@ fn delete(path: &Path) -> Result<(), StorageError> {
     }
 }
 
-/// Returns an unused path, so that two removals within one second do not overwrite each other.
+/// Returns an unused path, so that the archives of two removals within one second do not overwrite
+/// each other.
 fn free_name(folder: &Path, name: &str) -> PathBuf {
     let numbered = (0..).map(|number| match number {
         0 => folder.join(name),

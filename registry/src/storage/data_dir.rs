@@ -114,8 +114,8 @@ fn create(path: &Path) -> Result<(), StorageError> {
     }
 }
 
-/// Removes the permissions of other users from a directory. Group permissions are kept, because the
-/// node may have access to its volume through its group.
+/// Removes a directory's permission bits for "other" users. Group permissions are kept, because the
+/// node may need them to access its volume.
 fn make_private(path: &Path) {
     let closed = fs::metadata(path).and_then(|folder| {
         let mode = folder.permissions().mode();
@@ -126,7 +126,8 @@ fn make_private(path: &Path) {
         }
     });
     if let Err(error) = closed {
-        // The directory is owned by another user. The files in it are still private.
+        // The mode cannot be changed if another user owns the directory. A warning is enough,
+        // because the files in it are still private.
         tracing::warn!(
             path = %path.display(), %error,
             "failed to restrict the directory's permissions; other users can list it"

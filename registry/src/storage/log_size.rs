@@ -17,7 +17,7 @@ struct Mark {
 /// A sparse index of cumulative entry sizes. Purged entries are not counted.
 #[derive(Debug, Clone)]
 pub(super) struct LogSizeIndex {
-    /// The mark at the purged end of the log.
+    /// The mark at the last purged entry.
     base: Mark,
     marks: VecDeque<Mark>,
     end: Mark,

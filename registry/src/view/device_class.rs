@@ -93,8 +93,8 @@ impl DeviceClass {
         self.queued.store(false, Ordering::Relaxed);
     }
 
-    /// Updates the numbers of rows that moved within their shard. All change under one lock, so a
-    /// reader that lists the members misses none.
+    /// Updates the numbers of rows that moved within their shard. All numbers are updated under one
+    /// lock, so a concurrent reader of the member list misses no row.
     pub(super) fn renumber(&self, moves: &[(RowNumber, RowNumber)]) {
         let mut members = self.members.write();
         for (from, _) in moves {

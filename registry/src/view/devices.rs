@@ -72,7 +72,8 @@ impl RegistryView {
         if let Some(page) = listed.of_small_group(after, limit) {
             return page;
         }
-        // Even the read-ahead path can be slow, if few of the ids match the filter.
+        // Treat the read-ahead path as blocking too, because it is slow if few of the ids match the
+        // filter.
         runtime::blocking(|| {
             let (mut page, rest) = listed.read_ahead(after, limit);
             let Some(rest) = rest else { return page };
@@ -80,8 +81,8 @@ impl RegistryView {
             page.extend(listed.first(&chunks, &rest, limit - page.len()));
             if listed.is_long(&chunks, &rest, limit) {
                 drop(chunks);
-                // Read ahead from within this page, because the caller may cut it short to fit a
-                // message.
+                // Start the read-ahead at `rest` rather than at the end of the page, because the
+                // caller may truncate the page to fit a message.
                 listed.ahead_of(&rest);
             }
             page

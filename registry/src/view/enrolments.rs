@@ -47,7 +47,8 @@ impl RegistryView {
     /// name. Reads all tokens, but only one page of devices.
     pub fn enrolled_after(&self, namespace: &str, after: Option<&str>, limit: usize) -> Vec<EnrolmentEntry> {
         let all = self.enrolments();
-        // A name starts with the device id.
+        // `after` is an entry name, which starts with the device id. Resume the scan at that
+        // device.
         let first = after.and_then(|after| after.split('\0').next()).unwrap_or_default();
         let first = DeviceKey { namespace: namespace.into(), device: first.into() };
         let named = |entry: EnrolmentEntry| {

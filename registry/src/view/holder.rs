@@ -11,8 +11,8 @@ pub(crate) struct Holder {
     pub(crate) node: NodeId,
     pub(crate) incarnation: Incarnation,
     up: AtomicBool,
-    /// According to the clock of the node that proposed the end. Constant once the incarnation has
-    /// ended.
+    /// When the incarnation ended, according to the proposing node's clock. Constant once the
+    /// incarnation has ended.
     ended_at: AtomicU64,
     rows: AtomicU64,
 }

@@ -44,7 +44,8 @@ struct Range {
     ids: BTreeSet<CompactString>,
     /// The range is dropped if it grows beyond this many ids.
     most: usize,
-    /// Whether the range has been read since another listing last failed to get a slot.
+    /// Whether the range was read recently, which protects it from eviction. Cleared when another
+    /// listing finds no free slot.
     is_used: bool,
 }
 

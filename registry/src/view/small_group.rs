@@ -10,7 +10,8 @@ impl Tables {
     /// Returns the applied index and the ids of the group's devices in the selected classes, in
     /// arbitrary order.
     ///
-    /// Blocks the next entry while reading, and returns `None` if the group is too large for that.
+    /// Blocks the apply loop while reading. Returns `None` if the group is so large that this would
+    /// take too long.
     pub(super) fn small_group(
         &self,
         namespace: &str,

@@ -140,7 +140,8 @@ impl Writer {
     pub(crate) fn remove(&mut self, entry: RowEntry) {
         let Some((number, old)) = entry.found else { return };
         let shard = number.shard();
-        // Do this first, because a row that moves below may take over the number.
+        // Remove the row from its class first, because the removal below may move another row to
+        // the same row number.
         self.remove_member(&old.class, number);
         let mut rows = self.tables.shards[shard].0.write();
         for moved in rows.remove(number.slot(), |row| self.tables.hash_of_row(row)) {

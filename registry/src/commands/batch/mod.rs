@@ -186,8 +186,8 @@ struct Context {
     registration: RegistrationMode,
     enrolments: Arc<Enrolments>,
     holder: Arc<Holder>,
-    /// Maps the address of each profile in the batch to the interned profile that rows share, so
-    /// that each is looked up only once.
+    /// Maps the memory address of each profile in the batch to its interned copy, so that each
+    /// profile is looked up only once.
     profiles: HashMap<*const Profile, Arc<Profile>>,
 }
 

@@ -47,8 +47,9 @@ impl<'a> Context<'a> {
         Self { rows, nodes, cluster, quotas: BTreeMap::new(), index, position: 0, at, changed: Vec::new() }
     }
 
-    /// Namespace shares apply from feature level 7. Below that level, older nodes apply the same
-    /// entries, and all replicas must accept and evict the same commands.
+    /// Returns whether each namespace is limited to its share of the command memory, which applies
+    /// from feature level 7. Below that level the cluster may contain older nodes, and all replicas
+    /// must accept and evict the same commands.
     fn enforces_shares(&self) -> bool {
         self.cluster.feature_level >= FeatureLevel::QUOTAS
     }
@@ -114,9 +115,9 @@ impl<'a> Context<'a> {
     }
 
     fn store(&mut self, table: &mut DeviceCommandTable, request: &StoredRequest, devices: &[CompactString]) {
-        // Always allocate a new `Arc` for a new request. Which commands share a request must be the
-        // same on every replica, whether the entry arrived over the network or was proposed
-        // locally.
+        // Always allocate a new `Arc` for a new request. The table detects shared requests by
+        // pointer, and must get the same result on every replica, whether the entry arrived over
+        // the network or was proposed locally.
         let request = match request {
             StoredRequest::New(request) => Arc::new((**request).clone()),
             StoredRequest::SameAs(command) => match table.get(*command) {

@@ -53,7 +53,8 @@ fn read(file: &Path, last: &mut Option<String>) {
     ON.store(bits, Ordering::Relaxed);
     let understood: Vec<_> = on.map(Failpoint::word).collect();
     tracing::warn!(faults = understood.join(" "), "failpoints changed");
-    // A write error is reported by the test that waits for this file.
+    // Write errors are ignored here. The test that waits for the `.seen` file fails if it is not
+    // written.
     let mut seen = file.as_os_str().to_owned();
     seen.push(".seen");
     let _ = fs::write(seen, understood.join(" "));

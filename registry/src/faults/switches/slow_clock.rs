@@ -9,8 +9,9 @@ use crate::limits::{LEASE_MARGIN, LEASE_TTL};
 /// A slow clock loses one second in every `LOSES_ONE_IN`.
 const LOSES_ONE_IN: u32 = 9;
 
-// A node measures its lease from when it sent the heartbeat, and stops using it one margin early.
-// Even with this clock, it must stop before the leader considers the lease lapsed.
+// A node measures its lease from when it sent the heartbeat, and stops using it `LEASE_MARGIN`
+// before it expires. Check that even with the slow clock, the node stops before the leader
+// considers the lease lapsed.
 const _: () = assert!(
     (LEASE_TTL.as_millis() - LEASE_MARGIN.as_millis()) * (LOSES_ONE_IN as u128)
         < LEASE_TTL.as_millis() * (LOSES_ONE_IN as u128 - 1)

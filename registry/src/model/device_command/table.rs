@@ -35,9 +35,9 @@ pub(crate) struct DeviceCommandTable {
     open: BTreeSet<(UnixMillis, DeviceCommandId)>,
     /// Commands that have ended, by end time.
     ended: BTreeSet<(UnixMillis, DeviceCommandId)>,
-    /// The number of commands that share each request, keyed by the request's address. The `Arc`'s
-    /// reference count cannot be used, because readers hold clones and it would differ between
-    /// replicas.
+    /// The number of commands that share each request, keyed by the request's memory address. The
+    /// `Arc`'s reference count cannot be used: readers hold clones, so the count would differ
+    /// between replicas.
     shared: HashMap<usize, Sharers>,
     usage: Usage,
 }

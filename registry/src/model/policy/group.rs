@@ -151,7 +151,8 @@ impl GroupPolicy {
         if needs_quota_level(&message.other_fields) {
             return FeatureLevel::QUOTAS;
         }
-        // Older nodes ignore the etag and do not support namespace-wide policies.
+        // An etag or a namespace-wide policy also needs `OPEN_GROUP_POLICIES`, because older nodes
+        // support neither.
         if message.other_fields.is_empty() && message.etag.is_none() && !message.group.is_empty() {
             FeatureLevel::GROUP_POLICIES
         } else {

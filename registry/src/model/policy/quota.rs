@@ -24,7 +24,7 @@ pub struct Share {
 
 impl Share {
     /// Returns the maximum total usage allowed for this namespace, given the current usage of the
-    /// others.
+    /// other namespaces.
     pub fn limit(self) -> u64 {
         let available = self.capacity.saturating_sub(self.total_used.saturating_sub(self.used));
         let fair_share = available - available.div_ceil(FAIR_SHARE_FACTOR + 1);

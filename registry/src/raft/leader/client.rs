@@ -192,7 +192,8 @@ impl LeaderClient {
                 }
             }
         };
-        // After one interval, sending a new heartbeat is more useful than waiting for this one.
+        // Time out after one heartbeat interval, when sending a new heartbeat is more useful than
+        // waiting for the response.
         with_timeout(LEASE_HEARTBEAT, renewal).await
     }
 

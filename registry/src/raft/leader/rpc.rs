@@ -26,7 +26,7 @@ use crate::{
     },
 };
 
-/// A newer leader may send a refusal that this version cannot decode.
+/// The message used when a newer leader sends a refusal that this version cannot decode.
 const UNKNOWN_REFUSAL: &str = "the leader rejected the change for a reason unknown to this version";
 
 impl LeaderClient {

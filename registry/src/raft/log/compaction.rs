@@ -9,8 +9,8 @@ use crate::limits::{
     SNAPSHOT_KEEP_ENTRIES,
 };
 
-/// Bounds on the size of the log. The log holds about the sum of both values, or twice the snapshot
-/// size if that is larger.
+/// Bounds on the size of the log. The log holds about `snapshot_every_bytes + keep_bytes`, or twice
+/// the snapshot size if that is larger.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub struct LogBounds {
     /// Log growth in bytes that triggers a snapshot.
@@ -102,7 +102,8 @@ mod tests {
         };
         assert!(!large(100_000, 1_123_999).needs_snapshot());
         assert!(large(100_000, 1_124_000).needs_snapshot());
-        // A follower that was installing the previous snapshot continues with these entries.
+        // The entries after the previous snapshot are retained, because a follower that is
+        // installing that snapshot needs them next.
         assert_eq!(large(1_124_000, 1_124_000).purge_upto(0), 100_000);
     }
 

@@ -106,7 +106,7 @@ impl Compactor {
     }
 
     /// Purges the log up to `upto`. openraft postpones the purge while those entries are being sent
-    /// to a follower, so raise the floor to close such streams.
+    /// to a follower, so this also raises the `PurgeFloor`, which closes such append streams.
     async fn purge(&self, upto: u64) -> Result<(), LeaderError> {
         self.floor.raise(upto);
         self.consensus.raft.trigger().purge_log(upto).await.map_err(stopped)

@@ -179,8 +179,9 @@ impl MembershipChanger {
             self.consensus.change_members(ChangeMembers::AddVoterIds(BTreeSet::new()), true).await?;
         }
         self.view(recently())?;
-        // A new node is admitted before it becomes a Raft member, but registers only afterwards.
-        // Read the nodes before the members, so that it cannot appear half removed.
+        // Read the nodes before the members, so that a joining node is not mistaken for a partially
+        // removed one. A node registers only after it has become a Raft member, so every registered
+        // node in `nodes` is also in `members` unless it was removed.
         let nodes = self.view.nodes();
         let members: BTreeSet<u64> = self.consensus.committed_members();
         let half_removed = |node: &&Arc<NodeView>| node.incarnation.0 != 0 && !members.contains(&node.id.0);

@@ -97,8 +97,8 @@ impl RegistrationTask {
                 }
                 RETRY
             };
-            // `Notify` stores a permit, so a change during the work above ends the wait
-            // immediately.
+            // `Notify` stores a permit, so a notification sent earlier in this iteration is not
+            // lost and ends the wait immediately.
             let _ = tokio::time::timeout(pause, self.changed.notified()).await;
         }
     }

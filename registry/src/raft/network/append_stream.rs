@@ -184,8 +184,9 @@ impl Responses {
     /// Receives the next response. Fails if a request gets no response within [`APPEND_PROGRESS`].
     async fn receive(&mut self) -> Result<Option<peer::AppendResponse>, RpcError> {
         loop {
-            // Count before waiting, so that a request sent on an idle stream just before the
-            // timeout gets a full timeout of its own.
+            // Count the unanswered requests before waiting. A request that is sent during the wait
+            // must not be failed by this timeout, because it has not been pending for the full
+            // duration.
             let unanswered = self.unanswered.count();
             match tokio::time::timeout(APPEND_PROGRESS, self.stream.message()).await {
                 Ok(next) => return next.map_err(|status| failed(&status)),

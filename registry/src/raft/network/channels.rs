@@ -66,10 +66,10 @@ impl Channels {
         }
     }
 
-    /// Returns a node's registered address, or else the one that it joined with.
+    /// Returns a node's registered address, or else the address that it joined with.
     ///
-    /// An address at which the node was actually found takes precedence, because if all nodes move
-    /// at the same time, none of them can register its new address.
+    /// An address at which the node was actually found takes precedence. If all nodes change their
+    /// addresses at the same time, there is no quorum to register the new addresses.
     pub(crate) fn address_of(
         &self,
         node: NodeId,

@@ -93,8 +93,8 @@ impl Network {
         self.client_for(self.purpose)
     }
 
-    /// Returns a client on the heartbeat channel. openraft sends votes and leadership transfers
-    /// through the append client, where they would queue behind entries.
+    /// Returns a client on the heartbeat channel, for votes and leadership transfers. openraft
+    /// issues these on the append client, whose own channel would queue them behind entries.
     fn urgent_client(&self) -> Result<RaftServiceClient<PeerChannel>, RpcError> {
         self.client_for(Purpose::Heartbeat)
     }
@@ -171,8 +171,9 @@ impl RaftNetworkV2<TypeConfig> for Network {
         S: Stream<Item = AppendEntriesRequest<TypeConfig>> + Send + Unpin + 'static,
     {
         Box::pin(async move {
-            // openraft applies its backoff when the first request is polled. If a failed connect
-            // polled none, openraft would retry thousands of times a second.
+            // Poll the first request before connecting, because that is when openraft applies its
+            // backoff. Otherwise openraft would retry a failed connection thousands of times a
+            // second.
             let Some(first) = input.next().await else {
                 return Ok(Box::pin(futures::stream::empty()) as BoxStream<'s, Appended>);
             };

@@ -28,7 +28,8 @@ pub(super) struct Disk {
     pub(super) data_file: Box<dyn SyncFile>,
     pub(super) data_path: std::path::PathBuf,
     pub(super) watermark: Watermark,
-    /// Held shared by readers during a scan, and exclusively by the writer while it deletes keys.
+    /// Readers take this lock in shared mode during a scan. The writer takes it exclusively while
+    /// it deletes keys.
     pub(super) removals: Arc<RwLock<()>>,
     pub(super) fsync_seconds: Histogram,
     /// The approximate number of bytes written since the last fsync.
@@ -226,8 +227,8 @@ impl Disk {
 
     /// Flushes sled and fsyncs its data file.
     fn make_durable(&mut self) -> Result<(), StorageError> {
-        // sled's flush ends with `sync_file_range`, which survives a process crash but not a power
-        // failure.
+        // sled's flush only calls `sync_file_range`, so the data would survive a process crash but
+        // not a power failure. The `sync_data` call below makes it durable.
         self.tree.flush()?;
         let began = Instant::now();
         self.data_file.sync_data().map_err(StorageError::io("sync", &self.data_path))?;

@@ -121,9 +121,9 @@ fn open_and_check(
     Ok((tree, checked))
 }
 
-/// Waits until sled's lock on its data file is released. sled's threads hold it briefly after the
-/// last handle is dropped. They must belong to this process, because it holds the data directory's
-/// lock.
+/// Waits until sled's lock on its data file is released. sled's threads hold that lock briefly
+/// after the last handle is dropped. No other process can be holding it, because this process has
+/// locked the data directory.
 pub(super) fn wait_for_release(data_path: &Path) {
     let deadline = Instant::now() + limits::LOG_RELEASE_WAIT;
     while let Ok(file) = File::open(data_path) {
@@ -135,8 +135,8 @@ pub(super) fn wait_for_release(data_path: &Path) {
     }
 }
 
-/// Reports a sled error or panic during `open` as corruption, since sled does either when it cannot
-/// parse its files.
+/// Reports a sled error or panic during `open` as corruption, because sled may fail in either way
+/// when it cannot parse its files.
 fn catch_damage<T>(dir: &DataDir, open: impl FnOnce() -> Result<T, StorageError>) -> Result<T, StorageError> {
     match catch_unwind(AssertUnwindSafe(open)) {
         Ok(Err(StorageError::Engine(detail))) => {

@@ -94,7 +94,8 @@ impl Watermark {
         if next_index >= self.acknowledged.next_index {
             return Ok(());
         }
-        // Write both slots, or the older one would still require the truncated entries.
+        // Write both slots. Otherwise the older slot would still record the truncated entries as
+        // acknowledged.
         self.set(Acknowledged { next_index, ..self.acknowledged })?;
         self.set(self.acknowledged)?;
         self.sync()

@@ -218,7 +218,7 @@ fn page_table(folder: &TestFolder) -> std::path::PathBuf {
 async fn partially_written_sled_files_do_not_prevent_opening() {
     let folder = TestFolder::new();
     let good = written(&folder).await;
-    // sled writes its page table only when it reopens a log.
+    // Reopen the log once, because sled writes its page table only on a reopen.
     folder.open().unwrap().close().await.unwrap();
     let table = page_table(&folder);
     let whole = fs::read(&table).unwrap();

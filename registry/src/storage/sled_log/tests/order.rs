@@ -76,7 +76,8 @@ async fn io_error_poisons_store_and_fails_pending_writes() {
         for _ in 0..2 {
             assert!(matches!(completions.next(), Err(StorageError::Poisoned(_))));
         }
-        // The disk recovers, but there is no way to tell which writes were lost.
+        // The log must keep failing after the disk recovers, because there is no way to tell which
+        // writes were lost.
         sync.set(SyncMode::Succeed);
         let fault = timeout(TIMEOUT, log.poisoned()).await.expect("log should report the I/O error");
         assert!(matches!(fault, StorageError::Io { action: "sync", .. }), "{fault}");
