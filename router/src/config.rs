@@ -14,17 +14,17 @@ pub struct RouterConfig {
     /// Interval between pings to a device, unless its transport sets a different one. A connection
     /// that is silent for two intervals is dropped.
     pub heartbeat_interval: Duration,
-    /// How long a detached session can be resumed, and how long its calls wait for the device. It
-    /// is extended for connections with a longer heartbeat interval. See
+    /// How long a session can be resumed after its connection is lost, and how long its calls wait
+    /// for the device. The window is extended for connections with a longer heartbeat interval. See
     /// [`RouterConfig::min_resume_window`].
     pub resume_window: Duration,
     /// Maximum payload size of a call or reply, in bytes.
     pub max_payload_bytes: usize,
     /// Maximum number of calls queued for a device that is at capacity.
     pub device_queue: usize,
-    /// Maximum number of calls in flight with this node as their origin.
+    /// Maximum number of calls in flight that entered the cluster through this node.
     pub calls_in_flight: usize,
-    /// Maximum rate of attaches. Excess devices are refused with a retry delay.
+    /// Maximum rate of attach requests. Devices above this rate are refused with a retry delay.
     pub connects_per_second: u32,
     /// Maximum number of devices multiplexed over one connection.
     pub devices_per_connection: u32,

@@ -18,17 +18,18 @@ pub const PAYLOAD_BYTES: usize = rollcall_session::limits::PAYLOAD_BYTES as usiz
 /// attempt may queue.
 pub const PLACEMENT_ATTEMPTS: u32 = 3;
 
-/// How long the calls of a stream reuse a group lookup. Loads and links change little more in this
-/// time than while a call is in transit.
+/// How long the calls of a stream reuse a cached group lookup. This is about the transit time of a
+/// call, so caching makes the load and link information only slightly more stale.
 pub const GROUP_CACHE_TTL: Duration = Duration::from_millis(1);
 
-/// Consecutive timeouts after which a device is probed. One or two may just be a slow action.
+/// Number of consecutive timeouts after which a device gets a health probe. One or two timeouts may
+/// just indicate a slow action.
 pub const SUSPECT_TIMEOUTS: u32 = 3;
 /// How long a cancelled call may keep running before the device is probed. Agents normally stop a
 /// handler within half a second.
 pub const UNRETURNED: Duration = Duration::from_secs(5);
-/// Timeout of a health probe. The probe does no work, and a phone's pauses or a lost packet take
-/// less time than this.
+/// Timeout of a health probe. The probe does no work, so the timeout only has to cover a briefly
+/// paused phone or a lost packet.
 pub const PROBE_TIMEOUT: Duration = Duration::from_secs(3);
 /// Minimum delay between two probes of a device. The delay doubles while the device is ejected.
 pub const PROBE_PAUSE: Duration = Duration::from_secs(1);
@@ -38,19 +39,19 @@ pub const MAX_PROBE_PAUSE: Duration = Duration::from_secs(30);
 /// Duration of slow start. It is long enough for an unstable device to fail before it gets its full
 /// load.
 pub const SLOW_START: Duration = Duration::from_secs(10);
-/// A device's weight at the beginning of slow start.
+/// A device's load balancing weight at the beginning of slow start.
 pub const MIN_SLOW_START_PERCENT: u32 = 10;
 
 /// Interval between load samples.
 pub const PRESSURE_SAMPLE: Duration = Duration::from_millis(50);
-/// Time constant of the pressure average. It smooths out short bursts, but a second of overload
-/// registers.
+/// Time constant of the moving average that measures a node's load (its pressure). It smooths out
+/// short bursts but still reflects one second of overload.
 pub const PRESSURE_MEMORY: Duration = Duration::from_secs(1);
 /// The scheduling lag that corresponds to 100% pressure. Beyond it, heartbeats, leases and links
 /// would soon time out.
 pub const MAX_LAG: Duration = Duration::from_millis(500);
-/// The pressure at which peers avoid a node: of two nodes drawn for a group call, they pick the
-/// other one.
+/// The pressure at which peers avoid a node. When they compare two candidate nodes for a group
+/// call, they prefer the one below this threshold.
 pub const PRESSED_PERCENT: u32 = 60;
 /// Minimum retry delay suggested in a refusal.
 pub const MIN_RETRY_AFTER: Duration = Duration::from_millis(100);
@@ -60,20 +61,22 @@ pub const MAX_RETRY_AFTER: Duration = Duration::from_secs(30);
 /// Default limit on attaches and new connections per second and node.
 ///
 /// At this rate, the 10,000 devices of a failed node reconnect to two other nodes within the resume
-/// window while calls to other devices continue. Measured with `bench storm --connect-rate` on two
-/// cores shared with devices and callers, all were back in 11 s with a call p99 of 20 ms. At twice
-/// the rate it took 7 s, with a p99 of 100 ms.
+/// window while calls to other devices continue. This was measured with
+/// `bench storm --connect-rate` on two cores shared with devices and callers. All devices
+/// reconnected in 11 s, with a p99 call latency of 20 ms. At twice the rate they took 7 s, with a
+/// p99 of 100 ms.
 pub const CONNECTS_PER_SECOND: u32 = 500;
-/// Size of the attach token bucket, in time at the configured rate.
+/// Capacity of the token bucket for attaches, expressed as the time to fill it at the configured
+/// rate.
 pub const CONNECT_BURST: Duration = Duration::from_secs(2);
-/// Maximum number of sites tracked for correlated loss. Devices of further sites are only detected
-/// individually.
+/// Maximum number of sites that are monitored for mass disconnects. At further sites, each lost
+/// device is only detected individually.
 pub const SITES: usize = 16_384;
 /// Minimum number of devices lost together for a site to be considered lost. Fewer could be a
 /// coincidence.
 pub const MIN_SITE_LOSS: u32 = 5;
-/// Window within which device losses count as correlated. The heartbeats of a site's devices are
-/// spread over an interval, so the losses are too.
+/// Window within which a site's disconnects count as one failure. The devices' heartbeats are
+/// spread over an interval, so their disconnects are detected at different times.
 pub const SITE_LOSS_WINDOW: Duration = Duration::from_secs(5);
 /// Maximum time for which a site is considered lost. Afterwards, calls fail with the reasons of the
 /// individual devices.
@@ -87,8 +90,8 @@ pub const ACTIVITY_INTERVAL: Duration = Duration::from_secs(5);
 /// Number of intervals in the activity log: 15 minutes in 3 KB. Use a monitoring system for longer
 /// history.
 pub const ACTIVITY_INTERVALS: usize = 180;
-/// Number of devices whose last session end is stored, at about 150 bytes each. More devices
-/// disconnect at once only when a whole node fails.
+/// Number of devices whose last session end is stored, at about 150 bytes each. Only the failure of
+/// a whole node disconnects more devices than this at the same time.
 pub const ENDED_SESSIONS: usize = 16_384;
 /// Number of devices whose failed calls are stored.
 pub const FAILING_DEVICES: usize = 2_048;
@@ -107,11 +110,11 @@ pub const LOAD_HINTS: usize = 4_096;
 /// Number of takeovers by different agent processes that are allowed without delay, because devices
 /// do get restarted and replaced.
 pub const TAKEOVERS_FREE: u32 = 2;
-/// Initial hold time, for which the current process keeps a device after further takeovers. It
-/// doubles with each takeover.
+/// Initial hold time: how long an agent process is protected from being replaced once a device has
+/// had more than `TAKEOVERS_FREE` takeovers. It doubles with each takeover.
 pub const MIN_TAKEOVER_KEEP: Duration = Duration::from_secs(2);
-/// Maximum hold time. Devices that share an ID take turns, so the real one is never locked out
-/// permanently.
+/// Maximum hold time. The cap lets processes that share a device ID alternate, so the real device
+/// is never locked out permanently.
 pub const MAX_TAKEOVER_KEEP: Duration = Duration::from_secs(300);
 /// How long a takeover stays on record: two maximum hold times.
 pub const TAKEOVER_MEMORY: Duration = Duration::from_secs(600);
@@ -133,8 +136,9 @@ pub const LIVENESS_TIMEOUT: Duration = Duration::from_secs(3);
 pub const PEER_LIVENESS_TIMEOUT: Duration = Duration::from_secs(5);
 /// Minimum interval between liveness checks of a session.
 pub const LIVENESS_INTERVAL: Duration = Duration::from_secs(3);
-/// Maximum retry delay for a process that is waiting to take a device over. Its next attach checks
-/// the current process again. Agents keep their connection open for this long.
+/// Maximum retry delay for a process that is waiting to take a device over. It is short so that the
+/// next attach soon checks again whether the current process is alive. Agents keep their connection
+/// open during a delay of this length.
 pub const TAKEOVER_RETRY_MAX: Duration = Duration::from_secs(4);
 /// Polling interval during a liveness check.
 pub const LIVENESS_POLL: Duration = Duration::from_millis(50);
@@ -170,8 +174,8 @@ pub const OPEN_TIMEOUT: Duration = Duration::from_secs(10);
 pub const RECONNECT_JITTER: Duration = Duration::from_millis(200);
 /// Time allowed for a reconnecting device to dial, exchange `Hello` and attach.
 pub const RECONNECT_TIMEOUT: Duration = Duration::from_secs(2);
-/// Maximum number of calls in a resume report: a full capacity of running calls and as many
-/// finished ones. A longer report is truncated and treated as incomplete.
+/// Maximum number of calls in a resume report: `CAPACITY` running calls plus `CAPACITY` finished
+/// calls. A longer report is truncated and treated as incomplete.
 pub const RETURNED_CALLS: usize = 2 * CAPACITY as usize;
 /// Maximum number of late results queued for unreachable nodes. Beyond it, the oldest is dropped.
 pub const QUEUED_ANSWERS: usize = 4_096;
@@ -180,13 +184,14 @@ pub const QUEUED_ANSWER_BYTES: u64 = 64 * 1024 * 1024;
 /// Maximum number of chunked late results being reassembled on one link. Each device sends one at a
 /// time, so this covers many devices. Further ones are dropped.
 pub const ARRIVING_REPLAYS: usize = 256;
-/// How long a holder waits for the session named in a query about earlier calls to open, and how
-/// long the sender waits before repeating the query.
+/// Timeout of a query about the calls of a device's previous session. The queried node waits this
+/// long for the new session to open, and the sender repeats the query after this time.
 pub const QUESTION_TIMEOUT: Duration = Duration::from_secs(2);
-/// Age at which the holder reports the device of a group call to its origin.
+/// Once a forwarded group call has run this long, the node that runs it reports the picked device
+/// to the call's origin node.
 pub const PICKED_AFTER: Duration = Duration::from_millis(100);
-/// Retry delay for a device refused by a node without a lease. It is one heartbeat of the leader,
-/// which may restore the lease.
+/// Retry delay for a device refused by a node without a lease. It equals the leader's heartbeat
+/// interval, because the next heartbeat may restore the lease.
 pub const LAPSED_RETRY_AFTER: Duration = Duration::from_secs(1);
 /// How long a drain waits after the last scheduled move before it closes the remaining idle
 /// connections.
@@ -200,7 +205,8 @@ pub const ANNOUNCE_AGAIN: Duration = Duration::from_millis(100);
 /// closing. Further ones remain until the lease ends.
 pub const ORPHANS: usize = 16_384;
 
-/// Default number of links per peer. A single HTTP/2 connection is limited by its mutex.
+/// Default number of links per peer. There is more than one because each HTTP/2 connection has a
+/// mutex that limits its throughput.
 pub const LINKS_PER_PEER: usize = 2;
 /// Maximum number of frames queued on a link. Beyond it, calls are refused immediately.
 pub const LINK_QUEUE_FRAMES: usize = 65_536;
@@ -209,17 +215,17 @@ pub const LINK_QUEUE_FRAMES: usize = 65_536;
 pub const LINK_QUEUE_BYTES: u64 = 320 * 1024 * 1024;
 /// Maximum number of calls in flight that a holder accepts on one link.
 pub const LINK_CALLS: usize = 100_000;
-/// Queue length at which calls switch to the next link. It matches the batch that a busy writer
-/// typically finds. A lower value makes packets smaller, and each packet costs both nodes a wakeup
-/// and a system call.
+/// Number of queued frames at which new calls switch to another link. It matches the typical batch
+/// size of a busy writer. A lower value makes packets smaller, and each packet costs both nodes a
+/// wakeup and a system call.
 pub const LINK_SHARED_FRAMES: usize = 64;
-/// Number of calls in flight that weigh as much as one queued frame, so about a thousand calls fill
-/// a link's share.
+/// Number of calls in flight that add as much to a link's load as one queued frame. About a
+/// thousand calls in flight therefore reach `LINK_SHARED_FRAMES`.
 pub const LINK_CALLS_A_FRAME: usize = 16;
 /// Maximum number of frames per packet. Batching amortises the per-message cost of HTTP/2.
 pub const PACKET_FRAMES: usize = 512;
-/// Size at which a packet is closed. Even with one more frame, it stays below
-/// [`LINK_MESSAGE_BYTES`].
+/// Size at which no more frames are added to a packet. Even with one more frame, the packet stays
+/// below [`LINK_MESSAGE_BYTES`].
 pub const PACKET_BYTES: usize = 128 * 1024;
 /// The largest packet that a link accepts. All released versions use this limit.
 pub const LINK_MESSAGE_BYTES: usize = 4 * 1024 * 1024;
@@ -230,8 +236,8 @@ pub const LINK_CREDIT_BYTES: u64 = 64 * 1024 * 1024;
 /// Bytes of chunked payloads that one end of a link may send without credit. This covers several
 /// replies of half a megabyte and is a sixteenth of [`LINK_CREDIT_BYTES`].
 pub const LINK_HEAD_START_BYTES: u64 = 4 * 1024 * 1024;
-/// Maximum number of payloads being sent without credit. It matters for payloads only slightly
-/// larger than a chunk.
+/// Maximum number of payloads being sent without credit. Only payloads slightly larger than a chunk
+/// reach this limit before `LINK_HEAD_START_BYTES`.
 pub const LINK_HEAD_STARTS: usize = 256;
 /// If fewer frames than this are queued, the writer yields once so that other tasks can add more.
 /// Each packet costs both nodes a wakeup and a system call.
@@ -249,10 +255,10 @@ pub const LINK_FRAME_BYTES: u32 = 256 * 1024;
 pub const REPLY_HEADERS_BYTES: usize = 1024 * 1024;
 /// Interval between link heartbeats.
 pub const LINK_HEARTBEAT: Duration = Duration::from_millis(200);
-/// Silence after which a link stops accepting new calls.
+/// A link that has received nothing for this long stops accepting new calls.
 pub const LINK_SILENT: Duration = Duration::from_millis(750);
-/// Silence after which a link is considered broken and is redialled. It is shorter than a node's
-/// lease.
+/// A link that has received nothing for this long is considered broken and is redialled. The
+/// timeout is shorter than a node's lease.
 pub const LINK_DEAD: Duration = Duration::from_secs(3);
 /// Timeout for dialling a peer.
 pub const DIAL_TIMEOUT: Duration = Duration::from_secs(1);
@@ -260,8 +266,8 @@ pub const DIAL_TIMEOUT: Duration = Duration::from_secs(1);
 pub const DIAL_BACKOFF_MIN: Duration = Duration::from_millis(50);
 /// Maximum backoff between dials.
 pub const DIAL_BACKOFF_MAX: Duration = Duration::from_secs(2);
-/// Interval at which the peers are reconciled with the registry, in addition to after every node
-/// change.
+/// Interval at which the set of peers is reconciled with the registry. It is also reconciled
+/// whenever a node changes.
 pub const PEER_REVIEW: Duration = Duration::from_secs(1);
 /// HTTP/2 stream and connection window of a link. It must hold several chunks of several calls.
 pub const LINK_WINDOW_BYTES: u32 = 8 * 1024 * 1024;
@@ -274,11 +280,11 @@ pub const RETRIES: u32 = 3;
 /// Maximum number of failed attempts recorded in a call's trace. It covers a group call that uses
 /// all its placement attempts on every retry.
 pub const ATTEMPTS_RECORDED: usize = 12;
-/// Burst size of a node's budget for retrying idempotent calls. Each such call adds a fifth of a
-/// retry.
+/// Burst size of a node's budget for retrying idempotent calls. Each idempotent call adds 0.2
+/// retries to the budget.
 pub const RETRY_BUDGET: u32 = 1_000;
-/// Burst size of a node's budget for rerouting group calls. Each such call adds a fifth of a
-/// reroute, so a saturated cluster sees at most 20% more attempts.
+/// Burst size of a node's budget for rerouting group calls. Each group call adds 0.2 reroutes to
+/// the budget, so a saturated cluster sees at most 20% more attempts.
 pub const REROUTE_BUDGET: u32 = 1_000;
 /// How long an idempotent call with an unknown outcome waits for its device to reconnect.
 pub const RETRY_TIMEOUT: Duration = Duration::from_secs(10);
@@ -296,11 +302,11 @@ pub const IDEMPOTENT_CALLS: usize = 65_536;
 
 /// How long a call waits for the local registry replica to catch up with a newer route.
 pub const ROUTE_TIMEOUT: Duration = Duration::from_millis(100);
-/// A call that takes this long wakes its task once, so that work needed only for long calls costs
-/// short ones nothing. See [`crate::Router::invoke`].
+/// A call that takes this long wakes its task once. The caller can defer work that only long calls
+/// need until that wakeup. See [`crate::Router::invoke`].
 pub const LONG_CALL: Duration = Duration::from_secs(1);
-/// How long after the deadline the origin waits for the holder to report the stage in which it
-/// expired.
+/// How long after a call's deadline its origin node waits for the device's node to report the stage
+/// in which the deadline expired.
 pub const STAGE_REPORT_TIMEOUT: Duration = Duration::from_millis(30);
 /// Maximum number of calls waiting for a device to connect, per node. Further calls fail with
 /// `OVERLOADED`.
@@ -308,8 +314,8 @@ pub const CONNECT_WAITERS: usize = 10_000;
 /// Minimum interval between a waiting call's checks for its device.
 pub const CONNECT_RECHECK: Duration = Duration::from_millis(10);
 
-/// Maximum interval between those checks. Polling is needed because this node is not notified when
-/// a device resumes its session on another node.
+/// Maximum interval between a waiting call's checks for its device. Polling is needed because this
+/// node is not notified when a device resumes its session on another node.
 pub const AWAY_RECHECK: Duration = Duration::from_millis(500);
 /// Maximum number of concurrent broadcasts per node. Further ones fail with `OVERLOADED`.
 pub const BROADCASTS: usize = 8;
@@ -332,7 +338,8 @@ pub const BROADCAST_HELD_BYTES: u64 = 32 * 1024 * 1024;
 /// Maximum attempts per device in a broadcast. Only retryable failures of calls that were not
 /// executed are retried.
 pub const BROADCAST_ATTEMPTS: u32 = 3;
-/// Delay before a broadcast retries a device. An agent's first reconnect takes less time.
+/// Delay before a broadcast retries a device. It is long enough for an agent's first reconnect
+/// attempt.
 pub const BROADCAST_PAUSE: Duration = Duration::from_secs(1);
 /// Maximum number of devices waiting for a retry in one broadcast. Further failures are final.
 pub const BROADCAST_AGAIN: usize = 65_536;
@@ -340,8 +347,8 @@ pub const BROADCAST_AGAIN: usize = 65_536;
 pub const BROADCAST_CHANNEL: usize = 32;
 /// Maximum duration of a broadcast, enough for a million devices at 300 calls per second.
 pub const BROADCAST_LONGEST: Duration = Duration::from_secs(3_600);
-/// A node keeps its devices unless it exceeds its share by more than this, because moving a few
-/// devices is not worthwhile.
+/// Rebalancing moves devices off a node only if it exceeds the average device count by more than
+/// this percentage, because moving a few devices is not worthwhile.
 pub const BALANCE_TOLERANCE_PERCENT: u64 = 10;
 
 const _: () = assert!(CHUNK_BYTES <= PAYLOAD_BYTES);

@@ -123,7 +123,8 @@ fn failures(path: Path) -> [Counter; FAILURES] {
     })
 }
 
-/// Creates the series whose label values come from enums, which a declaration cannot list.
+/// Creates the series whose label values come from enums, because `declare_metrics!` cannot list
+/// those values.
 fn create_enumerated_series() {
     for code in (0..=i32::from(u8::MAX)).filter_map(|code| CloseCode::try_from(code).ok()) {
         if code != CloseCode::Unspecified {

@@ -53,8 +53,8 @@ impl<R: Registrar> Observer<R> {
         replaced: Option<&SessionRef>,
     ) {
         let (table, me) = (&sessions.table, sessions.table.registry.node());
-        // Leave a session that is being re-announced to the announcer. Its replacement is either
-        // the result of that announcement or will make the announcement fail.
+        // Do not supersede a session that is being re-announced after a lease loss. The announcer
+        // handles it: the new session either results from the announcement or makes it fail.
         let announced = |replaced: &&SessionRef| sessions.attaches.is_announcing(replaced.epoch);
         if let Some(replaced) = replaced.filter(|it| it.node == me && !announced(it)) {
             let same_instance = replaced.instance == session.instance;
@@ -65,8 +65,8 @@ impl<R: Registrar> Observer<R> {
         }
         let mine = session.node == me && session.incarnation == table.registry.incarnation();
         if mine && !table.opening.contains(device) && table.live.get(session.epoch).is_none() {
-            // The attach was abandoned. If the queue is full, the session is removed when this
-            // node's lease ends.
+            // The attach was abandoned, so queue its session for closing. If the queue is full, the
+            // session is removed when this node's lease ends.
             drop(self.orphans.try_send((device.clone(), session.epoch)));
         }
     }

@@ -160,8 +160,8 @@ impl<R: Registrar> Router<R> {
         self.inner.sessions.table.live.get(epoch).is_some_and(|live| live.load().intake == Intake::Calls)
     }
 
-    /// Records a call that was refused before it reached [`Self::invoke`] in the metrics and the
-    /// activity log.
+    /// Updates the metrics and the activity log for a call that was refused before it reached
+    /// [`Self::invoke`].
     pub fn refused(&self, failure: &Failure) {
         let context = &self.inner.sessions.table.context;
         context.load_monitor.call_refused();
@@ -292,9 +292,9 @@ impl<R: Registrar> Router<R> {
     /// Asks the surplus devices of [`Self::balance`] to move to other nodes, skipping those that
     /// were already asked.
     ///
-    /// All of them are notified immediately, each with a delay that spreads the moves at
-    /// `per_second` or `connects_per_second`, whichever is lower. A device attaches to a node of
-    /// its own choice before it leaves this one, so a second round may be needed.
+    /// The devices are notified immediately, each with a different delay. The delays limit the
+    /// moves to `per_second` or `connects_per_second`, whichever is lower. A device attaches to a
+    /// node of its own choice before it leaves this one, so rebalancing may have to be repeated.
     pub fn rebalance(&self, per_second: u32) -> DeviceMoves {
         let moves = self.balance().moves;
         self.inner.sessions.move_some(

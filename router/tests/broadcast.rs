@@ -156,8 +156,8 @@ async fn device_that_moves_mid_broadcast_is_called_on_new_node() {
     let mut mover = Agent::connect(cluster.router(2)).await;
     let before = mover.attach(1, attach("mover", 9, 1, profile(1))).await;
     let (broadcast, router) = (Broadcast { in_flight: 1, ..to_group() }, cluster.router(1));
-    // Both devices are listed as targets before the mover disconnects. The call order does not
-    // matter.
+    // Both devices are listed as targets before the device `mover` disconnects. The call order does
+    // not matter.
     let started = router.broadcast(broadcast).await.expect("broadcast should start");
     drop(mover);
     let answers = tokio::spawn(all(started));
@@ -179,8 +179,8 @@ async fn device_that_moves_mid_broadcast_is_called_on_new_node() {
     let moved = moved.echo();
     let (results, summary) = answers.await.expect("collector task should not panic");
     let first = answered.await.expect("agent task should not panic");
-    // If the call was sent just as the mover disconnected, its resume report shows that it never
-    // arrived.
+    // The call must succeed even if it was sent just as `mover` disconnected. The device's resume
+    // report then shows that the call never arrived, so it is retried.
     let reply = results["mover"].as_ref().expect("call to the moved device should succeed");
     assert_eq!((reply.node.as_str(), summary.answered), ("n3", 2));
     drop((first, moved));

@@ -1,5 +1,5 @@
-//! Draining and rebalancing: moves are spread over time, cause no gap in service, and bound how
-//! long a drain waits.
+//! Tests draining and rebalancing: device moves are spread over time and cause no gap in service,
+//! and a drain waits only for a limited time.
 
 use std::time::Duration;
 
@@ -112,7 +112,7 @@ async fn rebalance_paces_moves_and_asks_each_device_once() {
         waits.iter().zip(1..).all(|(wait, turn)| *wait <= Duration::from_millis(500) * turn),
         "{waits:?}"
     );
-    // The devices still count until they leave, but none is asked twice.
+    // The devices are still counted until they leave, but no device is asked to move twice.
     assert_eq!(cluster.router(1).device_count(), 8);
     assert_eq!(
         cluster.router(1).rebalance(2).devices,

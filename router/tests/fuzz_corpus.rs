@@ -14,9 +14,9 @@ const STORIES: usize = 1_000;
 /// Maximum length of a random input, in bytes.
 const LONGEST: usize = 2_000;
 
-/// Runs `story` on the corpus of the fuzz target `target`, then on `new` random inputs. Requires an
-/// average of one delivered call per ten inputs, to show that the inputs are not all rejected
-/// early.
+/// Runs the harness `story` on the corpus of the fuzz target `target`, then on `new` random inputs.
+/// Requires an average of one delivered call per ten inputs, to show that the inputs are not all
+/// rejected early.
 fn tell(target: &str, story: fn(&[u8]) -> usize, new: usize) {
     let corpus: PathBuf =
         [env!("CARGO_MANIFEST_DIR"), "../cluster-tests/fuzz/corpus", target].iter().collect();

@@ -134,8 +134,8 @@ async fn old_session_is_not_revived_after_device_moves_and_detaches() {
 async fn session_is_announced_only_after_device_responds() {
     let cluster = Cluster::start(1).await;
     let mut agent = Agent::attached(cluster.router(1), "d", 1).await;
-    // Long enough for the device to no longer count as recently active, but shorter than the
-    // heartbeat timeout.
+    // Sleep until the device no longer counts as recently active, but not until the heartbeat
+    // timeout.
     tokio::time::sleep(Duration::from_secs(4)).await;
     cluster.down(1);
     cluster.up(1, 2);

@@ -212,7 +212,7 @@ async fn retry_at_holder_still_applies_label_selector() {
     let mut labelled = Agent::connect(cluster.router(2)).await;
     let labels = [("site".to_owned(), "a".to_owned())].into();
     labelled.attach(1, attach("labelled", 5, 1, device::Profile { labels, ..profile(4) })).await;
-    // Keep the first node from seeing that the device has left.
+    // Keep the first node's registry replica from applying the device's detach.
     cluster.log.hold_back(0);
     let _ = labelled.say(1, Up::Detach(device::Detach::default())).await;
     wait_until("the labelled device is detached", || cluster.router(2).device_count() == 1).await;
@@ -244,8 +244,8 @@ async fn lagging_replica_waits_for_min_index() {
 
 #[tokio::test]
 async fn group_call_prefers_local_node_and_overflows_to_others() {
-    // A stall of the test's thread silences the link, which then gets no calls. Only that starts
-    // the test again.
+    // If the test's thread stalls, the link misses heartbeats and stops accepting calls. Retry the
+    // scenario only in that case.
     for _ in 0..3 {
         tokio::select! {
             biased;

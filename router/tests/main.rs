@@ -1,7 +1,7 @@
 //! Integration tests of complete routers, connected by channels and loopback links.
 //!
-//! They share one binary because linking another takes as long as running its tests. Only
-//! `refusals.rs` is built separately.
+//! The tests share one binary, because linking a test binary takes as long as running its tests.
+//! Only `refusals.rs` is built separately.
 
 #![allow(clippy::expect_used, clippy::panic, reason = "tests fail by panicking")]
 

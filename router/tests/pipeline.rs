@@ -133,8 +133,8 @@ async fn received_result_is_used_even_if_polled_late() {
     pipeline.start(1, call_within("d", timeout));
     let _received = agent.next_call().await;
     tokio::time::sleep(timeout).await;
-    // The call is cancelled at this point, and its holder reports the stage in which the deadline
-    // expired.
+    // The next poll cancels the overdue call. The holder then reports the stage in which the
+    // deadline expired.
     let wakes = Arc::<Wakes>::default();
     let waker = Waker::from(Arc::clone(&wakes));
     assert!(pipeline.poll_ended(&mut Context::from_waker(&waker)).is_pending());

@@ -271,8 +271,8 @@ async fn capacity_held_by_previous_call_is_released_with_session() {
         2,
         "call from the previous session should count against capacity"
     );
-    // The session is superseded while it has a call that does not wait for a reconnect, and then
-    // loses its connection.
+    // Supersede the session, then drop its connection. Its idempotent call is retried on the new
+    // session instead of waiting for a reconnect.
     let mut next = Agent::connect(cluster.router(1)).await;
     next.attach(1, device::Attach { attach_number: 3, ..attach }).await;
     drop(agent);

@@ -27,7 +27,7 @@ pub(super) struct RouteState {
     pub(super) began: Instant,
     /// The applied index of the local registry replica when the target was chosen.
     pub(super) index: LogIndex,
-    /// Epoch of the target session, or 0 if the holder picks the device.
+    /// Epoch of the target session, or 0 if the node that receives the call picks the device.
     pub(super) epoch: Epoch,
     /// Whether the attempt is delivered locally or forwarded to a peer.
     pub(super) path: Path,
@@ -57,7 +57,7 @@ impl ActiveCall {
         self.route = RouteState { generation, attempts: attempts + 1, began: now, index, epoch, path };
     }
 
-    /// Returns the ID of the target device, or `None` if the holder picks the device.
+    /// Returns the ID of the target device, or `None` if the node that receives the call picks it.
     pub(super) fn device(&self) -> Option<&str> {
         self.call.device_id.as_deref().or_else(|| self.search.device())
     }

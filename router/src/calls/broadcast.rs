@@ -47,8 +47,8 @@ use crate::{
     },
 };
 
-/// Interval between checks of in-flight calls against the gate. A new `deny` rule must cancel them
-/// within a second.
+/// Interval at which calls in flight are checked against the broadcast's `DeviceGate`. It is short
+/// because a new `deny` rule must cancel matching calls within a second.
 const GATE_INTERVAL: Duration = Duration::from_millis(500);
 
 /// Drives a broadcast whose target devices have been determined.
@@ -63,8 +63,8 @@ pub(crate) struct BroadcastDriver {
     /// Results that the reader has not consumed yet, each with the size charged to the schedule.
     results: VecDeque<(BroadcastEvent, u64)>,
     gate: Option<Arc<dyn DeviceGate>>,
-    /// Failures of calls that the gate cancelled, by tag, kept until the pipeline reports the end
-    /// of the call.
+    /// The failure to report for each call that `gate` cancelled, by tag. An entry is removed when
+    /// the pipeline reports the end of its call.
     cancelled: HashMap<u64, Failure>,
     node: CompactString,
     _permit: Permit,

@@ -41,7 +41,7 @@ use crate::{
 /// The destination of an attempt.
 #[derive(Debug, Clone, Copy)]
 pub(super) struct Target {
-    /// The holder of the device.
+    /// The node to which the device is connected (its holder).
     pub(super) node: NodeId,
     /// The session's epoch and agent instance, or `None` to let `node` pick a device of the group.
     pub(super) session: Option<(Epoch, InstanceId)>,
@@ -78,10 +78,11 @@ pub(super) struct Search {
     /// Number of attempts that failed because the device picked by the holder had just moved.
     moves: u32,
     affinity: Option<Box<AffinityOrder>>,
-    /// A predetermined target for the next attempt, such as the newer session of a device that
-    /// refused the call.
+    /// A target that is already chosen for the next attempt, such as the newer session of a device
+    /// that refused the call.
     newer: Option<Box<Target>>,
-    /// Whether a stale route has already been followed for the current device.
+    /// Whether the call was already redirected to a newer session of the current device after
+    /// `STALE_ROUTE`. This happens at most once per device.
     followed: bool,
     /// The failure of the previous attempt, which is returned to the caller if no target is left.
     failure: Option<Box<Failure>>,
@@ -111,8 +112,8 @@ impl<R: Registrar> Engine<R> {
             Some(newer) => *newer,
             None => {
                 if search.failure.is_some() {
-                    // The budget was checked before the first attempt, so the call proceeds even if
-                    // other calls have used up the tokens since.
+                    // Charge the reroute budget, but proceed even if other calls have emptied it.
+                    // The budget was already checked before the first attempt.
                     let _ = self.reroutes.take();
                 }
                 let found = match (&call.device_id, &call.affinity_key) {
@@ -146,7 +147,8 @@ impl<R: Registrar> Engine<R> {
         Next::End(Box::new(failure))
     }
 
-    /// Returns how many nodes or devices a group call may try, and credits the reroute budget.
+    /// Returns how many nodes or devices a group call may try, and adds the call's contribution to
+    /// the reroute budget.
     ///
     /// While the budget is exhausted, the call gets a single attempt, which may queue at its
     /// target.
@@ -183,8 +185,9 @@ impl<R: Registrar> Engine<R> {
     /// to show the device's newer session.
     pub(super) async fn follow(&self, active: &mut ActiveCall, target: Target, refused: Failure) -> Next {
         let Some((stale, _)) = target.session else {
-            // The holder picked the device. Once the replica has caught up, it shows whether that
-            // node still holds other devices of the group.
+            // The holder picked a device that has since moved. Wait for the replica to show the
+            // move, so that the next attempt sees whether that node still holds devices of the
+            // group.
             self.await_move(&active.call, &refused, target.node).await;
             active.search.failure = Some(Box::new(refused));
             return Next::Attempt;

@@ -15,7 +15,7 @@ use tokio::time::{Instant, Sleep, sleep_until};
 /// add the remaining deadlines again.
 #[derive(Default)]
 pub(super) struct DeadlineTimer {
-    /// A lower bound on all deadlines. It may belong to a call that has already ended.
+    /// A lower bound on all deadlines. It may be the deadline of a call that has already ended.
     earliest: Option<Instant>,
     /// Allocated on first use.
     sleep: Option<Pin<Box<Sleep>>>,

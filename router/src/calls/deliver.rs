@@ -32,7 +32,7 @@ use crate::{
 /// cancels the call.
 pub(super) struct SentAttempt {
     pub(super) target: Target,
-    /// `None` once the result has arrived.
+    /// The local device or link that has the call. `None` once the result has arrived.
     carrier: Option<Carrier>,
 }
 

@@ -88,8 +88,8 @@ impl<R: Registrar> Engine<R> {
 
     /// See [`crate::Router::invoke`].
     pub(crate) fn invoke(&self, call: Call) -> impl Future<Output = Result<Reply, Failure>> + Send {
-        // Box the call outside the async block. Otherwise the future would hold a copy of it, and
-        // callers with many calls in flight move their futures around.
+        // Box the call outside the async block to keep the future small. Otherwise it would contain
+        // the whole call, which is copied whenever a caller moves the future.
         let mut active = Box::new(ActiveCall::new(call));
         async move {
             self.enter(&mut active)?;
@@ -122,7 +122,8 @@ impl<R: Registrar> Engine<R> {
             result = self.attempts(active, next) => return result,
             () = start.timed_out.wait() => {}
         }
-        // Dropping the attempt cancelled it, so `sent` can no longer change.
+        // Leaving `select!` dropped the attempt and thereby cancelled it, so `start.sent` can no
+        // longer change.
         let failure = if start.sent.is_set() {
             Failure::deadline(Stage::Device, Outcome::Unknown)
         } else {
@@ -176,7 +177,7 @@ impl<R: Registrar> Engine<R> {
         }
     }
 
-    /// Makes attempts, starting with `next`, until one succeeds or the call fails for good.
+    /// Makes attempts, starting with `next`, until one succeeds or a failure is final.
     pub(super) async fn attempts(&self, active: &mut ActiveCall, mut next: Next) -> Result<Reply, Failure> {
         loop {
             next = match next {
@@ -240,7 +241,8 @@ impl<R: Registrar> Engine<R> {
 
     /// Ends a call for which no further attempt is possible.
     pub(super) fn give_up(&self, call: &Call, failure: Failure) -> Next {
-        // If the device is missing because its whole site was lost, report the site loss instead.
+        // If the device is missing because most devices of its site disconnected together, report
+        // `SITE_LOST` instead.
         let failure =
             if is_nobody_there(&failure) { self.sessions.table.sum_up_site(call, failure) } else { failure };
         Next::End(Box::new(failure))

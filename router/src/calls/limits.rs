@@ -111,8 +111,8 @@ impl<R: Registrar> Engine<R> {
         Failure { retry_after, ..failure }.on_node(self.context.config.node_name.as_str())
     }
 
-    /// Returns `true` if the call cannot take the fast path of [`Self::start`], because it may have
-    /// to wait before or between attempts or fails a precondition.
+    /// Returns `true` if the call cannot take the fast path of [`Self::start`]. That is the case if
+    /// it may have to wait before or between attempts, or if it fails a precondition.
     pub(super) fn has_to_wait(&self, call: &Call, now: Instant) -> bool {
         call.idempotent
             || call.affinity_key.is_some()

@@ -330,7 +330,8 @@ impl<R: Registrar> Pipeline<R> {
             }
             self.deadlines.add(entry.due);
         }
-        // Prefer a result that has arrived in the meantime, which `poll_ended` processes next.
+        // Do not fail a call whose result is already in `received`. `poll_ended` processes that
+        // result next.
         if !silent.is_empty() && !self.received.is_empty() {
             let answered: HashSet<u64> = self.received.iter().map(|(id, _)| *id).collect();
             silent.retain(|id| !answered.contains(id));

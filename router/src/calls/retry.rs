@@ -53,7 +53,8 @@ impl<R: Registrar> Engine<R> {
         loop {
             arrivals.mark_seen();
             let failure = match self.retry(active, Next::Attempt).await {
-                // Right after a holder dies, the records of its devices still point to it.
+                // Also wait if the device may have moved. Right after a node fails, the registry
+                // still lists it as the holder of its devices.
                 Err(failure)
                     if is_nobody_there(&failure) || failure.retryable() && may_have_moved(&failure) =>
                 {
@@ -68,8 +69,8 @@ impl<R: Registrar> Engine<R> {
                     "too many calls are waiting for devices to connect",
                 ));
             };
-            // Also poll: a device that resumes its session on another node causes no registry
-            // change, so this node is not notified.
+            // Wake up after `AWAY_RECHECK` even without a notification. A device that resumes its
+            // session on another node causes no registry change, so this node is not notified.
             let look = until.min(Instant::now() + limits::AWAY_RECHECK);
             drop(tokio::time::timeout_at(look, arrivals.next()).await);
             if Instant::now() >= until {
@@ -128,7 +129,8 @@ impl<R: Registrar> Engine<R> {
     ) -> bool {
         let session_lost = uncertain.is_some_and(|failure| failure.reason == Reason::DeviceLost);
         let mut arrivals = self.sessions.table.arrivals.watch();
-        // After a refusal, wait at least once, because an immediate retry would be refused too.
+        // If the last retry was refused, wait before the first check, because an immediate retry
+        // would be refused too.
         let mut looks = decision == RetryDecision::Again;
         loop {
             arrivals.mark_seen();
@@ -139,7 +141,8 @@ impl<R: Registrar> Engine<R> {
             if Instant::now() >= until {
                 return false;
             }
-            // Also poll, because there is no notification when a link recovers.
+            // Wake up after `RETRY_RECHECK` even without a notification, because none is sent when
+            // a link recovers.
             let look = until.min(Instant::now() + limits::RETRY_RECHECK);
             drop(tokio::time::timeout_at(look, arrivals.next()).await);
             // Coalesce wakeups, because thousands of devices may connect at the same time.

@@ -17,10 +17,11 @@ pub(crate) enum Repeatable {
 pub(crate) enum RetryDecision {
     /// Do not retry.
     Final,
-    /// This retry was not executed, so the call is still as uncertain as before. Retry without
-    /// charging the budget.
+    /// This retry was not executed, but an earlier attempt may have been. Retry again without
+    /// charging the retry budget.
     AsBefore,
-    /// The call may have been executed. Charge the budget and retry on the session that takes over.
+    /// The call may have been executed. Charge the retry budget and retry once a session is
+    /// available.
     Again,
 }
 
@@ -30,8 +31,8 @@ pub(crate) fn judge(failure: &Failure, repeatable: Repeatable, uncertain: Option
     match (repeatable, failure.outcome) {
         (Repeatable::No, _) | (Repeatable::Yes, Outcome::Executed) => RetryDecision::Final,
         (Repeatable::Yes, Outcome::Unknown) => match failure.reason {
-            // If the caller's own deadline has not passed, `Deadline` refers to another call whose
-            // execution this one had joined.
+            // `Deadline` is retried because this call may have shared the execution of a duplicate
+            // call with an earlier deadline. The retry loop checks this call's own deadline.
             Reason::DeviceLost | Reason::HolderUnreachable | Reason::Deadline => RetryDecision::Again,
             _ => RetryDecision::Final,
         },
@@ -65,8 +66,8 @@ mod tests {
             .prop_map(|(reason, outcome)| Failure::new(reason, outcome, ""))
     }
 
-    /// Returns whether, for `reason`, the gateway reroutes a call that was not executed, and
-    /// whether it retries an idempotent call that may have been.
+    /// Returns two flags for `reason`: whether the gateway reroutes a call that was not executed,
+    /// and whether it retries an idempotent call that may have been executed.
     fn tried_again(reason: Reason) -> (bool, bool) {
         match reason {
             Reason::StaleRoute

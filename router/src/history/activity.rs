@@ -13,7 +13,7 @@ use crate::limits;
 /// Statistics for one interval of length [`limits::ACTIVITY_INTERVAL`].
 #[derive(Debug, Clone, Copy, Default, PartialEq, Eq)]
 pub struct Activity {
-    /// Calls with this node as their origin that ended or were refused.
+    /// Number of calls that entered the cluster through this node and ended or were refused.
     pub calls: u32,
     /// The subset of `calls` that failed or were refused.
     pub failures: u32,

@@ -22,7 +22,7 @@ use crate::{
 pub struct SessionEnd {
     pub at: Instant,
     pub reason: EndReason,
-    /// The session's holder.
+    /// The node that held the session.
     pub node: NodeId,
     pub epoch: Epoch,
     /// The device's remote address, or empty if the holder was another node.
@@ -121,8 +121,8 @@ impl DeviceLog {
         }
     }
 
-    /// Removes the outdated entry for a device whose session ended at an unknown time and for an
-    /// unknown reason.
+    /// Removes the entry for `device`, which is outdated because a later session has ended at an
+    /// unknown time and for an unknown reason.
     pub(crate) fn ended_unseen(&self, device: &DeviceKey) {
         self.ends.lock().remove(device);
     }

@@ -102,7 +102,8 @@ impl<'a> RawFrame<'a> {
                 (kind, Value::Bytes(contents)) if read.kind == 0 => {
                     (read.kind, read.contents) = (kind, contents)
                 }
-                // Leave credit, a second body and unknown fields to the generated decoder.
+                // Fall back to the generated decoder for credit frames, frames with two bodies, and
+                // unknown fields.
                 _ => is_usual = false,
             }
         }

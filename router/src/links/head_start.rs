@@ -1,6 +1,6 @@
-//! An allowance for sending long payloads before the receiver has granted credit.
+//! An allowance for sending large payloads before the receiver has granted flow control credit.
 //!
-//! While only a few such bytes are outstanding, waiting for credit would merely add a round trip. A
+//! While little payload data is in transit, waiting for credit would only add a round trip. A
 //! payload counts against the allowance until it has been sent, dropped or granted credit.
 
 use hashbrown::HashMap;
@@ -19,7 +19,8 @@ impl HeadStart {
     /// if they may be sent without waiting for credit.
     pub(super) fn take(&mut self, call_id: u64, rest: u64) -> bool {
         let is_full = self.by_call.len() >= limits::LINK_HEAD_STARTS;
-        // A peer may reuse a call ID while the reply to the previous call is still being sent.
+        // Also refuse a call ID that already has a reservation. A peer may reuse an ID while the
+        // reply to the previous call is still being sent.
         if is_full || self.bytes + rest > limits::LINK_HEAD_START_BYTES || self.by_call.contains_key(&call_id)
         {
             return false;

@@ -52,7 +52,7 @@ impl LoadHints {
 }
 
 impl CountedCall {
-    /// Records the peer's report that its devices in the group have `calls` calls.
+    /// Records the peer's report that `calls` calls are in flight on its devices in the group.
     pub(crate) fn heard(&self, calls: u64, now: Instant) {
         self.0.lock().heard(calls, now);
     }

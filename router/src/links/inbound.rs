@@ -232,7 +232,7 @@ impl InboundLink {
                 }
                 return;
             }
-            // Another task is delivering the call right now, and will cancel it in `started`.
+            // Another task is delivering the call right now. That task cancels it in `started`.
             Call::Starting => (Stage::Device, Outcome::Unknown),
             Call::CatchingUp => {
                 // Change the state under the lock so that `resume` cannot start the call.
@@ -351,7 +351,8 @@ impl InboundLink {
         Self::give_up(lost);
     }
 
-    /// Cancels the calls that are still running a resume window after the link closed.
+    /// Cancels the calls that are still running. Called once the link has been closed for the
+    /// length of the resume window.
     pub(crate) fn abandon(&self) {
         let left = std::mem::take(&mut self.state.lock().calls);
         Self::give_up(left.into_values().collect());

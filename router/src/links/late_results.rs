@@ -7,8 +7,9 @@
 //!
 //! A call that never reached the device produces no result at all. To avoid waiting out the resume
 //! window for it, the node with the pending call sends a [`FormerCallsQuery`] to the holder of the
-//! device's new session. That node checks the report that the device made when it attached, and
-//! sends a failure as the late result of each call that the report settles.
+//! device's new session. That node checks the resume report that the device sent when it attached.
+//! If the report shows that a call never started or that its result was lost, the node sends a
+//! failure as the call's late result.
 
 use std::{
     collections::VecDeque,
@@ -46,8 +47,8 @@ pub(crate) struct FormerCallsQuery {
     pub(crate) former_epoch: Epoch,
     /// The calls in question.
     pub(crate) tokens: Vec<CallToken>,
-    /// Set if the current session may stem from an attach that predates the calls. The holder must
-    /// then confirm that the device is responsive on that session before it responds.
+    /// Set if the current session may have been opened by an attach that is older than the calls.
+    /// The holder must then ping the device on that session before it responds to the query.
     pub(crate) confirm: bool,
 }
 
@@ -107,11 +108,12 @@ impl<R: Registrar> OtherNodes for LateResults<R> {
         self.pass_on_until(until, answer);
     }
 
-    /// Queries only a session from a later attach of the same agent process.
+    /// Sends the query only if the device's current session comes from a later attach of the same
+    /// agent process.
     ///
-    /// An attach can commit long after the device abandoned it and resumed `live`, and such a
-    /// session has no record of the calls made since. In that case the calls fail at the end of the
-    /// resume window, unless the device resumes `live` again.
+    /// An older attach can commit long after the device abandoned it and resumed `live`. The
+    /// resulting session has no record of the calls made since, so it is not queried. Those calls
+    /// fail at the end of the resume window, unless the device resumes `live` again.
     fn ask(&self, live: &LiveSession, calls: Vec<CallToken>) {
         let newest = self.table.registry.view().device(&live.key).and_then(|device| device.session);
         let knows_them = |session: &SessionView| {
@@ -210,22 +212,25 @@ impl<R: Registrar> LateResults<R> {
         if let Ok(reply) = &mut answer {
             reply.through.get_or_insert_with(|| through.into());
         }
-        // Check this first, because the holder's report of the picked device may arrive between the
-        // two steps.
+        // Check for a missing device report before trying to deliver the result. In the opposite
+        // order, the holder's report could arrive between the two steps, and the result would be
+        // dropped.
         let awaits_name = |peer: &Arc<Peer>| peer.links.iter().any(|link| link.awaits_name(token));
         let awaits_name = self.peers.all().iter().any(awaits_name);
         let Some(answer) = self.hand_to_waiter(token, &device, epoch, answer) else {
             return self.table.context.metrics.replayed.increment(1);
         };
         if awaits_name {
-            // The result overtook the holder's report of the picked device, so try again later.
+            // The result arrived before the holder reported which device it picked, so queue it and
+            // try again later.
             self.held.push(until, LateResult { token, device, epoch, answer });
         } else {
             self.table.context.metrics.late.increment(1);
         }
     }
 
-    /// Delivers `answer` to the waiting local caller. Returns it back if there is no such caller.
+    /// Delivers `answer` to the waiting local caller. Returns `Some(answer)` if there is no such
+    /// caller.
     fn hand_to_waiter(
         &self,
         token: CallToken,
@@ -262,8 +267,9 @@ impl<R: Registrar> LateResults<R> {
         self.me.upgrade().inspect(|me| drop(self.runtime.spawn(Arc::clone(me).answer(question)))).is_some()
     }
 
-    /// Responds to a query by sending a late result for each call that the device's resume report
-    /// settles. Waits up to `limits::QUESTION_TIMEOUT` for the session to open.
+    /// Responds to a query. Sends a failure as the late result of each call that, according to the
+    /// device's resume report, never started or lost its result. Waits up to
+    /// `limits::QUESTION_TIMEOUT` for the session to open.
     pub(crate) async fn answer(self: Arc<Self>, question: FormerCallsQuery) {
         let until = Instant::now() + limits::QUESTION_TIMEOUT;
         let mut arrivals = self.table.arrivals.watch();

@@ -10,8 +10,8 @@ use std::time::Duration;
 
 use tokio::time::Instant;
 
-/// Two clocks drift apart by at most `1 / DRIFT` of the elapsed time. A clock that is being slewed
-/// can be off by a twelfth (chrony's `maxslewrate`).
+/// Two clocks are assumed to drift apart by at most `1 / DRIFT` of the elapsed time. This covers a
+/// clock that chrony is slewing, whose rate can be off by up to 1/12 (`maxslewrate`).
 const DRIFT: i64 = 10;
 /// Bound on the overestimate caused by truncating four clock readings to whole milliseconds.
 const ROUNDING_MS: u64 = 2;

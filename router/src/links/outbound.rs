@@ -3,10 +3,10 @@
 //! [`OutboundLink`] queues forwarded calls until the transport polls for a packet, and matches
 //! incoming results to their callers (`replies`). It outlives its transport. Each successful dial
 //! starts a new link session (unrelated to device sessions), and a call is never resent in a later
-//! one.
+//! link session.
 //!
-//! Calls that may still get a late result after the link has broken are tracked in `orphans`.
-//! `replays` sends late results in the other role, to a peer that is the origin of a call.
+//! Calls that may still get a late result after the link has broken are tracked in `orphans`. The
+//! link also carries late results for calls that originated on the peer; see `replays`.
 
 pub(super) mod orphans;
 pub(super) mod replays;
@@ -47,8 +47,8 @@ pub(crate) struct OutboundLink {
     me: NodeId,
     state: Mutex<State>,
     up: AtomicBool,
-    /// Upper bound on the number of orphaned calls. Completed ones are subtracted at the next
-    /// review.
+    /// Upper bound on the number of orphaned calls. Completed calls stay counted until the next
+    /// `end_orphans`.
     orphaned: AtomicUsize,
     /// A copy of [`State::load`] that can be read without the lock.
     load: AtomicUsize,
@@ -243,8 +243,8 @@ impl OutboundLink {
         silence < limits::LINK_DEAD
     }
 
-    /// Polls for the next packet to send in link session `session`. Returns `None` once a newer
-    /// session has replaced it or it has closed.
+    /// Polls for the next packet to send in link session `session`. Returns `None` once that
+    /// session has closed or been replaced by a newer one.
     pub(crate) fn poll_packet(&self, session: u64, cx: &Context<'_>) -> Poll<Option<Payload>> {
         let mut state = self.state.lock();
         if state.session != session && state.sessions >= session {

@@ -37,7 +37,7 @@ pub(super) struct State {
     pub(super) last_heard: Instant,
     pub(super) heartbeats: Heartbeats,
     pub(super) waker: Option<Waker>,
-    /// The origin of packet timestamps.
+    /// The reference time from which packet timestamps are measured.
     born: Instant,
 }
 

@@ -17,8 +17,7 @@ use super::{
 };
 use crate::limits;
 
-/// Hooks that the owner of an outbox runs as each frame, except a control frame, is added to a
-/// packet.
+/// Hooks that an outbox calls for each frame that it adds to a packet, except for control frames.
 pub(super) trait LinkEnd {
     /// Called for a small frame, whose encoded `bytes` may be patched. Returns `false` to drop the
     /// frame because its call has ended.
@@ -141,8 +140,8 @@ impl Outbox {
 
     /// Returns `true` if the writer should yield once before taking the next packet.
     ///
-    /// This is the case when the packet would be short and more of the link's `calls` in flight may
-    /// be about to add frames. A lone call is never delayed.
+    /// Yielding lets other tasks add frames to a short packet. It is only worthwhile if the link
+    /// has more calls in flight (`calls`) than queued frames, so a single call is never delayed.
     pub(super) fn awaits_more(&mut self, calls: usize) -> bool {
         let queued = self.queued();
         let is_short = !self.is_idle() && queued < limits::SHORT_PACKET_FRAMES && queued < calls;
@@ -300,9 +299,9 @@ impl ByteQueue {
 
     /// Reclaims the space of consumed bytes.
     ///
-    /// The remaining bytes are moved only if they are no more than the consumed ones, which keeps
-    /// the amortised cost constant. A buffer that grew large during a burst is freed once it is
-    /// empty.
+    /// The remaining bytes are moved to the front only once at least half of the buffer is
+    /// consumed, which keeps the amortised cost constant. A buffer that grew large during a burst
+    /// is freed once it is empty.
     fn release(&mut self) {
         if self.taken >= self.len() {
             self.bytes.drain(..self.taken);

@@ -53,7 +53,8 @@ impl Peer {
         self.links.iter().any(|link| link.is_up())
     }
 
-    /// Returns `true` if the peer last reported a pressure of at least `limits::PRESSED_PERCENT`.
+    /// Returns `true` if the peer is overloaded: its last reported load (pressure) is at least
+    /// `limits::PRESSED_PERCENT`.
     pub(crate) fn is_pressed(&self) -> bool {
         self.links.iter().any(|link| link.is_up() && link.pressure() >= limits::PRESSED_PERCENT)
     }

@@ -35,8 +35,8 @@ use crate::{
 pub(crate) struct ArrivedFrame<'a> {
     pub(crate) packet: &'a Bytes,
     pub(crate) contents: &'a [u8],
-    /// The arrival time, corrected for link delay. The call's remaining timeout is measured from
-    /// here.
+    /// The arrival time minus the estimated link delay. The call's remaining timeout is measured
+    /// from this time.
     pub(crate) since: Instant,
 }
 

@@ -20,7 +20,8 @@ pub(crate) struct Peers<R> {
     registry: Arc<R>,
     context: Arc<RouterContext>,
     table: RwLock<SeededMap<NodeId, Arc<Peer>>>,
-    /// Peers that were removed or changed their address, for as long as calls still refer to them.
+    /// Peers that were removed or changed their address. Each stays listed while calls still refer
+    /// to it, so that those calls can receive late results.
     former: RwLock<Vec<Weak<Peer>>>,
     /// See [`Self::near_nodes`].
     near_nodes: AtomicU64,
@@ -41,8 +42,8 @@ impl<R: Registrar> Peers<R> {
         self.table.read().values().filter(|peer| peer.is_up()).count()
     }
 
-    /// Returns the number of reachable nodes in this node's zone as of the last review, including
-    /// this node. Returns 0 if this node has no zone.
+    /// Returns the number of reachable nodes in this node's zone, including this node, as of the
+    /// last `review`. Returns 0 if this node has no zone.
     pub(crate) fn near_nodes(&self) -> u64 {
         self.near_nodes.load(Ordering::Relaxed)
     }

@@ -83,8 +83,8 @@ impl PendingCall {
         if let (Some(hint), Some(calls)) = (&sent.hint, group_calls) {
             hint.heard(calls, now);
         }
-        // Remove the call from the load estimate first, because the caller may immediately make
-        // another.
+        // Remove the call from the load estimate before sending the result, because the caller may
+        // immediately make another call.
         drop(sent);
         waiter.send(answer);
     }
@@ -100,8 +100,8 @@ pub(crate) struct PendingCalls {
 pub(crate) type SettledResult = (ReplyTo, DeliveryResult);
 
 impl PendingCalls {
-    /// Adds a call and returns its ID. The high 32 bits come from `draw`, which must differ from
-    /// those of recent calls, and the low 32 bits are the slab key.
+    /// Adds a call and returns its ID. The ID consists of the high 32 bits of `draw` and, in the
+    /// low 32 bits, the slab key. The high bits of `draw` must differ from those of recent calls.
     pub(crate) fn insert(&mut self, draw: u64, waiter: ReplyTo, sent: SentCall) -> u64 {
         let vacant = self.entries.vacant_entry();
         // The ID 0 is reserved for frames that do not belong to a call.

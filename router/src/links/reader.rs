@@ -33,8 +33,8 @@ pub(super) struct LinkReader<R> {
 }
 
 impl<R: Registrar> LinkReader<R> {
-    /// Reads packets until the link ends, never waiting for a device. Calls that are still running
-    /// one resume window later are cancelled.
+    /// Reads packets until the link ends, never waiting for a device. Then waits for the length of
+    /// the resume window and cancels the calls that are still running.
     pub(super) async fn run(self, mut packets: IncomingPackets) {
         let mut link_delay = LinkDelay::new(Instant::now());
         let broken = loop {

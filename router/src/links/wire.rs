@@ -145,7 +145,8 @@ pub(crate) fn failure_to_proto(failure: Failure) -> api::Failure {
         node: failure.node.map(Into::into).unwrap_or_default(),
         retry_after: failure.retry_after.and_then(to_proto),
         stage: failure.stage.map(Stage::as_str).unwrap_or_default().to_owned(),
-        // Policy rules are applied on the origin, so a holder's failure never has one.
+        // `rule` is always empty, because policy rules are applied on the origin node, not on the
+        // holder.
         rule: String::new(),
     }
 }

@@ -1,10 +1,11 @@
 //! Computes a node's pressure and defines the order in which work is shed.
 //!
-//! Pressure is a value from 0 to 100. It is the higher of two signals: a moving average of the
-//! runtime's scheduling lag, and the fill level of the attach queue.
+//! Pressure is a load measure from 0 to 100. It is the higher of two signals: a moving average of
+//! the runtime's scheduling lag, and the fill level of the attach queue.
 //!
-//! As pressure rises, the node first refuses listings, then new devices, returning devices, devices
-//! with unfinished calls, and finally calls. Replies are never shed.
+//! As pressure rises, the node sheds work in this order: list and watch requests, attaches of new
+//! devices, attaches of returning devices, attaches of devices with unfinished calls, and finally
+//! calls. Replies are never shed.
 
 use std::time::Duration;
 
@@ -15,7 +16,7 @@ use crate::limits;
 pub(crate) struct Sample {
     /// How long after its due time the sampling task ran.
     pub(crate) lag: Duration,
-    /// Fill level of the fullest queue, in percent.
+    /// Fill level of the attach queue, in percent.
     pub(crate) fill: u32,
 }
 

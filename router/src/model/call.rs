@@ -45,7 +45,8 @@ pub struct Call {
     pub deadline: Instant,
     /// If set, failed attempts are recorded here.
     pub failed_attempts: Option<Arc<FailedAttempts>>,
-    /// If set, tracks the call's progress on the device. Works only if this node is the holder.
+    /// If set, tracks the call's progress on the device. Works only if the device is connected to
+    /// this node.
     pub handler_start: Option<Arc<HandlerStart>>,
 }
 
@@ -76,7 +77,7 @@ impl Call {
 }
 
 impl Call {
-    /// Records a failed attempt if the caller asked for that.
+    /// Records a failed attempt if `failed_attempts` is set.
     pub(crate) fn attempt_failed(&self, began: Instant, failure: &Failure) {
         if let Some(attempts) = &self.failed_attempts {
             attempts.add(began, failure);
@@ -105,7 +106,7 @@ pub struct Reply {
     pub device_id: CompactString,
     /// The epoch of the session that executed the call.
     pub epoch: Epoch,
-    /// Name of the device's holder.
+    /// Name of the node to which the device is connected.
     pub node: CompactString,
     /// Number of attempts made, including the successful one.
     pub attempts: u32,
@@ -117,14 +118,15 @@ pub struct Reply {
 /// A breakdown of a call's latency. Stages that did not occur are `None`.
 #[derive(Debug, Clone, Copy, Default, PartialEq, Eq)]
 pub struct Timings {
-    /// Time spent on the holder waiting for device capacity.
+    /// Time spent on the device's node waiting for device capacity.
     pub queue: Option<Duration>,
-    /// Round trip between origin and holder, excluding the stages that the holder measured.
+    /// Round trip between the caller's node and the device's node, excluding `queue`, `write` and
+    /// `device`.
     pub forward: Option<Duration>,
     /// Time from the device having capacity until the transport took the frame.
     pub write: Option<Duration>,
     /// Time from the transport taking the frame until the reply arrived.
     pub device: Option<Duration>,
-    /// Time from the call's arrival at the origin until its reply.
+    /// Time from the call's arrival at the caller's node until its reply.
     pub total: Option<Duration>,
 }

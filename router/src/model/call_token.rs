@@ -3,15 +3,15 @@
 use bytes::Bytes;
 use rollcall_registry::model::ids::{Incarnation, NodeId};
 
-/// Identifies a call across the cluster. Because it includes the origin, any node can route a late
-/// result to the caller.
+/// Identifies a call across the cluster. It includes the caller's node, so any node can route the
+/// result to the caller, even after the device has reconnected elsewhere.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Hash, PartialOrd, Ord)]
 pub(crate) struct CallToken {
     /// The node on which the caller is waiting.
     pub(crate) origin: NodeId,
     /// The origin's incarnation when the call was made.
     pub(crate) incarnation: Incarnation,
-    /// Distinguishes the calls of that incarnation.
+    /// Unique among the calls that `origin` made in that incarnation.
     pub(crate) call: u64,
 }
 

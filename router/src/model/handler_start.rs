@@ -9,9 +9,9 @@ use tokio::sync::Notify;
 
 /// The progress of a call to a device of this node.
 ///
-/// A call's deadline includes the time that it waits for the device's capacity. A caller whose
-/// timeout is for the handler alone sets a distant deadline, starts its own timer when the call is
-/// [sent](Self::sent), and ends the call with [`Self::time_out`].
+/// A call's deadline includes the time spent waiting for device capacity. To limit only the
+/// handler's running time, a caller sets a distant deadline and starts its own timer when the call
+/// is [sent](Self::sent). When that timer expires, it ends the call with [`Self::time_out`].
 #[derive(Debug, Default)]
 pub struct HandlerStart {
     /// Upper bound on the timeout passed to the device, measured from when the call is sent.
@@ -78,7 +78,7 @@ impl Flag {
     }
 
     pub(crate) async fn wait(&self) {
-        // Created before the check, so that no notification is missed.
+        // Create the future before the check so that no notification is missed.
         let changed = self.changed.notified();
         if !self.is_set() {
             changed.await;

@@ -61,7 +61,7 @@ impl fmt::Display for Outcome {
 pub enum Stage {
     /// Waiting for a device to connect or to have capacity.
     Queue,
-    /// In transit between origin and holder.
+    /// In transit between the caller's node and the device's node.
     Forward,
     /// Waiting for the device's transport to take the frame.
     Write,

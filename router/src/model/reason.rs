@@ -89,8 +89,8 @@ reasons! {
     ShuttingDown = "SHUTTING_DOWN",
     /// An internal error in the gateway.
     Internal = "INTERNAL",
-    /// Most devices of a site disconnected at the same time, and the target device (or every
-    /// candidate) has been silent since.
+    /// Most devices of a site disconnected at the same time, and the target device has not
+    /// responded since. For a group call, this applies to every matching device.
     SiteLost = "SITE_LOST",
 }
 

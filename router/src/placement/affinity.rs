@@ -33,8 +33,8 @@ pub(crate) struct Step {
 
 /// Iterates over a group's devices in descending score order for one call.
 ///
-/// Busy devices are skipped while alternatives remain. On the last attempt, or when the devices run
-/// out, the call queues at the highest-ranked reachable device (`home`).
+/// Busy devices are skipped while alternatives remain. On the last attempt, or when no untried
+/// device is left, the call queues at the highest-ranked reachable device (`home`).
 #[derive(Debug)]
 pub(crate) struct AffinitySearch {
     order: BinaryHeap<(u64, usize)>,

@@ -52,18 +52,19 @@ impl Best {
 }
 
 /// Picks a device and returns its position and readiness, or `None` if `devices` is empty. The
-/// caller should rotate the order of `devices` and increment `turn` for each call, so that equally
-/// loaded devices take turns.
+/// caller should rotate the order of `devices` and increment the counter `turn` for each call, so
+/// that equally loaded devices are picked round-robin.
 ///
-/// The first idle device is picked immediately. Otherwise the search stops after [`PICK_SAMPLE`]
-/// devices, or continues until one has spare capacity. A device in slow start is skipped on a
-/// fraction of turns that matches its reduced weight, unless no other device has spare capacity.
+/// The first idle device is picked immediately. Otherwise the search examines [`PICK_SAMPLE`]
+/// devices, and continues only if none of them has spare capacity. A device in slow start competes
+/// for only a percentage of calls equal to its weight. It gets other calls only if no other device
+/// has spare capacity.
 pub(crate) fn least_loaded(
     devices: impl Iterator<Item = (usize, Load)>,
     turn: usize,
 ) -> Option<(usize, Readiness)> {
-    // 61 and 100 are coprime, so every 100 turns yield each value in 0..100 once, in shuffled
-    // order.
+    // 61 and 100 are coprime, so 100 consecutive values of `turn` yield each number in 0..100 once,
+    // in shuffled order.
     let share_needed = u32::try_from(turn % 100 * 61 % 100).unwrap_or(0);
     let (mut best, mut weak, mut out) = (Best::default(), Best::default(), None);
     for (seen, (position, load)) in devices.enumerate() {

@@ -1,13 +1,14 @@
 //! Picks the node for a group call.
 //!
 //! The goal is to avoid forwarding while still giving identical devices equal shares of the calls.
-//! Assuming that callers are spread evenly over the nodes, each node keeps as many of its incoming
-//! calls as its share of the group's capacity justifies, and forwards the rest to nodes with a
-//! surplus of capacity. When the local devices are full, the call goes to the less loaded of two
-//! nodes drawn by capacity.
+//! Callers are assumed to be spread evenly over the nodes. A node with at least the average
+//! capacity for the group serves all of its incoming calls. A node with less serves a proportional
+//! part and forwards the rest to nodes with above-average capacity. When the local devices are
+//! full, two nodes are picked at random, weighted by capacity, and the call goes to the less loaded
+//! one.
 //!
-//! Zones apply the same rule one level up. A call stays in its zone while the zone has spare
-//! capacity, unless the zone has less than its share of the devices.
+//! The same rule applies between zones. A call stays in its zone while the zone has spare capacity,
+//! unless the zone has less than its share of the devices.
 
 use rollcall_registry::model::ids::NodeId;
 
@@ -24,7 +25,7 @@ pub(crate) struct Holder {
     pub(crate) is_near: bool,
 }
 
-/// Whether a node is under pressure. Nodes that are not are preferred.
+/// Whether a node reports being overloaded. Placement prefers nodes that are not overloaded.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
 pub(crate) enum Overload {
     No,
@@ -82,11 +83,11 @@ impl WeylSequence {
 }
 
 impl Holder {
-    /// Returns `true` if the node is under pressure or more than half utilised.
+    /// Returns `true` if the node is overloaded or more than half utilised.
     ///
-    /// Loads are compared only above this threshold. On a node with few devices, a single call
-    /// changes the utilisation a lot, so always comparing would give such nodes less than their
-    /// share.
+    /// Loads are compared only for such busy nodes. On a node with few devices, a single call
+    /// changes the utilisation a lot, so always comparing would give that node less than its share
+    /// of the calls.
     fn is_busy(&self) -> bool {
         self.pressed == Overload::Yes || self.load * 2 > self.capacity
     }
@@ -119,7 +120,7 @@ pub(crate) fn choose(input: PlacementInput<'_>, draw: u64, other: u64) -> Placem
         return choose_among(input, whole_cluster(input), |_| true, draw, other);
     }
     let all = near + capacity_of(input.holders, is_far);
-    // The two counts are sampled at different times and may be inconsistent.
+    // Clamp `near_nodes`, because it is sampled at a different time than `nodes` and may exceed it.
     let near_nodes = input.near_nodes.min(input.nodes);
     let cluster = Pool { nodes: input.nodes, capacity: all };
     let zone = Pool { nodes: near_nodes, capacity: near };
@@ -169,15 +170,15 @@ fn divide(draw: u64, part: u64, whole: u64) -> Result<u64, u64> {
 
 /// Chooses between this node and the holders that satisfy `is_choice`.
 ///
-/// If callers are spread evenly, every node receives the same share of the calls. A node whose
-/// share of the capacity is smaller keeps only a proportional part and forwards the rest to nodes
-/// with a surplus, so that identical devices are equally loaded. This is the only reason to forward
-/// a call while this node has spare capacity.
+/// If callers are spread evenly, every node receives the same share of the calls. A node with
+/// below-average capacity serves only a proportional part and forwards the rest to nodes with
+/// above-average capacity, so that identical devices are equally loaded. This is the only reason to
+/// forward a call while this node has spare capacity.
 ///
-/// If this node is full, or cannot take the retry of a failed attempt, the call goes to the better
-/// of two holders drawn by capacity. Two choices spread load well and, unlike always picking the
-/// best, do not send all callers to the same node between load reports (Mitzenmacher, "The Power of
-/// Two Choices in Randomized Load Balancing", 2001).
+/// If this node is full, or is not a candidate for a retry, two holders are picked at random,
+/// weighted by capacity, and the call goes to the less loaded one. This spreads load well. Always
+/// picking the least loaded node would instead send all callers to the same node between load
+/// reports (Mitzenmacher, "The Power of Two Choices in Randomized Load Balancing", 2001).
 fn choose_among(
     input: PlacementInput<'_>,
     pool: Pool,
@@ -204,8 +205,8 @@ fn choose_among(
     }
 }
 
-/// Picks the better of two nodes, drawn by how far their capacity exceeds the pool's average. Their
-/// own callers leave that capacity unused.
+/// Picks two nodes at random and returns the less loaded one. Each node is weighted by its capacity
+/// above the pool's average, because calls that enter through that node leave this surplus unused.
 fn with_surplus(
     holders: &[Holder],
     capacity: impl Fn(&Holder) -> u64,

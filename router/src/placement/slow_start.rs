@@ -1,10 +1,10 @@
-//! Slow start for a device that has reconnected or been readmitted.
+//! Slow start for a device that has reconnected or been readmitted after an ejection.
 //!
-//! A device that immediately received its entire backlog could fail again. Its weight in the group,
-//! its concurrency limit and its queue limit therefore ramp up together, linearly from 10% to 100%,
-//! as with Envoy's default slow start.
+//! A device that immediately received its entire backlog could fail again. Its load balancing
+//! weight, its concurrency limit and its queue limit therefore ramp up together, linearly from 10%
+//! to 100%, as with Envoy's default slow start.
 //!
-//! A device that has never been called has no backlog and skips slow start.
+//! A device that is not yet in the registry has no backlog and skips slow start.
 
 use tokio::time::Instant;
 

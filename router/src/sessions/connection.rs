@@ -60,7 +60,8 @@ pub(crate) struct Connection {
     state: Mutex<State>,
 }
 
-// Together with the two `Arc` reference counts, it must fit the allocator's 512-byte size class.
+// `Connection` and the two reference counts of its `Arc` must fit the allocator's 512-byte size
+// class.
 const _: () = assert!(size_of::<Connection>() <= 512 - 2 * size_of::<usize>());
 
 /// Maps `id` to a number from 0 to 1 so that consecutive IDs are spread evenly (a Weyl sequence
@@ -184,8 +185,8 @@ impl Connection {
         let step = |connection: &Arc<Self>, slot| {
             connection.step(|state, now, effects| state.cancel((slot, live), tag, why, now, effects))
         };
-        // Follow the session if it has moved. Each step leads to a newer connection, so the loop
-        // terminates.
+        // If the session has moved, repeat the cancellation on its new connection. Each iteration
+        // leads to a newer connection, so the loop terminates.
         while let Some((next, there)) = step(&connection, slot) {
             (connection, slot) = (next, there);
         }
@@ -211,8 +212,8 @@ impl Connection {
         attached: device::Attached,
         resume_report: &ResumeReport,
     ) -> bool {
-        // Sessions move only to newer connections. This fixes the order of the two locks below and
-        // prevents deadlock.
+        // Sessions move only to newer connections. The two locks below are therefore always
+        // acquired in the same order, which prevents deadlock.
         if former.connection.id >= self.id {
             return false;
         }

@@ -302,8 +302,8 @@ impl<W, C> Device<W, C> {
     /// Completes a call after a result, refusal or cancellation acknowledgement, and frees its
     /// capacity. Returns `None` if the call is unknown or no longer has a waiter.
     pub(crate) fn finish(&mut self, tag: Tag, now: Instant) -> Option<(W, DeviceTimings)> {
-        // Ignore a tag that has not been written yet, because the device cannot legitimately know
-        // it.
+        // Ignore a call that has not been written yet, because the device cannot have received its
+        // tag.
         let entry = self
             .calls
             .get(tag)

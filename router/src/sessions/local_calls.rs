@@ -50,8 +50,8 @@ impl<R: Registrar> LocalCalls<R> {
     /// `silence`.
     ///
     /// A node that holds its lease serves all calls. Otherwise the [`Isolation`] setting applies,
-    /// and only recently active devices are called, because the others may have moved to another
-    /// node.
+    /// and only recently active devices are called, because silent devices may have moved to
+    /// another node.
     pub(crate) fn serves(&self, origin: NodeId, silence: Duration) -> bool {
         let (registry, config) = (&self.table.registry, &self.table.context.config);
         let isolated = || match config.isolation {
@@ -87,8 +87,9 @@ impl<R: Registrar> LocalCalls<R> {
     /// Delivers a call to the least loaded local device that matches `query`.
     ///
     /// # Errors
-    /// Returns `reply` with the failure. The reason is `STALE_ROUTE` if this node has no matching
-    /// device, unless it is draining or has detached sessions.
+    /// Returns `reply` with the failure. If this node has no matching device, the reason is
+    /// `HOLDER_DRAINING` while it drains, `NOT_CONNECTED` if it has resumable sessions, and
+    /// `STALE_ROUTE` otherwise.
     pub(crate) fn to_group(
         &self,
         query: GroupQuery<'_>,
@@ -112,8 +113,8 @@ impl<R: Registrar> LocalCalls<R> {
             }
             match self.hand_over(live, &mut delivery, terms, reply) {
                 Ok(ticket) => return Ok(ticket),
-                // Do not try another device, which cannot know whether this one already executed
-                // the call.
+                // Do not try another device after a non-retryable failure. This device may already
+                // have executed the call, and another device could not detect the duplicate.
                 Err((unused, failure)) if !failure.retryable() => return Err((unused, failure)),
                 Err((unused, failure)) => {
                     reply = unused;
@@ -141,7 +142,7 @@ impl<R: Registrar> LocalCalls<R> {
         terms: DeliveryOptions<'_>,
         reply: ReplyTo,
     ) -> Result<Ticket, (ReplyTo, Failure)> {
-        // Check the lease first, because reading the silence takes the connection's lock.
+        // Check the lease first, because `silence()` takes the connection's lock.
         if !self.table.registry.lease_held() && !self.serves(terms.token.origin, live.connection.silence()) {
             return Err((reply, failures::fenced()));
         }
@@ -183,8 +184,8 @@ impl<R: Registrar> LocalCalls<R> {
         }
     }
 
-    /// Returns `true` if a session that a route at `index` did not find may be about to appear,
-    /// because the replica is behind or an attach is in progress.
+    /// Returns `true` if a missing session may be about to appear. That is the case if the local
+    /// replica has not applied the call's route index `index`, or if an attach is in progress.
     pub(crate) fn may_catch_up(&self, index: LogIndex) -> bool {
         self.table.registry.view().applied_index() < index || !self.table.opening.is_empty()
     }

@@ -38,7 +38,7 @@ impl<R: Registrar> DeviceSessions<R> {
         for (devices, connection) in chosen {
             let at = schedule.next(devices, rng::random());
             connection.go_away(CloseCode::GoingAway, at, &addrs, why);
-            // Give each connection a different first choice.
+            // Rotate the addresses so that the connections prefer different nodes.
             if !addrs.is_empty() {
                 addrs.rotate_left(1);
             }
@@ -47,8 +47,8 @@ impl<R: Registrar> DeviceSessions<R> {
     }
 
     /// Asks the given number of devices to move to each node in `moves`, skipping connections that
-    /// were already asked. A connection moves as a whole, so it stays if it has more devices than
-    /// any node still needs.
+    /// were already asked. All devices of a connection move together, so a connection is skipped if
+    /// it has more devices than any target node still needs.
     pub(crate) fn move_some(&self, moves: &[(NodeId, u64)], per_second: u32, why: &str) -> DeviceMoves {
         let per_second = per_second.min(self.table.context.config.connects_per_second);
         let (mut schedule, mut devices) = (MoveSchedule::at_rate(per_second), 0);

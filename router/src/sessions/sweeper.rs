@@ -33,7 +33,8 @@ pub(crate) async fn sweep<R: Registrar>(sessions: Weak<DeviceSessions<R>>) {
         if late >= round.whole {
             slept = Some(now);
         }
-        // Stay lenient for a whole round, to give every connection time to be read.
+        // After a pause, suspend timeouts for a whole round, so that every connection's pending
+        // frames can be read first.
         let has_slept = slept.is_some_and(|at| now.saturating_duration_since(at) < round.whole);
         let sweep = if has_slept { Sweep::Lenient } else { Sweep::Strict };
         if step == 0 {
@@ -62,7 +63,7 @@ pub(crate) async fn sweep<R: Registrar>(sessions: Weak<DeviceSessions<R>>) {
 struct Round {
     whole: Duration,
     step: Duration,
-    /// At least 1.
+    /// Number of steps per round. At least 1.
     steps: u32,
 }
 

@@ -176,7 +176,7 @@ impl<R: Registrar> SessionTable<R> {
         }
         tracing::debug!(%device, %epoch, "closing an unresponsive session so another agent can take over");
         match self.get(epoch) {
-            // If the agent recovers, the close code shows that another process has taken over.
+            // Close with `Superseded`, so that an agent that recovers is informed of the takeover.
             Some(live) => live.connection.close(&live, CloseCode::Superseded, TAKEN_IN_SILENCE),
             None => self.registry.close(device, epoch),
         }

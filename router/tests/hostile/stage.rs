@@ -41,7 +41,8 @@ pub(crate) struct FuzzEnvironment {
     calls: Vec<JoinHandle<Result<Reply, Failure>>>,
 }
 
-/// Runs `story` in a fresh environment, checks that no state has leaked, and returns its result.
+/// Runs the scenario `story` in a fresh environment and returns its result. Checks that no state
+/// has leaked.
 pub(crate) fn play<T>(story: impl AsyncFnOnce(&mut FuzzEnvironment) -> T) -> T {
     WATCH.call_once(|| {
         let told = panic::take_hook();
@@ -125,7 +126,7 @@ impl FuzzEnvironment {
         let reply =
             router.invoke(call_to(BYSTANDER)).await.expect("well-behaved device should still be served");
         assert_eq!(reply.device_id, BYSTANDER);
-        // A session and its connection refer to each other until one of them is closed.
+        // Drain the router to break the reference cycles between sessions and their connections.
         router.drain(Duration::ZERO).await;
         Arc::downgrade(&cluster.nodes[0].registrar)
     }

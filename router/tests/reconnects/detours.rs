@@ -15,8 +15,8 @@ async fn reply_may_arrive_before_picked_device_report() {
     let received = agent.next_call().await;
     let lost = invoke(cluster.router(1), call());
     agent.next_call().await;
-    // The holder reports the picked device only for long-running calls, and this device reconnects
-    // before that.
+    // The holder reports the picked device only for long-running calls. Reconnect before it sends
+    // that report.
     drop(agent);
     let mut agent = Agent::connect(cluster.router(3)).await;
     let mut attach = again(&first, 2, 2);
@@ -28,7 +28,7 @@ async fn reply_may_arrive_before_picked_device_report() {
         "holder should not have reported the picked device yet"
     );
     assert_eq!(&reply(answered).await.payload[..], b"x");
-    // The resume report omits the other call, so it was never started and is sent again.
+    // The resume report omits the call `lost`, so it counts as never started and is sent again.
     let received = agent.next_call().await;
     agent.answer(1, &received, Bytes::from_static(b"y")).await;
     assert_eq!(&reply(lost).await.payload[..], b"y");
@@ -50,7 +50,7 @@ async fn device_is_queried_again_after_second_disconnect() {
     agent.answers_pings = false;
     let second = agent.attach(1, again(&first, 2, 1)).await;
     drop(agent);
-    // The session cannot be confirmed without its device, so the call must keep waiting.
+    // The device is disconnected and cannot confirm its new session, so the call must keep waiting.
     tokio::time::sleep(Duration::from_secs(3)).await;
     assert!(!never.is_finished(), "{:?}", never.await);
     let mut agent = Agent::connect(cluster.router(3)).await;

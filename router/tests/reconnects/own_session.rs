@@ -56,7 +56,8 @@ async fn old_connection_is_freed_after_session_resumes() {
     };
     let TestNode { router, registrar, .. } = nodes.remove(0);
     drop(router);
-    // Each connection keeps its node's sessions alive, and through them the registrar.
+    // A leaked connection would keep its node's sessions alive, and they would keep the registrar
+    // alive.
     wait_until("all references to the node are dropped", || Arc::strong_count(&registrar) == 1).await;
 }
 

@@ -72,8 +72,8 @@ impl<R: Registrar> Engine<R> {
         }
         match self.sessions.table.live.get(member.session.epoch) {
             Some(live) if !live.load().has_room() => Availability::Busy,
-            // If the session is not in the table (yet, or any more), the attempt fails with
-            // `STALE_ROUTE` and the call follows the device.
+            // Try the device even if its session is not in the live table. The attempt then fails
+            // with `STALE_ROUTE`, and the call is redirected to the device's current session.
             Some(_) | None => Availability::Open,
         }
     }

@@ -1,7 +1,7 @@
 //! Target selection for calls that name a device.
 //!
-//! The device's registry record identifies its session and holder. A stale route is followed at
-//! most once, and never to an older epoch.
+//! The device's registry record identifies its session and the node that holds it. After
+//! `STALE_ROUTE`, the call is redirected at most once, and never to a session with an older epoch.
 
 use rollcall_registry::{
     Registrar,
@@ -33,8 +33,9 @@ impl<R: Registrar> Engine<R> {
     /// Waits up to `limits::ROUTE_TIMEOUT` for a session newer than `stale` to appear in the local
     /// registry replica. Returns `None` on timeout.
     ///
-    /// A local session with the epoch `stale` also qualifies once it is in the live table, because
-    /// a session's Raft entry is applied shortly before the session can accept calls.
+    /// Also returns the session with the epoch `stale` itself once it is in this node's live table.
+    /// A new session appears in the registry shortly before it can accept calls, so it may have
+    /// refused the call only because it was not ready.
     pub(super) async fn newer_session_of(
         &self,
         call: &Call,

@@ -41,7 +41,8 @@ impl<R: Registrar> Engine<R> {
         if search.allowed == 0 {
             search.allowed = self.allowed_attempts();
         }
-        // As with a named device, the first stale route does not count as an attempt.
+        // The first `STALE_ROUTE` failure does not count as an attempt, as for calls that name a
+        // device.
         let made = search.tried.len() as u32 + search.moves.saturating_sub(1);
         if made >= search.allowed {
             return Err(no_device());
@@ -129,8 +130,8 @@ impl<R: Registrar> Engine<R> {
         Some(Holder { node: candidate.node, capacity, load, pressed, is_near })
     }
 
-    /// Waits up to `limits::ROUTE_TIMEOUT` until the local registry replica no longer shows the
-    /// session on `node` of the device that refused the call.
+    /// Waits up to `limits::ROUTE_TIMEOUT` for the local registry replica to show that the device
+    /// named in `refused` has left its session on `node`.
     pub(super) async fn await_move(&self, call: &Call, refused: &Failure, node: NodeId) {
         let Some(device) = &refused.device_id else { return };
         let session = || self.session_of(call, device).ok().filter(|session| session.node == node);

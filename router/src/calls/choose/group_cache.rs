@@ -39,7 +39,7 @@ pub(in crate::calls) struct GroupCache(Option<Entry>);
 #[derive(Debug)]
 struct Entry {
     nodes: GroupNodes,
-    /// The applied index before the lookup. The entry is invalid at any other index.
+    /// The registry's applied index before the lookup. The entry is invalid at any other index.
     index: LogIndex,
     at: Instant,
     /// The cache key: namespace, group and action. Empty for a query with labels, which is never

@@ -42,9 +42,9 @@ pub(crate) struct RoutedCall<'a> {
 
 /// The fixed width of an encoded call id, which is the longest 64-bit varint.
 const ID_WIDTH: usize = 10;
-/// The offset of the remaining time in a frame. Everything before it has a fixed width, so that the
-/// time can be patched just before sending: the frame's key and length, the call id, the call's key
-/// and length, and the duration's key and length.
+/// The offset of the call's remaining timeout within an encoded frame. The timeout is patched just
+/// before sending, so everything before it has a fixed width: the frame's key and length, the call
+/// ID, the call's key and length, and the duration's key and length.
 const REMAINING_AT: usize = (1 + LENGTH_WIDTH) + (1 + ID_WIDTH) + (1 + LENGTH_WIDTH) + (1 + 1);
 /// The encoded size of the remaining time: seconds and nanoseconds, each with its key.
 const REMAINING_BYTES: usize = 2 * (1 + NUMBER_WIDTH);

@@ -1,5 +1,5 @@
-//! The mutex-protected state of an inbound link: its calls, the credit for incoming payloads, and
-//! the outgoing frames.
+//! The mutex-protected state of an inbound link: its calls, the flow control credit for incoming
+//! payloads, and the outgoing frames.
 
 use std::{collections::VecDeque, sync::Arc, task::Waker};
 
@@ -15,7 +15,7 @@ use crate::{
     sessions::ticket::Ticket,
 };
 
-/// The state of a forwarded call on its holder.
+/// The state of a forwarded call on the node that holds its device.
 pub(super) enum Call {
     /// Chunks of the payload are still arriving.
     Assembling(Box<PartialCall>),
@@ -40,8 +40,8 @@ pub(crate) struct PartialCall {
 
 pub(super) struct State {
     pub(super) calls: SeededMap<u64, Call>,
-    /// IDs and start times of the calls whose device this node picked, oldest first. See
-    /// `Inbound::say_chosen`.
+    /// IDs and start times of the calls whose device this node picked, oldest first.
+    /// `InboundLink::say_chosen` reports those devices to the origin.
     pub(super) chosen: VecDeque<(u64, Instant)>,
     pub(super) replays: Replays,
     pub(super) outbox: Outbox,

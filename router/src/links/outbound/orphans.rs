@@ -27,7 +27,8 @@ use crate::{
     sessions::failures::{EndCause, session_ended},
 };
 
-/// The IDs of orphaned calls, by device. Completed calls remain listed until the next review.
+/// The IDs of orphaned calls, by device. Completed calls remain listed until the next
+/// `end_orphans`.
 #[derive(Default)]
 pub(in crate::links) struct Orphans {
     by_device: SeededMap<DeviceKey, Vec<u64>>,
@@ -63,7 +64,8 @@ impl State {
 }
 
 impl OutboundLink {
-    /// Returns the number of orphaned calls, including any that completed since the last review.
+    /// Returns the number of orphaned calls, including any that completed since the last
+    /// `end_orphans`.
     pub(crate) fn orphaned_calls(&self) -> usize {
         self.orphaned.load(Ordering::Acquire)
     }
@@ -77,7 +79,7 @@ impl OutboundLink {
         self.state.lock().orphans.by_device.keys().cloned().collect()
     }
 
-    /// Completes a pending call with a late result from `device`. Returns `answer` back if this
+    /// Completes a pending call with a late result from `device`. Returns `Some(answer)` if this
     /// link has no such call to that device.
     pub(crate) fn answered_elsewhere(
         &self,

@@ -23,7 +23,7 @@ pub(in crate::links) fn names_replay(number: u64) -> bool {
 }
 
 impl OutboundLink {
-    /// Queues a late result without waiting. Returns it back if the link is down or full.
+    /// Queues a late result without waiting. Returns `Some(replayed)` if the link is down or full.
     pub(crate) fn pass_on(self: &Arc<Self>, replayed: LateResult) -> Option<LateResult> {
         let waker = {
             let mut state = self.state.lock();
@@ -37,7 +37,7 @@ impl OutboundLink {
             match answer {
                 Ok(mut reply) => {
                     let payload = std::mem::take(&mut reply.payload);
-                    // The receiver does not grant credit for replays.
+                    // Bypass flow control, because the receiver does not grant credit for replays.
                     state.outbox.push(number, None, Flow::Free, payload, |first, into| {
                         reply::write_replay(number, (token, &device, epoch), &reply, first, into);
                     });

@@ -1,8 +1,9 @@
 //! Rate limiting for attaches: a token bucket that also schedules the retries of refused devices.
 //!
 //! Each refused device gets a distinct retry time, spaced at the admission rate, so that devices
-//! that disconnected together do not return together. Part of the bucket is reserved, which gives
-//! priority first to devices with unfinished calls and then to devices that had a session.
+//! that disconnected together do not reconnect together. Part of the bucket is reserved for
+//! attaches with a higher priority. Devices with unfinished calls come first, then devices that had
+//! a session, then new devices.
 
 use std::time::Duration;
 
@@ -17,7 +18,7 @@ pub(crate) struct Admission {
     burst: f64,
     tokens: f64,
     counted: Instant,
-    /// The latest retry time handed out so far.
+    /// The latest retry time assigned to a refused device so far.
     booked: Instant,
 }
 

@@ -60,7 +60,8 @@ pub(crate) async fn announce<R: Registrar>(attaches: Weak<Attaches<R>>, lapsed: 
 }
 
 impl<R: Registrar> Attaches<R> {
-    /// Returns the live sessions from before `incarnation`, or none if the node is draining.
+    /// Returns the live sessions that were opened before `incarnation`. Returns an empty list if
+    /// the node is draining.
     fn left_behind(&self, incarnation: Incarnation) -> Vec<Arc<LiveSession>> {
         if self.table.context.is_draining() {
             return Vec::new();
@@ -68,9 +69,9 @@ impl<R: Registrar> Attaches<R> {
         self.table.live.all().into_iter().filter(|live| live.incarnation < incarnation).collect()
     }
 
-    /// Announces the sessions whose devices have sent a frame in the last `within`. A silent device
-    /// may have moved to another node. It either responds later or is dropped by the heartbeat
-    /// timeout.
+    /// Announces the sessions whose devices have sent a frame within the duration `within`. A
+    /// silent device is skipped, because it may have moved to another node. It either responds
+    /// later or is dropped by the heartbeat timeout.
     async fn announce_answered(&self, left: &[Arc<LiveSession>], within: Duration) {
         let answered = left.iter().filter(|live| live.connection.silence() < within);
         let announcements = futures::stream::iter(answered);
@@ -96,8 +97,8 @@ impl<R: Registrar> Attaches<R> {
         match announced {
             Ok(Ok(opened)) => self.announced(live, incarnation, opened),
             Ok(Err(error)) => self.not_announced(live, &error),
-            // The next round retries. If this announcement still commits, the observer closes its
-            // session as an orphan.
+            // The announcer retries on its next iteration. If this announcement still commits, the
+            // observer closes the session that it opened.
             Err(_elapsed) => {}
         }
         self.announcing.lock().remove(&live.epoch);
@@ -120,8 +121,8 @@ impl<R: Registrar> Attaches<R> {
             self.table.live.remove(former.epoch);
             self.table.live.insert(&live);
         }
-        // Check after inserting, because the session may have ended or lost its connection before
-        // it was in the table.
+        // Check the session's location only after inserting it. It may have ended or lost its
+        // connection before it was in the table.
         match live.connection.location(&live) {
             Location::Slot if goes_on => {
                 tracing::debug!(device = %live.key, epoch = %live.epoch, "re-registered device session");

@@ -103,8 +103,8 @@ impl<R: Registrar> Attaches<R> {
         Some(self.table.registry.view().device(device)?.session?.reference())
     }
 
-    /// Checks whether the process behind `rival` is responsive. A remote holder signals that it is
-    /// not by closing the session.
+    /// Checks whether the agent process of the session `rival` is responsive. If the session is on
+    /// another node, that node pings the device and closes the session if there is no response.
     async fn is_there(&self, device: &DeviceKey, rival: &SessionRef) -> bool {
         if rival.node == self.table.registry.node() {
             return self.table.answers(device, rival.epoch).await;

@@ -27,8 +27,8 @@ pub(crate) fn check(key: &DeviceKey, profile: &Profile, known: Option<&DeviceVie
         RecordOwner::Device { .. } => None,
     });
     let known = known.map(|known| &known.profile);
-    // Groups and labels assigned by an administrator hide the device's own in the record. It is
-    // then impossible to tell which of those are new, so they are accepted.
+    // Groups and labels assigned by an administrator replace the device's own names in the record.
+    // It is then impossible to determine which of the device's names are new, so they are accepted.
     let is_old = |group: &str| {
         known.is_some_and(|known| known.belongs_to(group)) || assigned.is_some_and(|it| !it.groups.is_empty())
     };

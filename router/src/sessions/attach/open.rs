@@ -71,8 +71,8 @@ impl<R: Registrar> Attaches<R> {
         let process = process.map(|device| device.session.map(|session| session.instance));
         let came_back = process.is_some_and(|process| process != Some(attach.instance));
         if process.flatten().is_some_and(|process| process != attach.instance) {
-            // A different process may have obtained the resume token, so do not trust its report on
-            // the device's calls.
+            // A different agent process holds the session, and this one may have copied its resume
+            // token. Ignore the claimed previous session and its report on the device's calls.
             attach.former = None;
         }
         let opened = match self.admit(&attach) {
@@ -185,7 +185,8 @@ impl<R: Registrar> Attaches<R> {
             self.table.registry.close(live.key.clone(), live.epoch);
         }
         self.table.opening.remove(&attach.key);
-        // Later Raft entries may have changed the record before the session was in the table.
+        // Compare the session with its record, which later Raft entries may have changed before the
+        // session was in the table.
         self.table.compare(&live);
         self.table.arrivals.add();
     }
@@ -203,9 +204,9 @@ impl<R: Registrar> Attaches<R> {
         }
     }
 
-    /// Abandons an attach whose commit status is unknown, and closes the session if it did open
-    /// one. The session `before` is kept: it came from an earlier attach with the same number,
-    /// which the agent has repeated.
+    /// Abandons an attach whose commit status is unknown, and closes any session that it opened.
+    /// The session `before` is not closed, because it was opened by an earlier request with the
+    /// same attach number.
     fn give_up(&self, attach: &AttachRequest, before: Option<Epoch>) {
         self.table.opening.remove(&attach.key);
         let opened = self.own_session(attach);

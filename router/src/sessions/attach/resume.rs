@@ -89,8 +89,8 @@ impl<R: Registrar> Attaches<R> {
         genuine.then_some(former)
     }
 
-    /// Returns the epoch in the device's record if that record names this node, in the session's
-    /// incarnation, as the holder.
+    /// Returns the epoch in the device's registry record. Returns `None` unless the record's
+    /// session is on this node and has the same incarnation as `live`.
     fn row_here(&self, live: &LiveSession) -> Option<Epoch> {
         let session = self.table.registry.view().device(&live.key)?.session?;
         let here = session.node == self.table.registry.node() && session.incarnation == live.incarnation;
@@ -107,15 +107,15 @@ impl<R: Registrar> Attaches<R> {
         resume_report: &ResumeReport,
     ) -> bool {
         let attached = device::Attached { replay: true, ..self.attached(live, SessionStart::Continued) };
-        // Update the table first, because anything that happens on the new connection must find the
-        // session there.
+        // Update the table first, because frames on the new connection may need to look the session
+        // up immediately.
         let was_away = self.table.detached.remove(live.epoch).is_some();
         self.table.live.insert(live);
         if !live.connection.adopt(opening, former, live, attached, resume_report) {
             self.put_back(former);
             if !was_away && self.table.live.get(former.epoch).is_none() {
-                // The loss of the old connection was not counted, because the table pointed to the
-                // new one at the time.
+                // Count the loss of the old connection now. It was skipped when it happened,
+                // because the table pointed to the new connection.
                 self.table.site_loses(former, CloseCode::Unspecified);
             }
             return false;
@@ -125,7 +125,8 @@ impl<R: Registrar> Attaches<R> {
         }
         self.table.context.metrics.resumed.increment(1);
         tracing::debug!(device = %live.key, epoch = %live.epoch, "device resumed its session");
-        // The record may have changed since it was checked.
+        // Compare the session with its record again, because the record may have changed since
+        // `resume` checked it.
         self.table.compare(live);
         self.table.arrivals.add();
         true

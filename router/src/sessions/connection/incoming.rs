@@ -144,8 +144,8 @@ impl DeviceResult {
         })
     }
 
-    /// Returns the number of payload bytes that will follow in chunks. This is 0 for an error,
-    /// whose `payload_bytes` may give the size of a reply that was too large to send.
+    /// Returns the number of payload bytes that will follow in chunks. Returns 0 for an error,
+    /// because its `payload_bytes` may be the size of a reply that was too large to send.
     pub(crate) fn missing(&self) -> u64 {
         if self.error.is_some() {
             return 0;

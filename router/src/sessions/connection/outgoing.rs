@@ -32,8 +32,9 @@ impl OutgoingFrames {
         self.connection.poll_frames(cx, write)
     }
 
-    /// Returns `true` if exactly one call is ready and its device has others in flight. If the
-    /// transport yields first, it is likely to batch more calls into the same write.
+    /// Returns `true` if exactly one call is ready to be written and its device has other calls in
+    /// flight. More calls are then likely to follow, so the transport can yield first to batch them
+    /// into one write.
     pub fn expects_more_calls(&self) -> bool {
         self.connection.expects_more_calls()
     }

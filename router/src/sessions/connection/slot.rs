@@ -68,7 +68,8 @@ pub(crate) struct OpenSlot {
     pub(crate) live: Arc<LiveSession>,
     pub(crate) context: Arc<RouterContext>,
     pub(crate) health: Health,
-    /// Set once the session is retiring: the time until which it may still deliver results.
+    /// Set once a newer session of the same agent process has superseded this one. Results are
+    /// still accepted until this time.
     pub(crate) retiring_until: Option<Instant>,
     /// Set while the session is detached.
     pub(crate) detachment: Option<Detachment>,
@@ -83,7 +84,8 @@ pub(crate) struct OpenSlot {
     replay: Option<Box<Replay>>,
 }
 
-// There is one per device, and the allocator's next size class is a third larger.
+// There is one `OpenSlot` per device, so it must fit the allocator's 384-byte size class. The next
+// class is a third larger.
 const _: () = assert!(size_of::<OpenSlot>() <= 384);
 
 /// A partially received result for a call from an earlier connection.
@@ -322,7 +324,8 @@ impl OpenSlot {
 
     fn tell_cancel(&self, tag: Tag, outbox: &mut Outbox) {
         if self.detachment.is_some() {
-            // The slot may have been reused for another session.
+            // Send no `Cancel` frame for a detached session, because another session may be using
+            // its slot.
             return;
         }
         outbox.drop_payload((self.live.slot, tag));

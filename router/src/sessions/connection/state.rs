@@ -80,7 +80,8 @@ pub(crate) struct State {
     /// The slots that may have pending timers. Most devices are idle, and the sweep skips their
     /// slots.
     timed: BTreeSet<u32>,
-    /// Boxed because most connections have none and idle connections must be small.
+    /// Recently closed slots, whose events may still arrive. Boxed because most connections have
+    /// none and idle connections must be small.
     closed: Option<Box<ClosedSlots>>,
     /// Sessions that were detached from this connection and are waiting for their devices.
     detached: SeededMap<Epoch, Box<OpenSlot>>,
@@ -100,8 +101,8 @@ pub(crate) struct State {
 }
 
 impl State {
-    /// Creates the state for a new connection. The first ping is brought forward by `quiet`, so
-    /// that connections opened together are not pinged together.
+    /// Creates the state for a new connection. The first ping is sent `quiet` earlier than usual,
+    /// so that connections opened together are not pinged together.
     pub(crate) fn new(
         context: Arc<RouterContext>,
         heartbeat: Duration,

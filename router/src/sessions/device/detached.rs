@@ -14,7 +14,7 @@ use crate::{
     sessions::resume_report::{CallDisposition, ResumeReport},
 };
 
-/// A waiting call that the resume report shows will never produce a result.
+/// A waiting call that, according to the resume report, will never produce a result.
 #[derive(Debug, PartialEq, Eq)]
 pub(crate) struct SettledCall<W> {
     pub(crate) waiter: W,
@@ -99,8 +99,9 @@ impl<W, C> Device<W, C> {
 
     /// Reserves capacity for the running calls in `resume_report` that this session does not track.
     pub(crate) fn reserve(&mut self, resume_report: &ResumeReport) {
-        // Skip this if the device still uses its old connection. It sends those results there, so
-        // this session would never see the capacity being freed.
+        // Reserve nothing if the report is incomplete, because the device may still be using its
+        // old connection. It would send the results there, and this session would never free the
+        // capacity.
         let here = resume_report
             .running()
             .filter(|token| resume_report.lists_all() && !self.carried.contains_key(token));

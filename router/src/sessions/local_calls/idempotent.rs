@@ -134,7 +134,8 @@ impl ResultSink for Execution {
 
 impl Drop for Execution {
     fn drop(&mut self) {
-        // If a result was delivered, no waiters remain and this does nothing.
+        // Fail the waiters if the execution is dropped without a result. After a result, no waiters
+        // remain and this does nothing.
         for (_, reply) in self.runs.end(&self.key, self.run, Ending::Void) {
             reply.send(Err(Failure::new(
                 Reason::Internal,
@@ -171,12 +172,13 @@ impl Waiter {
                 reply.send(Err(failure.clone()));
             }
         }
-        // Drop this only after removing the waiters, or it would fail them with `INTERNAL`.
+        // Drop `execution` only after removing the waiters. Otherwise its `Drop` would fail them
+        // with `INTERNAL`.
         drop(execution);
         first
     }
 
-    /// Removes this waiter, and cancels the execution if it was the last one. With
+    /// Removes this waiter, and cancels the execution if no other waiter remains. With
     /// [`CancelReason::Lost`] the execution continues, because the caller may retry through another
     /// node.
     pub(crate) fn cancel(&self, why: CancelReason) {
@@ -191,7 +193,8 @@ impl Waiter {
                     .send(Err(given_up(why, Stage::Device, Outcome::Unknown)
                         .on_device(self.key.device.device.clone())))
             }
-            // The session sends the failure to the remaining waiter.
+            // This is the only waiter, so cancel the call. The session then sends the failure to
+            // this waiter.
             Left::Last(call) => call.into_iter().for_each(|call| call.cancel(why)),
         }
     }

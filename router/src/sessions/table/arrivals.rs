@@ -4,7 +4,8 @@ use std::sync::atomic::{AtomicU64, Ordering};
 
 use tokio::sync::Notify;
 
-/// A counter of arrivals that tasks can wait on.
+/// Counts arrivals, which are changes that may have made a device callable. Tasks can wait for the
+/// next one.
 #[derive(Debug, Default)]
 pub(crate) struct Arrivals {
     count: AtomicU64,

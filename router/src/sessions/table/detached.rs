@@ -27,8 +27,8 @@ pub(crate) enum DetachedState {
 struct DetachedSession {
     live: Arc<LiveSession>,
     state: DetachedState,
-    /// The epoch of the successor that was last queried about this session's calls, and the time of
-    /// the query.
+    /// The epoch of the newer session that was last queried about this session's calls, and the
+    /// time of the query.
     asked: Option<(Epoch, Instant)>,
 }
 

@@ -34,8 +34,8 @@ impl<R: Registrar> SessionTable<R> {
     /// Records that an applied Raft entry closed a session, which may have been on any node.
     pub(crate) fn closed_in_log(&self, device: &DeviceKey, session: &SessionRef, cause: CloseCause) {
         if !self.registry.lease_held() {
-            // A node that is starting or was partitioned replays old entries, so the time of the
-            // close is unknown.
+            // Record no end, because its time is unknown. A node without a lease is starting or was
+            // partitioned, and may be replaying old entries.
             return self.context.device_log.ended_unseen(device);
         }
         let reason = match cause {

@@ -22,8 +22,8 @@ impl<R: Registrar> SessionTable<R> {
         device.session.is_some_and(|session| session.epoch == epoch).then_some(device.profile)
     }
 
-    /// Applies the record's profile to the session. Must be called after every change to either of
-    /// them, so that the two converge.
+    /// Applies the profile in the registry record to the session. Must be called whenever the
+    /// record or the session changes, so that their profiles converge.
     pub(crate) fn sync_with_record(&self, epoch: Epoch) {
         while let Some(live) = self.live.get(epoch) {
             let registered = self.registered_profile(&live.key, epoch);
@@ -32,8 +32,8 @@ impl<R: Registrar> SessionTable<R> {
             if !live.connection.reassigned(Arc::clone(&renewed)) {
                 return;
             }
-            // If the device has just disconnected or resumed on another connection, the next
-            // comparison catches up.
+            // `replace` fails if the device has just disconnected or resumed on another connection.
+            // The next comparison with the record then applies the profile.
             if self.live.replace(&renewed) {
                 self.arrivals.add();
             }
@@ -59,8 +59,8 @@ impl<R: Registrar> SessionTable<R> {
                 let same_instance = session.instance == live.instance;
                 self.superseded(live.epoch, Supersession { winner: session.epoch, same_instance });
             }
-            // The record's session is invalid only because this node's lease expired. The announcer
-            // will register it again.
+            // The record has no valid session only because this node's lease expired. Wake the
+            // announcer, which registers the session again.
             None if live.incarnation != self.registry.incarnation() => self.lapsed.notify_one(),
             None => self.ended(live.epoch, CloseCode::GoingAway, "the session is no longer in the registry"),
         }

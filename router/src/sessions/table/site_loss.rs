@@ -37,7 +37,7 @@ struct Loss {
     left: u32,
 }
 
-/// What the loss of a device implies.
+/// Whether a device's disconnect indicates the loss of its whole site.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(crate) enum LossScope {
     /// No change for the site.
@@ -94,8 +94,8 @@ impl Sites {
         self.sites.get(site)?.loss.map(|_| limits::SITE_RETRY_AFTER)
     }
 
-    /// Clears a loss once half of the missing devices are back or `MAX_SITE_LOSS` has passed, and
-    /// removes the site if it is empty.
+    /// Stops treating `site` as lost once half of its missing devices have reconnected or
+    /// `MAX_SITE_LOSS` has passed. Removes the site if it has no devices and is not lost.
     fn review(&mut self, site: &str, now: Instant) {
         let Some(known) = self.sites.get_mut(site) else { return };
         if let Some(loss) = &mut known.loss {

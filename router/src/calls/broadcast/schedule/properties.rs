@@ -32,8 +32,8 @@ struct World {
     begun: Instant,
     out: Vec<Attempt>,
     held: VecDeque<u64>,
-    /// Per device: the number of results, and (below) the number of attempts that may have
-    /// executed.
+    /// Number of results per device. `may_have_run` counts each device's attempts that may have
+    /// been executed.
     results: Vec<u32>,
     may_have_run: Vec<u32>,
     sent: u64,

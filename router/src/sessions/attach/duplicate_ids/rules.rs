@@ -2,8 +2,8 @@
 //!
 //! The first few takeovers are admitted immediately, because devices do get restarted and replaced.
 //! If takeovers continue, the current process keeps the device for a hold time that doubles with
-//! each takeover, and the others have to wait. The node cannot tell which process is the real
-//! device, so the processes take turns of increasing length.
+//! each takeover, and competing processes have to wait. The node cannot determine which process is
+//! the real device, so the processes alternate at increasing intervals.
 
 use std::time::Duration;
 
@@ -42,8 +42,8 @@ struct TakeoverHistory {
 pub(crate) enum TakeoverDecision {
     /// Admit the attach.
     Admit,
-    /// Check the current process. Admit the attach if that process is unresponsive, and otherwise
-    /// refuse it for the given time.
+    /// Run a liveness check on the current process. If it is unresponsive, admit the attach.
+    /// Otherwise refuse the attach for the given time.
     Ask(Duration),
     /// Refuse the attach for the given time.
     Wait(Duration),
@@ -161,9 +161,9 @@ impl DuplicateIds {
         }
     }
 
-    /// Starts a history for `device`. If the table is full, it first evicts the entries that have
-    /// expired or that have few takeovers and no very recent one. If that frees no space, the
-    /// takeover is not recorded.
+    /// Starts a history for `device`. If the table is full, first evicts expired entries and
+    /// entries that are older than `TAKEOVER_SWEEP` with at most `TAKEOVERS_FREE` takeovers. If
+    /// that frees no space, the takeover is not recorded.
     fn remember(&mut self, device: &DeviceKey, from: &str, now: Instant) {
         if self.histories.len() >= limits::TAKEOVER_RECORDS && !self.histories.contains_key(device) {
             if now.saturating_duration_since(self.swept) < limits::TAKEOVER_SWEEP {

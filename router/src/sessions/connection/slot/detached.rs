@@ -55,9 +55,10 @@ impl OpenSlot {
         effects: &mut Effects,
     ) {
         self.detachment = None;
-        // Reconnecting proves that the device is reachable, even if its site was lost.
+        // Unblock calls that a site loss blocked, because reconnecting proves that the device is
+        // reachable.
         self.live.status.trust();
-        // Any outstanding health probe was lost with the old connection.
+        // Reset the health state, because any outstanding probe was lost with the old connection.
         self.forget_health();
         self.health = Health::new();
         self.device.readmit(now);
@@ -87,7 +88,7 @@ impl OpenSlot {
     }
 
     /// Completes a call with a result that arrived on another connection, possibly via another
-    /// node. Returns `answer` back if no caller is waiting for it here.
+    /// node. Returns `Some(answer)` if no caller is waiting for it here.
     pub(crate) fn answered_elsewhere(
         &mut self,
         token: CallToken,

@@ -25,15 +25,15 @@ use crate::{
     },
 };
 
-/// Maximum number of distinct topics in one summary of dropped events, which bounds the names to 16
-/// KiB.
+/// Maximum number of distinct topics in one summary of dropped events. This limits the topic names
+/// in a summary to 16 KiB.
 const DROPPED_TOPICS: usize = 128;
 
 /// A per-session event rate limiter, based on the generic cell rate algorithm.
 #[derive(Debug, Default)]
 struct EventRate {
-    /// The time at which the cost of all admitted events is paid off. `None` before the first
-    /// event.
+    /// The time until which the admitted events have used up the allowed rate (GCRA's theoretical
+    /// arrival time). `None` before the first event.
     used_until: Option<Instant>,
 }
 
@@ -165,14 +165,14 @@ pub(crate) enum LateEvents {
     CountAsLost,
 }
 
-/// The remains of a session whose slot the node has closed, kept to handle events that are still in
-/// flight.
+/// The state that is kept after the node has closed a slot, to handle the session's events that are
+/// still in flight.
 #[derive(Debug)]
 pub(crate) struct ClosedSlot {
     source: Source,
     events: SessionEvents,
     late: LateEvents,
-    /// Set by the first tick.
+    /// When this state can be discarded. Set by the first tick.
     expires: Option<Instant>,
 }
 

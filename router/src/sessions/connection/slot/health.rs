@@ -57,8 +57,8 @@ impl OpenSlot {
         self.show(now);
     }
 
-    /// Builds a probe. It is not entered in the call table and never expires here, because even a
-    /// late reply shows that the handlers have recovered.
+    /// Builds a health probe. The node does not add it to the call table or expire it, because even
+    /// a late reply shows that the handlers have recovered.
     fn health_call(&self, number: u32) -> Frame {
         let call = device::Call {
             tag: u64::from(number) << 32 | PROBE_INDEX,
@@ -100,7 +100,8 @@ impl OpenSlot {
 
     /// Records that a call timed out on the device.
     pub(crate) fn timed_out(&mut self, now: Instant, outbox: &mut Outbox, effects: &mut Effects) {
-        // A timeout while detached says nothing about the handlers.
+        // Ignore timeouts while the session is detached, because they do not indicate hung
+        // handlers.
         if self.detachment.is_some() {
             return;
         }

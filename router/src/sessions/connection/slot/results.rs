@@ -174,8 +174,8 @@ impl OpenSlot {
 
     /// Handles the result of a call from an earlier connection.
     fn replayed(&mut self, mut result: DeviceResult, inbox: FrameContext<'_>) -> FrameStatus {
-        // Only one chunked result with tag 0 may be in progress, but a short one may overtake it
-        // while it waits for credit.
+        // Only one chunked result with tag 0 may be in progress. Unchunked results are still
+        // allowed, because they can overtake a chunked result that is waiting for credit.
         if self.replay.is_some() && result.missing() > 0 {
             return FrameStatus::Invalid(
                 "a chunked result with tag 0 started before the previous one was complete",

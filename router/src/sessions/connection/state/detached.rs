@@ -71,7 +71,8 @@ impl State {
         self.forget_closed_slots(effects);
     }
 
-    /// Asks the successor session which of the waiting calls the device never received.
+    /// Asks the session that superseded `open` which of the waiting calls the device never
+    /// received.
     fn ask(open: &OpenSlot, effects: &mut Effects) {
         let tokens = open.awaited();
         if !tokens.is_empty() {
@@ -95,7 +96,7 @@ impl State {
         self.end_detached_if_idle(live.epoch, effects);
     }
 
-    /// Returns where this connection has the session `live`.
+    /// Returns the location of the session `live` within this connection's state.
     pub(crate) fn location(&self, live: &LiveSession) -> Location {
         match self.slots.get(&live.slot) {
             Some(Slot::Open(open)) if open.live.epoch == live.epoch => Location::Slot,
@@ -113,8 +114,8 @@ impl State {
             open.tick(now, &mut self.outbox, effects);
             open.publish();
             if open.has_successor {
-                // Ask on every tick, because the session is notified only of its first successor,
-                // which may itself have been replaced.
+                // Repeat the query on every tick. This session is notified only of the first
+                // session that supersedes it, and that one may have been replaced too.
                 Self::ask(open, effects);
             }
             let due = open.detachment.is_none_or(|detachment| detachment.until <= now);
@@ -151,7 +152,7 @@ impl State {
     }
 
     /// Completes a call of the session `live` with a result that arrived on another connection,
-    /// possibly via another node. Returns `answer` back if no caller is waiting for it here.
+    /// possibly via another node. Returns `Some(answer)` if no caller is waiting for it here.
     pub(crate) fn answered_elsewhere(
         &mut self,
         live: &LiveSession,

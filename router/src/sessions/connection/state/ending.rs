@@ -174,7 +174,8 @@ impl State {
     }
 
     pub(crate) fn close_slot(&mut self, slot: u32, cause: EndCause, code: CloseCode, effects: &mut Effects) {
-        // If the slot is still opening, `opened` will find it gone, and the session is closed then.
+        // A slot that is still opening is only removed here. Its session is closed later, when
+        // `opened` finds the slot missing.
         let Some(Slot::Open(mut open)) = self.slots.remove(&slot) else { return };
         open.end(cause, &mut self.outbox, effects, &mut self.receiving);
         self.forget_calls_of(slot);

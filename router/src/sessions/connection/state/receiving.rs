@@ -201,7 +201,8 @@ impl State {
         effects: &mut Effects,
         frame: impl FnOnce(&mut OpenSlot, FrameContext<'_>) -> FrameStatus,
     ) {
-        // The agent sent the frame before it learned that the slot was closed.
+        // If the slot is not open, count the frame as late. The agent sent it before it was
+        // notified that the slot was closed.
         let Some(Slot::Open(open)) = self.slots.get_mut(&slot) else {
             return self.context.metrics.late.increment(1);
         };

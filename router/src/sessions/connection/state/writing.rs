@@ -39,8 +39,8 @@ impl State {
         effects.waker = self.waker.take();
     }
 
-    /// Returns `true` if exactly one call is waiting to be written and its device has others in
-    /// flight.
+    /// Returns `true` if exactly one call is waiting to be written and its device has other calls
+    /// in flight.
     pub(crate) fn expects_more_calls(&self) -> bool {
         let slot = self.outbox.only_small().and_then(|(slot, _)| self.slots.get(slot));
         matches!(slot, Some(Slot::Open(open)) if open.device.occupied() > 1)
@@ -83,7 +83,7 @@ impl State {
             Next::Small((slot, tag)) => {
                 let (now, silence) = (step.now, self.silence(step.now));
                 let Some(Slot::Open(open)) = self.slots.get_mut(&slot) else { return None };
-                // Check again, because the lease may have expired while the call was waiting.
+                // Check the lease again, because it may have expired while the call was waiting.
                 let serves = |call: CallToken| step.serves(call.origin, silence);
                 let call = open.write(tag, now, serves, &mut self.outbox, effects);
                 if call.is_none() {
@@ -99,7 +99,7 @@ impl State {
 pub(crate) struct WriteStep<'a> {
     host: &'a dyn Host,
     now: Instant,
-    /// Cached when the first call is written.
+    /// Whether the node holds its lease. Cached when the first call is written.
     has_lease: Option<bool>,
 }
 
