@@ -3,7 +3,7 @@ import { h } from './dom.js';
 import { choice } from './ui.js';
 import { count } from './words.js';
 
-/** The most characters to render. */
+/** The maximum number of characters to render. */
 const SHOWN = 100_000;
 const LINE = 16;
 

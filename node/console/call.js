@@ -92,7 +92,7 @@ function outcome({ ms, answer, failure = {} }) {
     facts({ outcome: 'EXECUTED', node: said('node'), request: said('request-id') }));
 }
 
-/** Renders the timings as a bar. @param {string} timing the Server-Timing header @param {number} ms the browser's total */
+/** Renders the timings as a bar. @param {string} timing the Server-Timing header @param {number} ms the total time measured by the browser */
 function times(timing, ms) {
   const { total = 0, ...parts } = /** @type {Record<string, number>} */ (Object.fromEntries([...timing.matchAll(/(\w+);dur=([\d.]+)/g)].map(([, name, time]) => [name, Number(time)])));
   parts.node = Math.max(total - Object.values(parts).reduce((sum, part) => sum + part, 0), 0);

@@ -56,7 +56,7 @@ function element(parent, item, old) {
     // Do not overwrite what the user is typing.
     else if (name === 'value') document.activeElement === node || (node.value = value);
     else if (name.startsWith('on')) node[name] = (/** @type {Event} */ event) => {
-        // Forms never navigate.
+        // Prevent forms from navigating.
         if (event.type === 'submit') event.preventDefault();
         value(event);
         redraw();

@@ -8,7 +8,7 @@ import { attempt, empty, facts, problem, table } from './ui.js';
 import { count } from './words.js';
 
 const INTERVAL = 3_000;
-/** The longest timer delay, which in effect disables polling. */
+/** The maximum timer delay, used as an interval to disable polling. */
 const ONCE = 2 ** 31 - 1;
 
 /** The view for users who may read only some groups. */
@@ -25,7 +25,7 @@ export function groupsPage(_, signal) {
   const groups = live(INTERVAL, signal, 'ListGroups', request);
   const policies = live(INTERVAL, signal, 'ListGroupPolicies', request);
   return () => {
-    /** Includes groups with only a policy; `*` is the namespace's. @type {Map<string, Partial<Group> & { policy?: Policy }>} */
+    /** Includes groups with only a policy; `*` is the namespace-wide policy. @type {Map<string, Partial<Group> & { policy?: Policy }>} */
     const all = new Map(groups.value?.groups?.map((group) => [group.name, group]));
     for (const { group = '*', ...policy } of policies.value?.policies ?? []) all.set(group, { ...all.get(group), policy });
     const rows = [...all].map(([name, { connected, devices, actions, policy }]) => [

@@ -3,7 +3,7 @@ import { ask } from './api.js';
 import { namespace } from './routes.js';
 
 /**
- * Older nodes lack `WhoAmI`; all actions are then shown, and may be refused.
+ * Older nodes lack `WhoAmI`. The console then shows all actions, and the node may refuse some.
  * @type {WhoAmI & { problem?: string }}
  */
 export const me = await ask('WhoAmI').catch(({ status, message }) => ({ name: 'unknown', node: '', open: status === 404, problem: message }));

@@ -5,7 +5,10 @@ import { namespace } from './routes.js';
 
 const PAGE = 500;
 const RETRY = 2_000;
-/** A cursor position after all changes of an index, which a list at that index includes. */
+/**
+ * The maximum cursor position. It skips all changes at an index, which a list at that index already
+ * includes.
+ */
 const LAST_POSITION = 4_294_967_295;
 
 /** Parses `phone group:sign site=hz1 node:n1`; values may be quoted. @param {string} text */
@@ -48,7 +51,7 @@ export class Roll {
     if (this.#isLoading || this.isComplete) return;
     this.#isLoading = true;
     const { id, ...filters } = this.query;
-    // Omitted when unset, because older nodes reject unknown fields.
+    // Omit these filters when unset, because older nodes reject unknown fields.
     const newer = { id_contains: id || undefined, disconnected_only: this.state === 'Gone' || undefined };
     const place = { namespace: namespace(), page_size: PAGE, page_token: this.#next, min_index: this.#cursor?.index };
     try {
@@ -92,7 +95,7 @@ export class Roll {
     }
   }
 
-  /** Applies pending changes, unless a page that may predate them is loading. */
+  /** Applies pending changes, except while a page is loading, as that page may predate them. */
   settle() {
     if (this.#isLoading || !this.#changes.size) return;
     const end = this.rows.at(-1)?.id ?? '';
@@ -101,7 +104,8 @@ export class Roll {
     const kept = new Set(rows.map(({ id }) => id));
     for (const [id, { kind, device, cursor }] of this.#changes) {
       const stays = device && kind !== 'DEVICE_EVENT_KIND_DELETED' && !kept.has(id) && this.#matches(device);
-      // Later ids arrive with their page. Subtract 1, as more changes may share this index.
+      // Skip ids beyond the loaded pages. Store index - 1, so that further changes at the same
+      // index still apply.
       if (stays && (this.isComplete || id <= end)) rows.push({ id, device, index: Number(cursor.index) - 1 });
     }
     this.#changes.clear();

@@ -261,7 +261,7 @@ interface Group {
   actions?: string[];
 }
 
-/** Unknown fields are sent back unchanged. */
+/** A group policy. The console preserves unknown fields when it saves one. */
 interface Policy {
   namespace?: string;
   group?: string;

@@ -15,7 +15,7 @@ use super::{
 /// The heading of these flags in `--help`.
 pub const HEADING: &str = "Simulated devices";
 /// The default minimum number of connections per group, so that every node of a small cluster gets
-/// some.
+/// at least one.
 const FEW_CONNECTIONS: u32 = 8;
 /// The default number of concurrent calls per device.
 const CAPACITY: u32 = 8;

@@ -143,7 +143,7 @@ impl Fleet {
     /// Detaches all devices.
     pub async fn leave(mut self) {
         self.stop.cancel();
-        // Connections that take longer are dropped.
+        // Connections that have not detached by the timeout are dropped.
         let _ = timeout(LEAVE_TIMEOUT, async { while self.connections.join_next().await.is_some() {} }).await;
     }
 }

@@ -5,11 +5,11 @@ use std::time::Duration;
 /// The highest rate, in calls per second, that does not require `--yes`. A cluster on one small
 /// machine can handle several times this on top of its usual load.
 pub const CALM_RATE: f64 = 1_000.0;
-/// The highest closed-loop concurrency that does not require `--yes`. Each slot can complete a call
-/// every half millisecond.
+/// The highest closed-loop concurrency that does not require `--yes`. It is low because each
+/// concurrent caller can complete a call every half millisecond.
 pub const CALM_IN_FLIGHT: usize = 8;
-/// The most simulated devices that do not require `--yes`. Each leaves a record that is kept for a
-/// day.
+/// The maximum number of simulated devices that does not require `--yes`. Each device leaves a
+/// registry record that is kept for a day.
 pub const CALM_DEVICES: u64 = 1_000;
 
 /// The maximum rate, which is more than one machine can send.
@@ -32,8 +32,8 @@ pub const OTHER_FILES: u64 = 100;
 /// limit.
 pub const CATCH_UP: Duration = Duration::from_secs(1);
 /// On an interrupt, unsent calls that became due within this period are not counted as failures,
-/// because a busy machine can take this long to send them. Older ones were blocked by the in-flight
-/// limit.
+/// because a busy machine can take this long to send them. Calls that became due earlier were
+/// blocked by the in-flight limit, and do count as failures.
 pub const SENDING: Duration = Duration::from_millis(100);
 /// The capacity of the channel of completed calls.
 pub const ENDED_CALLS: usize = 16_384;
@@ -73,8 +73,8 @@ pub const MACHINES: u64 = 100;
 pub const BEGIN_DELAY: Duration = Duration::from_secs(2);
 /// The maximum clock skew between machines.
 pub const CLOCKS_APART: Duration = Duration::from_millis(500);
-/// How long a machine may be disconnected from the cluster, and how long a machine waits for others
-/// to join or to fetch its report.
+/// How long a machine may be disconnected from the cluster. Also the timeout when waiting for other
+/// machines to join, or to fetch this machine's report.
 pub const MACHINE_AWAY: Duration = Duration::from_secs(10);
 /// How long to wait for another machine's report after this machine has finished.
 pub const REPORT_TIMEOUT: Duration = Duration::from_secs(600);

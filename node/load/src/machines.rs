@@ -115,7 +115,7 @@ impl Machines {
         }
     }
 
-    /// Publishes this machine's report, fetches those of the others and merges them.
+    /// Publishes this machine's report, fetches the other machines' reports and merges them all.
     ///
     /// # Errors
     /// Fails if a machine is unreachable or its report cannot be merged.
@@ -148,8 +148,8 @@ impl Machines {
         let end = Instant::now() + REPORT_TIMEOUT;
         loop {
             match self.ask(machine, REPORT, REPORT_TIMEOUT).await {
-                // The cluster caps call timeouts, and may shed calls while other machines are still
-                // generating load.
+                // Retry, because the cluster caps call timeouts and may shed calls while other
+                // machines are still generating load.
                 Err(error) if is_passing(&error) && Instant::now() < end => sleep(SHOWN).await,
                 answer => return answer,
             }

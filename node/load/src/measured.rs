@@ -40,7 +40,7 @@ pub struct Reply {
     pub in_cluster: Option<Duration>,
     /// The part of `in_cluster` spent on the device, including the round trip to it.
     pub at_device: Option<Duration>,
-    /// A `fallback` rule supplied the reply, not a device of the called group.
+    /// Whether the reply came from a `fallback` rule instead of a device in the called group.
     pub is_fallback: bool,
 }
 
@@ -76,8 +76,8 @@ pub struct CallStats {
 #[derive(Debug, Clone, PartialEq, Serialize, Deserialize)]
 pub struct Measurements {
     pub answered: u64,
-    /// Replies of `fallback` rules. They count neither as answered nor as failed, and have no
-    /// latency.
+    /// The number of replies from `fallback` rules. They count neither as successes nor as
+    /// failures, and their latency is not recorded.
     #[serde(default)]
     pub fallbacks: u64,
     pub failures: Vec<FailureCount>,

@@ -122,7 +122,7 @@ mod tests {
         let moments = of([101, 104]).without_gaps(100, 106);
         assert_eq!((begins(&moments), failed(&moments)), ((100..106).collect(), 2));
         assert!(begins(&TimeSeries::default().without_gaps(7, 7)).is_empty());
-        // A report file can claim any duration.
+        // A report file can contain any duration, so filling the gaps must stay bounded.
         let endless = of([5]).without_gaps(0, u64::MAX);
         assert!(endless.iter().count() <= MOMENTS && failed(&endless) == 1, "{} s", endless.seconds());
     }

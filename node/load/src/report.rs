@@ -19,7 +19,7 @@ const LAST_SECOND: u64 = 253_402_300_799;
 /// The complete results of a test.
 #[derive(Debug, Clone, Default, PartialEq, Serialize, Deserialize)]
 pub struct Report {
-    /// Descriptions of the requested load. Machines that ran the same load share a line.
+    /// Descriptions of the requested load. Machines that ran the same load share one entry.
     pub load: BTreeSet<String>,
     /// The number of processes that sent calls.
     pub callers: u32,
@@ -167,12 +167,13 @@ impl DeviceFigures {
     }
 }
 
-/// Computes each node's statistics over the intervals that certainly lie within the last `elapsed`.
-/// Returns an empty list if there is no such interval.
+/// Computes each node's statistics over the activity intervals that lie entirely within the period
+/// `elapsed` before now. Returns an empty list if there is no such interval.
 pub fn node_figures(activity: &GetActivityResponse, elapsed: Duration) -> Vec<NodeFigures> {
     let interval = activity.interval.and_then(|interval| Duration::try_from(interval).ok());
     let interval = interval.filter(|interval| !interval.is_zero()).unwrap_or(Duration::MAX);
-    // The newest interval may have ended almost a whole interval ago.
+    // Use one interval fewer than fit, because the newest may have ended almost a whole interval
+    // ago.
     let within = (elapsed.as_secs_f64() / interval.as_secs_f64()).floor() as usize;
     let count = within.saturating_sub(1);
     if count == 0 {

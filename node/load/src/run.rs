@@ -172,8 +172,8 @@ impl Counts {
         self.run
     }
 
-    /// Records the calls that were due before `until` but never sent, which are those from number
-    /// `sent` on.
+    /// Records the calls that were due before `until` but never sent. `sent` is the number of the
+    /// first unsent call.
     fn add_not_sent(&mut self, schedule: &Schedule, sent: u64, until: Duration) {
         let mut counted = sent.max(schedule.due_before(self.warm_up));
         for second in 0..=self.run.length.as_secs() {
@@ -286,7 +286,7 @@ mod tests {
     #[test]
     fn interrupt_counts_overdue_unsent_calls_as_failed() {
         let drive = LoadMode::Open(schedule());
-        // Two of 22 calls are in flight, and the following ones have been waiting since 2.2 s.
+        // Of the 22 calls sent, two are in flight. The unsent calls have been blocked since 2.2 s.
         let run = answered(20).interrupted(&drive, 22, Duration::from_millis(3_350));
         assert_eq!((run.length.as_millis(), run.unfinished, run.calls.failed()), (2_350, 2, 11));
         assert_eq!(moments(&run), [(100, 10, 0), (101, 0, 8), (102, 0, 3)]);

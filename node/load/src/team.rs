@@ -23,8 +23,8 @@ impl Team {
     /// Returns the start time as a duration since the Unix epoch.
     ///
     /// # Errors
-    /// Fails if the start time has passed, or is further ahead than the allowed clock skew
-    /// explains.
+    /// Fails if the start time has passed, or is too far in the future given the allowed clock
+    /// skew.
     pub(crate) fn begin(&self, now: Duration) -> Result<Duration, String> {
         let begin = Duration::from_millis(self.begin);
         if begin < now {

@@ -35,8 +35,8 @@ pub(super) fn check(command: &Command, matches: &ArgMatches) -> Result<(), Error
     }
 }
 
-/// Returns whether `arg` is a payload argument or a setting. Each setting documents what its empty
-/// value means.
+/// Returns whether `arg` may be empty, which is true of payload arguments and node settings. Each
+/// setting documents what its empty value means.
 fn may_be_empty(arg: &Arg) -> bool {
     arg.get_help_heading().is_some_and(|heading| HEADINGS.contains(&heading))
         || MAY_BE_EMPTY.contains(&arg.get_id().as_str())

@@ -33,8 +33,8 @@ impl Connection {
         Ok(Self { nodes, client, patience })
     }
 
-    /// Switches to a new connection, which also reloads the credentials. Keeps the old one if no
-    /// node can be reached.
+    /// Opens a new connection, which also reloads the credentials. Keeps the existing connection if
+    /// no node can be reached.
     pub(super) async fn reconnect(&mut self) {
         if let Ok(channel) = self.nodes.connect().await {
             self.client = CommandServiceClient::new(channel);

@@ -21,7 +21,8 @@ pub(super) fn time(at: Option<prost_types::Timestamp>) -> String {
     at.map(|at| at.to_string()).unwrap_or_default()
 }
 
-/// Returns a preview of the command's reply, its failure, or the rule that is holding it.
+/// Returns a preview of the command's reply, its failure, or the policy rule that delays its
+/// delivery.
 pub(super) fn answer(command: &Command) -> String {
     match &command.result {
         _ if !command.held_by.is_empty() => format!("held back by rule `{}`", command.held_by),

@@ -1,7 +1,8 @@
 //! `rollcall commands watch`: prints commands and their changes until Ctrl-C.
 //!
 //! A node ends a watch when the connection reaches `max_connection_age` or the node stops. The CLI
-//! then opens another, which lists all commands again, and prints only those that have changed.
+//! then opens a new watch, which starts by listing all commands again. The CLI prints only the
+//! commands that have changed.
 
 use std::{collections::HashMap, time::Duration};
 
@@ -18,15 +19,15 @@ use super::{
 
 pub(super) async fn run(nodes: Nodes, request: WatchCommandsRequest, form: Format) -> Result<(), CliError> {
     let mut connection = Connection::open(nodes, Duration::MAX).await?;
-    // The last printed version of each command. Each listing drops those that the cluster has
-    // deleted.
+    // The last printed version of each command. Commands that the cluster has deleted are removed
+    // after each complete listing.
     let mut printed = HashMap::new();
     loop {
         let mut changes = connection
             .retry(request.clone(), |mut client, request| async move { client.watch_commands(request).await })
             .await?;
         let mut earlier = std::mem::take(&mut printed);
-        // If the error is permanent, opening the next watch reports it.
+        // Ignore stream errors here. A permanent error is reported when the next watch is opened.
         while let Ok(Some(change)) = changes.message().await {
             let Some(command) = change.command else {
                 earlier = HashMap::new();
@@ -41,7 +42,8 @@ pub(super) async fn run(nodes: Nodes, request: WatchCommandsRequest, form: Forma
             }
             printed.insert(command.command_id, version);
         }
-        // The stream may have ended during the listing.
+        // If the stream ended during the listing, keep the commands that were not listed yet, so
+        // that they are not printed again.
         printed.extend(earlier);
         sleep(RETRY_DELAY).await;
         connection.reconnect().await;

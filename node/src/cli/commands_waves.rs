@@ -1,9 +1,10 @@
 //! `rollcall commands send --waves`: sends a command to a growing percentage of a group, and stops
 //! if too many fail.
 //!
-//! The CLI keeps no state. Each wave is the same request with a larger `percent`, a device gets at
-//! most one command per key, and a wave's verdict is computed from the counts for that key. If the
-//! CLI dies, no further wave is stored, and running the same command line resumes the rollout.
+//! The CLI keeps no state. Each wave repeats the same request with a larger `percent`, which is
+//! safe because a device gets at most one command per key. Whether a wave has passed is computed
+//! from the cluster's command counts for that key. If the CLI exits, the rollout stops after the
+//! current wave. Running the same command line again resumes it.
 
 use std::{fmt, str::FromStr, time::Duration};
 
@@ -22,12 +23,12 @@ use super::{
     output::{self, Format},
 };
 
-/// The shortest interval between two counts of a wave's commands.
+/// The minimum interval between polls of a wave's command counts.
 const POLL: Duration = Duration::from_millis(250);
-/// The longest interval between two counts, which bounds how late failures are noticed.
+/// The maximum interval between polls, which bounds the delay in detecting failures.
 const MAX_POLL: Duration = Duration::from_secs(2);
-/// How long devices that disconnected during their command may take to return before they count as
-/// failed: enough to reconnect after the loss of a node, or for a quick restart.
+/// How long a device that disconnected during its command has to reconnect before the command
+/// counts as failed. This is enough for the loss of a node or a quick device restart.
 const RETURN_GRACE: Duration = Duration::from_secs(30);
 
 /// The cumulative percentages of the devices that the waves reach.
@@ -278,7 +279,7 @@ mod tests {
     #[test]
     fn wave_fails_once_exceeding_failure_limit_is_certain() {
         let judge = |succeeded, failed, unanswered, active| {
-            // Commands for absent devices do not dilute the failures.
+            // Commands queued for disconnected devices must not lower the failure percentage.
             let counts = CountCommandsResponse {
                 succeeded,
                 failed,

@@ -103,8 +103,8 @@ impl Events {
     }
 }
 
-/// Prints the rest of a stream whose end was announced, skipping the events in `previous` and
-/// recording all events in `printed`. Returns the stream's final status.
+/// Prints the remaining events of a stream after the node has announced its end. Skips the events
+/// in `previous`, and records all events in `printed`. Returns the stream's final status.
 async fn print_rest(
     form: Format,
     events: &mut Streaming<SubscribeEventsResponse>,

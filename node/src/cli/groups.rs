@@ -309,12 +309,12 @@ async fn set_quotas(
     Ok(client.set_group_policy(request).await?.into_inner().policy)
 }
 
-/// Removes a policy that is stored under the literal name `*`. Earlier versions stored `group = "*"` of
-/// a file that way, and its author expects `'*' --none` to remove it.
+/// Removes a policy that is stored under the literal group name `*`. Earlier versions created one
+/// for `group = "*"` in a policy file, and users expect `'*' --none` to remove it.
 async fn remove_literal_star(client: &mut Client, namespace: &str) -> Result<(), CliError> {
     let (namespace, group) = (namespace.to_owned(), "*".to_owned());
     let request = GetGroupPolicyRequest { namespace: namespace.clone(), group: group.clone() };
-    // If there is no such policy, the node rejects the name as a pattern.
+    // Ignore errors: if there is no such policy, the node rejects `*` as an invalid group name.
     let stored =
         client.get_group_policy(request).await.ok().and_then(|response| response.into_inner().policy);
     if stored.is_some_and(|policy| !policy.etag.is_empty()) {

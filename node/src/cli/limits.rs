@@ -12,22 +12,22 @@ pub(super) const PRESTOP_RETRY: Duration = Duration::from_secs(1);
 pub(super) const NAME_MISSED: u32 = 2;
 /// How long `rollcall doctor` waits for one node. This covers the longest possible examination.
 pub(super) const DOCTOR_TIMEOUT: Duration = Duration::from_secs(10);
-/// The maximum number of rounds of `rollcall rebalance`. Devices choose their new node themselves,
-/// so one round can overload another node.
+/// The maximum number of rounds of `rollcall rebalance`. Several may be needed, because devices
+/// choose their new node themselves and can overload it.
 pub(super) const REBALANCE_ROUNDS: u32 = 5;
 /// How often `rollcall rebalance` polls for progress.
 pub(super) const REBALANCE_LOOK: Duration = Duration::from_millis(500);
 /// How long `rollcall rebalance` waits after the last device was due to move. Agents connect,
 /// attach and detach within seconds.
 pub(super) const REBALANCE_SETTLE: Duration = Duration::from_secs(15);
-/// How many times `rollcall cluster shrink` attempts a demotion while other membership changes,
-/// which take a second or two each, are in progress.
+/// The maximum number of attempts that `rollcall cluster shrink` makes to demote a node while other
+/// membership changes are in progress. Each change takes a second or two.
 pub(super) const SHRINK_TRIES: u32 = 30;
 /// The timeout of `rollcall cluster shrink --best-effort`: enough for a few membership changes and
 /// a leader change.
 pub(super) const SHRINK_TIMEOUT: Duration = Duration::from_secs(30);
-/// `rollcall doctor` reports free disk space below this percentage. The log grows until the next
-/// snapshot before any space is freed.
+/// `rollcall doctor` reports free disk space below this percentage. A node needs headroom, because
+/// its Raft log keeps growing until the next snapshot.
 pub(super) const MIN_DISK_FREE_PERCENT: u64 = 10;
 /// The timeout for connecting to one node.
 pub(super) const CLIENT_CONNECT: Duration = Duration::from_secs(3);

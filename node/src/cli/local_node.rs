@@ -106,8 +106,8 @@ impl LocalNode {
 pub(super) enum LocalNodeError {
     /// Nothing listens on the node's address, so the node is not running.
     Gone(CliError),
-    /// The node may be running. The settings may be wrong, or the node may still be using an older
-    /// certificate than the one on disk.
+    /// The request failed, but the node may be running. For example, the settings may be wrong, or
+    /// the node may still be using an older certificate than the one on disk.
     Unclear(CliError),
 }
 

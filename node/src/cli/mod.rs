@@ -259,8 +259,8 @@ pub fn run_process() -> ExitCode {
             return ExitCode::FAILURE;
         }
     };
-    // A future is compiled in the crate that polls it. Polling it here avoids compiling it a second
-    // time in the binary.
+    // A future is compiled in the crate that polls it. Polling `cli.run()` here in the library
+    // avoids compiling it a second time in the binary.
     match runtime.block_on(cli.run()) {
         Ok(code) => code,
         Err(error) => {

@@ -92,7 +92,7 @@ async fn list(nodes: &client::Nodes, output: Output) -> Result<(), CliError> {
             output::print_json(&json!({ "nodes": nodes }))?;
         }
         Format::Text => {
-            // Most clusters have no zones.
+            // Show the zone column only if a node has a zone. Most clusters have none.
             let zoned = all.iter().any(|node| !node.zone.is_empty());
             let row = |node: &Node| row(node).into_iter().chain(zoned.then(|| node.zone.clone()));
             let header = HEADER.into_iter().chain(zoned.then_some("zone"));

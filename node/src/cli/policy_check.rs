@@ -20,10 +20,10 @@ pub(super) fn read_file(path: &Path) -> Result<Vec<GroupPolicy>, String> {
     policy_file::read(&text).map_err(|problem| format!("{file}: {problem}"))
 }
 
-/// Returns the file's warnings, or the first error for which any cluster would reject it.
+/// Returns the file's warnings, or the first error that would make every cluster reject the file.
 ///
-/// A rule that has no effect is only a warning, because a cluster accepts it if it is already
-/// stored.
+/// A rule that has no effect is only a warning, because a cluster that already stores the rule
+/// still accepts it.
 pub(super) fn check_file(path: &Path) -> Result<Vec<String>, String> {
     let mut groups = HashSet::new();
     let mut warnings = Vec::new();

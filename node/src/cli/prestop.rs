@@ -77,7 +77,7 @@ impl Prestop {
                     output::print(&problem.to_string())?;
                     return Ok(());
                 }
-                // The node may be running, and the quorum may depend on it.
+                // Keep retrying, because the node may be running and the quorum may depend on it.
                 Err(LocalNodeError::Unclear(problem)) => {
                     print_reason(problem.to_string(), waits_for)?;
                     sleep(PRESTOP_RETRY).await;
@@ -116,7 +116,8 @@ impl Prestop {
         let is_gone = error.kind() == io::ErrorKind::ConnectionRefused;
         let no_answer = CliError::Local(Exit::Unreachable, format!("cannot connect to the node: {error}"));
         Err(match problem {
-            // The setting that could not be read might have changed the address.
+            // An unreadable setting might have changed the address, so the node may still be
+            // running.
             Some(problem) => LocalNodeError::Unclear(problem),
             None if is_gone => LocalNodeError::Gone(no_answer),
             None => LocalNodeError::Unclear(no_answer),
@@ -124,9 +125,9 @@ impl Prestop {
     }
 }
 
-/// Resolves with the name of the Service that gives this pod its DNS name, once that Service is
-/// deleted. The whole cluster is then being removed, so the quorum no longer matters. Never
-/// resolves outside such a pod.
+/// Waits until the Kubernetes Service that provides this pod's DNS name is deleted, and returns the
+/// Service's name. The whole cluster is then being removed, so the quorum no longer matters. Never
+/// resolves if `peer_addr` is not a pod's DNS name.
 async fn service_deleted(peer_addr: String) -> String {
     let Some(Pod { service, .. }) = Pod::of(&peer_addr) else { return pending().await };
     let mut missed = 0;

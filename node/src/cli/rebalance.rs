@@ -97,8 +97,8 @@ impl Rebalance {
         Ok(answers)
     }
 
-    /// Waits until each node has shed the devices that it asked to move, or until the time allowed
-    /// for that has passed.
+    /// Waits until the devices that each node asked to move have left it, or until the timeout for
+    /// those moves expires.
     async fn settle(
         &self,
         targets: &mut [Target],
@@ -157,7 +157,7 @@ impl Rebalance {
     }
 }
 
-/// Whether a request only reads a node's surplus or also moves it.
+/// Whether a request only reports a node's surplus devices or also moves them.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 enum Mode {
     Look,

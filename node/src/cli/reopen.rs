@@ -9,7 +9,8 @@ use tonic::Status;
 
 use super::CliError;
 
-/// Allows for a load balancer that routes a few new connections to the stopping node.
+/// The maximum number of attempts to open a stream. A load balancer may still route a few new
+/// connections to the stopping node.
 const ATTEMPTS: u32 = 5;
 const RETRY_DELAY: Duration = Duration::from_millis(100);
 

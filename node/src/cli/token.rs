@@ -33,7 +33,7 @@ pub struct Make {
     out: PathBuf,
 }
 
-/// Makes a leaked token easy to recognise.
+/// The prefix of every token, which makes a leaked token easy to recognise.
 const PREFIX: &str = "rollcall_";
 
 /// Writes a secret to a new file that only its owner may read.

@@ -36,8 +36,8 @@ struct Child {
     arguments: Vec<String>,
     log: PathBuf,
     ended: bool,
-    /// The node stops when this pipe closes, which happens however this process exits. It is stored
-    /// separately because `process.wait()` would close it.
+    /// The pipe to the node's stdin. The node stops when the pipe closes, so it cannot outlive this
+    /// process. The pipe is stored separately because `process.wait()` would close it.
     _lifeline: Option<ChildStdin>,
 }
 

@@ -1,4 +1,4 @@
-//! Sends one call through each node to a device held by a different node.
+//! Sends one call through each node to a device that is connected to a different node.
 
 use std::time::{Duration, Instant};
 

@@ -27,15 +27,15 @@ pub(super) struct Overview {
 }
 
 impl Overview {
-    /// Returns the id and holder of each connected device.
+    /// Returns the id of each connected device and the name of the node that it is connected to.
     pub(super) fn held(&self) -> impl Iterator<Item = (&str, &str)> {
         self.devices.iter().filter_map(|device| {
             device.session.as_ref().map(|session| (device.device_id.as_str(), session.node.as_str()))
         })
     }
 
-    /// Returns a device held by the node that follows `node` in name order, wrapping around, and
-    /// that holder.
+    /// Returns a device that is connected to the next node after `node`, and that node's name.
+    /// Nodes are ordered by name, wrapping around at the end.
     pub(super) fn held_after(&self, node: &str) -> Option<(&str, &str)> {
         let names: Vec<_> = self.nodes.iter().map(|node| node.name.as_str()).collect();
         let at = names.iter().position(|name| *name == node)?;

@@ -117,7 +117,7 @@ async fn gzip_requests_are_limited_by_decompressed_size() {
         (&refused["reason"], &refused["outcome"]),
         (&"PAYLOAD_TOO_LARGE".into(), &"NOT_EXECUTED".into())
     );
-    // Health checks need no credentials, so their limit is a few kilobytes.
+    // Health checks need no credentials, so their request size limit is only a few kilobytes.
     let health = frame(1, &gzip(&[0; 100_000]));
     let refused = post(&node, "/grpc.health.v1.Health/Check", &GRPC_GZIP, health).await;
     assert!(
@@ -133,7 +133,8 @@ async fn undecodable_grpc_request_is_not_executed() {
     let node = TestNode::ready(&[]).await;
     let invalid = not_executed(Code::InvalidArgument, "INVALID_ARGUMENT");
     let unimplemented = not_executed(Code::Unimplemented, "INVALID_ARGUMENT");
-    // Field 7 is `metadata` in a call, and field 1 is `policies` below.
+    // Repeat an empty protobuf field: 0x3a is field 7 (`metadata`) of a call, and 0x0a is field 1
+    // (`policies`) of a policy request.
     let many_entries = frame(0, &[echo(0), [0x3a, 0].repeat(600_000)].concat());
     let many_policies = frame(0, &[0x0a, 0].repeat(600_000));
     for (path, headers, body, expected) in [

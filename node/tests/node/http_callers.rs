@@ -109,7 +109,8 @@ async fn concurrent_calls_from_many_connections_are_batched_to_device() {
         callers.push(place.send(request("echo").as_bytes(), "200 OK").await.0);
     }
     let (before, request) = (place.device.pieces(), request("wait"));
-    // Write from the node's only thread, so that it cannot read any request until all are written.
+    // Write on the node's only thread, so that the node cannot read any request until all are
+    // written.
     let written = tokio::spawn(async move {
         for caller in &callers {
             assert_eq!(

@@ -421,7 +421,8 @@ async fn unread_replies_are_dropped_and_reported_as_executed() {
     stream.device.holds(CALLS).await;
     stream.device.release(CALLS);
     stream.device.holds(0).await;
-    // This reply follows all the others, so once it arrives the node has buffered them all unread.
+    // This reply is sent last. Once it arrives, the node has buffered all earlier replies, which
+    // the caller has not read.
     let echo = InvokeRequest { group: "sign".into(), action: "echo".into(), ..InvokeRequest::default() };
     InvokeServiceClient::new(stream.node.api().await).invoke(echo).await.expect("call should succeed");
     let mut answered = 0;

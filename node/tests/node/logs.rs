@@ -131,7 +131,7 @@ async fn unread_log_drops_lines_without_blocking_calls() {
     let [api, device, http] = node.serving().await;
     let api = connect(&api).await;
     let _held = attach(connect(&device).await, "phone-1", &["sign"], &[]).await;
-    // Enable trace logging only after startup, when the node would log faster than the test can
+    // Enable trace logging only now. During startup the node would log faster than the test can
     // read.
     let all = SetLogFilterRequest { filter: "trace".into(), ..Default::default() };
     ClusterServiceClient::new(api.clone()).set_log_filter(all).await.expect("SetLogFilter should succeed");

@@ -111,9 +111,9 @@ async fn timed_out_call_reports_its_stage() {
     assert_eq!(fact(&status, "stage").as_deref(), Some("device"));
     assert_eq!(fact(&status, "outcome").as_deref(), Some("UNKNOWN"));
 
-    // Set the header manually, because tonic's client would otherwise time out the call itself and
-    // hide the node's response. Repeat the call because, on a loaded machine, tonic's timer may
-    // fire before the router's, which is due only slightly earlier.
+    // Set the timeout header manually, because tonic's client would otherwise time out the call
+    // itself and hide the node's response. Repeat the call because tonic's timer is due only
+    // slightly after the router's timer, and may fire first on a loaded machine.
     let mut status = Status::ok("");
     for _ in 0..20 {
         let mut by_header = Request::new(call("hang"));

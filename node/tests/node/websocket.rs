@@ -210,7 +210,8 @@ async fn refused_device_receives_reason_in_first_frame() {
         ("authorization: Bearer wrong\r\n", CloseCode::Unauthenticated),
         ("authorization: Bearer idle\r\n", CloseCode::Forbidden),
     ] {
-        // The upgrade succeeds because browsers do not expose the status of a failed upgrade.
+        // The node accepts the upgrade and reports the error afterwards, because browsers do not
+        // expose the status of a failed upgrade.
         let (mut socket, _) = upgrade(&node, SUBPROTOCOL, headers).await;
         let mut next = async || {
             let message = timeout(Duration::from_secs(20), socket.next())

@@ -1,7 +1,7 @@
-//! Schedules the calls of an open loop, for `rollcall bench`, the benchmarks and the tests.
+//! Schedules the calls of open-loop load tests, for `rollcall bench`, the benchmarks and the tests.
 //!
-//! This is separate from `rollcall-load`, which depends on the server, so that a change in the
-//! server does not recompile the test harness.
+//! This crate is separate from `rollcall-load`, which depends on the server, so that a change in
+//! the server does not recompile the test harness.
 
 pub mod pace;
 pub mod schedule;
@@ -9,8 +9,9 @@ pub mod schedule;
 mod limits {
     use std::time::Duration;
 
-    /// The most due calls that wait for the reader: a few milliseconds' worth at the highest rate.
+    /// The capacity of the channel of due times: a few milliseconds' worth at the highest rate.
     pub(crate) const DUE_CALLS: usize = 4_096;
-    /// The longest sleep of the pacing thread, which bounds how long it outlives its reader.
+    /// The longest sleep of the pacing thread, which bounds how long the thread keeps running after
+    /// the receiver is dropped.
     pub(crate) const PACE_SLEEP: Duration = Duration::from_millis(100);
 }

@@ -1,5 +1,5 @@
-//! Emits each call's due time when it arrives. This runs on a dedicated thread, because tokio's
-//! timers fire about a millisecond late.
+//! Signals when each call is due. This runs on a dedicated thread, because tokio's timers fire
+//! about a millisecond late.
 
 use std::{
     io, thread,
@@ -13,8 +13,8 @@ use super::{
     schedule::Schedule,
 };
 
-/// Starts a thread that sends each due time, relative to `begun`, when it is reached. The thread
-/// blocks if the receiver falls behind, and exits when the receiver is dropped.
+/// Starts a thread that sleeps until each call is due and then sends its due time, relative to
+/// `begun`. The thread blocks if the receiver falls behind, and exits when the receiver is dropped.
 ///
 /// # Errors
 /// Fails if the thread cannot be spawned.

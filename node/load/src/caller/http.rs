@@ -20,14 +20,15 @@ use crate::measured::{CallFailure, Reply};
 /// and `_`.
 const PLAIN: &AsciiSet = &NON_ALPHANUMERIC.remove(b'-').remove(b'.').remove(b'_');
 
-/// The metadata `rollcall-fallback` as a response header.
+/// The HTTP response header that carries the `rollcall-fallback` metadata.
 const FALLBACK_HEADER: &str = "rollcall-meta-rollcall-fallback";
 
 /// Sends calls over a connection pool. Each call in flight has a connection to itself.
 pub struct HttpCaller {
     client: Client<Connector, Full<Bytes>>,
     nodes: Vec<String>,
-    /// Read only once, since most tokens outlive a test.
+    /// The `Authorization` header. The token is read only once, because most tokens remain valid
+    /// for longer than a test runs.
     authorization: Option<HeaderValue>,
     timeout: Duration,
 }

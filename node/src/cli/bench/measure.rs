@@ -190,7 +190,7 @@ impl Bench {
 /// Fetches the cluster's id, access mode and nodes.
 async fn examine(channel: AuthorizedChannel) -> Result<TargetCluster, CliError> {
     let caller = ClusterServiceClient::new(channel.clone()).who_am_i(WhoAmIRequest {}).await?.into_inner();
-    // Credentials that may only send calls cannot list the nodes.
+    // Ignore errors, because credentials that may only send calls cannot list the nodes.
     let nodes = nodes::all(channel).await.unwrap_or_default();
     Ok(TargetCluster { id: caller.cluster_id, is_open: caller.open, nodes })
 }

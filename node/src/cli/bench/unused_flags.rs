@@ -1,7 +1,8 @@
-//! Refuses flags that a measurement would ignore: its report would not describe what was asked for.
+//! Rejects flags that a load test would ignore, because the report would then not describe the load
+//! that the user requested.
 //!
-//! clap cannot express these checks. Some depend on values and on the contents of files, and clap
-//! waives a `requires` when the required flag conflicts with one that is present.
+//! clap cannot express these checks. Some depend on flag values or on the contents of files. Also,
+//! clap skips a `requires` check when the required flag conflicts with a flag that is present.
 
 use rollcall_load::{caller::Transport, device_group::DeviceGroup, run::Load};
 
@@ -90,8 +91,8 @@ mod tests {
         bench: Bench,
     }
 
-    /// Returns the error for a command line. `CALLS` and `DEVICES` stand for files with one such
-    /// entry.
+    /// Returns the error for a command line. The placeholders `CALLS` and `DEVICES` stand for load
+    /// files with one `[[calls]]` or `[[devices]]` entry.
     async fn error_of(line: &str) -> Option<String> {
         let directory = tempfile::tempdir().unwrap();
         let arguments = line.split(' ').map(|word| {

@@ -55,8 +55,8 @@ impl Tls {
 }
 
 impl Init {
-    /// Refuses names whose files would overwrite a CA's or each other. Case is ignored, as some file
-    /// systems do.
+    /// Rejects names whose files would overwrite a CA's files or each other. Names are compared
+    /// case-insensitively, because some file systems ignore case.
     fn check_names(&self) -> Result<(), String> {
         let leaves = self.node.iter().chain(&self.client).map(|leaf| leaf.name.as_str());
         let mut files = BTreeSet::new();
