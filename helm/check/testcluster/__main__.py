@@ -1,4 +1,7 @@
-"""Runs a cluster until it is killed. `helm/check/cluster` starts this as PID 1 of new namespaces."""
+"""Runs a cluster until it is killed.
+
+`helm/check/cluster` starts this as PID 1 of new namespaces.
+"""
 
 import argparse
 import asyncio
