@@ -52,7 +52,8 @@ fn count(
 ) -> Result<(), FieldLimitError> {
     let depth = depth.checked_sub(1).ok_or(FieldLimitError::Malformed)?;
     for field in Fields::of(message) {
-        // prost may decode beyond the end of a malformed nested message, where nothing was counted.
+        // Reject malformed input here, because prost may decode past the end of a malformed nested
+        // message, into fields that were not counted.
         let (number, value) = field.map_err(|_unusual| FieldLimitError::Malformed)?;
         *remaining = remaining.checked_sub(1).ok_or(FieldLimitError::TooManyFields)?;
         let Value::Bytes(bytes) = value else { continue };

@@ -49,7 +49,7 @@ pub const TRAILERS_BYTES: usize = 7 * 1024;
 /// The maximum number of calls in flight on one `InvokeStream`. Further calls fail with
 /// `OVERLOADED`.
 pub const STREAM_CALLS: usize = 10_000;
-/// The number of calls that an `InvokeStream` starts before it turns to sending results.
+/// The number of calls that an `InvokeStream` starts before it pauses reading to send results.
 pub const STREAM_BURST: usize = 128;
 /// The maximum number of results queued on an `InvokeStream`. Beyond it, the client is sending
 /// without reading, and the stream is closed.
@@ -59,7 +59,7 @@ pub const STREAM_CHANNEL: usize = 256;
 /// The maximum number of results batched in one `InvokeStream` message. Larger batches gain
 /// nothing.
 pub const STREAM_PACKET_FRAMES: usize = 128;
-/// The size limit of such a batch, which bounds the delay for the results behind it.
+/// The size limit of a batch of `InvokeStream` results, which bounds the delay for later results.
 pub const STREAM_PACKET_BYTES: usize = 32 * 1024;
 /// The capacity, in events, of the channel from a watch to its transport. Slow clients catch up
 /// from the registry's history.
@@ -70,7 +70,7 @@ pub const SUBSCRIBERS: usize = 1_000;
 /// The maximum number of events queued for one subscriber, beyond which events are dropped. This
 /// covers a client pause of more than 100 ms at a node's peak event rate.
 pub const SUBSCRIBER_EVENTS: usize = 16_384;
-/// The maximum size of one subscriber's queue. Queues share the memory of the same event.
+/// The maximum size of one subscriber's queue. An event in several queues is stored only once.
 pub const SUBSCRIBER_BYTES: usize = 8 * 1024 * 1024;
 /// The maximum total size of all subscriber queues, not counting [`SUBSCRIBER_SHARE_BYTES`] for
 /// each. A shared event counts once per queue, because subscribers that stalled at different times
@@ -130,7 +130,8 @@ pub const RELAY_OLD_NODE_PAUSE: Duration = Duration::from_secs(60);
 pub const RELAY_REVIEW: Duration = Duration::from_secs(1);
 /// The number of disconnect events published per batch for the sessions of a lost node.
 pub const LOST_SESSIONS_AT_ONCE: u64 = 1_000;
-/// The delay between those batches, in which subscribers can read more than one batch.
+/// The delay between two batches of disconnect events, long enough for subscribers to read more
+/// than one batch.
 pub const LOST_SESSIONS_PAUSE: Duration = Duration::from_millis(20);
 
 /// The maximum payload size of a device command or its reply. Every node holds both in memory until
@@ -186,7 +187,7 @@ pub const READ_TIMEOUT: Duration = Duration::from_secs(5);
 /// The maximum margin by which a call ends before its gRPC deadline, so that the response arrives
 /// in time.
 pub const DEADLINE_SLACK: Duration = Duration::from_millis(20);
-/// The margin is also limited to the caller's timeout divided by this value.
+/// The margin before a gRPC deadline is at most the caller's timeout divided by this value.
 pub const DEADLINE_SLACK_SHARE: u32 = 20;
 
 /// The burst size of rate limits, expressed as time at the sustained rate.
@@ -194,10 +195,11 @@ pub const RATE_BURST: Duration = Duration::from_secs(1);
 /// The maximum number of entries per rate limit table, at about 100 bytes each. Further callers or
 /// groups share one entry until others become idle.
 pub const RATES_KEPT: usize = 10_000;
-/// The maximum debt that a limit accumulates from excess calls admitted by other nodes, and thus
-/// the longest that such a burst can block later calls.
+/// The maximum debt that a rate limit accumulates when other nodes admit excess calls. This bounds
+/// how long such a burst can block later calls.
 pub const RATE_DEBT: Duration = Duration::from_secs(5);
-/// The interval between usage reports to other nodes: cheap, yet too short for people to notice.
+/// The interval between usage reports to other nodes. Reports at this rate are cheap, and the delay
+/// is too short for people to notice.
 pub const USAGE_INTERVAL: Duration = Duration::from_millis(100);
 /// How long a usage report stays valid. It spans several intervals to tolerate lost reports.
 pub const USAGE_EXPIRES: Duration = Duration::from_secs(1);
@@ -240,7 +242,8 @@ pub const RULES_SHOWN: usize = 1_000;
 pub const LOW_PRIORITY_PRESSURE: u32 = 70;
 /// The retry delay suggested for a shed call. Load drops within a second or two of shedding.
 pub const LOW_PRIORITY_RETRY_AFTER: Duration = Duration::from_secs(2);
-/// The number of probes that must succeed to close a half-open breaker. One could be luck.
+/// The number of probes that must succeed to close a half-open breaker. A single probe could
+/// succeed by chance.
 pub const BREAKER_PROBES: u32 = 3;
 
 /// The maximum number of copies in flight per node. Beyond it, calls are not copied.
@@ -257,7 +260,8 @@ pub const SAMPLE_PAYLOAD_BYTES: usize = 16 * 1024;
 /// The maximum number of groups with dedicated call metrics, at four series each. The rest are
 /// counted as `_other`.
 pub const GROUPS_SHOWN: usize = 200;
-/// The additional allowance for called groups that have no devices, enough to reveal typos.
+/// The number of additional groups without devices that get dedicated call metrics, enough to
+/// reveal mistyped group names.
 pub const GROUPS_OF_NOBODY_SHOWN: usize = 20;
 /// The capacity of the log queue, in lines. Further lines are dropped and counted.
 pub const LOG_LINES: usize = 16_384;
@@ -308,7 +312,7 @@ pub const MAX_ENROLMENT_TOKEN_TTL: Duration = Duration::from_secs(30 * 24 * 3_60
 pub const MIN_ENROLMENT_TOKEN_TTL: Duration = Duration::from_secs(1);
 /// How long a node waits for an unknown enrolment token to appear, as its replica may lag.
 pub const ENROLMENT_TOKEN_WAIT: Duration = Duration::from_secs(1);
-/// The polling interval during that wait.
+/// The polling interval while a node waits for an unknown enrolment token.
 pub const ENROLMENT_TOKEN_POLL: Duration = Duration::from_millis(50);
 /// The maximum number of attach refusals queued on a device connection. Beyond it, the connection
 /// is closed.
@@ -348,8 +352,8 @@ pub const SMALL_CALL_BYTES: usize = 8 * 1024;
 /// How long the fast path waits for the rest of a call before handing the connection to hyper,
 /// where the usual request timeouts apply.
 pub const SMALL_CALL_TIMEOUT: Duration = Duration::from_secs(1);
-/// The maximum number of pipelined HTTP/1.1 calls that start ahead of their turn, about as many as
-/// fit in one or two packets. Further calls wait.
+/// The maximum number of pipelined HTTP/1.1 calls that start before the earlier calls have
+/// completed, about as many as fit in one or two packets. Further calls wait.
 pub const PIPELINED_AHEAD: usize = 32;
 /// The maximum number of query parameters of an HTTP call: one per field, plus [`LABELS`].
 pub const CALL_PARAMETERS: usize = 8 + LABELS;
@@ -360,9 +364,9 @@ pub const PREFLIGHT_KEPT: Duration = Duration::from_secs(7_200);
 pub const MAX_ORIGINS: usize = 64;
 /// A node warns at startup if its open file limit is lower. Each device connection needs a file.
 pub const MIN_OPEN_FILES: u64 = 65_536;
-/// The number of file descriptors reserved for the node's own use, or a quarter of the limit if
-/// that is less. Half of them cover nine peers with ten connections each, plus probes and scrapers.
-/// The Raft log and snapshots need less than the other half.
+/// The number of file descriptors reserved for the node's own use, capped at a quarter of the open
+/// file limit. Half of the reserve covers nine peers with ten connections each, plus probes and
+/// scrapers. The Raft log and snapshots need less than the other half.
 pub const OPEN_FILES_RESERVED: u64 = 512;
 
 /// The write size of the disk benchmark: one page, like a small Raft log entry.
@@ -411,8 +415,8 @@ pub const WEBSOCKET_HEARTBEAT: Duration = Duration::from_secs(20);
 /// The maximum buffered size of a Sekiro device's multi-part reply, equal to the limit for a
 /// single-part reply.
 pub const SEKIRO_PARTS_BYTES: usize = 16 * 1024 * 1024;
-/// The number of abandoned calls whose sequence numbers are remembered per Sekiro device. Callers
-/// that ask for them again do so promptly.
+/// The number of abandoned calls whose sequence numbers are remembered per Sekiro device. Few are
+/// needed, because a number is looked up right after its call times out.
 pub const SEKIRO_GIVEN_UP_CALLS: usize = 64;
 /// The capacity, in frames, of the channel between a Sekiro device and the router, which consumes
 /// them immediately.
@@ -420,7 +424,8 @@ pub const SEKIRO_FRAMES: usize = 64;
 /// The heartbeat interval for callers of Sekiro's binary protocol, which disconnect after a minute
 /// of silence.
 pub const SEKIRO_HEARTBEAT: Duration = Duration::from_secs(20);
-/// The maximum number of calls in flight on one such caller's connection. Further calls wait.
+/// The maximum number of calls in flight on one connection of a Sekiro binary-protocol caller.
+/// Further calls wait.
 pub const SEKIRO_CALLS: usize = 1_024;
 /// The maximum number of groups or clients in a Sekiro listing, which has no pagination.
 pub const SEKIRO_LISTED: usize = 10_000;
@@ -498,8 +503,9 @@ pub const DRAIN_SHOWN: Duration = Duration::from_millis(250);
 /// Certificates that expire within this time are reported, which leaves ample time to renew them.
 pub const EXPIRES_SOON: Duration = Duration::from_secs(14 * 86_400);
 
-/// How often a node with `rebalance = auto` checks its share of the devices. It acts only if the
-/// nodes are unchanged since the previous check, by which time a failed node's devices are back.
+/// How often a node with `rebalance = auto` checks its share of the devices. It rebalances only if
+/// the set of nodes is unchanged since the previous check. The interval is long enough for a failed
+/// node's devices to reconnect.
 pub const BALANCE_LOOK: Duration = Duration::from_secs(15);
 /// The capacity of the span export queue, a few megabytes. Further spans are dropped.
 pub const TRACE_QUEUE: usize = 8_192;
@@ -520,5 +526,6 @@ const _: () = {
     assert!(after_expiry <= 20 && after_a_change <= 20 && CLOCK_SKEW.as_secs() <= 30);
 };
 const _: () = assert!(MIN_PAYLOAD_BYTES < MAX_PAYLOAD_BYTES);
-// Otherwise, a link with any call in its queue would refuse a call of the maximum size.
+// A call of the maximum size must fit in a link's queue. Otherwise the link would refuse it
+// whenever any other call is queued.
 const _: () = assert!((MAX_PAYLOAD_BYTES as u64) < rollcall_router::limits::LINK_QUEUE_BYTES);

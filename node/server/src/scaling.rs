@@ -26,7 +26,8 @@ pub(crate) fn assert_linear<I>(name: &str, size: usize, make_input: impl Fn(usiz
     let small = make_input(size);
     let large = make_input(size * GROWTH as usize);
 
-    // Both sides process the same amount of input, and alternate so that they see the same machine.
+    // The small and the large measurements process the same total amount of input. They alternate
+    // so that machine noise affects both equally.
     let mut small_time = Duration::MAX;
     let mut large_time = Duration::MAX;
     for _ in 0..SAMPLES {

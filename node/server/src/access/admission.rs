@@ -189,7 +189,8 @@ impl Admission {
 
     fn admit(&self, head: Head<'_>) -> Result<Admitted, NotAdmitted> {
         let requirement = head.requirement;
-        // With access control disabled, tokens are not verified and therefore prove nothing.
+        // With access control disabled, tokens are not verified, so an untrusted request is denied
+        // even if it has one.
         if let Some(denied) = head.distrust
             && (head.authorization.is_none() || self.control.is_open())
         {
@@ -208,7 +209,7 @@ impl Admission {
             head.refused(&identity.name, "not permitted");
             return Err(AccessDenied::NotPermitted.into());
         }
-        // Anonymous connections have no owner to count them against.
+        // Anonymous callers are exempt from the per-identity connection limit.
         if identity.name != ANYONE && !head.connection().admit_identity(&identity.name, &self.owners) {
             head.refused(&identity.name, "too many connections");
             return Err(AccessDenied::TooManyConnections.into());

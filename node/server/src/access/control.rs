@@ -147,8 +147,9 @@ impl AccessControl {
 
     /// Clears the identity cache. Call this after the rules or the trusted CAs have changed.
     pub(crate) fn forget(&self) {
-        // Both steps happen under the write lock, so a task woken by the new version cannot find a
-        // stale identity, and none can be inserted afterwards.
+        // Clear the cache and increment the version under one write lock. A task woken by the new
+        // version then cannot find a stale identity, and no stale identity can be inserted
+        // afterwards.
         let mut known = self.inner.known.write();
         self.inner.version.send_modify(|version| *version += 1);
         *known = IdentityCache::default();

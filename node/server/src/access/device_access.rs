@@ -111,8 +111,9 @@ impl DeviceAccess {
         }
     }
 
-    /// Switches to `token` if it has the same identity and allows every attached device. Its length
-    /// is checked here because, unlike the first token, it is not bounded by the header size limit.
+    /// Switches to `token` if it has the same identity and allows every attached device. The
+    /// token's length is checked here because, unlike the first token, it does not arrive in a
+    /// size-limited header.
     fn renew(&self, token: &str) {
         if token.len() > TOKEN_BYTES {
             return;

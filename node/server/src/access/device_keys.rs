@@ -121,8 +121,8 @@ impl DeviceKeys {
     }
 
     /// Returns whether an unverifiable token contains the resume token of the device's last
-    /// session. Only the real device has that secret, so its key must have been revoked or replaced
-    /// since.
+    /// session. Only the real device has that secret, so a match means that the device's key was
+    /// revoked or replaced after that session.
     fn had_session(&self, token: &str, device: &DeviceKey) -> bool {
         let last = || {
             let claims = URL_SAFE_NO_PAD.decode(token.split('.').nth(1)?).ok()?;

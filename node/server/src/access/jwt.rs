@@ -38,7 +38,8 @@ pub(super) struct Key {
 #[derive(Debug)]
 pub(super) enum TokenCheck {
     Good(Claims),
-    /// The issuer's key set has no key for the token. It may become valid after a refetch.
+    /// The issuer's key set has no key for the token. The token may become valid once the key set
+    /// is fetched again.
     UnknownKey,
     /// The token is invalid or belongs to another issuer.
     Bad,

@@ -121,7 +121,7 @@ impl RuleFiles {
         let look = match look(&self.path, &text, &self.fetched) {
             Ok(look) => look,
             Err(error) => {
-                // Report the error once per version of the text. An unreadable key file is still
+                // Report the error once per version of the rules. An unreadable key file is still
                 // retried on every refresh.
                 let found = Sha256::digest(&text).into();
                 let is_new = std::mem::replace(&mut *seen, found) != found;

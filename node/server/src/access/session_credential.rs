@@ -120,7 +120,8 @@ impl SessionCredential {
                         if changed.is_err() {
                             return;
                         }
-                        // Add jitter, since every stream may have to verify a signature.
+                        // Add jitter to spread the CPU load, because a rule change can make every
+                        // stream verify a signature.
                         tokio::time::sleep(REVIEW_SPREAD.mul_f64(rand::random())).await;
                         break;
                     }

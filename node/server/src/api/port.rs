@@ -80,8 +80,9 @@ where
     fn call(&mut self, mut request: Request<B>) -> Self::Future {
         let routed = match (is_grpc(&request), request.version()) {
             (true, Version::HTTP_2) => {
-                // Skip the origin check. Browsers send this content type only after a preflight,
-                // which disallowed origins fail, but a gRPC-Web proxy may forward the header.
+                // Remove `Origin` to skip the origin check, because a gRPC-Web proxy may forward
+                // that header. This is safe: browsers send the gRPC content type only after a CORS
+                // preflight, which disallowed origins fail.
                 request.headers_mut().remove(ORIGIN);
                 let answer = |answer: Response<A>| answer.map(Either::Left);
                 return EitherFuture::Left(self.grpc.call(request).map_ok(answer as fn(_) -> _));

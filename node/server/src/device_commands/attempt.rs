@@ -51,8 +51,8 @@ pub(super) struct Controls {
     /// Receives a value when the attempt may be sent, and closes when it is withdrawn.
     pub(super) released: oneshot::Receiver<()>,
     pub(super) cancelled: CancellationToken,
-    /// Cancelled when a new rule denies the command. This ends the attempt only if it has not been
-    /// sent yet.
+    /// Cancelled when a new rule denies the command. This ends the attempt only if the command has
+    /// not been sent yet.
     pub(super) denied: CancellationToken,
     pub(super) progress: mpsc::UnboundedSender<(Arc<DeviceCommand>, Progress)>,
 }
@@ -165,8 +165,8 @@ impl Attempts {
         let mut is_running = false;
         loop {
             tokio::select! {
-                // Poll in order: the start of a short command arrives together with its reply, and
-                // must be recorded too.
+                // Poll `start` before the reply. A short command's start notification arrives
+                // together with its reply, and must be recorded too.
                 biased;
                 () = start.sent(), if !is_sent => {
                     is_sent = true;
@@ -238,8 +238,9 @@ impl Attempts {
         (DeviceCommandChange::Finish { command, result }, End::Finished)
     }
 
-    /// Ends an attempt of this node that has no task. Either the task panicked, or the attempt was
-    /// committed after the task gave up, in which case it was never sent and does not count.
+    /// Ends an attempt that this node began but that has no task. Either the task panicked, or the
+    /// attempt was committed after the task had stopped waiting. In the second case the command was
+    /// never sent, so the attempt does not count.
     async fn end_lost(&self, command: &DeviceCommand, attempt: AttemptId) -> End {
         let was_sent = self.sent.lock().contains(&command.id);
         let outcome = if was_sent { Outcome::Unknown } else { Outcome::NotExecuted };

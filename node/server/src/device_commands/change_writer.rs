@@ -117,8 +117,8 @@ async fn write(cluster: Registry, mut queue: mpsc::Receiver<Waiting>) {
 pub(super) async fn commit(cluster: &Registry, changes: Vec<DeviceCommandChange>) -> Result {
     let command = ChangeDeviceCommands { at: unix_now(), changes };
     match Box::pin(cluster.administer(Command::ChangeDeviceCommands(command))).await {
-        // The entry is committed. Wait longer, because the caller reads its effect from this
-        // replica.
+        // The entry is committed but not yet applied here. Keep waiting, because the caller reads
+        // the result from this replica.
         Err(AdminError::Behind(index)) => {
             let applied = cluster.wait_applied(index, COMMAND_CHANGE_APPLIED).await;
             applied.map(|()| index).map_err(|_behind| AdminError::Behind(index))

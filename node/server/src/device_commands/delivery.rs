@@ -58,7 +58,7 @@ pub(super) struct Delivery {
     /// Unbounded, but each attempt in flight sends at most two messages.
     progress: mpsc::UnboundedReceiver<(Arc<DeviceCommand>, Progress)>,
     progress_sender: mpsc::UnboundedSender<(Arc<DeviceCommand>, Progress)>,
-    /// The rules that hold commands back and are not yet recorded, at most one per command.
+    /// For each blocked command, the rule that blocks it, until that is recorded in the registry.
     holds: HashMap<DeviceCommandId, Arc<str>>,
     /// The task that is recording a batch of `holds`, if any.
     hold_writer: JoinSet<()>,
@@ -128,7 +128,8 @@ impl Delivery {
                 () = draining.cancelled() => break,
             }
         }
-        // Withdraws the attempts that are not released, so that the next holder sends them.
+        // Withdraw the attempts that have not been released, so that the device's next holder sends
+        // their commands.
         self.running.clear();
         while self.tasks.join_next().await.is_some() {}
     }
@@ -170,9 +171,11 @@ impl Delivery {
         for command in &changes.changed {
             match self.running.get(&command.id) {
                 Some(running) if command.state == DeviceCommandState::Cancelled => running.cancelled.cancel(),
-                // The device is woken when the attempt ends.
+                // No wakeup is needed now: the scheduler re-evaluates the device when the attempt
+                // ends.
                 Some(_) => {}
-                // Neither another node's attempt nor a recorded rule makes a command ready.
+                // The change only recorded another node's attempt or a blocking rule, so the
+                // command cannot have become ready.
                 None if command.pending_attempt().is_some() || command.held_by.is_some() => {}
                 None => self.scheduler.wake(&command.device_key(), &self.context, now),
             }
@@ -267,7 +270,8 @@ impl Delivery {
         self.scheduler.ended(&command, end, Instant::now());
     }
 
-    /// Records the next batch of rules that hold commands back, so that every node can report them.
+    /// Records the next batch of `holds` in the registry, so that every node can report which rule
+    /// blocks a command.
     fn record_holds(&mut self) {
         if self.holds.is_empty() || !self.hold_writer.is_empty() {
             return;

@@ -1,4 +1,5 @@
-//! Operations on all commands of a key: choosing the devices of a wave, counting, and cancelling.
+//! Operations on a rollout, which is the set of commands that share a key: selecting the devices of
+//! a wave, counting the commands, and cancelling them.
 
 use std::sync::Arc;
 
@@ -93,8 +94,8 @@ impl DeviceCommands {
             if commands.is_empty() {
                 break;
             }
-            // Newest first: cancelling a running command frees a slot, which the next in line would
-            // take.
+            // Cancel the newest commands first. Cancelling a running command frees a slot, which
+            // would otherwise let the next queued command start.
             for batch in commands.rchunks(COMMANDS_AT_ONCE) {
                 let changes = batch.iter().map(|command| DeviceCommandChange::Cancel(command.id)).collect();
                 done.index = change_writer::commit(cluster, changes).await?;

@@ -30,8 +30,8 @@ pub(crate) struct StoredCommands {
     pub(crate) devices: u64,
     /// The number of commands, including those from an earlier request with the same key.
     pub(crate) commands: u64,
-    /// The number of devices that got no command, because they have too many pending or another
-    /// command uses the key.
+    /// The number of devices that got no command, because they have too many pending commands or
+    /// another command uses the key.
     pub(crate) refused: u64,
     /// The index of the entry that stored the last command.
     pub(crate) index: LogIndex,
@@ -105,7 +105,8 @@ impl DeviceCommands {
         let mut index = view.applied_index();
         let mut same_as = None;
         for devices in devices.chunks(COMMANDS_AT_ONCE) {
-            // The payload is written once: later chunks refer to a command of the first.
+            // Write the payload to the log only once. Later chunks refer to a command of the first
+            // chunk.
             let stored = match same_as.filter(|command| view.device_command(*command).is_some()) {
                 Some(command) => StoredRequest::SameAs(command),
                 None => StoredRequest::New(Box::new(request.clone())),
@@ -115,7 +116,8 @@ impl DeviceCommands {
             for device in devices {
                 tally.add(device);
             }
-            // A concurrent request with the same key may have been faster.
+            // A concurrent request with the same key may have stored a different command first, so
+            // refer only to a command whose request is identical.
             same_as = tally.last.as_ref().filter(|last| *last.request == request).map(|last| last.id);
         }
 
@@ -217,18 +219,18 @@ enum Key {
     Used,
 }
 
-/// Compares the commands that devices have under a request's key with that request.
+/// Compares a request with the existing commands that have the same key.
 struct Tally<'a> {
     view: &'a RegistryView,
     request: &'a DeviceCommandRequest,
-    /// Commands of this request, or of an earlier one with the same content.
+    /// The number of commands from this request, or from an earlier request with the same content.
     commands: usize,
-    /// The last of them.
+    /// The last command counted in `commands`.
     last: Option<Arc<DeviceCommand>>,
-    /// A device has the key for another group or action, which the sender may not be allowed to
-    /// see.
+    /// Whether a device has a command with this key for another group or action, which the sender
+    /// may not be allowed to see.
     is_taken: bool,
-    /// A device that has the key with another payload.
+    /// A device that has a command with this key but a different payload.
     other_payload: Option<CompactString>,
 }
 
@@ -241,7 +243,8 @@ impl<'a> Tally<'a> {
         let request = self.request;
         let key = DeviceKey::new(&request.namespace, device);
         let Some(known) = self.view.device_command_of_key(&key, &request.key) else { return Key::Unused };
-        // Commands that were stored together share their request, whose payload is compared once.
+        // Commands that were stored together share one request, so its payload needs to be compared
+        // only once.
         let is_compared = self.last.as_ref().is_some_and(|last| Arc::ptr_eq(&last.request, &known.request));
         let stored = &known.request;
         if stored.group != request.group || stored.action != request.action {

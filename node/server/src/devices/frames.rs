@@ -44,7 +44,8 @@ impl DeviceFrames {
     ) -> Poll<Option<Result<(), AccessDenied>>> {
         match self.poll_access(cx) {
             Poll::Ready(Ok(frame)) => {
-                // These frames are rare, so the router's frames can wait for the next poll.
+                // Ignore the result of `write`. Access control frames are rare, so the router's
+                // frames can wait for the next poll.
                 let _ = write(OutgoingFrame::Other(frame));
                 Poll::Ready(Some(Ok(())))
             }

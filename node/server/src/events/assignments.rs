@@ -1,9 +1,10 @@
-//! Tracks which node must publish the end of which sessions, so that another node can take over if
-//! that one is dead too.
+//! Tracks which node must publish the disconnect events of which sessions, so that another node can
+//! take over if the chosen publisher has also failed.
 //!
-//! The log shows a dead node as up until its lease lapses or it restarts, so it can be chosen as a
-//! publisher. Every node therefore keeps the recent assignments. If a publisher goes down soon
+//! The log shows a failed node as up until its lease expires or it restarts, so it can be chosen as
+//! a publisher. Every node therefore keeps the recent assignments. If a publisher goes down soon
 //! after an assignment, other than by a graceful stop, its successor publishes the events again.
+//!
 //! Timestamps come from the log, so a node that replays old entries after a restart does not
 //! mistake old assignments for recent ones.
 
@@ -12,12 +13,12 @@ use std::collections::VecDeque;
 use rollcall_registry::model::ids::{NodeId, UnixMillis};
 
 /// A publisher that is still up after this time was alive when it was chosen. The value is several
-/// times an election plus a lease.
+/// times the duration of an election plus a lease.
 const CONFIRMED_AFTER_MS: u64 = 20_000;
 /// The maximum number of assignments. The oldest are evicted first.
 const KEPT: usize = 16_384;
 
-/// The recent assignments of duties of type `T`.
+/// The recent assignments. A duty, of type `T`, describes events that a node must publish.
 #[derive(Debug)]
 pub(super) struct Assignments<T> {
     recent: VecDeque<Assignment<T>>,

@@ -27,7 +27,7 @@ impl<T> Buffer<T> {
         self.events.len() < self.bounds.events && self.bytes + bytes <= self.bounds.bytes
     }
 
-    /// Returns whether at least one `parts`-th of either bound is in use.
+    /// Returns whether the buffer is at least `1 / parts` full, by count or by bytes.
     pub(super) fn is_filled_to(&self, parts: usize) -> bool {
         self.events.len() >= self.bounds.events / parts || self.bytes >= self.bounds.bytes / parts
     }

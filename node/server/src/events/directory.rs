@@ -96,7 +96,8 @@ impl Subscribers {
         self.mailboxes.len() as u64 * events
     }
 
-    /// Iterates over a queue's members in round-robin order: first the available ones, then all.
+    /// Iterates over a queue's members in round-robin order: first the available members, and then
+    /// all members as a fallback.
     fn by_turns(&self) -> impl Iterator<Item = &Arc<Mailbox>> {
         let first = self.turn.fetch_add(1, Ordering::Relaxed) % self.mailboxes.len().max(1);
         let all = self.mailboxes.iter().cycle().skip(first).take(self.mailboxes.len());

@@ -57,9 +57,10 @@ struct Inner {
     availability: Arc<Notify>,
     budget: Mutex<Budget>,
     wakeups: Arc<Wakeups>,
-    /// Cloned by each subscriber.
+    /// Each subscriber holds a clone, so the reference count tracks the open subscriptions.
     open_subscriptions: Arc<()>,
-    /// Cloned by each task that has yet to publish events.
+    /// Each task with events left to publish holds a clone, so that shutdown can wait for those
+    /// tasks.
     publishers: Arc<()>,
     sent: Counter,
     lost_by_subscribers: Counter,
@@ -128,8 +129,8 @@ impl EventHub {
         Ok(Subscription { hub: self.clone(), registered: Some(registered), mailbox })
     }
 
-    /// Creates a tap and its reader. It receives events once [`Self::set_taps`] has given it an
-    /// interest.
+    /// Creates a tap, which is a subscription to local events only, and its reader. The tap
+    /// receives events once [`Self::set_taps`] has given it an interest.
     pub(crate) fn new_tap(&self, namespace: &str) -> (Tap, Subscription) {
         let account = self.inner.budget.lock().account(namespace);
         let mailbox = Arc::new(Mailbox::new(HubHandles { account, ..HubHandles::default() }));
@@ -256,8 +257,8 @@ impl EventHub {
         }
     }
 
-    /// Handles events for an interest that no longer has local subscribers. If it was a queue, they
-    /// are reported as lost to a remaining member.
+    /// Handles events for an interest that no longer has local subscribers. If the interest was a
+    /// queue, the events are reported as lost to a remaining member.
     fn lose_for_departed(&self, interest: InterestId, events: u64) {
         let queue = self.inner.registrations.lock().departed_queue(interest).cloned();
         if let Some(queue) = queue {
@@ -319,7 +320,7 @@ impl EventHub {
     pub(super) async fn in_force(&self) {
         let version = self.inner.wanted.borrow().version;
         let mut reached = self.inner.reached.subscribe();
-        // On timeout, carry on: a slow node receives the list later.
+        // Ignore a timeout: a slow node receives the interest list later.
         let _ = timeout(SUBSCRIBE_TIMEOUT, reached.wait_for(|nodes| nodes.know(version))).await;
     }
 

@@ -23,7 +23,8 @@ pub struct Interest {
     pub queue: CompactString,
     /// The nodes whose devices are included.
     pub scope: Scope,
-    /// Sorted. A device is excluded if all of its groups are among these. Only for [`Scope::Node`].
+    /// The excluded groups, sorted. A device is excluded if all of its groups are listed. Used only
+    /// with [`Scope::Node`].
     pub except_groups: Arc<[CompactString]>,
 }
 

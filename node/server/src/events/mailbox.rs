@@ -26,8 +26,8 @@ use crate::limits::{SUBSCRIBER_BYTES, SUBSCRIBER_EVENTS, SUBSCRIBER_SHARE_BYTES}
 pub(super) struct Mailbox {
     contents: Mutex<Contents>,
     links: HubHandles,
-    /// Set when the mailbox is half full, and cleared when it is empty. The other half absorbs the
-    /// events that other nodes send before the change reaches them.
+    /// Set when the mailbox is half full, and cleared when it is empty. The remaining capacity
+    /// absorbs the events that other nodes send before they learn that this subscriber is behind.
     is_behind: AtomicBool,
     /// The subscriber's stream is about to end.
     is_leaving: AtomicBool,
@@ -127,7 +127,8 @@ impl Mailbox {
         self.announce_availability();
     }
 
-    /// Must be called with `contents` locked.
+    /// Updates `is_behind`, and notifies the hub if it has changed. Must be called with `contents`
+    /// locked.
     fn set_behind(&self, is_behind: bool) {
         if self.is_behind.load(Relaxed) != is_behind {
             self.is_behind.store(is_behind, Relaxed);

@@ -100,8 +100,8 @@ impl NodeOutbox {
         }
     }
 
-    /// Returns whether queues should prefer other nodes. The threshold is about that of a mailbox
-    /// that is behind.
+    /// Returns whether this outbox is so full that queues should prefer other nodes. The threshold
+    /// roughly matches the one at which a mailbox counts as behind.
     pub(super) fn is_backlogged(&self) -> bool {
         self.contents.lock().events.is_filled_to(8)
     }

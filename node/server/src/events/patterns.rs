@@ -17,7 +17,7 @@ use crate::calls::{InvalidField, validate};
 pub(crate) fn check_topic(field: &'static str, topic: &str) -> Result<(), InvalidField> {
     validate::name(field, topic)?;
     let prefix = topic.strip_suffix('*').unwrap_or(topic);
-    // The wildcards of MQTT and NATS.
+    // Reject MQTT and NATS wildcards, which are not supported.
     let is_wildcard = |part: &str| matches!(part, "+" | "#" | ">");
     if prefix.contains('*') || prefix.split(['/', '.']).any(is_wildcard) {
         let problem = "has an unsupported wildcard: only a trailing `*` is supported, as in `door.*`";

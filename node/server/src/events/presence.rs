@@ -1,8 +1,8 @@
 //! Publishes the `rollcall.connected` and `rollcall.disconnected` events, once per cluster.
 //!
-//! A session's holder publishes its start and its end. If the holder is down or draining, the
-//! remaining node with the lowest ID publishes the end. If that node turns out to be dead too, the
-//! next one takes over; see `Assignments`.
+//! A session's holder publishes both events. If the holder is down or draining, the remaining node
+//! with the lowest ID publishes `rollcall.disconnected`. If that node has also failed, the node
+//! with the next ID takes over; see `Assignments`.
 
 use std::{
     sync::{Arc, Weak},
@@ -61,7 +61,7 @@ enum Ends {
     One { device: DeviceKey, session: SessionRef, profile: Arc<Profile>, reason: DisconnectReason },
 }
 
-/// When ends are published, relative to the entry that caused them.
+/// When disconnect events are published, relative to the Raft entry that caused them.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 enum Timing {
     Prompt,
@@ -139,7 +139,8 @@ impl Presence {
         self.hub.publish_of(event, holder.as_ref().map_or("", |holder| holder.name.as_str()));
     }
 
-    /// Publishes ended sessions in a task, which a stopping node waits for.
+    /// Publishes the disconnect events of ended sessions in a background task. A stopping node
+    /// waits for that task.
     fn publish(self: &Arc<Self>, all: Vec<Ends>, timing: Timing) {
         if all.is_empty() {
             return;
@@ -208,8 +209,8 @@ impl Presence {
         }
     }
 
-    /// Assigns the sessions of a node that went down, and its unconfirmed duties, to its successor.
-    /// Runs during replay too.
+    /// Assigns the disconnect events of a node that went down to its successor, along with any
+    /// events that the node may not have published for other nodes. Also runs during log replay.
     fn node_down(self: &Arc<Self>, down: &Down, entry: LogIndex) {
         let Down { node, incarnation, sessions, at, stopped } = *down;
         let view = self.cluster.view();
@@ -221,11 +222,13 @@ impl Presence {
         let mut assignments = self.assignments.lock();
         let mut inherited = assignments.take_unconfirmed(node, at);
         if stopped {
-            // A node that stops gracefully finishes publishing first.
+            // A node that stops gracefully finishes publishing first, so its successor inherits
+            // nothing.
             inherited.clear();
         }
         if stopped && publisher.is_none() {
-            // The last node publishes its own sessions to its webhooks before its process ends.
+            // The last running node has no successor, so it publishes its own disconnect events to
+            // its webhooks before it exits.
             if self.registered.lock().is_some_and(|(own, _)| own == incarnation) {
                 self.publish(own, Timing::Prompt);
             }
@@ -240,8 +243,8 @@ impl Presence {
         }
     }
 
-    /// Handles a node coming up. The first one publishes the sessions that ended while no node was
-    /// up.
+    /// Handles a node coming up. The first node to come up publishes the disconnect events of
+    /// sessions that ended while no node was up.
     fn node_up(self: &Arc<Self>, node: NodeId) {
         let unassigned = self.assignments.lock().take_unassigned();
         if node == self.cluster.node() && self.is_up() {
@@ -249,8 +252,8 @@ impl Presence {
         }
     }
 
-    /// Records this process's registration if the entry contains it. Must run first, because the
-    /// same entry ends the previous incarnation.
+    /// Records this process's registration if the entry contains it. Must run before the entry's
+    /// other events are handled, because the same entry ends the previous incarnation.
     fn note_registration(&self, events: &[Event]) {
         if let Some(Event::NodeUp { node, incarnation }) = events.last()
             && *node == self.cluster.node()
@@ -319,9 +322,11 @@ impl ApplyObserver for Observer {
     }
 }
 
-/// Returns the node that publishes for the node `of`, which is down or draining. All nodes compute
-/// the same result at the same entry: the lowest ID among the other nodes that are up, preferring
-/// those that are not draining, or else `of` itself if it is up.
+/// Returns the node that publishes events on behalf of the node `of`, which is down or draining.
+///
+/// This is the node with the lowest ID among the other nodes that are up, preferring those that are
+/// not draining. If there is none, it is `of` itself, provided that it is up. All nodes compute the
+/// same result at the same log entry.
 fn successor(nodes: &[Arc<NodeView>], of: NodeId) -> Option<NodeId> {
     let up = || nodes.iter().filter(|node| node.up);
     let others = || up().filter(|node| node.id != of);

@@ -98,8 +98,7 @@ impl Registrations {
         }
     }
 
-    /// The namespace and the number of subscribers of each interest, in the order of the
-    /// namespaces.
+    /// Iterates over the namespace and subscriber count of each interest, sorted by namespace.
     pub(super) fn subscribers(&self) -> impl Iterator<Item = (&CompactString, u64)> {
         let subscribed = self.here.iter().filter(|(interest, _)| interest.scope == Scope::Cluster);
         subscribed.map(|(interest, (_, mailboxes))| (&interest.namespace, mailboxes.len() as u64))

@@ -46,7 +46,7 @@ pub struct Subscription {
 #[derive(Debug)]
 pub(super) struct Registered {
     pub(super) interest: Interest,
-    /// Keeps a stopping node waiting.
+    /// While this is held, a stopping node waits for the subscriber to leave.
     pub(super) _open: Arc<()>,
 }
 

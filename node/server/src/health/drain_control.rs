@@ -2,7 +2,7 @@
 //!
 //! A voter may stop only while the other voters are healthy and caught up, so that the cluster
 //! keeps its quorum. It polls them until they are, and then commits its drain to the registry. That
-//! commit is conditional, so that of several voters stopping at the same time, only one proceeds.
+//! commit is conditional, so if several voters try to stop at the same time, only one proceeds.
 //! Learners never have to wait.
 
 use std::{
@@ -98,7 +98,8 @@ impl DrainControl {
         self.wait(Some(ScaleDown::begin(self.cluster.clone())), waiting).await;
     }
 
-    /// Releases votes at shutdown if the node was stopped without waiting its turn in a scale-down.
+    /// Releases votes at shutdown, in case a scale-down stopped the node without waiting for the
+    /// pods to stop one at a time.
     pub(crate) async fn release_votes(&self) {
         if self.leave_on_stop != LeaveOnStop::Always {
             ScaleDown::begin(self.cluster.clone()).finish().await;
@@ -160,7 +161,8 @@ impl DrainControl {
         let incarnations = others.iter().map(|node| (node.id, node.incarnation)).collect();
         let seen = join_all(others.iter().map(|node| other_voter(&self.connector, node))).await;
         let mut voters_least = self.voters_least;
-        // These nodes leave the cluster when they stop, so no votes need to be released.
+        // With `LeaveOnStop::Always`, nodes leave the cluster when they stop, so no votes need to
+        // be released. Just stop waiting for the pods that were removed.
         if let Some(scale_down) = scale_down.take_if(|_| self.leave_on_stop == LeaveOnStop::Always) {
             voters_least -= scale_down.count_removed_pods(voters_least).await;
         }
@@ -174,9 +176,9 @@ impl DrainControl {
         }
         let mut reasons = waits_for(status.applied.0, &seen);
         if let Some(scale_down) = scale_down.filter(|scale_down| scale_down.applies()) {
-            // All pods also terminate when a rollback scales down and replaces the rest. So stop
-            // waiting early only if no voter responds, which means that an uninstall has cut off
-            // the network.
+            // That all pods are terminating does not prove a cluster shutdown: a rollback can scale
+            // down and replace the remaining pods. So stop waiting early only if no voter responds,
+            // which means that an uninstall has cut off the network.
             is_last &= seen.iter().all(|other| other.answer.is_none());
             let waiting = others.iter().zip(&seen).filter(|(_, seen)| seen.is_stop_requested());
             let waiting: Vec<_> = waiting.map(|(node, _)| node.id).collect();

@@ -12,8 +12,8 @@ use tokio::{
     time::{Instant, timeout},
 };
 
-/// How long a pod's name must be missing before the pod counts as removed. A recreated pod has its
-/// name again within seconds, unless it waits for a machine or a volume.
+/// How long a pod's DNS name must be missing before the pod counts as removed. The name of a
+/// recreated pod resolves again within seconds, unless the pod waits for a machine or a volume.
 pub(super) const GONE_AFTER: Duration = Duration::from_secs(20);
 /// The timeout of a DNS lookup. A timeout does not count as a missing name.
 const LOOKUP_TIMEOUT: Duration = Duration::from_secs(2);
@@ -79,7 +79,7 @@ pub async fn name_is_missing(host: &str) -> bool {
 
 fn is_unknown(error: &io::Error) -> bool {
     let text = error.to_string();
-    // The messages of glibc and musl: `std` does not expose the error code.
+    // Match the error messages of glibc and musl, because `std` does not expose the error code.
     ["Name or service not known", "Name does not resolve"].iter().any(|words| text.contains(words))
 }
 
@@ -113,7 +113,8 @@ mod tests {
         let silent =
             io::Error::other("failed to lookup address information: Temporary failure in name resolution");
         assert!(!is_unknown(&silent));
-        // No name can have an empty label, so the resolver needs no server for this.
+        // A name with an empty label is invalid, so the lookup fails without contacting a DNS
+        // server.
         let error = lookup_host(("no..such.svc.name.", 0))
             .await
             .err()

@@ -36,8 +36,8 @@ pub(super) async fn rebalance_forever(cluster: Registry, router: Router<Registry
     }
 }
 
-/// Detects changes in the set of nodes. Rebalancing during one is pointless, because devices are
-/// moving anyway and each node's share is still changing.
+/// Detects changes in the set of nodes. Rebalancing during such a change is pointless, because
+/// devices are moving anyway and each node's share is still changing.
 #[derive(Debug, Default)]
 struct NodeSetTracker {
     seen: Vec<(NodeId, Incarnation, bool, bool)>,

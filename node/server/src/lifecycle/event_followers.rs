@@ -89,7 +89,7 @@ async fn follow_nodes(hub: EventHub, cluster: Registry, connector: Connector) {
     loop {
         let mut nodes = cluster.view().nodes();
         nodes.retain(|node| node.up && node.id != cluster.node() && !node.addresses.peer.is_empty());
-        // Until it has an ID, the node cannot exclude itself from the list.
+        // Wait until this node has an ID, which it needs to exclude itself from the list of nodes.
         if cluster.node() != NodeId(0) {
             followed.review(&nodes, &cluster, &connector);
         }
@@ -157,7 +157,8 @@ impl Follower {
         }
     }
 
-    /// Records the node's reachability, unless a newer incarnation may own that state by now.
+    /// Records the node's reachability, unless this incarnation has ended. The follower of a newer
+    /// incarnation may have recorded its own state by then.
     fn reached(&self, reach: Acknowledged) {
         if !self.gone.is_cancelled() {
             self.hub.reached(self.node.id, Some(reach));

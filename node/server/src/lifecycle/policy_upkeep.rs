@@ -18,7 +18,8 @@ use crate::{
     security::request_to_peer,
 };
 
-/// The number of reports queued per node. It covers a slow response, and older reports are useless.
+/// The maximum number of reports queued per node. This is enough to ride out one slow response, and
+/// older reports would be useless.
 const REPORTS_QUEUED: usize = 8;
 
 /// Runs the upkeep every `USAGE_INTERVAL` until the task is aborted.
@@ -70,7 +71,8 @@ impl Peers {
                 tokio::spawn(send(cluster.clone(), connector.clone(), address, receiver));
                 reports
             });
-            // If the queue is full, drop the report. That node then counts only its own calls.
+            // If the queue is full, drop the report. The receiving node's limits then miss the
+            // calls in that report.
             let _ = reports.try_send(report.clone());
         }
     }

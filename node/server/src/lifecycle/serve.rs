@@ -332,7 +332,8 @@ impl Node {
         }
     }
 
-    /// Wraps a fatal error. Before the node has joined, it means that the cluster refused the node.
+    /// Wraps a fatal error. If the node has not joined yet, the error means that the cluster
+    /// refused the node.
     fn stopped_by(&self, reason: String) -> ServeError {
         if self.progress.borrow().joined { ServeError::Fatal(reason) } else { ServeError::Join(reason) }
     }

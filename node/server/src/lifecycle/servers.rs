@@ -232,7 +232,8 @@ pub(super) fn serve_peers(
     let names = PeerNames { view: cluster.view().clone() };
     let layers = (InterceptorLayer::new(names), ReadTimeoutLayer::new(limits.request_timeout));
     let grpc = layers.layer(routes.prepare());
-    // Links do not run inline, because a link's writer yields to the tasks that fill its packets.
+    // Streams between nodes run in their own tasks rather than inline. A link's writer yields so
+    // that other tasks can fill its packets.
     let options = ServerOptions {
         limits: *limits,
         streams: None,

@@ -154,16 +154,16 @@ where
 
     /// Polls the inline streams, and returns whether it did.
     ///
-    /// If the connection has used up Tokio's cooperative budget, the streams get the next turn,
-    /// which comes before Tokio's deferred wakeup of the connection. Otherwise, a client that sends
-    /// faster than the node reads would starve its own replies.
+    /// If the connection has used up Tokio's cooperative budget, the streams are polled first the
+    /// next time that the task runs, before Tokio's deferred wakeup of the connection. Otherwise, a
+    /// client that sends faster than the node reads would starve its own replies.
     fn poll_streams(&mut self) -> bool {
         if !coop::has_budget_remaining() || !self.shared.take(STREAMS) {
             return false;
         }
         let mut cx = Context::from_waker(&self.streams_waker);
         while let Poll::Ready(Some(_ended)) = self.streams.poll_next_unpin(&mut cx) {
-            // Without budget, the remaining streams could make no progress.
+            // Tokio's cooperative budget is exhausted, so poll the remaining streams later.
             if !coop::has_budget_remaining() {
                 self.streams_waker.wake_by_ref();
                 break;
@@ -172,7 +172,7 @@ where
         true
     }
 
-    /// Sends the output of this turn, regardless of the cooperative budget.
+    /// Sends the buffered output, regardless of Tokio's cooperative budget.
     fn send(&mut self) {
         let Some((_, io)) = &self.connection else { return };
         let sending = pin!(coop::unconstrained(poll_fn(|cx| io.poll_send(cx))));

@@ -53,7 +53,8 @@ pin_project! {
 }
 
 impl<F> LastResponse<F> {
-    /// `ending` and `unread` are `None` for HTTP/2, which does not use the header.
+    /// Wraps `response`. `ending` and `unread` are `None` for HTTP/2, which has no `connection`
+    /// header.
     pub(super) fn new(response: F, ending: Option<CloseSignal>, unread: Option<Unread>) -> Self {
         Self { response, ending, unread }
     }

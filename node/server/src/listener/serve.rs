@@ -133,7 +133,8 @@ where
     }
 
     async fn run(self: Arc<Self>, mut incoming: Incoming, stop: CancellationToken) {
-        // Every open connection has a clone of the sender.
+        // Every open connection holds a clone of the sender, so the channel closes when the last
+        // connection ends.
         let (open, mut closed) = mpsc::channel(1);
         tokio::select! {
             () = stop.cancelled() => {}
@@ -163,7 +164,7 @@ where
         }
     }
 
-    /// Serves a connection on the fast path, until that hands it over to hyper.
+    /// Serves a connection on the fast path, and then with hyper if the fast path hands it over.
     async fn serve_fast(self: Arc<Self>, connection: Connection, fast_path: Arc<F>) {
         let ending = self.ending_of(&connection);
         if let Some(connection) = fast_path.serve_connection(connection, ending, self.options.idle).await {

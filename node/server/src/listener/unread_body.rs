@@ -32,7 +32,7 @@ impl Unread {
 #[derive(Debug)]
 pub(crate) struct TrackedBody {
     inner: Incoming,
-    /// `None` if nothing depends on it: the body is empty, or the connection uses HTTP/2.
+    /// `None` if no tracking is needed, because the body is empty or the connection uses HTTP/2.
     unread: Option<Unread>,
 }
 
@@ -42,7 +42,8 @@ impl TrackedBody {
         Self { inner, unread }
     }
 
-    /// HTTP/2 resets a single stream and keeps the connection.
+    /// Wraps an HTTP/2 body without tracking it. An unread body resets only its stream, and the
+    /// connection stays open.
     pub(super) fn http2(inner: Incoming) -> Self {
         Self { inner, unread: None }
     }

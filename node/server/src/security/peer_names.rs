@@ -40,7 +40,7 @@ impl Interceptor for PeerNames {
             audit::refused(&Refused { who: &who, from, what, why });
         };
         if self.is_foreign(request.metadata()) {
-            // Only audit it here. The service refuses it with an error that the sender can
+            // Only audit the request here. The service refuses it with an error that the sender can
             // interpret.
             refused("speak with this cluster", "another cluster's node");
         }

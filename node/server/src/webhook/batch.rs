@@ -23,7 +23,8 @@ const BACKOFF: Backoff =
 /// The longest `Retry-After` that is honoured, so that one wrong header cannot silence a webhook
 /// for days.
 const MAX_RETRY_AFTER: Duration = Duration::from_secs(3_600);
-/// How long batches stay small after a 413. The server's limit may be raised meanwhile.
+/// How long the reduced batch size applies after an HTTP 413. It expires because the server's limit
+/// may have been raised.
 const SIZE_LIMIT_LASTS: Duration = Duration::from_secs(600);
 
 /// The next events to post to a webhook.
@@ -35,7 +36,7 @@ pub(super) struct Batch {
     /// The events, encoded as JSON.
     events: VecDeque<Bytes>,
     bytes: usize,
-    /// The number of events lost before or between these.
+    /// The number of events lost before or between those in `events`.
     lost: u64,
     /// When the first event or loss was added.
     since: Option<Instant>,
@@ -56,8 +57,8 @@ struct Server {
     backoff_until: Option<Instant>,
     /// The earliest retry time according to `Retry-After`.
     retry_at: Option<Instant>,
-    /// Half the size of the events that the server rejected as too large, and when that limit
-    /// expires.
+    /// The reduced batch size in bytes, and when it expires. It is half the size of the batch that
+    /// the server rejected as too large.
     size_limit: Option<(usize, Instant)>,
 }
 
@@ -134,7 +135,8 @@ impl Batch {
     pub(super) fn failed(&mut self, rejection: &Rejection, now: Instant, random: f64) -> Option<u64> {
         self.server.retry_at = rejection.retry_after.map(|delay| now + delay.min(MAX_RETRY_AFTER));
         match self.in_request.filter(|_| rejection.is_too_large) {
-            // A 413 shows that the server is healthy, so neither of these two cases backs off.
+            // A 413 shows that the server is healthy, so do not back off. Drop a single oversized
+            // event, and split a larger batch.
             Some(1) => {}
             Some(count @ 2..) => {
                 let bytes: usize = self.events.iter().take(count).map(Bytes::len).sum();
@@ -151,7 +153,7 @@ impl Batch {
                 }
             }
         }
-        // The next request reports how many are missing.
+        // Drop the events. The next request reports them as lost.
         let given_up = self.end_request();
         self.lost += given_up;
         Some(given_up)

@@ -121,8 +121,8 @@ impl Posters {
         }
     }
 
-    /// Gives the losses of ended posters to the posters that have replaced them: that of the same
-    /// policy, or else that of the whole namespace.
+    /// Passes the unreported loss count of each ended poster to its replacement: the poster of the
+    /// same policy, or else the poster of the whole namespace.
     fn pass_on_losses(&mut self) {
         while let Some(ended) = self.tasks.try_join_next() {
             if let Ok(losses @ (_, 1..)) = ended {

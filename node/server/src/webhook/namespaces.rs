@@ -92,8 +92,9 @@ impl NamespacesFile {
         Ok(Namespace { allowed, secrets: secrets.map(Arc::new), authorization })
     }
 
-    /// Parses a namespace's prefixes. Overlaps are refused: an exception within another list could
-    /// be evaded by spelling a path differently.
+    /// Parses a namespace's allowed URL prefixes. They must not overlap `webhook_allow` or another
+    /// namespace's prefixes. Excluding a path from a broader prefix would be unsafe, because the
+    /// path could be spelled differently to evade the exclusion.
     fn addresses(&self, prefixes: &[String], others: &Namespaces) -> Result<AllowedAddresses, String> {
         if prefixes.len() > WEBHOOK_PREFIXES {
             return Err(format!(

@@ -23,7 +23,7 @@ pub(super) struct PosterConfig {
     /// Set once no more events will arrive. The poster then ends when it has flushed its events, or
     /// at this time.
     pub(super) deadline: Option<Instant>,
-    /// The total of the events that earlier webhooks of the policy lost and could not report.
+    /// The total number of events that the policy's earlier webhooks lost and could not report.
     pub(super) inherited_losses: u64,
 }
 
@@ -40,8 +40,9 @@ pub(super) struct Poster {
 }
 
 impl Poster {
-    /// Posts events until its order has a deadline, and then flushes. Returns the policy's key, and
-    /// the number of lost events that were not reported to the server.
+    /// Posts events until the configuration sets a deadline, and then flushes the remaining events.
+    /// Returns the policy's key, and the number of lost events that were not reported to the
+    /// server.
     pub(super) async fn run(mut self) -> (GroupKey, u64) {
         let (mut batch, counters) = (Batch::default(), Counters::new());
         let mut orders = self.orders.clone();
@@ -64,7 +65,8 @@ impl Poster {
         (self.policy, lost + batch.lost())
     }
 
-    /// Returns once there is a deadline and nothing more can be posted before it.
+    /// Sends batches as they become due. Returns once a deadline is set and nothing more can be
+    /// posted before it.
     async fn post(&mut self, batch: &mut Batch, counters: &Counters) {
         let mut order = PosterConfig {
             webhook: self.orders.borrow().webhook.clone(),
@@ -105,7 +107,7 @@ impl Poster {
         }
     }
 
-    /// Adopts the newest order. A request in flight has finished by now, so a batch that the
+    /// Applies the latest configuration. This runs only between requests, so a batch that the
     /// previous URL accepted is not sent again.
     fn follow(&mut self, order: &mut PosterConfig, batch: &mut Batch) {
         let newest = self.orders.borrow_and_update();

@@ -100,8 +100,8 @@ impl WebhookTargets {
         self.resolve(namespace, webhook).map(drop)
     }
 
-    /// Waits until no other request to this node stores webhooks, if one of `policies` has a
-    /// webhook. Without this, concurrent requests would all pass the quota check before any is
+    /// If any of `policies` has a webhook, takes the lock that serializes webhook changes on this
+    /// node. Without the lock, concurrent requests could all pass the quota check before any is
     /// stored.
     pub(crate) async fn admit(&self, policies: &[GroupPolicy]) -> Option<MutexGuard<'_, ()>> {
         let has_webhook = policies.iter().any(|policy| policy.webhook.as_ref().is_some_and(posts));

@@ -110,7 +110,7 @@ impl From<Refusal> for Status {
 /// Returns the size of `status` in HTTP/2 trailers, as defined by RFC 9113, section 6.5.2.
 fn trailers_bytes(status: &Status) -> usize {
     let mut trailers = HeaderMap::new();
-    // The server also omits a status that cannot be encoded as a header.
+    // Ignore encoding errors: the server also omits a status that cannot be encoded as a header.
     let _ = status.add_header(&mut trailers);
     trailers.iter().map(|(name, value)| name.as_str().len() + value.len() + 32).sum()
 }

@@ -90,9 +90,9 @@ pub(super) fn permit<T>(
 
 /// Checks that the caller may change a device.
 ///
-/// The caller must administer either the whole namespace or every affected group: the device's
-/// current groups, its new groups, and the groups allowed by its device key, which outlives its
-/// record.
+/// The caller must administer either the whole namespace or every affected group. The affected
+/// groups are the device's current groups, its new groups, and the groups that its device key
+/// allows. The key counts because it outlives the device's record.
 pub(super) async fn authorize_device<T: Sync>(
     request: &Request<T>,
     cluster: &Registry,
@@ -105,7 +105,8 @@ pub(super) async fn authorize_device<T: Sync>(
     if who.may(Verb::Administer, &device.namespace, None) {
         return Ok(Scope::Namespace);
     }
-    // The device may have just joined or left the caller's groups through another node.
+    // Catch up first, because the device may have just joined or left the caller's groups through
+    // another node.
     catch_up(cluster).await?;
     let view = cluster.view();
     let may_administer = |group: &CompactString| who.may(Verb::Administer, &device.namespace, Some(group));
@@ -113,8 +114,8 @@ pub(super) async fn authorize_device<T: Sync>(
     let Some(affected) = affected else {
         return Err(refuse(request.extensions(), &who, &format!("change the device {device}")));
     };
-    // Older nodes cannot apply the condition. Until they are upgraded, only the check above
-    // applies.
+    // Older nodes cannot enforce `Scope::Groups` when they apply the change. Until they are
+    // upgraded, only the check above applies.
     let is_enforceable = view.feature_level() >= FeatureLevel::QUOTAS;
     Ok(if is_enforceable { Scope::Groups(device, affected) } else { Scope::Namespace })
 }

@@ -38,7 +38,8 @@ impl Frames {
         }
         self.0.advance(PREFIX_BYTES);
         let message = self.0.split_to(length).freeze();
-        // An idle stream must not keep the buffer of its largest message.
+        // Free the buffer, so that an idle stream does not retain the memory of its largest
+        // message.
         if self.0.is_empty() {
             self.0 = BytesMut::new();
         }

@@ -30,7 +30,8 @@ pub(super) enum MetadataForm {
 }
 
 impl MetadataForm {
-    /// A caller that sends the list header, even an empty one, can also read it.
+    /// Selects the list form if the request has the list header, even an empty one. A caller that
+    /// sends that header can also parse it.
     pub(super) fn of_request(headers: &HeaderMap) -> Self {
         let has_list = headers.contains_key(const { HeaderName::from_static(LIST) });
         if has_list { Self::List } else { Self::HeaderPerEntry }
@@ -64,13 +65,12 @@ impl Display for List<'_> {
     }
 }
 
-/// Reads the metadata of a request.
-///
-/// A list entry replaces the `rollcall-meta-` header of the same name in any case. Clients send
-/// both, because older nodes ignore the list.
+/// Reads the metadata of a request. A list entry replaces the `rollcall-meta-` header of the same
+/// name, compared case-insensitively. Clients send both forms, because older nodes ignore the list.
 ///
 /// # Errors
-/// An entry is malformed, is not UTF-8, or is repeated within one form.
+///
+/// Fails if an entry is malformed, is not UTF-8, or is repeated within one form.
 pub(super) fn read(headers: &HeaderMap) -> Result<HashMap<String, String>, InvalidField> {
     let mut metadata = HashMap::new();
     let lists = headers.get_all(const { HeaderName::from_static(LIST) }).into_iter();

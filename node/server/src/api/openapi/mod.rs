@@ -33,7 +33,7 @@ pub fn document() -> Value {
     for service in API.services() {
         let description = comment(&service.parent_file(), service.path());
         tags.push(json!({ "name": service.name(), "description": description }));
-        // A stream of requests has no form in plain JSON.
+        // Skip client-streaming methods, which cannot be called with plain JSON.
         for method in service.methods().filter(|method| !method.is_client_streaming()) {
             let path = format!("/{}/{}", service.full_name(), method.name());
             document["paths"][path] = json!({ "post": operation(&method, &mut schemas) });

@@ -33,7 +33,7 @@ impl Schemas {
     fn define(&mut self, full_name: &str, build: impl FnOnce(&mut Self) -> Value) -> Value {
         let name = full_name.trim_start_matches("rollcall.v1.");
         if !self.0.contains_key(name) {
-            // The placeholder ends the recursion of a message that contains itself.
+            // Insert a placeholder first, to stop the recursion for a message that contains itself.
             self.0.insert(name.to_owned(), Value::Null);
             let schema = build(self);
             self.0.insert(name.to_owned(), schema);
@@ -41,7 +41,8 @@ impl Schemas {
         json!({ "$ref": format!("#/components/schemas/{name}") })
     }
 
-    /// Objects stay open to additional properties, because newer nodes add fields to responses.
+    /// Builds the object schema of a message. Additional properties are allowed, because newer
+    /// nodes add fields to responses.
     fn object(&mut self, message: &MessageDescriptor) -> Value {
         let properties: Map<_, _> =
             message.fields().map(|field| (field.name().to_owned(), self.field(&field))).collect();
@@ -52,7 +53,8 @@ impl Schemas {
         }
         let mut schema =
             json!({ "type": "object", "description": description.trim(), "properties": properties });
-        // Protobuf has no required fields, so the protos mark them with this sentence.
+        // Protobuf has no required fields, so detect them by the marker sentence in their `.proto`
+        // comments.
         let required = message
             .fields()
             .filter(|field| comment(&field.parent_file(), field.path()).contains("Required."));
@@ -91,7 +93,8 @@ impl Schemas {
             Kind::Uint32 | Kind::Fixed32 => {
                 json!({ "type": "integer", "format": "int64", "minimum": 0, "maximum": u32::MAX })
             }
-            // Without a `format`, which makes some client generators expect a JSON number.
+            // Omit `format`, because it makes some client generators expect a JSON number instead
+            // of a string.
             Kind::Int64 | Kind::Sint64 | Kind::Sfixed64 => {
                 json!({ "type": "string", "pattern": "^-?[0-9]{1,19}$" })
             }

@@ -16,7 +16,7 @@ use super::{
 /// Small enough for mutated input to reach the limits.
 const MESSAGE_BYTES: usize = 4096;
 
-/// A request: its content type, its query and its body, separated by line feeds.
+/// Parses a request. The input is its content type, query and body, separated by line feeds.
 pub fn request(bytes: &[u8]) -> bool {
     let mut lines = bytes.splitn(3, |byte| *byte == b'\n');
     let mut line = || String::from_utf8_lossy(lines.next().unwrap_or_default());
@@ -30,7 +30,8 @@ pub fn request(bytes: &[u8]) -> bool {
     merged.is_ok()
 }
 
-/// The packets of a device that has calls 2 and 3 running, up to the replies that callers receive.
+/// Decodes the input as the packets of a device with calls 2 and 3 in flight, and renders the
+/// replies for callers.
 pub fn packets(bytes: &[u8]) -> bool {
     let mut codec = PacketCodec::new(MESSAGE_BYTES);
     let mut buffer = BytesMut::from(bytes);

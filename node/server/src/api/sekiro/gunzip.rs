@@ -30,7 +30,7 @@ pub(super) fn decompress(data: &[u8], limit: usize) -> Result<Vec<u8>, GunzipErr
         return Err(GunzipError::TooLarge(limit));
     }
     let mut output = Vec::new();
-    // Asking for one more byte makes the decoder verify the checksum.
+    // Read one byte beyond the declared size, which makes the decoder verify the checksum.
     let read = decoder.by_ref().take(size.min(limit) as u64 + 1).read_to_end(&mut output);
     read.map_err(|error| GunzipError::Invalid(error.to_string()))?;
     if output.len() != size || !decoder.into_inner().is_empty() {

@@ -32,15 +32,14 @@ pub(super) fn is_valid(text: &str) -> bool {
     validate(text).is_ok()
 }
 
-/// The keys, with their quotes, and the values of an object as written. `None` if `text` is not
-/// one.
+/// Iterates over an object's quoted keys and raw values. Returns `None` if `text` is not an object.
 pub(super) fn members(text: &str) -> Option<impl Iterator<Item = (&str, &str)>> {
     let mut reader = Reader::of_object(text)?;
     reader.at += 1;
     Some(iter::from_fn(move || Some((reader.key()?, reader.value()))))
 }
 
-/// The first value of each of `names` in an object. Other members cost no memory.
+/// Returns the first value of each of `names` in an object, without allocating for other members.
 pub(super) fn pick<'a, const N: usize>(text: &'a str, names: [&str; N]) -> Option<[Option<&'a str>; N]> {
     let mut values = [None; N];
     for (key, value) in members(text)? {
@@ -56,7 +55,8 @@ pub(super) fn pick<'a, const N: usize>(text: &'a str, names: [&str; N]) -> Optio
 pub(super) fn object<'a>(members: impl Iterator<Item = (&'a str, &'a str)>) -> String {
     let mut text = String::from("{");
     for (key, value) in members {
-        // Including the closing brace, so that one large value does not double the buffer.
+        // Reserve space for the closing brace too, so that appending it after a large value does
+        // not double the buffer.
         text.reserve(key.len() + value.len() + 3);
         if text.len() > 1 {
             text.push(',');
@@ -67,7 +67,7 @@ pub(super) fn object<'a>(members: impl Iterator<Item = (&'a str, &'a str)>) -> S
     text
 }
 
-/// The content of a valid string literal as WTF-8, which is UTF-8 that can hold lone surrogates.
+/// Decodes a valid string literal to WTF-8, which is UTF-8 that can hold lone surrogates.
 pub(super) fn unquote(quoted: &str) -> Cow<'_, [u8]> {
     let content = quoted.get(1..quoted.len().saturating_sub(1)).unwrap_or_default();
     if !content.contains('\\') {
@@ -77,14 +77,15 @@ pub(super) fn unquote(quoted: &str) -> Cow<'_, [u8]> {
     decoded.map_or(content.as_bytes().into(), Cow::Owned)
 }
 
-/// The content of a string, in which a lone surrogate stays an escape, or any other value as
-/// written.
+/// Returns the content of a JSON string, in which lone surrogates stay escaped. Any other JSON
+/// value is returned unchanged.
 pub(super) fn to_text(value: &str) -> String {
     let content = value.starts_with('"').then(|| text::from_wtf8(&unquote(value)));
     content.flatten().unwrap_or_else(|| value.to_owned())
 }
 
-/// A string literal without unnecessary escapes. One with a lone surrogate stays as written.
+/// Removes unnecessary escapes from a string literal. A literal with a lone surrogate is returned
+/// unchanged.
 pub(super) fn normalize(quoted: &str) -> Cow<'_, str> {
     if !quoted.contains('\\') {
         return quoted.into();
@@ -92,7 +93,8 @@ pub(super) fn normalize(quoted: &str) -> Cow<'_, str> {
     str::from_utf8(&unquote(quoted)).map_or(quoted.into(), |content| string(content).into())
 }
 
-/// Receives a string as bytes, for which `serde_json` allows lone surrogates.
+/// A serde visitor that reads a string as bytes, because `serde_json` allows lone surrogates only
+/// in that mode.
 struct Wtf8;
 
 impl Visitor<'_> for Wtf8 {
@@ -209,7 +211,8 @@ mod tests {
     use super::*;
     use crate::scaling::assert_linear;
 
-    /// Sorts an object. The member that this adds comes last in the order, and is removed again.
+    /// Sorts an object. `sorted_object` always sets a member, so this helper sets one that sorts
+    /// last and then removes it.
     fn sorted(text: &str) -> Option<String> {
         let last = "\u{10ffff}".repeat(5);
         let sorted = sorted_object(text, &Edit { remove: "remove", set: (&last, "0") })?;
@@ -300,7 +303,7 @@ mod tests {
             for text in [value.to_string(), serde_json::to_string_pretty(&value).unwrap()] {
                 let rebuilt = object(members(&text).unwrap());
                 prop_assert_eq!(&serde_json::from_str::<Value>(&rebuilt).unwrap(), &value);
-                // `serde_json` sorts by the same order.
+                // `serde_json` sorts keys in the same order, so its output is the reference.
                 prop_assert_eq!(sorted(&text).unwrap(), value.to_string());
             }
         }

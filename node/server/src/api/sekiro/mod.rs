@@ -175,7 +175,8 @@ impl PacketClients {
         let Self { halves: Halves { callers, devices }, stop, open: _open } = self;
         let peer = connection.peer().clone();
         let client = Client::at(peer.address);
-        // Each half raises the limit once the client is authenticated.
+        // Start with a small packet size limit. The caller and device handlers raise it once the
+        // client is authenticated.
         let codec = PacketCodec::new(UNAUTHENTICATED_MESSAGE_BYTES);
         let mut packets = Framed::with_capacity(connection, codec, WEBSOCKET_READ_BYTES);
         let first = match packets.next().await {

@@ -20,7 +20,8 @@ static JOBS: LazyLock<Semaphore> =
 /// thread.
 pub(super) async fn run<T: Send + 'static>(bytes: usize, work: impl FnOnce() -> T + Send + 'static) -> T {
     if bytes <= JSON_AT_ONCE_BYTES {
-        // Many small jobs from one read buffer must yield to other tasks, too.
+        // Yield periodically, so that many small jobs from one read buffer do not starve other
+        // tasks.
         consume_budget().await;
         return work();
     }

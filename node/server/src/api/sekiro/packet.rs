@@ -122,10 +122,11 @@ impl Packet {
 
 /// The maximum combined size of the kind, the sequence number and the headers.
 pub(super) const HEAD_BYTES: usize = LEAST_BYTES + 255 * 2 * 256;
-/// After a longer packet the read buffer is replaced, so that idle connections do not keep it.
+/// After a packet larger than this, the read buffer is replaced, so that idle connections do not
+/// retain a large buffer.
 const KEPT_BUFFER_BYTES: usize = 4 * WEBSOCKET_READ_BYTES;
 
-/// What [`PacketCodec`] reads.
+/// An item decoded by [`PacketCodec`].
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub(super) enum Inbound {
     Packet(Packet),
@@ -159,7 +160,8 @@ impl PacketCodec {
         Self { limit, discard: 0, accepts_oversized: false, has_large_buffer: false }
     }
 
-    /// Reads the packet that was just reported as [`Inbound::Oversized`] after all.
+    /// Accepts the packet that was just reported as [`Inbound::Oversized`], instead of discarding
+    /// it.
     pub(super) fn accept_oversized(&mut self) {
         self.discard = 0;
         self.accepts_oversized = true;
@@ -326,7 +328,7 @@ mod tests {
         bytes
     }
 
-    /// Decodes `bytes` as they arrive in pieces, and returns the largest number that was buffered.
+    /// Decodes `bytes` in chunks, and returns the peak number of buffered bytes.
     fn feed(codec: &mut PacketCodec, bytes: &[u8], mut receive: impl FnMut(Inbound)) -> usize {
         let mut buffer = BytesMut::new();
         let mut most = 0;

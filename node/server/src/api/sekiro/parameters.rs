@@ -12,8 +12,8 @@ use super::{
     text::{Charset, CharsetError},
 };
 
-/// The most parameters of one call, counting repeated names. Each costs about 100 bytes of memory,
-/// however short it is. Values nested inside a parameter do not count.
+/// The maximum number of parameters per call, counting repeated names. Each costs about 100 bytes
+/// of memory, however short it is. Values nested inside a parameter do not count.
 const MAX_PARAMETERS: usize = 100_000;
 
 /// Parameters that the server interprets. They are also forwarded to the device, except for the
@@ -62,7 +62,7 @@ impl Parameters {
         Self::of_form(query, Charset::utf8())
     }
 
-    /// Parses a JSON object. `None` if `text` is not one.
+    /// Parses a JSON object. Returns `None` if `text` is not an object.
     pub(super) fn of_object(text: &str) -> Option<Result<Self, ParameterError>> {
         let members = json::members(text)?;
         Some(Self::collect(members.map(|(key, value)| Ok((json::normalize(key).into(), value.into())))))
@@ -151,7 +151,8 @@ fn non_empty_text(value: &str) -> Option<String> {
     (!matches!(value, "null" | "\"\"")).then(|| json::to_text(value))
 }
 
-/// The form in a body that is not a JSON object. Refuses text that would turn into nonsense names.
+/// Returns the URL-encoded form in a body that is not a JSON object. Rejects other JSON and binary
+/// data, which would be parsed into meaningless parameter names.
 fn as_form(body: &str, charset: Charset) -> Result<&str, ParameterError> {
     let form = body.trim_ascii_start().trim_end_matches(['\r', '\n']);
     if matches!(form.trim_ascii_end(), "" | "null" | "[]" | "\"\"") {
@@ -178,8 +179,8 @@ fn unescape(escaped: &str, charset: Charset) -> Result<Cow<'_, str>, CharsetErro
     let spaced = escaped.replace('+', " ");
     let mut rest = spaced.as_str();
     while !rest.is_empty() {
-        // Unescaped ASCII is decoded along with the escapes: it may be the second byte of a
-        // character.
+        // Decode unescaped ASCII together with the escapes, because it may be the second byte of a
+        // multi-byte character.
         let (ascii, others) = rest.split_at(rest.bytes().take_while(u8::is_ascii).count());
         let (decoded, others) = others.split_at(others.bytes().take_while(|byte| !byte.is_ascii()).count());
         text.push_str(&charset.decode_exactly(&Cow::from(percent_decode_str(ascii)))?);
@@ -269,7 +270,7 @@ mod tests {
         let parameters = Parameters::of_object(object).unwrap().unwrap();
         let texts = ["a", "b", "c", "d", "e"].map(|name| parameters.text(name));
         assert_eq!(texts, [Some("500".to_owned()), Some("500".to_owned()), None, None, None]);
-        // `None` would send the call to any device.
+        // The malformed client ID must be kept. Without it, the call would go to any device.
         assert_eq!(parameters.any_text(name::CLIENT).as_deref(), Some(r"x\ud83d"));
     }
 

@@ -8,13 +8,14 @@ use percent_encoding::percent_encode_byte;
 use rollcall_transport::Connection;
 use tokio::io::AsyncReadExt;
 
-/// Reads a connection's first line, up to about `max_bytes`, and puts it back escaped.
+/// Reads a connection's first line, up to about `max_bytes`, escapes it, and pushes it back for
+/// hyper to read.
 pub(super) async fn escape_first(mut connection: Connection, max_bytes: usize) -> Option<Connection> {
     let mut received = Vec::with_capacity(1024);
     loop {
         let searched = received.len();
         let read = connection.read_buf(&mut received).await.ok()?;
-        // hyper reports a line that is cut off or too long.
+        // Pass on a truncated or overlong line too, so that hyper reports the error.
         if read == 0 || received.len() >= max_bytes || received[searched..].contains(&b'\n') {
             return Some(connection.unread(escape_line(&received).into()));
         }

@@ -65,12 +65,13 @@ impl Charset {
         }
     }
 
-    /// The charset of the percent-escapes in a form, the same for all of its values.
+    /// Chooses the charset for decoding all percent-escapes in a form.
     ///
-    /// Sekiro reads them as UTF-8 whatever the label says, and some HTTP libraries add a label to a
-    /// form that is already escaped. So UTF-8 wins where it cannot be a coincidence. That excludes
-    /// forms with only two-byte sequences under a multi-byte charset: many GBK characters look like
-    /// one.
+    /// Sekiro decodes them as UTF-8 regardless of the declared charset, and some HTTP libraries
+    /// declare a charset for a form that is already escaped. UTF-8 is therefore chosen if the
+    /// escapes are valid UTF-8. The exception is a form that declares a multi-byte charset and has
+    /// no UTF-8 sequence longer than two bytes, because many GBK characters are also valid two-byte
+    /// UTF-8.
     pub(super) fn for_escapes_in(self, form: &str) -> Self {
         if self == Self::utf8() {
             return self;
@@ -87,7 +88,7 @@ impl Charset {
     pub(super) fn decode_exactly(self, bytes: &[u8]) -> Result<Cow<'_, str>, CharsetError> {
         let encoding = match self {
             Self::Latin1 => return Ok(encoding_rs::mem::decode_latin1(bytes)),
-            // JSON starts with an ASCII character, whose high byte is 0.
+            // Infer the byte order: JSON starts with an ASCII character, whose high byte is 0.
             Self::Utf16 if bytes.first() == Some(&0) => UTF_16BE,
             Self::Utf16 => UTF_16LE,
             Self::Other(encoding) => encoding,

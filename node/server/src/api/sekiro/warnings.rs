@@ -1,5 +1,7 @@
-//! Logs why a client was disconnected or its reply was dropped. Sekiro's clients report nothing and
-//! reconnect every few seconds, so the log is often the only trace, and it needs a rate limit.
+//! Logs why a client was disconnected or its reply was dropped.
+//!
+//! Sekiro's clients report no errors, so this log is often the only evidence of a problem. It is
+//! rate-limited because the clients reconnect every few seconds.
 
 use std::{
     fmt::Display,

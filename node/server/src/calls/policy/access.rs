@@ -63,7 +63,8 @@ pub(super) fn refused(rule: &Rule<Scope>) -> Failure {
     rule.fails(Outcome::NotExecuted, Reason::PermissionDenied, "does not permit this call")
 }
 
-/// Returns the failure for a cancelled call. The outcome is unknown, as a device may have the call.
+/// Returns the failure for a cancelled call. The outcome is unknown, because a device may already
+/// have received the call.
 fn cut_off(rule: &Rule<Scope>) -> Failure {
     rule.fails(Outcome::Unknown, Reason::PermissionDenied, "cancelled this call")
 }

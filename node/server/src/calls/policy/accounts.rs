@@ -18,7 +18,8 @@ const SWEEP_INTERVAL: Duration = Duration::from_millis(100);
 
 /// State that can be dropped while it has no influence on decisions.
 pub(super) trait Account: Default {
-    /// `now` counts from the same instant as in [`Accounts::get`].
+    /// Returns whether the account can be evicted. `now` is relative to the same instant as in
+    /// [`Accounts::get`].
     fn is_idle(&self, now: Duration) -> bool;
 }
 

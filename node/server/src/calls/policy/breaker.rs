@@ -68,8 +68,9 @@ pub(super) enum TimeAllowed {
 }
 
 impl TimeAllowed {
-    /// `remaining` is measured at admission, so a slow upload shortens it too. The tolerance of 10 %
-    /// covers callers who ask for the default timeout and lose some of it in transit.
+    /// Classifies a call's time budget. `remaining` is measured at admission, so a slow upload
+    /// shortens it too. The 10% tolerance covers callers that request the default timeout and lose
+    /// some of it in transit.
     pub(super) fn of(remaining: Duration, default_timeout: Duration) -> Self {
         if remaining >= default_timeout - default_timeout / 10 { Self::Full } else { Self::Short }
     }

@@ -111,7 +111,8 @@ impl CommandRules {
         let request = &command.request;
         let Some(chain) = self.chain(request) else { return Ok(AdmittedCommand(None)) };
         let mut call = command_call(command.id, request);
-        // Breakers ignore the timeouts of senders who allow less time than the group's default.
+        // Set the deadline for the breakers, which ignore a timeout if the sender allowed less time
+        // than the group's default.
         call.deadline = Instant::now() + request.timeout.unwrap_or(chain.default_timeout);
         let view = view_of(&call, &request.sender, sender_address(request));
         let (states, chain) = (Arc::clone(&self.states), Arc::clone(chain));

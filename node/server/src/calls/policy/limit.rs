@@ -181,7 +181,8 @@ mod tests {
 
     #[test]
     fn charge_is_reverted_when_later_limit_fills_after_check() {
-        // One account listed twice passes both checks and fails the second charge, as in a race.
+        // Listing one account twice simulates a race: both checks pass, and the second charge
+        // fails.
         let limit = Limit { per_second: 1, in_flight: 1, each_caller: false, each_action: false };
         let usage = Arc::<Usage>::default();
         let twice = [(limit, Arc::clone(&usage)), (limit, Arc::clone(&usage))];

@@ -13,9 +13,10 @@ use crate::{
     calls::{InvalidField, validate},
 };
 
-/// Checks those of `rules` that are not already `stored`.
+/// Checks the entries of `rules` that are not already in `stored`.
 ///
 /// # Errors
+///
 /// Returns the first invalid field, with its path in the policy.
 pub fn check_new_rules(
     rules: &[PolicyRule],

@@ -65,8 +65,8 @@ impl CallMatcher {
         self.matches_with(call, Spellings::Any)
     }
 
-    /// Like [`Self::matches`], but every spelling of a metadata name must match. For rules that
-    /// grant access: the device may read any of the spellings.
+    /// Like [`Self::matches`], but every spelling of a metadata name must match. Rules that grant
+    /// access use this, because the device may read any of the spellings.
     pub(super) fn matches_strictly(&self, call: &CallView<'_>) -> bool {
         self.matches_with(call, Spellings::All)
     }
@@ -187,7 +187,8 @@ impl Share {
     }
 }
 
-/// Converts an IPv4-mapped network such as `::ffff:10.0.0.0/104` to IPv4, as callers' addresses are.
+/// Converts an IPv4-mapped network such as `::ffff:10.0.0.0/104` to IPv4. Callers' addresses are
+/// converted in the same way.
 fn without_mapping(network: IpNet) -> IpNet {
     let IpNet::V6(mapped) = network else { return network };
     let parts = mapped.addr().to_ipv4_mapped().zip(mapped.prefix_len().checked_sub(96));

@@ -12,7 +12,7 @@ impl Priority {
     /// Returns whether calls of this priority are refused at a load of `pressure` percent.
     pub(super) fn is_refused_at(self, pressure: u32) -> bool {
         match self {
-            // Only the router's own overload protection refuses these.
+            // High-priority calls are refused only by the router's own overload protection.
             Self::High => false,
             Self::Low => pressure >= LOW_PRIORITY_PRESSURE,
         }

@@ -16,7 +16,8 @@ use super::{
 use crate::limits::{USAGE_EXPIRES, USAGES_REPORTED};
 
 /// Collects this node's usage since its last report. If more than [`USAGES_REPORTED`] accounts have
-/// any, they are picked round-robin by namespace and the rest wait for a later report.
+/// usage to report, they are picked round-robin by namespace, and the remaining accounts wait for a
+/// later report.
 pub(super) fn report(states: &RuleStates) -> Vec<peer::Usage> {
     let mut turns: HashMap<CompactString, usize> = HashMap::new();
     let mut pending = Vec::new();

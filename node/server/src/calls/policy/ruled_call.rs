@@ -373,7 +373,8 @@ impl RuledCall {
                 return Next::End;
             }
             (Err(failure), None) if failure.reason == Reason::NoDevice => {
-                // Name the `steer` rule, since the group may have devices that it excluded.
+                // Name the `steer` rule in the failure, because the rule may have excluded devices
+                // that could have taken the call.
                 if let Some(at) = self.steered {
                     *failure = failure.clone().by_rule(Arc::clone(&self.chain.steering[at].name));
                 }

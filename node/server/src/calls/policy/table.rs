@@ -110,8 +110,8 @@ impl PolicyTable {
             });
             groups.insert(key.group, rules);
         }
-        // Any change counts, since even deleting a group's policy can expose it to a namespace's
-        // `deny`.
+        // While any `deny` rule exists, treat every change as a change of the `deny` rules. Even
+        // deleting a group's policy can make the group inherit its namespace's `deny`.
         let has_deny = |rules: &Arc<GroupRules>| {
             rules.chain.as_ref().is_some_and(|chain| !chain.access.denies.is_empty())
         };

@@ -1,6 +1,6 @@
 //! Cancels calls in flight when a new `deny` rule matches them.
 //!
-//! Subscribing to rule changes takes a lock, so only long-running calls do it. See
+//! Subscribing to rule changes takes a lock, so only long-running calls subscribe. See
 //! [`Policies::unless_denied`].
 
 use std::{

@@ -10,7 +10,8 @@ use tokio::time::Instant;
 
 use super::{Context, Effect, End, Queue, ThrottleKey};
 
-/// The maximum number of attempts in flight per device. More would only delay its calls.
+/// The maximum window: the number of attempts in flight per device. A larger window would only
+/// delay the device's ordinary calls.
 const MAX_WINDOW: usize = 4;
 /// How long a handler runs alone before the next command is released. An agent reports the start
 /// before the handler's thread or process runs, so two handlers that start together would race.
@@ -25,7 +26,8 @@ const MAX_SESSION_POLL: Duration = Duration::from_millis(500);
 enum Phase {
     /// Waiting to be released.
     Waiting,
-    /// An earlier attempt has failed, so this one must be withdrawn.
+    /// An earlier attempt has failed, so this attempt must be withdrawn to preserve the order of
+    /// commands.
     Overtaking,
     Withdrawn,
     Released,
@@ -49,7 +51,8 @@ pub(super) struct Device {
     pub(super) is_in_line: bool,
     /// The throttled lines in which the device is queued.
     pub(super) throttled_in: Vec<ThrottleKey>,
-    /// Whether the device's next turn is a retry on behalf of a throttled line.
+    /// Whether the device was dequeued from a throttled line, so that its next turn is that line's
+    /// retry.
     pub(super) is_retrying: bool,
     epoch: Epoch,
     /// How often the window has doubled. It starts at one attempt, so that a device that has just
@@ -74,7 +77,7 @@ impl Device {
         }
     }
 
-    /// Returns whether forgetting the device would lose nothing but its window.
+    /// Returns whether the device's state can be dropped, which would only reset its window size.
     pub(super) fn is_idle(&self, now: Instant) -> bool {
         !self.is_in_line
             && self.throttled_in.is_empty()
@@ -83,7 +86,7 @@ impl Device {
     }
 
     /// Returns whether the window has a free slot. A withdrawn command keeps its position in the
-    /// queue, so nothing begins until its attempt has ended.
+    /// queue, so no new attempt begins until the withdrawn attempt has ended.
     pub(super) fn may_begin(&self) -> bool {
         let is_withdrawn = |attempt: &Attempt| matches!(attempt.phase, Phase::Overtaking | Phase::Withdrawn);
         self.attempts.len() < 1 << self.doublings && !self.attempts.iter().any(is_withdrawn)
@@ -95,7 +98,7 @@ impl Device {
         queue: &'q Queue,
         context: &impl Context,
     ) -> impl Iterator<Item = &'q Arc<DeviceCommand>> {
-        // Half of the capacity is left for calls.
+        // Use at most half of the device's capacity, and leave the rest for ordinary calls.
         let has_slot = self.may_begin() && self.attempts.len() < (queue.capacity as usize / 2).max(1);
         let commands = if has_slot { queue.commands.as_slice() } else { &[] };
         commands
@@ -153,8 +156,9 @@ impl Device {
         }
     }
 
-    /// Withdraws the attempts that would overtake a failed one, and releases the next attempt if
-    /// all before it have replied or had their head start. Returns when to call this again.
+    /// Withdraws the attempts that are queued behind a failed attempt. Releases the next attempt
+    /// once each earlier attempt has replied or has run for `HEAD_START`. Returns when to call this
+    /// method again.
     pub(super) fn advance<P>(&mut self, now: Instant, effects: &mut Vec<Effect<P>>) -> Option<Instant> {
         for attempt in self.attempts.iter_mut().filter(|attempt| attempt.phase == Phase::Overtaking) {
             attempt.phase = Phase::Withdrawn;

@@ -1,4 +1,5 @@
-//! Paced FIFO queues of devices, called lines, which are served in turn.
+//! Rate-limited FIFO queues of devices, called lines, which are served round-robin. A turn is one
+//! device being dequeued so that it can begin a command.
 
 use std::{
     collections::{BTreeSet, HashMap, VecDeque},
@@ -12,7 +13,8 @@ use tokio::time::Instant;
 /// The interval between two commands of one line. At 1,000 per second, devices that reconnect
 /// together do not cause a second load spike.
 pub(super) const PACE: Duration = Duration::from_millis(1);
-/// How much unused time a line may catch up on. It covers the scheduling delay of a busy node.
+/// The burst allowance of a line, as time at the rate of `PACE`. It compensates for the scheduling
+/// delay of a busy node.
 pub(super) const BURST: Duration = Duration::from_millis(20);
 
 #[derive(Debug)]
@@ -54,8 +56,8 @@ impl<K: Clone + Ord + Hash> Lines<K> {
     }
 
     /// Pops the first device of the line that has waited longest. A line for which `may_move`
-    /// returns `false` is blocked until [`Self::unblock`]. The turn counts against the line's pace
-    /// only if it is then charged.
+    /// returns `false` is blocked until [`Self::unblock`]. The turn counts against the line's rate
+    /// limit only if `charge` is called afterwards.
     pub(super) fn next(
         &mut self,
         now: Instant,
@@ -79,7 +81,7 @@ impl<K: Clone + Ord + Hash> Lines<K> {
         None
     }
 
-    /// Counts a turn against the pace of a line.
+    /// Charges one turn to a line's rate limit.
     pub(super) fn charge(&mut self, key: &K, now: Instant) {
         let Some(line) = self.lines.get(key) else { return };
         let earliest = now.checked_sub(BURST).unwrap_or(now);
@@ -96,7 +98,7 @@ impl<K: Clone + Ord + Hash> Lines<K> {
         }
     }
 
-    /// Makes every line due.
+    /// Makes every line eligible for a turn immediately.
     pub(super) fn resume_all(&mut self, now: Instant) {
         let keys: Vec<K> = self.due.iter().map(|(_, key)| key.clone()).collect();
         keys.iter().for_each(|key| self.set_next_at(key, now));

@@ -175,7 +175,8 @@ impl Scheduler {
     pub(super) fn ended(&mut self, command: &DeviceCommand, end: End, now: Instant) {
         self.slots.release(&group_of(command));
         self.ready.unblock();
-        // It may have freed a slot of a `limit` rule, or closed a breaker.
+        // Retry the throttled line now, because the attempt may have freed a slot of a `limit` rule
+        // or closed a breaker.
         self.throttled.set_next_at(&ThrottleKey::of(command), now);
         self.update(command, now, |device| device.ended(command.id, end, now));
     }
@@ -228,7 +229,7 @@ impl Scheduler {
         self.slots.by_namespace()
     }
 
-    /// Forgets the pace of empty lines.
+    /// Drops the rate limit state of empty lines.
     pub(super) fn forget_idle_lines(&mut self, now: Instant) {
         self.ready.forget_idle(now);
         self.throttled.forget_idle(now);
@@ -293,8 +294,8 @@ impl Scheduler {
                         self.throttled.set_next_at(&account, now + retry_after);
                     }
                 }
-                // This turn was granted for another group, whose command is held back, and this
-                // group has no free slot.
+                // The device was dequeued from another group's line, but a rule blocks that group's
+                // command. This command's group has no free slot, so queue the device in its line.
                 Ok(_) if !self.slots.allows(&group, context.quota(&group.namespace)) => {
                     device.is_in_line = true;
                     return self.ready.push(&group, key.clone(), now);
@@ -320,7 +321,8 @@ impl Scheduler {
     }
 }
 
-/// The effect that records a command's rule, unless the registry has it already.
+/// Returns the effect that records `rule` as blocking `command`, or `None` if the registry already
+/// has that record.
 fn held<P>(command: &DeviceCommand, rule: &Arc<str>) -> Option<Effect<P>> {
     let is_new = command.held_by.as_ref() != Some(rule);
     is_new.then(|| Effect::Held { command: command.id, rule: Arc::clone(rule) })

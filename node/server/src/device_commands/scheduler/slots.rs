@@ -1,8 +1,9 @@
-//! Shares a node's slots for attempts among namespaces, and within a namespace among its groups.
+//! Divides a node's slots for attempts among namespaces, and within a namespace among its groups.
 //!
-//! A namespace is limited to its [`Share`]. Likewise, a group must leave a sixteenth of the slots
-//! available to it free for other groups. A group's first attempt may also use a reserve of 20%
-//! more slots, so that every group makes progress even when slow commands hold all the others.
+//! A namespace is limited to its [`Share`]. Likewise, a group must leave a sixteenth of its
+//! available slots free for other groups. A group's first attempt may also use a reserve of 20%
+//! extra slots, so that every group makes progress even when slow commands occupy all regular
+//! slots.
 
 use std::{collections::HashMap, hash::Hash};
 

@@ -205,7 +205,8 @@ impl Simulation {
         assert_eq!(self.stage(command.id), None, "command should have at most one attempt at a time");
         assert!(!self.world.is_denied(&command) && !self.world.is_elsewhere(&command));
         let device = command.device_key();
-        // Order: only a rule that does not match this command lets it overtake an earlier one.
+        // A command may overtake an earlier one only if the earlier command is blocked by a rule
+        // that does not match the later one.
         for earlier in self.world.open[&device].iter().filter(|earlier| earlier.id < command.id) {
             let is_throttled = earlier.request.action == LIMITED
                 && (command.request.action != LIMITED || earlier.request.group != command.request.group);
@@ -317,7 +318,8 @@ enum Step {
         group: &'static str,
         action: &'static str,
     },
-    /// The device comes from another node, which has its first command in flight or not.
+    /// The device moves here from another node. If `is_elsewhere` is set, that node still has the
+    /// device's first command in flight.
     Attach {
         device: u8,
         capacity: u32,
@@ -372,7 +374,8 @@ impl Simulation {
                 self.attach(&device, capacity);
             }
             Step::Heal => {
-                // The registry reports the end of an attempt, but not that a session has resumed.
+                // Wake devices only if another node's attempt has ended. The registry reports that,
+                // but does not report that a session has resumed.
                 self.world.disconnected.clear();
                 if !std::mem::take(&mut self.world.elsewhere).is_empty() {
                     self.wake_all();

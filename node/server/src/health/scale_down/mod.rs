@@ -1,21 +1,22 @@
-//! Keeps the quorum when a StatefulSet is scaled down, by whatever tool.
+//! Keeps the quorum when a StatefulSet is scaled down, regardless of the tool that scales it.
 //!
-//! A voter whose pod is removed stays a voter that is down, so going from three pods to one would
-//! leave no quorum. A terminating pod is not told whether it will return, and asking the Kubernetes
-//! API would need permissions and egress. So the voters infer it from the order in which a
-//! StatefulSet removes pods, and from DNS:
+//! A voter whose pod is removed still counts as a voter, so going from three pods to one would
+//! leave no quorum. To prevent that, removed voters are demoted to learners, which is called
+//! releasing their votes. A terminating pod cannot tell whether it will be recreated, and querying
+//! the Kubernetes API would need permissions and egress. The voters therefore infer a scale-down
+//! from the order in which a StatefulSet removes pods, and from DNS:
 //!
 //! 1. Of several terminating voters, the one with the highest ordinal stops first. It keeps its
-//!    vote, as in any restart, and the others wait for it to return.
+//!    vote, as in any restart, and the other voters wait for it to return.
 //! 2. If its DNS name has been missing for [`GONE_AFTER`], the pod was not recreated. A waiting
 //!    voter then releases that pod's vote.
 //! 3. If the number of voters is even, the one with the highest ordinal releases its own vote
 //!    before it stops. This never lowers the number of failures that the cluster tolerates.
 //!
-//! So votes leave in pairs, from the top, and a rolling update moves none. A released voter is an
-//! ordinary learner: the leader promotes it when it returns, or removes it after `learner_ttl`. A
-//! wrong guess, such as a pod that is merely unschedulable, therefore costs redundancy for a while,
-//! but not the quorum.
+//! Votes are thus released in pairs, highest ordinals first, and a rolling update releases none. A
+//! released voter is an ordinary learner: the leader promotes it when it returns, or removes it
+//! after `learner_ttl`. Mistaking an unschedulable pod for a removed one therefore reduces
+//! redundancy for a while, but does not break the quorum.
 
 mod plan;
 
@@ -63,8 +64,8 @@ impl ScaleDown {
         self.voters().is_some()
     }
 
-    /// Takes the next step. Returns the reason that this node may not stop yet, if any.
-    /// `stop_requested` lists the other voters that are waiting for their turn.
+    /// Performs the next step of the scale-down. Returns the reason that this node may not stop
+    /// yet, if any. `stop_requested` lists the other voters that are also waiting to stop.
     pub(super) async fn step(&mut self, stop_requested: &[NodeId]) -> Option<String> {
         let (voters, me) = self.voters()?;
         let down = voters.iter().filter(|voter| !voter.node.up);
@@ -93,8 +94,8 @@ impl ScaleDown {
         }
     }
 
-    /// Counts the pods among the first `replicas` that are not voters and were not recreated. Nodes
-    /// that leave the cluster when they stop must not wait for those.
+    /// Counts the pods among the first `replicas` that are not voters and were not recreated. A
+    /// node that leaves the cluster when it stops must not wait for these pods to rejoin.
     pub(super) async fn count_removed_pods(&mut self, replicas: usize) -> usize {
         let Some((voters, me)) = self.voters() else { return 0 };
         let Some(own) = Pod::of(&voters[me].node.addresses.peer) else { return 0 };
@@ -103,8 +104,9 @@ impl ScaleDown {
         self.missing.gone(hosts.filter(|host| !voting.contains(host)).collect()).await.len()
     }
 
-    /// Releases votes at shutdown, for a node that was stopped without its turn. There is no time
-    /// to see whether other pods return, so those that are down or draining count as removed.
+    /// Releases votes at shutdown, for a node that was stopped without waiting for the other
+    /// voters. There is no time to check whether other pods return, so pods that are down or
+    /// draining count as removed.
     pub(super) async fn finish(self) {
         if !self.applies() {
             return;
@@ -130,8 +132,8 @@ impl ScaleDown {
         }
     }
 
-    /// Commits this node's drain, so that of two pods that stop together, the later one sees the
-    /// other's.
+    /// Commits this node's drain. If two pods stop together, the one that commits second then sees
+    /// that the first is draining.
     async fn announce_drain(&self) {
         let is_draining = || {
             let me = self.cluster.view().node(self.cluster.status().node);
@@ -147,7 +149,8 @@ impl ScaleDown {
         let (voters, me) = self.voters().filter(|_| self.cluster.status().has_quorum)?;
         let mut states: Vec<_> =
             voters.iter().enumerate().map(|(position, voter)| voter.state(position == me, &[])).collect();
-        // If no voter stays, the whole cluster is stopping and keeps its votes for the next start.
+        // Treat stopping pods as removed only if some voter keeps running. Otherwise the whole
+        // cluster is stopping, and must keep its voters for the next start.
         if states.contains(&VoterState::Staying) {
             for (position, state) in states.iter_mut().enumerate() {
                 if position != me && *state != VoterState::Staying && voters[position].ordinal.is_some() {
@@ -180,7 +183,7 @@ impl ScaleDown {
 
     async fn release_vote(&self, node: &NodeView, is_me: bool) -> Result<(), MembershipError> {
         if is_me && !node.draining {
-            // Otherwise the leader would promote this node again.
+            // Mark this node as draining first, or the leader would promote it again.
             Box::pin(self.cluster.start_draining()).await;
         }
         let change = MembershipChange::ReleaseVote(node.name.to_string());

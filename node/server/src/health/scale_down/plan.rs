@@ -20,7 +20,7 @@ pub(super) enum Step {
     ReleaseVote(usize),
     /// Wait, because this voter stops first.
     WaitFor(usize),
-    /// Stop with its vote, as soon as all other voters are healthy.
+    /// Stop and remain a voter, as soon as all other voters are healthy.
     TakeTurn,
 }
 
@@ -116,7 +116,7 @@ mod tests {
             up > voters.len() / 2
         }
 
-        /// The state after the next move of `pod`, if it has one.
+        /// Returns the state after the next action of `pod`, or `None` if it cannot act.
         fn after(&self, pod: usize, replicas: usize, is_overdue: bool) -> Option<Self> {
             let mut next = self.clone();
             match self.pods[pod] {
@@ -141,8 +141,8 @@ mod tests {
         }
     }
 
-    /// Explores all orders of events while `before` pods become `replicas`, of which those in the
-    /// bit set `restarted` are replaced too.
+    /// Explores all event orders of a scale-down from `before` pods to `replicas`. The pods in the
+    /// bit set `restarted` are also replaced.
     fn explore(before: usize, replicas: usize, restarted: usize) {
         let due = (0..before).map(|pod| pod >= replicas || (restarted >> pod) & 1 == 1).collect();
         let mut open = vec![World { pods: vec![Staying; before], votes: vec![true; before], due }];

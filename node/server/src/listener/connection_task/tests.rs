@@ -58,7 +58,8 @@ struct Testbed {
     client: JoinHandle<hyper::Result<()>>,
     server: JoinHandle<()>,
     writes: Arc<AtomicUsize>,
-    /// A request for `/wait` takes a permit. Each request in progress has a clone.
+    /// A request for `/wait` blocks until it gets a permit. Each request in progress holds a clone
+    /// of the `Arc`.
     permits: Arc<Semaphore>,
 }
 

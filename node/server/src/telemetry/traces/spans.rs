@@ -72,9 +72,9 @@ pub(super) fn of(trace: &CallTrace, call: &CallMetadata, result: &Result<Reply, 
     spans
 }
 
-/// Estimates the timing of the last hop, which ends with the call and lasts as long as the reply's
-/// timings add up to. Earlier time was spent on this node, waiting for a device or on stale routes.
-/// A failed call has no timings, so its whole duration is used.
+/// Estimates the timing of the last hop. The hop ends with the call, and its duration is the sum of
+/// the reply's timings. Earlier time was spent on this node, waiting for a device or trying stale
+/// routes. A failed call has no timings, so its whole duration is used.
 fn hop_of((began, took): SpanTiming, result: &Result<Reply, Failure>) -> SpanTiming {
     let Ok(reply) = result else { return (began, took) };
     let Timings { queue, forward, write, device, total: _ } = reply.timings;

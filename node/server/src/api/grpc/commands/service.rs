@@ -78,8 +78,8 @@ impl CommandApi {
 
     /// Stores the commands of a request.
     ///
-    /// To keep latency low, a command for a single device that the local replica already contains
-    /// is stored without catching up with the leader first.
+    /// If the request names a single device and the local replica already contains that device, the
+    /// command is stored without catching up with the leader first. This keeps latency low.
     async fn store(&self, asked: &CommandRequest) -> Result<StoredCommands, Refusal> {
         // Some commands may have been stored. Return the key, so that a retry does not duplicate
         // them.
@@ -298,8 +298,8 @@ impl CommandService for CommandApi {
         &self,
         request: Request<CountCommandsRequest>,
     ) -> Result<Response<CountCommandsResponse>, Status> {
-        // Counting by key is never shed: it is how clients stop a bad rollout, which may be the
-        // cause of the overload.
+        // Load shedding does not apply to counting by key. Clients need the counts to stop a bad
+        // rollout, which may be the cause of the overload.
         if request.get_ref().key.is_empty() {
             self.has_time()?;
         }

@@ -41,7 +41,7 @@ pub(super) fn open(
     let (sender, stream) = mpsc::channel(WATCH_CHANNEL);
     tokio::spawn(async move {
         let why = tokio::select! {
-            // The client disconnected.
+            // `follow` returns only when the client has disconnected.
             None = follow(&view, &commands, &request, &sender) => return,
             () = sender.closed() => return,
             () = drained.cancelled() => "this node is shutting down; reopen the watch on another node",

@@ -21,7 +21,8 @@ pub(super) async fn to_proto(message: MessageDescriptor, json: Bytes) -> Result<
         return Ok(Vec::new());
     }
     aside(json.len(), move || {
-        // Commas separate all fields and list elements, and base64 payloads contain none.
+        // Estimate the number of fields by counting commas. They separate all fields and list
+        // elements, and never occur in base64 payloads.
         if json.len() > MAX_FIELDS && json.iter().filter(|byte| **byte == b',').count() >= MAX_FIELDS {
             return Err(FieldLimitError::TooManyFields.to_string());
         }
@@ -43,7 +44,7 @@ pub(super) async fn to_json(message: MessageDescriptor, proto: Bytes) -> Result<
     aside(proto.len(), move || descriptors::to_json(message, proto)).await
 }
 
-/// Adds a hint to the one parse error that does not suggest its own fix.
+/// Formats a parse error, and adds a hint if the parser's message does not suggest a fix.
 fn explain(error: &serde_json::Error) -> String {
     let message = error.to_string();
     if message.starts_with("invalid field mask") {

@@ -66,8 +66,8 @@ impl Connect {
             Ok(response) => response,
             Err(Refused(status, problem)) => {
                 let refusal = match status {
-                    // Connect clients read the code from the body, and would infer this one from
-                    // the status.
+                    // Connect clients read the error code from the body. Use `unimplemented`, the
+                    // code that they would infer from a bare 404.
                     StatusCode::NOT_FOUND => Refusal::unimplemented(problem),
                     _ => Refusal::not_executed(Reason::InvalidArgument, problem),
                 };

@@ -39,7 +39,8 @@ pub(super) struct MessageReader {
 }
 
 impl MessageReader {
-    /// Decompresses a message, and charges the result to `body` while it waits to be translated.
+    /// Decompresses a message. The output is charged to the connection's memory budget, through
+    /// `body`, until it has been translated.
     async fn decompress(&self, message: &[u8], body: &mut RequestBody) -> Result<Bytes, Status> {
         let message = self.coding.decompress(message, self.max_bytes, &self.connection).await;
         let message = message.map_err(|error| status::of_failure(&Failure::from(error)))?;

@@ -121,8 +121,9 @@ fn failed(status: &Status) -> Response {
         Code::DeadlineExceeded => 504,
     };
     let failure = Failure::from(status);
-    // HTTP clients, service meshes and load balancers retry 429 and 503 automatically, which could
-    // run a call twice. Connect clients read the code from the body.
+    // Send 424 if the call may have run. HTTP clients, service meshes and load balancers retry 429
+    // and 503 automatically, which could run the call twice. Connect clients are unaffected,
+    // because they read the error code from the body.
     let http = if matches!(http, 429 | 503) && failure.may_have_run() { 424 } else { http };
     let http = StatusCode::from_u16(http).unwrap_or(StatusCode::INTERNAL_SERVER_ERROR);
     failure.response(http).map(Body::from)

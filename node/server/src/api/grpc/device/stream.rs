@@ -24,8 +24,8 @@ use crate::devices::{DeviceFrames, DeviceReader, decode_frame};
 /// Ready frames are batched into one body chunk until it reaches this size.
 const PIECE_BYTES: usize = 32 * 1024;
 
-// Every device has one of each, and most devices are idle, so these sizes add to the memory cost of
-// an idle device.
+// Every gRPC device has one reader future and one `FramesToDevice`. Their sizes are capped because
+// they add to the memory cost of each idle device.
 const _: () = assert!(future_bytes(DeviceReader::read::<FramesFromDevice, Status>) <= 656);
 const _: () = assert!(size_of::<FramesToDevice>() <= 128);
 
@@ -107,10 +107,10 @@ impl HttpBody for FramesToDevice {
             return Poll::Ready(None);
         }
         if messages.is_empty() {
-            // Yield once to batch calls. Tokio runs a task right after the task that woke it, so
-            // callers on separate connections would otherwise cause one write each. Yielding does
-            // not help a single caller, and the calls of an `InvokeStream` already arrive in
-            // batches.
+            // Yield once, so that several calls share one write. Tokio runs a task right after the
+            // task that woke it, so callers on separate connections would otherwise cause one write
+            // each. Skip the yield where it gains nothing: for a single caller, and for the calls
+            // of an `InvokeStream`, which already arrive in batches.
             if !std::mem::take(has_yielded) && frames.expects_more_calls() {
                 *has_yielded = true;
                 ready!(pin!(yield_now()).poll(cx));

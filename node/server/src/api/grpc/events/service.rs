@@ -77,8 +77,8 @@ impl EventApi {
         let end = async move {
             let why = connection_end.await;
             if why == ConnectionEnd::Drain && !another_node_serves(cluster.view(), cluster.node()) {
-                // There is no other node to move to, so keep delivering events until the drain is
-                // complete.
+                // The subscriber has no other node to move to, so keep delivering events until the
+                // drain is complete.
                 pending::<()>().await;
             }
             why

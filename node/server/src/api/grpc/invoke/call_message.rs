@@ -18,8 +18,9 @@ use tonic::Status;
 use super::service::{call_request, duration};
 use crate::calls::{CallRequest, Headers, InvalidField};
 
-/// A payload is copied out of a buffer larger than this if it fills less than half of the buffer.
-/// Full packets from Rollcall's own client are smaller.
+/// If the receive buffer is larger than this and the payload fills less than half of it, the
+/// payload is copied instead of sliced. Full packets from Rollcall's own client stay below this
+/// size.
 const SHARED_BYTES: usize = 64 * 1024;
 
 /// Decodes `message`, which must be a slice of `buffer`. The inner error reports an invalid field,
@@ -44,7 +45,8 @@ fn read_usual(message: &[u8], buffer: &Bytes) -> Result<Result<CallRequest, Inva
             (field::GROUP, Value::Bytes(value)) => request.group = text(value)?.into(),
             (field::ACTION, Value::Bytes(value)) => request.action = text(value)?.into(),
             (field::DEVICE_ID, Value::Bytes(value)) => request.device_id = text(value)?.into(),
-            // A slice would keep the whole buffer in memory for the duration of the call.
+            // Copy the payload, because a slice would keep the whole buffer in memory for the
+            // duration of the call.
             (field::PAYLOAD, Value::Bytes(value))
                 if buffer.len() > SHARED_BYTES && value.len() < buffer.len() / 2 =>
             {

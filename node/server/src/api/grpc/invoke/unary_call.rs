@@ -198,8 +198,8 @@ impl UnaryCalls {
         let context = CallContext { identity: &identity, connection, address, arrival, method: &METHOD };
         let call = self.calls.invoke(self.call_request(message, head)?, context);
         let (head, payload) = framed_reply(call.await?);
-        // The payload is already charged to the connection. Charge the rest too, since device
-        // metadata can be large.
+        // The payload is already charged to the connection. Charge the other reply fields too,
+        // since device metadata can be large.
         let head = connection.hold_response(head);
         let head = head.map_err(|_over_limit| status::of_failure(&unread_response(Outcome::Executed)))?;
         Ok([head, payload])

@@ -145,7 +145,8 @@ where
                     return Poll::Ready(Some(Err(too_large().into())));
                 }
             }
-            // tonic would treat a stream that ends just after a prefix as complete.
+            // Detect a stream that ends in the middle of a message. tonic would treat one that ends
+            // just after a length prefix as complete.
             if frame.is_none() && this.progress.messages == Messages::Many && this.progress.bytes > 0 {
                 *this.progress = Progress::of_messages();
                 let problem = "the request body ended in the middle of a message";

@@ -143,7 +143,8 @@ struct Messages {
     connection: ConnectionBudget,
     /// The method, if it takes exactly one message.
     unary: Option<MethodDescriptor>,
-    /// The caller's deadline for such a method, whose handler starts only after the last byte.
+    /// The caller's deadline for a unary method. It is enforced while reading, because the handler
+    /// starts only after the whole message has arrived.
     deadline: Option<Instant>,
     has_message: bool,
 }

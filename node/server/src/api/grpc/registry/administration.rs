@@ -90,8 +90,9 @@ pub(crate) fn groups_after(request: &UpdateDeviceRequest) -> Groups<'_> {
 
 /// Deletes a device's record. Returns the log index, and whether the device still has a key.
 ///
-/// The key is kept until it is revoked explicitly. Without it, any caller whose role permits every
-/// device could impersonate this one, and the device would need a new enrolment token.
+/// The key is kept until it is revoked explicitly. If it were deleted too, any caller whose role
+/// permits every device could impersonate this device, and the device would need a new enrolment
+/// token.
 pub(crate) async fn delete(
     cluster: &Registry,
     request: DeleteDeviceRequest,

@@ -50,7 +50,7 @@ use crate::{
     },
 };
 
-/// Makes a leaked token recognisable.
+/// The prefix of enrolment tokens, which makes a leaked token recognisable.
 const PREFIX: &str = "rollcall_enrol_";
 
 /// Issues an enrolment token. Only its digest is stored.

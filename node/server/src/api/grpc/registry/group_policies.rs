@@ -96,8 +96,8 @@ pub(crate) async fn set(
     };
     let check = || check_counts(&[(wanted(), wanted().change(cluster.view())?)], cluster.view());
     if let Err(refusal) = check() {
-        // The replica may be stale: another node may have just changed the fields that this request
-        // keeps.
+        // Catch up and check again before failing. The replica may be stale if another node has
+        // just changed the fields that this request leaves unchanged.
         fresh(cluster, Consistency::Linearizable as i32, 0).await.map_err(|_no_leader| refusal)?;
         check()?;
     }
@@ -113,7 +113,8 @@ pub(crate) async fn apply(
 ) -> Result<ApplyGroupPoliciesResponse, Refusal> {
     let replaced = replaced_fields(request.update_mask)?;
     let _admitted = webhooks.admit(&request.policies).await;
-    // Compare with the newest policies. A dry run also works without a leader.
+    // Catch up, so that the request is compared with the latest policies. A dry run ignores a
+    // failure to catch up, so that it also works without a leader.
     if request.dry_run {
         let _ = fresh(cluster, Consistency::Linearizable as i32, 0).await;
     } else {
@@ -136,8 +137,8 @@ pub(crate) async fn apply(
     check_counts(&changes, view)?;
     let mut index = view.applied_index();
     if !request.dry_run {
-        // Store namespace policies and removals first, because the others may depend on the quota
-        // that they provide.
+        // Store namespace policies and removals first. They can raise or free the quota that the
+        // remaining policies need.
         let (first, others): (Vec<_>, Vec<_>) =
             changes.iter().partition(|(_, change)| change.group.group.is_empty() || change.is_removal());
         for policies in [first, others] {
@@ -249,7 +250,8 @@ impl WantedPolicy<'_> {
         let mut attempts = 1;
         loop {
             let change = self.change(cluster.view())?;
-            // Concurrent requests may have used up the share since the whole request was checked.
+            // Check the namespace's share again, because concurrent requests may have used it up
+            // since the initial check.
             quotas::check_policy_shares(&[&change], cluster.view())?;
             match change.make(cluster).await {
                 Ok(index) => return Ok((change.after(), index)),
@@ -285,9 +287,9 @@ impl Change {
         let policy = before.replace(&new, replaced).and_then(quotas::without_empty).map_err(invalid)?;
         check_size(&policy.to_api(namespace, group))?;
         let present = (view.feature_level() >= FeatureLevel::OPEN_GROUP_POLICIES).then(|| before.etag());
-        // A request that changes nothing here must not pass its etag on: if this replica is behind,
-        // the log would accept the outdated policy, including fields that the author may not
-        // change.
+        // If the request changes nothing according to this replica, expect the replica's etag
+        // instead of the request's. Otherwise a stale replica could commit an outdated policy,
+        // including fields that the author may not change.
         let expect = read_etag(&wanted.etag)?.filter(|_| before != policy).or(present);
         let change = Self { group: GroupKey::new(namespace, group), before, policy, expect };
         validate::plain("group", &wanted.group, || {
@@ -376,7 +378,8 @@ impl Change {
     }
 
     async fn make(&self, cluster: &Registry) -> Result<LogIndex, AdminError> {
-        // The retained fields come from the local replica, so its policy must be the expected one.
+        // Fields outside the mask are copied from the local replica, so the replica's policy must
+        // have the expected etag.
         self.check_etag()?;
         Box::pin(cluster.administer(self.command())).await
     }

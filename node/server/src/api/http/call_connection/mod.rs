@@ -188,7 +188,8 @@ impl<C: Calls> CallConnection<C> {
                 Next::Part => {}
             }
             let is_idle = self.received.is_empty();
-            // The previous payload has usually been dropped by now, so this reuses its allocation.
+            // The previous payload has usually been dropped by now, so `reserve` can reuse its
+            // allocation.
             self.received.reserve(SMALL_CALL_BYTES.saturating_sub(self.received.len()));
             let read = if is_idle {
                 self.read_while_idle().await?

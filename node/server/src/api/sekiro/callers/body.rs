@@ -21,7 +21,7 @@ use crate::{
 
 /// The accepted content types.
 const TAKEN: [&str; 2] = ["application/x-www-form-urlencoded", "application/json"];
-/// A body without these first bytes is read as it is, even if it is labelled as gzip.
+/// The gzip magic number. A body without it is not decompressed, even if it is labelled as gzip.
 const GZIP_MAGIC: [u8; 2] = [0x1f, 0x8b];
 
 /// How a body is encoded.
@@ -32,7 +32,8 @@ pub(super) struct BodyFormat {
 }
 
 impl BodyFormat {
-    /// Reads the headers of a request. `None` if its body is ignored, as for all methods but POST.
+    /// Determines the body format from a request's headers. Returns `None` for methods other than
+    /// POST, whose bodies are ignored.
     pub(super) fn of(head: &Parts) -> Result<Option<Self>, Refusal> {
         let header = |name| head.headers.get(name).map(|value| String::from_utf8_lossy(value.as_bytes()));
         let content_type = header(CONTENT_TYPE);
@@ -42,7 +43,8 @@ impl BodyFormat {
         }
         let charset = Charset::of(&content_type.unwrap_or_default())
             .map_err(|error| Refusal::invalid(StatusCode::UNSUPPORTED_MEDIA_TYPE, error))?;
-        // Other values are ignored, as by Sekiro: some callers put their charset into this header.
+        // Reject only known unsupported compressions. Ignore any other value, as Sekiro does,
+        // because some callers put their charset into this header.
         let encoding = header(CONTENT_ENCODING).unwrap_or_default().to_ascii_lowercase();
         if matches!(encoding.as_str(), "br" | "compress" | "deflate" | "zstd") {
             let message = format!("the content encoding {encoding} is not supported: use gzip or none");
@@ -57,7 +59,7 @@ impl BodyFormat {
         if self.is_gzip { gunzip::cost(body) } else { body.len() }
     }
 
-    /// Parses a body that may have `limit` bytes after decompression.
+    /// Parses a body of at most `limit` bytes after decompression.
     pub(super) fn parse(self, body: &[u8], limit: usize) -> Result<Parameters, Refusal> {
         if self.is_gzip && body.starts_with(&GZIP_MAGIC) {
             return Ok(Parameters::of_body(&gunzip::decompress(body, limit)?, self.charset)?);

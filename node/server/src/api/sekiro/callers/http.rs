@@ -118,7 +118,8 @@ impl Callers {
     ) -> Result<Call, Refusal> {
         let limit = self.max_payload_bytes;
         let body = body.whole(limit).await?;
-        // The body may have to wait for a thread, and counts as still arriving until it is parsed.
+        // Keep the body charged to the connection until it is parsed, because it may have to wait
+        // for a blocking thread.
         let mut waiting = PartialRequest::new(connection.clone());
         waiting.resize(body.len() as u64).map_err(|_over_limit| BodyError::NoRoom)?;
         offload::run(format.cost(&body), move || {

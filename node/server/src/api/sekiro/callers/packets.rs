@@ -98,8 +98,8 @@ impl Callers {
                     // reconnects elsewhere.
                     () = stop.cancelled(), if answers.is_empty() => return Ok(packets.close().await?),
                 };
-                // One packet at a time, so that a connection holds at most one that is not parsed
-                // yet.
+                // Handle one packet at a time, so that a connection buffers at most one unparsed
+                // packet.
                 let (number, received) = match inbound {
                     Inbound::Packet(packet) if packet.kind == kind::INVOKE => {
                         (packet.number, self.admit(packet.data, peer).await)
@@ -134,8 +134,8 @@ impl Callers {
         Ok((Caller::new(admitted.identity, Some(peer)), call.await.map_err(invalid)?))
     }
 
-    /// Handles a call above the connection's current limit. A refused one is discarded as it
-    /// arrives.
+    /// Handles a call whose packet exceeds the connection's current size limit. If the call is
+    /// refused, the packet is discarded as it arrives.
     async fn admit_oversized(
         &self,
         start: Oversized,

@@ -245,7 +245,8 @@ fn is_json(content_type: &str) -> bool {
     content_type.trim_start().to_ascii_lowercase().starts_with("application/json")
 }
 
-/// A reply cannot be refused, so an unknown charset counts as UTF-8, as in Sekiro.
+/// Returns the charset of a reply. There is no way to reject a reply, so an unknown charset is
+/// treated as UTF-8, as in Sekiro.
 fn charset_of(content_type: &str) -> Charset {
     Charset::of(content_type).unwrap_or(Charset::utf8())
 }

@@ -31,7 +31,8 @@ use crate::{
 const TICK: Duration = Duration::from_millis(500);
 /// How long a device may take to read the last messages of a connection that is being closed.
 pub(super) const CLOSE_TIMEOUT: Duration = Duration::from_secs(5);
-/// The WebSocket library queues a pong for each ping, without a bound if the device does not read.
+/// The maximum number of pongs queued for a device. The WebSocket library queues one for each ping,
+/// and would do so without bound if the device does not read.
 const UNREAD_PONGS: u32 = 1_024;
 
 /// The message format of one kind of Sekiro device.
@@ -51,7 +52,8 @@ pub(super) trait Dialect: Copy + Send + 'static {
         false
     }
 
-    /// The fault behind a transport error. `None` if the connection was merely lost.
+    /// Returns the fault that caused a transport error, or `None` if the connection was merely
+    /// lost.
     fn fault(error: &Self::Error) -> Option<Fault>;
 
     /// Decodes a message. Returns `None` if it is irrelevant to the session.
@@ -211,7 +213,8 @@ where
     sink.reunite(messages).ok()
 }
 
-/// Passes `input` to the session, on another thread if that means parsing many bytes (`cost`).
+/// Passes `input` to the session. `cost` is the number of bytes to parse. If it is large, the work
+/// runs on a blocking thread.
 async fn step<I: Send + 'static>(
     mut session: Box<Session>,
     cost: usize,

@@ -41,8 +41,8 @@ impl Packets {
             }
         };
         let content_type = match packet.header(header::CONTENT_TYPE) {
-            // One client sends the header's name as its value, and the real content type in a
-            // second header.
+            // One Sekiro client sends this header's own name as its value, and the real content
+            // type in a second header.
             Some(header::CONTENT_TYPE) => {
                 packet.header(header::PLAIN_CONTENT_TYPE).unwrap_or("application/json")
             }

@@ -23,7 +23,8 @@ pub(super) struct Pages;
 /// The longest reason in a close frame (RFC 6455, section 5.5).
 const CLOSE_REASON_BYTES: usize = 123;
 const NOT_A_REPLY: &str = "a message is not a JSON object with a positive number in `__sekiro_seq__`";
-/// Sekiro's web client sends `resolve("123")` as the bare number, without the number of its call.
+/// The warning for a reply that is a bare JSON value. For `resolve("123")`, Sekiro's web client
+/// sends just `123`, without the call's sequence number.
 const BARE_VALUE: &str = "a reply is a bare JSON value, so its call will time out: resolve an object";
 
 fn read_text(text: &str) -> Result<FromDevice, Fault> {

@@ -29,7 +29,8 @@ pub(in crate::api::sekiro) fn page<'a>(
     replay(Pages, texts.map(Message::text), most)
 }
 
-/// Call 2 is from a Sekiro caller, and call 3 from Rollcall's API.
+/// Passes the messages to a session with two calls in flight: call 2 from a Sekiro caller, and call
+/// 3 from Rollcall's API.
 fn replay<D: Dialect>(
     dialect: D,
     messages: impl Iterator<Item = D::Inbound>,

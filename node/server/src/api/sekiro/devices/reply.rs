@@ -38,7 +38,7 @@ impl DeviceReply {
         }
     }
 
-    /// Copies the data out of the connection's read buffer, all of which it would otherwise keep
+    /// Copies the data out of the connection's read buffer. A slice would keep the whole buffer
     /// alive.
     pub(super) fn detached(self) -> Self {
         match self {

@@ -42,7 +42,8 @@ use crate::{api::sekiro::offload, limits::SEKIRO_PARTS_BYTES};
 const SLOT: u32 = 1;
 /// How long messages for a device of capacity 1 are held back while a heartbeat is unacknowledged.
 const HEARTBEAT_ANSWERED: Duration = Duration::from_secs(1);
-/// How many replies of the largest size a device may have incomplete or unread at a time.
+/// The size of a session's buffer for incomplete and unread replies, as a multiple of the maximum
+/// reply size.
 const BUFFERED_REPLIES: usize = 4;
 
 /// The identity that a device registers with.
@@ -131,7 +132,7 @@ pub(super) struct Session {
     next_number: i32,
     /// The calls in flight on the device, by sequence number.
     calls: HashMap<i32, RunningCall>,
-    /// True if one of `calls` may have a timer. Saves scanning them after every message.
+    /// Whether any of `calls` may have a timer. This avoids scanning `calls` after every message.
     has_call_timers: bool,
     /// Calls whose payloads are still arriving in chunks, by tag.
     arriving: HashMap<u64, (Box<device::Call>, Assembly)>,
@@ -224,7 +225,8 @@ impl Session {
             }
             Some(NodeFrame::Superseded(_)) => self.superseded(now),
             Some(NodeFrame::GoAway(go_away)) => self.sent_away(&go_away, now, effects),
-            // Results are sent whole, tokens cannot be renewed, and the profile never changes.
+            // Ignore these frames: results are never chunked, tokens cannot be renewed, and the
+            // profile never changes.
             Some(
                 NodeFrame::Welcome(_) | NodeFrame::Credit(_) | NodeFrame::Reauth(_) | NodeFrame::Updated(_),
             )

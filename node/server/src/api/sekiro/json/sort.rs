@@ -8,10 +8,11 @@ use std::{borrow::Cow, ops::Range};
 
 use super::{Reader, normalize, string, unquote};
 
-/// Objects and lists below this depth stay as written. Bounds the recursion and the copying.
+/// Objects and lists nested deeper than this are copied unchanged, which bounds the recursion and
+/// the copying.
 const SORTED_DEPTH: usize = 32;
-/// The most members that the open objects track together, at 40 bytes each. An object that would
-/// exceed it keeps its own order.
+/// The maximum number of members tracked across all open objects, at 40 bytes each. An object that
+/// would exceed this limit is not sorted.
 pub(super) const SORTED_MEMBERS: usize = 100_000;
 
 /// A change to the outermost object.
@@ -22,7 +23,8 @@ pub(in crate::api::sekiro) struct Edit<'a> {
     pub(in crate::api::sekiro) set: (&'a str, &'a str),
 }
 
-/// Sorts and edits an object. Of equal keys the last one counts. `None` if `text` is not an object.
+/// Sorts and edits an object. If a key is repeated, its last value is kept. Returns `None` if
+/// `text` is not an object.
 pub(in crate::api::sekiro) fn sorted_object(text: &str, edit: &Edit<'_>) -> Option<String> {
     let reader = Reader::of_object(text)?;
     let output = String::with_capacity(text.len() + edit.set.0.len() + edit.set.1.len() + 8);
@@ -38,8 +40,8 @@ struct Sorter<'a> {
     tracked: usize,
 }
 
-/// A decoded key, and where its member and the following comma are, counted from the object's
-/// start.
+/// A decoded key, and the byte range of its member including the trailing comma, relative to the
+/// start of the object.
 type Member<'a> = (Cow<'a, [u8]>, Range<usize>);
 
 impl Sorter<'_> {
@@ -94,12 +96,13 @@ impl Sorter<'_> {
         self.close('}');
     }
 
-    /// Sorts the members that were written from `start` on.
+    /// Sorts the members in the output buffer, starting at the offset `start`.
     fn rearrange(&mut self, start: usize, mut members: Vec<Member<'_>>) {
         if members.is_sorted_by(|(one, _), (other, _)| one < other) {
             return;
         }
-        // The sort is stable and `dedup_by` keeps the first, which is then the last one written.
+        // Keep the last of any duplicate keys. After reversing, the stable sort puts it first, and
+        // `dedup_by` keeps the first.
         members.reverse();
         members.sort_by(|(one, _), (other, _)| one.cmp(other));
         members.dedup_by(|(one, _), (other, _)| one == other);

@@ -26,8 +26,9 @@ use crate::{
 /// The number of the field `GroupPolicy.quotas`.
 const QUOTAS: u32 = 8;
 
-/// The fields that `author`'s request replaces. An update mask that covers `quotas` among other
-/// fields does not remove them, unless the author administers the cluster.
+/// Returns the fields that `author`'s request replaces. If the update mask lists `quotas` among
+/// other fields and the request sets no quotas, the stored quotas are kept, unless the author
+/// administers the whole cluster.
 pub(super) fn replaceable_by(
     author: &Identity,
     asked: &ReplacedFields,
@@ -70,8 +71,8 @@ pub(super) fn check_policy_shares(changes: &[&Change], view: &RegistryView) -> R
     for change in changes {
         by_namespace.entry(&change.group.namespace).or_default().push(change);
     }
-    // Each namespace is checked as if all others were stored first, so any order of storing
-    // succeeds.
+    // Check each namespace as if the new policies of all other namespaces were already stored, so
+    // that storing succeeds in any order.
     let total_after =
         (view.group_policies() + changes.iter().filter(|change| change.is_new()).count()) as u64;
     for (namespace, changes) in by_namespace {

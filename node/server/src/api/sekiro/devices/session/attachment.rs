@@ -49,7 +49,8 @@ enum State {
     Attached,
     /// The attach was refused, and is retried at this time.
     Refused(Instant),
-    /// Another connection took over the device ID. At this time, check whether it is gone.
+    /// Another connection took over the device ID. Holds the time of the next check for whether
+    /// that connection has closed.
     Superseded(Instant),
     /// The device has detached.
     Detached,

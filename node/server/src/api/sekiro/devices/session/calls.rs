@@ -219,8 +219,8 @@ impl Session {
                 if self.silent_calls < SILENT_CALLS {
                     name.reply(Content { payload: number.into(), ..Content::default() }, effects);
                 } else {
-                    // Return the number in a refusal. The node would treat a reply as proof that
-                    // the handlers work, and never run a health check.
+                    // Return the sequence number in a refusal rather than a reply. The node would
+                    // treat a reply as proof that the handlers work, and never run a health check.
                     name.refuse(RefusedReason::ActionUnknown, &number, effects);
                 }
             }
@@ -257,7 +257,8 @@ impl Session {
         let is_known = self.unknown_actions == UnknownActions::Answered;
         self.calls.retain(|_, call| match (&call.kind, call.cancelled) {
             (Kind::Health(since), _) if !is_known && now >= *since + HEALTH_ANSWERED => {
-                // The device may ignore unknown actions, so its silence proves nothing.
+                // The device may ignore unknown actions, so a missing reply does not mean that it
+                // is unhealthy.
                 call.name.refuse(RefusedReason::ActionUnknown, "", effects);
                 false
             }

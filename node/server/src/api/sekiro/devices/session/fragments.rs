@@ -19,7 +19,7 @@ pub(in crate::api::sekiro::devices) struct Fragment {
     pub(in crate::api::sekiro::devices) index: usize,
     /// The number of fragments of the reply.
     pub(in crate::api::sekiro::devices) total: usize,
-    /// WTF-8.
+    /// The content as WTF-8, which is UTF-8 that can hold lone surrogates.
     pub(in crate::api::sekiro::devices) content: Vec<u8>,
 }
 

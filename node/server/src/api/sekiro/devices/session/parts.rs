@@ -17,9 +17,11 @@ use crate::{api::sekiro::devices::reply::DeviceReply, limits::SEKIRO_PARTS_BYTES
 /// How long a stream is kept without a request for its next part. After that, the caller is assumed
 /// to be gone.
 const ASKED: Duration = Duration::from_secs(30);
-/// The most unfinished streamed replies of one device. They do not count against its capacity.
+/// The maximum number of unfinished streamed replies per device. They do not count against the
+/// device's capacity.
 pub(super) const MAX_STREAMS: usize = 1_024;
-/// The memory of a queued part in addition to its data, so that empty parts are bounded, too.
+/// The bytes charged for each queued part in addition to its data, so that the number of empty
+/// parts is bounded too.
 const PART_OVERHEAD_BYTES: usize = 128;
 /// The error of a streamed reply that the device has aborted.
 pub(super) const GIVEN_UP: &str = "the device aborted its streamed reply";
@@ -27,9 +29,9 @@ pub(super) const GIVEN_UP: &str = "the device aborted its streamed reply";
 /// The unfinished streamed replies of a device.
 #[derive(Default)]
 pub(super) struct Parts {
-    /// The streams, by the name in their call's mark.
+    /// The streams, keyed by the name in their call's `CallMark`.
     answers: HashMap<String, PartialReply>,
-    /// Maps the device's sequence numbers to those names.
+    /// Maps the device's sequence numbers to the keys of `answers`.
     names: HashMap<i32, String>,
 }
 

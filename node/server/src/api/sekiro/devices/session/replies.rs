@@ -71,7 +71,7 @@ impl Session {
         }
     }
 
-    /// Handles a fragment of a web page's reply. One for a call that has ended is dropped.
+    /// Handles a fragment of a web page's reply. The fragment is dropped if its call has ended.
     pub(super) fn fragment(&mut self, number: i32, fragment: Fragment, now: Instant, effects: &mut Effects) {
         let Some(call) = self.calls.get_mut(&number) else { return };
         match call.fragments.push(fragment, self.message_bytes) {
