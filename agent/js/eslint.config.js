@@ -1,6 +1,8 @@
 import js from '@eslint/js';
 
-/** Globals of both browsers and Node.js. Others must be accessed through `globalThis`. */
+/**
+ * Globals that exist in both browsers and Node.js. Access any other global through `globalThis`.
+ */
 const globals = [
   'AbortController', 'AbortSignal', 'Blob', 'Headers', 'ReadableStream', 'Response', 'TextDecoder', 'TextEncoder', 'URL', 'URLSearchParams',
   'WebSocket', 'atob', 'btoa', 'clearTimeout', 'console', 'crypto', 'document', 'fetch', 'performance', 'queueMicrotask', 'setTimeout',

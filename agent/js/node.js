@@ -10,7 +10,10 @@ import { NodeWebSocket } from './src/node/websocket.js';
 
 export { CallError } from './src/client/call_error.js';
 
-/** Shared by all devices, because each instance adds work to every promise in Node.js 20. */
+/**
+ * Shared by all devices, because in Node.js 20 each `AsyncLocalStorage` instance slows down every
+ * promise.
+ */
 const scope = new AsyncLocalStorage();
 
 export class Device extends AnyDevice {

@@ -80,12 +80,12 @@ pub struct Emitter {
 #[derive(Debug)]
 struct Inner {
     device: usize,
-    /// An [`Intake`].
+    /// The device's current [`Intake`], stored as a `u8`.
     intake: AtomicU8,
     /// The byte budget for queued events, one permit per KiB. Shared by all devices on the
     /// connection.
     room: Arc<Semaphore>,
-    /// Bounded by `room`.
+    /// The queue to the worker. The `room` semaphore bounds its length.
     queue: mpsc::UnboundedSender<Emitted>,
 }
 
@@ -113,7 +113,7 @@ pub(crate) struct Emitted {
 /// before the new one is confirmed. Each event keeps its `room` permit, which bounds the total.
 #[derive(Debug, Default)]
 pub(crate) struct HeldEvents {
-    /// The time of the oldest event and the events, by device index.
+    /// For each device index, the time at which its oldest event was held, and its events.
     devices: BTreeMap<usize, (Duration, Vec<Emitted>)>,
 }
 

@@ -22,8 +22,8 @@ pub const PROTOCOL_MAX: u32 = 1;
 /// The maximum size of an incoming frame. Ample for a chunk, or for a call's names and metadata.
 pub const FRAME_BYTES: usize = 8 * 1024 * 1024;
 
-/// The maximum HTTP/2 frame size, which fits a chunk and its framing. The HTTP/2 default is a
-/// quarter of a chunk, and each frame costs a read.
+/// The maximum HTTP/2 frame size, large enough for a chunk and its framing. The HTTP/2 default
+/// would split a chunk into four frames, each of which costs a read.
 pub const HTTP2_FRAME_BYTES: u32 = 2 * CHUNK_BYTES as u32;
 
 /// The maximum number of frames queued for one connection, which exceeds one result per call at
@@ -40,8 +40,8 @@ pub const EVENTS_WAITING_KIB: usize = 4_096;
 /// The number of frames that the worker handles before yielding to other tasks, about 0.1 ms of
 /// work.
 pub const FRAMES_A_TURN: usize = 128;
-/// How often the watchdog checks for blocked workers. Another thread takes over a worker that is in
-/// the same turn at two consecutive checks.
+/// How often the watchdog checks for blocked workers. If a worker is still in the same poll of its
+/// task at two consecutive checks, another thread takes it over.
 pub const LOOK_INTERVAL: Duration = Duration::from_millis(20);
 /// The average poll time above which handlers are spawned as separate tasks. Below it, waking
 /// another thread, which takes several microseconds, is not worthwhile.
@@ -100,9 +100,9 @@ pub const REPLAY_BYTES: u64 = 64 * 1024 * 1024;
 pub const REPLAY_FOR: Duration = Duration::from_secs(60);
 /// The maximum number of sent results retained in case their connection was already dead.
 pub const SENT_RESULTS: usize = 256;
-/// The number of heartbeat intervals within which a node detects a dead connection: two, plus the
-/// delay of its check. A sent result is retained for this long plus the resume window, because its
-/// caller may wait that long.
+/// The number of heartbeat intervals within which a node detects a dead connection: two without a
+/// frame, plus one for the node's periodic check. A sent result is retained for this long plus the
+/// resume window, because its caller may wait that long.
 pub const NOTICED_INTERVALS: u32 = 3;
 /// Payloads up to this size are copied rather than sliced, because a slice would keep a much larger
 /// buffer alive.
@@ -110,8 +110,8 @@ pub const COPIED_PAYLOAD_BYTES: usize = 1_024;
 /// The size of the memory blocks into which results are encoded. Each holds dozens of small
 /// results.
 pub const RESULT_BLOCK_BYTES: usize = 4 * 1_024;
-/// The maximum total size of the retained sent results, enough for 32 of 512 KiB. The oldest are
-/// evicted first.
+/// The maximum total size of the retained sent results, enough for 32 results of 512 KiB. The
+/// oldest are evicted first.
 pub const SENT_BYTES: u64 = 16 * 1024 * 1024;
 /// The maximum number of tokens of executed calls, which are retained while their callers may be
 /// waiting. Covers 2,000 calls per second for 30 seconds, at about 100 bytes each.
@@ -132,8 +132,8 @@ pub const COMMAND_RESULT_BYTES: u64 = 4 * 1024 * 1024;
 
 /// The maximum time for which the `block` handler blocks, so that a forgotten test ends by itself.
 pub const BLOCK_MAX: Duration = Duration::from_secs(600);
-/// The number of handler threads in `rollcall-agent`. One is enough, because only `block` blocks
-/// it, and nodes are meant to detect that.
+/// The number of handler threads in `rollcall-agent`. One is enough, because only the `block`
+/// handler blocks its thread, and its purpose is to make the device unresponsive.
 pub const HANDLER_THREADS: usize = 1;
 
 /// The number of trailing bytes of standard error included in the error of an `exec:` handler.

@@ -34,7 +34,7 @@ use crate::{
 #[derive(Debug)]
 pub(crate) struct Outbox {
     state: Mutex<State>,
-    /// Bounded by the size of the call table.
+    /// Reports calls whose results have left the queue. Bounded by the size of the call table.
     written: mpsc::UnboundedSender<CallId>,
 }
 

@@ -111,7 +111,11 @@ function textsOf(what, entries) {
   }));
 }
 
-/** Labels. An absent value is an error, because dropping the label would select more devices. @param {unknown} value */
+/**
+ * Validates labels. A label without a value is an error, because dropping it would select more
+ * devices.
+ * @param {unknown} value
+ */
 export const labelsOf = (value) => (isAbsent(value) ? undefined : textsOf('labels', entriesOf('labels', value)));
 
 /** Metadata, without the items whose value is absent. @param {unknown} value */

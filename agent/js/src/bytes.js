@@ -1,6 +1,9 @@
 // Byte buffers and base64.
 
-/** Collects parts in one allocation that doubles, so memory is linear in the bytes and independent of the number of parts. */
+/**
+ * A growable byte buffer that doubles its capacity, so memory use depends only on the total size
+ * and not on the number of appended parts.
+ */
 export class ByteBuffer {
   length = 0;
   #bytes = new Uint8Array();
@@ -28,7 +31,9 @@ export class ByteBuffer {
   }
 }
 
-/** Engines limit the number of arguments of one function call. */
+/**
+ * Bytes per `String.fromCharCode` call, because JavaScript engines limit the number of arguments.
+ */
 const ARGUMENTS = 8_192;
 
 /** @param {Uint8Array} bytes */

@@ -9,7 +9,7 @@ export const CHUNK_BYTES = 64 * 1024;
 export const SMALL_FRAMES_PER_CHUNK = 16;
 /** Total credit for partially received payloads. */
 export const RECEIVE_CREDIT_BYTES = 16 * 1024 * 1024;
-/** Maximum bytes buffered in the socket. Kept low, because small frames cannot overtake them. */
+/** Maximum bytes buffered in the socket. Kept low, because urgent frames wait behind this data. */
 export const SEND_AHEAD_BYTES = 2 * CHUNK_BYTES;
 /** Polling interval for a full socket, because browsers have no drain event. */
 export const SEND_AGAIN = 5;
@@ -21,8 +21,9 @@ export const EVENT_BYTES = 64 * 1024;
 /** Maximum size of a payload's media type. */
 export const MEDIA_TYPE_BYTES = 512;
 /**
- * Events are dropped while the socket has buffered this much. It exceeds what results leave there,
- * but is small enough for a slow network to send soon.
+ * Events are dropped while the socket has this many bytes buffered. The limit is above
+ * `SEND_AHEAD_BYTES`, so that results alone do not reach it, but low enough for a slow network to
+ * drain quickly.
  */
 export const EVENT_AHEAD_BYTES = 8 * CHUNK_BYTES;
 
@@ -33,8 +34,8 @@ export const ACTIONS = 256;
 /** Default limit on a device's concurrent calls. */
 export const CAPACITY = 16;
 /**
- * Maximum characters of a handler's error message, of which the end is kept. At four bytes each,
- * this fits the 4 KiB that nodes keep.
+ * Maximum length of a handler's error message in characters. Longer messages are truncated at the
+ * start. At up to four bytes per character, this fits the 4 KiB limit of nodes.
  */
 export const ERROR_MESSAGE = 1_024;
 /**
@@ -51,7 +52,7 @@ export const JOINED_CALLS = 64;
 export const IDEMPOTENT_FOR = 120_000;
 /** Maximum number of finished idempotent calls that are remembered. */
 export const IDEMPOTENT_CALLS = 4_096;
-/** Maximum total size of their cached results. */
+/** Maximum total size of the cached results of idempotent calls. */
 export const IDEMPOTENT_BYTES = 16 * 1024 * 1024;
 /** How long a finished device command is remembered. Matches the cluster's default TTL. */
 export const COMMANDS_KNOWN_FOR = 86_400_000;
@@ -62,7 +63,7 @@ export const COMMAND_RESULT_BYTES = 4 * 1024 * 1024;
 export const ENDED_CALLS = 16_384;
 /** Maximum number of results buffered for replay, both unsent and possibly lost in transit. */
 export const KEPT_RESULTS = 4_096;
-/** Maximum total size of those results. */
+/** Maximum total size of the results buffered for replay. */
 export const KEPT_BYTES = 16 * 1024 * 1024;
 /** Minimum retention time of a buffered result. */
 export const KEPT_FOR = 60_000;
@@ -80,8 +81,8 @@ export const TOKEN_TIMEOUT = 60_000;
 /** Timeout for opening a connection: enough for a TLS handshake on a mobile network. */
 export const DIAL_TIMEOUT = 10_000;
 /**
- * Replaces `DIAL_TIMEOUT` for a node that went silent, if there are other nodes. It may be down,
- * and the device must reach another node within the resume window.
+ * Replaces `DIAL_TIMEOUT` for a node that missed its heartbeats, if there are other nodes. That
+ * node may be down, and the device must reach another one within the resume window.
  */
 export const SUSPECT_DIAL_TIMEOUT = 1_000;
 /** Timeout for the response to `Hello`. */
@@ -96,7 +97,10 @@ export const RETIRE_GRACE = 60_000;
 export const STABLE_SESSION = 5_000;
 /** Default grace period for running handlers after `close()`. */
 export const STOP_GRACE = 10_000;
-/** How long a handler that has called close() gets to return by itself, before it is assumed to be awaiting the result. */
+/**
+ * How long to wait for a handler that called `close()` to return, before assuming that it is
+ * awaiting `close()`.
+ */
 export const CLOSING_HANDLER_DELAY = 250;
 /** Maximum number of addresses learned from nodes. */
 export const LEARNED_SERVERS = 32;
@@ -133,7 +137,7 @@ export const STABLE_SUBSCRIPTION = 5_000;
 export const KEEPALIVE_INTERVAL = 20_000;
 /** Size of the retry budget. Retries stop when half of the tokens are used. */
 export const RETRY_TOKENS = 100;
-/** Tokens earned per successful call: ten calls pay for one retry. */
+/** Tokens added to the retry budget per successful call, so ten successes allow one retry. */
 export const RETRY_EARNS = 0.1;
 /** Maximum number of warnings that are remembered, so that each is printed only once. */
 export const WARNED_OPTIONS = 256;

@@ -5,7 +5,7 @@
 export class Queue {
   /** @type {T[]} */
   #incoming = [];
-  /** In reverse order. @type {T[]} */
+  /** The oldest items, reversed so that `pop` returns them in FIFO order. @type {T[]} */
   #outgoing = [];
 
   get length() {

@@ -12,5 +12,5 @@ export const escapeSurrogates = (text) => text.replace(LONE_SURROGATES, (unit) =
 /** The length in UTF-8. @param {string} text */
 export const byteLength = (text) => new TextEncoder().encode(text).length;
 
-/** Lowers `A` to `Z` only, as HTTP does with header names. @param {string} text */
+/** Converts only `A` to `Z` to lower case, as HTTP does with header names. @param {string} text */
 export const asciiLowerCase = (text) => text.replace(/[A-Z]+/g, (letters) => letters.toLowerCase());

@@ -1,4 +1,5 @@
-// Arguments are validated at the call site, and a mistake never selects more devices than were meant.
+// Tests that arguments are validated at the call site, and that an invalid filter never selects
+// more devices than intended.
 import assert from 'node:assert/strict';
 import { getEventListeners } from 'node:events';
 import test from 'node:test';

@@ -1,5 +1,5 @@
-// Conformance with what all implementations of the device protocol share: golden scripts, released
-// frames and the table of close codes.
+// Tests conformance with the fixtures that all implementations of the device protocol share: golden
+// scripts, released frames and the table of close codes.
 import assert from 'node:assert/strict';
 import { readFileSync } from 'node:fs';
 import test from 'node:test';
@@ -163,7 +163,7 @@ test('frame encoding matches the released golden frames', () => {
       Cancelled: { tag: 5, executed: true, token: text('call') },
       Refused: { tag: 5, reason: 8, message: 'given up' },
       Pong: { number: 7n },
-      // Here and below, a field that was added after the frame was released.
+      // `contentType`, like some fields below, was added after these frames were recorded.
       Event: { name: 'door', payload: text('open'), contentType: '' },
       Credentials: { token: 'secret' },
       Started: { tag: 5 },

@@ -251,7 +251,7 @@ test('Attach lists a call that finished offline while its caller may still wait'
   t.mock.method(performance, 'now', () => clock() + away);
   const { device } = start(t, node.url, { actions: { wait: async () => (await gate.opened, 'done') } });
   let line = await node.accept();
-  // With these settings, a node waits for up to 100 s.
+  // With these settings, a node waits up to 100 s for the result of a disconnected device.
   const welcome = { resumeWindow: { seconds: 40n, nanos: 0 } };
   await line.attach({ welcome });
   line.call(1, 'wait');

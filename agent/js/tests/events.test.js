@@ -48,8 +48,8 @@ test('emit() returns false when disconnected or the node lacks event support', a
 test('emit() drops events while the send buffer is full', async (t) => {
   const { device, line } = await attach(t);
   const payload = new Uint8Array(64 * 1024);
-  // Emit within one turn of the event loop, so the mock reads nothing: the kernel buffers some
-  // events, and the socket 512 KiB.
+  // Emit all events in one event loop iteration, so that the mock cannot read any. The kernel
+  // buffers some of them, and the WebSocket buffers another 512 KiB.
   const sent = await Promise.all(Array.from({ length: 500 }, () => device.emit('picture', payload)));
   const count = sent.filter(Boolean).length;
   assert.ok(count >= 8 && count < 500, `unexpected number of accepted events: ${count}`);

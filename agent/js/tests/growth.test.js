@@ -1,4 +1,4 @@
-// Parsers and queues take CPU time in proportion to their input, and hold a bounded amount of it.
+// Tests that parsers and queues use CPU time linear in their input, and a bounded amount of memory.
 import assert from 'node:assert/strict';
 import test from 'node:test';
 
@@ -58,8 +58,9 @@ const workloads = {
 
 for (const [name, run] of Object.entries(workloads)) {
   test(`work is linear in the ${name}`, () => {
-    // Both sides process the same total, so the ratio is 1 for linear work and up to 100 for quadratic work. The small side runs first and
-    // warms up the compiler, whose threads count as CPU time.
+    // Both measurements process the same total input, so their ratio is 1 for linear work and up to
+    // 100 for quadratic work. The small inputs run first to warm up the JIT compiler, whose threads
+    // count as CPU time.
     const small = cpuTime(() => repeat(100, () => run(400)));
     const large = cpuTime(() => run(40_000));
     assert.ok(large < 15 * small + 50_000, `${large} µs for one large input, ${small} µs for 100 small ones`);

@@ -1,4 +1,5 @@
-// A handler can only fail its own call, whatever it returns or throws. An uncaught exception or rejection fails these tests by itself.
+// Tests that a handler can only fail its own call, whatever it returns or throws. The test runner
+// fails a test on any uncaught exception or unhandled rejection.
 import assert from 'node:assert/strict';
 import { Readable } from 'node:stream';
 import test from 'node:test';
@@ -18,7 +19,9 @@ const fail = () => {
   throw new Error('trap');
 };
 
-/** Factories, so that fast-check never touches the values themselves. */
+/**
+ * Functions that create hostile values, so that fast-check never inspects the values themselves.
+ */
 const hostile = [
   () => Object.create(null),
   () => Symbol('odd'),
@@ -50,7 +53,7 @@ const anything = fc.anything({
 const factory = fc.oneof(fc.constantFrom(...hostile), fc.oneof(anything, anyString).map((value) => () => value));
 
 test('any returned or thrown value yields one result without a disconnect', async (t) => {
-  // Formatting runs the same hooks as printing does.
+  // Silence the log but still format the values, so that their getters and inspection hooks run.
   t.mock.method(console, 'error', (...values) => void format(...values));
   let behave;
   const { line, node } = await attachDevice(t, { actions: { odd: () => behave(), ping: () => 'pong' } });

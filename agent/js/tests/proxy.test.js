@@ -1,4 +1,4 @@
-// Devices and subscriptions take the route that the process has configured for `fetch`.
+// Tests that devices and subscriptions use the proxy that the process has configured for `fetch`.
 import assert from 'node:assert/strict';
 import { execFile } from 'node:child_process';
 import { once } from 'node:events';

@@ -1,4 +1,4 @@
-// Subscriptions outlast their tokens, and work behind proxies.
+// Tests that subscriptions survive token expiry and work behind proxies.
 import assert from 'node:assert/strict';
 import { once } from 'node:events';
 import { createServer } from 'node:net';
@@ -11,7 +11,7 @@ import { fail, serve } from './http_node.js';
 const lines = (...messages) => messages.map((message) => `${JSON.stringify(message)}\n`).join('');
 const unauthenticated = { code: 'unauthenticated', reason: 'UNAUTHENTICATED' };
 const expired = { error: { ...unauthenticated, outcome: 'UNKNOWN', message: 'the credential has ended' } };
-/** Both an event and a command. */
+/** A message that is valid in both event and command streams. */
 const item = { event: { topic: 'tick' }, command: { state: 'COMMAND_STATE_QUEUED' } };
 
 async function first(iterable) {

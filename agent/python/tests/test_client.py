@@ -394,7 +394,7 @@ def test_error_response_is_read_after_write_failure() -> None:
     async def run() -> int:
         ours, theirs = socket.socketpair()
         reader, writer = await asyncio.open_connection(sock=ours)
-        # As if the refusal arrived between the loop's poll and its next write.
+        # Simulate a rejection that arrives between the event loop's poll and its next write.
         writer.transport.pause_reading()
         conversation = asyncio.create_task(_converse((reader, writer), bytes(5_000_000)))
         await asyncio.sleep(0)

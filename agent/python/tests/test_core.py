@@ -200,7 +200,7 @@ def test_result_is_retained_while_caller_may_wait() -> None:
 
     def attach(connection: int) -> wire.Attach:
         core.handle(ev.Connected(connection), now, 0.5)
-        # With these settings, a node waits for up to 102 s.
+        # With these settings, a node waits up to 102 s for the result of a disconnected device.
         welcome = wire.Welcome(1, "n1", "k", 20.0, 100, 10, resume_window=42.0)
         effects = core.handle(ev.Received(connection, 0, welcome), now, 0.5)
         core.handle(ev.Received(connection, 1, wire.Attached("k", 1, b"", resumed=True)), now, 0.5)

@@ -1,4 +1,4 @@
-"""A device shares its process with a program: random numbers, signals, forks, stops, tokens and late actions."""
+"""Tests how a device coexists with its host program: randomness, signals, forks, stops, tokens and added actions."""
 
 import asyncio
 import multiprocessing

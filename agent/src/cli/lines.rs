@@ -27,7 +27,7 @@ const PAUSE: Duration = Duration::from_millis(50);
 /// Keeps lines below the node's rate limit for a device's events.
 #[derive(Debug, Default)]
 struct Pace {
-    /// The time at which the rate limit will have paid for all lines sent so far.
+    /// The time at which the rate limiter will have refilled the cost of all lines sent so far.
     earned_at: Option<Instant>,
 }
 
@@ -38,7 +38,8 @@ impl Pace {
         self.earned_at.map_or(Duration::ZERO, |at| at.saturating_duration_since(now + EVENT_BURST / 2))
     }
 
-    /// Charges a line. The extra 1% covers a clock that runs faster than the node's.
+    /// Charges a line against the rate limit, plus 1% in case this clock runs faster than the
+    /// node's.
     fn charge(&mut self, bytes: usize, now: Instant) {
         let from = self.earned_at.map_or(now, |at| at.max(now));
         self.earned_at = Some(from + event_cost(bytes) * 101 / 100);
@@ -125,8 +126,8 @@ fn read_lines(mut input: impl BufRead, mut take: impl FnMut(Bytes) -> bool) -> i
         if has_end {
             line.pop();
         }
-        // If a line fills its events exactly, only the newline remains. Do not emit that as an
-        // empty line.
+        // If a line's length is an exact multiple of the event size limit, only its newline
+        // remains. Do not emit that as an empty line.
         let is_rest = continues && line.is_empty();
         if !is_rest && !take(line.into()) {
             return Ok(());

@@ -147,7 +147,7 @@ impl Connection {
             Slot::Free | Slot::Attached { .. } | Slot::Superseded => None,
         });
         match self.phase {
-            // The worker applies `DIAL_TIMEOUT` in any case.
+            // Only the shortened deadline is tracked here. The worker enforces `DIAL_TIMEOUT`.
             Phase::Dialling { until } => {
                 until.map(|until| (until, "the node is still unresponsive after a heartbeat timeout"))
             }

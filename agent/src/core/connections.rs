@@ -36,7 +36,7 @@ impl Core {
         !settled && self.next.is_none() && self.stopping.is_none()
     }
 
-    /// Returns when the next dial is due, which is never before some device may attach.
+    /// Returns when the next dial is due. It is delayed until at least one device may attach.
     pub(super) fn dial_due(&self) -> Option<Duration> {
         let attach =
             self.sessions.iter().filter(|session| !session.stopped).map(|session| session.retry_at).min()?;
@@ -67,7 +67,8 @@ impl Core {
         out.push(Effect::Dial(id, server));
     }
 
-    /// Makes the next connection the primary once it holds all of the primary's devices.
+    /// Promotes the `next` connection to primary once all of the primary's devices are attached on
+    /// it.
     pub(super) fn promote(&mut self, now: Duration) {
         let Some(next) = self.next else { return };
         let Some(new) = self.connections.get(&next) else { return };

@@ -244,8 +244,8 @@ impl Core {
         let (others, server) = (connection.in_use(), connection.server.clone());
         self.calls.connection_lost(id, Some(slot_of(device)), at.now);
         if was_open {
-            // The slot may be reused, and its tags would then identify other calls. The results
-            // remain in the replay buffer.
+            // Discard the slot's queued results, because a later session in this slot may reuse
+            // their tags. The results remain in the replay buffer.
             out.push(Effect::Discard(id, slot_of(device)));
         }
         if self.sessions[device].stopped {
@@ -308,9 +308,9 @@ impl Core {
         let Some(connection) = self.connections.get_mut(&id).filter(used) else { return };
         connection.slots[device] = Slot::Superseded;
         if !self.is_engaged_beside(id, device) {
-            // A newer session of this agent was lost before its `Attached` arrived. The device
-            // needs a new connection to get a free slot. This one stays open meanwhile, for its
-            // calls and other devices.
+            // This agent created a newer session, but lost that connection before `Attached`
+            // arrived. Dial again to get a free slot for the device. The current connection stays
+            // open meanwhile, for its calls and other devices.
             self.dial_at = at.now + backoff::pause(0, self.servers.len(), at.random);
             self.leave(id, at.now, out);
             self.report_wait(&Fault::transient(message), at.now, out);

@@ -112,9 +112,9 @@ impl Servers {
         url(&format!("{}{rest}", if secure { SECURE } else { PLAIN }))
     }
 
-    /// Starts a new round, with the last good server first and the avoided one last. Except in the
-    /// first round, the others start at a random position, so that a failed node's devices do not
-    /// all move to the same neighbour.
+    /// Starts a new round, with the last good server first and the avoided server last. After the
+    /// first round, the remaining servers start at a random offset, so that a failed node's devices
+    /// do not all move to the same node.
     fn fill(&mut self, random: f64) {
         let mut all: Vec<String> = self.own.iter().chain(&self.learned).cloned().collect();
         if self.rounds > 0 && !all.is_empty() {

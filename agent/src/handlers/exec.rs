@@ -156,7 +156,8 @@ struct Group(Child);
 
 impl Drop for Group {
     fn drop(&mut self) {
-        // A reaped child has no id, and its process group id may have been reused.
+        // Skip a reaped child, for which `id()` is `None`: its process group id may have been
+        // reused.
         let pid = self.0.id().and_then(|id| i32::try_from(id).ok()).and_then(Pid::from_raw);
         if let Some(pid) = pid {
             // The group may have exited already.

@@ -59,7 +59,8 @@ impl Http {
     fn request(&self, call: Call) -> Result<Request<Full<Bytes>>, http::Error> {
         let mut request = Request::post(self.uri.clone())
             .header(CONNECTION, HeaderValue::from_static("close"))
-            // Set even for an empty payload, because some small servers reject a POST without it.
+            // Set `Content-Length` even for an empty payload, because some small servers reject a
+            // POST without it.
             .header(CONTENT_LENGTH, call.payload.len())
             .header("x-request-id", call.request_id)
             .header("x-rollcall-action", call.action)

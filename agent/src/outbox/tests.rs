@@ -82,7 +82,7 @@ fn results_beyond_ready_limit_do_not_count_as_written() {
         outbox.push_result(1, Some(CallId(tag)), result(tag, 1_000)).expect("outbox should have capacity")
     };
     let mut last = 0;
-    // First with a busy transport, then with a waiting one.
+    // Check the send buffer's limit while the transport is busy, then while it is waiting for data.
     for bytes in [limits::WRITTEN_TOGETHER_BYTES, limits::READY_BYTES] {
         let ready = (last + 1..).take_while(|tag| push(*tag).is_some()).count() as u64;
         assert!(

@@ -120,8 +120,8 @@ fn http_status(status: StatusCode) -> Option<Status> {
     Some(Status::new(code, format!("unexpected HTTP status {status}")))
 }
 
-/// Classifies a rejected `Attach` RPC. A device with a skewed clock signs invalid tokens, so it
-/// adopts the node's time for the next attempt.
+/// Converts the status of a rejected `Attach` RPC to a fault. Also corrects the device's clock
+/// offset from the node's time, because tokens signed with a skewed clock are invalid.
 fn refused(server: &str, access: &Access, status: &Status) -> Fault {
     if status.metadata().contains_key(KEY_REVOKED) {
         let message = format!("{server}: this device's key was revoked");

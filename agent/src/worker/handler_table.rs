@@ -29,7 +29,8 @@ pub(super) struct HandlerTable {
     offloaded_next: u32,
     /// The moving average duration of first polls in the worker's task.
     average_poll: Duration,
-    /// Handlers that have no task yet; at most one for each frame of a turn.
+    /// Handlers that have no task yet. `flush` spawns them at the end of the worker's current poll,
+    /// so there is at most one per frame handled in that poll.
     unspawned: Vec<(CallId, PendingHandler)>,
     /// True if `unspawned` has a handler that may block the worker's thread.
     may_block: bool,
@@ -59,13 +60,13 @@ impl HandlerTable {
         }
     }
 
-    /// Offloads the next handlers, because slow handlers rarely come alone.
+    /// Offloads the next `HANDLERS_APART` handlers, because slow handlers tend to come in bursts.
     pub(super) fn offload_next(&mut self) {
         self.offloaded_next = limits::HANDLERS_APART;
     }
 
-    /// Records the duration of a first poll. A single long one does not start offloading, because
-    /// the thread may only have been preempted.
+    /// Records the duration of a handler's first poll. A single slow poll does not trigger
+    /// offloading, because the thread may only have been preempted.
     pub(super) fn record_poll(&mut self, time: Duration) {
         self.average_poll = (self.average_poll * 15 + time.min(8 * limits::LONG_HANDLER)) / 16;
         if self.average_poll > limits::LONG_HANDLER {
@@ -85,11 +86,13 @@ impl HandlerTable {
         None
     }
 
-    /// Spawns a task for each new handler. Call this only at the end of a turn: tokio keeps the
-    /// newest task in the thread's LIFO slot, where a handler that blocks the worker would strand it.
+    /// Spawns a task for each new handler. Call this only at the end of the worker's poll. Tokio
+    /// puts the newest task in the thread's LIFO slot, which other threads cannot steal from, so
+    /// the task would be stuck if another handler then blocked this thread.
     ///
-    /// The newest task runs next on this thread. If it blocks while the other threads sleep, no
-    /// thread polls for I/O, so the worker reschedules itself, which makes tokio wake another thread.
+    /// The newest task runs next on this thread. If it blocked while the other threads were parked,
+    /// no thread would poll for I/O. The worker therefore reschedules itself, which makes tokio
+    /// wake another thread.
     pub(super) fn flush(&mut self, cx: &Context<'_>) {
         for (call, handler) in self.unspawned.drain(..) {
             handler

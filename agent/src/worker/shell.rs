@@ -90,7 +90,7 @@ pub(crate) struct Worker {
     pub(super) access: Access,
 
     pub(super) started: Instant,
-    /// The time and random number passed to the core in this turn.
+    /// The time and random number passed to the core in the current turn (one poll of the task).
     pub(super) at: StepContext,
     pub(super) alarm: Pin<Box<Sleep>>,
     /// The remaining frame budget of this turn. Setting it to 0 ends the turn.
@@ -190,8 +190,8 @@ impl Worker {
 
     fn perform(&mut self, effect: Effect) {
         if wakes_a_task(&effect) {
-            // End the turn before polling another handler. If that handler blocked, no other thread
-            // could steal the woken task from the LIFO slot.
+            // This effect wakes a task, so end the turn before polling another handler. If that
+            // handler blocked, no other thread could steal the woken task from tokio's LIFO slot.
             self.frames_left = 0;
         }
         match effect {
@@ -328,8 +328,8 @@ impl Worker {
     }
 }
 
-/// Returns whether `effect` immediately spawns or wakes a task. Frames and results only do so at
-/// the end of the turn.
+/// Returns whether `effect` immediately spawns or wakes a task. Effects that send frames or results
+/// do not, because the transport is only woken when the outboxes are flushed.
 fn wakes_a_task(effect: &Effect) -> bool {
     match effect {
         Effect::Dial(..)

@@ -165,7 +165,7 @@ async fn cpu_bound_handlers_run_on_all_threads() {
     };
     let _agent = agent(&node).action("compute", compute).start();
     let (mut connection, _) = node.attach(1).await;
-    // Each turn is too short for the watchdog to notice.
+    // Each batch of calls finishes too quickly for the watchdog to detect a blocked thread.
     for first in (1..=200).step_by(4) {
         for tag in first..first + 4 {
             connection.call(tag, "compute", Bytes::new()).await;

@@ -1,5 +1,5 @@
-//! One turn of the worker: polls channels, connections and the timer, and feeds the results to the
-//! core.
+//! One *turn* of the worker, which is a single poll of its task. A turn polls the channels,
+//! connections and timer, and feeds the results to the core.
 
 use std::{
     task::{Context, Poll, ready},
@@ -48,7 +48,7 @@ impl Worker {
         while self.is_owned
             && let Poll::Ready(command) = self.owner.commands.poll_recv(cx)
         {
-            // Send events that were emitted before the shutdown request first.
+            // Before shutting down, send the events that were emitted earlier.
             self.emit_waiting(cx);
             self.is_owned = command.is_some();
             let grace = command.map_or(Duration::ZERO, |Command::Stop(grace)| grace);
@@ -77,7 +77,8 @@ impl Worker {
                 return Step::Begin(call);
             }
             if let Some(connection) = self.unread.pop() {
-                // The connection was pushed once for each rejected frame.
+                // Remove duplicates: `unread` has one entry for each frame that the outbox
+                // rejected.
                 self.unread.retain(|other| *other != connection);
                 tracing::warn!(
                     bound = limits::OUTBOX_FRAMES,
@@ -99,8 +100,8 @@ impl Worker {
         }
     }
 
-    /// Ends the turn if handlers have made it long. On a single-threaded runtime, results and
-    /// heartbeats are delayed until the turn ends.
+    /// Ends the turn if it has lasted `LOOK_INTERVAL` or longer. On a single-threaded runtime,
+    /// results and heartbeats are delayed until the turn ends.
     pub(super) fn end_long_turn(&mut self) {
         if self.started.elapsed() >= self.at.now + limits::LOOK_INTERVAL {
             self.frames_left = 0;
@@ -125,8 +126,8 @@ impl Worker {
     /// result, so this must run before new frames are handled.
     fn count_written(&mut self, cx: &mut Context<'_>) {
         loop {
-            // `poll_recv` returns `Pending` once tokio's cooperative budget is spent, which would
-            // cause the next call to be wrongly refused as busy.
+            // Call `try_recv` first. `poll_recv` returns `Pending` once tokio's cooperative budget
+            // is spent, which would cause the next call to be wrongly refused as busy.
             let next = match self.written.1.try_recv() {
                 Ok(call) => Poll::Ready(Some(call)),
                 Err(_) => self.written.1.poll_recv(cx),

@@ -1,8 +1,9 @@
 //! A watchdog that moves a worker to another thread if a handler blocks it.
 //!
-//! Drivers register each turn in which they poll a handler. The watchdog checks every
-//! `LOOK_INTERVAL`, and replaces the driver of a turn that it sees twice. It runs on a dedicated
-//! thread, because the blocked thread may be the one that drives the runtime's timers.
+//! A *turn* is one poll of a worker's driver task. Drivers register each turn in which they poll a
+//! handler. The watchdog checks every `LOOK_INTERVAL`, and replaces a driver whose turn is still
+//! running at two consecutive checks. It runs on a dedicated thread, because the blocked thread may
+//! be the one that drives the runtime's timers.
 
 use std::{
     sync::{Arc, LazyLock, Mutex, MutexGuard, PoisonError},

@@ -61,7 +61,8 @@ async function answer(response, url) {
   if (!response.ok) throw await ofCall(response, url);
   const header = (/** @type {string} */ key) => decodeHeader(response.headers.get(`rollcall-${key}`) ?? '');
   const deviceId = header('device-id');
-  // Check the request id, because a reply produced by a policy rule has no device id.
+  // Recognize a node's response by its request id. The device id cannot be used, because a reply
+  // produced by a policy rule has none.
   if (!response.headers.has('rollcall-request-id')) throw new CallError({ message: `${url} is not a Rollcall node: the response has no request id`, outcome: 'UNKNOWN' });
   const contentType = response.headers.get('content-type') ?? '';
   const metadata = readMetadata(response.headers);

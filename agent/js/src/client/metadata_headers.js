@@ -6,19 +6,20 @@ import { asciiLowerCase } from '../text.js';
 
 const EXACT = 'rollcall-metadata';
 const PREFIX = 'rollcall-meta-';
-/** Names that survive as part of a header name. */
+/** Matches metadata names that pass through proxies unchanged as part of a header name. */
 const PLAIN = /^[a-z0-9-]+$/;
 
 /** @param {string} character */
 const percent = (character) => `%${character.charCodeAt(0).toString(16).toUpperCase()}`;
-/** Leaves only unreserved characters. @param {string} text */
+/** Percent-encodes everything except unreserved characters. @param {string} text */
 const encodeStrictly = (text) => encodeURIComponent(text).replace(/[!'()*]/g, percent);
 
 /** @param {[string, string]} item @returns {[string, string]} */
 const ownHeader = ([name, value]) => [PREFIX + encodeURIComponent(name).replace(/[()]/g, percent), encodeURIComponent(value)];
 
 /**
- * The headers of a request. `rollcall-metadata` is always among them, because it also requests exact names in the reply.
+ * Encodes metadata as request headers. Always includes `rollcall-metadata`, because its presence
+ * makes the node preserve the exact names in the reply.
  * @param {Record<string, string>} metadata
  * @returns {[string, string][]}
  */
@@ -28,7 +29,9 @@ export function metadataHeaders(metadata) {
   const spellings = new Map();
   for (const [name] of items) spellings.set(asciiLowerCase(name), (spellings.get(asciiLowerCase(name)) ?? 0) + 1);
   const collides = (/** @type {string} */ name) => spellings.get(asciiLowerCase(name)) !== 1;
-  // A node lets `userId` replace the header of `userid`, so a plain name that collides is listed as well.
+  // On the node, a `rollcall-metadata` entry `userId` overrides the header `rollcall-meta-userid`.
+  // A plain name that differs from another only in case is therefore listed in `rollcall-metadata`
+  // too.
   const exact = items.filter(([name]) => !PLAIN.test(name) || collides(name)).map((item) => item.map(encodeStrictly).join('='));
   const required = items.filter(([name]) => PLAIN.test(name)).map(ownHeader);
   required.push([EXACT, exact.join(',')]);

@@ -187,7 +187,7 @@ export class Nodes {
    */
   #mayReauthenticate({ isEndless, isReopened }, error, attempts) {
     if (!isEndless || error.reason !== 'UNAUTHENTICATED' || typeof this.#options.token !== 'function') return false;
-    // Only errors from a node have a code. Otherwise the token function has failed.
+    // Only errors from a node have a `code`. An error without one came from the token function.
     if (error.code) return !!isReopened && attempts < REAUTHENTICATIONS;
     return isReopened || attempts < ATTEMPTS;
   }

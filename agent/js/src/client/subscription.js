@@ -20,7 +20,10 @@ export class Subscription {
   /** @type {Promise<Messages> | undefined} */
   #messages;
   #wasOpen = false;
-  /** Cancels the current use of this subscription; it follows the caller's signal. @type {AbortController | undefined} */
+  /**
+   * Aborts the open or opening stream. Also aborted by the caller's signal.
+   * @type {AbortController | undefined}
+   */
   #abort;
   #unsubscribe = () => {};
 
@@ -43,8 +46,9 @@ export class Subscription {
   }
 
   /**
-   * Returns the generator that `convert` makes of the messages. Its `return()` and `throw()` end the subscription immediately. Those of a
-   * plain generator would wait for a pending `next()`, and would do nothing before the first one.
+   * Passes the messages to `convert` and returns the resulting generator, with `return()` and
+   * `throw()` overridden to end the subscription immediately. By default they would wait for a
+   * pending `next()`, and would run no cleanup before the first `next()`.
    * @template T
    * @param {(messages: AsyncIterable<{ message: any, isInterrupted: boolean }>) => AsyncGenerator<T, void, void>} convert
    */

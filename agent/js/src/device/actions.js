@@ -1,4 +1,5 @@
-// The actions of a device. Each new name raises `version`; an Attach or an Update carries one version to the cluster.
+// The actions of a device. Adding an action increments `version`, which is used to track whether
+// the cluster has confirmed the current list. The list is sent in `Attach` and `Update` frames.
 /** @import { Action } from '../../index.js' */
 import { callback, entriesOf, name as nameOf, warnOnce } from '../arguments.js';
 import { describe } from '../errors.js';
@@ -36,7 +37,8 @@ export class Actions {
   }
 
   /**
-   * Adds or replaces an action of a running device. A node would stop the device for a name that it refuses, so this throws instead.
+   * Adds or replaces an action of a running device. Throws if the name is invalid, because a node
+   * would otherwise reject the whole device.
    * @param {unknown} action
    * @param {unknown} handler
    */

@@ -154,7 +154,8 @@ export class Calls {
       connection.send({ slot: SLOT, cancelled: { tag, executed: false } });
       this.#release(pending);
     } else if (pending.run && pending.run.waiters.size > 1) {
-      // Other callers still wait for this execution, so one of them inherits the capacity.
+      // Other callers still wait for this execution, so keep it running and transfer this call's
+      // unit of capacity to one of them.
       const [other] = [...pending.run.waiters].filter((waiter) => waiter !== pending);
       [other.hasPlace, pending.hasPlace] = [other.hasPlace || pending.hasPlace, false];
       pending.run.waiters.delete(pending);
@@ -201,7 +202,8 @@ export class Calls {
   }
 
   /**
-   * Resolves when `close()` may return to the code that is calling it: once the device has stopped, or earlier if that code is a handler.
+   * Resolves when `close()` may return. This is normally once the device has stopped, but earlier if
+   * a handler called `close()`, to avoid a deadlock.
    * @param {Promise<void>} stopped
    */
   closed(stopped) {

@@ -19,7 +19,9 @@ const PROTOCOL = 'rollcall.device.v1';
  * The token is sent as a subprotocol, because browsers cannot set headers and URLs end up in logs.
  */
 const BEARER = 'rollcall.bearer.';
-/** Any close code other than 1000 and 1001 leaves the session resumable. */
+/**
+ * The WebSocket close code used to keep the session resumable. Any code but 1000 and 1001 would do.
+ */
 const TO_BE_RESUMED = 4_000;
 
 /**
@@ -54,7 +56,10 @@ export class Connection {
   takesReplays = false;
   /** True once the node has confirmed that the device moved to a newer connection. */
   isSuperseded = false;
-  /** The version of the actions that was last sent in an Attach or an Update, and the last one that the node has confirmed. */
+  /**
+   * The version of the action list last sent in an `Attach` or `Update`, and the latest version
+   * that the node has confirmed.
+   */
   actionsVersion = { sent: 0, confirmed: 0 };
 
   #owner;
@@ -265,7 +270,8 @@ export class Connection {
    * @param {number} [ahead]
    */
   #pump(ahead = globalThis.document?.hidden ? Infinity : SEND_AHEAD_BYTES) {
-    // Browsers throttle timers in hidden pages, so there the socket buffers everything.
+    // Browsers throttle timers in hidden pages, so a hidden page writes all frames immediately
+    // instead of polling the socket.
     clearTimeout(this.#pumping);
     const socket = this.#socket;
     while (socket?.readyState === 1) {

@@ -65,7 +65,8 @@ export class Device {
     const { actions, capacity, onState, onError } = this.#options;
     this.#actions = actions;
     this.#states = new States(onState);
-    // Only browser pages and workers have a `location`. They do not learn addresses.
+    // Browser pages and workers, which have a `location`, ignore the addresses that nodes
+    // advertise.
     this.#servers = new Servers(urls, !globalThis.location);
     this.#calls = new Calls(actions, capacity, () => (this.#current?.takesReplays ? this.#current : undefined), { scope, onError });
     // Reconnect promptly when a frozen page resumes or the network changes.
@@ -122,7 +123,8 @@ export class Device {
 
   /** @param {{ grace?: number }} [options] */
   close(options) {
-    // When it is registered as a listener, `close` receives an event or the name of a signal.
+    // If `close` is registered as a listener, it receives an event or a signal name instead of
+    // options.
     const isListener = typeof options === 'string' || !!(options && 'target' in Object(options));
     const { grace } = optionsOf('close()', isListener ? undefined : options, ['grace']);
     const checked = optional(number, 'grace', grace) ?? STOP_GRACE;
@@ -235,7 +237,10 @@ export class Device {
     return { groups, labels, actions: this.#actions.names, capacity };
   }
 
-  /** Sends an Update if the node lacks actions. Only one is in flight at a time, because a node may commit several in any order. */
+  /**
+   * Sends an `Update` if the action list has changed. Only one `Update` is in flight at a time,
+   * because a node may commit concurrent updates in any order.
+   */
   #updateProfile() {
     const connection = this.#current;
     if (!connection?.attachedAt || this.#closing) return;
@@ -296,7 +301,7 @@ export class Device {
     this.#redirect(connection, code, preferAddrs);
     const isOlder = this.#older.has(connection);
     if (code !== GOING_AWAY || !(connection.attachedAt || isOlder)) return connection.drop({ code, message, wait });
-    // A repeated `GoAway` reschedules the reconnect, unless that is already in progress.
+    // A repeated `GoAway` reschedules the reconnect, unless the reconnect has already started.
     if (!isOlder || this.#retry) this.#leave(connection, message, wait ? advised(wait) : pause(DIAL, 0), !!wait);
   }
 

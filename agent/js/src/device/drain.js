@@ -28,7 +28,7 @@ export class Drain {
    * Resolves when all calls have ended, or cancels them after the grace period.
    * @param {number} grace
    * @param {boolean} mayMissClosers whether handlers may be awaiting `close()` undetected; if so,
-   *   they get one turn of the event loop to return before they are aborted
+   *   they get one event loop iteration to return before they are aborted
    */
   async finish(grace, mayMissClosers) {
     const isIdle = () => !this.#calls.size;

@@ -1,4 +1,5 @@
-// The error boundary around an action's handler: whatever the handler returns or throws becomes an encodable result of its own call.
+// The error boundary around an action's handler. Any return value or exception is converted to a
+// result that can be encoded, so a faulty handler fails only its own call.
 /** @import { Action, CallContext, DeviceOptions } from '../../index.js' */
 /** @import { Call, Result } from '../wire/frames.js' */
 import { callGuarded, describe, logError } from '../errors.js';
@@ -46,7 +47,8 @@ export async function answerOf(handler, call, { signal, maxPayload, onError = lo
 }
 
 /**
- * A failed result. A long description loses its beginning, as it does on nodes, and is never cut inside a surrogate pair.
+ * Builds a failed result. A long description is truncated at the start, as on nodes, and never
+ * inside a surrogate pair.
  * @param {string} prefix
  * @param {string} description
  */
@@ -78,5 +80,9 @@ const GUARDED_METHODS = Object.fromEntries(/** @type {const} */ (['addEventListe
   },
 }]));
 
-/** Node.js reports an event listener's exception as uncaught, which would end the process. @param {AbortSignal} signal */
+/**
+ * Catches exceptions from the signal's listeners. Node.js would report them as uncaught and end the
+ * process.
+ * @param {AbortSignal} signal
+ */
 const guardListeners = (signal) => Object.defineProperties(signal, GUARDED_METHODS);

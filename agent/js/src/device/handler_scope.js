@@ -7,7 +7,10 @@
  * @property {() => unknown} getStore
  */
 
-/** For browsers, which have no asynchronous context: it tracks a handler only until its first `await`. */
+/**
+ * A `HandlerScope` for browsers, which have no `AsyncLocalStorage`. It tracks a handler only until
+ * its first `await`.
+ */
 export class SynchronousScope {
   /** @type {unknown} */
   #store;

@@ -1,5 +1,5 @@
-// A minimal WebSocket client for Node.js, whose version 20 has none without a flag. Browsers never
-// load this file.
+// A minimal WebSocket client for Node.js, because the built-in one requires a flag in Node.js 20.
+// Browsers never load this file.
 import { createHash, randomBytes } from 'node:crypto';
 
 import { CLOSE_TIMEOUT, MESSAGE_BYTES } from '../limits.js';

@@ -5,7 +5,7 @@ import { ByteBuffer } from '../bytes.js';
 
 export const Opcode = { CONTINUATION: 0, TEXT: 1, BINARY: 2, CLOSE: 8, PING: 9, PONG: 10 };
 
-/** RFC 6455, section 5.5. */
+/** Maximum payload size of a control frame (RFC 6455, section 5.5). */
 const CONTROL_BYTES = 125;
 
 /**

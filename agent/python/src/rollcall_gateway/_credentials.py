@@ -79,7 +79,8 @@ class Token:
         """Like `get`, but does not block the event loop, and wraps a function's exceptions in `TokenError`."""
         if not callable(self._source):
             return self.get()
-        # A separate task tells a `CancelledError` from the function apart from the cancellation of this coroutine.
+        # Use a separate task to distinguish a `CancelledError` raised by the token function from
+        # the cancellation of this coroutine.
         task = asyncio.create_task(self._ask(self._source))
         try:
             await asyncio.wait([task], timeout=timeout)
@@ -118,7 +119,8 @@ def _start_thread(function: Callable[[], object]) -> Future[object]:
         try:
             return function()
         except BaseException as error:
-            # An asyncio future cannot carry every exception, for example `StopIteration`.
+            # Wrap the exception, because an asyncio future rejects some types, such as
+            # `StopIteration`.
             raise TokenError(reason(error)) from error
 
     # Use a dedicated daemon thread, so that a hung function blocks neither interpreter exit nor
@@ -132,7 +134,8 @@ def _start_thread(function: Callable[[], object]) -> Future[object]:
 def _file(argument: str, path: File) -> Path:
     if not isinstance(path, (str, bytes, PathLike)):
         raise TypeError(f"{argument} must be a path, not {type(path).__name__}")
-    # The file is read again later, when a handler may have changed the working directory.
+    # Make the path absolute, because a handler may change the working directory before the file is
+    # read again.
     return Path(os.fsdecode(path)).absolute()
 
 

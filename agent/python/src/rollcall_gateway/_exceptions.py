@@ -34,7 +34,7 @@ def log_exception(message: str, error: BaseException) -> None:
     trace = _traceback(error)
     try:
         "".join(traceback.format_exception(type(error), error, trace)).encode()
-        # A tuple, because `logging` ignores an exception that is falsy.
+        # Pass a tuple, because `logging` ignores an exception object that is falsy.
         log.warning("%s", message, exc_info=(type(error), error, trace))
     except BaseException:  # noqa: BLE001 a log handler could not format or encode this exception either
         with suppress(BaseException):
@@ -56,7 +56,8 @@ def is_from_signal(error: BaseException) -> bool:
         trace = trace.tb_next
         if trace.tb_frame.f_code in handlers:
             return True
-    # The default handler of SIGINT has no frame. Its exception starts at an instruction other than `raise`.
+    # Python's default SIGINT handler adds no traceback frame. Recognize its `KeyboardInterrupt` by
+    # the fact that it did not originate from a `raise` instruction.
     instruction = dis.opname[trace.tb_frame.f_code.co_code[trace.tb_lasti]]
     return type(error) is KeyboardInterrupt and instruction != "RAISE_VARARGS"
 
@@ -71,7 +72,8 @@ def _encodable(text: str) -> str:
     return str.encode(text, errors="backslashreplace").decode()
 
 
-# These two use the built-in descriptors directly, to bypass whatever a subclass or metaclass overrides.
+# `_type_name` and `_traceback` use the built-in descriptors directly, to bypass overrides in a
+# subclass or metaclass.
 
 
 def _type_name(error: BaseException) -> str:

@@ -8,8 +8,8 @@ from typing import Any
 class Metadata(dict[str, str]):
     """A `dict` whose lookups fall back to a name that differs only in case.
 
-    Names travel in lower case through older nodes and in plain HTTP headers, and exactly otherwise. The fallback lets
-    a program find an item either way. It does not affect iteration or equality.
+    Older nodes and `rollcall-meta-*` headers convert names to lower case. The fallback lets a program find an item
+    whether or not its case was preserved. It does not affect iteration or equality.
     """
 
     def __missing__(self, name: str) -> str:

@@ -18,8 +18,8 @@ JSON = "application/json"
 BINARY = (bytes, bytearray, memoryview)
 
 _CHARSET = re.compile(r';\s*charset\s*=\s*"?([^";\s]+)', re.IGNORECASE)
-#: The codecs that a peer may name. Python has others that take quadratic time (`punycode`), and it caches every
-#: unknown name that is looked up.
+#: The codecs that a peer may select with `charset`. An allowlist is needed because some Python
+#: codecs take quadratic time (`punycode`), and Python caches every unknown name that is looked up.
 _CODECS = {*aliases.values(), "cp720", "cp737", "cp856", "cp874", "cp875", "koi8_t", "koi8_u", "utf_8_sig"}
 
 
@@ -38,7 +38,7 @@ def encode_value(value: Any) -> tuple[bytes, str]:
         try:
             text = _dumps(value)
         except TypeError:
-            # The conversion in Python is slow, so it is used only when needed.
+            # `_plain` is slow, so it is only a fallback for values that `json` rejects.
             text = _dumps(_plain(value))
     except RecursionError:
         raise ValueError("the value contains itself, or is nested too deeply for JSON") from None
@@ -72,7 +72,7 @@ def decode_value(payload: bytes, content_type: str) -> Any:
         except (ValueError, RecursionError) as error:
             raise ValueError(f"the payload is not valid JSON: {error}") from None
     kind = _essence(content_type)
-    # RFC 2045 reads a malformed media type as text.
+    # Treat a malformed media type as text, as RFC 2045 recommends.
     is_text = kind.startswith("text/") or (content_type and kind.count("/") != 1)
     if is_text and (codec := _codec(content_type)):
         try:

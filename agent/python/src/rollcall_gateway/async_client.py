@@ -37,7 +37,7 @@ class AsyncClient(Caller[Coroutine[Any, Any, Answer], AsyncStream[DeviceEvent]])
         nodes: API addresses such as `https://HOST:PORT`, individually or in a list. Calls rotate over
             them and skip unreachable nodes.
         token: A bearer token, or a plain or async function that returns one for each request.
-        token_file: A file that contains the token and is read for each request. Excludes `token`.
+        token_file: A file that contains the token and is read for each request. Conflicts with `token`.
         ca: A PEM file with the CA of the nodes' certificates. Defaults to the system trust store.
         cert: A PEM file with a client certificate. Requires `key`.
         key: A PEM file with the private key of `cert`.
@@ -160,7 +160,8 @@ class AsyncClient(Caller[Coroutine[Any, Any, Answer], AsyncStream[DeviceEvent]])
             return Broken(f"the connection to {node.authority} failed: {error}", was_sent=True)
         finally:
             transport = streams[1].transport
-            # A node that rejects a large request responds before all of it has been sent.
+            # Do not reuse a connection with unsent data. A node that rejects a large request
+            # responds before it has received all of it.
             is_reusable = response and response.is_reusable and not transport.get_write_buffer_size()
             if is_reusable:
                 pool.put(node, streams)

@@ -38,7 +38,7 @@ class AsyncStream(AsyncIterator[T]):
         self._step: Step[T] | None = None
         self._result: Response | Broken | None = None
         self._streams: Streams | None = None
-        #: The process and event loop that opened the connection. No other can use it.
+        #: The process and event loop that opened the connection. Only they can use it.
         self._process = os.getpid()
         self._loop: asyncio.AbstractEventLoop | None = None
         self._reader = ResponseReader()
@@ -145,7 +145,8 @@ class AsyncStream(AsyncIterator[T]):
 
     def _hang_up(self) -> None:
         if self._process != os.getpid():
-            # A forked child shares its parent's selector, and would remove the connection from it.
+            # Leave the connection alone in a forked child. The child shares its parent's selector,
+            # so closing would unregister the parent's connection.
             return
         streams, self._streams = self._streams, None
         if streams and self._loop:

@@ -39,7 +39,7 @@ class Client(Caller[Answer, Stream[DeviceEvent]]):
         nodes: API addresses such as `https://HOST:PORT`, individually or in a list. Calls rotate over
             them and skip unreachable nodes.
         token: A bearer token, or a function that returns one for each request.
-        token_file: A file that contains the token and is read for each request. Excludes `token`.
+        token_file: A file that contains the token and is read for each request. Conflicts with `token`.
         ca: A PEM file with the CA of the nodes' certificates. Defaults to the system trust store.
         cert: A PEM file with a client certificate. Requires `key`.
         key: A PEM file with the private key of `cert`.

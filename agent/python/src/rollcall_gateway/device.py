@@ -86,7 +86,7 @@ class Device:
         self._labels = arguments.text_map("labels", labels)
         _check_profile(self.device_id, self._namespace, self._groups, self._labels)
         if isinstance(capacity, float) and math.isfinite(capacity):
-            # For example `os.cpu_count() / 2`.
+            # Accept a fractional capacity, such as `os.cpu_count() / 2`.
             capacity = int(capacity)
         self._capacity = arguments.integer("capacity", capacity, 1)
         self._actions: dict[str, Action] = {}
@@ -125,7 +125,8 @@ class Device:
         action = Action(function)
         if name in self._actions:
             raise ValueError(f"the action {name!r} is already registered")
-        # A node ends the session of a device that announces an invalid action.
+        # Validate the action here, because a node ends the session if a device announces an invalid
+        # one.
         if len(name.encode()) > NAME_BYTES:
             raise ValueError(f"the name of an action must be at most {NAME_BYTES} bytes: {name!r}")
         if len(self._actions) >= ACTIONS:
@@ -194,7 +195,8 @@ class Device:
                 device learns the addresses of other nodes from the cluster.
             token: A bearer token, or a plain or async function that returns one. The function is called
                 for each connection, and again before the token expires.
-            token_file: A file that contains the token and is read at the same times. Excludes `token`.
+            token_file: A file that contains the token and is read for each connection and renewal.
+                Conflicts with `token`.
             ca: A PEM file with the CA of the nodes' certificates. Defaults to the system trust store.
             cert: A PEM file with a client certificate. Requires `key`.
             key: A PEM file with the private key of `cert`.
@@ -218,7 +220,8 @@ class Device:
         profile = Profile(self._groups, self._labels, list(self._actions), self._capacity)
         core = Core(RANDOM.getrandbits(63) + 1, urls, Session(self._namespace, self.device_id, profile))
         self._worker = worker = Worker(core, self._actions, Token(token, token_file), Tls(ca, cert, key))
-        # `stop` sets its flag before it reads `_worker`, so one side always sees the other without a lock.
+        # `stop` sets `_was_stopped` before reading `_worker`, and this method does the reverse, so
+        # a concurrent stop is never missed, even without a lock.
         if self._was_stopped and not self._was_served:
             worker.stop(0)
         self._was_served = True
@@ -241,7 +244,8 @@ class Device:
         self._was_stopped = True
         if not self._stop_worker():
             with suppress(RuntimeError):
-                # A task that was just created for another `serve` starts before this callback runs.
+                # Try again from the event loop, in case a task for `serve` was just created. That
+                # task starts before this callback runs.
                 asyncio.get_running_loop().call_soon_threadsafe(self._stop_worker)
 
     def _stop_worker(self) -> bool:

@@ -164,8 +164,8 @@ type Table = IdempotencyTable<Key, (), ResultBody, CallId, Duration>;
 #[derive(Debug)]
 pub(super) struct Executions {
     calls: Table,
-    /// Retained for longer, because the cluster redelivers a device command when the device
-    /// reconnects, however long it was offline.
+    /// Records of device commands. They are retained for longer, because the cluster redelivers a
+    /// command when the device reconnects, however long it was offline.
     commands: Table,
 }
 

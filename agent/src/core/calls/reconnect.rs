@@ -45,7 +45,7 @@ impl Calls {
         self.awaited_for = heartbeat * limits::NOTICED_INTERVALS + window;
     }
 
-    /// Fills in the lists of a device's running, finished and gone calls in `attach`.
+    /// Fills in the `running`, `finished` and `gone` call lists of `attach` for `device`.
     pub(crate) fn list(&mut self, device: usize, now: Duration, attach: &mut wire::Attach) {
         self.expire(now);
         attach.running = self.running(device);

@@ -48,7 +48,7 @@ class Pool:
         self._idle = [entry for entry in idle if node not in (None, entry[1])]
         for _, to, (_, writer) in idle:
             if node in (None, to):
-                # A graceful TLS shutdown would outlast an event loop that is about to end.
+                # Abort, because the event loop may end before a graceful TLS shutdown completes.
                 writer.transport.abort()
 
 

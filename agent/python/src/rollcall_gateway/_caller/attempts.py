@@ -138,7 +138,8 @@ class Nodes:
             if isinstance(response, Broken) and response.says_node_is_away:
                 self._away[node] = time.monotonic() + limits.REDIAL_INTERVAL
                 untried -= 1
-                # The request was not sent, so failing over adds no load and is not charged.
+                # The request was not sent, so failing over adds no load and does not use the retry
+                # budget.
                 if not response.was_sent and untried > 0 and time.monotonic() < deadline:
                     continue
             pause = self._pause(failure, request, attempts)

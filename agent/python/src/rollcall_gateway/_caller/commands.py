@@ -328,11 +328,11 @@ def _answer(response: Message) -> Answer:
 
 def _error(failure: Message) -> CallError:
     names = {
-        # The code is numeric in this message, whereas `CallError.code` is a name.
+        # Drop the code: it is numeric in this message, whereas `CallError.code` is a name.
         "code": "",
         "reason": failure.get("reason", "").removeprefix("REASON_"),
         "outcome": failure.get("outcome", "UNKNOWN").removeprefix("OUTCOME_"),
-        # The retry hint was meant for the node that delivered the attempt.
+        # Drop the retry delay: it applied to the node's redelivery, not to this caller.
         "retry_after": None,
     }
     return of_words({**failure, **names})

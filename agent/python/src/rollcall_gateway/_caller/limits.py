@@ -28,7 +28,7 @@ BACKOFF_MIN = 0.05
 BACKOFF_MAX = 2.0
 #: Size of the retry budget. Retries stop when half of the tokens are used.
 RETRY_TOKENS = 100.0
-#: Tokens earned per successful call: ten calls pay for one retry.
+#: Tokens added to the retry budget per successful call, so ten successes allow one retry.
 RETRY_EARNS = 0.1
 #: How long an unreachable node is skipped, if there are other nodes.
 REDIAL_INTERVAL = 1.0
@@ -38,7 +38,8 @@ REDIAL_INTERVAL = 1.0
 CONNECTIONS = 100
 #: Maximum idle connections in a pool.
 IDLE_CONNECTIONS = 100
-#: How long an idle connection is kept. Nodes close them after ten minutes, proxies often after one.
+#: How long an idle connection is kept. Nodes close idle connections after ten minutes, and proxies
+#: often after one minute.
 IDLE_TIMEOUT = 50.0
 #: Maximum size of response headers. Metadata is limited to 8 KiB, but grows when percent-encoded.
 HEADER_BYTES = 64 * 1024

@@ -2,7 +2,7 @@
 
 There are two forms. `rollcall-meta-NAME: VALUE` is understood by every node, but it loses the case of the name, and
 nginx drops it unless the name has only letters, digits and hyphens. `rollcall-metadata: NAME=VALUE,…` carries any name
-exactly. A node that knows this second form prefers it, and also uses it for the reply if the request had the header.
+exactly. A node that supports this form prefers it, and also uses it for the reply if the request had the header.
 """
 
 from __future__ import annotations
@@ -31,7 +31,8 @@ def metadata_headers(metadata: Mapping[str, str]) -> list[tuple[str, str]]:
         header = (_PREFIX + quote(name.lower(), _TOKEN), quote(value, _PRINTABLE))
         is_unique = spellings[name.lower()] == 1
         is_simple = _SIMPLE.fullmatch(name)
-        # An item `userId` replaces the header of `userid`, so that name needs an item as well.
+        # On the node, a `rollcall-metadata` item `userId` overrides `rollcall-meta-userid`. Names
+        # that differ only in case are therefore all sent as items.
         if not (is_simple and is_unique):
             items.append(f"{quote(name, '')}={quote(value, '')}")
         if is_simple:

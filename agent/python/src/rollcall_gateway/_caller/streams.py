@@ -66,7 +66,8 @@ def follow(
     """
     failures, after_gap = 0, False
     while True:
-        # At the start, credentials that keep failing are a configuration error, which is reported quickly.
+        # Limit the attempts on the first open, where rejected credentials indicate a configuration
+        # error that should be reported quickly.
         attempts = 1 if not has_renewable_token else math.inf if failures else limits.ATTEMPTS
         messages = yield from _open(nodes, request, attempts)
         begun_at = time.monotonic()

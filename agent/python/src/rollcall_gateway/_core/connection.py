@@ -13,7 +13,8 @@ from . import limits
 class Phase(Enum):
     """The phase of a connection."""
 
-    #: The connection is being opened, with a shorter timeout if the server recently went silent.
+    #: The connection is being opened. The timeout is shorter if the server recently missed its
+    #: heartbeats.
     DIALLING = auto()
     #: `Hello` was sent.
     GREETING = auto()

@@ -7,8 +7,8 @@ PROTOCOL = 1
 TOKEN_TIMEOUT = 60.0
 #: Timeout for opening a connection.
 DIAL_TIMEOUT = 5.0
-#: Replaces `DIAL_TIMEOUT` for a server that went silent, if there are other servers. Its host may
-#: be down, and the device must reach another node within the resume window.
+#: Replaces `DIAL_TIMEOUT` for a server that missed its heartbeats, if there are other servers. Its
+#: host may be down, and the device must reach another node within the resume window.
 SUSPECT_DIAL_TIMEOUT = 1.0
 #: Timeout for the response to `Hello`.
 WELCOME_TIMEOUT = 10.0
@@ -44,14 +44,14 @@ EVENTS_WAITING_BYTES = 4 * 1024 * 1024
 
 #: Maximum number of unsent results that are buffered for the next attach.
 REPLAY_RESULTS = 4_096
-#: Maximum total size of those results.
+#: Maximum total size of the buffered unsent results.
 REPLAY_BYTES = 64 * 1024 * 1024
 #: Minimum retention time of an unsent result.
 REPLAY_FOR = 60.0
 #: Maximum number of sent results that are retained in case the connection was already dead. They
-#: are kept until a heartbeat timeout would have revealed that.
+#: are kept until a heartbeat timeout would have detected a dead connection.
 SENT_RESULTS = 256
-#: Maximum total size of those results.
+#: Maximum total size of the retained sent results.
 SENT_BYTES = 16 * 1024 * 1024
 #: Heartbeat intervals within which a node detects a dead connection: two of silence, plus one for
 #: its periodic check.
@@ -61,8 +61,8 @@ ENDED_CALLS = 65_536
 
 #: Maximum number of finished idempotent calls that are remembered. The oldest is evicted first.
 IDEMPOTENT_CALLS = 4_096
-#: Maximum total size of their cached results. The oldest result is evicted first, and duplicates of
-#: that call are then refused.
+#: Maximum total size of the cached results of idempotent calls. The oldest result is evicted first,
+#: and duplicates of that call are then refused.
 IDEMPOTENT_BYTES = 16 * 1024 * 1024
 #: How long a finished device command is remembered. Matches the cluster's default TTL.
 COMMANDS_KNOWN_FOR = 24 * 3_600.0

@@ -57,7 +57,7 @@ class Execution(Generic[W]):
     key: Hashable = None
 
     def leave(self, waiter: W) -> bool:
-        """Removes a cancelled waiter. The last one stays, to be notified of the abort, and False is returned."""
+        """Removes a cancelled waiter. Returns False if it is the only waiter, which is kept to receive the abort."""
         if len(self.waiters) > 1:
             self.waiters.remove(waiter)
             return True

@@ -12,7 +12,7 @@ class EventRoom:
     """The byte budget for the events that are queued on one connection. Thread-safe."""
 
     def __init__(self) -> None:
-        # Reentrant, because a signal handler that emits an event may interrupt the thread that holds it.
+        # Reentrant, because a signal handler may emit an event while its thread holds the lock.
         self._lock = threading.RLock()
         self._free = limits.EVENTS_WAITING_BYTES
 

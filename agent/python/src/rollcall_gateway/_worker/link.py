@@ -118,8 +118,8 @@ class Link:
             ssl=self._tls.context() if url.startswith("wss:") else None,
             open_timeout=limits.DIAL_TIMEOUT,
             close_timeout=limits.CLOSE_TIMEOUT,
-            # The protocol has its own heartbeats, and most payloads are small or already
-            # compressed.
+            # Disable WebSocket pings, because the protocol has its own heartbeats. Disable
+            # compression, because most payloads are small or already compressed.
             ping_interval=None,
             compression=None,
             max_size=FRAME_BYTES,
@@ -130,7 +130,7 @@ class Link:
         except InvalidProxy as error:
             if "://" in error.proxy:
                 raise
-            # curl and pip accept `https_proxy=HOST:PORT`.
+            # Accept `https_proxy=HOST:PORT` without a scheme, as curl and pip do.
             return await dial(proxy=f"http://{error.proxy}")
 
     async def _read(self, socket: ClientConnection) -> str:

@@ -37,7 +37,8 @@ class _Factory:
         if handler is None or handler.done() or not asyncio.iscoroutine(coroutine):
             return self._create(loop, coroutine, options)
         task = self._create(loop, _guarded(coroutine, handler), options)
-        # A task that is cancelled before it starts never awaits the inner coroutine.
+        # Close the inner coroutine, which is never awaited if the task is cancelled before it
+        # starts.
         task.add_done_callback(lambda _: coroutine.close())
         return task
 
@@ -52,7 +53,8 @@ async def _guarded(coroutine: Coroutine[Any, Any, Any], handler: asyncio.Task[An
     try:
         return await coroutine
     except (SystemExit, KeyboardInterrupt) as error:
-        # A task that exits after its handler has returned is how a program restarts itself on request.
+        # Let the exit propagate if a signal caused it or the handler has already returned. Programs
+        # restart on request by exiting from a task after the reply.
         if handler.done() or is_from_signal(error):
             raise
         raise RuntimeError(f"a task of the handler raised {describe(error)}") from error
