@@ -53,14 +53,14 @@ fn main() -> Result<(), Box<dyn std::error::Error>> {
     let mut devices = descriptors.clone();
     devices.file.retain(|file| file.package() == DEVICES || file.package().starts_with("google."));
     builder().compile_fds(descriptors)?;
-    // tonic applies one codec to all services of a run, so a second run overwrites the device
-    // package.
+    // tonic uses one codec for all services that it compiles together, so compile the device
+    // package again with its own codec, overwriting the first output.
     builder().codec_path("crate::device_codec::DeviceCodec").compile_fds(devices)?;
     Ok(())
 }
 
 fn builder() -> tonic_prost_build::Builder {
-    // Thousands of frames pass through queues, so move pointers rather than large values.
+    // Box the large variants, because thousands of frames are moved through queues.
     let boxed = BOXED.iter().fold(tonic_prost_build::configure(), |builder, field| builder.boxed(field));
     // Sorted maps make the encoding of memberships and rules deterministic across nodes.
     let sorted = [".rollcall.storage.v1.Membership", ".rollcall.v1.CallMatch", ".rollcall.v1.SteerRule"];

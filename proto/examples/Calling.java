@@ -44,7 +44,7 @@ public final class Calling {
     private static final Duration CONNECT_TIMEOUT = Duration.ofSeconds(3);
     /** Extra time to receive the node's DEADLINE error, which is more precise than a local timeout. */
     private static final long TIMEOUT_MARGIN_MILLIS = 1000;
-    /** Avoids a dependency. In a service, parse the error with your JSON library. */
+    /** Extracts a JSON field without a dependency. In a real service, use a JSON library. */
     private static final Pattern REASON = Pattern.compile("\"reason\":\"(\\w+)\"");
 
     /** Whether the device's handler ran. */

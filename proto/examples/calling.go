@@ -38,11 +38,11 @@ const serviceConfig = `{
 const (
 	maxAttempts    = 4
 	initialBackoff = 50 * time.Millisecond
-	// Room for the nodes' default max_payload of 16 MiB. gRPC's default limit is 4 MiB.
+	// Allow the nodes' default max_payload of 16 MiB. gRPC's default limit is 4 MiB.
 	maxMessageBytes = 17 << 20
 )
 
-// The outcomes that affect retries. The third one is EXECUTED.
+// The outcomes that affect retries. The remaining outcome, EXECUTED, is never retried.
 const (
 	notExecuted = "NOT_EXECUTED"
 	unknown     = "UNKNOWN"

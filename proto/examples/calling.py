@@ -54,7 +54,8 @@ def service(config, target, ca=None, token_file=None):
             callback([("authorization", f"Bearer {token.read().strip()}")], None)
 
     with open(ca, "rb") as ca_file:
-        # With a client certificate: ssl_channel_credentials(ca, key, certificate), and no token.
+        # To authenticate with a client certificate instead of a token, use
+        # `ssl_channel_credentials(ca, key, certificate)`.
         nodes = grpc.ssl_channel_credentials(ca_file.read())
     credentials = grpc.composite_channel_credentials(nodes, grpc.metadata_call_credentials(authorization))
     return invoke_pb2_grpc.InvokeServiceStub(grpc.secure_channel(target, credentials, options=options))

@@ -12,7 +12,7 @@ async fn main() -> Result<(), Box<dyn std::error::Error>> {
     // The API addresses of one or more nodes, such as http://n1:7400 http://n2:7400 http://n3:7400.
     let client = Client::builder(std::env::args().skip(1)).build()?;
 
-    // One call.
+    // Make a single call.
     let call = InvokeRequest {
         group: "sign".into(),
         action: "echo".into(),
@@ -35,7 +35,7 @@ async fn main() -> Result<(), Box<dyn std::error::Error>> {
         println!("{:?}", task.await?.map(|reply| reply.device_id));
     }
 
-    // Every device of the group.
+    // Broadcast to every device of the group.
     let all = BroadcastRequest { group: "sign".into(), action: "echo".into(), ..Default::default() };
     let mut results = client.broadcast(all).await?;
     println!("{} devices", results.start().targets);

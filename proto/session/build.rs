@@ -7,7 +7,7 @@ fn main() -> Result<(), Box<dyn std::error::Error>> {
     let device = protos.join("rollcall/device/v1/device.proto");
     println!("cargo:rerun-if-changed={}", device.display());
     prost_build::Config::new()
-        // Thousands of calls and results wait in queues, so move pointers rather than large values.
+        // Box the large variants, because thousands of calls and results are moved through queues.
         .boxed(".rollcall.device.v1.AttachResponse.frame.call")
         .boxed(".rollcall.device.v1.AttachRequest.frame.result")
         .bytes(["."])

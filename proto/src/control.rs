@@ -34,7 +34,7 @@ pub fn escape_json(document: &str) -> Cow<'_, str> {
 }
 
 fn json_escape(letter: char, out: &mut String) {
-    // All control characters are below U+10000.
+    // Four hex digits are enough, because all control characters are below U+10000.
     let _ = write!(out, "\\u{:04x}", u32::from(letter));
 }
 

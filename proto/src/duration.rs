@@ -8,7 +8,8 @@ pub use self::deprecated::*;
 
 /// Converts a protobuf duration, or returns `None` if it is negative.
 pub fn from_proto(duration: prost_types::Duration) -> Option<Duration> {
-    // `prost-types` negates a negative duration to build its error, which overflows for `i64::MIN`.
+    // Reject large negative values first. `prost-types` negates a negative duration to build its
+    // error, which overflows for `i64::MIN`.
     let is_far_below = duration.seconds < i64::from(i32::MIN);
     if is_far_below { None } else { duration.try_into().ok() }
 }

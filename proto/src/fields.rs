@@ -167,8 +167,8 @@ impl<'a> Fields<'a> {
         Ok(key)
     }
 
-    /// Replaces prost's `decode_varint`, which is not inlined and forces the slice out of
-    /// registers.
+    /// Decodes a varint. Used instead of prost's `decode_varint`, which is not inlined and forces
+    /// the slice out of registers.
     #[inline(always)]
     fn varint(&mut self) -> Result<u64, Unusual> {
         if let [byte @ 0..=0x7f, ref rest @ ..] = *self.0 {
@@ -243,7 +243,7 @@ pub fn padded_varint<const WIDTH: usize>(number: u64) -> [u8; WIDTH] {
     std::array::from_fn(|at| (number >> (7 * at) & 0x7f) as u8 | more(at))
 }
 
-/// Replaces prost's `encode_varint`, which copies each byte as a slice.
+/// Encodes a varint. Faster than prost's `encode_varint`, which copies each byte as a slice.
 #[inline]
 fn put_varint(mut number: u64, into: &mut Vec<u8>) {
     while number >= 0x80 {

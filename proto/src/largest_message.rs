@@ -1,7 +1,7 @@
 //! Negotiates the maximum message size of an `InvokeStream`.
 //!
 //! Each side announces its limit, so that the other side can fail an oversized call or reply
-//! individually. Sending it would end the stream and fail all of its calls.
+//! individually. Sending an oversized message would end the stream and fail all of its calls.
 
 use tonic::metadata::{MetadataMap, MetadataValue};
 

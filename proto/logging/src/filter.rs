@@ -5,7 +5,7 @@ use tracing_subscriber::{EnvFilter, filter::LevelFilter};
 /// Rollcall's log targets that are not crate names.
 const OWN_TARGETS: [&str; 2] = ["audit", "rollcall_access"];
 
-/// The source of all crate names, which are the valid log targets.
+/// The workspace's lock file, which lists the crate names that are valid log targets.
 const LOCK_FILE: &str = include_str!("../../../Cargo.lock");
 
 /// Validates a filter and normalizes it to the `EnvFilter` syntax.
@@ -31,7 +31,8 @@ fn directive(text: &str) -> Result<String, String> {
         return Ok(level.to_string());
     }
     let (target, rest) = text.split_at(text.find(['=', '[']).unwrap_or(text.len()));
-    // A target with an explicit level silences nothing else, so it does not have to be known.
+    // Only a bare target must be a known name. A target with an explicit level cannot be a misspelt
+    // level.
     if rest.is_empty() && !is_target(target) {
         return Err(format!("`{target}` is neither a level nor the target of any crate"));
     }

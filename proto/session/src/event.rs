@@ -31,8 +31,8 @@ pub fn check_event(topic: &str, payload_bytes: usize, content_type: &str) -> Res
     Ok(())
 }
 
-/// Returns the cost of an event against a device's rate limit, as the time that it takes to earn
-/// it.
+/// Returns the cost of an event against a device's rate limit, expressed as the time that the
+/// limiter needs to refill that amount.
 #[must_use]
 pub fn event_cost(payload_bytes: usize) -> Duration {
     let units = 1 + payload_bytes / EVENT_UNIT_BYTES;

@@ -106,7 +106,7 @@ pub enum Refusal {
 pub enum Left<W, H> {
     /// The execution has already ended, or the waiter was already removed.
     Over,
-    /// The waiter was removed, and the execution continues for the others.
+    /// The waiter was removed, and the execution continues for the remaining waiters.
     Others(W),
     /// This was the last waiter. The caller should cancel the execution with the handle. The waiter
     /// stays registered and receives the result of the cancellation.
@@ -275,7 +275,8 @@ impl<K: Clone + Eq + Hash, W, A: Clone, H: Clone, T: Timestamp> IdempotencyTable
 
     fn forget_oldest(&mut self) {
         let Some((key, execution, _)) = self.ended.pop_front() else { return };
-        // Both queues are ordered by completion, so the result can only be at the front.
+        // `ended` and `answers` are both ordered by completion, so this call's result can only be
+        // at the front of `answers`.
         if self.answers.front().is_some_and(|(_, oldest)| *oldest == execution) {
             self.answers.pop_front();
         }

@@ -21,10 +21,10 @@ pub const ERROR_MESSAGE_BYTES: usize = 4 * 1024;
 pub const EVENT_BYTES: usize = 64 * 1024;
 /// The event rate limit per device, which keeps a runaway device from affecting others.
 pub const EVENTS_PER_SECOND: u32 = 100;
-/// The burst allowance of the event rate limit, as a period's worth of events. It absorbs the
-/// backlog after a reconnect and short spikes.
+/// The burst allowance of the event rate limit: a device may send this period's worth of events at
+/// once. It absorbs short spikes and the backlog after a reconnect.
 pub const EVENT_BURST: Duration = Duration::from_secs(10);
-/// For rate limiting, every this many bytes of payload count as one additional event.
+/// For rate limiting, each multiple of this payload size counts as one additional event.
 pub const EVENT_UNIT_BYTES: usize = 4 * 1024;
 /// The maximum length of an event's media type. RFC 6838 allows 127 bytes each for the type and the
 /// subtype, and parameters need some more.
@@ -36,13 +36,14 @@ pub const PAYLOAD_BYTES: u64 = 16 * 1024 * 1024;
 pub const CHUNK_BYTES: usize = 64 * 1024;
 /// The limit on unsent bytes in a device connection's HTTP/2 buffer, and separately in its socket.
 ///
-/// Small frames cannot overtake buffered bytes, and the default buffers hold megabytes, or seconds
-/// of a phone's uplink. Bytes in flight do not count, so a fast link stays saturated.
+/// Small frames must wait behind buffered bytes. The default buffers hold megabytes, which take
+/// seconds to send on a phone's uplink. Bytes in flight do not count, so a fast link stays
+/// saturated.
 pub const UNSENT_BYTES: u32 = 32 * 1024;
 /// The number of small frames sent between two chunks, so that large payloads are never starved.
 pub const SMALL_FRAMES_PER_CHUNK: u32 = 16;
 /// The total size of partially received payloads for which a receiver grants credit. A larger
-/// payload is received alone.
+/// payload is admitted only while no other payload is being received.
 pub const RECEIVE_CREDIT_BYTES: u64 = 16 * 1024 * 1024;
 /// The maximum number of calls waiting for one execution of an idempotent call.
 pub const JOINED_CALLS: usize = 64;

@@ -7,7 +7,7 @@ use bytes::{Bytes, BytesMut};
 /// A sequence of byte buffers. Only [`Self::into_bytes`] copies them.
 #[derive(Debug, Clone, Default, PartialEq, Eq)]
 pub struct Payload {
-    /// Empty only if the whole payload is empty.
+    /// The first part. Empty only if the whole payload is empty.
     first: Bytes,
     /// Boxed to keep the type small: almost all payloads have one part, and thousands wait in
     /// queues.

@@ -35,14 +35,14 @@ struct Arriving<K> {
 pub struct Full;
 
 impl<K: Copy + Eq + Hash> ReceiveCredit<K> {
-    /// Admits payloads with up to `limit` outstanding bytes in total. A larger payload is admitted
-    /// alone.
+    /// Creates a receiver that admits payloads with up to `limit` outstanding bytes in total. A
+    /// larger payload is admitted only while no other payload is admitted.
     pub fn new(limit: u64) -> Self {
         Self { limit, arriving: None }
     }
 
     /// Registers a payload whose first part has arrived, with `missing` bytes to come. With flow
-    /// control, the payload receives credit in its turn, through [`Self::next_credit`].
+    /// control, [`Self::next_credit`] returns its credit once it is admitted, in FIFO order.
     ///
     /// # Errors
     ///
@@ -70,8 +70,8 @@ impl<K: Copy + Eq + Hash> ReceiveCredit<K> {
         let limit = self.limit;
         let Some(arriving) = &mut self.arriving else { return };
         match arriving.admitted.remove(&key) {
-            // Unsent credit stays queued: the sender is waiting for it, and the chunks will be
-            // discarded.
+            // Keep any granted credit in `untold`, because the sender is still waiting for it. The
+            // chunks that it then sends are discarded.
             Some(bytes) => arriving.taken -= bytes,
             None => arriving.waiting.retain(|(waiting, _)| *waiting != key),
         }
@@ -79,8 +79,9 @@ impl<K: Copy + Eq + Hash> ReceiveCredit<K> {
         self.free_if_empty();
     }
 
-    /// Immediately grants credit for a payload that will be discarded as it arrives. Otherwise the
-    /// sender would hold it forever. Has no effect on a payload that was passed to [`Self::begin`].
+    /// Immediately grants credit for a payload that will be discarded as it arrives. Without
+    /// credit, the sender would keep the payload queued forever. Has no effect on a payload that
+    /// was passed to [`Self::begin`].
     pub fn let_pass(&mut self, key: K, missing: u64) {
         if missing == 0 {
             return;

@@ -60,7 +60,7 @@ fn up_frames() -> Vec<up::Frame> {
             content_type: "text/plain".into(),
             metadata: [("key".to_owned(), "value".to_owned())].into(),
             error: Some(HandlerError { message: "broken".into() }),
-            // Added after this frame was pinned.
+            // This field was added after the frame was recorded, so it must keep its default.
             details: Bytes::new(),
         })),
         Frame::Chunk(Chunk { tag: 5, data: token("part"), last: true }),
@@ -75,7 +75,7 @@ fn up_frames() -> Vec<up::Frame> {
         Frame::Event(Event {
             name: "door".into(),
             payload: token("open"),
-            // Added after this frame was pinned.
+            // This field was added after the frame was recorded, so it must keep its default.
             content_type: String::new(),
         }),
         Frame::Credentials(Credentials { token: "secret".into() }),
@@ -98,7 +98,7 @@ fn down_frames() -> Vec<down::Frame> {
             device_addrs: vec!["n1:7401".into(), "n2:7401".into()],
             resume_window: duration(),
             credit: true,
-            // Added after this frame was pinned.
+            // This field was added after the frame was recorded, so it must keep its default.
             events: false,
         }),
         Frame::Attached(Attached {
@@ -127,7 +127,7 @@ fn down_frames() -> Vec<down::Frame> {
             metadata: [("key".to_owned(), "value".to_owned())].into(),
             idempotent: true,
             group: "sign".into(),
-            // Added after this frame was pinned.
+            // This field was added after the frame was recorded, so it must keep its default.
             report_start: false,
         })),
         Frame::Chunk(Chunk { tag: 5, data: token("part"), last: true }),

@@ -29,8 +29,8 @@ impl RetryBudget {
         Self { milli: AtomicU32::new(most_milli), most_milli, earns_milli }
     }
 
-    /// Adds one call's share. Avoids the atomic write while the bucket is full, which is the usual
-    /// case.
+    /// Adds the fraction of a token that one call earns. Skips the atomic write while the bucket is
+    /// full, which is the usual case.
     pub fn earn(&self) {
         if self.milli.load(Ordering::Relaxed) < self.most_milli {
             let earned = |milli: u32| Some(milli.saturating_add(self.earns_milli).min(self.most_milli));

@@ -103,7 +103,7 @@ pub(super) fn each_answer(message: &Bytes, mut found: impl FnMut(u64, Answer)) -
 }
 
 /// Decodes the frame `answer`, a slice of `buffer`, ignoring its `more` field. Only the first frame
-/// of a message is expected to have one.
+/// of a message is expected to set `more`.
 fn read_answer(answer: &[u8], buffer: &Bytes, is_first: bool) -> Result<(u64, Answer), DecodeError> {
     read_usual_answer(answer, buffer, is_first).or_else(|Unusual| {
         let InvokeStreamResponse { tag, result, .. } = InvokeStreamResponse::decode(answer)?;
@@ -131,7 +131,7 @@ fn read_usual_answer(answer: &[u8], buffer: &Bytes, is_first: bool) -> Result<(u
             // Skip fields that newer nodes may send.
             _ => continue,
         };
-        // Leave the merging of repeated fields to the generated type.
+        // If the result occurs more than once, fall back to the generated decoder to merge it.
         if end.replace(read).is_some() {
             return Err(Unusual);
         }

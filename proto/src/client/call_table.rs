@@ -30,8 +30,8 @@ pub(super) type End = Result<Bytes, Box<Failed>>;
 #[derive(Debug)]
 pub(super) struct Failed {
     pub(super) error: CallError,
-    /// The call's credit, returned if the node never accepted the call and it can be retried on
-    /// another stream.
+    /// The call's concurrency permit. It is handed back if the node never accepted the call, so
+    /// that the call can be retried on another stream.
     pub(super) kept: Option<Credit>,
 }
 
@@ -43,8 +43,8 @@ pub(super) struct CallId {
     number: u64,
 }
 
-/// A call that has no result yet. It holds its credit until the node responds, even if the caller
-/// has stopped waiting.
+/// A call that has no result yet. It holds its concurrency permit (`credit`) until the node
+/// responds, even if the caller has stopped waiting.
 #[derive(Debug)]
 struct PendingCall {
     number: u64,

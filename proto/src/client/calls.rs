@@ -163,11 +163,12 @@ impl Client {
         loop {
             let (index, node) = self.nodes.next(former);
             let sending = SendTracker::default();
-            // Limit the time spent on an unresponsive node, so that the others can still be tried.
+            // Split the remaining time among the untried nodes, so that an unresponsive node cannot
+            // use all of it.
             let left = terms.deadline.saturating_duration_since(Instant::now());
             let share = (left / untried.max(1)).max(CONNECT_MIN).min(left);
-            // Passing the future by value would store its several kilobytes twice. It is dropped
-            // before the backoff.
+            // Pin the future here, because passing it by value would store its several kilobytes
+            // twice. It is dropped before the backoff.
             let answered =
                 answer(terms.deadline, share, &sending, pin!(attempt(node, sending.clone()))).await;
             let error = match answered {

@@ -44,8 +44,8 @@ pub const ATTEMPTS: u32 = 4;
 /// The maximum number of transparent retries for a call whose connection closed before the node
 /// read it. They do not count against the attempts or the retry budget.
 ///
-/// One covers a connection that reached its maximum age, and the rest are a safety margin. gRFC A6
-/// sets no limit.
+/// One retry is enough when a connection reaches its maximum age; the additional retries are a
+/// safety margin. gRFC A6 sets no limit.
 pub const UNSENT_RETRIES: u32 = 5;
 /// The backoff before the second attempt if the node specifies no delay. It doubles with each
 /// attempt.
@@ -54,7 +54,8 @@ pub const BACKOFF_MIN: Duration = Duration::from_millis(50);
 pub const BACKOFF_MAX: Duration = Duration::from_secs(2);
 /// The capacity of the retry budget in tokens. Retries stop when half of them are used.
 pub const RETRY_TOKENS: u32 = 100;
-/// The thousandths of a token that each successful call earns, so ten calls pay for one retry.
+/// The thousandths of a token that each successful call adds to the retry budget, so ten successes
+/// allow one retry.
 pub const RETRY_EARNS_MILLI: u32 = 100;
 /// The interval between connection attempts to an unreachable node. Calls use the other nodes in
 /// the meantime, if there are any.

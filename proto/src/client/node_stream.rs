@@ -204,7 +204,8 @@ async fn read(mut reader: Reader, mut answers: Streaming<Bytes>) {
     let mut look = pin!(sleep(LATE_CALLS_INTERVAL));
     let why = loop {
         tokio::select! {
-            // Prefer a result that has arrived over a timeout, however late it is read.
+            // Poll for results first, so that a result that has already arrived is never reported
+            // as a timeout.
             biased;
             message = answers.message() => {
                 let read = match message {

@@ -23,7 +23,8 @@ pub(super) struct Node {
     pub(super) calls: InvokeServiceClient<AuthorizedChannel>,
     connector: Connector,
     uri: Uri,
-    /// Set while the node is unreachable: the task that probes it, so that calls do not have to.
+    /// The background task that probes the node while it is unreachable, so that calls can skip it.
+    /// `None` while the node is reachable.
     away: Mutex<Option<JoinSet<()>>>,
 }
 

@@ -100,8 +100,8 @@ impl Access {
         }
     }
 
-    /// Records that the device has attached. If it uses a device key, its tokens include this
-    /// session from then on, which allows the cluster to notify it when the key is revoked.
+    /// Records that the device has attached. If it uses a device key, its later tokens identify
+    /// this session, which lets the cluster report that the key was revoked rather than unknown.
     pub fn attached(&self, cluster_id: &str, epoch: u64, resume_token: &[u8]) {
         let Some(TokenSource::Key(key)) = &self.token_source else { return };
         let (key, cluster_id, resume_token) = (Arc::clone(key), cluster_id.to_owned(), resume_token.to_vec());

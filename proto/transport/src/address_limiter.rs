@@ -68,7 +68,8 @@ impl AddressRefusal {
 #[derive(Debug, Default)]
 struct Table {
     addresses: HashMap<IpAddr, AddressState>,
-    /// The number of entries after the last sweep. The next sweep runs at twice as many.
+    /// The number of entries after the last sweep. The next sweep runs when the table has twice as
+    /// many.
     left: usize,
 }
 

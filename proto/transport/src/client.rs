@@ -84,8 +84,8 @@ impl ReloadSource for ClientFiles {
         Ok(ClientSide { config: Arc::new(config), certificate })
     }
 
-    /// Checks the validity period only on reload, because a device's clock may not be set at
-    /// startup.
+    /// Checks the client certificate's validity period. This is done only on reload, because a
+    /// device's clock may not be set at startup.
     fn check_change(&self, new: &ClientSide) -> Result<(), TlsError> {
         let own = self.identity.as_ref().zip(new.certificate.as_ref());
         own.map_or(Ok(()), |(files, certificate)| files.check_time(certificate, SystemTime::now()))

@@ -31,8 +31,7 @@ const TLS_ALERT: [u8; 2] = [21, 3];
 #[derive(Debug)]
 pub struct ClientConnection {
     connection: Connection,
-    /// The number of preface bytes, already sent, that are still to be skipped when hyper writes
-    /// them.
+    /// The number of preface bytes to drop from hyper's writes, because they were already sent.
     sent: usize,
     /// Bytes received from the server that hyper has not read yet.
     received: Bytes,

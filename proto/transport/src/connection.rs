@@ -323,8 +323,8 @@ impl AsyncWrite for Connection {
 
     fn poll_shutdown(mut self: Pin<&mut Self>, cx: &mut Context<'_>) -> Poll<io::Result<()>> {
         let this = &mut *self;
-        // Check only once: a shutdown may take several polls, and the client may be gone before the
-        // last.
+        // Check for an abuse GOAWAY only on the first poll. A shutdown may take several polls, and
+        // the client may disconnect before it completes.
         if matches!(this.lingering, Lingering::Later) && mem::take(&mut this.goaway).is_for_abuse() {
             metrics::cut(this.listener, "abuse of HTTP/2");
         }

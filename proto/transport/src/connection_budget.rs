@@ -96,7 +96,7 @@ impl ConnectionBudget {
         if shared.identity.get().is_some() {
             return true;
         }
-        // If two first requests race, the loser's permit is dropped.
+        // If two first requests race, only one permit is stored and the other is released.
         limiter.admit(name).map(|permit| shared.identity.set(permit)).is_some()
     }
 

@@ -321,8 +321,8 @@ impl Service<Uri> for Connector {
         let connector = self.clone();
         Box::pin(async move {
             // Connect in a separate task, which is aborted if this future is dropped. A channel
-            // polls its connector only while a request is waiting, so the timeout could otherwise
-            // expire unattended and fail the next request.
+            // polls its connector only while a request is waiting. Without the task, the attempt
+            // would stall between requests, and its timeout would fail the next one.
             let mut dial = JoinSet::new();
             dial.spawn(async move { connector.open(&uri).await });
             let opened = dial.join_next().await.and_then(Result::ok);

@@ -37,9 +37,8 @@ use crate::{
     reloading,
 };
 
-/// The header on an `UNAUTHENTICATED` response that indicates that the device's key was revoked or
-/// replaced, and will never be accepted again. Only sent if the token includes the device's last
-/// session.
+/// A header on `UNAUTHENTICATED` responses. It means that the device's key was revoked or replaced,
+/// and will never be accepted again. Only sent if the token includes the device's last session.
 pub const KEY_REVOKED: &str = "rollcall-key-revoked";
 
 /// Signs the tokens of one device.
@@ -134,8 +133,9 @@ impl DeviceKey {
         Some(value)
     }
 
-    /// Adopts the time of a node that rejected a token, because many devices have no battery-backed
-    /// clock. Returns true if the adjustment is large enough to explain the rejection.
+    /// Sets the clock offset for token timestamps from the time of a node that rejected a token.
+    /// Many devices have no battery-backed clock. Returns true if the adjustment is large enough to
+    /// explain the rejection.
     pub(crate) fn set_clock(&self, node: SystemTime) -> bool {
         let here = SystemTime::now();
         let ahead_s = match node.duration_since(here) {
@@ -153,7 +153,7 @@ impl Pair {
         let PrivateKeyDer::Pkcs8(der) = key(path, &pem)? else {
             return Err(unusable(path, "the key is not in PKCS #8 format"));
         };
-        // Some tools write keys without the public half.
+        // Use the `maybe_unchecked` parser, because some tools omit the public key from the file.
         let pair = Ed25519KeyPair::from_pkcs8_maybe_unchecked(der.secret_pkcs8_der());
         let pair = pair.map_err(|error| unusable(path, format!("not an Ed25519 key: {error}")))?;
         let last_session = LastSession::load(path, pair.public_key().as_ref());

@@ -20,7 +20,8 @@ impl AccessFiles {
             let read = certificates(path, &reloading::read(path).ok()?).ok()?;
             let mut ends =
                 read.iter().filter_map(PeerCertificate::read).map(|certificate| certificate.not_after);
-            // In a chain, the leaf comes first. In a CA bundle, any one valid CA suffices.
+            // A chain expires with its leaf, which comes first. A CA bundle is usable until its
+            // last CA expires.
             let end = if Some(path) == own { ends.next() } else { ends.max() };
             Some((format!("{what}, {},", path.display()), end?))
         });

@@ -1,8 +1,8 @@
 //! A rate-limited queue of new connections that is fair across client addresses.
 //!
-//! Each address has its own FIFO queue (a line), and the lines are served round-robin. When the
-//! queue is full, the longest line loses its newest item. An address with many clients behind it
-//! therefore delays only itself.
+//! Each address has its own FIFO queue in `lines`, and these queues are served round-robin. When
+//! the total capacity is reached, the newest item of the longest queue is evicted. An address with
+//! many clients behind it therefore delays only its own connections.
 //!
 //! The queue performs no I/O and takes the time as an argument.
 
@@ -25,7 +25,7 @@ pub(crate) struct FairQueue<T> {
     capacity: usize,
     /// When the next item may be released.
     due: Instant,
-    /// The items of each address. Empty lines are removed.
+    /// The FIFO queue of each address. Empty queues are removed.
     lines: HashMap<IpAddr, VecDeque<T>>,
     /// The keys of `lines`, in round-robin order.
     order: VecDeque<IpAddr>,
@@ -55,8 +55,8 @@ impl<T> FairQueue<T> {
         (self.waiting > 0).then_some(self.due)
     }
 
-    /// Queues `item`. If the queue is full, evicts and returns the newest item of the longest line,
-    /// which is `item` itself if its own line would be at least as long.
+    /// Queues `item`. At capacity, evicts and returns the newest item of the address with the most
+    /// queued items. That is `item` itself if `address` would have at least as many as any other.
     pub(crate) fn push(&mut self, address: IpAddr, item: T) -> Option<T> {
         let evicted = if self.waiting < self.capacity {
             None

@@ -55,7 +55,8 @@ impl FirstRequestTimeout {
     ) -> Poll<Option<&'static str>> {
         ready!(self.timer.as_mut().poll(cx));
         Poll::Ready(match self.missing {
-            // Checked first, because Sekiro clients start with less than a full preface.
+            // Check for activity first, because a Sekiro client's first message can be shorter than
+            // `PREFACE_BYTES`.
             _ if budget.is_active() => None,
             0 => Some("idle"),
             _ => Some("no greeting"),

@@ -225,7 +225,8 @@ impl AcceptLoop {
         }
     }
 
-    /// Drains the kernel's accept backlog before closing, since those connections would be reset.
+    /// Accepts the connections in the kernel's backlog before the listener closes. They would
+    /// otherwise be reset.
     async fn accept_last(&mut self) {
         let end = Instant::now() + limits::LAST_LET_IN;
         while !self.accepted.is_closed()
@@ -476,7 +477,7 @@ mod tests {
         let options = ListenerOptions { connections_per_second: Some(1), ..ListenerOptions::default() };
         let mut incoming = incoming(listener, "test", options).unwrap();
         let mut clients = Vec::new();
-        // One is admitted immediately, and three seconds' worth are queued.
+        // One connection is admitted immediately, and the queue holds three seconds' worth.
         for _ in 0..5 {
             clients.push(TcpStream::connect(incoming.address()).await.unwrap());
         }

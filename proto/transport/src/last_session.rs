@@ -32,8 +32,8 @@ struct Session {
 }
 
 impl LastSession {
-    /// Loads the session stored next to the key file `path`, if any. Without one, the device only
-    /// misses the notification that its key was revoked.
+    /// Loads the session stored next to the key file `path`, if any. A missing session is not an
+    /// error: it only means that the cluster cannot report the key as revoked.
     pub(crate) fn load(path: &Path, public_key: &[u8]) -> Self {
         let (path, key) = (path.with_extension("session"), URL_SAFE_NO_PAD.encode(public_key));
         let session = fs::read(&path).ok().and_then(|text| Session::read(&text, &key));

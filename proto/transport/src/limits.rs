@@ -28,8 +28,8 @@ pub const CONNECT_TIMEOUT: Duration = Duration::from_secs(5);
 pub const ADDRESS_PAUSE: Duration = Duration::from_millis(250);
 /// The idle time before TCP keepalive probes, which keep NAT mappings alive.
 pub const TCP_KEEPALIVE: Duration = Duration::from_secs(20);
-/// The burst allowance of the per-address rate limit, as a period's worth of connections. All
-/// devices of a site tend to reconnect together.
+/// The burst allowance of the per-address rate limit: an address may open this period's worth of
+/// connections at once, because all devices of a site tend to reconnect together.
 pub const CONNECT_BURST: Duration = Duration::from_secs(10);
 /// How long the rate limit may queue a connection. Clients time out after a few seconds, so a
 /// connection that would wait longer is closed immediately.
@@ -57,7 +57,8 @@ pub const RESPONSE_LIMIT_FACTOR: u64 = 2;
 /// connection. A probe needs one, and a proxy that multiplexes health checks needs several.
 pub const UNAUTHENTICATED_REQUESTS: u32 = 100;
 /// The number of authentication failures after which a connection without any success is throttled,
-/// because each attempt may cost a signature verification. A mistyped token stays below it.
+/// because each attempt may cost a signature verification. High enough that retrying a mistyped
+/// token does not reach it.
 pub const BAD_CREDENTIALS: u32 = 20;
 /// The interval between authentication attempts on a throttled connection.
 pub const BAD_CREDENTIALS_PAUSE: Duration = Duration::from_secs(1);
@@ -78,6 +79,6 @@ pub const LOGGED_REFUSALS_PER_SECOND: u32 = 20;
 pub const OPEN_FILES_PAUSE: Duration = Duration::from_secs(10);
 /// The minimum interval between log lines about rejected certificates of other nodes.
 pub const CERTIFICATE_REFUSALS_PAUSE: Duration = Duration::from_secs(10);
-/// The maximum number of subject alternative names read from a certificate. A node's has only a
-/// few.
+/// The maximum number of subject alternative names read from a certificate. Node certificates have
+/// only a few.
 pub const CERTIFICATE_NAMES: usize = 64;

@@ -29,9 +29,9 @@ pub struct Metric {
 }
 
 impl Metric {
-    /// Describes the metric to the installed recorder. A counter or histogram whose label values
-    /// are all known also gets its series, because Prometheus sees no increase in a series that
-    /// starts at 1.
+    /// Describes the metric to the installed recorder. For a counter or histogram whose label
+    /// values are all known, also creates each series at zero. Prometheus would otherwise miss the
+    /// first increment.
     pub fn register(&self) {
         match self.kind {
             Kind::Gauge => describe_gauge!(self.name, self.help),

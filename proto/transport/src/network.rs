@@ -24,8 +24,8 @@ pub(crate) struct NetworkLoss {
 }
 
 impl Network {
-    /// Breaks all connections without a protocol-level goodbye, although peers see the sockets
-    /// close. New connections fail until [`Self::restore`] is called.
+    /// Breaks all connections without a graceful TLS or HTTP/2 shutdown, although peers see the
+    /// sockets close. New connections fail until [`Self::restore`] is called.
     pub fn lose(&self) {
         self.is_lost.send_replace(true);
     }

@@ -25,8 +25,8 @@ const VERSION_1: &[u8] = b"PROXY ";
 
 /// The networks of the proxies in front of a listener.
 ///
-/// Connections from these networks must start with a PROXY header. No other connection may, because
-/// any client could then spoof its address.
+/// Connections from these networks must start with a PROXY header. The header is not accepted from
+/// other addresses, because any client could then spoof its address.
 #[derive(Debug, Clone)]
 pub struct TrustedProxies {
     networks: Arc<[IpNet]>,
@@ -121,7 +121,7 @@ fn is_begun(bytes: &[u8]) -> Result<(), BadHeader> {
     } else if bytes.len() >= VERSION_1.len() && common(VERSION_1) {
         Err(BadHeader::Version1)
     } else if common(VERSION_1) {
-        // Too short to tell yet.
+        // Too few bytes have arrived to identify the protocol.
         Ok(())
     } else {
         Err(BadHeader::Missing)

@@ -10,7 +10,7 @@ use parking_lot::Mutex;
 
 use crate::limits::LOGGED_REFUSALS_PER_SECOND;
 
-/// The limit is process-wide, like the log itself.
+/// The rate limiter's state. It is process-wide, like the audit log.
 static REFUSALS: LazyLock<Mutex<Refusals>> = LazyLock::new(|| Mutex::new(Refusals::since(Instant::now())));
 
 /// The counters for the current one-second window.

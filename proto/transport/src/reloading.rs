@@ -64,8 +64,8 @@ pub struct Reloading<S: ReloadSource> {
 #[derive(Debug)]
 struct LastRead {
     digest: [u8; 32],
-    /// Invalid contents are reported once but parsed on every check, because a certificate may
-    /// become valid later.
+    /// True if the contents were rejected. They are reported once but parsed again on every check,
+    /// because a certificate may become valid later.
     are_invalid: bool,
 }
 

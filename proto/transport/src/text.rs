@@ -14,7 +14,7 @@ use crate::limits;
 pub fn as_utf8(contents: Vec<u8>) -> Vec<u8> {
     let utf16 = |rest: &[u8], unit: fn([u8; 2]) -> u16| {
         let units: Vec<u16> = rest.chunks_exact(2).map(|pair| unit([pair[0], pair[1]])).collect();
-        // Shells append a one-byte newline regardless of the file's encoding.
+        // Tolerate a trailing one-byte newline, which shells append regardless of the encoding.
         let is_complete = matches!(rest.chunks_exact(2).remainder(), [] | [b'\n']);
         String::from_utf16(&units).ok().filter(|_| is_complete).map(String::into_bytes)
     };

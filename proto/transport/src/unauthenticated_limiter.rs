@@ -22,7 +22,7 @@ pub(crate) struct UnauthenticatedLimiter {
     /// The number of failed authentication attempts.
     wrong: AtomicU32,
     /// True once any attempt has succeeded, which disables throttling. A proxy's connection carries
-    /// many callers, and one that guesses must not lock out the others.
+    /// many callers, and one caller with bad credentials must not lock out the rest.
     is_proven: AtomicBool,
     since: Instant,
     /// When the next throttled attempt is allowed, in milliseconds after `since`.

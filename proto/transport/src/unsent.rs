@@ -16,7 +16,8 @@ pub(crate) fn limit_unsent(_socket: &impl AsFd, _bytes: u32) {
     log(Err(io::ErrorKind::Unsupported.into()));
 }
 
-/// A failure is not fatal: some sandboxes lack the option, and connections work without it.
+/// Logs a failure to set the option. It is not fatal: some sandboxes lack the option, and
+/// connections work without it.
 fn log(result: io::Result<()>) {
     if let Err(error) = result {
         tracing::debug!(%error, "failed to set TCP_NOTSENT_LOWAT on a socket");

@@ -78,8 +78,8 @@ async fn network_loss_resets_connections() {
 
 #[tokio::test]
 async fn all_resolved_addresses_are_tried() {
-    // The first address has a full backlog, like a host that is down. The second accepts and never
-    // responds.
+    // The first address has a full accept backlog, so it behaves like a host that is down. The
+    // second address accepts connections but never responds.
     let dark = TcpSocket::new_v4().unwrap();
     dark.bind("127.0.0.1:0".parse().unwrap()).unwrap();
     let dark = dark.listen(0).unwrap();
