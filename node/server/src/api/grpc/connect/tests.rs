@@ -177,7 +177,7 @@ fn grpc_timeout_has_at_most_eight_digits() {
 #[tokio::test]
 async fn request_message_with_unknown_flags_is_refused() {
     let seen = Seen::default();
-    let router = service(Vec::new(), Status::ok(""), Arc::clone(&seen));
+    let router = service(vec![Vec::new()], Status::ok(""), Arc::clone(&seen));
     let (_, _, body) = ask(router, WATCH, "application/connect+json", frame(codec::END, b"{}")).await;
     let end: Value = serde_json::from_slice(&body[PREFIX_BYTES..]).unwrap();
     assert_eq!(end["error"]["message"], "invalid message flags 0x02");
