@@ -195,14 +195,14 @@ mod tests {
             Ok(ProposalResult::RecordRejected(RecordRefusal::EtagMismatch { current: etag })),
             Err(LeaderError::NotLeader(None)),
             Err(LeaderError::AboveLevel { command: level(2), cluster: level(1) }),
-            Err(LeaderError::Unknown("no answer".to_owned())),
+            Err(LeaderError::Unknown("timed out".to_owned())),
             Err(LeaderError::Stopped("the disk is full".to_owned())),
         ]
     }
 
     #[test]
     fn outcome_stays_unknown_if_leader_may_have_accepted_change() {
-        let given = || Err(LeaderError::Unknown("no answer".to_owned()));
+        let given = || Err(LeaderError::Unknown("timed out".to_owned()));
         for end in every_end() {
             let unknown = Next::Return(Err(AdminError::Unknown));
             assert_eq!(after_all(&set(), &[given(), end.clone()]), unknown, "{end:?}");

@@ -43,7 +43,8 @@ pub enum Failpoint {
     LinksCut,
     /// The wall clock used for log entries is one hour ahead.
     ClockAhead,
-    /// The lease clock runs slow by one ninth, which the lease margin tolerates.
+    /// The clock that times leases loses one second in every nine. The safety margin of a lease
+    /// covers this drift.
     ClockSlow,
     /// The node stops proposing session opens and closes.
     BatchesHeld,
@@ -64,7 +65,7 @@ pub enum Failpoint {
     MarginOff,
     /// Unsafe: a call with an unknown outcome is retried even if it is not idempotent.
     UnknownRetried,
-    /// Unsafe: a call still counts as pending after its caller has gone.
+    /// Unsafe: a call still counts as pending after its caller has stopped waiting for it.
     PendingLeaked,
 }
 
@@ -140,8 +141,8 @@ impl Failpoint {
 /// The environment variable that names the control file, a whitespace-separated list of the
 /// failpoints to enable.
 ///
-/// The node polls the file many times a second, and acknowledges the names that it recognizes by
-/// writing them to the same path with the suffix `.seen`.
+/// The node polls the file every 10 ms, and acknowledges the names that it recognizes by writing
+/// them to the same path with the suffix `.seen`.
 pub const FILE_VARIABLE: &str = "FAULT_INJECTION_FILE";
 
 /// Returns the offset to add to the wall clock.

@@ -13,9 +13,9 @@ pub const BATCH_BYTES: usize = 448 * 1024;
 /// change immediately unless a large batch has just completed.
 pub const BATCH_TICK: Duration = Duration::from_millis(1);
 /// After a batch of at least this many changes, the next batch waits up to [`BATCH_REGROUP`] to
-/// reach the same size. The submitters send their next changes one by one. Without the delay, the
-/// first change would form a batch by itself, and the remaining changes would have to wait for that
-/// batch.
+/// reach the same size. When a batch completes, its submitters send their next changes one by one.
+/// Without the delay, the first change would form a batch by itself, and the remaining changes
+/// would have to wait for that batch.
 pub const BATCH_REGROUP_FROM: usize = 128;
 /// How long to wait for more changes after a large batch.
 pub const BATCH_REGROUP: Duration = Duration::from_millis(1);
@@ -49,8 +49,8 @@ pub const LIST_AHEAD_SHARE: usize = 16;
 /// an idle buffer. Each buffer costs 2 bytes per row, or 5 if ids are longer than 24 bytes, and
 /// twice that while many devices are being created.
 pub const LISTS_AHEAD: usize = 4;
-/// One in this many chunks is sampled to estimate the length and id distribution of a listing. Rows
-/// are placed by hash, so every chunk is an unbiased sample.
+/// One in this many row chunks (see [`ROW_CHUNK`]) is sampled to estimate the length and id
+/// distribution of a listing. Rows are placed by hash, so every chunk is an unbiased sample.
 pub const LIST_SAMPLE: usize = 256;
 /// Maximum size of a group that is listed through the group index. The apply loop is blocked during
 /// the read, which takes about a millisecond at this size. Larger groups are listed by scanning all
@@ -67,8 +67,8 @@ pub const ROW_CHUNK: usize = 127;
 /// in the CPU cache, whereas a single sort of ten million rows would fetch each row from memory ten
 /// times.
 pub const SORTED_CHUNKS: usize = 64;
-/// Number of empty device classes retained for devices that reconnect. Each adds a few nanoseconds
-/// to lookups in its group.
+/// Number of empty device classes (sets of devices with the same profile and holder) retained for
+/// devices that reconnect. Each adds a few nanoseconds to lookups in its groups.
 pub const EMPTY_CLASSES: usize = 256;
 /// Maximum size of a snapshot record. A profile is bounded by [`BATCH_BYTES`], and a node record
 /// holds at most 4,096 refusals of about 20 bytes. A longer record is treated as corrupt before any
@@ -100,8 +100,9 @@ pub const ENROLMENTS: usize = 1_000_000;
 /// Number of shards in a copy-on-write map. A change copies one shard, which for enrolments is at
 /// most 4,000 entries and takes a fraction of a millisecond.
 pub const MAP_SHARDS: usize = 256;
-/// Maximum number of commands per device, including ended ones. Commands are meant to bridge a
-/// device's downtime, not to log every call, and reading this many takes microseconds.
+/// Maximum number of device commands per device, including ended ones. Commands are meant to queue
+/// work while a device is offline, not to log every call. Reading all commands of a device at this
+/// limit takes microseconds.
 ///
 /// This limit and the next two determine which commands the state machine accepts, so they must be
 /// identical in all versions.
@@ -126,35 +127,37 @@ pub const ACCESS_RULES_BYTES: usize = 64 * 1024;
 pub const GROUP_POLICIES: usize = 10_000;
 /// Minimum timeout in a group policy.
 pub const MIN_GROUP_TIMEOUT: Duration = Duration::from_millis(1);
-/// Maximum timeout in a group policy. The nodes' own maximum is usually lower.
+/// Maximum timeout in a group policy. The maximum call timeout in a node's configuration is usually
+/// lower.
 pub const MAX_GROUP_TIMEOUT: Duration = Duration::from_secs(24 * 3_600);
 /// Maximum number of rows per garbage collection entry. Such an entry applies in a fraction of a
 /// millisecond, and uses an eighth of the maximum entry size if all names are 128 bytes long.
 pub const GC_ROWS: usize = 500;
 /// Number of entries that garbage collection writes before yielding to the leader's other tasks.
 pub const GC_ENTRIES: usize = 20;
-/// A garbage collection scan collects up to `1 / GC_FOUND_SHARE` of all rows, or as many as one
-/// round can remove if that is more. Removing any number of rows thus takes a few scans rather than
-/// one per ten thousand rows. The candidates cost 3 bytes per table row.
+/// A garbage collection scan collects up to `1 / GC_FOUND_SHARE` of all rows, or [`GC_ROWS`] times
+/// [`GC_ENTRIES`] rows if that is more. Removing any number of rows thus takes a few scans rather
+/// than one per ten thousand rows. The list of collected rows takes 3 bytes of memory per row in
+/// the table.
 pub const GC_FOUND_SHARE: u64 = 16;
 /// Minimum interval between full scans by the garbage collector.
 pub const GC_SCAN_EVERY: Duration = Duration::from_secs(30);
 /// Maximum size of a sled value. sled stores larger values in blob files that it never fsyncs
 /// (measured: no blob files at 8 KB, some at 20 KB).
 pub const LOG_VALUE_BYTES: usize = 6 * 1024;
-/// Maximum number of entries per log chunk.
+/// Maximum number of entries per log chunk, which is one sled value.
 pub const LOG_CHUNK_ENTRIES: usize = 32;
 /// Size of sled's page cache, whose default is 1 GiB.
 pub const LOG_CACHE_BYTES: u64 = 32 * 1024 * 1024;
 /// Maximum number of appends in flight to the log writer. With two, openraft coalesces writes
-/// (131k/s instead of 84k/s with 1,024 clients).
+/// (measured with 1,024 clients: 131,000 writes/s, compared with 84,000 with one).
 pub const LOG_APPENDS_IN_FLIGHT: usize = 2;
 
 /// Maximum number of votes, truncations and purges queued for the log writer. Further requests wait
 /// for a slot.
 pub const LOG_CONTROLS_QUEUED: usize = 64;
-/// Maximum size of a log entry. Holds a batch of [`BATCH_BYTES`] twice over, and always fits in an
-/// append RPC.
+/// Maximum size of a log entry. At least twice [`BATCH_BYTES`], and small enough that an entry
+/// always fits in an append RPC.
 pub const LOG_ENTRY_BYTES: usize = 1024 * 1024;
 /// Encoding overhead of an entry beyond its command: the log id and length prefixes.
 pub const LOG_ENTRY_HEAD_BYTES: usize = 64;
@@ -176,14 +179,15 @@ pub const LOG_WRITE_BYTES: usize = 2 * 1024 * 1024;
 /// Maximum number of keys deleted per write during a purge or truncation. Readers block during the
 /// write.
 pub const LOG_WRITE_DELETES: usize = 1_024;
-/// Number of purged keys deleted with each flush. A flush that adds many keys deletes twice as many
-/// as it adds, if that is more. Deletion thus outpaces new entries, needs no fsync of its own, and
-/// delays appends by a few milliseconds at most.
+/// Number of purged keys deleted with each flush, or twice the number of keys that the flush adds
+/// if that is larger. Deletion thus outpaces new entries, needs no fsync of its own, and delays
+/// appends by a few milliseconds at most.
 pub const LOG_SWEEP_KEYS: usize = LOG_SYNC_BYTES / LOG_REMOVAL_BYTES;
 /// Maximum entry bytes returned by one log read, unless a single entry is larger. Keeps an append
 /// RPC below 2 MiB.
 pub const LOG_READ_BYTES: usize = 1024 * 1024;
-/// Entry bytes between two of the marks that are used to estimate the log's size.
+/// Entry bytes between two size marks. A mark records the cumulative size of the log at an index,
+/// and is used to estimate the size of a range of entries.
 pub const LOG_SIZE_STEP_BYTES: u64 = 1024 * 1024;
 /// Maximum number of size marks, at 16 bytes each. A typical log needs fewer; for a larger log the
 /// estimate becomes coarser.
@@ -191,8 +195,8 @@ pub const LOG_SIZE_MARKS: usize = 1_024;
 /// Size of the cache of decoded entries awaiting apply and replication: about fifty batches of
 /// [`BATCH_CHANGES`].
 pub const LOG_RECENT_BYTES: usize = 16 * 1024 * 1024;
-/// Interval at which the watermark of the last acknowledged entry is persisted. An idle log stores
-/// the committed index at the same interval.
+/// Interval at which the log's watermark, the file that records its last acknowledged write, is
+/// synced. An idle log stores the committed index at the same interval.
 pub const LOG_MARK_INTERVAL: Duration = Duration::from_secs(1);
 /// How long opening the log waits for the threads of a log that this process has just closed to
 /// exit.
@@ -212,8 +216,8 @@ pub const BACKUP_RETRY: Duration = Duration::from_millis(100);
 /// The gap between the last log index of a backup and the first index of the restored cluster. It
 /// keeps the new indexes above those of the old cluster even if the old cluster keeps running.
 pub const INDEX_LEAP: u64 = 1 << 32;
-/// The corresponding gap for epochs, which embed the index. After 500 restores, epochs are still
-/// below 2^53, the largest integer that every JSON parser represents exactly.
+/// The equivalent of [`INDEX_LEAP`] for epochs, which embed the log index. After 500 restores,
+/// epochs are still below 2^53, the largest integer that every JSON parser represents exactly.
 pub const EPOCH_LEAP: u64 = INDEX_LEAP << EPOCH_POSITION_BITS;
 /// Maximum size of the identity file.
 pub const IDENTITY_BYTES: u64 = 1024 * 1024;
@@ -222,8 +226,8 @@ pub const IDENTITY_BYTES: u64 = 1024 * 1024;
 pub const LEASE_TTL: Duration = Duration::from_secs(4);
 /// Interval between a node's heartbeats to the leader.
 pub const LEASE_HEARTBEAT: Duration = Duration::from_millis(1_000);
-/// If the leader's lease ticks are further apart than this, it renews all leases, because its
-/// machine may have been suspended.
+/// If more than this time passes between two of the leader's checks for lapsed leases (see
+/// [`LEASE_TICK`]), it renews all leases, because its machine may have been suspended.
 pub const LEASE_TICK_LATE: Duration = Duration::from_millis(500);
 /// A node stops using its lease this long before it expires.
 pub const LEASE_MARGIN: Duration = Duration::from_millis(500);
@@ -272,8 +276,8 @@ pub const RAFT_HEARTBEAT: Duration = Duration::from_millis(100);
 /// Minimum election timeout.
 ///
 /// openraft adds the timeout to the leader lease, which lasts [`RAFT_ELECTION_MAX`], so a follower
-/// campaigns after 1.05 to 1.3 s of silence. That is longer than ten appends on a slow disk, yet
-/// device connects stall for at most 1.5 s when a leader fails.
+/// starts an election after 1.05 to 1.3 s without a message from the leader. That is longer than
+/// ten appends on a slow disk, yet device connects stall for at most 1.5 s when a leader fails.
 pub const RAFT_ELECTION_MIN: Duration = Duration::from_millis(400);
 /// Maximum election timeout.
 pub const RAFT_ELECTION_MAX: Duration = Duration::from_millis(650);
@@ -333,7 +337,8 @@ pub const HAND_OVER_TIMEOUT: Duration = Duration::from_secs(3);
 /// Interval at which a leadership transfer is requested again until a new leader emerges. Allows
 /// for a few round trips and vote writes.
 pub const HAND_OVER_RETRY: Duration = Duration::from_millis(100);
-/// Interval at which a restarted node repeats the rollback check with its peers.
+/// Interval at which a restarted node asks its peers again to confirm that its disk was not rolled
+/// back to an older state.
 pub const ROLLBACK_CHECK_EVERY: Duration = Duration::from_millis(200);
 
 const _: () = assert!(RAFT_HEARTBEAT.as_millis() * 4 <= RAFT_ELECTION_MIN.as_millis());

@@ -63,8 +63,9 @@ pub struct RegistryConfig {
     pub voters: usize,
     /// Whether this node is excluded from automatic promotion. An operator can still promote it.
     pub never_votes: bool,
-    /// Whether the data directory may be lost when the node stops. Such a node replaces a voter of
-    /// the same name that is down, without an operator removing that voter first.
+    /// Whether the data directory may be lost when the node stops. If set, a joining node
+    /// automatically replaces a voter that has the same name and is down. Otherwise an operator
+    /// must remove that voter first.
     pub ephemeral: bool,
     /// How long a learner may be down before it is removed; zero disables removal. Also how long a
     /// learner must be up before it may replace a voter to balance zones. The leader's value

@@ -14,7 +14,7 @@ use rollcall_proto::{FILE_DESCRIPTOR_SET, storage as proto};
 use rollcall_registry::{codec::command_from_proto, commands::Command, model::feature_level::FeatureLevel};
 
 const PACKAGE: &str = ".rollcall.storage.v1";
-/// An alternative encoding of `batch` that the registry selects itself.
+/// Excluded from generation, because it is only an alternative encoding of the `batch` command.
 const PACKED_BATCH: &str = "packed_batch";
 
 static DESCRIPTORS: LazyLock<Descriptors> = LazyLock::new(Descriptors::read);
@@ -139,12 +139,14 @@ impl Writer {
         bytes.extend(content);
     }
 
-    /// Never 0, which means absent. Often small, so that commands refer to the same nodes.
+    /// Generates a non-zero number, because 0 means absent. Most numbers are small, so that
+    /// commands refer to the same nodes.
     fn number(&mut self) -> u64 {
         if self.rng.random_ratio(3, 4) { self.rng.random_range(1..5) } else { self.rng.random() }
     }
 
-    /// Strings in a repeated field are generated in sorted order, as the registry writes them.
+    /// Generates a string whose first letter is determined by `item`, so that the strings of a
+    /// repeated field are sorted, as the registry writes them.
     fn text(&mut self, item: u8) -> String {
         let rest: String =
             (0..*[0, 0, 12].choose(&mut self.rng).unwrap()).map(|_| self.rng.random::<char>()).collect();

@@ -25,7 +25,8 @@ use rollcall_registry::{
 
 use crate::child_process;
 
-/// The environment variable that passes the number of waves to the child process.
+/// The environment variable that passes the number of waves (see `Churn::wave`) to the child
+/// process.
 const WAVES: &str = "ROLLCALL_TEST_WAVES";
 const PER_WAVE: u64 = 10_000;
 const PER_ENTRY: u64 = 500;
@@ -69,7 +70,7 @@ impl Churn {
         self.apply(Command::Batch(Batch { node, incarnation, number, changes, at: UnixMillis(at) }))
     }
 
-    /// Attaches and disconnects new devices, then expires their records an hour later.
+    /// Runs one wave: attaches and disconnects `PER_WAVE` new devices, then expires their records.
     fn wave(&mut self, wave: u64) {
         let ids: Vec<DeviceKey> =
             (0..PER_WAVE).map(|number| DeviceKey::new("", &format!("phone-{wave:08}-{number:08}"))).collect();
@@ -146,7 +147,7 @@ fn child_plays_waves() {
     let grown = resident_bytes().saturating_sub(after_one);
     invariants::check(&churn.state).unwrap();
     assert!(churn.snapshot().len() <= empty + 16, "the snapshot has grown from {empty} bytes");
-    assert!(grown < 8 << 20, "{grown} bytes are still held after {waves} waves");
+    assert!(grown < 8 << 20, "resident memory grew by {grown} bytes after {waves} waves");
 }
 
 #[test]

@@ -165,8 +165,8 @@ fn batched_lookups_do_not_starve_writer() {
     readers.into_iter().for_each(|reader| reader.join().unwrap());
 }
 
-/// Returns the entry at `index`, which opens the device with that number and optionally closes the
-/// oldest session.
+/// Returns the entry at `index`, which opens a session for the device `d<index>` and, if `close` is
+/// set, closes the oldest session.
 fn swap(index: u64, close: bool) -> Command {
     let Command::Batch(mut batch) = open(index) else { panic!("expected a batch command") };
     batch.changes[0].device = DeviceKey::new("", &format!("d{index}"));
@@ -197,7 +197,8 @@ fn look(view: &RegistryView, group: Option<&str>, done: &AtomicBool) -> usize {
     looks
 }
 
-/// Opens the device with a capacity equal to the entry's index.
+/// Returns the entry at `index`, which opens a session for the device `d` with a capacity equal to
+/// `index`.
 fn open(index: u64) -> Command {
     let profile = Profile::new(["sign"], [("site", "hz1")], ["echo"], index as u32);
     let open = OpenSession {

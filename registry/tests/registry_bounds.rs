@@ -13,7 +13,7 @@ use rollcall_registry::{
 use crate::cluster::{Node, NodeSetup, device, folder_bytes, open_session, setups, start, wait_until};
 
 const MIB: u64 = 1024 * 1024;
-/// The log size estimate can be off by one step at each end.
+/// The tolerance for the estimated log size, which can be off by 1 MiB at each end of the log.
 const MARKS: u64 = 2 * MIB;
 /// Extra bytes that sled may use for the same contents, because it allocates whole segments and
 /// never releases them.

@@ -1,5 +1,5 @@
-//! Tests that a node rejects another node's data directory, or an empty one if the cluster already
-//! has its name.
+//! Tests that a node refuses to start with another node's data directory, and cannot rejoin with an
+//! empty directory while the cluster still has a member with its name.
 
 use rollcall_registry::{
     StartError,

@@ -11,8 +11,8 @@ use crate::{
     small_disk::SmallDisk,
 };
 
-/// Creates a record or opens a session. The error is `true` if the change is known not to have been
-/// applied.
+/// Creates a record or opens a session. Returns `Err(true)` if the change is known not to have been
+/// applied, and `Err(false)` if its outcome is unknown.
 async fn change(node: &Node, number: usize, name: &str) -> Result<(), bool> {
     if number.is_multiple_of(2) {
         let put = PutDevice {

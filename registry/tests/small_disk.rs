@@ -18,7 +18,7 @@ impl SmallDisk {
             .output();
         let is_mounted = mount.is_ok_and(|output| output.status.success());
         if !is_mounted {
-            report_not_run("no small file system can be mounted");
+            report_not_run("failed to mount a tmpfs");
         }
         is_mounted.then_some(Self(folder))
     }

@@ -46,8 +46,8 @@ async fn write_until_killed(folder: &Path) {
             log.purge(upto).await.unwrap();
         }
         if round.is_multiple_of(50) {
-            // The vote completes after all pending appends, so they are reported before the
-            // truncation.
+            // `save_vote` completes after all pending appends, which ensures that their
+            // acknowledgements are reported before the truncation.
             log.save_vote(log.vote().unwrap()).await.unwrap();
             report("truncating", last - 40);
             log.truncate_after(Some(entry(last - 40).log_id)).await.unwrap();

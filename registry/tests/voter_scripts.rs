@@ -69,7 +69,7 @@ impl Cluster {
                 return written;
             }
         }
-        written + "it never ends\n"
+        written + "voter selection did not converge\n"
     }
 
     /// Returns the learner that the leader promotes once all learners have been ready for long

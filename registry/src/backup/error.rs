@@ -70,7 +70,7 @@ pub enum Corruption {
     /// The file does not start with the magic bytes.
     #[error("it does not start with a backup header")]
     NoBackup,
-    /// The sealed record that contains the manifest is invalid.
+    /// The checksummed frame that contains the manifest is invalid.
     #[error("invalid header: {0}")]
     Head(String),
     #[error("invalid manifest: {0}")]

@@ -1,5 +1,5 @@
-//! The backup file format: 8 magic bytes, the manifest as a sealed record, then the body, which is
-//! a sequence of length-delimited snapshot records.
+//! The backup file format: 8 magic bytes, the manifest as a sealed record (a checksummed frame, see
+//! `storage/seal.rs`), then the body, which is a sequence of length-delimited snapshot records.
 
 use std::{
     fs::File,

@@ -109,8 +109,8 @@ impl SourceCluster<'_> {
         let former = scan.cluster.as_ref();
         let next = former.map_or(0, |cluster| cluster.next_node.0);
         let node = next.max(scan.highest_node.saturating_add(1)).max(1);
-        // Start from the next entry's first epoch, which is above every epoch that the old cluster
-        // had assigned as of the last entry.
+        // Epochs increase with the log index, so the first epoch of the entry after `last_log_id`
+        // is an upper bound on all epochs that the old cluster had assigned by then.
         let base = former.map_or(0, |cluster| cluster.epoch_base);
         let given = Epoch::new(base, LogIndex(self.last_log_id.index.saturating_add(1)), 0);
         let highest = given.0.max(scan.highest_epoch);

@@ -1,7 +1,7 @@
 //! Rewrites the snapshot records of one cluster for use by a new cluster.
 //!
 //! Indexes, epochs and node ids start above anything that the old cluster assigned, so a value
-//! remembered by a caller or device never appears newer than the new cluster's state.
+//! stored by a caller or device never appears newer than the new cluster's state.
 
 use std::io::{BufRead, Write};
 

@@ -52,8 +52,8 @@ pub struct Batcher {
     at: UnixMillis,
     queue: VecDeque<(SessionChange, Submitter)>,
     in_flight: Option<InFlight>,
-    /// Set after a large batch. Its submitters are likely to send further changes soon, and a short
-    /// delay keeps those in a single batch.
+    /// Set after a large batch to delay the next one briefly. The submitters of the large batch are
+    /// likely to send further changes soon, and the delay collects those into a single batch.
     regroup: Option<Regroup>,
     /// A lower bound on all submitters' deadlines. Avoids scanning thousands of deadlines on every
     /// poll.
@@ -64,7 +64,7 @@ pub struct Batcher {
 #[derive(Debug)]
 struct Regroup {
     changes: usize,
-    /// Set by the first poll.
+    /// When the delay ends. Set by the first call to [`Batcher::poll`].
     until: Option<BootInstant>,
 }
 

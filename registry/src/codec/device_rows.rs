@@ -56,8 +56,8 @@ pub(crate) struct DeviceRow {
 pub(crate) fn device_from_proto(record: proto::DeviceRecord) -> DeviceRow {
     let holder = (NodeId(record.node_id), Incarnation(record.incarnation));
     let away_since = UnixMillis(record.away_since_unix_ms);
-    // A disabled record is administrator-owned even without an assignment. Versions that predate
-    // assignments could write such records.
+    // A disabled record is administrator-owned even without an assignment (an administrator's
+    // overrides of groups and labels). Versions that predate assignments could write such records.
     let registered = record.assignment.is_some() || record.disabled;
     let owner = if registered {
         let assignment = record.assignment.unwrap_or_default();

@@ -21,8 +21,8 @@ use crate::{
     },
 };
 
-/// Assigns an id to a joining node. A known name keeps its id, provided that the storage id
-/// matches.
+/// Assigns an id to a joining node. If a member with this name already exists, its id is returned
+/// instead, provided that the storage id matches.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct AdmitNode {
     /// The node's name, which is stable across restarts.

@@ -32,7 +32,7 @@ pub struct NodeUp {
     pub storage: StorageId,
     /// The number of times that the node has started.
     pub boot: BootCounter,
-    /// The number of registrations since this start.
+    /// The number of times that the node has registered since its process started.
     pub registration: RegistrationCounter,
     pub addresses: Addresses,
     /// The Rollcall version that the node runs.

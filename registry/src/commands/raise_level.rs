@@ -53,8 +53,8 @@ impl LogCommand for RaiseLevel {
     /// member may be running an older version.
     ///
     /// The members' reported levels are deliberately not checked again. A version that predates
-    /// feature levels may have dropped them from a snapshot, and replicas would then disagree about
-    /// the cluster's level.
+    /// feature levels may have dropped the reported levels from a snapshot, and replicas would then
+    /// disagree about the cluster's level.
     fn apply(&self, state: &mut State, _index: LogIndex) -> Result<Applied, CommandRefusal> {
         if self.level <= state.founded()?.feature_level {
             return Ok(Applied::default());

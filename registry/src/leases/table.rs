@@ -10,9 +10,9 @@ use crate::{
 
 /// The leases granted by the leader. Empty on other nodes.
 ///
-/// After an election or a late tick, the leader may have missed heartbeats, so it grants a fresh
-/// lease to every node that is up. Erring on the long side is safe: it only delays the detection of
-/// a dead node.
+/// After an election, or a gap of more than [`LEASE_TICK_LATE`] between calls to [`Self::tick`],
+/// the leader may have missed heartbeats, so it grants a fresh lease to every node that is up.
+/// Extending a lease is safe, because it only delays the detection of a dead node.
 #[derive(Debug, Default)]
 pub struct LeaseTable {
     granted: BTreeMap<NodeId, Lease>,
@@ -20,7 +20,7 @@ pub struct LeaseTable {
     /// their `NodeDown` may be committed at any time.
     lapsed: BTreeMap<NodeId, Incarnation>,
     last_tick: Option<BootInstant>,
-    /// The time of the last tick or pause.
+    /// The time of the last call to [`Self::tick`] or [`Self::pause`].
     last_call: Option<BootInstant>,
     /// No lease is granted before this time. Set when the machine resumes from a suspend, because
     /// the last quorum acknowledgement may be from before the suspend.

@@ -1,4 +1,5 @@
-//! Decides whether a node without a cluster should join one, found one or wait. Free of I/O.
+//! Decides whether a node without a cluster should join an existing cluster, found (create) a new
+//! one, or wait. Free of I/O.
 //!
 //! The node polls every address in its join list. If any peer belongs to a cluster, the node joins
 //! it. Otherwise, once the expected number of nodes respond, the node with the lowest name proposes

@@ -46,9 +46,9 @@ pub(crate) fn caught_up(matched: Option<u64>, last_log: u64) -> bool {
 #[derive(Debug, Default)]
 pub struct PromotionTracker {
     fit_since: BTreeMap<NodeId, BootInstant>,
-    /// When each incarnation was first observed. An ended incarnation never restarts. An
-    /// incarnation that is up now has therefore been up since this time, even if this node did not
-    /// observe it continuously.
+    /// When each incarnation was first observed. An incarnation cannot resume after it has ended,
+    /// so one that is up now has been up since that time, even if this node did not observe it
+    /// continuously.
     seen_since: BTreeMap<(NodeId, Incarnation), BootInstant>,
 }
 

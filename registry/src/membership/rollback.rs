@@ -10,8 +10,9 @@
 //!
 //! - a leader's own disk that is rolled back within one run of its process while the cluster elects
 //!   a new leader;
-//! - lost votes from elections that nobody won;
-//! - a rollback to a copy that is at least as recent as what the queried voters know.
+//! - lost votes from elections that no candidate won;
+//! - a rollback to a copy that is at least as recent as the state that the queried voters have
+//!   recorded for the node.
 
 use std::fmt;
 

@@ -2,8 +2,8 @@
 //! Runs on the leader and performs no I/O.
 //!
 //! A voter is exchanged for a learner whose zone has at least two fewer voters. Every exchange
-//! strictly improves the balance, so the process terminates and never reverses an exchange. In the
-//! final state, no other choice of voters has a lower maximum per zone.
+//! strictly improves the balance, so the process terminates and never reverses an exchange. When it
+//! ends, the largest number of voters in any one zone is as low as possible.
 
 use compact_str::CompactString;
 

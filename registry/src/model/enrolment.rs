@@ -62,7 +62,8 @@ impl EnrolmentToken {
     /// current enrolment, if any.
     ///
     /// Replacing an existing key requires a token that names the device exactly and is not older
-    /// than the key. The issuer of an older token could not have known who owns the device now.
+    /// than the key. An older token was issued before the current key was registered, so it cannot
+    /// have been meant to replace that key.
     pub fn admits(&self, device: &DeviceKey, bound: Option<&Enrolment>, at: UnixMillis) -> bool {
         let is_for_device = match self.device.strip_suffix('*') {
             Some(prefix) => device.device.starts_with(prefix) && bound.is_none(),

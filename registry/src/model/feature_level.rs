@@ -29,8 +29,8 @@ impl FeatureLevel {
     pub const DEVICE_COMMANDS: Self = Self(5);
     /// Node zones.
     pub const ZONES: Self = Self(6);
-    /// Namespace quotas, and those fields of policies and device commands that level 6 nodes would
-    /// ignore.
+    /// Namespace quotas, and additional fields in group policies and device commands, which a level
+    /// 6 node would ignore.
     pub const QUOTAS: Self = Self(7);
     /// The newest level that this version supports.
     pub const NEWEST: Self = Self::QUOTAS;

@@ -97,8 +97,8 @@ impl DeviceCommandId {
     /// Derives the offset of a cluster's command ids from 48 bits of its random id.
     ///
     /// Agents deduplicate commands by id, so a newly founded cluster must not repeat the ids of its
-    /// predecessor. The sum stays below 2^53, the largest integer that every JSON parser represents
-    /// exactly.
+    /// predecessor. An id with this offset added stays below 2^53, the largest integer that every
+    /// JSON parser represents exactly.
     pub(crate) fn base_of(cluster: ClusterId) -> u64 {
         (cluster.0 % (1 << 48)) as u64
     }

@@ -17,7 +17,7 @@ pub struct Addresses {
 }
 
 /// The minimum Raft state that a node's disk must contain, because a leader has relied on it. A
-/// disk with less has been rolled back.
+/// disk with a lower term or a shorter log has been rolled back.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
 pub struct LogFloor {
     /// The minimum term of the node's vote.

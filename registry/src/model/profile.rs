@@ -86,8 +86,8 @@ impl Profile {
         self.groups.binary_search_by(|probe| probe.as_str().cmp(group)).is_ok()
     }
 
-    /// Returns whether the device matches all of `labels`. A key of the form `!key` matches if the
-    /// device does not have that value for `key`.
+    /// Returns whether the device matches all of `labels`. A leading `!` negates a label:
+    /// `("!key", value)` matches if the device does not have the label `key=value`.
     pub fn carries<'a>(&self, labels: impl IntoIterator<Item = (&'a str, &'a str)>) -> bool {
         labels.into_iter().all(|(key, value)| {
             self.has_label(key, value) || key.strip_prefix('!').is_some_and(|key| !self.has_label(key, value))

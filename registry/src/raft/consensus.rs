@@ -346,7 +346,8 @@ fn config() -> Result<Config, openraft::ConfigError> {
         // A leader without a quorum periodically suspends its heartbeats. Otherwise the followers
         // that it still reaches would refuse to vote for a new leader.
         quorum_loss_probe_interval: Some(millis(RAFT_QUIET)),
-        // Elections are enabled once the rollback check has passed.
+        // Elections are enabled once peers have confirmed that this node's disk was not rolled
+        // back.
         enable_elect: false,
         // A restarted leader must win a new election, because a leader replicates entries before
         // they reach its own disk. If it crashed and resumed leadership in the same term, it would

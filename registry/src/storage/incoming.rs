@@ -1,9 +1,9 @@
 //! Crash-safe replacement of a data directory's contents, used by restore and recovery.
 //!
 //! The new contents are built in `incoming.tmp/`. Renaming that to `incoming-<cluster>/` is the
-//! commit point. Each part is then moved into the data directory, and the part that it replaces to
-//! `before-<cluster>/`. After a crash, the next process that opens the directory completes the
-//! moves.
+//! commit point. Then, for each entry in `PARTS`, the old file or directory is moved to
+//! `before-<cluster>/` and the new one is moved into its place. After a crash, the next process
+//! that opens the directory completes the moves.
 
 use std::{
     fs, io,

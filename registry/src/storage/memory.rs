@@ -361,7 +361,7 @@ mod tests {
         let log = MemoryLog::open(&disk);
         let (sender, answer) = std::sync::mpsc::channel();
         log.append(vec![entry(0)], Box::new(move |result| sender.send(result).unwrap())).await.unwrap();
-        log.fail(StorageError::Engine("as told".to_owned()));
+        log.fail(StorageError::Engine("injected failure".to_owned()));
         assert!(matches!(answer.recv().unwrap(), Err(StorageError::Poisoned(_))));
         assert!(log.read(0..1, 1).await.is_err());
         assert!(matches!(log.poisoned().await, StorageError::Engine(_)));

@@ -1,7 +1,7 @@
 //! Batched device lookups.
 //!
-//! A single lookup stalls on memory twice, for its tag and for its row. Prefetching a batch
-//! overlaps those cache misses.
+//! A single lookup can miss the CPU cache twice: once on the hash tag in the slot index, and once
+//! on the row. Prefetching a batch overlaps those cache misses.
 
 use std::{array::from_fn, hint::black_box};
 

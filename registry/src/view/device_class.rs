@@ -1,4 +1,4 @@
-//! Device classes, which store once the attributes that many devices have in common.
+//! Device classes, which deduplicate the attributes that many devices have in common.
 //!
 //! A class contains the devices that have the same namespace, profile, assignment and holder. A row
 //! needs only one pointer for all of these, and a group lookup reads the classes' counts instead of
@@ -22,7 +22,7 @@ use crate::model::{profile::Profile, record::Assignment};
 /// The devices that share a namespace, profile, assignment and holder. These attributes are
 /// immutable: a device whose profile or holder changes moves to another class.
 ///
-/// The first cache line holds everything that a device lookup reads, and no field that is written.
+/// The first cache line holds all fields that a device lookup reads, and no mutable field.
 #[derive(Debug)]
 #[repr(C, align(64))]
 pub(crate) struct DeviceClass {

@@ -82,7 +82,8 @@ impl RegistryView {
             if listed.is_long(&chunks, &rest, limit) {
                 drop(chunks);
                 // Start the read-ahead at `rest` rather than at the end of the page, because the
-                // caller may truncate the page to fit a message.
+                // caller may truncate the page to fit a message size limit and resume from an
+                // earlier id.
                 listed.ahead_of(&rest);
             }
             page
@@ -317,7 +318,8 @@ mod tests {
             let Some(last) = found.last() else { return (pages, ahead) };
             let number: usize = last.parse().unwrap();
             if number < 2 * DEVICES - 100 {
-                // Create one device after the page and one before its end, and remove another.
+                // Create one device after the last id of the page and one before it, and delete a
+                // device from the next page.
                 rows.create(number + 7);
                 rows.create(number.saturating_sub(9) | 1);
                 rows.delete(number + 12 + number % 2);

@@ -19,8 +19,8 @@ impl ExpiredRows {
 }
 
 impl RegistryView {
-    /// Finds up to `limit` expired records and up to `limit` dead sessions. If `cutoff` is `None`,
-    /// no record is expired.
+    /// Finds up to `limit` expired records and up to `limit` sessions whose holder is down. If
+    /// `cutoff` is `None`, no record is expired.
     ///
     /// Scans all rows without a lock, which takes about 10 ms per million, so call this on a
     /// blocking thread.

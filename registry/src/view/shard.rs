@@ -51,8 +51,8 @@ pub(super) struct Shard {
 impl Shard {
     /// Returns a device's slot and row.
     pub(super) fn find(&self, hash: u64, namespace: &str, device: &str) -> Option<(u32, &Row)> {
-        // Prefetch the most likely row while the tags are being loaded. Loading them in sequence is
-        // 20% slower.
+        // Prefetch the most likely row while the slot index loads its hash tags. Loading the tags
+        // first and the row afterwards is 20% slower.
         black_box(self.row(self.index.likely_slot(hash)).is_some());
         let is_it = |slot| self.row(slot).is_some_and(|row| row.is_of(namespace, device));
         let slot = self.index.find(hash, is_it)?;

@@ -4,8 +4,8 @@
 //! separately. Slots are probed linearly in groups of 16, whose tags are compared together.
 //!
 //! With a million rows, lookup time is dominated by cache misses. The tags are small enough to stay
-//! in the cache, so a lookup only misses on the row itself. An index of four bytes per row would
-//! add a second miss.
+//! in the cache, so the only cache miss of a lookup is on the row itself. An index of four bytes
+//! per row would add a second miss.
 
 /// The number of slots whose tags are compared together.
 const GROUP: usize = 16;

@@ -116,7 +116,8 @@ fn config(setup: &NodeSetup, join: &[NodeSetup], expect: usize) -> RegistryConfi
     }
 }
 
-/// Starts a registry once its predecessor in this process has released the data directory.
+/// Starts a registry, retrying until the previous instance in this process has released the data
+/// directory.
 async fn start_when_free(config: RegistryConfig) -> Result<Registry, StartError> {
     let started = async {
         loop {

@@ -6,7 +6,7 @@ use rollcall_testkit::proxy::{Proxy, ProxyMode};
 
 use super::NodeSetup;
 
-/// About ten small entries per second, with their responses.
+/// Limits throughput to about ten small Raft entries per second, including their responses.
 const SLOW: ProxyMode = ProxyMode::Throttle { bytes: 100, interval: Duration::from_millis(50) };
 
 pub(crate) struct SlowProxy(Proxy);

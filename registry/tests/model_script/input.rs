@@ -67,7 +67,8 @@ impl<'a> Line<'a> {
         Arc::new(Profile::new(groups, self.labels(), actions, self.number("capacity", 1)))
     }
 
-    /// `group=` or `label=` without a value clears the assignment.
+    /// Parses a `PutDevice`. `group=` or `label=` without a value clears the assigned groups or
+    /// labels.
     pub(crate) fn put(self, expect: Expect) -> Command {
         let given = |key| self.all(key).next().is_some();
         let groups = || canonical_names(self.all("group").filter(|group| !group.is_empty()));
@@ -82,7 +83,8 @@ impl<'a> Line<'a> {
         })
     }
 
-    /// `group=` lists the authorized groups, and `change` is the following line.
+    /// Parses a `ChangeDeviceInGroups`. `group=` lists the authorized groups, and `change` is the
+    /// following line.
     pub(crate) fn in_groups(self, change: Line<'_>, base: u64) -> Command {
         let device = device(change.word(1));
         let change = match (change.word(0), change.put(change.expect()), change.invite()) {
@@ -112,16 +114,16 @@ impl<'a> Line<'a> {
         Command::SetPolicy(SetPolicy { registration, record_ttl })
     }
 
-    /// `if=` is the expected etag or `new`, `etag=` is the new etag, and `text=` contains the
-    /// rules.
+    /// Parses a `SetAccessRules`. `if=` is the expected etag, and the word `new` requires that no
+    /// rules exist. `etag=` is the new etag, and `text=` contains the rules.
     pub(crate) fn access_rules(self) -> Command {
         let expect = if self.words().any(|word| word == "new") { Expect::NoRecord } else { self.expect() };
         let text = self.all("text").next().unwrap_or_default().into();
         Command::SetAccessRules(SetAccessRules { expect, new_etag: Etag(self.number("etag", 0)), text })
     }
 
-    /// Takes a device id or prefix. `token=` and `until=` are numbers, and `t=` is the current
-    /// time.
+    /// Parses an `InviteDevice` for a device id or prefix. `token=` and `until=` are numbers, and
+    /// `t=` is the current time.
     pub(crate) fn invite(self) -> Command {
         let DeviceKey { namespace, device } = device(self.word(1));
         let groups = self.all("group").map(Into::into).collect();
@@ -130,7 +132,7 @@ impl<'a> Line<'a> {
         Command::InviteDevice(InviteDevice { token: self.token(), invitation, at: self.clock() })
     }
 
-    /// Takes a device id. `token=` and `key=` are numbers.
+    /// Parses an `EnrolDevice` for a device id. `token=` and `key=` are numbers.
     pub(crate) fn enrol(self) -> Command {
         Command::EnrolDevice(EnrolDevice {
             token: self.token(),
@@ -140,7 +142,7 @@ impl<'a> Line<'a> {
         })
     }
 
-    /// Takes a device id or `token=`.
+    /// Parses a `RevokeEnrolment` for a device id or for `token=`.
     pub(crate) fn revoke(self) -> Command {
         Command::RevokeEnrolment(match self.words().nth(1) {
             Some(name) => RevokeEnrolment::Device(device(name)),
@@ -156,7 +158,7 @@ impl<'a> Line<'a> {
         UnixMillis(self.number("t", 0))
     }
 
-    /// `default=` and `max=` are in milliseconds.
+    /// Parses a `SetGroupPolicy`. The timeouts `default=` and `max=` are in milliseconds.
     pub(crate) fn group_policy(self) -> Command {
         let timeout = |key| self.all(key).next().map(|ms| Duration::from_millis(ms.parse().unwrap()));
         let policy = GroupPolicy::with_timeouts(timeout("default"), timeout("max"));
@@ -169,7 +171,7 @@ impl<'a> Line<'a> {
         })
     }
 
-    /// Parses a row, which is indented below its sweep.
+    /// Parses a device and epoch from an indented line below a `sweep` input.
     pub(crate) fn swept(self, base: u64) -> (DeviceKey, Epoch) {
         (device(self.word(0)), epoch(base, self.word(1)))
     }

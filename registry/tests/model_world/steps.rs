@@ -1,4 +1,5 @@
-//! Random abstract steps, which become commands once the actual epochs and numbers are known.
+//! Random steps for property tests. `World` converts each step into a command, filling in the
+//! current epochs, incarnations and batch numbers.
 
 use proptest::{collection::vec, prelude::*};
 use rollcall_registry::commands::Command;
@@ -75,9 +76,9 @@ pub(crate) enum Step {
     Policy {
         known: Option<bool>,
     },
-    /// The leader checks which level the members support.
+    /// Checks which feature level the members support, as the leader does.
     JudgeLevel,
-    /// Raises the level based on an earlier check.
+    /// Raises the feature level based on the last `JudgeLevel` step.
     RaiseLevel,
     AccessRules {
         expect: Expecting,

@@ -1,4 +1,5 @@
-//! Wraps a state and tracks the epochs, incarnations and numbers needed to build valid commands.
+//! Wraps a state and tracks the epochs, incarnations and batch numbers needed to build valid
+//! commands.
 
 use std::{collections::BTreeMap, sync::Arc, time::Duration};
 
@@ -238,7 +239,7 @@ impl World {
         Some(self.apply(command))
     }
 
-    /// Applies the next entry, and updates the known epochs and numbers from its events.
+    /// Applies the next entry, and updates the known epochs and batch numbers from its events.
     pub(crate) fn apply(&mut self, command: Command) -> Applied {
         let index = LogIndex(self.state.applied_index().0 + 1);
         let applied = self.state.apply(index, &command);
@@ -363,7 +364,8 @@ impl World {
         UnixMillis(self.state.applied_index().0)
     }
 
-    /// Returns the device's epoch of the given age, or an epoch that no session has.
+    /// Returns the epoch of one of the device's sessions, where `age` 0 is the newest. If there is
+    /// no such session, returns an unused epoch.
     fn epoch(&self, number: u8, age: usize) -> Epoch {
         let known = self.epochs.get(&device(number));
         known.and_then(|epochs| epochs.iter().rev().nth(age)).copied().unwrap_or(Epoch(1))

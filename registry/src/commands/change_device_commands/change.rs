@@ -19,9 +19,9 @@ use crate::{
 pub enum DeviceCommandChange {
     /// Creates one command per device.
     ///
-    /// A device is skipped if it already has a command with the same key or has reached its limit.
-    /// From feature level 7, it is also skipped if the command would exceed the namespace's share
-    /// of storage.
+    /// A device is skipped if it already has a command with the same deduplication key or has
+    /// reached the per-device limit on commands. From feature level 7, it is also skipped if the
+    /// command would exceed the namespace's share of storage.
     Store { request: StoredRequest, devices: Vec<CompactString> },
     /// Begins a delivery attempt. Attempts are counted here, so the command must not be sent until
     /// this change has taken effect.
@@ -52,7 +52,7 @@ pub enum DeviceCommandChange {
     /// Records the final result: the device replied, or the failure is not retryable. Also applies
     /// to a command that was cancelled or has expired.
     Finish { command: DeviceCommandId, result: DeviceCommandResult },
-    /// Records the rule that is holding back a queued command.
+    /// Records the group policy rule that is delaying the delivery of a queued command.
     Hold {
         command: DeviceCommandId,
         /// The name of the rule.

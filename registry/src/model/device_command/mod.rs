@@ -22,7 +22,8 @@ pub(crate) use table::{DeviceCommandTable, Eviction};
 
 use super::ids::{AttemptId, DeviceCommandId, DeviceKey, Epoch, Incarnation, NodeId, UnixMillis};
 
-/// The request behind one or more commands. Commands sent to many devices share one request.
+/// The action, payload and options of one or more commands. Commands sent to many devices share one
+/// request.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct DeviceCommandRequest {
     /// The namespace of the group and devices.
@@ -142,7 +143,8 @@ pub struct DeviceCommand {
     pub ended_at: UnixMillis,
     /// The result of the last attempt, if known.
     pub result: Option<Box<DeviceCommandResult>>,
-    /// The rule that most recently held the command back, while it is queued.
+    /// The group policy rule that most recently delayed the command's delivery. Set only while the
+    /// command is queued.
     pub held_by: Option<Arc<str>>,
 }
 

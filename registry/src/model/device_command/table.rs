@@ -1,7 +1,7 @@
 //! The table of device commands and its indexes.
 //!
 //! The table's memory is bounded. Ended commands are evicted to make room for new ones; commands
-//! that have not ended are never evicted.
+//! that have not ended, called *open* commands, are never evicted.
 
 use std::{
     collections::{BTreeMap, BTreeSet},
@@ -45,9 +45,10 @@ pub(crate) struct DeviceCommandTable {
 /// The policy for choosing an ended command to evict when the table is full.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(crate) enum Eviction {
-    /// Evict the oldest in the cluster. Used below feature level 7.
+    /// Evict the command that ended first, in any namespace. Used below feature level 7.
     Oldest,
-    /// Evict the oldest in the namespace whose ended commands use the most memory.
+    /// Evict the command that ended first in the namespace whose ended commands use the most
+    /// memory.
     LargestNamespace,
 }
 

@@ -1,4 +1,5 @@
-//! Invariant: an administrator's assignment overrides the device's announced profile.
+//! Invariant: an administrator's assignment (the groups, labels and enabled flag set on a device's
+//! record) overrides the profile that the device announced.
 
 use super::{Violation, ensure, rows};
 use crate::{
@@ -26,7 +27,7 @@ fn check(row: &Row) -> Result<(), Violation> {
             })?;
             let away = row.unused_since().is_some();
             ensure(away == row.valid_session().is_none(), || {
-                format!("{key}: away is {away}, which contradicts its session")
+                format!("{key}: the disconnect time (set: {away}) contradicts the session state")
             })
         }
         RecordOwner::Administrator { assigned, .. } => {

@@ -12,8 +12,9 @@ use crate::{
     view::{Counts, row::Row},
 };
 
-/// Checks the device and session counts, in total and per node, as well as the device classes and
-/// interned profiles, of which only a bounded number may be unused.
+/// Checks the device and session counts, in total and per node. Also checks the member count of
+/// each device class, and that the numbers of empty classes and unused interned profiles are
+/// bounded.
 ///
 /// # Errors
 /// Reports the first count that differs.
@@ -25,10 +26,12 @@ pub fn counts_equal_rows(state: &State) -> Result<(), Violation> {
     }
     let expected = Counts { devices: rows.len() as u64, sessions: by_node.values().sum() };
     let counts = state.view().counts();
-    ensure(counts == expected, || format!("the counters are {counts:?}, the rows {expected:?}"))?;
+    ensure(counts == expected, || format!("the counters are {counts:?}, but a row scan gives {expected:?}"))?;
     for node in state.nodes.keys() {
         let (counted, expected) = (state.view().sessions_of(*node), by_node.get(node).copied().unwrap_or(0));
-        ensure(counted == expected, || format!("node {node}: {counted} counted, {expected} rows"))?;
+        ensure(counted == expected, || {
+            format!("node {node}: the session counter is {counted}, but a row scan gives {expected}")
+        })?;
     }
     classes_equal_rows(state, &rows)
 }
@@ -48,11 +51,11 @@ fn classes_equal_rows(state: &State, rows: &[Row]) -> Result<(), Violation> {
     let all = counted.len();
     counted.retain(|_, count| *count > 0);
     let empty = all - counted.len();
-    ensure(empty <= EMPTY_CLASSES, || format!("{empty} classes without rows are kept"))?;
+    ensure(empty <= EMPTY_CLASSES, || format!("too many empty classes are retained: {empty}"))?;
     ensure(counted == expected, || "the class counts do not match the rows".into())?;
     let of_row = |row: &'_ Row| [row.class.own.clone(), row.class.profile.clone()];
     let profiles: HashSet<Arc<Profile>> = rows.iter().flat_map(of_row).collect();
     let (kept, used) = (state.writer.profiles(), profiles.len());
     let fits = (used..=used + 2 * EMPTY_CLASSES).contains(&kept);
-    ensure(fits, || format!("{kept} profiles are kept, {used} are in use"))
+    ensure(fits, || format!("{kept} profiles are interned, but {used} are in use"))
 }

@@ -31,15 +31,15 @@ impl EpochHistory {
             Event::Opened { device, session, replaced, .. } => {
                 let before = self.newest.insert(device.clone(), session.epoch).unwrap_or_default();
                 let epoch = session.epoch;
-                ensure(epoch > before, || format!("{device}: epoch {epoch} after {before}"))?;
+                ensure(epoch > before, || format!("{device}: new epoch {epoch} is not above {before}"))?;
                 ensure(replaced.is_none_or(|replaced| replaced.epoch == before), || {
-                    format!("{device}: replaces {replaced:?}, the newest was {before}")
+                    format!("{device}: replaced {replaced:?}, but the newest epoch was {before}")
                 })
             }
             Event::Closed { device, session, .. } | Event::Updated { device, session, .. } => {
                 let newest = self.newest.get(device).copied();
                 ensure(newest == Some(session.epoch), || {
-                    format!("{device}: epoch {} changed, the newest is {newest:?}", session.epoch)
+                    format!("{device}: event for epoch {}, but the newest epoch is {newest:?}", session.epoch)
                 })
             }
             // Epochs embed the log index, so they keep increasing if a record is recreated.

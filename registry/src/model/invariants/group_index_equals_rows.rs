@@ -25,7 +25,7 @@ pub fn group_index_equals_rows(state: &State) -> Result<(), Violation> {
             rows.iter().flat_map(|row| &row.class.profile.groups).collect();
         let listed = state.view().groups_after(namespace, None, usize::MAX);
         let expected: Vec<GroupView> = groups.iter().map(|group| group_view(group, &rows)).collect();
-        ensure(listed == expected, || format!("{namespace}: groups {listed:?}, by rows {expected:?}"))?;
+        ensure(listed == expected, || format!("{namespace}: got groups {listed:?}, expected {expected:?}"))?;
         for group in groups {
             check_group(state, namespace, group, &rows)?;
         }
@@ -93,11 +93,15 @@ fn check_query(
     let name = || format!("{namespace}/{group}, action {action}, labels {labels:?}");
     let mut found = Vec::new();
     let matched = state.view().group_holders(namespace, group, action, labels, &mut found);
-    ensure(matched == expected_match, || format!("{}: {matched:?}, not {expected_match:?}", name()))?;
-    ensure(found.iter().eq(expected.values()), || format!("{}: {found:?}, not {expected:?}", name()))?;
+    ensure(matched == expected_match, || {
+        format!("{}: got {matched:?}, expected {expected_match:?}", name())
+    })?;
+    ensure(found.iter().eq(expected.values()), || {
+        format!("{}: got holders {found:?}, expected {expected:?}", name())
+    })?;
     let mut members = Vec::new();
     state.view().members(namespace, group, action, labels, &mut members);
     let members: BTreeSet<CompactString> = members.into_iter().map(|member| member.device).collect();
     let expected = offering().map(|row| row.device.clone()).collect();
-    ensure(members == expected, || format!("{}: members {members:?}, not {expected:?}", name()))
+    ensure(members == expected, || format!("{}: got members {members:?}, expected {expected:?}", name()))
 }

@@ -19,7 +19,7 @@ pub fn a_late_close_removes_nothing(
     let session_after = after.and_then(|after| after.session);
     match before.session {
         Some(session) if session.epoch != closed => ensure(session_after == Some(session), || {
-            format!("{}: closing {closed} left {session_after:?} of {session:?}", before.key)
+            format!("{}: closing epoch {closed} changed {session:?} to {session_after:?}", before.key)
         }),
         Some(_) | None => {
             ensure(session_after.is_none(), || format!("{}: a close opened a session", before.key))

@@ -12,7 +12,7 @@ pub fn level_is_known(state: &State) -> Result<(), Violation> {
     state.nodes.values().filter(|node| node.view.up).try_for_each(|node| {
         let known = node.view.feature_level;
         ensure(known >= level, || {
-            format!("node {} is up and supports level {known}, the cluster is at {level}", node.view.id)
+            format!("node {} supports level {known}, but is up in a cluster at level {level}", node.view.id)
         })
     })
 }

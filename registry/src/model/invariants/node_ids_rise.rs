@@ -10,5 +10,5 @@ use crate::model::state::State;
 pub fn node_ids_rise(state: &State) -> Result<(), Violation> {
     let last = state.nodes.keys().next_back().map_or(0, |id| id.0);
     let next = state.cluster.as_ref().map_or(1, |cluster| cluster.next_node.0);
-    ensure(next > last, || format!("the next node id is {next}, and node {last} exists already"))
+    ensure(next > last, || format!("the next node id is {next}, but node {last} already exists"))
 }

@@ -23,7 +23,7 @@ pub fn one_valid_holder(state: &State) -> Result<(), Violation> {
         })?;
         let found = state.view().device(&key).and_then(|view| view.session);
         ensure(found == row.valid_session(), || format!("{key}: the lookup returns a different session"))?;
-        ensure(seen.insert(key.clone()), || format!("{key}: it has two rows"))?;
+        ensure(seen.insert(key.clone()), || format!("{key}: the device has two rows"))?;
     }
     Ok(())
 }

@@ -9,5 +9,5 @@ use crate::model::state::State;
 /// # Errors
 /// Fails if a row is unreachable or a table is oversized.
 pub fn tables_are_dense(state: &State) -> Result<(), Violation> {
-    ensure(state.writer.tables().are_dense(), || "the tables miss rows, or are too large".into())
+    ensure(state.writer.tables().are_dense(), || "a row is unreachable or a table is oversized".into())
 }

@@ -1,10 +1,11 @@
 //! Divides a shared resource among namespaces, so that none of them can exhaust it.
 //!
-//! Without an explicit quota, a namespace may grow while it uses at most [`FAIR_SHARE_FACTOR`]
-//! times what would remain free. This is the dynamic threshold of Choudhury and Hahne ("Dynamic
-//! queue length thresholds for shared-memory packet switches", 1998). It needs no list of tenants:
-//! a lone namespace can take 15/16 of the resource, every newcomer finds some of it free, and
-//! namespaces that keep competing converge on equal shares as their older allocations end.
+//! Without an explicit quota, a namespace may use up to [`FAIR_SHARE_FACTOR`] times the capacity
+//! that would remain free. This is the dynamic threshold of Choudhury and Hahne ("Dynamic queue
+//! length thresholds for shared-memory packet switches", 1998). It needs no list of tenants: a
+//! single namespace can use 15/16 of the resource, some capacity remains free for each additional
+//! namespace, and namespaces that keep competing converge on equal shares as their older
+//! allocations are released.
 
 /// By default, a namespace may use this multiple of the capacity that remains free.
 pub const FAIR_SHARE_FACTOR: u64 = 15;
@@ -28,7 +29,8 @@ impl Share {
     pub fn limit(self) -> u64 {
         let available = self.capacity.saturating_sub(self.total_used.saturating_sub(self.used));
         let fair_share = available - available.div_ceil(FAIR_SHARE_FACTOR + 1);
-        // A namespace that uses nothing may take the last free unit.
+        // The fair share is at least 1, so that a namespace with no usage can take the last free
+        // unit.
         self.quota.unwrap_or(fair_share.max(1)).min(available)
     }
 
@@ -42,7 +44,7 @@ impl Share {
 mod tests {
     use super::*;
 
-    /// Lets each namespace in turn take as much as it may, and returns the amounts.
+    /// Allocates the maximum allowed amount to each namespace in turn, and returns the amounts.
     fn fill(capacity: u64, quotas: &[Option<u64>]) -> Vec<u64> {
         let mut total_used = 0;
         let take_all = |quota: &Option<u64>| {

@@ -107,8 +107,8 @@ impl LeaderClient {
         tokio::time::timeout(LEADER_TIMEOUT, proposed).await.is_ok()
     }
 
-    /// Proposes a command when this node's knowledge of the leader may be missing or stale, by
-    /// trying each member in turn and following its leader hint.
+    /// Proposes a command when the leader known to this node may be missing or outdated. Tries each
+    /// member in turn, and follows redirects to the leader.
     ///
     /// A node that restarts with a new address needs this, because the leader cannot reach it until
     /// it has registered.

@@ -18,7 +18,8 @@ use crate::{
 
 #[derive(Debug, Default)]
 pub(super) struct GarbageCollector {
-    /// When the last scan ran. `None` if it was cut short, so that the next one is due immediately.
+    /// When the last scan ran. `None` if it reached its limit on candidates, so that the next scan
+    /// is due immediately.
     scanned: Option<BootInstant>,
     /// Candidates from the last scan that have not been written to the log yet.
     found: ExpiredRows,

@@ -7,7 +7,8 @@
 //! - completes membership changes left unfinished by a previous leader;
 //! - removes learners that have been down for too long;
 //! - raises the feature level;
-//! - collects expired records, dead sessions and overdue device commands.
+//! - removes expired records, closes sessions whose holder is down, and expires overdue device
+//!   commands.
 
 use std::{sync::Arc, time::Duration};
 

@@ -1,4 +1,4 @@
-//! The index up to which the compactor wants to purge the log.
+//! The index up to which the compactor has requested a purge of the log.
 //!
 //! openraft does not purge entries that are being sent to a follower, however slow that follower
 //! is. To keep one slow follower from pinning the leader's log, the network layer closes append

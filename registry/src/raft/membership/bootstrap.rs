@@ -104,8 +104,8 @@ impl Bootstrap {
         Ok(())
     }
 
-    /// Runs on the candidate: collects the consent of every founding member, then initializes Raft
-    /// with all of them as voters.
+    /// Runs on the node that proposed the cluster: collects the consent of every founding member,
+    /// then initializes Raft with all of them as voters.
     async fn found(&mut self, founding: &Founding, consensus: &Consensus) {
         while !consensus.is_initialized().await {
             let members =

@@ -368,8 +368,8 @@ impl MembershipChanger {
     }
 
     /// Waits up to [`REACHABLE_WITHIN`] for every voter to respond to a message sent after `asked`.
-    /// Otherwise the leader could count on a voter that has just failed, and start a change that
-    /// cannot be committed.
+    /// Otherwise the leader could treat a voter that has just failed as reachable, and start a
+    /// change that cannot be committed.
     async fn wait_for_voters(&self, asked: Instant) {
         let heard = async {
             let voters: Vec<u64> = self.consensus.metrics().membership_config.voter_ids().collect();

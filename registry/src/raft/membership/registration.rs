@@ -68,7 +68,7 @@ pub(crate) struct RegistrationTask {
     /// The newest feature level that this node accepts.
     pub(crate) feature_level: FeatureLevel,
     pub(crate) fatal: FatalSender,
-    /// Delays registration until the rollback check has passed.
+    /// Delays registration until peers have confirmed that this node's disk was not rolled back.
     pub(crate) participation: Participation,
 }
 

@@ -216,8 +216,8 @@ async fn admit_node(
 /// Removes a learner that is down when a node with the same name but a different data directory
 /// joins. Returns a reason to wait if the old node is still up.
 ///
-/// A voter is replaced only by a node with ephemeral storage. In all other cases the cluster relies
-/// on the voter's disk, and only an operator may declare it lost.
+/// A voter is removed in this way only if the joining node has ephemeral storage. Otherwise the
+/// cluster relies on the voter's disk, and only an operator may declare it lost.
 async fn remove_predecessor(
     leader: &LeaderClient,
     admit: &AdmitNode,

@@ -37,8 +37,9 @@ pub(crate) enum Purpose {
 pub(crate) struct Channels {
     connector: Connector,
     open: Arc<Mutex<HashMap<(NodeId, Purpose), AddressedChannel>>>,
-    /// `(registered, found)` addresses of nodes that responded at an address other than their
-    /// registered one. `found` is used until the registered address changes.
+    /// The nodes that responded at an address other than their registered one, each with its
+    /// `(registered, actual)` addresses. The actual address is used until the registered one
+    /// changes.
     moved: Arc<Mutex<HashMap<NodeId, (String, String)>>>,
 }
 

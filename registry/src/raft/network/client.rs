@@ -246,7 +246,8 @@ impl RaftNetworkV2<TypeConfig> for Network {
         if response.into_inner().accepted {
             return Ok(Ok(()));
         }
-        // The response carries no reason. Any error will do, because openraft retries them all.
+        // The response carries no reason. The error variant is arbitrary, because openraft retries
+        // after any error.
         let expected = request.last_log_id().cloned();
         Ok(Err(TransferLeaderError::LogNotFlushed { expected, actual: None }))
     }

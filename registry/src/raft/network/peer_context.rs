@@ -61,7 +61,7 @@ impl PeerContext {
         if self.inner.view.was_removed(source) { Err(removed(source)) } else { Ok(()) }
     }
 
-    /// Rejects Raft messages until this node has passed the rollback check.
+    /// Rejects Raft messages until peers have confirmed that this node's disk was not rolled back.
     #[allow(clippy::result_large_err)]
     pub(crate) fn refuse_unless_checked(&self) -> Result<(), Status> {
         match self.inner.raft_node.get() {

@@ -1,8 +1,9 @@
 //! Verifies the whole log at startup: every checksum must match and no entry may be missing.
 //!
 //! A crash can leave a torn tail, which is safe to remove; any other damage is an error. The
-//! watermark tells the two apart. Every acknowledged entry must be intact. Beyond the watermark,
-//! bad chunks are a torn tail unless valid chunks follow them.
+//! watermark, a separate file that records the last acknowledged write, distinguishes the two
+//! cases. Every acknowledged entry must be intact. Beyond the watermark, bad chunks are a torn tail
+//! unless valid chunks follow them.
 
 use super::{
     assemble::Assembler,

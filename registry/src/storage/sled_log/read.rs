@@ -1,4 +1,5 @@
-//! The read path, which combines durable entries from sled with unsynced entries from the window.
+//! The read path, which combines durable entries from sled with unsynced entries from the in-memory
+//! `Window`.
 
 use std::ops::Range;
 

@@ -10,7 +10,8 @@ use crate::storage::{
 
 const FORMAT: u32 = 1;
 
-/// A value that is stored in sled as a sealed record.
+/// A value that is stored in sled as a sealed record, which adds a format version, length and
+/// checksum.
 pub(super) trait Record: Sized {
     fn to_sealed(&self) -> Vec<u8>;
     fn from_sealed(sealed: &[u8]) -> Result<Self, SealError>;

@@ -1,5 +1,5 @@
-//! The 32-byte header of a snapshot file: 8 magic bytes, then a sealed record with the body's
-//! length (u64) and CRC-32C (u32).
+//! The 32-byte header of a snapshot file: 8 magic bytes, then a checksummed frame (see
+//! `storage/seal.rs`) with the body's length (u64) and CRC-32C (u32).
 
 use std::io::{self, Read};
 

@@ -204,7 +204,7 @@ async fn flipped_bytes_never_cause_silent_entry_loss() {
             }
         }
     }
-    println!("{refused} flips refused, {harmless} copies without loss");
+    println!("{refused} copies rejected as corrupt, {harmless} opened without data loss");
     assert!(refused > 0 && harmless > 0);
 }
 

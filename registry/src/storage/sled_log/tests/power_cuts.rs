@@ -25,7 +25,8 @@ use crate::storage::{
     sled_log::{open::open, sync_file::SyncFile},
 };
 
-/// For longer runs: `ROLLCALL_POWER_CUTS=2000 cargo test -p rollcall-registry power_cuts`.
+/// The number of simulated power failures ("cuts"). For longer runs:
+/// `ROLLCALL_POWER_CUTS=2000 cargo test -p rollcall-registry power_cuts`.
 const CUTS: usize = 40;
 /// The number of entries retained. Kept small so that sled soon reuses file space.
 const KEPT: u64 = 60;
