@@ -116,7 +116,7 @@ impl Attempts {
         &mut self,
         proposed: Result<ProposalResult, LeaderError>,
         command: &Command,
-        is_late: bool,
+        is_past_deadline: bool,
     ) -> Next {
         let error = match proposed {
             Ok(ProposalResult::Committed(index)) => return Next::Return(Ok(index)),
@@ -143,7 +143,7 @@ impl Attempts {
             AdminError::Unknown | AdminError::NoLeader { .. } | AdminError::AboveLevel { .. }
         );
         match self {
-            _ if is_temporary && !is_late => Next::Retry,
+            _ if is_temporary && !is_past_deadline => Next::Retry,
             Self::NotTaken => Next::Return(Err(error)),
             Self::Unknown => Next::Return(Err(AdminError::Unknown)),
         }
@@ -185,7 +185,7 @@ mod tests {
         attempts.after(last.clone(), command, true)
     }
 
-    fn every_end() -> Vec<Result<ProposalResult, LeaderError>> {
+    fn all_results() -> Vec<Result<ProposalResult, LeaderError>> {
         let etag = crate::model::ids::Etag(7);
         let level = |level| crate::model::feature_level::FeatureLevel(level);
         vec![
@@ -202,22 +202,22 @@ mod tests {
 
     #[test]
     fn outcome_stays_unknown_if_leader_may_have_accepted_change() {
-        let given = || Err(LeaderError::Unknown("timed out".to_owned()));
-        for end in every_end() {
+        let unknown_outcome = || Err(LeaderError::Unknown("timed out".to_owned()));
+        for end in all_results() {
             let unknown = Next::Return(Err(AdminError::Unknown));
-            assert_eq!(after_all(&set(), &[given(), end.clone()]), unknown, "{end:?}");
+            assert_eq!(after_all(&set(), &[unknown_outcome(), end.clone()]), unknown, "{end:?}");
             let not_taken = Err(LeaderError::NotLeader(None));
-            assert_eq!(after_all(&set(), &[given(), not_taken, end.clone()]), unknown, "{end:?}");
+            assert_eq!(after_all(&set(), &[unknown_outcome(), not_taken, end.clone()]), unknown, "{end:?}");
         }
         let committed = Ok(ProposalResult::Committed(LogIndex(5)));
-        assert_eq!(after_all(&set(), &[given(), committed]), Next::Return(Ok(LogIndex(5))));
+        assert_eq!(after_all(&set(), &[unknown_outcome(), committed]), Next::Return(Ok(LogIndex(5))));
         let missing = Ok(ProposalResult::RecordRejected(RecordRefusal::Missing));
-        assert_eq!(after_all(&delete(), &[given(), missing]), Next::WasDeleted);
+        assert_eq!(after_all(&delete(), &[unknown_outcome(), missing]), Next::WasDeleted);
     }
 
     #[test]
     fn change_accepted_by_no_leader_fails_definitively() {
-        for end in every_end().into_iter().filter(|end| !matches!(end, Err(LeaderError::Unknown(_)))) {
+        for end in all_results().into_iter().filter(|end| !matches!(end, Err(LeaderError::Unknown(_)))) {
             let next = after_all(&set(), &[Err(LeaderError::NotLeader(None)), end.clone()]);
             assert!(!matches!(next, Next::Return(Ok(_) | Err(AdminError::Unknown))), "{end:?}: {next:?}");
         }

@@ -207,7 +207,7 @@ fn packed_batch_with_missing_columns_is_rejected() {
     batch.changes.push(SessionChange { device, kind: ChangeKind::Update(Epoch(1), Arc::default()) });
     let written = command_to_proto(&Command::Batch(batch), FeatureLevel::NEWEST);
     let Some(Kind::PackedBatch(whole)) = &written.kind else { panic!("expected a packed batch") };
-    let lacks: [fn(&mut proto::PackedBatch); 15] = [
+    let corruptions: [fn(&mut proto::PackedBatch); 15] = [
         |it| _ = it.names.pop(),
         |it| _ = it.profiles.pop(),
         |it| _ = it.namespaces.pop(),
@@ -224,9 +224,9 @@ fn packed_batch_with_missing_columns_is_rejected() {
         |it| _ = it.profiles[0].labels.pop(),
         |it| it.profiles[0].groups[0] = u32::MAX,
     ];
-    for (number, lack) in lacks.into_iter().enumerate() {
+    for (number, corrupt) in corruptions.into_iter().enumerate() {
         let mut batch = whole.clone();
-        lack(&mut batch);
+        corrupt(&mut batch);
         let refused = command_from_proto(proto::Command { kind: Some(Kind::PackedBatch(batch)) });
         assert!(refused.is_err(), "malformed batch {number} should be rejected");
     }

@@ -157,8 +157,8 @@ fn packed_batch_encoding_is_stable() {
 fn group_policy_encoding_is_stable() {
     let millis = |millis| Some(Duration::from_millis(millis));
     let policy = GroupPolicy::with_timeouts(millis(5_000), millis(60_000));
-    let said = SetGroupPolicy { namespace: "default".into(), group: "sign".into(), policy, expect: None };
-    let command = Command::SetGroupPolicy(said);
+    let entry = SetGroupPolicy { namespace: "default".into(), group: "sign".into(), policy, expect: None };
+    let command = Command::SetGroupPolicy(entry);
     let written = format!("ca0116{GROUP_POLICY}");
     assert_eq!(hex(&command_to_proto(&command, FeatureLevel::GROUP_POLICIES).encode_to_vec()), written);
     assert_eq!(log(&written), std::slice::from_ref(&command));
@@ -221,11 +221,11 @@ fn device_command_encoding_is_stable() {
     let (changes, records) = DEVICE_COMMANDS.trim().split_once('\n').unwrap();
     let commands = log(changes);
     assert_eq!(hex(&command_to_proto(&commands[0], FeatureLevel::DEVICE_COMMANDS).encode_to_vec()), changes);
-    let Command::ChangeDeviceCommands(said) = &commands[0] else { panic!("{:?}", commands[0]) };
+    let Command::ChangeDeviceCommands(entry) = &commands[0] else { panic!("{:?}", commands[0]) };
     let command = DeviceCommandId(24_576);
-    assert_eq!((said.at, said.changes.len()), (UnixMillis(9), 10));
+    assert_eq!((entry.at, entry.changes.len()), (UnixMillis(9), 10));
     assert_eq!(
-        said.changes[7..9],
+        entry.changes[7..9],
         [DeviceCommandChange::Cancel(command), DeviceCommandChange::Expire(command)]
     );
 

@@ -125,7 +125,7 @@ fn resident_bytes() -> usize {
 }
 
 /// Runs in a child process, so that the memory of other tests is not counted.
-fn leave_nothing_behind(waves: u64) {
+fn assert_no_leak(waves: u64) {
     let mut child = process::Command::new(env::current_exe().unwrap());
     child.args(child_process::arguments("model_many_ids::child_plays_waves")).env(WAVES, waves.to_string());
     let output = child.output().unwrap();
@@ -152,13 +152,13 @@ fn child_plays_waves() {
 
 #[test]
 fn expired_ids_leak_no_memory_or_snapshot_space() {
-    leave_nothing_behind(10);
+    assert_no_leak(10);
 }
 
 #[test]
 #[ignore = "takes a minute in a debug build"]
 fn million_expired_ids_leak_no_memory_or_snapshot_space() {
-    leave_nothing_behind(100);
+    assert_no_leak(100);
 }
 
 #[test]

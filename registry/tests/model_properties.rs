@@ -99,7 +99,7 @@ proptest! {
         let copy = restored(&world.state);
         prop_assert_eq!(copy.digest(), world.state.digest());
         invariants::check(&copy).unwrap();
-        assert_same_answers(&copy, &world.state);
+        assert_same_lookups(&copy, &world.state);
         let mut bytes = Vec::new();
         view.write(&mut bytes).unwrap();
         let digest = view.digest();
@@ -153,7 +153,7 @@ proptest! {
 }
 
 /// Asserts that all lookups return the same results on both states.
-fn assert_same_answers(one: &State, other: &State) {
+fn assert_same_lookups(one: &State, other: &State) {
     let (one, other) = (one.view(), other.view());
     assert_eq!((one.counts(), one.registration_policy()), (other.counts(), other.registration_policy()));
     assert_eq!((one.feature_level(), one.access_rules()), (other.feature_level(), other.access_rules()));
@@ -172,8 +172,8 @@ fn assert_same_answers(one: &State, other: &State) {
         let listed = one.devices_after(namespace, None, &Default::default(), 100);
         assert_eq!(listed, other.devices_after(namespace, None, &Default::default(), 100));
         assert_eq!(one.groups_after(namespace, None, 100), other.groups_after(namespace, None, 100));
-        let said = one.group_policies_after(namespace, None, 100);
-        assert_eq!(said, other.group_policies_after(namespace, None, 100));
+        let policies = one.group_policies_after(namespace, None, 100);
+        assert_eq!(policies, other.group_policies_after(namespace, None, 100));
         for view in listed {
             let route: Route = one.route(namespace, &view.key.device);
             assert_eq!(route, other.route(namespace, &view.key.device));

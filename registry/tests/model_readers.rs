@@ -87,7 +87,7 @@ fn visit_connected_is_consistent_with_single_log_index() {
     // Cover both paths: the group index, and the scan of all rows.
     let readers = [Some("sign"), None].map(|group| {
         let (view, done) = (state.view(), Arc::clone(&done));
-        thread::spawn(move || look(&view, group, &done))
+        thread::spawn(move || scan_until_done(&view, group, &done))
     });
     for index in 3 + CONNECTED..ENTRIES {
         state.apply(LogIndex(index), &swap(index, true));
@@ -105,8 +105,8 @@ fn connected_devices_are_selected_by_group_labels_and_holder() {
     let view = state.view();
     let seen = |group, labels: &[(&str, &str)]| {
         let mut seen = Vec::new();
-        let whom = DeviceSelector { namespace: "", group, labels };
-        let index = view.visit_connected(&whom, |device| {
+        let selector = DeviceSelector { namespace: "", group, labels };
+        let index = view.visit_connected(&selector, |device| {
             seen.push(device.to_owned());
             ControlFlow::Continue(())
         });
@@ -129,10 +129,10 @@ fn batched_lookups_match_single_lookups() {
     let view = state.view();
     let ids: Vec<String> = (0..2 * CONNECTED).map(|number| format!("d{}", number * 7 % 500)).collect();
     for asked in [&ids[..0], &ids[..1], &ids[..16], &ids[..17], &ids[..]] {
-        let mut told = Vec::new();
-        view.routes_to(asked.iter().map(|id| ("", id.as_str())), |at, route| told.push((at, route)));
+        let mut routes = Vec::new();
+        view.routes_to(asked.iter().map(|id| ("", id.as_str())), |at, route| routes.push((at, route)));
         let expected: Vec<_> = asked.iter().map(|id| view.route("", id)).enumerate().collect();
-        assert_eq!(told, expected);
+        assert_eq!(routes, expected);
     }
     let mut same = 0;
     view.routes_to([("", "d3"); 40].into_iter(), |_, route| {
@@ -180,21 +180,21 @@ fn swap(index: u64, close: bool) -> Command {
     Command::Batch(batch)
 }
 
-fn look(view: &RegistryView, group: Option<&str>, done: &AtomicBool) -> usize {
-    let whom = DeviceSelector { namespace: "", group, labels: &[] };
-    let mut looks = 0;
+fn scan_until_done(view: &RegistryView, group: Option<&str>, done: &AtomicBool) -> usize {
+    let selector = DeviceSelector { namespace: "", group, labels: &[] };
+    let mut scans = 0;
     while !done.load(Ordering::Acquire) {
         let mut seen = Vec::new();
-        let index = view.visit_connected(&whom, |device| {
+        let index = view.visit_connected(&selector, |device| {
             seen.push(device[1..].parse::<u64>().unwrap());
             ControlFlow::Continue(())
         });
         seen.sort_unstable();
         let expected: Vec<u64> = (index.0 + 1 - CONNECTED..=index.0).collect();
         assert_eq!(seen, expected, "wrong connected devices at index {index}");
-        looks += 1;
+        scans += 1;
     }
-    looks
+    scans
 }
 
 /// Returns the entry at `index`, which opens a session for the device `d` with a capacity equal to

@@ -14,12 +14,12 @@ use crate::cluster::{Node, NodeSetup, device, folder_bytes, open_session, setups
 
 const MIB: u64 = 1024 * 1024;
 /// The tolerance for the estimated log size, which can be off by 1 MiB at each end of the log.
-const MARKS: u64 = 2 * MIB;
+const ESTIMATE_TOLERANCE: u64 = 2 * MIB;
 /// Extra bytes that sled may use for the same contents, because it allocates whole segments and
 /// never releases them.
-const SEGMENTS: u64 = 4 * MIB;
+const SEGMENT_OVERHEAD: u64 = 4 * MIB;
 /// sled's space amplification while its contents are repeatedly replaced.
-const TIMES_CONTENT: u64 = 6;
+const SPACE_AMPLIFICATION: u64 = 6;
 
 /// Returns a session with a unique profile of about `bytes`.
 fn large_session(attach_number: u64, bytes: usize) -> OpenSession {
@@ -41,7 +41,7 @@ async fn log_with_few_large_entries_stays_within_byte_limit() {
     let bounds = LogBounds { snapshot_every_bytes: 4 * MIB, keep_bytes: 2 * MIB };
     let setup = NodeSetup { log_bounds: bounds, ..setups(root.path(), &["n1"]).remove(0) };
     let node = start_alone(&setup).await;
-    let most = bounds.snapshot_every_bytes + bounds.keep_bytes + MARKS;
+    let limit = bounds.snapshot_every_bytes + bounds.keep_bytes + ESTIMATE_TOLERANCE;
     let mut number = 0;
     // Write ten times the byte limit, in too few entries to trigger a snapshot by count.
     for _ in 0..40 {
@@ -50,10 +50,12 @@ async fn log_with_few_large_entries_stays_within_byte_limit() {
             let phone = device(&format!("phone-{}", number % 4));
             node.registry.open(phone, large_session(number, 100_000)).await.unwrap();
         }
-        wait_until("the log is within its limit", || node.registry.status().log_bytes <= most).await;
+        wait_until("the log is within its limit", || node.registry.status().log_bytes <= limit).await;
     }
-    wait_until("the data directory is within its limit", || folder_bytes(&setup.dir) <= most * TIMES_CONTENT)
-        .await;
+    wait_until("the data directory is within its limit", || {
+        folder_bytes(&setup.dir) <= limit * SPACE_AMPLIFICATION
+    })
+    .await;
     node.stop().await;
 }
 
@@ -81,10 +83,12 @@ async fn one_time_devices_do_not_grow_directory_or_snapshots() {
     for number in 1..=5 {
         connect_new_devices(&node, number).await;
         node.compact().await;
-        let has_grown = |most: u64| folder_bytes(&setup.dir) > most;
+        let has_grown = |limit: u64| folder_bytes(&setup.dir) > limit;
         if let Some((_, disk)) = after.first() {
-            wait_until("the data directory has shrunk to its previous size", || !has_grown(disk + SEGMENTS))
-                .await;
+            wait_until("the data directory has shrunk to its previous size", || {
+                !has_grown(disk + SEGMENT_OVERHEAD)
+            })
+            .await;
         }
         after.push((folder_bytes(&setup.dir.join("snapshots")), folder_bytes(&setup.dir)));
     }

@@ -92,12 +92,12 @@ fn trace(writer: &str) -> Option<String> {
             return None;
         }
     };
-    let said = String::from_utf8_lossy(&ran.stderr).into_owned();
-    if said.contains("ptrace") && said.contains("not permitted") {
-        report_not_run(&format!("tracing is not permitted here: {said}"));
+    let stderr_text = String::from_utf8_lossy(&ran.stderr).into_owned();
+    if stderr_text.contains("ptrace") && stderr_text.contains("not permitted") {
+        report_not_run(&format!("tracing is not permitted here: {stderr_text}"));
         return None;
     }
-    assert!(ran.status.success(), "{said}");
+    assert!(ran.status.success(), "{stderr_text}");
     Some(fs::read_to_string(trace).unwrap())
 }
 
@@ -131,11 +131,11 @@ fn syncs(trace: &str) -> Vec<Sync> {
 /// Maps the number of each reported `event` to its trace line. If the write was interrupted by
 /// another call, the line on which it started is used.
 fn reported(trace: &str, event: &str) -> HashMap<u64, usize> {
-    let heard = |(line, text): (usize, &str)| {
+    let parse_line = |(line, text): (usize, &str)| {
         let (_, rest) = text.split_once(&format!("\"{event} "))?;
         Some((rest.split(' ').next()?.parse().ok()?, line))
     };
-    trace.lines().enumerate().filter(|(_, text)| text.contains("write(1<")).filter_map(heard).collect()
+    trace.lines().enumerate().filter(|(_, text)| text.contains("write(1<")).filter_map(parse_line).collect()
 }
 
 /// Returns the number of acknowledged writes, or the first one that was acknowledged without a

@@ -73,12 +73,12 @@ fn run_with_full_disk(folder: &Path) -> Output {
 async fn full_disk_poisons_log_without_losing_acknowledged_entries() {
     let folder = tempfile::tempdir().unwrap();
     let output = run_with_full_disk(folder.path());
-    let said = String::from_utf8_lossy(&output.stdout);
-    assert!(said.contains("\nend"), "{said}{}", String::from_utf8_lossy(&output.stderr));
-    let refused = said.lines().find_map(|line| line.strip_prefix("refused: ")).unwrap();
+    let stdout_text = String::from_utf8_lossy(&output.stdout);
+    assert!(stdout_text.contains("\nend"), "{stdout_text}{}", String::from_utf8_lossy(&output.stderr));
+    let refused = stdout_text.lines().find_map(|line| line.strip_prefix("refused: ")).unwrap();
     println!("{refused}");
     assert!(refused.contains("the log store has failed"), "{refused}");
-    let last = said.lines().filter_map(parse_report).next_back().unwrap().1;
+    let last = stdout_text.lines().filter_map(parse_report).next_back().unwrap().1;
 
     let log = SledLog::open(&DataDir::open(folder.path(), "n1").unwrap()).unwrap();
     let entries = log.read(0..last + 1, usize::MAX).await.unwrap();

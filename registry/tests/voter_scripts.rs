@@ -18,7 +18,7 @@ use rollcall_registry::{
 use crate::golden_scripts;
 
 /// An upper bound on the changes in any script, to detect endless loops.
-const ENDLESS: usize = 20;
+const MAX_CHANGES: usize = 20;
 
 #[test]
 fn voter_scripts_match_golden_output() {
@@ -51,7 +51,7 @@ impl Cluster {
 
     fn settle(mut self) -> String {
         let mut written = String::new();
-        for _ in 0..ENDLESS {
+        for _ in 0..MAX_CHANGES {
             if let Some(learner) = self.promoted() {
                 writeln!(written, "{learner} is promoted").unwrap();
                 self.voters.extend(take(&mut self.learners, learner));

@@ -190,14 +190,14 @@ fn check_body(file: &mut impl Read, head_bytes: u64, manifest: &Manifest) -> Res
         return Err(Corruption::Checksum);
     }
     let scan = scanned?;
-    let said = manifest.to_proto();
+    let declared = manifest.to_proto();
     let counts = [
-        ("records", scan.records, said.records),
-        ("nodes", scan.nodes, said.nodes),
-        ("devices", scan.devices, said.devices),
-        ("sessions", scan.sessions, said.sessions),
+        ("records", scan.records, declared.records),
+        ("nodes", scan.nodes, declared.nodes),
+        ("devices", scan.devices, declared.devices),
+        ("sessions", scan.sessions, declared.sessions),
     ];
-    match counts.into_iter().find(|(_, found, said)| found != said) {
+    match counts.into_iter().find(|(_, found, declared)| found != declared) {
         Some((what, ..)) => Err(Corruption::Counts(what)),
         None => Ok(scan),
     }

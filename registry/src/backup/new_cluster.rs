@@ -106,14 +106,14 @@ impl SourceCluster<'_> {
     /// returns the `epoch_base` to store in the cluster record.
     fn plan(&self) -> Result<(NewCluster, u64), BackupError> {
         let scan = self.scan;
-        let former = scan.cluster.as_ref();
-        let next = former.map_or(0, |cluster| cluster.next_node.0);
+        let previous = scan.cluster.as_ref();
+        let next = previous.map_or(0, |cluster| cluster.next_node.0);
         let node = next.max(scan.highest_node.saturating_add(1)).max(1);
         // Epochs increase with the log index, so the first epoch of the entry after `last_log_id`
         // is an upper bound on all epochs that the old cluster had assigned by then.
-        let base = former.map_or(0, |cluster| cluster.epoch_base);
-        let given = Epoch::new(base, LogIndex(self.last_log_id.index.saturating_add(1)), 0);
-        let highest = given.0.max(scan.highest_epoch);
+        let base = previous.map_or(0, |cluster| cluster.epoch_base);
+        let first_unused = Epoch::new(base, LogIndex(self.last_log_id.index.saturating_add(1)), 0);
+        let highest = first_unused.0.max(scan.highest_epoch);
         let epochs = highest.checked_add(EPOCH_LEAP).ok_or(BackupError::Exhausted("epochs"))?;
         let index =
             self.last_log_id.index.checked_add(INDEX_LEAP).ok_or(BackupError::Exhausted("indexes"))?;
@@ -168,8 +168,8 @@ fn check(written: &SnapshotFile, new: &NewCluster) -> io::Result<()> {
     let state = State::restore(&mut records).map_err(io::Error::other)?;
     io::copy(&mut records, &mut io::sink())?;
     let (view, counts) = (state.view(), state.view().counts());
-    let is_right = view.cluster_id() == Some(new.cluster)
+    let is_valid = view.cluster_id() == Some(new.cluster)
         && view.node(new.node).is_some()
         && (counts.devices, counts.sessions) == (new.devices, 0);
-    if is_right { Ok(()) } else { Err(io::Error::other(Corruption::Counts("devices"))) }
+    if is_valid { Ok(()) } else { Err(io::Error::other(Corruption::Counts("devices"))) }
 }

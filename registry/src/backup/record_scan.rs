@@ -45,13 +45,13 @@ impl RecordScan {
         }
         match scan.cluster {
             Some(_) => Ok(scan),
-            None => Err(scan.unfit("the cluster record is missing")),
+            None => Err(scan.inconsistent("the cluster record is missing")),
         }
     }
 
     fn add(&mut self, kind: Kind) -> Result<(), RestoreError> {
         if (self.records == 0) != matches!(kind, Kind::Cluster(_)) {
-            return Err(self.unfit("the cluster record must come first and appear only once"));
+            return Err(self.inconsistent("the cluster record must come first and appear only once"));
         }
         match kind {
             Kind::Cluster(record) => {
@@ -67,20 +67,20 @@ impl RecordScan {
             }
             Kind::Profile(record) => {
                 if record.number != self.profiles || record.profile.is_none() {
-                    return Err(self.unfit("a profile is missing or out of sequence"));
+                    return Err(self.inconsistent("a profile is missing or out of sequence"));
                 }
                 self.profiles += 1;
             }
             Kind::Device(record) => self.add_device(&record)?,
             Kind::DeviceCommandRequest(record) => {
                 if record.number != self.command_requests || record.request.is_none() {
-                    return Err(self.unfit("a device command request is missing or out of sequence"));
+                    return Err(self.inconsistent("a device command request is missing or out of sequence"));
                 }
                 self.command_requests += 1;
             }
             Kind::DeviceCommand(record) => {
                 if record.request >= self.command_requests {
-                    return Err(self.unfit("a device command refers to an unknown request"));
+                    return Err(self.inconsistent("a device command refers to an unknown request"));
                 }
             }
             setting => drop(Setting::from_record(setting).map_err(|error| error.at(self.records))?),
@@ -90,7 +90,7 @@ impl RecordScan {
 
     fn add_device(&mut self, record: &DeviceRecord) -> Result<(), RestoreError> {
         if record.profile >= self.profiles {
-            return Err(self.unfit("a device refers to an unknown profile"));
+            return Err(self.inconsistent("a device refers to an unknown profile"));
         }
         self.devices += 1;
         self.highest_epoch = self.highest_epoch.max(record.epoch);
@@ -104,7 +104,7 @@ impl RecordScan {
         RestoreError::Record { record: self.records, source }
     }
 
-    fn unfit(&self, problem: &'static str) -> RestoreError {
+    fn inconsistent(&self, problem: &'static str) -> RestoreError {
         RestoreError::Inconsistent { record: self.records, problem }
     }
 }

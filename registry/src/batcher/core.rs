@@ -247,8 +247,8 @@ impl Batcher {
 
     fn gather(&mut self, incarnation: Incarnation) -> InFlight {
         // Allocate no more capacity than needed, because the log keeps recent batches in memory.
-        let most = self.queue.len().min(BATCH_CHANGES);
-        let (mut changes, mut waiting) = (Vec::with_capacity(most), Vec::with_capacity(most));
+        let capacity = self.queue.len().min(BATCH_CHANGES);
+        let (mut changes, mut waiting) = (Vec::with_capacity(capacity), Vec::with_capacity(capacity));
         let mut bytes = 0;
         while let Some((change, _)) = self.queue.front() {
             bytes += change.encoded_bytes();
@@ -279,12 +279,12 @@ impl Batcher {
         if self.first_deadline.is_none_or(|first| now < first) {
             return;
         }
-        let (not_made, unknown) = (
+        let (not_applied, unknown) = (
             ChangeError::NoLeader { retry_after: BATCH_RETRY_AFTER },
             ChangeError::Unknown { retry_after: BATCH_RETRY_AFTER },
         );
         let mut first = None;
-        let mut stays = |waiting: &Submitter, error: &ChangeError| match waiting.ticket {
+        let mut keep_waiting = |waiting: &Submitter, error: &ChangeError| match waiting.ticket {
             Some(ticket) if waiting.deadline <= now => {
                 effects.push(fail(ticket, error.clone()));
                 false
@@ -295,9 +295,9 @@ impl Batcher {
             }
             None => true,
         };
-        self.queue.retain(|(_, waiting)| stays(waiting, &not_made));
+        self.queue.retain(|(_, waiting)| keep_waiting(waiting, &not_applied));
         for waiting in self.in_flight.iter_mut().flat_map(|batch| &mut batch.waiting) {
-            if !stays(waiting, &unknown) {
+            if !keep_waiting(waiting, &unknown) {
                 waiting.ticket = None;
             }
         }

@@ -73,14 +73,14 @@ impl Worker {
         let mut closes = Vec::new();
         loop {
             let now = BootInstant::now();
-            let pause = self.core.next_poll(now).unwrap_or(std::time::Duration::from_secs(3_600));
+            let delay = self.core.next_poll(now).unwrap_or(std::time::Duration::from_secs(3_600));
             // Apply backpressure by leaving further changes in the bounded channels.
-            let has_room = self.core.pending() < 2 * BATCH_CHANGES;
+            let has_capacity = self.core.pending() < 2 * BATCH_CHANGES;
             tokio::select! {
                 biased;
                 Some(event) = applied.recv() => self.on_log_event(event),
                 committed = Self::ended(&mut self.proposal) => self.proposal_ended(committed),
-                count = submitted.recv_many(&mut submissions, BATCH_CHANGES), if has_room => {
+                count = submitted.recv_many(&mut submissions, BATCH_CHANGES), if has_capacity => {
                     if count == 0 {
                         return;
                     }
@@ -89,7 +89,7 @@ impl Worker {
                     // otherwise starve them.
                     self.close_some(&mut closed);
                 }
-                count = closed.recv_many(&mut closes, BATCH_CHANGES), if has_room => {
+                count = closed.recv_many(&mut closes, BATCH_CHANGES), if has_capacity => {
                     if count == 0 {
                         return;
                     }
@@ -97,7 +97,7 @@ impl Worker {
                         self.core.submit(change, None, BootInstant::default());
                     }
                 }
-                () = tokio::time::sleep(pause.max(BATCH_TICK)) => {}
+                () = tokio::time::sleep(delay.max(BATCH_TICK)) => {}
             }
             self.core.set_wall_clock(unix_now());
             self.core.poll(BootInstant::now(), &mut self.effects);

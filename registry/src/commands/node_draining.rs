@@ -54,11 +54,11 @@ impl LogCommand for NodeDraining {
     }
 
     fn apply(&self, state: &mut State, _index: LogIndex) -> Result<Applied, CommandRefusal> {
-        let stays = |(id, incarnation): &(NodeId, Incarnation)| {
+        let is_serving = |(id, incarnation): &(NodeId, Incarnation)| {
             let node = state.nodes.get(id).map(|node| &node.view);
             node.is_some_and(|node| node.up && !node.draining && node.incarnation == *incarnation)
         };
-        let missing = self.provided.iter().find(|other| !stays(other)).map(|(id, _)| *id);
+        let missing = self.provided.iter().find(|other| !is_serving(other)).map(|(id, _)| *id);
         let node = state.node_mut(self.node)?;
         if !node.view.up || node.view.incarnation != self.incarnation || node.view.draining {
             return Ok(Applied::default());

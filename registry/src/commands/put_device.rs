@@ -95,7 +95,7 @@ impl LogCommand for PutDevice {
         }
         self.expect.check(row.map(|row| row.owner().etag()))?;
         let session = row.and_then(Row::valid_session).map(|session| session.reference());
-        let former = row.map(|row| Arc::clone(&row.class.profile));
+        let previous = row.map(|row| Arc::clone(&row.class.profile));
         let assigned = self.assignment(row);
         let enabled = assigned.enabled;
         let content = RowContent {
@@ -105,11 +105,11 @@ impl LogCommand for PutDevice {
         let content = if enabled { content } else { content.closed(UnixMillis(0)) };
         let profile = state.writer.put(entry, &self.device, content);
         let device = self.device.clone();
-        Ok(Applied::with(match (former, session) {
+        Ok(Applied::with(match (previous, session) {
             (None, _) => vec![Event::Created { device, profile }],
             (Some(_), Some(session)) if enabled => vec![Event::Updated { device, session, profile }],
-            (Some(former), Some(session)) => {
-                vec![self.disconnected(session, former), Event::Changed { device, profile }]
+            (Some(previous), Some(session)) => {
+                vec![self.disconnected(session, previous), Event::Changed { device, profile }]
             }
             (Some(_), None) => vec![Event::Changed { device, profile }],
         }))

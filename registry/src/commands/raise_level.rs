@@ -59,9 +59,9 @@ impl LogCommand for RaiseLevel {
         if self.level <= state.founded()?.feature_level {
             return Ok(Applied::default());
         }
-        let judged: BTreeSet<_> = self.members.iter().copied().collect();
+        let checked: BTreeSet<_> = self.members.iter().copied().collect();
         let mut members = state.nodes.values().map(|node| (node.view.id, node.view.incarnation));
-        if let Some((newcomer, _)) = members.find(|member| !judged.contains(member)) {
+        if let Some((newcomer, _)) = members.find(|member| !checked.contains(member)) {
             return Err(CommandRefusal::NotJudged(newcomer));
         }
         let cluster = state.founded()?;

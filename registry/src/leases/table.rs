@@ -72,7 +72,7 @@ impl LeaseTable {
         if self.is_late(now) {
             self.granted.clear();
         }
-        self.notice_sleep(now);
+        self.detect_suspend(now);
         self.last_tick = Some(now);
         self.granted.retain(|node, lease| up.contains(&(*node, lease.incarnation)));
         self.lapsed.retain(|node, incarnation| up.contains(&(*node, *incarnation)));
@@ -87,7 +87,7 @@ impl LeaseTable {
     /// Drops the granted leases while this node cannot grant any. Reported lapses are kept, because
     /// they may still be committed in this term.
     pub fn pause(&mut self, now: BootInstant) {
-        self.notice_sleep(now);
+        self.detect_suspend(now);
         let lapsed = std::mem::take(&mut self.lapsed);
         self.begin_term();
         self.lapsed = lapsed;
@@ -98,7 +98,7 @@ impl LeaseTable {
         *self = Self { last_call: self.last_call, quiet_until: self.quiet_until, ..Self::default() };
     }
 
-    fn notice_sleep(&mut self, now: BootInstant) {
+    fn detect_suspend(&mut self, now: BootInstant) {
         if self.last_call.is_some_and(|last| now.since(last) > LEASE_TICK_LATE) {
             self.quiet_until = now + RAFT_ELECTION_MIN;
         }

@@ -68,8 +68,8 @@ pub fn next_step(
     }
     let mut members: BTreeMap<&str, &PeerDescription> = BTreeMap::new();
     for (address, answer) in others {
-        if let Some(twin) = members.insert(&answer.name, answer)
-            && twin.storage != answer.storage
+        if let Some(duplicate) = members.insert(&answer.name, answer)
+            && duplicate.storage != answer.storage
         {
             return BootstrapStep::Stop(format!(
                 "{address} has the same name as another node: {}",
@@ -85,11 +85,11 @@ pub fn next_step(
             ));
         }
         _ if members.len() < expect => {
-            let silent =
+            let unreachable_peers =
                 answers.iter().filter(|(_, answer)| answer.is_none()).map(|(address, _)| address.as_str());
-            let silent = silent.collect::<Vec<_>>().join(", ");
+            let unreachable_peers = unreachable_peers.collect::<Vec<_>>().join(", ");
             return BootstrapStep::Wait(format!(
-                "{} of {expect} nodes are reachable; no response from {silent}",
+                "{} of {expect} nodes are reachable; no response from {unreachable_peers}",
                 members.len()
             ));
         }
@@ -197,8 +197,8 @@ mod tests {
 
     #[test]
     fn duplicate_node_name_aborts_bootstrap() {
-        let twin = PeerDescription { storage: StorageId(1), ..empty("n1") };
-        let seen = answers(&[Some(empty("n1")), Some(twin), Some(empty("n3"))]);
+        let duplicate = PeerDescription { storage: StorageId(1), ..empty("n1") };
+        let seen = answers(&[Some(empty("n1")), Some(duplicate), Some(empty("n3"))]);
         assert!(matches!(next_step(&empty("n1"), 3, &seen), BootstrapStep::Stop(_)));
     }
 }

@@ -13,19 +13,22 @@ pub(crate) fn common(members: &[Arc<NodeView>]) -> FeatureLevel {
 /// Returns a command that raises the level, if all members support one above `cluster`.
 pub(crate) fn raise(cluster: FeatureLevel, members: &[Arc<NodeView>]) -> Option<RaiseLevel> {
     let level = common(members);
-    let lives = || members.iter().map(|member| (member.id, member.incarnation)).collect();
-    (level > cluster).then(|| RaiseLevel { level, members: lives() })
+    let incarnations = || members.iter().map(|member| (member.id, member.incarnation)).collect();
+    (level > cluster).then(|| RaiseLevel { level, members: incarnations() })
 }
 
-/// Returns an error message if a node limited to level `most` cannot be a member of a cluster at
-/// level `cluster`.
-pub(crate) fn refusal(cluster: FeatureLevel, most: FeatureLevel) -> Option<String> {
-    let remedy =
-        if most < FeatureLevel::NEWEST { "raise or remove max_feature_level" } else { "upgrade this node" };
-    (cluster > most).then(|| {
+/// Returns an error message if a node limited to level `max_level` cannot be a member of a cluster
+/// at level `cluster`.
+pub(crate) fn refusal(cluster: FeatureLevel, max_level: FeatureLevel) -> Option<String> {
+    let remedy = if max_level < FeatureLevel::NEWEST {
+        "raise or remove max_feature_level"
+    } else {
+        "upgrade this node"
+    };
+    (cluster > max_level).then(|| {
         format!(
             "the cluster is at feature level {cluster}, which cannot be lowered, but this node supports \
-             levels up to {most}: {remedy}"
+             levels up to {max_level}: {remedy}"
         )
     })
 }
@@ -57,8 +60,8 @@ mod tests {
         let members = [member(1, 4), member(2, 2), member(3, 3)];
         let raised = raise(FeatureLevel(1), &members).unwrap();
         assert_eq!(raised.level, FeatureLevel(2));
-        let life = |id| (NodeId(id), Incarnation(id + 10));
-        assert_eq!(raised.members, [life(1), life(2), life(3)]);
+        let incarnation_of = |id| (NodeId(id), Incarnation(id + 10));
+        assert_eq!(raised.members, [incarnation_of(1), incarnation_of(2), incarnation_of(3)]);
         assert_eq!(raise(FeatureLevel(2), &members), None);
         assert_eq!(raise(FeatureLevel(3), &members), None);
     }

@@ -45,7 +45,7 @@ pub(crate) fn caught_up(matched: Option<u64>, last_log: u64) -> bool {
 /// goes down or falls behind.
 #[derive(Debug, Default)]
 pub struct PromotionTracker {
-    fit_since: BTreeMap<NodeId, BootInstant>,
+    ready_since: BTreeMap<NodeId, BootInstant>,
     /// When each incarnation was first observed. An incarnation cannot resume after it has ended,
     /// so one that is up now has been up since that time, even if this node did not observe it
     /// continuously.
@@ -65,14 +65,19 @@ impl PromotionTracker {
         learners: &[Learner],
         last_log: u64,
     ) -> Option<NodeId> {
-        remember(&mut self.seen_since, learners.iter().map(|it| (it.id, it.incarnation)).collect(), now);
-        let is_fit = |learner: &&Learner| learner.eligible && learner.caught_up(last_log);
-        let fit: Vec<&Learner> = learners.iter().filter(is_fit).collect();
-        remember(&mut self.fit_since, fit.iter().map(|learner| learner.id).collect(), now);
+        track_first_seen(
+            &mut self.seen_since,
+            learners.iter().map(|it| (it.id, it.incarnation)).collect(),
+            now,
+        );
+        let is_ready = |learner: &&Learner| learner.eligible && learner.caught_up(last_log);
+        let ready: Vec<&Learner> = learners.iter().filter(is_ready).collect();
+        track_first_seen(&mut self.ready_since, ready.iter().map(|learner| learner.id).collect(), now);
         if voters >= wanted {
             return None;
         }
-        fit.into_iter()
+        ready
+            .into_iter()
             .filter(|learner| self.is_stable(learner.id, now))
             .max_by_key(|learner| (Reverse(learner.voters_beside), learner.matched, Reverse(learner.id)))
             .map(|learner| learner.id)
@@ -81,22 +86,22 @@ impl PromotionTracker {
     /// Returns the learners that are ready for promotion and have been up for at least `up_for`, as
     /// of the last call to [`Self::next`].
     pub fn stable(&self, now: BootInstant, up_for: Duration) -> impl Iterator<Item = NodeId> {
-        let stays = self.seen_since.iter().filter(move |(_, since)| now.since(**since) >= up_for);
-        stays.map(|((id, _), _)| *id).filter(move |id| self.is_stable(*id, now))
+        let up_long_enough = self.seen_since.iter().filter(move |(_, since)| now.since(**since) >= up_for);
+        up_long_enough.map(|((id, _), _)| *id).filter(move |id| self.is_stable(*id, now))
     }
 
     fn is_stable(&self, learner: NodeId, now: BootInstant) -> bool {
-        self.fit_since.get(&learner).is_some_and(|since| now.since(*since) >= PROMOTE_STABLE)
+        self.ready_since.get(&learner).is_some_and(|since| now.since(*since) >= PROMOTE_STABLE)
     }
 
     /// Resets the readiness timers. Called when this node is not the leader or has no quorum.
     pub fn clear(&mut self) {
-        self.fit_since.clear();
+        self.ready_since.clear();
     }
 }
 
 /// Keeps only the keys in `current`, and records `now` for those that are new.
-fn remember<T: Ord>(since: &mut BTreeMap<T, BootInstant>, current: BTreeSet<T>, now: BootInstant) {
+fn track_first_seen<T: Ord>(since: &mut BTreeMap<T, BootInstant>, current: BTreeSet<T>, now: BootInstant) {
     since.retain(|it, _| current.contains(it));
     for it in current {
         since.entry(it).or_insert(now);
@@ -163,11 +168,11 @@ mod tests {
     #[test]
     fn learner_uptime_survives_brief_lag_but_resets_on_restart() {
         let (mut promotions, begun) = (PromotionTracker::default(), BootInstant::from_millis(1_000));
-        let unheard = Learner { eligible: false, ..learner(4, 10) };
+        let unreachable_learner = Learner { eligible: false, ..learner(4, 10) };
         let back = Learner { incarnation: Incarnation(2), ..learner(5, 1_000) };
         let half = begun + 5 * PROMOTE_STABLE;
         promotions.next(begun, WANTED, WANTED, &[learner(4, 1_000), learner(5, 1_000)], 1_000);
-        promotions.next(half, WANTED, WANTED, &[unheard, back], 1_000);
+        promotions.next(half, WANTED, WANTED, &[unreachable_learner, back], 1_000);
         promotions.clear();
         promotions.next(half, WANTED, WANTED, &[learner(4, 1_000), back], 1_000);
         let end = half + 5 * PROMOTE_STABLE;

@@ -64,7 +64,9 @@ impl Profile {
         actions: Vec<CompactString>,
         capacity: u32,
     ) -> Self {
-        let is_canonical = rises(&groups) && rises(&actions) && labels.is_sorted_by(|a, b| a.0 < b.0);
+        let is_canonical = is_strictly_sorted(&groups)
+            && is_strictly_sorted(&actions)
+            && labels.is_sorted_by(|a, b| a.0 < b.0);
         if !is_canonical {
             return Self::new(groups, labels, actions, capacity);
         }
@@ -107,7 +109,7 @@ impl Profile {
     }
 }
 
-fn rises(names: &[CompactString]) -> bool {
+fn is_strictly_sorted(names: &[CompactString]) -> bool {
     names.is_sorted_by(|a, b| a < b)
 }
 

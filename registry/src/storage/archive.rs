@@ -93,7 +93,7 @@ mod tests {
     }
 
     /// Returns whether the directory contains only the identity of a new node.
-    fn is_newcomers(dir: &DataDir) -> bool {
+    fn has_only_new_identity(dir: &DataDir) -> bool {
         let identity = identity::load(dir).unwrap().unwrap();
         identity.name == "new" && identity.was_member && identity.node_id == 0 && !dir.log_path().exists()
     }
@@ -114,7 +114,7 @@ mod tests {
         let (_folder, dir) = folder(true, false);
         let archive = archived(&dir);
         assert_eq!(fs::read(archive.join("log").join("db")).unwrap(), b"entries");
-        assert!(archive.join("identity").exists() && is_newcomers(&dir));
+        assert!(archive.join("identity").exists() && has_only_new_identity(&dir));
         assert!(archive_removed_data(&dir).is_none(), "new node's data directory should not be archived");
     }
 
@@ -130,7 +130,7 @@ mod tests {
         let (folder, dir) = folder(true, true);
         fs::create_dir(folder.path().join("removed-3-1")).unwrap();
         assert_eq!(archive_removed_data(&dir), Some(RemovedData::Deleted));
-        assert!(is_newcomers(&dir));
+        assert!(has_only_new_identity(&dir));
         assert!(folder.path().join("removed-3-1").exists());
         assert!(archive_removed_data(&dir).is_none(), "emptied data directory should be treated as new");
     }
@@ -147,6 +147,6 @@ mod tests {
         let (_folder, dir) = folder(true, false);
         fs::remove_dir_all(dir.log_path()).unwrap();
         let archive = archived(&dir);
-        assert!(archive.join("identity").exists() && is_newcomers(&dir));
+        assert!(archive.join("identity").exists() && has_only_new_identity(&dir));
     }
 }

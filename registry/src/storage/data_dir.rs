@@ -17,7 +17,7 @@ use super::{
 };
 
 const OWNER_ONLY: u32 = 0o700;
-const EVERYBODY: u32 = 0o007;
+const OTHER_USERS: u32 = 0o007;
 
 /// A node's data directory, which stays locked until the last clone is dropped.
 ///
@@ -119,10 +119,10 @@ fn create(path: &Path) -> Result<(), StorageError> {
 fn make_private(path: &Path) {
     let closed = fs::metadata(path).and_then(|folder| {
         let mode = folder.permissions().mode();
-        if mode & EVERYBODY == 0 {
+        if mode & OTHER_USERS == 0 {
             Ok(())
         } else {
-            fs::set_permissions(path, Permissions::from_mode(mode & !EVERYBODY))
+            fs::set_permissions(path, Permissions::from_mode(mode & !OTHER_USERS))
         }
     });
     if let Err(error) = closed {

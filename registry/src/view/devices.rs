@@ -179,9 +179,8 @@ impl Listing<'_> {
         after: &str,
     ) -> impl Iterator<Item = &'c CompactString> {
         let rows = chunks.flat_map(|chunk| chunk.iter().flatten());
-        let is_behind =
-            move |row: &&Row| row.class.namespace == self.namespace && row.device.as_str() > after;
-        rows.filter(is_behind).map(|row| &row.device)
+        let is_after = move |row: &&Row| row.class.namespace == self.namespace && row.device.as_str() > after;
+        rows.filter(is_after).map(|row| &row.device)
     }
 }
 
@@ -294,8 +293,8 @@ mod tests {
         }
 
         fn page(&self, is_listed: impl Fn(&str) -> bool, after: Option<&str>) -> Vec<String> {
-            let behind = after.map_or(Bound::Unbounded, Bound::Excluded);
-            let rest = self.kinds.range::<str, _>((behind, Bound::Unbounded));
+            let lower_bound = after.map_or(Bound::Unbounded, Bound::Excluded);
+            let rest = self.kinds.range::<str, _>((lower_bound, Bound::Unbounded));
             rest.filter(|(_, kind)| is_listed(kind)).take(PAGE).map(|(id, _)| id.clone()).collect()
         }
     }

@@ -34,7 +34,7 @@ impl RegistryView {
             return GroupMatch::NoDevice;
         };
         let mut result = GroupMatch::NoDevice;
-        for class in group.classes().filter(|class| can_take(class, labels)) {
+        for class in group.classes().filter(|class| is_callable(class, labels)) {
             if !class.profile.offers(action) {
                 result = result.or_action_unknown();
             } else if count(class, out) {
@@ -127,7 +127,7 @@ fn list_members(
     let classes: Vec<Arc<DeviceClass>> = {
         let groups = tables.groups.read();
         let Some(group) = groups.group(namespace, group) else { return };
-        let offer = |class: &&Arc<DeviceClass>| can_take(class, labels) && class.profile.offers(action);
+        let offer = |class: &&Arc<DeviceClass>| is_callable(class, labels) && class.profile.offers(action);
         group.classes().filter(offer).cloned().collect()
     };
     for class in &classes {
@@ -143,7 +143,7 @@ fn list_members(
     }
 }
 
-fn can_take(class: &DeviceClass, labels: &[(&str, &str)]) -> bool {
+fn is_callable(class: &DeviceClass, labels: &[(&str, &str)]) -> bool {
     class.enabled
         && class.valid_holder().is_some()
         && class.count() > 0

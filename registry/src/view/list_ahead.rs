@@ -43,7 +43,7 @@ struct Range {
     end: End,
     ids: BTreeSet<CompactString>,
     /// The range is dropped if it grows beyond this many ids.
-    most: usize,
+    max_ids: usize,
     /// Whether the range was read recently, which protects it from eviction. Cleared when another
     /// listing finds no free slot.
     is_used: bool,
@@ -86,7 +86,7 @@ impl ReadAhead {
     ///
     /// Returns `None` if all slots are in use by active listings. Evicting one would cause
     /// thrashing, with each listing reading ahead for every page and never using the result.
-    pub(super) fn begin(&self, namespace: &str, after: &str, most: usize) -> Option<u64> {
+    pub(super) fn begin(&self, namespace: &str, after: &str, max_ids: usize) -> Option<u64> {
         let mut ranges = self.ranges.lock();
         let mut unused = None;
         if ranges.all.len() >= LISTS_AHEAD {
@@ -99,8 +99,15 @@ impl ReadAhead {
         ranges.last_number += 1;
         let number = ranges.last_number;
         let (namespace, after) = (namespace.into(), after.into());
-        let range =
-            Range { number, namespace, after, end: End::Unknown, ids: BTreeSet::new(), most, is_used: true };
+        let range = Range {
+            number,
+            namespace,
+            after,
+            end: End::Unknown,
+            ids: BTreeSet::new(),
+            max_ids,
+            is_used: true,
+        };
         ranges.all.push_back(range);
         self.is_used.store(true, Ordering::Relaxed);
         drop(ranges);
@@ -135,7 +142,7 @@ impl ReadAhead {
                 range.ids.insert(device.device.clone());
             }
         }
-        let Some(at) = ranges.all.iter().position(|range| range.ids.len() > range.most) else { return };
+        let Some(at) = ranges.all.iter().position(|range| range.ids.len() > range.max_ids) else { return };
         let dropped = ranges.all.remove(at);
         self.is_used.store(!ranges.all.is_empty(), Ordering::Relaxed);
         drop(ranges);
@@ -150,8 +157,8 @@ impl ReadAhead {
         let mut ranges = self.ranges.lock();
         let at = ranges.all.iter().position(|range| range.continues(namespace, after))?;
         ranges.all[at].is_used = true;
-        let behind = (Bound::Excluded(after), Bound::Unbounded);
-        let mut rest = ranges.all[at].ids.range::<str, _>(behind);
+        let bounds = (Bound::Excluded(after), Bound::Unbounded);
+        let mut rest = ranges.all[at].ids.range::<str, _>(bounds);
         let ids = rest.by_ref().take(limit).cloned().collect();
         if rest.next().is_none() {
             // The listing has consumed the range.

@@ -54,8 +54,8 @@ impl Shard {
         // Prefetch the most likely row while the slot index loads its hash tags. Loading the tags
         // first and the row afterwards is 20% slower.
         black_box(self.row(self.index.likely_slot(hash)).is_some());
-        let is_it = |slot| self.row(slot).is_some_and(|row| row.is_of(namespace, device));
-        let slot = self.index.find(hash, is_it)?;
+        let is_match = |slot| self.row(slot).is_some_and(|row| row.is_of(namespace, device));
+        let slot = self.index.find(hash, is_match)?;
         self.row(slot).map(|row| (slot, row))
     }
 
@@ -97,9 +97,9 @@ impl Shard {
             Some(Move { class, from, to })
         });
         let mut moves: Vec<Move> = moved.collect();
-        let least = least_chunks(self.rows);
-        if self.chunks.len() > 2 * least {
-            moves.extend(self.resize(least, &hash_of));
+        let target = target_chunks(self.rows);
+        if self.chunks.len() > 2 * target {
+            moves.extend(self.resize(target, &hash_of));
         }
         moves
     }
@@ -134,12 +134,12 @@ impl Shard {
     /// necessary.
     pub(super) fn is_dense(&self, hash_of: impl Fn(&Row) -> u64) -> bool {
         let slots = 0..self.index.slots() as u32;
-        let there: Vec<(u32, &Row)> = slots.filter_map(|slot| Some((slot, self.row(slot)?))).collect();
+        let occupied: Vec<(u32, &Row)> = slots.filter_map(|slot| Some((slot, self.row(slot)?))).collect();
         let is_found =
             |(slot, row): &(u32, &Row)| self.index.find(hash_of(row), |found| found == *slot).is_some();
-        there.iter().all(is_found)
-            && there.len() == self.rows
-            && self.chunks.len() <= 2 * least_chunks(self.rows).max(1)
+        occupied.iter().all(is_found)
+            && occupied.len() == self.rows
+            && self.chunks.len() <= 2 * target_chunks(self.rows).max(1)
     }
 
     /// Returns the current chunks. Clones of these pointers are unaffected by later writes.
@@ -154,7 +154,7 @@ fn fits(rows: usize, chunks: usize) -> bool {
 }
 
 /// Returns the number of chunks that holds `rows` rows at a load factor of 3/4.
-fn least_chunks(rows: usize) -> usize {
+fn target_chunks(rows: usize) -> usize {
     (rows * 4).div_ceil(ROW_CHUNK * 3)
 }
 

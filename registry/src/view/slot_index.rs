@@ -41,7 +41,7 @@ impl SlotIndex {
                 }
                 equal &= equal - 1;
             }
-            if self.has_room(at) {
+            if self.has_free_slot(at) {
                 return None;
             }
             at = self.after(at);
@@ -93,11 +93,11 @@ impl SlotIndex {
     ) {
         let mut group = hole as usize / GROUP;
         // A search never continues past a group that has a free slot.
-        let mut goes_on = !self.has_room(group);
+        let mut keep_scanning = !self.has_free_slot(group);
         self.set(hole, FREE);
         let mut at = self.after(group);
-        while goes_on {
-            goes_on = !self.has_room(at);
+        while keep_scanning {
+            keep_scanning = !self.has_free_slot(at);
             let reach = self.distance(group, at);
             let passed = |slot: &u32| self.distance(self.home(hash_of(*slot)), at) >= reach;
             let found = self.taken(at).find(passed);
@@ -109,7 +109,7 @@ impl SlotIndex {
                 (hole, group) = (from, at);
             }
             at = self.after(at);
-            goes_on &= at != group;
+            keep_scanning &= at != group;
         }
     }
 
@@ -124,7 +124,7 @@ impl SlotIndex {
         self.groups[slot / GROUP][slot % GROUP] = tag;
     }
 
-    fn has_room(&self, group: usize) -> bool {
+    fn has_free_slot(&self, group: usize) -> bool {
         equal(&self.groups[group], FREE) != 0
     }
 
@@ -144,9 +144,9 @@ impl SlotIndex {
     }
 }
 
-/// Returns the number of usable slots in a table with space for `room` rows.
-pub(super) const fn slots_in(room: usize) -> usize {
-    room / GROUP * GROUP
+/// Returns the number of usable slots in a table with space for `capacity` rows.
+pub(super) const fn slots_in(capacity: usize) -> usize {
+    capacity / GROUP * GROUP
 }
 
 /// Takes the tag from the top byte of the hash. The low bits select the group, and the middle bits

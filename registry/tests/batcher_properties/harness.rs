@@ -329,12 +329,12 @@ impl Harness {
             }
             _ => None,
         });
-        let was_void = || {
+        let ended_with_node = || {
             events(LogIndex(0)..=at).any(|event| {
                 matches!(event, Event::NodeDown { node, incarnation, .. } if Some((*node, *incarnation)) == holder)
             })
         };
-        completed || was_void()
+        completed || ended_with_node()
     }
 
     /// Checks that no change took effect twice and that every result is consistent with the log.

@@ -135,7 +135,7 @@ impl Runner {
                 String::new()
             }
             "restore" => self.restore(),
-            _ => self.look(line),
+            _ => self.query(line),
         }
     }
 
@@ -183,7 +183,7 @@ impl Runner {
         String::new()
     }
 
-    fn look(&self, line: Line<'_>) -> String {
+    fn query(&self, line: Line<'_>) -> String {
         let view = self.state.view();
         let lines = match line.word(0) {
             "route" => {

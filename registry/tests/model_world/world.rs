@@ -49,7 +49,7 @@ pub(crate) struct World {
     peers: BTreeMap<u64, Peer>,
     epochs: BTreeMap<DeviceKey, Vec<Epoch>>,
     device_commands: Vec<DeviceCommandId>,
-    judged: Option<RaiseLevel>,
+    pending_raise: Option<RaiseLevel>,
 }
 
 pub(crate) fn device(number: u8) -> DeviceKey {
@@ -116,7 +116,7 @@ impl World {
             peers: (1..=NODES).map(|id| (id, Peer { boot: 1, ..Peer::default() })).collect(),
             epochs: BTreeMap::new(),
             device_commands: Vec::new(),
-            judged: None,
+            pending_raise: None,
         };
         let member = |id: u64| FoundingMember {
             node: NodeId(id),
@@ -212,10 +212,10 @@ impl World {
                 Command::RevokeEnrolment(RevokeEnrolment::Device(device(*number)))
             }
             Step::JudgeLevel => {
-                self.judged = self.judge_level();
+                self.pending_raise = self.check_levels();
                 return None;
             }
-            Step::RaiseLevel => Command::RaiseLevel(self.judged.clone()?),
+            Step::RaiseLevel => Command::RaiseLevel(self.pending_raise.clone()?),
             Step::Expire { cutoff, at } => Command::RemoveExpired(RemoveExpired {
                 cutoff: UnixMillis(*cutoff),
                 at: UnixMillis(*at),
@@ -246,12 +246,12 @@ impl World {
         self.log.push((index, command));
         self.history.observe(&applied.events).unwrap();
         for event in &applied.events {
-            self.learn(event);
+            self.track_event(event);
         }
         applied
     }
 
-    fn learn(&mut self, event: &Event) {
+    fn track_event(&mut self, event: &Event) {
         match event {
             Event::Opened { device, session, .. } => {
                 self.epochs.entry(device.clone()).or_default().push(session.epoch);
@@ -396,7 +396,7 @@ impl World {
     }
 
     /// Checks the members' levels as the leader does.
-    fn judge_level(&self) -> Option<RaiseLevel> {
+    fn check_levels(&self) -> Option<RaiseLevel> {
         let members = self.state.view().nodes();
         let level = members.iter().map(|member| member.feature_level).min()?;
         let members = members.iter().map(|member| (member.id, member.incarnation)).collect();

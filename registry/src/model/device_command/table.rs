@@ -73,8 +73,8 @@ impl Sharers {
             Self { .. } => Footprint { open: request_bytes, ended: 0 },
         };
         match command {
-            Some(command) if command.state.has_ended() => footprint.ended += bytes_alone(command),
-            Some(command) => footprint.open += bytes_alone(command),
+            Some(command) if command.state.has_ended() => footprint.ended += bytes_without_request(command),
+            Some(command) => footprint.open += bytes_without_request(command),
             None => {}
         }
         footprint
@@ -188,10 +188,10 @@ impl DeviceCommandTable {
     /// Inserts or replaces a command without evicting. Used directly when restoring a snapshot.
     pub(crate) fn insert(&mut self, command: DeviceCommand) -> Arc<DeviceCommand> {
         match self.all.get(&command.id).cloned() {
-            Some(former) => self.forget_times(&former),
+            Some(previous) => self.remove_from_indexes(&previous),
             None => self.by_device.entry(command.device_key()).or_default().push(command.id),
         }
-        self.note_times(&command);
+        self.add_to_indexes(&command);
         let command = Arc::new(command);
         self.all.insert_shared(command.id, Arc::clone(&command));
         command
@@ -200,7 +200,7 @@ impl DeviceCommandTable {
     /// Removes a command. Returns `false` if it does not exist.
     pub(crate) fn remove(&mut self, id: DeviceCommandId) -> bool {
         let Some(command) = self.all.remove(&id) else { return false };
-        self.forget_times(&command);
+        self.remove_from_indexes(&command);
         let device = command.device_key();
         if let Some(ids) = self.by_device.get_mut(&device) {
             ids.retain(|other| *other != id);
@@ -227,8 +227,8 @@ impl DeviceCommandTable {
         DEVICE_COMMAND_HEAD_BYTES + if is_shared { 0 } else { command.request.bytes() }
     }
 
-    fn note_times(&mut self, command: &DeviceCommand) {
-        let (times, time) = self.times_of(command);
+    fn add_to_indexes(&mut self, command: &DeviceCommand) {
+        let (times, time) = self.time_index_of(command);
         times.insert((time, command.id));
         let request_bytes = command.request.bytes();
         let sharers = self.shared.entry(address(&command.request)).or_default();
@@ -242,8 +242,8 @@ impl DeviceCommandTable {
         });
     }
 
-    fn forget_times(&mut self, command: &DeviceCommand) {
-        let (times, time) = self.times_of(command);
+    fn remove_from_indexes(&mut self, command: &DeviceCommand) {
+        let (times, time) = self.time_index_of(command);
         times.remove(&(time, command.id));
         let address = address(&command.request);
         let Some(sharers) = self.shared.get_mut(&address) else { return };
@@ -259,7 +259,7 @@ impl DeviceCommandTable {
         });
     }
 
-    fn times_of(
+    fn time_index_of(
         &mut self,
         command: &DeviceCommand,
     ) -> (&mut BTreeSet<(UnixMillis, DeviceCommandId)>, UnixMillis) {
@@ -276,7 +276,7 @@ fn address(request: &Arc<DeviceCommandRequest>) -> usize {
 }
 
 /// Returns the memory used by `command`, excluding its request.
-fn bytes_alone(command: &DeviceCommand) -> u64 {
+fn bytes_without_request(command: &DeviceCommand) -> u64 {
     DEVICE_COMMAND_HEAD_BYTES + command.result.as_ref().map_or(0, |result| result.bytes())
 }
 
@@ -352,18 +352,18 @@ mod tests {
         let add = |table: &mut DeviceCommandTable, id: u64| {
             table.add(command(id, &format!("d{id}"), &request(&payload)), Eviction::Oldest).is_some()
         };
-        let most = (1..).take_while(|id| add(&mut table, *id)).count() as u64;
-        assert!((3_500..=4_096).contains(&most), "{most}");
+        let capacity_limit = (1..).take_while(|id| add(&mut table, *id)).count() as u64;
+        assert!((3_500..=4_096).contains(&capacity_limit), "{capacity_limit}");
         for (id, at) in [(3, 60), (2, 70)] {
             let open = DeviceCommand::clone(table.get(DeviceCommandId(id)).unwrap());
             table.put(ended(&open, at), Eviction::Oldest);
         }
-        assert!(add(&mut table, most + 2));
+        assert!(add(&mut table, capacity_limit + 2));
         assert!(table.get(DeviceCommandId(3)).is_none(), "command that ended first should be evicted first");
         assert!(table.get(DeviceCommandId(2)).is_some());
-        assert!(add(&mut table, most + 3));
+        assert!(add(&mut table, capacity_limit + 3));
         assert!(table.get(DeviceCommandId(2)).is_none());
-        assert!(!add(&mut table, most + 4));
+        assert!(!add(&mut table, capacity_limit + 4));
         assert!(table.bytes() <= DEVICE_COMMAND_BYTES);
         assert_eq!(table, table.indexed_anew());
     }

@@ -71,13 +71,13 @@ fn check_query(
     labels: &[(&str, &str)],
     rows: &[&Row],
 ) -> Result<(), Violation> {
-    let there: Vec<&&Row> = rows
+    let connected_rows: Vec<&&Row> = rows
         .iter()
         .filter(|row| row.class.enabled && row.valid_session().is_some())
         .filter(|row| row.class.profile.belongs_to(group))
         .filter(|row| row.class.profile.carries(labels.iter().copied()))
         .collect();
-    let offering = || there.iter().filter(|row| row.class.profile.offers(action));
+    let offering = || connected_rows.iter().filter(|row| row.class.profile.offers(action));
     let mut expected: BTreeMap<NodeId, GroupHolder> = BTreeMap::new();
     for (row, session) in offering().filter_map(|row| row.valid_session().map(|session| (row, session))) {
         let empty = GroupHolder { node: session.node, devices: 0, capacity: 0 };
@@ -85,7 +85,7 @@ fn check_query(
         holder.devices += 1;
         holder.capacity += u64::from(row.class.profile.capacity);
     }
-    let expected_match = match (there.is_empty(), expected.is_empty()) {
+    let expected_match = match (connected_rows.is_empty(), expected.is_empty()) {
         (true, _) => GroupMatch::NoDevice,
         (false, true) => GroupMatch::ActionUnknown,
         (false, false) => GroupMatch::Found,

@@ -107,7 +107,7 @@ impl Replica {
         let mut seen = Vec::new();
         while let Ok(item) = tokio::time::timeout(std::time::Duration::from_millis(200), watch.next()).await {
             let item = item.expect("watch should not fail");
-            seen.push((item.cursor, told(&item.event)));
+            seen.push((item.cursor, describe(&item.event)));
         }
         seen
     }
@@ -132,7 +132,7 @@ fn opening(number: u64) -> SessionChange {
     SessionChange { device: device(number), kind: ChangeKind::Open(open) }
 }
 
-fn told(event: &Event) -> String {
+fn describe(event: &Event) -> String {
     match event {
         Event::Closed { device, session, cause, profile } => {
             format!("closed {device} {} {cause:?} {:?}", session.epoch, profile.groups)
@@ -175,7 +175,7 @@ async fn watch_resumes_within_node_loss_without_gaps_or_duplicates() {
         for expected in &whole[at + 1..] {
             let item = watch.next().await.expect("resumed watch should yield the remaining events");
             assert_eq!(
-                (item.cursor, told(&item.event)),
+                (item.cursor, describe(&item.event)),
                 *expected,
                 "wrong event after resuming from position {at}"
             );

@@ -142,10 +142,10 @@ impl LeaderClient {
         change: &MembershipChange,
     ) -> Result<MembershipChanged, MembershipError> {
         // A leader that failed may have applied some or all of the change.
-        let mut may_be_made = false;
+        let mut may_be_applied = false;
         let changing = async {
             loop {
-                may_be_made |= self.consensus.leader().is_some();
+                may_be_applied |= self.consensus.leader().is_some();
                 match self.try_change(change).await {
                     Err(MembershipChangeError::Leader(LeaderError::NotLeader(_))) => {
                         tokio::time::sleep(MEMBERSHIP_RETRY).await
@@ -160,7 +160,7 @@ impl LeaderClient {
         };
         let changed = tokio::time::timeout(MEMBERSHIP_TIMEOUT, changing).await;
         changed.unwrap_or_else(|_| {
-            Err(match may_be_made {
+            Err(match may_be_applied {
                 true => MembershipError::Unknown("the request timed out".to_owned()),
                 false => MembershipError::NoLeader,
             })

@@ -56,10 +56,10 @@ impl GarbageCollector {
             return;
         }
         self.scanned = Some(now);
-        let (scanning, most) = (view.clone(), most_found(view.counts().devices));
-        let found = runtime::spawn_blocking(move || scanning.expired(cutoff, most)).await;
+        let (scanning, limit) = (view.clone(), scan_limit(view.counts().devices));
+        let found = runtime::spawn_blocking(move || scanning.expired(cutoff, limit)).await;
         let Ok(found) = found else { return };
-        if found.records.len() == most || found.sessions.len() == most {
+        if found.records.len() == limit || found.sessions.len() == limit {
             self.scanned = None;
         }
         self.found = found;
@@ -72,7 +72,7 @@ fn cutoff(policy: RegistrationPolicy, at: UnixMillis) -> Option<UnixMillis> {
 }
 
 /// Returns how many records, and how many sessions, one scan of `rows` rows may collect.
-fn most_found(rows: u64) -> usize {
+fn scan_limit(rows: u64) -> usize {
     usize::try_from(rows / GC_FOUND_SHARE).unwrap_or(usize::MAX).max(GC_ROWS * GC_ENTRIES)
 }
 
@@ -89,8 +89,8 @@ fn next_entries(found: &mut ExpiredRows, cutoff: Option<UnixMillis>, at: UnixMil
     expired.chain(ended).collect()
 }
 
-fn take_last<T>(rows: &mut Vec<T>, most: usize) -> Vec<T> {
-    rows.split_off(rows.len().saturating_sub(most))
+fn take_last<T>(rows: &mut Vec<T>, limit: usize) -> Vec<T> {
+    rows.split_off(rows.len().saturating_sub(limit))
 }
 
 #[cfg(test)]
@@ -98,7 +98,7 @@ mod tests {
     use super::*;
     use crate::model::ids::{DeviceKey, Epoch};
 
-    const AT_ONCE: usize = GC_ROWS * GC_ENTRIES;
+    const ROWS_PER_TICK: usize = GC_ROWS * GC_ENTRIES;
 
     fn found(records: usize, sessions: usize) -> ExpiredRows {
         let device = |number: usize| DeviceKey::new("", &format!("d{number}"));
@@ -110,7 +110,7 @@ mod tests {
 
     #[test]
     fn single_scan_feeds_multiple_removal_steps() {
-        let mut found = found(2 * AT_ONCE + 1, AT_ONCE + 1);
+        let mut found = found(2 * ROWS_PER_TICK + 1, ROWS_PER_TICK + 1);
         let (mut records, mut sessions, mut steps) = (0, 0, 0);
         while !found.is_empty() {
             let entries = next_entries(&mut found, Some(UnixMillis(5)), UnixMillis(9));
@@ -124,7 +124,7 @@ mod tests {
             }
             steps += 1;
         }
-        assert_eq!((records, sessions, steps), (2 * AT_ONCE + 1, AT_ONCE + 1, 3));
+        assert_eq!((records, sessions, steps), (2 * ROWS_PER_TICK + 1, ROWS_PER_TICK + 1, 3));
     }
 
     #[test]
@@ -135,7 +135,7 @@ mod tests {
 
     #[test]
     fn scan_limit_scales_with_registry_size() {
-        assert_eq!(most_found(1_000), AT_ONCE);
-        assert_eq!(most_found(16_000_000), 1_000_000);
+        assert_eq!(scan_limit(1_000), ROWS_PER_TICK);
+        assert_eq!(scan_limit(16_000_000), 1_000_000);
     }
 }

@@ -59,7 +59,7 @@ impl LeaderClient {
                     ProposalResult::RecordRejected,
                 ))
             }
-            None => Err(empty_answer()),
+            None => Err(empty_response()),
         }
     }
 
@@ -88,7 +88,7 @@ impl LeaderClient {
         match response.map_err(|status| self.unknown(&status))?.into_inner().result {
             Some(read_index_response::Result::Index(index)) => Ok(LogIndex(index)),
             Some(read_index_response::Result::LeaderId(other)) => Err(not_leader(other)),
-            None => Err(empty_answer()),
+            None => Err(empty_response()),
         }
     }
 
@@ -113,7 +113,7 @@ impl LeaderClient {
     ) -> Result<compare_response::Result, LeaderError> {
         let response = self.client_at(peer, address)?.compare(self.request(peer, claim)).await;
         let response = response.map_err(|status| self.unknown(&status))?;
-        response.into_inner().result.ok_or_else(empty_answer)
+        response.into_inner().result.ok_or_else(empty_response)
     }
 
     /// Returns a node's registered address, falling back to the one that it joined with.
@@ -153,6 +153,6 @@ fn not_leader(leader: u64) -> LeaderError {
     LeaderError::NotLeader((leader != 0).then_some(NodeId(leader)))
 }
 
-fn empty_answer() -> LeaderError {
+fn empty_response() -> LeaderError {
     LeaderError::Unknown("the peer sent an empty response".to_owned())
 }

@@ -67,11 +67,11 @@ impl RecentEntries {
             return None;
         }
         let wanted = usize::try_from(end.saturating_sub(start)).unwrap_or(usize::MAX);
-        let mut room = max_bytes;
+        let mut remaining_bytes = max_bytes;
         let entries =
             self.entries.range(position..).take(wanted).enumerate().map_while(|(taken, (entry, bytes))| {
-                let fits = taken == 0 || *bytes <= room;
-                room = room.saturating_sub(*bytes);
+                let fits = taken == 0 || *bytes <= remaining_bytes;
+                remaining_bytes = remaining_bytes.saturating_sub(*bytes);
                 fits.then(|| entry.clone())
             });
         Some(entries.collect())

@@ -99,8 +99,8 @@ impl MembershipChanger {
         change: MembershipChange,
     ) -> Result<MembershipChanged, MembershipChangeError> {
         let changer = self.clone();
-        let made = tokio::spawn(async move { changer.make_change(&change).await });
-        made.await.unwrap_or_else(|error| Err(LeaderError::Unknown(error.to_string()).into()))
+        let task = tokio::spawn(async move { changer.make_change(&change).await });
+        task.await.unwrap_or_else(|error| Err(LeaderError::Unknown(error.to_string()).into()))
     }
 
     async fn make_change(
@@ -110,9 +110,9 @@ impl MembershipChanger {
         let Ok(_permit) = self.one_at_a_time.try_acquire() else {
             return Err(in_progress().into());
         };
-        let asked = Instant::now();
-        self.wait_for_voters(asked).await;
-        let view = self.view(asked)?;
+        let requested_at = Instant::now();
+        self.wait_for_voters(requested_at).await;
+        let view = self.view(requested_at)?;
         match change {
             MembershipChange::Remove(name) => self.remove(&*self.named(name)?, &view).await,
             MembershipChange::Promote(name) => self.promote(&*self.named(name)?, &view).await,
@@ -198,7 +198,7 @@ impl MembershipChanger {
         view: &MembershipView,
     ) -> Result<MembershipChanged, MembershipChangeError> {
         if view.voters.all.contains(&node.id) {
-            self.check_voter_can_go(node, view).await?;
+            self.prepare_voter_removal(node, view).await?;
             self.consensus
                 .change_members(ChangeMembers::RemoveVoters(BTreeSet::from([node.id.0])), false)
                 .await?;
@@ -247,7 +247,7 @@ impl MembershipChanger {
     ) -> Result<MembershipChanged, MembershipChangeError> {
         let votes = view.voters.all.contains(&node.id);
         if votes {
-            self.check_voter_can_go(node, view).await?;
+            self.prepare_voter_removal(node, view).await?;
         }
         let mut index = self.set_promotion(node, Promotion::Manual).await?;
         if votes {
@@ -271,7 +271,7 @@ impl MembershipChanger {
             let message = format!("{} is up and not draining, so it keeps its vote", node.name);
             return Err(Refusal::QuorumAtRisk.because(message).into());
         }
-        self.check_voter_can_go(node, view).await?;
+        self.prepare_voter_removal(node, view).await?;
         let change: Changes = ChangeMembers::RemoveVoters(BTreeSet::from([node.id.0]));
         let index = self.consensus.change_members(change, true).await?;
         tracing::info!(node = %node.id, name = %node.name, "released the vote of a stopping node");
@@ -281,7 +281,7 @@ impl MembershipChanger {
     /// Checks that the cluster keeps a quorum without the voter. If the voter is this leader,
     /// transfers leadership and returns `NotLeader`, so that the request is retried on the
     /// successor.
-    async fn check_voter_can_go(
+    async fn prepare_voter_removal(
         &self,
         node: &NodeView,
         view: &MembershipView,
@@ -367,17 +367,17 @@ impl MembershipChanger {
         node.ok_or_else(|| Refusal::UnknownNode.because(format!("the cluster has no node named {name}")))
     }
 
-    /// Waits up to [`REACHABLE_WITHIN`] for every voter to respond to a message sent after `asked`.
-    /// Otherwise the leader could treat a voter that has just failed as reachable, and start a
-    /// change that cannot be committed.
-    async fn wait_for_voters(&self, asked: Instant) {
-        let heard = async {
+    /// Waits up to [`REACHABLE_WITHIN`] for every voter to respond to a message sent after
+    /// `requested_at`. Otherwise the leader could treat a voter that has just failed as reachable,
+    /// and start a change that cannot be committed.
+    async fn wait_for_voters(&self, requested_at: Instant) {
+        let all_responded = async {
             let voters: Vec<u64> = self.consensus.metrics().membership_config.voter_ids().collect();
-            while !voters.iter().all(|id| self.consensus.heard_since(NodeId(*id), asked)) {
+            while !voters.iter().all(|id| self.consensus.heard_since(NodeId(*id), requested_at)) {
                 tokio::time::sleep(CHECK_EVERY).await;
             }
         };
-        let _ = tokio::time::timeout(REACHABLE_WITHIN, heard).await;
+        let _ = tokio::time::timeout(REACHABLE_WITHIN, all_responded).await;
     }
 
     /// Returns the current membership, provided that this node is the leader and no change is in

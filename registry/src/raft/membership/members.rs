@@ -51,18 +51,18 @@ impl Consensus {
 
     /// Returns whether `node` is this node or has recently responded to it.
     pub(super) fn reaches(&self, node: NodeId) -> bool {
-        self.last_heard(node).is_some_and(|at| at.elapsed() < REACHABLE_WITHIN)
+        self.last_response_at(node).is_some_and(|at| at.elapsed() < REACHABLE_WITHIN)
             || node == self.member_id().node
     }
 
     /// Returns whether `node` is this node or has responded to a message sent at or after `since`.
     pub(super) fn heard_since(&self, node: NodeId, since: tokio::time::Instant) -> bool {
-        self.last_heard(node).is_some_and(|at| at >= since) || node == self.member_id().node
+        self.last_response_at(node).is_some_and(|at| at >= since) || node == self.member_id().node
     }
 
-    fn last_heard(&self, node: NodeId) -> Option<tokio::time::Instant> {
-        let heard = self.metrics().heartbeat?;
-        tokio::time::Instant::now().checked_sub(heard.get(&node.0)?.as_ref()?.elapsed())
+    fn last_response_at(&self, node: NodeId) -> Option<tokio::time::Instant> {
+        let heartbeats = self.metrics().heartbeat?;
+        tokio::time::Instant::now().checked_sub(heartbeats.get(&node.0)?.as_ref()?.elapsed())
     }
 
     /// Returns the term and log index that `node` is known to have persisted, or `None` if this
@@ -93,12 +93,12 @@ impl Consensus {
 
     /// Returns whether `node` is this leader or has replicated nearly all of its log.
     pub(super) fn is_caught_up(&self, node: NodeId) -> bool {
-        node == self.member_id().node || has_most_of_log(&self.metrics(), node)
+        node == self.member_id().node || is_replication_caught_up(&self.metrics(), node)
     }
 
     /// Waits until `voter` has replicated nearly all of the log. Returns `false` on timeout.
     pub(super) async fn catches_up(&self, voter: NodeId, timeout: Duration) -> bool {
-        let catching_up = self.wait_for(|metrics| has_most_of_log(metrics, voter).then_some(()));
+        let catching_up = self.wait_for(|metrics| is_replication_caught_up(metrics, voter).then_some(()));
         tokio::time::timeout(timeout, catching_up).await.is_ok_and(|caught_up| caught_up.is_some())
     }
 
@@ -142,7 +142,7 @@ impl Consensus {
     }
 }
 
-fn has_most_of_log(metrics: &Metrics, node: NodeId) -> bool {
+fn is_replication_caught_up(metrics: &Metrics, node: NodeId) -> bool {
     let matched = metrics.replication.as_ref().and_then(|at| at.get(&node.0)?.as_ref());
     caught_up(matched.map(|log_id| log_id.index), metrics.last_log_index.unwrap_or(0))
 }

@@ -84,7 +84,7 @@ impl RegistrationTask {
                 registration.0 += 1;
             }
             registered_as = incarnation;
-            let pause = if incarnation != Incarnation(0) {
+            let delay = if incarnation != Incarnation(0) {
                 self.renew_lease(incarnation).await
             } else if self.leader.view.cluster_id().is_none() {
                 // The cluster's first command has not been applied yet.
@@ -99,7 +99,7 @@ impl RegistrationTask {
             };
             // `Notify` stores a permit, so a notification sent earlier in this iteration is not
             // lost and ends the wait immediately.
-            let _ = tokio::time::timeout(pause, self.changed.notified()).await;
+            let _ = tokio::time::timeout(delay, self.changed.notified()).await;
         }
     }
 

@@ -60,7 +60,7 @@ impl Participation {
 
 /// A peer's verdict on this node's disk.
 enum VoterResponse {
-    Sound,
+    Accepted,
     RolledBack(String),
     None,
 }
@@ -117,10 +117,10 @@ impl RollbackCheck {
             .iter()
             .filter(|(id, _)| **id != me)
             .map(|(id, address)| self.ask(*id, address, claim.clone()));
-        let mut sound = BTreeSet::from([me.0]);
+        let mut accepted_by = BTreeSet::from([me.0]);
         for (id, answer) in join_all(asked).await {
             match answer {
-                VoterResponse::Sound => drop(sound.insert(id.0)),
+                VoterResponse::Accepted => drop(accepted_by.insert(id.0)),
                 VoterResponse::RolledBack(reason) => return Err(reason),
                 VoterResponse::None => {}
             }
@@ -128,9 +128,9 @@ impl RollbackCheck {
         Ok(if disk.voters.is_empty() {
             // An empty log lists no voters, so accept the verdict of any one member. With an empty
             // join list there is no member to query.
-            sound.len() > 1 || self.join.is_empty()
+            accepted_by.len() > 1 || self.join.is_empty()
         } else {
-            disk.voters.iter().all(|voters| is_quorum(&sound, voters))
+            disk.voters.iter().all(|voters| is_quorum(&accepted_by, voters))
         })
     }
 
@@ -162,7 +162,7 @@ impl RollbackCheck {
     async fn ask(&self, id: NodeId, address: &str, claim: peer::CompareRequest) -> (NodeId, VoterResponse) {
         let asked = tokio::time::timeout(JOIN_TIMEOUT, self.leader.compare_at(id, address, claim)).await;
         let answer = match asked {
-            Ok(Ok(compare_response::Result::Agreed(_))) => VoterResponse::Sound,
+            Ok(Ok(compare_response::Result::Agreed(_))) => VoterResponse::Accepted,
             Ok(Ok(compare_response::Result::Behind(reason))) => VoterResponse::RolledBack(reason),
             Ok(Err(error)) => {
                 tracing::debug!(%id, address, %error, "rollback check request failed");

@@ -64,7 +64,7 @@ impl Unanswered {
     /// Returns whether the response can be passed to openraft.
     fn acknowledged(&mut self, matching: &Option<LogId>) -> bool {
         self.ends.pop_front();
-        self.ends.front().is_none_or(|younger| younger > matching)
+        self.ends.front().is_none_or(|next_end| next_end > matching)
     }
 }
 

@@ -27,11 +27,11 @@ const PACKED_HEAD: usize = 3;
 const ENTRY_HEAD: usize = 20;
 const PART_HEAD: usize = 24;
 
-const PACKED_ROOM: usize = limits::LOG_VALUE_BYTES - PACKED_HEAD - CHECKSUM;
-const PART_ROOM: usize = limits::LOG_VALUE_BYTES - PART_HEAD - CHECKSUM;
+const PACKED_CAPACITY: usize = limits::LOG_VALUE_BYTES - PACKED_HEAD - CHECKSUM;
+const PART_CAPACITY: usize = limits::LOG_VALUE_BYTES - PART_HEAD - CHECKSUM;
 
 const _: () = assert!(limits::LOG_CHUNK_ENTRIES <= u8::MAX as usize);
-const _: () = assert!(limits::LOG_ENTRY_BYTES / PART_ROOM < u16::MAX as usize);
+const _: () = assert!(limits::LOG_ENTRY_BYTES / PART_CAPACITY < u16::MAX as usize);
 
 /// A decoded chunk.
 #[derive(Debug, PartialEq, Eq)]
@@ -77,13 +77,13 @@ pub(super) fn pack(entries: &[StoredEntry]) -> Vec<KeyAndValue> {
 
 /// Returns how many leading entries fit in one chunk.
 fn fitting(entries: &[StoredEntry]) -> usize {
-    let mut room = PACKED_ROOM;
+    let mut remaining = PACKED_CAPACITY;
     entries
         .iter()
         .take(limits::LOG_CHUNK_ENTRIES)
-        .take_while(|entry| match room.checked_sub(ENTRY_HEAD + entry.bytes.len()) {
+        .take_while(|entry| match remaining.checked_sub(ENTRY_HEAD + entry.bytes.len()) {
             Some(left) => {
-                room = left;
+                remaining = left;
                 true
             }
             None => false,
@@ -104,7 +104,7 @@ fn packed(entries: &[StoredEntry]) -> KeyAndValue {
 }
 
 fn split(entry: &StoredEntry, chunks: &mut Vec<KeyAndValue>) {
-    let parts = entry.bytes.chunks(PART_ROOM);
+    let parts = entry.bytes.chunks(PART_CAPACITY);
     let count = parts.len() as u16;
     for (number, bytes) in parts.enumerate() {
         let key = ChunkKey { index: entry.log_id.index, part: number as u16 };

@@ -69,12 +69,12 @@ impl Writer {
     /// the first one, unless purged chunks remain to be deleted. Returns `Break` if the writer must
     /// exit after these requests.
     fn gather(&self) -> (Vec<Request>, ControlFlow<()>) {
-        let (go_on, end) = (ControlFlow::Continue(()), ControlFlow::Break(()));
+        let (keep_running, end) = (ControlFlow::Continue(()), ControlFlow::Break(()));
         let has_work = self.disk.is_sweeping() && self.shared.fault.check().is_ok();
         let timeout = if has_work { Duration::ZERO } else { limits::LOG_MARK_INTERVAL };
         let first = match self.requests.recv_timeout(timeout) {
             Ok(first) => first,
-            Err(RecvTimeoutError::Timeout) => return (Vec::new(), go_on),
+            Err(RecvTimeoutError::Timeout) => return (Vec::new(), keep_running),
             Err(RecvTimeoutError::Disconnected) => return (Vec::new(), end),
         };
         let mut bytes = first.write.entry_bytes();
@@ -90,9 +90,9 @@ impl Writer {
                 }
                 Ok(request) => {
                     requests.push(request);
-                    return (requests, go_on);
+                    return (requests, keep_running);
                 }
-                Err(_) => return (requests, go_on),
+                Err(_) => return (requests, keep_running),
             }
         }
     }

@@ -44,11 +44,11 @@ impl MembershipChanger {
         };
         // With a missing or unhealthy voter, the cluster could not tolerate another failure during
         // the change.
-        if voters.len() < self.wanted || !self.are_well(&view) {
+        if voters.len() < self.wanted || !self.all_voters_healthy(&view) {
             return Ok(None);
         }
-        let stay = view.voters.all.iter().filter(|voter| **voter != exchange.voter);
-        let voters: BTreeSet<u64> = stay.chain([&exchange.learner]).map(|voter| voter.0).collect();
+        let remaining = view.voters.all.iter().filter(|voter| **voter != exchange.voter);
+        let voters: BTreeSet<u64> = remaining.chain([&exchange.learner]).map(|voter| voter.0).collect();
         self.consensus.change_members(ChangeMembers::ReplaceAllVoters(voters), true).await?;
         Ok(Some(exchange))
     }
@@ -59,11 +59,11 @@ impl MembershipChanger {
     }
 
     /// Returns whether every voter is up, reachable, caught up and not draining.
-    fn are_well(&self, view: &MembershipView) -> bool {
-        let stays = |id| self.view.node(id).is_some_and(|node| node.up && !node.draining);
-        let is_well = |id: &NodeId| {
-            view.voters.reachable.contains(id) && stays(*id) && self.consensus.is_caught_up(*id)
+    fn all_voters_healthy(&self, view: &MembershipView) -> bool {
+        let is_serving = |id| self.view.node(id).is_some_and(|node| node.up && !node.draining);
+        let is_healthy = |id: &NodeId| {
+            view.voters.reachable.contains(id) && is_serving(*id) && self.consensus.is_caught_up(*id)
         };
-        view.voters.all.iter().all(is_well)
+        view.voters.all.iter().all(is_healthy)
     }
 }

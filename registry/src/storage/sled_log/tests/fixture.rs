@@ -151,10 +151,10 @@ impl<T: Send + 'static> Completions<T> {
 
     pub(super) fn with(
         &self,
-        word: impl FnOnce(Result<(), StorageError>) -> T + Send + 'static,
+        map_result: impl FnOnce(Result<(), StorageError>) -> T + Send + 'static,
     ) -> crate::storage::Completion {
         let sender = self.sender.clone();
-        Box::new(move |result| sender.send(word(result)).unwrap())
+        Box::new(move |result| sender.send(map_result(result)).unwrap())
     }
 
     pub(super) fn next(&self) -> T {

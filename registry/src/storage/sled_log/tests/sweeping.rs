@@ -94,13 +94,16 @@ async fn sweeping_outpaces_appends() {
     let log = purged(&folder, &sync).await;
     sync.set(SyncMode::Succeed);
     let mut next = CHUNKS;
-    let mut most = 0;
+    let mut max_chunks = 0;
     // Append continuously, with more chunks per append than a minimal sweep step deletes.
     while before(&log.shared.tree, CHUNKS - 10) > 0 {
         let count = 2 * LOG_SWEEP_KEYS as u64;
         append(&log, (next..next + count).map(|index| entry_of(1, index, BYTES)).collect()).await.unwrap();
         next += count;
-        most = most.max(chunks(&log.shared.tree));
+        max_chunks = max_chunks.max(chunks(&log.shared.tree));
     }
-    assert!(most <= CHUNKS as usize + 4 * LOG_SWEEP_KEYS, "sweep fell behind: the log grew to {most} chunks");
+    assert!(
+        max_chunks <= CHUNKS as usize + 4 * LOG_SWEEP_KEYS,
+        "sweep fell behind: the log grew to {max_chunks} chunks"
+    );
 }
