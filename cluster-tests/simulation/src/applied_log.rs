@@ -28,7 +28,8 @@ struct Applied {
     opened: BTreeSet<(LogIndex, DeviceKey, Epoch)>,
     /// Sessions that were closed on request.
     closed: BTreeSet<(DeviceKey, Epoch)>,
-    /// The start time of each incarnation.
+    /// The start time of each incarnation, which lasts from a node's registration until it stops or
+    /// its lease expires.
     begun: BTreeMap<(NodeId, Incarnation), Duration>,
     /// The end time of each incarnation that has ended.
     ended: BTreeMap<(NodeId, Incarnation), Duration>,
@@ -117,7 +118,7 @@ impl ApplyObserver for ReplicaObserver {
         }
         let first = applied.entries.entry(index).or_insert_with(|| told.clone());
         if *first != told {
-            let what = format!("entry {index} was {first}, and is {told} at machine {machine}");
+            let what = format!("entry {index} produced {told} on machine {machine}, but earlier {first}");
             applied.violations.push(Violation::of("applied_prefix_equal", what));
         }
         applied.observe(index, events, now);
@@ -128,7 +129,7 @@ impl ApplyObserver for ReplicaObserver {
         self.applied_log.applied.lock().snapshots += 1;
         self.applied_log.trace.record(
             self.applied_log.network.now(),
-            format_args!("{} installs the snapshot of {index}", self.machine),
+            format_args!("{} installs the snapshot at index {index}", self.machine),
         );
     }
 }

@@ -21,8 +21,8 @@ use crate::{
     trace::Trace,
 };
 
-/// Handler durations in milliseconds. Most are shorter than a device's disconnects, and some are
-/// longer.
+/// Handler durations in milliseconds. Most are shorter than the time for which a device stays
+/// disconnected, and some are longer.
 const LASTS: [u64; 6] = [0, 5, 20, 80, 400, 2_500];
 /// Call timeouts in milliseconds.
 const DEADLINES: [u64; 4] = [50, 500, 3_000, 6_000];
@@ -48,7 +48,7 @@ pub(crate) struct Callers {
     rng: SeededRng,
     next: Duration,
     count: u64,
-    /// Idempotent calls to send again, each with its due time and a different machine.
+    /// Idempotent calls to send again, each with its due time and the machine to resend it through.
     again: Vec<(Duration, usize, Request)>,
     /// The `(machine, device)` pairs for which a probe call has succeeded.
     reached: Arc<Mutex<BTreeSet<(usize, usize)>>>,
@@ -193,7 +193,7 @@ impl Caller {
 impl Drop for Caller {
     fn drop(&mut self) {
         if !self.has_heard {
-            self.ends(Ending::Lost { why: "the caller is gone".to_owned() });
+            self.ends(Ending::Lost { why: "the caller cancelled the call or crashed".to_owned() });
         }
     }
 }

@@ -29,7 +29,8 @@ pub(crate) fn check(cluster: &Cluster, scenario: &Scenario) -> Vec<Violation> {
     let mut behind = Vec::new();
     let last = cluster.applied_log.last();
     for replica in replicas.iter().filter(|replica| replica.index < last.0) {
-        let what = format!("{} has applied {}, but {last} was applied before", replica.node, replica.index);
+        let what =
+            format!("{} is at index {}, but index {last} was already applied", replica.node, replica.index);
         behind.push(Violation::of("nothing_applied_is_lost", what));
     }
     [
@@ -58,8 +59,8 @@ fn by_instance(cluster: &Cluster) -> Vec<Execution> {
     executions.map(|(execution, instance)| Execution { process: *instance, ..execution }).collect()
 }
 
-/// Returns the intervals in which a node certainly had no lease: between incarnations, and during
-/// the long isolation.
+/// Returns the intervals in which a node certainly had no lease: between the end of one incarnation
+/// and its next registration, and during the partition described by [`LongIsolation`].
 fn fenced(cluster: &Cluster, scenario: &Scenario) -> Vec<FencedNode> {
     let ids: Vec<_> =
         (0..MACHINES).map(|machine| cluster.machines[machine].look(|node| node.registry.node())).collect();

@@ -27,7 +27,7 @@ use crate::{
     trace::Trace,
 };
 
-/// Time that a read waits for the local replica to reach the read index.
+/// How long a read waits for the local replica to reach the read index.
 const READ_TIMEOUT: Duration = Duration::from_secs(2);
 
 /// The namespace of the clients' devices, which have no connections.
@@ -54,7 +54,7 @@ struct ClientHistory {
     acknowledged: Vec<(DeviceKey, Opened)>,
     /// Sessions that a client has closed.
     closing: BTreeSet<(DeviceKey, Epoch)>,
-    /// The number of the latest client whose open succeeded on each machine.
+    /// For each machine, the number of the latest client that opened a session through it.
     probed: [u64; MACHINES],
 }
 
@@ -108,7 +108,8 @@ impl Clients {
         number
     }
 
-    /// Returns `true` if the open numbered `probe`, or a later one, has succeeded on `machine`.
+    /// Returns `true` if the client numbered `probe`, or a later one, has opened a session through
+    /// `machine`.
     pub(crate) fn answered(&self, machine: usize, probe: u64) -> bool {
         self.history.lock().probed[machine] >= probe
     }
@@ -146,7 +147,7 @@ impl Clients {
             .iter()
             .filter(|(device, opened)| !self.applied_log.opened(opened.index, device, opened.epoch));
         let lost = lost.map(|(device, opened)| {
-            let what = format!("{device}: {opened:?} was acknowledged, and no replica's log has it");
+            let what = format!("{device}: {opened:?} was acknowledged, but is in no replica's log");
             Violation::of("acknowledged_opens_kept", what)
         });
         // Skip unacknowledged sessions, because a node closes them itself if the client has gone
@@ -155,7 +156,8 @@ impl Clients {
         let closed = self.applied_log.closed();
         let unasked = told.filter(|session| closed.contains(session) && !history.closing.contains(session));
         let unasked = unasked.map(|(device, epoch)| {
-            let what = format!("{device}: the session of {epoch} was closed, though no client asked for it");
+            let what =
+                format!("{device}: the session with epoch {epoch} was closed without a client request");
             Violation::of("closes_end_what_they_name", what)
         });
         lost.chain(unasked).collect()

@@ -124,7 +124,8 @@ impl Cluster {
         }
     }
 
-    /// Returns the number of steps until the next message arrives, clamped to `1..=STEPS_AT_ONCE`.
+    /// Returns the number of time steps until the next message arrives, clamped to
+    /// `1..=STEPS_AT_ONCE`.
     fn quiet_steps(&self) -> u32 {
         if self.machines.iter().any(|machine| machine.is_busy(self.now)) {
             return 1;

@@ -12,10 +12,10 @@ use crate::{
 /// Interval between repeated probes.
 const PROBE: Duration = Duration::from_secs(1);
 
-/// The state of the opens and calls that probe the cluster.
+/// The state of the probes that check for recovery by opening sessions and calling devices.
 #[derive(Default)]
 struct Probes {
-    /// The last probe of each machine, and its time.
+    /// For each machine, the client number and start time of the last attempt to open a session.
     opens: [Option<(u64, Duration)>; MACHINES],
     called_at: Option<Duration>,
 }
@@ -49,12 +49,12 @@ pub(crate) fn check(cluster: &mut Cluster) -> Vec<Violation> {
 fn registries(cluster: &mut Cluster, probes: &mut Probes) -> Option<String> {
     let statuses: Vec<_> = (0..MACHINES).filter_map(|machine| cluster.status(machine)).collect();
     if statuses.len() < MACHINES {
-        return Some("a machine does not run".to_owned());
+        return Some("a machine is down or paused".to_owned());
     }
     let mut closed = None;
     for (machine, status) in statuses.iter().enumerate() {
         if !status.lease_held || status.leader.is_none() {
-            return Some(format!("machine {machine} has no lease or knows no leader: {status:?}"));
+            return Some(format!("machine {machine} has no lease or no leader: {status:?}"));
         }
         let now = cluster.now;
         let probe = probes.opens[machine].unwrap_or((u64::MAX, Duration::ZERO));
@@ -62,12 +62,12 @@ fn registries(cluster: &mut Cluster, probes: &mut Probes) -> Option<String> {
             if probe.1 + PROBE <= now {
                 probes.opens[machine] = Some((cluster.clients.probe(machine, &cluster.machines), now));
             }
-            closed = Some(format!("no session opens on machine {machine}"));
+            closed = Some(format!("cannot open a session on machine {machine}"));
         }
     }
     let first = statuses.first().map(|status| (status.leader, status.applied));
     if let Some(other) = statuses.iter().find(|status| Some((status.leader, status.applied)) != first) {
-        return Some(format!("machine 0 has {first:?}, another {other:?}"));
+        return Some(format!("leader or applied index differs: {first:?} on machine 0, but {other:?}"));
     }
     closed
 }
@@ -95,7 +95,7 @@ fn devices(cluster: &mut Cluster, probes: &mut Probes) -> Option<String> {
         let (of_callers, of_devices) = cluster.machines[machine].look(pending)?;
         (of_callers > 0 || of_devices > 0).then(|| {
             format!(
-                "machine {machine} has {of_callers} pending calls of callers, and {of_devices} of devices"
+                "machine {machine} has {of_callers} pending calls from callers and {of_devices} on devices"
             )
         })
     })

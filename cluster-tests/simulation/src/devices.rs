@@ -25,8 +25,8 @@ pub(crate) struct DeviceStats {
     pub(crate) resumed: u64,
     /// The agent instance of each execution in the journal.
     pub(crate) instances: Vec<u64>,
-    /// Calls that finished after their connection had broken. Their results are identified by
-    /// token.
+    /// Calls that finished after their connection had broken. Their results are identified by the
+    /// call's token, because its tag is valid only on the original connection.
     pub(crate) late: BTreeSet<String>,
 }
 

@@ -1,6 +1,7 @@
-//! The long isolation that every run includes. One machine is partitioned for longer than a lease
-//! lasts, while interfering faults are suppressed. The other machines end the isolated node's
-//! incarnation, and the node must detect the loss of its lease in time.
+//! A long network partition that every run includes. One machine is isolated for longer than the
+//! lease TTL, and faults that would interfere are suppressed. The other nodes mark the isolated
+//! node as down, which ends its incarnation. By then, the node must have detected that its lease
+//! has expired.
 
 use std::time::Duration;
 
@@ -13,7 +14,7 @@ use crate::{
     rng::SeededRng,
 };
 
-/// The isolation of a run.
+/// The machines, blocked traffic and time span of the partition.
 #[derive(Debug, Clone, Copy)]
 pub(crate) struct LongIsolation {
     pub(crate) machine: usize,

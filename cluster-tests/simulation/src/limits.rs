@@ -8,7 +8,7 @@ pub const MACHINES: usize = 3;
 pub const MAX_MACHINES: usize = 5;
 /// The length of one time step. It is shorter than every registry timer except the batcher's 1 ms.
 pub const STEP: Duration = Duration::from_millis(2);
-/// The maximum number of steps taken together while no message or write is due.
+/// The maximum number of steps by which time advances in one go while no message or write is due.
 pub const STEPS_AT_ONCE: u32 = 5;
 /// The number of steps between checks of the nodes' status, which are expensive.
 pub const LOOK_EVERY_STEPS: u64 = 10;
@@ -16,10 +16,10 @@ pub const LOOK_EVERY_STEPS: u64 = 10;
 pub const BOOTSTRAP_TIMEOUT: Duration = Duration::from_secs(10);
 /// The duration of the fault injection phase.
 pub const FAULTS_LAST: Duration = Duration::from_secs(24);
-/// Time allowed for recovery after the last fault. Detecting a broken connection takes up to 8 s,
-/// an election 1.3 s and a lease 4 s, and a restarted node first checks for disk rollback.
+/// Time allowed for recovery after the last fault. It covers detecting a broken connection (up to 8
+/// s), an election (1.3 s), a lease period (4 s), and the disk rollback check of a restarted node.
 pub const HEALING_TIMEOUT: Duration = Duration::from_secs(20);
-/// Time that the cluster must stay healthy before the run ends, because a change may still be in
+/// How long the cluster must stay healthy before the run ends, because a change may still be in
 /// progress.
 pub const SETTLED: Duration = Duration::from_millis(500);
 
@@ -27,9 +27,10 @@ pub const SETTLED: Duration = Duration::from_millis(500);
 /// within a run.
 pub const HEARTBEAT: Duration = Duration::from_secs(1);
 
-/// The number of devices in the registry workload. It is small so that the clients contend.
+/// The number of devices whose sessions the simulated registry clients open, close and read. It is
+/// small so that the clients contend for the same devices.
 pub const DEVICES: usize = 4;
-/// The maximum interval between requests of the registry workload.
+/// The maximum interval between requests of the registry clients.
 pub const CLIENT_PAUSE: Duration = Duration::from_millis(120);
 
 /// The number of devices that are connected and called.
@@ -60,7 +61,7 @@ pub const DISK_DELAY: Duration = Duration::from_millis(4);
 /// The maximum latency of a write to a slow disk.
 pub const SLOW_DISK_DELAY: Duration = Duration::from_millis(600);
 
-/// The log size that triggers a snapshot, about a few seconds of the registry workload.
+/// The log size that triggers a snapshot. The registry clients write this much in a few seconds.
 pub const SNAPSHOT_EVERY_BYTES: u64 = 3 * 1024;
 /// The log bytes retained after a snapshot. The value is small so that a node that was down needs
 /// the snapshot to catch up.

@@ -89,7 +89,7 @@ impl Machine {
         self.process.is_some()
     }
 
-    /// Returns the error with which the node stopped by itself, if it did.
+    /// Returns the error that made the node stop unexpectedly, if any.
     pub(crate) fn end(&self) -> Option<String> {
         self.process.as_ref().and_then(|process| process.end.lock().clone())
     }

@@ -74,7 +74,7 @@ fn main() -> Result<ExitCode> {
     let took = begun.elapsed().as_secs_f64();
     println!("{covered}");
     println!(
-        "{} seeds in {took:.1} s ({:.0} a minute), {failed} of them with violations",
+        "{} seeds in {took:.1} s ({:.0} per minute), {failed} with violations",
         arguments.seeds,
         arguments.seeds as f64 * 60.0 / took
     );
@@ -87,7 +87,7 @@ fn code(is_well: bool) -> ExitCode {
 
 /// Prints the outcome of a seed. Returns `true` if there were no violations.
 fn report(seed: u64, outcome: &Outcome) -> bool {
-    println!("seed {seed}: {:016x} of {} lines", outcome.trace_hash, outcome.trace_lines);
+    println!("seed {seed}: trace hash {:016x}, {} lines", outcome.trace_hash, outcome.trace_lines);
     for violation in &outcome.violations {
         println!("  VIOLATED {violation}");
     }

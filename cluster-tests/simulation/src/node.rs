@@ -36,7 +36,7 @@ pub(crate) struct NodeSetup {
     pub(crate) mutation: Mutation,
 }
 
-/// The error with which a node stopped by itself, if it did.
+/// The error that made a node stop unexpectedly, if any.
 pub(crate) type End = Arc<Mutex<Option<String>>>;
 
 /// Returns the name of the node on `machine`.

@@ -7,9 +7,9 @@ use rollcall_cluster_tests::invariants::Violation;
 /// Counts of each kind of event, used to verify that runs exercise the faults they are meant to.
 #[derive(Debug, Clone, Copy, Default, PartialEq, Eq)]
 pub struct Coverage {
-    /// Opens that were acknowledged.
+    /// Session opens that were acknowledged.
     pub opens: u64,
-    /// Opens whose outcome is unknown.
+    /// Session opens whose outcome is unknown.
     pub unknown: u64,
     /// Linearizable reads.
     pub reads: u64,
@@ -23,7 +23,7 @@ pub struct Coverage {
     pub cut_messages: u64,
     /// Pauses of machines.
     pub pauses: u64,
-    /// Incarnations that ended.
+    /// Node incarnations that ended because the node stopped or its lease expired.
     pub incarnations_ended: u64,
     /// Snapshots that nodes installed.
     pub snapshots: u64,
@@ -44,22 +44,22 @@ pub struct Coverage {
 impl Coverage {
     fn rows(&self) -> [(&'static str, u64); 16] {
         [
-            ("opens", self.opens),
-            ("unknown", self.unknown),
+            ("sessions opened", self.opens),
+            ("opens with unknown outcome", self.unknown),
             ("reads", self.reads),
             ("leaders", self.leaders),
             ("crashes", self.crashes),
             ("lost writes", self.lost_writes),
-            ("cut messages", self.cut_messages),
+            ("blocked messages", self.cut_messages),
             ("pauses", self.pauses),
             ("incarnations ended", self.incarnations_ended),
-            ("snapshots", self.snapshots),
-            ("calls answered", self.answered),
-            ("uncertain", self.uncertain),
-            ("fenced", self.fenced),
-            ("resumed", self.resumed),
-            ("replayed", self.replayed),
-            ("joined", self.joined),
+            ("snapshots installed", self.snapshots),
+            ("calls with a reply", self.answered),
+            ("calls with unknown outcome", self.uncertain),
+            ("calls refused without a lease", self.fenced),
+            ("sessions resumed", self.resumed),
+            ("replies replayed", self.replayed),
+            ("calls deduplicated", self.joined),
         ]
     }
 
@@ -122,7 +122,7 @@ impl Outcome {
     pub fn divergence(&self, other: &Self) -> Option<String> {
         let (one, other) = (&self.trace, &other.trace);
         let at = (0..one.len().max(other.len())).find(|at| one.get(*at) != other.get(*at))?;
-        let line = |trace: &[String]| trace.get(at).cloned().unwrap_or_else(|| "the end".to_owned());
+        let line = |trace: &[String]| trace.get(at).cloned().unwrap_or_else(|| "<end of trace>".to_owned());
         let before = one[at.saturating_sub(BEFORE)..at].join("\n  ");
         Some(format!("the first difference is in line {at}:\n  {before}\n- {}\n+ {}", line(one), line(other)))
     }

@@ -8,7 +8,7 @@ use rollcall_simulation::{Coverage, Mutation, Scenario, TraceMode, elections, ru
 
 /// The first few seeds, and regression seeds with a description of the bug that each found.
 const CORPUS: &[(u64, &str)] = &[
-    (0, "a connection whose session had moved to another was never freed"),
+    (0, "a connection whose session had moved to another connection was never freed"),
     (1, "the result of an earlier call freed the capacity of one that was still running"),
     (2, ""),
     (3, ""),
@@ -18,9 +18,9 @@ const CORPUS: &[(u64, &str)] = &[
     (7, ""),
     (
         172,
-        "an attach was given up and committed late; it declared calls as never begun that the device got later",
+        "an abandoned attach committed late and marked calls as not started that the device later received",
     ),
-    (2044, "a leader took old responses for new ones after a pause, and renewed its own lease"),
+    (2044, "after a pause, a leader mistook stale responses for fresh ones and renewed its own lease"),
 ];
 
 #[test]
@@ -52,7 +52,7 @@ fn same_seed_produces_identical_run() -> anyhow::Result<()> {
 }
 
 /// Each mutation, the invariant that detects it, and the first seed to try. If a change alters the
-/// runs and makes this test slow, choose a better seed.
+/// runs and makes this test slow, choose a seed that detects the mutation sooner.
 const MUTATIONS: &[(Mutation, &str, u64)] = &[
     (Mutation::ServesAll, "fenced_delivers_nothing", 0),
     (Mutation::LeaseUnwatched, "fenced_delivers_nothing", 0),

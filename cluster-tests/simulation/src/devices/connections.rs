@@ -60,8 +60,8 @@ struct Core {
     now: Duration,
     rng: SeededRng,
     connections: BTreeMap<u64, Connection>,
-    /// The senders of silent connections, with their machines. Keeping them alive prevents the
-    /// nodes from seeing the connections close.
+    /// The senders of connections that devices abandoned with [`HangUp::Silent`], with their
+    /// machines. Keeping them alive prevents the nodes from seeing the connections close.
     silent: Vec<(usize, UnboundedSender<ToNode>)>,
     /// Messages in flight, with their connection IDs.
     queue: DeliveryQueue<(u64, Message)>,

@@ -33,8 +33,8 @@ pub(crate) fn name(device: usize) -> String {
     format!("board-{device}")
 }
 
-/// Returns how long the protocol requires a device to retain finished calls. All callers time out
-/// sooner.
+/// Returns how long the protocol requires a device to retain finished calls. Every call in the
+/// simulation has a shorter timeout.
 fn remembered() -> Duration {
     HEARTBEAT * 3 + RouterConfig::min_resume_window(HEARTBEAT)
 }
@@ -196,7 +196,8 @@ impl Device {
         let since = match connected.phase {
             Phase::Handshake => None,
             Phase::Attaching(since) => Some(since),
-            // Record a possible open, because the node may still register the session again.
+            // Record that a session may have opened: if the node loses its lease, it may reopen
+            // this session without the device receiving `Attached`.
             Phase::Attached { .. } => self.newest.as_ref().map(|(_, since)| *since),
         };
         if let Some(since) = since {
@@ -323,7 +324,7 @@ impl Device {
         let duration = String::from_utf8_lossy(&call.payload).parse().unwrap_or_default();
         let execution = context.journal.started(&self.name, process, &call.request_id, call.epoch);
         context.stats.instances.push(self.instance);
-        context.trace(&self.name, format_args!("runs {} under {}", call.request_id, call.epoch));
+        context.trace(&self.name, format_args!("runs {} with epoch {}", call.request_id, call.epoch));
         let ends_at = context.now + Duration::from_millis(duration);
         self.running.push(RunningCall { received: ReceivedCall { call, connection, execution }, ends_at });
     }

@@ -48,7 +48,7 @@ impl Body for StreamBody {
                 None
             }
             Some(Part::Reset(why)) => Some(Err(Incomplete(why))),
-            Some(Part::Head(_)) => Some(Err(Incomplete("a second response"))),
+            Some(Part::Head(_)) => Some(Err(Incomplete("unexpected second response head"))),
             None => Some(Err(Incomplete("the stream has ended"))),
         })
     }
